@@ -49,7 +49,7 @@ func TestWriteBesideIsDurable(t *testing.T) {
 	f, err := OS{}.Create(filepath.Join(t.TempDir(), "f"))
 	must(t, err)
 	defer f.Close()
-	p := *takeBlocks(DirectBlock)
+	p := takeBlockBuffer(DirectBlock).bytes
 	request := durableWrite(p[:DirectBlock], 0)
 	if request.how != unix.RWF_DSYNC {
 		t.Fatalf("the write is made with %#x, without a sync", request.how)

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"unsafe"
 )
 
 // DirectBlock is what writes past the page cache must end at a multiple of, in
@@ -100,17 +99,17 @@ func (d *direct) WriteAt(p []byte, off int64) (int, error) {
 // write writes the first head bytes of the tail and p, from start on, and returns how
 // much of p was written.
 func (d *direct) write(p []byte, start int64, head int) (n int, err error) {
-	b := takeBlocks(min(head+len(p), directMost))
-	for filled := copy(*b, d.tail[:head]); n < len(p); filled = 0 {
-		take := copy((*b)[filled:min(filled+len(p)-n, directMost)], p[n:])
-		wrote, err := d.put((*b)[:filled+take], start)
+	b := takeBlockBuffer(min(head+len(p), directMost))
+	for filled := copy(b.bytes, d.tail[:head]); n < len(p); filled = 0 {
+		take := copy(b.bytes[filled:min(filled+len(p)-n, directMost)], p[n:])
+		wrote, err := d.put(b.bytes[:filled+take], start)
 		n += max(wrote-filled, 0)
 		if err != nil {
 			return n, err // the kernel may read from b still
 		}
 		start += int64(wrote)
 	}
-	giveBlocks(b)
+	b.release()
 	return n, nil
 }
 
@@ -160,33 +159,13 @@ func (d *direct) writeZeros(off, end int64) (int, error) {
 type blocks struct{ file *os.File }
 
 func (f blocks) WriteAt(p []byte, off int64) (int, error) {
-	b := takeBlocks(len(p))
-	defer giveBlocks(b)
-	copy(*b, p)
-	return f.file.WriteAt((*b)[:len(p)], off)
+	b := takeBlockBuffer(len(p))
+	defer b.release()
+	copy(b.bytes, p)
+	return f.file.WriteAt(b.bytes[:len(p)], off)
 }
 
 // refused reports whether the system does not write like this to such a file.
 func refused(err error) bool {
 	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported)
 }
-
-// blockBuffers are for all files, since few are written at a time.
-var blockBuffers sync.Pool
-
-// takeBlocks returns at least n bytes of memory that begin at a multiple of DirectBlock.
-func takeBlocks(n int) *[]byte {
-	if b, ok := blockBuffers.Get().(*[]byte); ok && len(*b) >= n {
-		return b
-	}
-	size := 64 << 10
-	for size < n {
-		size *= 2
-	}
-	raw := make([]byte, size+DirectBlock)
-	skip := int(-uintptr(unsafe.Pointer(unsafe.SliceData(raw))) % DirectBlock)
-	b := raw[skip : skip+size]
-	return &b
-}
-
-func giveBlocks(b *[]byte) { blockBuffers.Put(b) }
