@@ -225,8 +225,8 @@ func (s *Subscription) settle(f grouplog.Settlement) {
 	var err error
 	switch f.Fate {
 	case grouplog.FateCommitted:
-		if g := s.group.Load(); g != nil {
-			s.owed.Store(max(s.owed.Load(), g.state.Index))
+		if g := s.group.Load(); g != nil && g.state.Index > s.owed.Load() {
+			s.owed.Store(g.state.Index)
 		}
 		s.windowBytes.release(f.Cost())
 		if r, waits := f.Waiter.(*reply); waits {

@@ -24,59 +24,50 @@ const (
 // channelBytes knows how many bytes lie in a commit channel. The delivery is the
 // channel's only sender, so what lies there is the last that was sent.
 type channelBytes struct {
-	ch    chan []byte
-	sizes []int // of what was sent, the oldest at first; a ring
-	first int
-	n     int
-	bytes int
+	ch     chan []byte           // of at most commitBuffer places
+	count  uint                  // of commits sent
+	total  uint64                // of their bytes
+	before *[commitBuffer]uint64 // total as it was before each of the last commits; a ring
 }
 
 func newChannelBytes(ch chan []byte) channelBytes {
-	return channelBytes{ch: ch, sizes: make([]int, cap(ch))}
+	return channelBytes{ch: ch, before: new([commitBuffer]uint64)}
 }
 
 // fits reports whether a commit of so many bytes may be sent: one that is
 // larger than all the room goes alone.
 func (c *channelBytes) fits(size int) bool {
-	c.keepLast(len(c.ch))
-	return c.n == 0 || c.bytes+size <= maxCommitBytes
+	if c.ofLast(commitBuffer)+uint64(size) <= maxCommitBytes {
+		return true // without a look at the channel, whose memory the consumer's processor writes to
+	}
+	n := len(c.ch)
+	return n == 0 || c.ofLast(n)+uint64(size) <= maxCommitBytes
+}
+
+// ofLast returns the bytes of the last n commits, from 1 to commitBuffer.
+func (c *channelBytes) ofLast(n int) uint64 {
+	return c.total - c.before[(c.count-uint(n))%commitBuffer]
 }
 
 // sent notes that a commit was sent.
 func (c *channelBytes) sent(size int) {
-	c.keepLast(max(len(c.ch)-1, 0)) // without this one, which may be taken already
-	c.sizes[(c.first+c.n)%len(c.sizes)] = size
-	c.n++
-	c.bytes += size
-}
-
-// keepLast forgets all but the last n.
-func (c *channelBytes) keepLast(n int) {
-	for ; c.n > n; c.n-- {
-		c.bytes -= c.sizes[c.first]
-		c.first = (c.first + 1) % len(c.sizes)
-	}
+	c.before[c.count%commitBuffer] = c.total
+	c.count++
+	c.total += uint64(size)
 }
 
 // sendCommit hands over one commit or nil, and warns about a consumer that
 // does not read. False: the host shuts down.
-func (s *Subscription) sendCommit(p []byte) bool {
-	if s.trySend(p) {
-		return true
-	}
+func (s *Subscription) sendCommit(p []byte) bool { return s.trySend(p) || s.awaitSend(p) }
+
+// awaitSend is sendCommit when there is no room.
+func (s *Subscription) awaitSend(p []byte) bool {
 	slow := s.startSlowTimer()
 	defer slow.Stop()
-	var poll *time.Timer
 	for pause := firstPoll; ; pause = min(2*pause, lastPoll) {
 		to, again := s.commitCh, (<-chan time.Time)(nil)
 		if !s.commitBytes.fits(len(p)) {
-			if poll == nil {
-				poll = time.NewTimer(pause)
-				defer poll.Stop()
-			} else {
-				poll.Reset(pause)
-			}
-			to, again = nil, poll.C
+			to, again = nil, time.After(pause)
 		}
 		select {
 		case to <- p:

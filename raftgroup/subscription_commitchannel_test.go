@@ -41,8 +41,8 @@ func TestChannelBytes(t *testing.T) {
 				inside, sum = append(inside, size), sum+size
 				h.sent(size)
 			}
-			if h.keepLast(len(ch)); h.bytes != sum || h.n != len(inside) {
-				t.Fatalf("%d bytes in %d commits, want %d in %d", h.bytes, h.n, sum, len(inside))
+			if n := len(ch); n > 0 && h.ofLast(n) != uint64(sum) {
+				t.Fatalf("%d bytes in %d commits, want %d", h.ofLast(n), n, sum)
 			}
 		}
 	})
