@@ -81,7 +81,7 @@ func (ln *lane) due(seq uint64, timer *time.Timer) (at int64, ok bool) {
 // propose keeps the window full, or the rate, until the measuring ends.
 func (ln *lane) propose(sys System) {
 	defer ln.ended.Store(true)
-	cut := slab{template: ln.load.template, size: ln.load.plan.Payload}
+	cut := slab{template: ln.load.template, size: ln.load.plan.Payload, most: max(int(ln.window), minSlab)}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for seq := ln.first; ln.await(seq); seq++ {
@@ -186,6 +186,7 @@ type slab struct {
 	template []byte
 	at       int // where the next part begins
 	size     int
+	most     int // payloads in one copy
 	rest     []byte
 }
 
@@ -193,11 +194,15 @@ type slab struct {
 // what a compressor looks at together.
 const templateBytes = 4 << 20
 
+// minSlab is how many payloads a lane with a small window copies at a time. At 64 KiB for each,
+// 10,000 lanes would hold 640 MB, which count as the system's memory.
+const minSlab = 16
+
 func slabBytes(payload int) int { return payload * max(1, (64<<10)/payload) }
 
 func (s *slab) next() []byte {
 	if len(s.rest) < s.size {
-		n := slabBytes(s.size)
+		n := min(slabBytes(s.size), s.most*s.size)
 		if s.at+n > len(s.template) {
 			s.at = 0
 		}

@@ -45,7 +45,7 @@ func TestSlabCutsApart(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{8, 100, 1000, 64 << 10, 1 << 20} {
 		template := bytes.Repeat([]byte{7}, slabBytes(size))
-		s := slab{template: template, size: size}
+		s := slab{template: template, size: size, most: minSlab}
 		a, b := s.next(), s.next()
 		if len(a) != size || cap(a) != size || len(b) != size {
 			t.Fatalf("size %d: %d of %d, %d", size, len(a), cap(a), len(b))
