@@ -195,6 +195,7 @@ func (g *Group) step(events []event, ticks int) {
 		}
 	}
 	if ticks > 0 {
+		g.heartbeats.beginTicks()
 		g.onTick()
 	}
 	g.takeInboxes()

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -50,6 +51,7 @@ func (g *Group) mayBeSlow() bool {
 // Owned by the step.
 type heartbeatFilter struct {
 	followers []followerAck
+	sentTo    []uint64 // by the ticks of the last step that had any
 }
 
 // followerAck is what a follower has acknowledged.
@@ -88,6 +90,24 @@ func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
 	}
 	return false
 }
+
+// isRepeated reports whether a follower has had a heartbeat from the ticks of this step, and notes that
+// it has now. A step often has two ticks (see Group.tick), whose heartbeats would share a frame.
+func (h *heartbeatFilter) isRepeated(m *raftpb.Message) bool {
+	if len(m.GetContext()) > 0 {
+		return false
+	}
+	if slices.Contains(h.sentTo, m.GetTo()) {
+		return true
+	}
+	if len(h.sentTo) < maxFollowerAcks {
+		h.sentTo = append(h.sentTo, m.GetTo())
+	}
+	return false
+}
+
+// beginTicks is called before the heartbeats of a step's ticks go out.
+func (h *heartbeatFilter) beginTicks() { h.sentTo = h.sentTo[:0] }
 
 // tick ends a step with a tick, whose heartbeats are out.
 func (h *heartbeatFilter) tick() {

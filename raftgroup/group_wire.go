@@ -34,7 +34,7 @@ const (
 func (g *Group) send(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		if !g.slowClock && g.heartbeats.isRedundant(m) {
+		if !g.slowClock && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
 			return
 		}
 		g.sentReads.sent(m)

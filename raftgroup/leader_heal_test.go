@@ -112,14 +112,17 @@ func (l *load) end(t *testing.T, c *rig.Cluster) {
 // before, another one has its place, and the group can lose the next.
 func TestDeadVoterIsReplaced(t *testing.T) {
 	t.Parallel()
-	for _, victim := range []string{"leader", "follower"} {
+	for _, victim := range []string{"leader", "follower", "follower, slow clocks"} {
 		t.Run(victim, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 4, 11)
+				if victim == "follower, slow clocks" {
+					c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold = 1 }
+				}
 				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
 				dead, _ := awaitLeader(c, s)
-				if victim == "follower" {
+				if victim != "leader" {
 					dead = c.Nodes[(slices.Index(c.Nodes, dead)+1)%3]
 				}
 				other := c.Nodes[(slices.Index(c.Nodes, dead)+1)%3]

@@ -16,6 +16,10 @@ import (
 )
 
 const (
+	// settledInterval is the pause between two looks at a membership with nothing to be done, where
+	// clocks are slow: a look takes as long as a commit does. A death, a leave or new options are noticed
+	// that much later at most. After silenceTime, a voter that was one entry behind would seem to stand still.
+	settledInterval = silenceTime / 2
 	// placeRetry is the pause before a node that was asked to host a replica is asked again.
 	placeRetry = 3 * time.Second
 	// maxPlaceFailures is how often a node may fail to be asked, or refuse, before
@@ -62,6 +66,7 @@ type rebalancer struct {
 	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
 	jointSince         time.Time // since when a joint change is under way; zero: none is
 	leadElsewhereSince time.Time // since when the lead could be where an option wishes for it, and is not; zero: it is not so
+	settledAt          time.Time // when all members were last found active, and where they should be
 	waits              string
 	shownMissing       map[id.Replica]Missing // as shown; nobody changes it
 }
@@ -110,9 +115,15 @@ func (h *Host) liveNodes() []Node {
 // rebalance compares where the replicas are with where they should be, and does what
 // follows from it.
 func (b *rebalancer) rebalance(g *Group, nodes []Node) {
+	if g.slowClock && g.now.Sub(b.settledAt) < settledInterval {
+		return
+	}
 	v := b.view(g, nodes)
 	b.detectLost(g, v)
 	d := v.Decide()
+	if d.Settled() && len(v.Active) == len(v.Members) {
+		b.settledAt = g.now
+	}
 	trackSince(&b.betterSince, d.Better, g.now)
 	trackSince(&b.noSpareSince, d.NoSpare, g.now)
 	trackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.now)
@@ -315,5 +326,5 @@ func (b *rebalancer) canRest(g *Group, nodes []Node) bool {
 	if b.waits != d.Waits || len(b.shownMissing) > 0 {
 		return false
 	}
-	return !d.Pending && len(d.Place) == 0 && d.Transfer == 0 && len(d.Change) == 0 && !d.Better && len(d.Surplus) == 0
+	return d.Settled()
 }

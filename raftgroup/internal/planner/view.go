@@ -76,6 +76,11 @@ type Decision struct {
 	NoSpare       bool                      // nobody can take a leaving voter's place, and few would be left
 }
 
+// Settled reports whether nothing is to be done, neither now nor when time has passed.
+func (d *Decision) Settled() bool {
+	return !d.Pending && len(d.Place) == 0 && d.Transfer == 0 && len(d.Change) == 0 && !d.Better && len(d.Surplus) == 0
+}
+
 // FewVoters is the least number that can lose one.
 const FewVoters = 3
 
