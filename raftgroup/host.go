@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -161,23 +162,35 @@ func (h *Host) Start() {
 
 // stepsPerFlush is how many groups a worker steps before their messages go out:
 // they share writes, each of which costs as much as a step, and the first of them waits half a
-// millisecond. They go out at once when no group is left to be stepped.
+// millisecond. They go out sooner when no group is left to be stepped.
 const stepsPerFlush = 64
 
 // work steps groups until the host closes.
 func (h *Host) work() {
-	for steps := 1; ; steps++ {
+	for g := h.ready.take(true); g != nil; g = h.ready.take(true) {
+		g.run(h.cfg.Clock.Now())
+		h.stepWaiting(stepsPerFlush - 1)
+		h.net.Flush()
+	}
+}
+
+// stepWaiting steps up to n groups that wait. Go runs a goroutine that was just woken before those
+// that were ready earlier, so a worker often finds no second group although the pumps and
+// connections that are about to bring more only wait for its processor. Where groups take turns, it lets them
+// run first. But only once: in a program that keeps all processors busy that takes milliseconds, and
+// messages wait meanwhile.
+func (h *Host) stepWaiting(n int) {
+	yielded := false
+	for range n {
 		g := h.ready.take(false)
+		if g == nil && !yielded && h.ready.isMixed() {
+			runtime.Gosched()
+			g, yielded = h.ready.take(false), true
+		}
 		if g == nil {
-			h.net.Flush()
-			if g = h.ready.take(true); g == nil {
-				return
-			}
+			return
 		}
 		g.run(h.cfg.Clock.Now())
-		if steps%stepsPerFlush == 0 {
-			h.net.Flush()
-		}
 	}
 }
 

@@ -10,6 +10,9 @@ type readyQueue struct {
 	groups []*Group
 	head   int // of groups: those before it were taken
 	closed bool
+
+	last  uint64 // local ID of the group that was taken last
+	mixed bool   // the one before was another
 }
 
 func (q *readyQueue) put(g *Group) {
@@ -37,10 +40,18 @@ func (q *readyQueue) take(wait bool) *Group {
 	}
 	g := q.groups[q.head]
 	q.groups[q.head] = nil
+	q.last, q.mixed = g.localID, g.localID != q.last
 	if q.head++; q.head == len(q.groups) {
 		q.groups, q.head = q.groups[:0], 0
 	}
 	return g
+}
+
+// isMixed reports whether several groups are taking turns.
+func (q *readyQueue) isMixed() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mixed
 }
 
 func (q *readyQueue) close() {
