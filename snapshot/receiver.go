@@ -44,6 +44,7 @@ func (s *Store) Receive(group uint64, ref Ref) (*Receiver, error) {
 
 func (s *Store) receive(group uint64, ref Ref) (_ *Receiver, err error) {
 	r := &Receiver{store: s, group: group, ref: ref, path: s.partPath(group, ref)}
+	r.back.uncached = ref.Size >= uncachedFrom
 	if r.stream, err = newStream(r.path, ref.Size); err != nil {
 		return nil, fmt.Errorf("%w: %v: %w", ErrMismatch, ref, err)
 	}
@@ -95,7 +96,7 @@ func (r *Receiver) openPartial() (err error) {
 		return err
 	}
 	r.off, r.start = r.stream.pos, r.stream.pos
-	r.back = writeBack{awaited: r.off, started: r.off}
+	r.back.awaited, r.back.started = r.off, r.off
 	if err := s.room(r.ref.Size, r.ref.Size-r.off); err != nil {
 		return err
 	}

@@ -8,10 +8,16 @@ import "github.com/copycat-replication/copycat/internal/vfs"
 // millisecond or so.
 const writeBackPiece = 1 << 20
 
+// uncachedFrom is the size from which a snapshot that is received does not stay in the page cache.
+// Most are never read: they only let the log go. Gigabytes of them would push out what the program
+// does read, and the kernel takes longer to find new pages than to fill the same few again.
+const uncachedFrom = 64 << 20
+
 // writeBack has a file that grows written to the disk, one piece while the next
 // one is made.
 type writeBack struct {
 	awaited, started int64 // up to where
+	uncached         bool  // what is on the disk leaves the page cache
 }
 
 // grown is called when the file has been written up to end. An error is one of
@@ -28,5 +34,11 @@ func (w *writeBack) grown(f vfs.File, end int64) error {
 	if from == to {
 		return nil
 	}
-	return vfs.AwaitWriteBack(f, from, to-from)
+	if err := vfs.AwaitWriteBack(f, from, to-from); err != nil {
+		return err
+	}
+	if w.uncached {
+		vfs.DropCached(f, to)
+	}
+	return nil
 }

@@ -25,9 +25,18 @@ func AwaitWriteBack(f File, off, n int64) error {
 	return f.SyncData()
 }
 
+// DropCached tells the system that the first n bytes of a file will not be read soon: those that
+// are on the disk may leave the page cache. It is advice, and changes nothing that is read.
+func DropCached(f File, n int64) {
+	if w, ok := f.(writeBacker); ok && n > 0 {
+		w.dropCached(n)
+	}
+}
+
 // writeBacker is a file of a system that has this; done is false if not for
 // this file.
 type writeBacker interface {
 	startWriteBack(off, n int64) (done bool, err error)
 	awaitWriteBack(off, n int64) (done bool, err error)
+	dropCached(n int64)
 }

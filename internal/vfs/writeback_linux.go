@@ -17,6 +17,10 @@ func (f *osFile) awaitWriteBack(off, n int64) (done bool, err error) {
 	return f.syncRange(off, n, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER)
 }
 
+func (f *osFile) dropCached(n int64) {
+	_ = withFD(f.File, func(fd int) error { return unix.Fadvise(fd, 0, n, unix.FADV_DONTNEED) }) // advice that is not taken costs memory alone
+}
+
 func (f *osFile) syncRange(off, n int64, flags int) (done bool, err error) {
 	err = withFD(f.File, func(fd int) error { return unix.SyncFileRange(fd, off, n, flags) })
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.ESPIPE) || errors.Is(err, unix.EINVAL) {
