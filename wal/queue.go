@@ -146,6 +146,13 @@ func (q *queue) close() bool {
 	return !was
 }
 
+// submitted counts the submissions so far.
+func (q *queue) submitted() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.seq
+}
+
 func (q *queue) load() (updates int, bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -46,6 +46,22 @@ func (r *runners) wakeReclaim() {
 	}
 }
 
+// sleep waits for a time, which may be none; false: the goroutines are to end.
+func (r *runners) sleep(d time.Duration) bool {
+	if d > 0 {
+		select {
+		case <-r.done:
+		case <-time.After(d):
+		}
+	}
+	select {
+	case <-r.done:
+		return false
+	default:
+		return true
+	}
+}
+
 // stop ends the goroutines and waits for them.
 func (r *runners) stop() {
 	r.mu.Lock()
@@ -118,15 +134,14 @@ func (l *Log) reclaimLoop() {
 		case <-r.reclaim:
 		}
 		for more := true; more; {
+			var pause time.Duration
 			var err error
-			if more, err = l.Reclaim(); err != nil {
+			if more, pause, err = l.pacedReclaim(); err != nil {
 				l.logger.Warn("wal: reclaim", "error", err)
 				break
 			}
-			select {
-			case <-r.done:
+			if !r.sleep(pause) {
 				return
-			default:
 			}
 		}
 	}

@@ -1,0 +1,69 @@
+package wal
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
+)
+
+// slowCold takes its time for each write.
+type slowCold struct{ ColdStore }
+
+func (c slowCold) Put(records []ColdRecord) error {
+	time.Sleep(20 * time.Millisecond) // virtual
+	return c.ColdStore.Put(records)
+}
+
+// TestColdMovesYieldToCommits: while commits go on, entries move to the cold store slowly, until the
+// segments hold twice what they should; on a disk with little room, at once. Later the rest follows.
+func TestColdMovesYieldToCommits(t *testing.T) {
+	t.Parallel()
+	const segment, should = 16 << 10, 512 << 10
+	for _, c := range []struct {
+		name              string
+		disk, least, most int64
+	}{
+		{"roomy", 1 << 30, should * 3 / 2, 2*should + 6*segment},
+		{"tight", 3 * should, 0, should},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfs.NewMem()
+				disk.SetCapacity(c.disk)
+				log, err := Open(Options{
+					FS: disk, Dir: "/wal", Cold: slowCold{NewMemCold()}, ReserveBytes: 1,
+					SegmentSize: segment, HotBytes: should / 4, RoomyBytes: should * 3 / 4,
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer log.Close()
+				r := &rig{t: t, log: log}
+				g := r.group()
+				log.Start()
+				const last = 2500
+				var peak int64
+				for i := uint64(1); i <= last; i++ {
+					done := make(chan error, 1)
+					r.log.Submit([]Update{{Group: g, Entries: entries(g, i, i, 1, 1000), HardState: hard(1, 1, i)}}, func(err error) { done <- err })
+					if err := <-done; err != nil {
+						t.Fatal(err)
+					}
+					peak = max(peak, r.log.Stats().SegmentBytes)
+					time.Sleep(10 * time.Millisecond)
+				}
+				if peak < c.least || peak > c.most {
+					t.Errorf("the segments held up to %d KiB, want %d to %d", peak>>10, c.least>>10, c.most>>10)
+				}
+				time.Sleep(2 * maxColdPause)
+				if now := r.log.Stats().SegmentBytes; now > should+segment {
+					t.Errorf("without commits they hold %d KiB still", now>>10)
+				}
+				r.check(g, 1, last, 1, 1000)
+			})
+		})
+	}
+}
