@@ -204,7 +204,7 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 			return
 		}
 		attempt = r.Attempt + 1
-	} else if !d.needsSnapshot(g) {
+	} else if !d.needsSnapshot(g) || d.awaitsTransfers(g) {
 		return
 	}
 	if g.now.Sub(d.requestedAt) < changeRetry {

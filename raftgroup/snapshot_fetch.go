@@ -225,7 +225,7 @@ func (m *movingReader) Read(p []byte) (int, error) {
 
 // HandleStream serves a snapshot's file to another node. If it turns out to be damaged
 // here, this node gets it again too.
-func (h *Host) HandleStream(ctx context.Context, _ id.Node, request []byte, w io.Writer) (err error) {
+func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w io.Writer) (err error) {
 	var req grouppb.FetchRequest
 	g, err := h.replicaAsked(request, &req)
 	if err != nil {
@@ -246,6 +246,7 @@ func (h *Host) HandleStream(ctx context.Context, _ id.Node, request []byte, w io
 		return err
 	}
 	defer in.Close()
+	defer g.files.beginTransfer(transfer{ref, to})()
 	if _, err := io.Copy(&pacedWriter{ctx, h, w}, in); err != nil {
 		return fmt.Errorf("group %s: serve snapshot %d: %w", g.key, ref.Index, err)
 	}

@@ -27,9 +27,10 @@ type snapshotFiles struct {
 
 	ended bool // nothing is removed any more; guarded by disk
 
-	mu     sync.Mutex          // guards what follows, and is held over no I/O
-	named  [2]SnapshotRef      // held and previous
-	pinned map[SnapshotRef]int // being fetched, or made and not announced: how many want it
+	mu      sync.Mutex          // guards what follows, and is held over no I/O
+	named   [2]SnapshotRef      // held and previous
+	pinned  map[SnapshotRef]int // being fetched, or made and not announced: how many want it
+	sending map[transfer]int    // how many are under way
 }
 
 // pin keeps a file that no frame names yet; unpin lets it go.
