@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -8,7 +9,10 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // Machine is what a figure depends on beside the code.
@@ -27,7 +31,7 @@ type Machine struct {
 	SyncP50 float64 `json:"fdatasync_p50_us"`
 	SyncMax float64 `json:"fdatasync_max_us"`
 	// DiskRate is what the disk takes of three files side by side, in blocks of
-	// 256 KiB, each followed by an fdatasync, in bytes a second: the ceiling of
+	// 256 KiB, each of them synced, in bytes a second: the ceiling of
 	// three logs' throughput.
 	DiskRate float64 `json:"disk_bytes_per_second,omitempty"`
 }
@@ -37,7 +41,7 @@ const (
 	syncBytes = 4096
 
 	rateFiles    = 3
-	rateFileSize = 64 << 20
+	rateFileSize = 16 << 20
 	rateBlock    = 256 << 10
 	rateFor      = 500 * time.Millisecond
 )
@@ -61,54 +65,51 @@ func ReadMachine(dir string) (Machine, error) {
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
-// measureRate writes as three logs do that have more than enough to write.
-func measureRate(dir string) (float64, error) {
-	var (
-		wg      sync.WaitGroup
-		errs    [rateFiles]error
-		written [rateFiles]int64
-		took    [rateFiles]time.Duration
-	)
-	for i := range rateFiles {
-		wg.Go(func() {
-			written[i], took[i], errs[i] = writeFor(filepath.Join(dir, fmt.Sprintf("rate%d.probe", i)), rateFor)
-		})
+// measureRate writes as three logs do at their best: past the page cache, into blocks that were
+// written before. Through the cache, into new blocks, a disk takes half as much, which is no ceiling.
+func measureRate(dir string) (rate float64, err error) {
+	var files [rateFiles]vfs.File
+	for i := range files {
+		name := filepath.ToSlash(filepath.Join(dir, fmt.Sprintf("rate%d.probe", i)))
+		if files[i], err = (vfs.OS{}).Create(name); err != nil {
+			return 0, fmt.Errorf("measure the disk's rate: %w", err)
+		}
+		defer func() { err = errors.Join(err, files[i].Close(), os.Remove(name)) }()
+		vfs.WriteDirectly(files[i])
 	}
-	wg.Wait()
-	rate := 0.0
-	for i := range rateFiles {
-		rate += float64(written[i]) / took[i].Seconds()
-	}
-	if err := errors.Join(errs[:]...); err != nil {
-		return 0, fmt.Errorf("measure the disk's rate: %w", err)
+	for _, span := range []time.Duration{0, rateFor} { // the first pass gives the files their blocks
+		var (
+			wg      sync.WaitGroup
+			errs    [rateFiles]error
+			written atomic.Int64
+		)
+		began := time.Now()
+		for i, f := range files {
+			wg.Go(func() { errs[i] = writeUntil(f, began.Add(span), &written) })
+		}
+		wg.Wait()
+		if err := errors.Join(errs[:]...); err != nil {
+			return 0, fmt.Errorf("measure the disk's rate: %w", err)
+		}
+		rate = float64(written.Load()) / time.Since(began).Seconds()
 	}
 	return rate, nil
 }
 
-// writeFor writes into a new file, round and round, for some time.
-func writeFor(name string, span time.Duration) (written int64, took time.Duration, err error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return 0, 0, err
-	}
-	defer func() { err = errors.Join(err, f.Close(), os.Remove(name)) }()
-	if err := preallocate(f, rateFileSize); err != nil {
-		return 0, 0, err
-	}
-	block := make([]byte, rateBlock)
-	began := time.Now()
-	for took < span {
+// writeUntil writes a file round and round, once at least, and counts the bytes.
+func writeUntil(f vfs.File, end time.Time, written *atomic.Int64) error {
+	block := bytes.Repeat([]byte{1}, rateBlock)
+	for at := int64(0); at < rateFileSize || time.Now().Before(end); at += rateBlock {
 		block[0]++
-		if _, err := f.WriteAt(block, written%rateFileSize); err != nil {
-			return 0, 0, err
+		if _, err := f.WriteAt(block, at%rateFileSize); err != nil {
+			return err
 		}
-		if err := syncData(f); err != nil {
-			return 0, 0, err
+		if err := f.SyncData(); err != nil {
+			return err
 		}
-		written += rateBlock
-		took = time.Since(began)
+		written.Add(rateBlock)
 	}
-	return written, took, nil
+	return nil
 }
 
 // measureSyncs writes into a file that has its size already, as a log does

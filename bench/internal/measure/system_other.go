@@ -21,5 +21,3 @@ func Allocated(info fs.FileInfo) int64 { return info.Size() }
 func readMachine(*Machine, string) {}
 
 func syncData(f *os.File) error { return f.Sync() }
-
-func preallocate(f *os.File, n int64) error { return f.Truncate(n) }
