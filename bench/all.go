@@ -18,7 +18,7 @@ import (
 const allUsage = `bench all measures all that docs/performance.md shows, one part after the other,
 and writes it there: CopyCat beside its peers, and by itself while its leader's
 process is killed and across data centers. That takes an hour and a half on two
-processors, 20 GB of disk and 4 GB of memory, and a machine that does nothing else.
+processors, 70 GB of free disk and 10 GB of memory, and a machine that does nothing else.
 What fails is told at the end of its part, and does not keep the rest from being
 measured; what was finished stays if you interrupt it.
 `
@@ -36,16 +36,16 @@ var (
 		"compare -scenario lan -rounds 5 -seconds 1.5 -warmup 5",
 		"compare -scenario memory -rounds 3 -seconds 1.5 -warmup 5",
 		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds 1 -seconds 1.5 -warmup 3",
-		"compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1 -seconds 2 -warmup 3",
+		"compare -scenario groups -systems copycat,etcd -rounds 1 -seconds 6 -warmup 3",
 		"compare -scenario rate -systems copycat,etcd -rounds 2 -seconds 2 -warmup 2",
-		"compare -scenario idle -systems copycat,etcd -rounds 1 -seconds 5 -warmup 6",
+		"compare -scenario idle -systems copycat,etcd -rounds 1 -seconds 5 -warmup 10",
 		"compare -scenario subscribers -rounds 1 -seconds 1.5 -warmup 1",
 		"failover -runs 5",
 		"compare -scenario failover -rounds 2",
 		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds 1",
 		"compare -scenario backpressure -systems copycat -rounds 1 -seconds 3 -warmup 6",
 		"wan -runs 2 -seconds 5 -warmup 3",
-		"compare -scenario soak -rounds 1",
+		"compare -scenario soak -rounds 1 -seconds 180",
 	}
 	thoroughParts = []string{
 		"compare -scenario all -rounds 5",

@@ -62,7 +62,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	names := f.String("scenario", "lan", "`names` of scenarios, with commas; all: every one but soak")
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
 	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds; with fewer than five say so where you show the figures")
-	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: 5, or what the scenario needs; most cases of backpressure always take 60")
+	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: 5, or what the scenario needs; most cases of backpressure have their own")
 	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 2, or what the scenario needs")
 	f.StringVar(&o.match, "match", "", "only cases whose name contains this `text`, or one of several with | between them; a document then has those alone")
 	f.Float64Var(&o.most, "most", 0, "only cases of up to this `number` of structures, subscribers or proposals, where that is what differs; 0: all")

@@ -50,7 +50,7 @@ func scenarios() []scenario {
 		{name: "lan", about: "Three nodes in one process, loopback TCP, every commit fsynced by a majority; all three nodes subscribe and apply.", cases: lan},
 		{name: "memory", about: "One structure, 128 B, with files in memory (/dev/shm, on Linux), where a sync takes no time: what the software itself takes.", cases: memory, dir: memoryDir},
 		{name: "curve", about: "Throughput against latency: one structure, 128 B, from 1 to 16,384 outstanding proposals.", cases: curve},
-		{name: "groups", about: "From one to many structures, at the same load of 4,096 outstanding proposals of 128 B in total. etcd has one group for all of them: a structure is a range of keys there.", cases: groups},
+		{name: "groups", about: "From one to many structures, at the same load of 4,096 outstanding proposals of 128 B in total; with 10,000 structures, one for each. etcd has one group for all of them: a structure is a range of keys there.", cases: groups},
 		{name: "rate", about: "From one to many structures, at the same number of operations a second in total, spread evenly; latency counts from when each was due.", cases: rate},
 		{name: "idle", about: "Structures that nothing is proposed to, on three nodes in one process: processor time of all three together, resident memory for each replica, creation, and reopening after all nodes were closed. Woken: the median latency of one proposal to an idle structure, of 100 at most; awake: of the next one to it.", cases: idle, warmup: idleWarmup},
 		{name: "subscribers", about: "One structure with more and more subscribers, spread over three nodes; 128 B, 256 outstanding.", cases: subscribers},
@@ -218,12 +218,15 @@ func backpressure(o *options) []preset {
 		return append(append(flags[:len(flags):len(flags)], "-beside", what), more...)
 	}
 	const long = 60 // a snapshot of 1 GiB is written for 16 s, and sent after that
+	// Only with the third one is the log behind them as long as it gets, and moves to the cold store.
+	const threeSnapshots = 130
 	return []preset{
 		{name: "128 B, 4,096 outstanding", flags: outstanding(4096), only: []string{copycat}},
 		{name: "128 B, as many as the window takes, for a minute", flags: outstanding(1 << 20), only: []string{copycat}, seconds: long},
 		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: long},
 		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: long},
-		{name: "the same beside a structure with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: long},
+		{name: "the same beside a structure that writes 50 MB a second", flags: beside("snapshots", "-beside-bytes", "1024"), only: []string{copycat}, seconds: long / 4},
+		{name: "the same beside a structure that writes 50 MB a second, with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: threeSnapshots},
 	}
 }
 
