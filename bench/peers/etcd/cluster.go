@@ -27,6 +27,8 @@ const (
 	// refused is the pause after a Put that failed: without a leader all of
 	// them do, at once.
 	refused = time.Millisecond
+	// maxPuts at a time: etcd refuses all while more than 5,000 entries are committed and not applied.
+	maxPuts = 4096
 	// keyBytes of each key: structure and node, so that a structure is a range.
 	keyBytes = 5
 )
@@ -39,7 +41,8 @@ func keyOf(structure, node int) string {
 type cluster struct {
 	load     *load.Load
 	members  []*member
-	lanes    []*lane // structure*nodes + node
+	lanes    []*lane       // structure*nodes + node
+	puts     chan struct{} // one for each Put under way
 	ctx      context.Context
 	cancel   context.CancelFunc
 	watching sync.WaitGroup
@@ -77,7 +80,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	p := l.Plan()
-	c := &cluster{load: l, members: make([]*member, p.Nodes), latest: make([]atomic.Int64, p.Structures)}
+	c := &cluster{load: l, puts: make(chan struct{}, maxPuts), members: make([]*member, p.Nodes), latest: make([]atomic.Int64, p.Structures)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -284,7 +287,9 @@ func (c *cluster) startLane(ln *lane, node, structure int) {
 }
 
 func (c *cluster) put(client *clientv3.Client, consumer *load.Consumer, key string, payload []byte) {
+	c.puts <- struct{}{} // Close ends those that are under way
 	_, err := client.Put(c.ctx, key, string(payload))
+	<-c.puts
 	if err == nil {
 		consumer.Settled(payload)
 		return

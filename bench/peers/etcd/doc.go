@@ -21,5 +21,6 @@
 //
 // etcd has no asynchronous Put: as many goroutines as are outstanding call it,
 // and their order is not kept. The harness checks that nothing is lost and
-// nothing repeated, but not the order.
+// nothing repeated, but not the order. Beyond 4,096 Puts at a time the others wait,
+// which counts as latency: etcd would refuse them.
 package main
