@@ -29,8 +29,11 @@ const (
 	// starting bounds how many streams are created at the same time.
 	starting   = 8
 	maxPayload = 32 << 20
-	maxStore   = 1 << 40 // the disk is the limit
-	replicas   = 3
+	// routesToEach other server: the pool, and one for the system's account. JetStream is current
+	// as soon as that one stands, while publications take another.
+	routesToEach = server.DEFAULT_ROUTE_POOL_SIZE + 1
+	maxStore     = 1 << 40 // the disk is the limit
+	replicas     = 3
 	// maxPending is how many publications may wait for their acknowledgement: no bound, since
 	// the proposer has a window of its own, which also counts deliveries.
 	maxPending = 1 << 30
@@ -122,7 +125,7 @@ func (c *cluster) startServers(ctx context.Context, dir string) error {
 	return c.await(ctx, func() bool {
 		leads := p.Nodes == 1
 		for _, srv := range c.servers {
-			if !srv.ReadyForConnections(look) || (p.Nodes > 1 && !srv.JetStreamIsCurrent()) {
+			if !srv.ReadyForConnections(look) || srv.NumRoutes() < routesToEach*(p.Nodes-1) || (p.Nodes > 1 && !srv.JetStreamIsCurrent()) {
 				return false
 			}
 			leads = leads || (srv.JetStreamIsLeader() && len(srv.JetStreamClusterPeers()) == p.Nodes)
@@ -232,7 +235,15 @@ func (c *cluster) createStream(ctx context.Context, structure int) error {
 		c.consume = append(c.consume, consuming)
 		c.mu.Unlock()
 	}
-	return c.await(ctx, func() bool { _, err := c.Leader(structure); return err == nil })
+	return c.await(ctx, func() bool {
+		for _, srv := range c.servers { // each must know where publications go
+			if !srv.GlobalAccount().SubscriptionInterest(name) {
+				return false
+			}
+		}
+		_, err := c.Leader(structure)
+		return err == nil
+	})
 }
 
 // patiently asks again until there is an answer: after a restart the servers
