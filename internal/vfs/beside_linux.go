@@ -24,11 +24,11 @@ type kernelIO struct {
 	ended   *os.File // the eventfd, on the poller
 	request ioRequest
 	word    [8]byte
-	memory  []byte // what the kernel reads from
+	memory  []byte // what the kernel reads from, or writes to
 }
 
 // maxKernelIO is how much of it the process may have: as much as there are logs in
-// it, mostly one.
+// it, mostly one, and uncached reads under way.
 const maxKernelIO = 16
 
 // kernelIOs are those that nobody uses. They are kept for as long as the
@@ -54,10 +54,20 @@ func writeBeside(f *os.File, p []byte, off int64) (done bool, n int, err error) 
 	return beside(f, durableWrite(p, off), p)
 }
 
+// readBeside reads into p from f, which goes past the page cache: nothing, if that cannot be done.
+func readBeside(f *os.File, p []byte, off int64) (n int, err error) {
+	_, n, err = beside(f, transfer(requestRead, 0, p, off), p)
+	return n, err
+}
+
 // durableWrite is the request to write p, and to sync what was written.
 func durableWrite(p []byte, off int64) ioRequest {
+	return transfer(requestWrite, unix.RWF_DSYNC, p, off)
+}
+
+func transfer(opcode uint16, how int32, p []byte, off int64) ioRequest {
 	return ioRequest{
-		opcode: requestWrite, how: unix.RWF_DSYNC,
+		opcode: opcode, how: how,
 		buffer: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(p)))), length: uint64(len(p)), offset: off,
 	}
 }
@@ -79,7 +89,7 @@ func beside(f *os.File, r ioRequest, memory []byte) (done bool, n int, err error
 		kernelIOs.mu.Lock()
 		kernelIOs.lost = append(kernelIOs.lost, k)
 		kernelIOs.mu.Unlock()
-		return true, 0, err
+		return true, 0, fmt.Errorf("%w: %w", errUnderWay, err)
 	}
 	giveKernelIO(k)
 	return true, max(0, int(result.value)), result.err()
@@ -132,6 +142,7 @@ type ioRequest struct {
 }
 
 const (
+	requestRead      = 0 // IOCB_CMD_PREAD
 	requestWrite     = 1 // IOCB_CMD_PWRITE
 	requestFdatasync = 3 // IOCB_CMD_FDSYNC, since Linux 4.18
 	requestTellsFD   = 1 // IOCB_FLAG_RESFD

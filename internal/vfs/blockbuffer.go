@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"errors"
 	"sync"
 	"unsafe"
 )
@@ -19,8 +20,8 @@ type blockBuffer struct {
 const (
 	// hugeFrom is the size from which a write is worth a huge page, which is resident as a whole.
 	hugeFrom = 4 * DirectBlock
-	// maxHugeBuffers bounds those of the process. It makes as many as it has writes under way at
-	// a time: one for each log.
+	// maxHugeBuffers bounds those of the process. It makes as many as are in use at
+	// a time: two for each log at most, and one for each uncached read.
 	maxHugeBuffers = 8
 )
 
@@ -73,7 +74,17 @@ func takeHugeBuffer() *blockBuffer {
 	return &blockBuffer{bytes: bytes, huge: true}
 }
 
-// release gives back a buffer that the kernel does not read from any more.
+// errUnderWay says that nobody knows whether the kernel is through with a request, and with its memory.
+var errUnderWay = errors.New("request may be under way still")
+
+// releaseAfter gives back the buffer of a request that has come to err, unless the kernel may still use it.
+func (b *blockBuffer) releaseAfter(err error) {
+	if !errors.Is(err, errUnderWay) {
+		b.release()
+	}
+}
+
+// release gives back a buffer that the kernel does not use any more.
 func (b *blockBuffer) release() {
 	if !b.huge {
 		heapBuffers.Put(b)

@@ -29,5 +29,5 @@ func (f *osFile) endDirectWrites() error {
 		return nil
 	}
 	f.direct = nil
-	return wrapOS(d.file.Close())
+	return wrapOS(d.close())
 }

@@ -17,11 +17,15 @@ type appended struct {
 	file File
 	at   int64
 	want []byte
+	room int // that is staged for the next write; 0: none
 }
 
 func (a *appended) append(p []byte) {
 	a.t.Helper()
 	whole := append(p[:len(p):len(p)], make([]byte, -(a.at+int64(len(p)))&(DirectBlock-1))...)
+	if a.room > 0 {
+		whole = append(Stage(a.file, a.at, a.room), whole...)
+	}
 	n, err := a.file.WriteAt(whole, a.at)
 	if err != nil || n != len(whole) {
 		a.t.Fatalf("%d of %d bytes at %d: %v", n, len(whole), a.at, err)
@@ -84,6 +88,8 @@ func TestWriteDirectly(t *testing.T) {
 			for i := range p {
 				p[i] = byte(random.Uint32())
 			}
+			a.room = []int{0, n / 4, n + DirectBlock, 2 * directMost}[random.IntN(4)]
+			SetBusy(f, random.IntN(2) == 0)
 			a.append(p)
 			if random.IntN(30) == 0 { // by no rule
 				off := random.Int64N(size - 100)
@@ -183,6 +189,35 @@ func TestSyncsOfAFileWrittenDirectly(t *testing.T) {
 	}
 	syncs.Wait()
 	must(t, f.Close())
+}
+
+// What was staged is written from where it is, and a small write of a busy file leaves nothing to a sync.
+func TestStagedAndBusyWrites(t *testing.T) {
+	// Not parallel: other tests use up the kernel's asynchronous I/O.
+	f, err := OS{}.Create(filepath.Join(t.TempDir(), "f"))
+	must(t, err)
+	defer f.Close()
+	WriteDirectly(f)
+	o := f.(*osFile)
+	if done, _ := syncBeside(o.File); o.direct == nil || !done {
+		t.Skip("not on this system, or file system")
+	}
+	a := &appended{t: t, file: f, want: make([]byte, DirectBlock)}
+	SetBusy(f, true)
+	a.append([]byte("first"))
+	if n := o.written.Load(); n != 0 {
+		t.Errorf("busy: %d bytes wait for a sync", n)
+	}
+	SetBusy(f, false)
+	a.room = DirectBlock
+	clear(Stage(f, 0, DirectBlock)[:DirectBlock]) // it may be the buffer of the first write
+	a.append([]byte("second"))
+	if o.written.Load() == 0 {
+		t.Error("not busy: nothing waits for a sync")
+	}
+	if !bytes.HasPrefix(o.direct.staged.bytes, a.want) {
+		t.Error("the block was put together elsewhere")
+	}
 }
 
 // A size that has changed is synced too.

@@ -180,7 +180,7 @@ func (f *osFile) Preallocate(n int64) error {
 func (f *osFile) Close() error {
 	err := f.File.Close()
 	if f.direct != nil {
-		err = errors.Join(err, f.direct.file.Close())
+		err = errors.Join(err, f.direct.close())
 	}
 	return err
 }
