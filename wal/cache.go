@@ -4,20 +4,23 @@ import "go.etcd.io/raft/v3/raftpb"
 
 // entryCache holds the newest entries of one group, without gaps, up to its
 // last index. It is empty or ends where the log ends.
-type entryCache struct{ entries []*raftpb.Entry }
+type entryCache struct {
+	entries []*raftpb.Entry
+	from    uint64 // index of entries[0], which has long left the processor's cache
+}
 
 func (c *entryCache) first() uint64 {
 	if len(c.entries) == 0 {
 		return 0
 	}
-	return c.entries[0].GetIndex()
+	return c.from
 }
 
 func (c *entryCache) last() uint64 {
 	if len(c.entries) == 0 {
 		return 0
 	}
-	return c.entries[len(c.entries)-1].GetIndex()
+	return c.from + uint64(len(c.entries)) - 1
 }
 
 // maxCachedUpdates bounds the cache in number, too. The garbage collector looks at each entry
@@ -27,12 +30,15 @@ const maxCachedUpdates = 16 << 10
 
 // cacheItem is one update's entries in the order of arrival over all groups.
 type cacheItem struct {
-	group *group
-	upto  uint64
+	group  *group
+	upto   uint64
+	before int64 // Log.cachedEver when it came
 }
 
 // cacheLocked takes in the entries of an update and evicts the oldest
-// updates of all groups until the bound holds again.
+// updates of all groups until the bound holds again. What came after an update counts against
+// it even if that has been dropped since: they may have come in one frame of the network, whose
+// memory the update still holds.
 func (l *Log) cacheLocked(g *group, c *change) {
 	c0 := &g.cache
 	for len(c0.entries) > 0 && c0.last() >= c.first {
@@ -48,13 +54,20 @@ func (l *Log) cacheLocked(g *group, c *change) {
 	if len(c0.entries) > 0 && c0.last()+1 != c.first {
 		l.dropCacheLocked(g, c.first)
 	}
-	for _, e := range c.entries {
-		l.cacheBytes += int64(entrySize(e))
+	if len(c0.entries) == 0 {
+		c0.from = c.first
 	}
 	c0.entries = append(c0.entries, c.entries...)
-	l.cacheQueue = append(l.cacheQueue, cacheItem{g, c0.last()})
-	for l.cacheHead < len(l.cacheQueue) && (l.cacheBytes > l.opts.CacheBytes || len(l.cacheQueue)-l.cacheHead > maxCachedUpdates) {
+	l.cacheQueue = append(l.cacheQueue, cacheItem{g, c0.last(), l.cachedEver})
+	for _, e := range c.entries {
+		l.cacheBytes += int64(entrySize(e))
+		l.cachedEver += int64(entrySize(e))
+	}
+	for l.cacheHead < len(l.cacheQueue) {
 		item := l.cacheQueue[l.cacheHead]
+		if l.cachedEver-item.before <= l.opts.CacheBytes && len(l.cacheQueue)-l.cacheHead <= maxCachedUpdates {
+			break
+		}
 		l.cacheQueue[l.cacheHead] = cacheItem{}
 		l.cacheHead++
 		l.dropCacheLocked(item.group, item.upto+1)
@@ -80,9 +93,10 @@ func (l *Log) DropCache(number uint64) {
 func (l *Log) dropCacheLocked(g *group, first uint64) {
 	c := &g.cache
 	n := 0
-	for n < len(c.entries) && c.entries[n].GetIndex() < first {
+	for n < len(c.entries) && c.from < first {
 		l.cacheBytes -= int64(entrySize(c.entries[n]))
 		c.entries[n] = nil
+		c.from++
 		n++
 	}
 	if c.entries = c.entries[n:]; len(c.entries) == 0 {

@@ -72,3 +72,21 @@ func TestRest(t *testing.T) {
 		t.Errorf("the cache begins at %d, want 4", first)
 	}
 }
+
+// An entry does not outstay what came with it and was dropped early, whose memory it may hold.
+func TestCacheIsBoundedInAge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *Options) { o.CacheBytes = 8 << 10 })
+	slow, fast := r.group(), r.group()
+	r.must(Update{Group: slow, Entries: entries(slow, 1, 1, 1, 10)})
+	for i := uint64(1); i <= 8; i++ {
+		if r.log.groups[slow].cache.first() != 1 {
+			t.Fatalf("evicted after %d KiB", i-1)
+		}
+		r.must(Update{Group: fast, Entries: entries(fast, i, i, 1, 1<<10)})
+		r.log.DropCache(fast)
+	}
+	if n := r.log.Stats().CacheBytes; n != 0 {
+		t.Errorf("%d bytes are cached still", n)
+	}
+}

@@ -18,18 +18,20 @@ type writer struct {
 	chain    uint32
 	unsealed bool // the last batch is not a seal
 
+	load load
+
 	// What head and seals need to know.
 	nextNumber uint64 // of the next segment
 	lastEnd    int64  // of the segment before, if active is nil
 	spares     []spare
-	madeBefore uint64 // segments, when spares were trimmed last
-	sinceTable int64  // bytes written since the last table
+	sinceTable int64 // bytes written since the last table
 
 	// The free space is looked at when look is set, or so much was written.
 	look      bool
 	sinceLook uint64
 
-	buf     []byte
+	buf     []byte // staged by the active segment's file, or else in heap
+	heap    []byte
 	frames  uint32
 	changes []change
 	places  []place // of the entries of all changes
@@ -73,6 +75,7 @@ func (l *Log) flushLocked() (int, error) {
 	w := &l.writer
 	w.taken, _ = l.queue.collect(w.taken[:0], int(l.opts.GroupQuota), l.opts.batchLimit())
 	n := len(w.taken)
+	w.load.note(w.taken)
 	if n == 0 {
 		l.mu.RLock()
 		defer l.mu.RUnlock()
@@ -144,6 +147,7 @@ func (l *Log) flushTaken() error {
 	if w.frames == 0 && !l.shortOfNumbers() {
 		return nil
 	}
+	vfs.SetBusy(w.active.file, w.load.isBusy())
 	return l.writeLocked(0)
 }
 
@@ -157,7 +161,12 @@ func (l *Log) beginLocked(size int) error {
 			return err
 		}
 	}
-	w.buf = append(w.buf[:0], make([]byte, batchHeaderSize)...)
+	room := int(need) + vfs.DirectBlock // see padded
+	if w.buf = vfs.Stage(w.active.file, w.active.end, room); w.buf == nil {
+		w.heap = slices.Grow(w.heap, room)
+		w.buf = w.heap
+	}
+	w.buf = append(w.buf, make([]byte, batchHeaderSize)...)
 	w.frames, w.ceiling = 0, 0
 	clear(w.changes)
 	w.changes, w.places = w.changes[:0], w.places[:0]
@@ -234,8 +243,8 @@ func (l *Log) writeLocked(flags uint32) error {
 	l.count.frames.Add(uint64(w.frames))
 	l.count.bytes.Add(uint64(len(w.buf)))
 	err := l.publish()
-	if cap(w.buf) > 4*maxBatchBytes {
-		w.buf = nil
+	if cap(w.heap) > 4*maxBatchBytes {
+		w.buf, w.heap = nil, nil
 	}
 	return err
 }

@@ -43,6 +43,7 @@ type Log struct {
 	order      []*segment // by number; the last one is the active one, if there is any
 	trash      []coldRange
 	cacheBytes int64
+	cachedEver int64 // bytes that the cache has taken in
 	cacheQueue []cacheItem
 	cacheHead  int
 	failure    error  // wraps ErrFailed; never cleared
@@ -368,7 +369,7 @@ func (l *Log) Close() error {
 	for _, s := range order {
 		errs = append(errs, s.release())
 	}
-	l.dropSpares(0)
+	l.dropSpares()
 	errs = append(errs, l.closeCold(), l.lock.Close())
 	return errors.Join(errs...)
 }

@@ -13,20 +13,23 @@ const (
 	coldPauseFactor = 30
 	// maxColdPause bounds the pause: segments that nobody needs any more wait for its end, too.
 	maxColdPause = 2 * time.Second
+	// youngFor is how long the entries of a segment do not move at all, within that bound. What a log
+	// of gigabytes holds for so short a time waits for a large snapshot: with one of 1 GB, two
+	// rounds of making and sending it, of 50 s each.
+	youngFor = 3 * time.Minute
 )
 
 // pacedReclaim is Reclaim, and says how long to wait before the next step.
 func (l *Log) pacedReclaim() (more bool, pause time.Duration, err error) {
 	began, moved, submitted := time.Now(), l.count.coldMoved.Load(), l.queue.submitted()
-	more, err = l.Reclaim()
+	more, err = l.reclaim(true)
 	if l.count.coldMoved.Load() > moved && l.queue.submitted() > submitted && l.mayFallBehind() {
 		pause = min(coldPauseFactor*time.Since(began), maxColdPause)
 	}
 	return more, pause, err
 }
 
-// mayFallBehind reports whether the segments may grow further: to twice what they hold on a roomy
-// disk, as long as four times their size is free, and the index of their entries is small.
+// mayFallBehind reports whether the segments may grow further. The index of their entries must stay small.
 func (l *Log) mayFallBehind() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -36,6 +39,14 @@ func (l *Log) mayFallBehind() bool {
 		size += s.size
 		entries += s.live
 	}
-	return l.opts.RoomyBytes > 0 && !l.low && entries <= roomyEntries &&
-		size < 2*(l.opts.HotBytes+l.opts.RoomyBytes) && uint64(size) < l.free/4
+	return !l.low && entries <= roomyEntries && size < l.peakBytesLocked()
+}
+
+// peakBytesLocked is what the log's files may take for a while: twice what the segments hold on a
+// roomy disk, as long as four times as much is free.
+func (l *Log) peakBytesLocked() int64 {
+	if l.opts.RoomyBytes <= 0 {
+		return 0
+	}
+	return min(2*(l.opts.HotBytes+l.opts.RoomyBytes), int64(l.free/4))
 }

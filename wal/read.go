@@ -1,9 +1,12 @@
 package wal
 
 import (
+	"io"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 const (
@@ -66,6 +69,16 @@ func (g *group) outside(index uint64) error {
 // readable. The entries and their data are shared with the cache and must
 // not be changed; the slice is the caller's. It may read a disk.
 func (l *Log) Entries(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	return l.entries(number, lo, hi, maxBytes, false)
+}
+
+// EntriesOnce is Entries for bulk that nobody else is likely to read: it leaves the system's page
+// cache alone where it can, which is slower for the caller and disturbs commits less.
+func (l *Log) EntriesOnce(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	return l.entries(number, lo, hi, maxBytes, true)
+}
+
+func (l *Log) entries(number, lo, hi, maxBytes uint64, once bool) ([]*raftpb.Entry, error) {
 	p, err := l.plan(number, lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
@@ -78,7 +91,7 @@ func (l *Log) Entries(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) 
 	if len(p.places) == 0 {
 		return p.cached, nil
 	}
-	entries, err := l.readHot(number, &p)
+	entries, err := l.readHot(number, &p, once)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +198,7 @@ func placeSize(p place) int {
 
 // readHot reads the planned places: neighbours in one read, the data of all
 // of them into one slab, by way of a scratch buffer if something lies between them.
-func (l *Log) readHot(number uint64, p *readPlan) ([]*raftpb.Entry, error) {
+func (l *Log) readHot(number uint64, p *readPlan, once bool) ([]*raftpb.Entry, error) {
 	total := 0
 	for _, pl := range p.places {
 		total += int(pl.size)
@@ -204,7 +217,11 @@ func (l *Log) readHot(number uint64, p *readPlan) ([]*raftpb.Entry, error) {
 		if !direct {
 			b = (*scratch)[:end-from]
 		}
-		if _, err := p.segments[i].file.ReadAt(b, from); err != nil && n > 1 {
+		var file io.ReaderAt = p.segments[i].file
+		if once {
+			file = vfs.Uncached(p.segments[i].file)
+		}
+		if _, err := file.ReadAt(b, from); err != nil && n > 1 {
 			p.apart = true // to learn which of them it is
 			continue
 		} else if err != nil {

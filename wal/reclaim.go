@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"time"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 
 // Reclaim does one bounded step towards freeing the oldest segment, if one is
 // due: it removes the segment if nothing in it is needed (its file may be kept for a new
-// segment, as long as all of them stay within what hotBytesLocked allows), or else moves some
+// segment: see wantsSpare), or else moves some
 // of what is: committed entries to the cold store, the rest to the newest
 // segment. More says that another step is worth while. It may run beside
 // Flush; calls for it wait for each other. Errors: ErrFailed, ErrClosed,
@@ -41,7 +42,10 @@ const (
 //
 // Order: cold store synced, then the manifest frame synced, then a batch
 // behind it, then the segment removed, oldest first, then the directory synced.
-func (l *Log) Reclaim() (more bool, err error) {
+func (l *Log) Reclaim() (more bool, err error) { return l.reclaim(false) }
+
+// reclaim is Reclaim; a patient one leaves young segments alone while there is room: see youngFor.
+func (l *Log) reclaim(patient bool) (more bool, err error) {
 	l.reclaimMu.Lock()
 	defer l.reclaimMu.Unlock()
 	l.yieldSpares()
@@ -68,7 +72,7 @@ func (l *Log) Reclaim() (more bool, err error) {
 		return false, full
 	}
 	due, hot, pressing := l.due(victim)
-	if !due {
+	if !due || !hot && patient && time.Since(victim.begun) < youngFor && l.mayFallBehind() {
 		return false, nil
 	}
 	err = l.empty(victim, hot, full)

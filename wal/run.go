@@ -14,8 +14,9 @@ const idleSeal = 50 * time.Millisecond
 const spaceEvery = 20 * time.Millisecond
 
 // runners are the goroutines that Start starts: the committer, which flushes
-// when something is queued and seals when it is idle, and the reclaimer,
-// which frees segments beside it, so that a slow cold store delays no commit.
+// when something is queued and seals when it is idle; the reclaimer,
+// which frees segments beside it, so that a slow cold store delays no commit;
+// and one that removes spares which are not needed.
 type runners struct {
 	mu      sync.Mutex
 	started bool
@@ -85,6 +86,7 @@ func (l *Log) Start() {
 	r.started = true
 	r.wg.Go(l.commitLoop)
 	r.wg.Go(l.reclaimLoop)
+	r.wg.Go(l.trimLoop)
 }
 
 func (l *Log) commitLoop() {
@@ -122,15 +124,14 @@ func (l *Log) commitLoop() {
 
 func (l *Log) reclaimLoop() {
 	r := &l.run
-	trim := time.NewTicker(spareTime)
-	defer trim.Stop()
+	look := time.NewTicker(spareTime)
+	defer look.Stop()
 	for {
 		select {
 		case <-r.done:
 			return
-		case <-trim.C:
+		case <-look.C: // see what was compacted meanwhile
 			l.checkSpace() // others may have filled the disk
-			l.trimSpares() // and see what was compacted meanwhile
 		case <-r.reclaim:
 		}
 		for more := true; more; {

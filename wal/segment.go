@@ -16,6 +16,7 @@ type segment struct {
 	size   int64 // of the file
 	end    int64 // where its batches end
 	seed   uint32
+	begun  time.Time // zero: by an earlier process
 
 	// damaged says that not all that was durable in it can be read. Such a file
 	// is kept under another name when its turn to go comes. Log.mu, since Open.
@@ -62,7 +63,7 @@ func createSegment(fs vfs.FS, dir string, head *segmentHead, size int64) (*segme
 func beginSegment(fs vfs.FS, dir string, head *segmentHead, f vfs.File, temporary string, size int64) (*segment, error) {
 	content := head.encode()
 	s := &segment{number: head.number, name: segmentName(head.number), size: size, end: int64(align(len(content)))}
-	s.seed = segmentSeed(head.identity, head.number)
+	s.seed, s.begun = segmentSeed(head.identity, head.number), time.Now()
 	final := path.Join(dir, s.name)
 	if over := len(content) % vfs.DirectBlock; over > 0 { // see padded
 		content = append(content, zeros[:min(int64(vfs.DirectBlock-over), size-int64(len(content)))]...)

@@ -16,6 +16,10 @@ const spareSuffix = ".spare" + temporarySuffix
 // minute has not needed is not missed.
 const spareTime = time.Minute
 
+// trimPause is the pause between the removals of two spares. Where the file system tells the disk
+// of freed blocks at once (mount -o discard), each keeps it from all commits for some 40 ms.
+const trimPause = time.Second
+
 // A spare is a segment that was freed, and whose file is kept for a new one. The
 // blocks of a file that was written before are overwritten where they are, while
 // those that fallocate has reserved are marked as not written yet, so that each sync
@@ -32,16 +36,15 @@ type spare struct {
 
 func spareName(segment string) string { return segment + spareSuffix }
 
-// wantsSpare reports whether the file of a segment that nobody needs is to be kept.
+// wantsSpare reports whether the file of a segment that nobody needs is to be kept. A large
+// snapshot frees gigabytes at once, which are filled again before the next one.
 func (l *Log) wantsSpare(s *segment) bool {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	spares := int64(len(l.writer.spares))
-	files := int64(len(l.order)) - 1 + spares
-	return !l.low && s.size == l.opts.SegmentSize &&
-		files < l.hotBytesLocked()/l.opts.SegmentSize && spares < l.opts.HotBytes/l.opts.SegmentSize
+	files := int64(len(l.order) - 1 + len(l.writer.spares))
+	return !l.low && s.size == l.opts.SegmentSize && files < max(l.hotBytesLocked(), l.peakBytesLocked())/l.opts.SegmentSize
 }
 
 // addSpare takes over a file that was renamed.
@@ -74,7 +77,7 @@ func (l *Log) newSegment(head *segmentHead, size int64) (*segment, error) {
 		l.logger.Warn("wal: freed segment is not used again", "file", sp.name, "error", err)
 	}
 	s, err := createSegment(l.fs, l.dir, head, size)
-	if errors.Is(err, vfs.ErrNoSpace) && l.dropSpares(0) {
+	if errors.Is(err, vfs.ErrNoSpace) && l.dropSpares() {
 		s, err = createSegment(l.fs, l.dir, head, size)
 	}
 	return s, err
@@ -97,36 +100,51 @@ func (l *Log) reuse(sp spare, head *segmentHead, size int64) (*segment, error) {
 	return s, err
 }
 
-// dropSpares removes all spares but some, and reports whether there was one to
-// remove. The caller holds flushMu.
-func (l *Log) dropSpares(keep int) bool {
+// dropSpares removes all spares, and reports whether there was any. The caller holds flushMu.
+func (l *Log) dropSpares() bool {
+	spares := l.writer.spares
+	l.writer.spares = nil
+	for _, sp := range spares {
+		l.removeSpare(sp)
+	}
+	return len(spares) > 0
+}
+
+func (l *Log) removeSpare(sp spare) {
+	if err := errors.Join(sp.was.release(), l.fs.Remove(sp.name)); err != nil {
+		l.logger.Warn("wal: freed segment is not removed before the next start", "file", sp.name, "error", err)
+	}
+}
+
+// trimSpare removes one spare if there are more than keep, and reports whether it did. No batch
+// waits for that.
+func (l *Log) trimSpare(keep int) bool {
 	w := &l.writer
-	n := len(w.spares) - keep
-	if n <= 0 {
+	l.flushMu.Lock()
+	if len(w.spares) <= keep {
+		l.flushMu.Unlock()
 		return false
 	}
-	for _, sp := range w.spares[:n] {
-		if err := errors.Join(sp.was.release(), l.fs.Remove(sp.name)); err != nil {
-			l.logger.Warn("wal: freed segment is not removed before the next start", "file", sp.name, "error", err)
-		}
-	}
-	w.spares = slices.Delete(w.spares, 0, n)
+	sp := w.spares[0]
+	w.spares = slices.Delete(w.spares, 0, 1)
+	l.flushMu.Unlock()
+	l.removeSpare(sp)
 	return true
 }
 
-// trimSpares keeps no more spares than segments were made since the last call.
-func (l *Log) trimSpares() {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	w := &l.writer
-	made := l.count.segments.Load()
-	l.dropSpares(int(made - w.madeBefore))
-	w.madeBefore = made
+// trimLoop keeps no more spares than segments were made in the last spareTime.
+func (l *Log) trimLoop() {
+	r := &l.run
+	for before := l.count.segments.Load(); r.sleep(spareTime); before = l.count.segments.Load() {
+		keep := int(l.count.segments.Load() - before)
+		for r.sleep(trimPause) && l.trimSpare(keep) {
+		}
+	}
 }
 
 // spaceWithoutSpares is spaceIsLow, but for what spares hold: that is given back first.
 func (l *Log) spaceWithoutSpares(size int) (low bool) {
-	if low = l.spaceIsLow(size); low && l.dropSpares(0) {
+	if low = l.spaceIsLow(size); low && l.dropSpares() {
 		low = l.checkSpace()
 	}
 	return low
@@ -147,5 +165,5 @@ func (l *Log) yieldSpares() {
 func (l *Log) Yield() bool {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	return l.dropSpares(0)
+	return l.dropSpares()
 }

@@ -216,21 +216,44 @@ func TestSparesAreGivenBackWithoutAFlush(t *testing.T) {
 	}
 }
 
-// A log that has filled no segment for a while has no spares.
+// On a roomy disk all that a compaction frees is kept. When no segment has been filled for a
+// while it goes, one file at a time, and no batch waits for that.
 func TestSparesGoWithTheNeed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRolling(t)
-		r.fillSpare()
-		r.log.trimSpares()
-		if len(r.spareFiles()) == 0 {
-			t.Fatal("spares went though segments were made")
-		}
+		r := newRig(t, func(o *Options) { o.SegmentSize, o.HotBytes, o.RoomyBytes = 16<<10, 32<<10, 160<<10 })
 		r.log.Start()
-		time.Sleep(2 * spareTime)
 		synctest.Wait()
+		g := r.group()
+		const last = 250
+		for i := uint64(1); i <= last; i++ {
+			r.await(Update{Group: g, Entries: entries(g, i, i, 1, 1000), HardState: hard(1, 1, i)})
+		}
+		freed := r.log.Stats().Segments - 1
+		r.await(Update{Group: g, Compact: &Mark{last, 1}})
+		time.Sleep(spareTime * 3 / 2)
+		if n := len(r.spareFiles()); n < freed {
+			t.Fatalf("%d spares of %d segments that were made lately", n, freed)
+		}
+		var removed time.Time
+		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+			if op != vfs.OpRemove {
+				return nil
+			}
+			if time.Since(removed) < trimPause {
+				t.Errorf("%s is removed %v after the one before", name, time.Since(removed))
+			}
+			removed = time.Now()
+			if r.log.flushMu.TryLock() {
+				r.log.flushMu.Unlock()
+			} else {
+				t.Errorf("batches wait while %s is removed", name)
+			}
+			return nil
+		})
+		time.Sleep(spareTime)
 		if s := r.spareFiles(); len(s) != 0 {
-			t.Fatalf("spares after %s without a new segment: %v", 2*spareTime, s)
+			t.Fatalf("spares of a log at rest: %v", s)
 		}
 		if err := r.log.Close(); err != nil {
 			t.Fatal(err)

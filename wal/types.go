@@ -34,8 +34,9 @@ type Options struct {
 	// RoomyBytes is how much more than HotBytes the segments may hold while four times
 	// as much is free on the disk: what a snapshot of 1 GB is about to free would else
 	// move first, and keep the disk from the commits of all groups. Default 48 segments,
-	// or 0 if HotBytes is given. Unless it is 0, entries move slowly beside commits, until
-	// the segments hold twice the sum of both, or a quarter of what is free.
+	// or 0 if HotBytes is given. Unless it is 0, entries move slowly beside commits, and not
+	// in their first minutes, until the segments hold twice the sum of both, or a quarter of
+	// what is free. Files of freed segments are kept within the same bound.
 	RoomyBytes int64
 	// Cold keeps what moves out of the segments. It stays the caller's to
 	// close. Nil: Badger in Dir/cold on the operating system's file system,

@@ -1,0 +1,29 @@
+package wal
+
+// busyStreak is from how many batches without a pause the log of a single group counts as busy.
+// Fewer happen where one change follows the other, too: at the follower that the commit did not wait for.
+const busyStreak = 4
+
+// load tells from the batches whether the node has other work while one is written. If it has none,
+// the committer waits in the system call, which ends sooner; else it leaves its processor to that
+// work (see vfs.SetBusy).
+type load struct {
+	streak int    // batches since the queue was last found empty, up to busyStreak
+	last   uint64 // group of the last update
+	mixed  bool   // groups take turns: within the last batch, or with the one before
+}
+
+// note is told of what each look at the queue has found.
+func (l *load) note(batch []queued) {
+	l.streak, l.mixed = min(l.streak+1, busyStreak), false
+	if len(batch) == 0 {
+		l.streak = 0
+	}
+	for _, q := range batch {
+		if q.update != nil && q.update.Group != l.last {
+			l.last, l.mixed = q.update.Group, true
+		}
+	}
+}
+
+func (l *load) isBusy() bool { return l.mixed || l.streak == busyStreak }
