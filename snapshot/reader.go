@@ -194,7 +194,11 @@ func (r *rawReader) readPart() error {
 		r.buf = make([]byte, min(full, st.size))
 	}
 	part := r.buf[:to-from]
-	if err := readFull(r.file, part, from); errors.Is(err, io.ErrUnexpectedEOF) {
+	var file io.ReaderAt = r.file
+	if st.size >= uncachedFrom {
+		file = vfs.Uncached(r.file)
+	}
+	if err := readFull(file, part, from); errors.Is(err, io.ErrUnexpectedEOF) {
 		return &DamageError{File: st.path, Offset: from, What: "the file ends here"}
 	} else if err != nil {
 		return fmt.Errorf("read %s at %d: %w", st.path, from, err)

@@ -44,7 +44,7 @@ func (s *Store) Receive(group uint64, ref Ref) (*Receiver, error) {
 
 func (s *Store) receive(group uint64, ref Ref) (_ *Receiver, err error) {
 	r := &Receiver{store: s, group: group, ref: ref, path: s.partPath(group, ref)}
-	r.back.uncached = ref.Size >= uncachedFrom
+	r.back.size = ref.Size
 	if r.stream, err = newStream(r.path, ref.Size); err != nil {
 		return nil, fmt.Errorf("%w: %v: %w", ErrMismatch, ref, err)
 	}

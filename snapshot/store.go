@@ -279,7 +279,7 @@ func (s *Store) openFile(file string) (_ *openedFile, err error) {
 
 // readFull reads len(p) bytes at off. A file that ends before is
 // io.ErrUnexpectedEOF.
-func readFull(f vfs.File, p []byte, off int64) error {
+func readFull(f io.ReaderAt, p []byte, off int64) error {
 	n, err := f.ReadAt(p, off)
 	if n == len(p) {
 		return nil

@@ -8,16 +8,16 @@ import "github.com/copycat-replication/copycat/internal/vfs"
 // millisecond or so.
 const writeBackPiece = 1 << 20
 
-// uncachedFrom is the size from which a snapshot that is received does not stay in the page cache.
-// Most are never read: they only let the log go. Gigabytes of them would push out what the program
-// does read, and the kernel takes longer to find new pages than to fill the same few again.
+// uncachedFrom is the size from which a snapshot does not stay in the page cache when it is made,
+// sent or received. Most are never loaded: they only let the log go. Gigabytes of them would push out
+// what the program does read, and the kernel takes longer to find new pages than to fill the same few again.
 const uncachedFrom = 64 << 20
 
 // writeBack has a file that grows written to the disk, one piece while the next
 // one is made.
 type writeBack struct {
 	awaited, started int64 // up to where
-	uncached         bool  // what is on the disk leaves the page cache
+	size             int64 // that the file will have, if that is known
 }
 
 // grown is called when the file has been written up to end. An error is one of
@@ -37,7 +37,7 @@ func (w *writeBack) grown(f vfs.File, end int64) error {
 	if err := vfs.AwaitWriteBack(f, from, to-from); err != nil {
 		return err
 	}
-	if w.uncached {
+	if max(w.size, end) >= uncachedFrom {
 		vfs.DropCached(f, to)
 	}
 	return nil

@@ -28,8 +28,8 @@ func cachedBytes(t *testing.T, name string, size int64) int64 {
 	return int64(bytes.Count(pages, []byte{1}) * os.Getpagesize())
 }
 
-// A large snapshot that is received is whole, and does not fill the page cache.
-func TestReceivedSnapshotIsNotCached(t *testing.T) {
+// A large snapshot that is made, sent and received is whole, and does not fill the page cache.
+func TestLargeSnapshotIsNotCached(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var st unix.Statfs_t
@@ -39,7 +39,7 @@ func TestReceivedSnapshotIsNotCached(t *testing.T) {
 	}
 	s, err := OpenStore(Options{FS: vfs.OS{}, Dir: dir})
 	must(t, err)
-	ref := makeSnap(t, s, 1, testHead(9), bytes.Repeat([]byte{7}, uncachedFrom))
+	ref := makeSnap(t, s, 1, testHead(9), bytes.Repeat([]byte{7}, uncachedFrom+2*writeBackPiece))
 	from, err := s.Raw(1, ref, 0)
 	must(t, err)
 	defer from.Close()
@@ -49,8 +49,10 @@ func TestReceivedSnapshotIsNotCached(t *testing.T) {
 	_, err = io.Copy(to, from)
 	must(t, err)
 	must(t, to.Commit())
-	if n := cachedBytes(t, s.snapPath(2, ref), ref.Size); n > ref.Size/4 {
-		t.Errorf("%d of %d bytes are cached", n, ref.Size)
+	for group, whose := range map[uint64]string{1: "maker's", 2: "receiver's"} {
+		if n := cachedBytes(t, s.snapPath(group, ref), ref.Size); n > ref.Size/4 {
+			t.Errorf("%d of the %s %d bytes are cached", n, whose, ref.Size)
+		}
 	}
 	must(t, s.Verify(2, ref))
 }
