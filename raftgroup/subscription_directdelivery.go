@@ -12,7 +12,7 @@ const (
 	// maxDirectBytes bounds the bytes, and maxDirectSubs the subscriptions, that a
 	// step hands commits out to itself. It is what a step of a group among many
 	// commits; larger batches are worth a goroutine of their own.
-	maxDirectBytes = 4 << 10
+	maxDirectBytes = 16 << 10
 	maxDirectSubs  = 4
 )
 

@@ -203,7 +203,7 @@ var (
 // ownBytes is the size below which an entry's data are copied out of the frame
 // that brought them: the log keeps entries for a while, counts their bytes
 // alone, and a frame of 256 KiB must not stay for the sake of a few.
-const ownBytes = 16 << 10
+const ownBytes = 2 << 10
 
 // errNotProtobuf says that bytes are not a message of raft.
 var errNotProtobuf = errors.New("not a message in protobuf format")
