@@ -62,6 +62,17 @@ func (s *groupStorage) Snapshot() (*raftpb.Snapshot, error) {
 	return s.offer, nil
 }
 
+// onceReader reads a part of the log that nobody else is likely to read.
+type onceReader struct{ store *groupStorage }
+
+func (r onceReader) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	entries, err := r.store.log.EntriesOnce(r.store.group, lo, hi, maxBytes)
+	if errors.Is(err, wal.ErrDamage) {
+		return r.store.ReadEntries(lo, hi, maxBytes) // which knows what was fetched again
+	}
+	return entries, err
+}
+
 // raftError turns the log store's two expected errors into those that raft
 // knows by identity.
 func raftError(err error) error {

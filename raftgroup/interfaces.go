@@ -21,6 +21,7 @@ type LogStore interface {
 	Groups() []wal.GroupState
 	Suspects() []wal.Suspect
 	Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
+	EntriesOnce(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
 	Term(group, index uint64) (uint64, error)
 	FirstIndex(group uint64) (uint64, error)
 	LastIndex(group uint64) (uint64, error)

@@ -22,6 +22,7 @@ type deliverer struct {
 	switched   bool              // to another replica's log, and nothing was read there yet
 	backfill   *backfill         // what is missing before that log begins is on its way; nil: it is not
 	pauses     int               // since it last moved
+	aloneUpTo  uint64            // see reader
 }
 
 // step is what a deliverer wants its driver to do.
@@ -61,6 +62,7 @@ func (d *deliverer) poll() step {
 		if d.rendezvous.rewind != nil {
 			d.seek(d.rendezvous.rewind) // delivery follows what the consumer has got
 		}
+		d.aloneUpTo = d.index() + 2*d.rendezvous.missed
 		d.rendezvous = nil
 	}
 	for len(d.ready) == 0 {
@@ -96,7 +98,7 @@ func (d *deliverer) advance() step {
 		d.group, d.cursor.Prefetched, d.switched, d.backfill = now, nil, true, nil
 	}
 	d.cursor.Session, d.cursor.ConsumerHolds = s.session.Load(), s.holdsState.Load()
-	e, ok, err := d.cursor.Next(d.group.store, d.group.applied.Load())
+	e, ok, err := d.cursor.Next(d.reader(), d.group.applied.Load())
 	switch {
 	case errors.Is(err, wal.ErrCompacted):
 		return d.crossGap()
@@ -125,6 +127,16 @@ func (d *deliverer) advance() step {
 		return d.beginRendezvous(&rendezvous{make: true, state: at, maker: d.cursor.Session})
 	}
 	return 0
+}
+
+// reader is what the log is read through. A consumer that has made a large snapshot is behind all
+// others, by what was committed meanwhile and what comes while it reads that. For that it gets
+// as much again: if it has not caught up by then, it needs the faster way.
+func (d *deliverer) reader() grouplog.EntryReader {
+	if d.index() < d.aloneUpTo {
+		return onceReader{d.group.store}
+	}
+	return d.group.store
 }
 
 // index is that of the entry that delivery has come to.

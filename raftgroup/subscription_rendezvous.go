@@ -22,6 +22,7 @@ type rendezvous struct {
 	maker uint64
 
 	rewind *grouplog.State // set by who has loaded a snapshot: delivery goes on after this
+	missed uint64          // entries that were applied while a snapshot was written
 	failed bool            // nothing could be returned, and nothing follows
 	sent   chan struct{}   // closed: the nil is in the commit channel, or was
 	asked  chan struct{}   // closed: instead of a load, the provider is called, which may never return
@@ -125,7 +126,9 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 		_, err := to.Write(data)
 		return err
 	}
+	before := g.applied.Load()
 	ref, err := s.host.writeSnapshot(g, r.state, r.maker, write, !s.manual)
+	r.missed = g.applied.Load() - before
 	if err != nil && s.host.ctx.Err() != nil {
 		return data, nil // cut short by the shutdown: another one is made
 	}
