@@ -7,6 +7,12 @@ import "slices"
 func (l *Log) carry(jobs []moveJob) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
+	l.mu.RLock()
+	failure := l.failure
+	l.mu.RUnlock()
+	if failure != nil { // of a commit, since the move began
+		return failure
+	}
 	w := &l.writer
 	size := 0
 	var frames []stateFrame
