@@ -19,7 +19,7 @@ const (
 	youngFor = 3 * time.Minute
 )
 
-// pacedReclaim is Reclaim, and says how long to wait before the next step.
+// pacedReclaim is a patient reclaim, and says how long to wait before the next step.
 func (l *Log) pacedReclaim() (more bool, pause time.Duration, err error) {
 	began, moved, submitted := time.Now(), l.count.coldMoved.Load(), l.queue.submitted()
 	more, err = l.reclaim(true)

@@ -74,7 +74,7 @@ func (r *runners) stop() {
 	r.wg.Wait()
 }
 
-// Start starts the committer and the reclaimer; Close stops them. Without it
+// Start starts the goroutines that commit and reclaim; Close stops them. Without it
 // the caller calls Flush, Seal and Reclaim itself, as a simulation does.
 func (l *Log) Start() {
 	r := &l.run

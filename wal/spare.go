@@ -116,36 +116,45 @@ func (l *Log) removeSpare(sp spare) {
 	}
 }
 
+// takeSpare takes the oldest spare out, if there are more than keep. The caller holds flushMu.
+func (w *writer) takeSpare(keep int) (sp spare, ok bool) {
+	if len(w.spares) <= keep {
+		return spare{}, false
+	}
+	sp = w.spares[0]
+	w.spares = slices.Delete(w.spares, 0, 1)
+	return sp, true
+}
+
 // trimSpare removes one spare if there are more than keep, and reports whether it did. No batch
 // waits for that.
 func (l *Log) trimSpare(keep int) bool {
-	w := &l.writer
 	l.flushMu.Lock()
-	if len(w.spares) <= keep {
-		l.flushMu.Unlock()
-		return false
-	}
-	sp := w.spares[0]
-	w.spares = slices.Delete(w.spares, 0, 1)
+	sp, ok := l.writer.takeSpare(keep)
 	l.flushMu.Unlock()
-	l.removeSpare(sp)
-	return true
+	if ok {
+		l.removeSpare(sp)
+	}
+	return ok
 }
 
-// trimLoop keeps no more spares than segments were made in the last spareTime.
+// trimLoop keeps no more spares than segments were made in the last spareTime, and since.
 func (l *Log) trimLoop() {
 	r := &l.run
 	for before := l.count.segments.Load(); r.sleep(spareTime); before = l.count.segments.Load() {
-		keep := int(l.count.segments.Load() - before)
-		for r.sleep(trimPause) && l.trimSpare(keep) {
+		for r.sleep(trimPause) && l.trimSpare(int(l.count.segments.Load()-before)) {
 		}
 	}
 }
 
-// spaceWithoutSpares is spaceIsLow, but for what spares hold: that is given back first.
+// spaceWithoutSpares is spaceIsLow, but for what spares hold: that is given back first, as far as it takes.
 func (l *Log) spaceWithoutSpares(size int) (low bool) {
-	if low = l.spaceIsLow(size); low && l.dropSpares() {
-		low = l.checkSpace()
+	for low = l.spaceIsLow(size); low; low = l.checkSpace() {
+		sp, ok := l.writer.takeSpare(0)
+		if !ok {
+			break
+		}
+		l.removeSpare(sp)
 	}
 	return low
 }
@@ -162,8 +171,9 @@ func (l *Log) yieldSpares() {
 
 // Yield removes all spares, and reports whether there was any: for whoever else finds
 // no room on this disk. It waits for a batch that is under way.
-func (l *Log) Yield() bool {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	return l.dropSpares()
+func (l *Log) Yield() (some bool) {
+	for l.trimSpare(0) {
+		some = true
+	}
+	return some
 }

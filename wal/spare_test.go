@@ -184,9 +184,11 @@ func TestSparesAreGivenBackToAFullDisk(t *testing.T) {
 	r := newRolling(t)
 	r.fillSpare()
 	r.log.opts.ReserveBytes = 8 << 10
-	r.fs.SetCapacity(r.fs.Used() + 4<<10)
-	if err := r.next(); err != nil {
-		t.Fatalf("with spares to give back: %v", err)
+	for range r.spareFiles() {
+		r.fs.SetCapacity(r.fs.Used() + 4<<10)
+		if err := r.next(); err != nil {
+			t.Fatalf("with spares to give back: %v", err)
+		}
 	}
 	if s := r.spareFiles(); len(s) != 0 {
 		t.Fatalf("spares on a full disk: %v", s)
@@ -244,11 +246,7 @@ func TestSparesGoWithTheNeed(t *testing.T) {
 				t.Errorf("%s is removed %v after the one before", name, time.Since(removed))
 			}
 			removed = time.Now()
-			if r.log.flushMu.TryLock() {
-				r.log.flushMu.Unlock()
-			} else {
-				t.Errorf("batches wait while %s is removed", name)
-			}
+			r.noBatchWaitsFor(name)
 			return nil
 		})
 		time.Sleep(spareTime)
@@ -461,4 +459,35 @@ func TestHardlyUsedSegmentPinsNothing(t *testing.T) {
 	if s := r.log.Stats(); s.Segments > 3 {
 		t.Errorf("%d segments are left for one entry", s.Segments)
 	}
+}
+
+// Each removal may keep the disk for a while. A batch waits for as many as it needs, and for none that others ask for.
+func TestBatchesWaitForFewRemovals(t *testing.T) {
+	t.Parallel()
+	r := newRolling(t)
+	r.fillSpare()
+	before := len(r.spareFiles())
+	r.log.opts.ReserveBytes = 8 << 10
+	r.fs.SetCapacity(r.fs.Used() + 4<<10)
+	r.must(Update{Group: r.g, HardState: hard(2, 1, r.last)})
+	if n := len(r.spareFiles()); n != before-1 {
+		t.Errorf("%d of %d spares are left, where one had to go", n, before)
+	}
+	r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		if op == vfs.OpRemove {
+			r.noBatchWaitsFor(name)
+		}
+		return nil
+	})
+	if !r.log.Yield() || len(r.spareFiles()) > 0 {
+		t.Errorf("none was yielded, or not all: %v", r.spareFiles())
+	}
+}
+
+func (r *rig) noBatchWaitsFor(removed string) {
+	if !r.log.flushMu.TryLock() {
+		r.t.Errorf("batches wait while %s is removed", removed)
+		return
+	}
+	r.log.flushMu.Unlock()
 }

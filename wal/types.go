@@ -36,7 +36,7 @@ type Options struct {
 	// move first, and keep the disk from the commits of all groups. Default 48 segments,
 	// or 0 if HotBytes is given. Unless it is 0, entries move slowly beside commits, and not
 	// in their first minutes, until the segments hold twice the sum of both, or a quarter of
-	// what is free. Files of freed segments are kept within the same bound.
+	// what is free. Files of freed segments are kept while all files stay within these bounds.
 	RoomyBytes int64
 	// Cold keeps what moves out of the segments. It stays the caller's to
 	// close. Nil: Badger in Dir/cold on the operating system's file system,
