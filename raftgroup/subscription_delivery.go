@@ -129,7 +129,7 @@ func (d *deliverer) advance() step {
 	return 0
 }
 
-// reader is what the log is read through. A consumer that has made a large snapshot is behind all
+// reader is what the log is read through. A consumer that has made a snapshot is behind all
 // others, by what was committed meanwhile and what comes while it reads that. For that it gets
 // as much again: if it has not caught up by then, it needs the faster way.
 func (d *deliverer) reader() grouplog.EntryReader {

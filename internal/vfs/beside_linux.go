@@ -54,10 +54,9 @@ func writeBeside(f *os.File, p []byte, off int64) (done bool, n int, err error) 
 	return beside(f, durableWrite(p, off), p)
 }
 
-// readBeside reads into p from f, which goes past the page cache: nothing, if that cannot be done.
-func readBeside(f *os.File, p []byte, off int64) (n int, err error) {
-	_, n, err = beside(f, transfer(requestRead, 0, p, off), p)
-	return n, err
+// readBeside reads into p from f, which goes past the page cache; done is as for writeBeside.
+func readBeside(f *os.File, p []byte, off int64) (done bool, n int, err error) {
+	return beside(f, transfer(requestRead, 0, p, off), p)
 }
 
 // durableWrite is the request to write p, and to sync what was written.

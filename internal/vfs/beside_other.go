@@ -11,4 +11,4 @@ func syncBeside(*os.File) (bool, error) { return false, nil }
 func writeBeside(*os.File, []byte, int64) (bool, int, error) { return false, 0, nil }
 
 // readBeside is for Linux.
-func readBeside(*os.File, []byte, int64) (int, error) { return 0, nil }
+func readBeside(*os.File, []byte, int64) (bool, int, error) { return false, 0, nil }

@@ -133,7 +133,7 @@ func (d *direct) WriteAt(p []byte, off int64) (int, error) {
 		return d.plain.WriteAt(p, off)
 	}
 	n, err := d.write(p, start, head)
-	if refused(err) {
+	if refused(err) && !errors.Is(err, errUnderWay) {
 		d.off = true
 		return d.plain.WriteAt(p, off)
 	}

@@ -45,7 +45,7 @@ type osFile struct {
 // of threads more. With three nodes in a process on two processors it made 4,096
 // proposals under way 1.7 times as fast, and 64 structures 1.6 times. For less than this
 // the changes of threads cost more than they gain: with 256 proposals under way, which
-// make batches of up to 40 KiB, it cost a tenth of the operations.
+// make batches of up to 40 KiB, it cost a tenth of the operations. But see SetBusy.
 const besideBytes = 64 << 10
 
 var _ File = (*osFile)(nil)

@@ -5,11 +5,16 @@ import (
 	"os"
 	"strconv"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 )
 
 // uncachedFrom is the size below which a read gains more by what the kernel reads ahead.
 const uncachedFrom = 128 << 10
+
+// uncachedReads holds one for each that is under way. Those beyond go through the page cache: the
+// rest of the huge buffers and of the kernel's asynchronous I/O is for the logs.
+var uncachedReads = semaphore.NewWeighted(maxHugeBuffers / 2)
 
 type uncachedReader struct{ file *os.File }
 
@@ -28,9 +33,10 @@ func (r uncachedReader) ReadAt(p []byte, off int64) (int, error) {
 func (r uncachedReader) readDirectly(p []byte, off int64) bool {
 	head := int(off % DirectBlock)
 	size := (head + len(p) + DirectBlock - 1) &^ (DirectBlock - 1)
-	if size > directMost {
+	if size > directMost || !uncachedReads.TryAcquire(1) {
 		return false
 	}
+	defer uncachedReads.Release(1)
 	// To open it takes a few percent of the read's time. It may have another name by now, or none.
 	var file *os.File
 	if withFD(r.file, func(fd int) (err error) {
@@ -41,7 +47,10 @@ func (r uncachedReader) readDirectly(p []byte, off int64) bool {
 	}
 	defer file.Close() // nothing was written
 	b := takeBlockBuffer(size)
-	n, err := readBeside(file, b.bytes[:size], off-int64(head))
+	done, n, err := readBeside(file, b.bytes[:size], off-int64(head))
+	if !done {
+		n, err = file.ReadAt(b.bytes[:size], off-int64(head))
+	}
 	defer b.releaseAfter(err)
 	return n >= head+len(p) && copy(p, b.bytes[head:]) == len(p)
 }
