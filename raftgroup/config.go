@@ -37,9 +37,11 @@ type Config struct {
 	// 10 and 1: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.
 	ElectionTicks  int
 	HeartbeatTicks int
-	// SlowClockThreshold is how many groups of the node must be awake for raft's clocks to go
-	// at a third of their speed, as long as leaders are heard. Default 1,024.
+	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
+	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to ten.
+	// Default 512 and 3.
 	SlowClockThreshold int
+	SlowClockPause     int
 	// RTT gives the round-trip time to a node, where it has been measured.
 	// Election time-outs follow it: they last five of those to the farthest voter,
 	// up to five times ElectionTicks. Nil: they do not. It is called from the
@@ -97,7 +99,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxUnwritten, 256<<20)
 	setDefault(&c.SessionTimeout, time.Minute)
 	setDefault(&c.SnapshotTimeout, 30*time.Second)
-	setDefault(&c.SlowClockThreshold, 1024)
+	setDefault(&c.SlowClockThreshold, 512)
+	setDefault(&c.SlowClockPause, 3)
 	setDefault(&c.CallTimeout, 5*time.Second)
 	setDefault(&c.QuietAfter, 3*time.Second)
 	setDefault(&c.ReplaceAfter, time.Minute)

@@ -75,7 +75,7 @@
 //     replicas should be: package planner (internal/planner), a pure function. How they
 //     get there: leader_rebalancer.go, leader_failuredetector.go, leader_addreplica.go,
 //     group_confchange.go.
-//   - Clocks and elections: group_raftclock.go, group_coalesce.go,
+//   - Clocks and elections: group_raftclock.go, group_slowclock.go, group_coalesce.go,
 //     group_earlycampaign.go. Groups with nothing to do: group_quiet.go, host_watch.go,
 //     host_pings.go.
 //   - The life of a replica: replica_birth.go, replica.go, replica_join.go,

@@ -105,10 +105,10 @@ type Group struct {
 	hardDirty        bool // only the commit index of hardState is newer than what was submitted
 	diskFull         bool // appends wait, and raft stands still
 	quorumLost       bool // no leader was known for so long that it was said
-	heardLeader      bool // since the last tick
 	catchingUp       bool // committed entries are left for the next step: raft would read them all before it asked to lead
-	slowClock        bool // it leads, and its clock goes slowly: see mayBeSlow
 	listed           bool // among the host's, guarded by the host
+
+	pause uint8 // between heartbeats, in ticks, as the leader has announced it (group_slowclock.go); 0: none
 }
 
 // run is the step: it takes what is in the mailbox, works it off and lets
@@ -126,20 +126,15 @@ func (g *Group) run(now time.Time) {
 	g.contain(func() { g.step(events, ticks) })
 
 	worked := g.lead != raft.None && len(g.relays) == 0 && (len(events) > 0 || ticks == 0)
-	slow, skipTicks := g.mayBeSlow(), uint8(0)
-	if g.slowClock = slow && g.isLeader(); g.slowClock || slow && worked {
-		skipTicks = g.ticksToSkip()
-	}
-	if ticks > 0 {
-		g.heardLeader = false
-	}
+	skipTicks := g.ticksToSkip()
+	pausing := skipTicks > 0 && g.isLeader() // its next tick must not wait: the heartbeat is due then
 	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
 	if g.quietness.quiet {
 		g.releaseActiveState()
 	}
 	clear(events)
 	m.mu.Lock()
-	m.busy, m.skipTicks, m.awaitsCommit = worked && !g.slowClock, skipTicks, awaitsCommit
+	m.busy, m.skipTicks, m.awaitsCommit = worked && !pausing, skipTicks, awaitsCommit
 	if !g.quietness.quiet {
 		m.spare = events[:0]
 	}
@@ -186,10 +181,10 @@ func (g *Group) step(events []event, ticks int) {
 	switch {
 	case g.diskFull:
 	case !g.catchingUp || g.isLeader(): // else an election might be due
-		for range g.raftClock.ticks(ticks) {
+		for range g.raftTicks(ticks) {
 			g.rn.Tick()
 		}
-	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.election():
+	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime()+g.election():
 		if err := g.rn.ForgetLeader(); err != nil { // others may have this vote
 			g.log.Debug("leader not forgotten", "error", err)
 		}
@@ -284,6 +279,7 @@ func (g *Group) onSoftState(s *raft.SoftState) {
 		g.proposeAgain()
 	}
 	if changed {
+		g.pause = 0
 		g.noteLeader()
 	}
 }

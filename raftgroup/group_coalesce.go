@@ -4,40 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Where many groups are awake, their clocks and heartbeats would be most of the work. So those are
-// left out that say nothing new.
-
-// slowClockFactor is how many ticks there are for each that counts, among so many groups that
-// their clocks alone would keep the node busy: of each tick of a leader come five steps and
-// four messages. Its heartbeats come every 300 ms then, and followers ask for votes after
-// a second at least without one.
-const slowClockFactor = 3
-
-// ticksToSkip is how many ticks are left out for each that counts, where clocks are slow. Where
-// pace or the configuration make heartbeats rare, they do not become rarer.
-func (g *Group) ticksToSkip() uint8 {
-	cfg := &g.host.cfg
-	ticks := min(slowClockFactor, cfg.ElectionTicks/3) / (max(g.raftClock.factor, 1) * cfg.HeartbeatTicks)
-	return uint8(max(ticks-1, 0))
-}
-
-// mayBeSlow reports whether this replica's clock may be slow, from Config.SlowClockThreshold groups
-// on: as long as a follower hears its leader, and a leader anybody, in time or not. A node that is
-// too busy to answer would else get more to do. A leader that hears nobody is to find out soon that it has
-// lost its voters; and raft has a time-out for handing over the lead.
-func (g *Group) mayBeSlow() bool {
-	switch {
-	case int(g.host.tickingCount.Load()) < g.host.cfg.SlowClockThreshold:
-		return false
-	case g.isLeader():
-		return g.now.Sub(g.leader.heardAt) < g.election() && g.now.Sub(g.leader.transferredAt) >= g.election()
-	}
-	return g.rn != nil && g.failure == nil && !g.diskFull && g.lead != raft.None && g.heardLeader
-}
+// Heartbeats and acknowledgements are left out where they say nothing new.
 
 // heartbeatFilter knows which of a leader's heartbeats say nothing new: those to a follower
 // that has acknowledged entries since the tick before. It has just heard of its

@@ -33,7 +33,7 @@ type mailbox struct {
 	scheduled    bool
 	due          bool  // something is here that must not wait
 	busy         bool  // the last step had work: one tick may wait for the next one
-	skipTicks    uint8 // behind each tick that counts, as many may be left out: see Group.mayBeSlow
+	skipTicks    uint8 // behind each tick that counts, as many may be left out: see Group.ticksToSkip
 	skippedTicks uint8 // since the last one that counted
 	closed       bool
 	hinted       bool // a commit hint is here
@@ -106,7 +106,7 @@ func (g *Group) schedule() {
 // tick lets a tick pass. In a group with work it waits for the next step that has
 // to be made anyway, but no longer than until the next one that counts: with thousands of
 // groups that do something now and then, every fifth step would be for a tick alone.
-// And some ticks are left out, where many groups are awake (see Group.mayBeSlow): the
+// And some ticks are left out, where many groups are awake (group_slowclock.go): the
 // group's clock goes slower, which raft does not mind (see quietness).
 func (g *Group) tick() {
 	m := &g.mailbox

@@ -252,6 +252,7 @@ func (g *Group) wakeUp(suspect id.Node) {
 		if d := g.host.watch.wake(g); suspect.IsZero() {
 			suspect = d
 		}
+		g.cutPause()
 		g.host.startTicking(g)
 	}
 	if suspect.IsZero() || g.isLeader() || g.lead == raft.None {

@@ -34,7 +34,7 @@ const (
 func (g *Group) send(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		if !g.slowClock && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
+		if !g.announcePause(m) && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
 			return
 		}
 		g.sentReads.sent(m)
@@ -231,9 +231,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	g.leader.routes.onAnswer(g, m)
 	switch {
 	case m.GetFrom() == g.lead:
-		g.leaderContact.heardAt, g.heardLeader = g.now, true
+		g.leaderContact.heardAt = g.now
 	case g.isLeader():
-		g.leader.heardAt = g.now
+		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
 	}
 	if g.quietness.quiet && g.mustWake(m) {
 		g.wakeUp(id.Node{})
@@ -287,6 +287,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
 		g.sendBacklog(m.GetFrom())
+	}
+	if m.GetType() == raftpb.MsgHeartbeat {
+		g.notePause(m)
 	}
 	if len(g.confirmations) > 0 {
 		g.noteVoterReply(m)

@@ -51,7 +51,6 @@ type leaderDuties struct {
 	changeProposedAt time.Time // a membership change was proposed then, and nothing was heard of it
 	transferredAt    time.Time // when it last began to hand over the lead
 	refusedAt        time.Time // when raft last took no more proposals
-	heardAt          time.Time // when anybody was last heard
 	clockBase        int64     // the log's clock as of clockBaseAt: see Group.clock
 	clockBaseAt      time.Time
 	recentIndex      uint64 // applied as of recentAt
@@ -64,6 +63,7 @@ type leaderDuties struct {
 	origins          originTracker
 	routes           routes
 	backlogs         backlogs
+	pauses           pauses
 }
 
 // onRole begins anew when this replica begins to lead, or ceases to.
@@ -71,7 +71,7 @@ func (d *leaderDuties) onRole(g *Group, leading bool) {
 	if leading == d.leading {
 		return
 	}
-	*d = leaderDuties{leading: leading, heardAt: g.now}
+	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}}
 	if leading {
 		g.log.Info("leading", "term", g.rn.BasicStatus().GetTerm())
 	}

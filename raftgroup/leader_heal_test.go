@@ -118,7 +118,7 @@ func TestDeadVoterIsReplaced(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 4, 11)
 				if victim == "follower, slow clocks" {
-					c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold = 1 }
+					c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold, cfg.SlowClockPause = 1, 10 }
 				}
 				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
 				dead, _ := awaitLeader(c, s)

@@ -115,7 +115,7 @@ func (h *Host) liveNodes() []Node {
 // rebalance compares where the replicas are with where they should be, and does what
 // follows from it.
 func (b *rebalancer) rebalance(g *Group, nodes []Node) {
-	if g.slowClock && g.now.Sub(b.settledAt) < settledInterval {
+	if g.pause > 0 && g.now.Sub(b.settledAt) < settledInterval {
 		return
 	}
 	v := b.view(g, nodes)

@@ -96,8 +96,8 @@ func (n *node) start() error {
 		ReplaceAfter: []time.Duration{4 * time.Second, time.Minute}[n.s.seed/3%2],
 		// Short enough that groups rest between two proposals.
 		QuietAfter: []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[n.s.seed%3],
-		// In some runs, its clock is as slow as among thousands.
-		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2],
+		// In some runs, its clock is as slow as among hundreds, or on every other node among thousands.
+		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2], SlowClockPause: []int{3, 10}[n.number%2],
 	}
 	if n.s.town != nil {
 		n.s.town.configure(n, &cfg)

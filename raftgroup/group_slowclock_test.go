@@ -15,15 +15,17 @@ import (
 // nobody hears it any more, or it hears nobody, there is another one soon.
 func TestSlowClocks(t *testing.T) {
 	t.Parallel()
-	t.Run("silent", func(t *testing.T) { slowClocks(t, false, 4*time.Second) })
-	t.Run("deaf", func(t *testing.T) { slowClocks(t, true, 8*time.Second) })
+	t.Run("silent", func(t *testing.T) { slowClocks(t, 3, false, 4*time.Second) })
+	t.Run("deaf", func(t *testing.T) { slowClocks(t, 3, true, 8*time.Second) })
+	t.Run("silent, slowest", func(t *testing.T) { slowClocks(t, 10, false, 7*time.Second) })
+	t.Run("deaf, slowest", func(t *testing.T) { slowClocks(t, 10, true, 11*time.Second) })
 }
 
-func slowClocks(t *testing.T, deaf bool, soon time.Duration) {
+func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 11)
-		c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold = 1 }
+		c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold, cfg.SlowClockPause = 1, pause }
 		c.Net.SetLatency(5 * time.Millisecond)
 		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
 		var js []*journal

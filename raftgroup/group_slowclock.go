@@ -1,0 +1,123 @@
+package raftgroup
+
+import (
+	"math/bits"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Where many groups are awake, their clocks alone would keep the node busy: of each tick of a leader come
+// five steps and four messages. So a leader there pauses between its heartbeats, the longer the more
+// groups there are, and leaves out the ticks in between. Its followers may be on nodes with few
+// groups. So each heartbeat announces the pause behind it, in the field Index, which raft does not
+// use there; a leader makes no longer one than it has announced; and a follower leaves out ticks until
+// the next heartbeat is due. Most of its election time-out is still ahead of it then.
+//
+// To raft these are clocks that go slowly, on which only its progress depends.
+
+// maxPause bounds the pause, in ticks. A machine that falls silent is noticed one to three pauses later
+// than without them.
+const maxPause = 10
+
+// backlogPause is the longest one while appends wait for room, which ticks look for.
+const backlogPause = 3
+
+// pauses is what a leader needs to choose them.
+type pauses struct {
+	chosenAt time.Time // the step that did: all its heartbeats announce the same
+	quorumAt time.Time // when it had last heard a majority
+	heard    uint64    // since then: a bit for each voter, by its place among them
+}
+
+// noteHeard notes a word from another replica.
+func (p *pauses) noteHeard(from uint64, voters []uint64, now time.Time) {
+	if i := slices.Index(voters, from); i >= 0 {
+		p.heard |= 1 << i
+	}
+	if 1+bits.OnesCount64(p.heard) > len(voters)/2 {
+		p.quorumAt, p.heard = now, 0
+	}
+}
+
+// wantedPause is the pause that this leader would like to make; 0: none. It makes one as long
+// as it hears a majority, even late: a node that is too busy to answer would else get more to do. It makes
+// none where raft counts ticks to give something up: the lead, or handing it over.
+func (g *Group) wantedPause() uint8 {
+	cfg, d := &g.host.cfg, &g.leader
+	crowd := int(g.host.tickingCount.Load()) / cfg.SlowClockThreshold
+	if crowd < 1 || g.now.Sub(d.pauses.quorumAt) >= g.pauseTime()+g.election() || g.isHandingOver() {
+		return 0
+	}
+	pause := min(cfg.SlowClockPause+crowd-1, maxPause, cfg.ElectionTicks)
+	if len(d.backlogs) > 0 {
+		pause = min(pause, backlogPause)
+	}
+	return uint8(pause)
+}
+
+func (g *Group) isHandingOver() bool {
+	return !g.leader.transferredAt.IsZero() && g.rn.BasicStatus().LeadTransferee != raft.None // the status allocates
+}
+
+func (g *Group) pauseTime() time.Duration { return time.Duration(g.pause) * g.host.cfg.TickInterval }
+
+// announcePause writes the pause into a heartbeat of this leader, and reports whether that must
+// go out for its sake.
+func (g *Group) announcePause(m *raftpb.Message) bool {
+	if p := &g.leader.pauses; !p.chosenAt.Equal(g.now) {
+		if g.pause > 0 {
+			g.heartbeats.tick() // none is redundant: all followers are to hear if the pauses end
+		}
+		g.pause, p.chosenAt = g.wantedPause(), g.now
+	}
+	if g.pause > 0 {
+		m.Index = new(uint64(g.pause))
+	}
+	return g.pause > 0
+}
+
+// cutPause has a leader that wakes send its next heartbeat at once: for its followers the pause is long over.
+func (g *Group) cutPause() {
+	if g.isLeader() {
+		g.pause = min(g.pause, 1) // and not 0, which they have not been told
+	}
+}
+
+// notePause takes the pause from a heartbeat that raft has had.
+func (g *Group) notePause(m *raftpb.Message) {
+	if m.GetFrom() != g.lead && m.GetIndex() > 0 {
+		g.drainReady() // it may be the first word of a leader
+	}
+	if m.GetFrom() == g.lead {
+		g.pause, g.leaderContact.heardAt = uint8(min(m.GetIndex(), maxPause)), g.now
+	}
+}
+
+// ticksToSkip is how many ticks are left out behind each that counts, as of now. Where long round
+// trips or the configuration make heartbeats rare, they do not become rarer.
+func (g *Group) ticksToSkip() uint8 {
+	pause := g.pause
+	switch {
+	case pause == 0 || g.failure != nil || g.diskFull || g.lead == raft.None:
+		return 0
+	case g.isLeader():
+		pause = min(pause, g.wantedPause())
+	case g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime():
+		return 0
+	}
+	if ticks := int(pause) / g.host.cfg.HeartbeatTicks; ticks > max(g.raftClock.factor, 1) {
+		return uint8(ticks - 1)
+	}
+	return 0
+}
+
+// raftTicks is how many of a step's ticks raft gets: all, if the pause has made them rare already.
+func (g *Group) raftTicks(n int) int {
+	if n == 0 || g.ticksToSkip() > 0 {
+		return n
+	}
+	return g.raftClock.ticks(n)
+}

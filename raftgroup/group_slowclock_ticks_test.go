@@ -1,0 +1,99 @@
+package raftgroup
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// TestTickLeftOut: behind each tick that counts, as many are left out as the group allows.
+func TestTickLeftOut(t *testing.T) {
+	t.Parallel()
+	h := &Host{}
+	h.ready.wake = sync.NewCond(&h.ready.mu)
+	for leaveOut, want := range map[uint8]int{0: 12, 1: 6, 2: 4} {
+		g := &Group{host: h, mailbox: mailbox{skipTicks: leaveOut}}
+		got := 0
+		for range 12 {
+			g.tick()
+			got += int(g.mailbox.ticks)
+			g.mailbox.ticks = 0
+		}
+		if got != want {
+			t.Errorf("%d left out behind each: %d ticks of 12, want %d", leaveOut, got, want)
+		}
+	}
+}
+
+// leaderAndFollower are two replicas that have just heard each other, each on a node of its own.
+func leaderAndFollower() (leader, follower *Group) {
+	replica := func(role raft.StateType) *Group {
+		now := time.Unix(1e9, 0)
+		return &Group{
+			host: &Host{cfg: Config{}.withDefaults()}, rn: &raft.RawNode{}, role: role, lead: 2, now: now,
+			leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
+		}
+	}
+	return replica(raft.StateLeader), replica(raft.StateFollower)
+}
+
+// heartbeatAmong has the leader send a heartbeat while so many groups of its node are awake.
+func heartbeatAmong(awake int32, leader, follower *Group) {
+	leader.host.tickingCount.Store(awake)
+	leader.now = leader.now.Add(time.Millisecond) // another step
+	m := &raftpb.Message{From: new(uint64(2)), To: new(uint64(1))}
+	if leader.announcePause(m) || !leader.heartbeats.isRedundant(m) {
+		follower.notePause(m)
+	}
+}
+
+// The pause follows the number of groups at the leader, up and down, also at a follower that is too busy to need heartbeats.
+func TestPauseFollowsTheLeadersNode(t *testing.T) {
+	t.Parallel()
+	leader, follower := leaderAndFollower()
+	for i, c := range []struct {
+		awake int32
+		skip  uint8
+	}{{1, 0}, {511, 0}, {512, 2}, {1024, 3}, {4096, 9}, {1 << 20, 9}, {1, 0}} {
+		before := leader.ticksToSkip()
+		if leader.host.tickingCount.Store(c.awake); leader.ticksToSkip() > before {
+			t.Errorf("%d awake: a pause that was not announced", c.awake)
+		}
+		leader.heartbeats.noteAck(1, uint64(i))
+		heartbeatAmong(c.awake, leader, follower)
+		if l, f := leader.ticksToSkip(), follower.ticksToSkip(); l != c.skip || f != c.skip {
+			t.Errorf("%d awake: the leader leaves out %d ticks, its follower %d, want %d", c.awake, l, f, c.skip)
+		}
+	}
+}
+
+func TestWhatEndsAPause(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(leader, follower *Group) *Group{
+		"the heartbeat is due":       func(_, g *Group) *Group { g.now = g.now.Add(g.pauseTime()); return g },
+		"the disk is full":           func(_, g *Group) *Group { g.diskFull = true; return g },
+		"the leader wakes":           func(g, _ *Group) *Group { g.cutPause(); return g },
+		"the leader hears nobody":    func(g, _ *Group) *Group { g.now = g.now.Add(g.pauseTime() + g.election()); return g },
+		"heartbeats are rare anyway": func(g, _ *Group) *Group { g.raftClock.factor = 3; return g },
+	} {
+		leader, follower := leaderAndFollower()
+		heartbeatAmong(512, leader, follower)
+		if n := change(leader, follower).ticksToSkip(); n != 0 {
+			t.Errorf("%s: %d ticks are left out", name, n)
+		}
+	}
+}
+
+// A learner, and one voter of five however often, are no majority.
+func TestPausesNeedAMajority(t *testing.T) {
+	t.Parallel()
+	var p pauses
+	for _, from := range []uint64{9, 2, 2, 9, 3} {
+		if p.noteHeard(from, []uint64{1, 2, 3, 4, 5}, time.Unix(1, 0)); p.quorumAt.IsZero() == (from == 3) {
+			t.Fatalf("after replica %d a majority was heard at %v", from, p.quorumAt)
+		}
+	}
+}
