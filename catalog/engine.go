@@ -20,6 +20,8 @@ type Engine interface {
 	StartPrepared(context.Context, raftgroup.Token, id.Incarnation) error
 	DiscardPrepared(context.Context, raftgroup.Token) error
 	Prepared() []raftgroup.PreparedReplica
+	NumPrepared() int
+	PreparedUnder(raftgroup.Token) (raftgroup.PreparedReplica, bool)
 	// Statuses yields the status of every replica on this node. They are shared,
 	// and never changed: a replica with news has another one.
 	Statuses() iter.Seq[*raftgroup.GroupStatus]

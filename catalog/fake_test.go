@@ -156,6 +156,17 @@ func (e *fakeEngine) DiscardPrepared(_ context.Context, t raftgroup.Token) error
 	return nil
 }
 
+func (e *fakeEngine) NumPrepared() int { return len(e.Prepared()) }
+
+func (e *fakeEngine) PreparedUnder(token raftgroup.Token) (raftgroup.PreparedReplica, bool) {
+	for _, p := range e.Prepared() {
+		if p.Genesis.Token == token {
+			return p, true
+		}
+	}
+	return raftgroup.PreparedReplica{}, false
+}
+
 func (e *fakeEngine) Prepared() []raftgroup.PreparedReplica {
 	e.mu.Lock()
 	defer e.mu.Unlock()

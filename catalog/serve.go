@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
@@ -128,7 +127,7 @@ func (s *Service) prepareHere(genesis raftgroup.Genesis) error {
 		return fmt.Errorf("%w: node %s is none of the first members of structure %s", ErrInvalid, s.cfg.Node, genesis.Group.Structure)
 	}
 	defer s.preparing.Add(-1)
-	if n := int(s.preparing.Add(1)) + len(s.cfg.Engine.Prepared()); n > s.cfg.MaxPrepared {
+	if n := int(s.preparing.Add(1)) + s.cfg.Engine.NumPrepared(); n > s.cfg.MaxPrepared {
 		return fmt.Errorf("%w: %d prepared replicas", ErrBusy, n)
 	}
 	return s.cfg.Engine.Prepare(genesis)
@@ -152,7 +151,7 @@ func (s *Service) serveStart(ctx context.Context, from id.Node, request []byte) 
 	if m.Birth == 0 {
 		return nil, fmt.Errorf("%w: start without a birth", ErrInvalid)
 	}
-	p, ok := s.preparedUnder(token)
+	p, ok := s.cfg.Engine.PreparedUnder(token)
 	if !ok {
 		s.log.Debug("nothing to start", "structure", structure.String(), "from", from.String())
 		return &catalogpb.Empty{}, nil
@@ -161,15 +160,6 @@ func (s *Service) serveStart(ctx context.Context, from id.Node, request []byte) 
 		return nil, fmt.Errorf("%w: the token is that of structure %s, not of %s", ErrInvalid, p.Genesis.Group.Structure, structure)
 	}
 	return &catalogpb.Empty{}, s.cfg.Engine.StartPrepared(ctx, token, id.Incarnation{Birth: m.Birth, Recovery: m.Recovery})
-}
-
-func (s *Service) preparedUnder(token raftgroup.Token) (raftgroup.PreparedReplica, bool) {
-	all := s.cfg.Engine.Prepared()
-	i := slices.IndexFunc(all, func(p raftgroup.PreparedReplica) bool { return p.Genesis.Token == token })
-	if i < 0 {
-		return raftgroup.PreparedReplica{}, false
-	}
-	return all[i], true
 }
 
 func (s *Service) serveDiscard(ctx context.Context, request []byte) (protoMessage, error) {

@@ -183,6 +183,21 @@ func (h *Host) Prepared() []PreparedReplica {
 	return out
 }
 
+// NumPrepared is how many replicas Prepared would list.
+func (h *Host) NumPrepared() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.prepared)
+}
+
+// PreparedUnder finds the one of them that has a token.
+func (h *Host) PreparedUnder(token Token) (PreparedReplica, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p, ok := h.prepared[token]
+	return p, ok
+}
+
 // Found makes the first replica of a group that this node alone decides about:
 // the catalog of a new cluster. Doing it again changes nothing.
 func (h *Host) Found(genesis Genesis) error {
