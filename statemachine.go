@@ -58,7 +58,8 @@ type StateMachine interface {
 	// another one; no bytes at all are the state of a structure that began with nothing.
 	// An error goes to the error channel, as ErrStateMachine, and Restore is called
 	// again after a second, unless the subscription is to end: nothing is applied to a
-	// state that is not whole.
+	// state that is not whole. Only after such an error may a snapshot be older than what
+	// was applied before; the changes since then are applied again, under the same numbers.
 	Restore(from io.Reader) error
 }
 

@@ -31,6 +31,7 @@ type machine struct {
 	cancel context.CancelFunc
 	watch  *time.Timer // of the delivery's goroutine; nil before the first call
 	broken error       // its too: the state is not known, and nothing is applied any more
+	torn   bool        // its too: Restore was called, and no load has succeeded since
 
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
@@ -269,31 +270,42 @@ func (m *machine) restore(d *deliverer, r *rendezvous) bool {
 		}
 		err = m.load(r)
 	}
+	m.torn = false
 	return true
 }
 
-// load has the state replaced by what r offers.
+// load has the state replaced by what r offers. If another replica has come since that was due, whose
+// snapshot is older than the state, the state stays; unless it is torn, and has to be made anew from whatever there is.
 func (m *machine) load(r *rendezvous) error {
 	switch {
 	case m.broken != nil:
 		return nil
 	case !r.newest:
-		return m.call("Restore", func() error { return m.user.Restore(bytes.NewReader(r.bytes)) })
+		return m.replaceState(bytes.NewReader(r.bytes))
 	}
 	g := m.sub.group.Load()
 	if g == nil {
 		return ErrUnknownGroup
+	}
+	if !m.torn && m.sub.isAheadOfSnapshot(g) {
+		r.rewind = nil
+		return nil
 	}
 	at, err := m.sub.host.loadPoint(g)
 	if err != nil {
 		return err
 	}
 	if at.reader == nil {
-		return errNoBase
+		base, behind, err := findBase(g, at.state)
+		if err != nil {
+			return err
+		}
+		r.rewind = behind
+		return m.replaceState(bytes.NewReader(base))
 	}
 	r.rewind = at.state
 	from := &watchedReader{from: at.reader}
-	err = m.call("Restore", func() error { return m.user.Restore(from) })
+	err = m.replaceState(from)
 	if err == nil && from.err == nil {
 		_, _ = io.Copy(io.Discard, from) // its end is where the whole file has been checked
 	}
@@ -304,6 +316,12 @@ func (m *machine) load(r *rendezvous) error {
 	// The file went bad under us. It is fetched again.
 	g.call(func() { g.refetch(at.ref, from.err) })
 	return from.err
+}
+
+// replaceState calls Restore.
+func (m *machine) replaceState(from io.Reader) error {
+	m.torn = true
+	return m.call("Restore", func() error { return m.user.Restore(from) })
 }
 
 // watchedReader keeps the error of what it reads from, which the user's code may

@@ -61,6 +61,20 @@ func (l *ledger) holdAt(gate chan struct{}) {
 	l.gate = gate
 }
 
+// failRestores has the next n calls of Restore fail.
+func (l *ledger) failRestores(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failing = n
+}
+
+// restores counts the calls of Restore that have succeeded.
+func (l *ledger) restores() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.restored
+}
+
 func (l *ledger) Apply(first uint64, changes [][]byte) (results []any) {
 	l.mu.Lock()
 	gate := l.gate

@@ -151,7 +151,7 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 func (s *Subscription) loadNewest(r *rendezvous) ([]byte, error) {
 	for tries := 1; ; tries++ {
 		g := s.group.Load()
-		if g != nil && !r.make && g.snapshotIndex() < s.deliveredIndex.Load() {
+		if g != nil && !r.make && s.isAheadOfSnapshot(g) {
 			if !isClosed(r.asked) {
 				close(r.asked)
 			}
@@ -185,6 +185,11 @@ func (s *Subscription) loadNewest(r *rendezvous) ([]byte, error) {
 			return nil, fmt.Errorf("structure %s: %w", s.cfg.Structure, ErrClosed)
 		}
 	}
+}
+
+// isAheadOfSnapshot reports whether to load a replica's snapshot would set the consumer back.
+func (s *Subscription) isAheadOfSnapshot(g *Group) bool {
+	return g.snapshotIndex() < s.deliveredIndex.Load()
 }
 
 // loadBytes returns what a consumer can load, and the state behind it.
