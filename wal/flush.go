@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -24,7 +25,8 @@ type writer struct {
 	nextNumber uint64 // of the next segment
 	lastEnd    int64  // of the segment before, if active is nil
 	spares     []spare
-	sinceTable int64 // bytes written since the last table
+	trimming   sync.WaitGroup // spares that are being removed without flushMu
+	sinceTable int64          // bytes written since the last table
 
 	// The free space is looked at when look is set, or so much was written.
 	look      bool

@@ -127,15 +127,20 @@ func (w *writer) takeSpare(keep int) (sp spare, ok bool) {
 }
 
 // trimSpare removes one spare if there are more than keep, and reports whether it did. No batch
-// waits for that.
+// waits for that, unless it needs the room.
 func (l *Log) trimSpare(keep int) bool {
+	w := &l.writer
 	l.flushMu.Lock()
-	sp, ok := l.writer.takeSpare(keep)
-	l.flushMu.Unlock()
-	if ok {
-		l.removeSpare(sp)
+	sp, ok := w.takeSpare(keep)
+	if !ok {
+		l.flushMu.Unlock()
+		return false
 	}
-	return ok
+	w.trimming.Add(1)
+	defer w.trimming.Done()
+	l.flushMu.Unlock()
+	l.removeSpare(sp)
+	return true
 }
 
 // trimLoop keeps no more spares than segments were made in the last spareTime, and since.
@@ -148,15 +153,16 @@ func (l *Log) trimLoop() {
 }
 
 // spaceWithoutSpares is spaceIsLow, but for what spares hold: that is given back first, as far as it takes.
-func (l *Log) spaceWithoutSpares(size int) (low bool) {
-	for low = l.spaceIsLow(size); low; low = l.checkSpace() {
+func (l *Log) spaceWithoutSpares(size int) bool {
+	for low := l.spaceIsLow(size); low; low = l.checkSpace() {
 		sp, ok := l.writer.takeSpare(0)
 		if !ok {
-			break
+			l.writer.trimming.Wait()
+			return l.checkSpace()
 		}
 		l.removeSpare(sp)
 	}
-	return low
+	return false
 }
 
 // yieldSpares gives back what spares hold when space is low.

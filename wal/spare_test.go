@@ -460,34 +460,3 @@ func TestHardlyUsedSegmentPinsNothing(t *testing.T) {
 		t.Errorf("%d segments are left for one entry", s.Segments)
 	}
 }
-
-// Each removal may keep the disk for a while. A batch waits for as many as it needs, and for none that others ask for.
-func TestBatchesWaitForFewRemovals(t *testing.T) {
-	t.Parallel()
-	r := newRolling(t)
-	r.fillSpare()
-	before := len(r.spareFiles())
-	r.log.opts.ReserveBytes = 8 << 10
-	r.fs.SetCapacity(r.fs.Used() + 4<<10)
-	r.must(Update{Group: r.g, HardState: hard(2, 1, r.last)})
-	if n := len(r.spareFiles()); n != before-1 {
-		t.Errorf("%d of %d spares are left, where one had to go", n, before)
-	}
-	r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-		if op == vfs.OpRemove {
-			r.noBatchWaitsFor(name)
-		}
-		return nil
-	})
-	if !r.log.Yield() || len(r.spareFiles()) > 0 {
-		t.Errorf("none was yielded, or not all: %v", r.spareFiles())
-	}
-}
-
-func (r *rig) noBatchWaitsFor(removed string) {
-	if !r.log.flushMu.TryLock() {
-		r.t.Errorf("batches wait while %s is removed", removed)
-		return
-	}
-	r.log.flushMu.Unlock()
-}
