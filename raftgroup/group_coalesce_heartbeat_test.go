@@ -73,10 +73,10 @@ func TestTickRides(t *testing.T) {
 	g := &Group{host: h}
 	due := func() bool { return g.mailbox.due }
 	g.mailbox.busy = true
-	if g.tick(); due() || g.mailbox.ticks != 1 {
+	if g.tick(0); due() || g.mailbox.ticks != 1 {
 		t.Fatalf("after work: due %v with %d ticks", due(), g.mailbox.ticks)
 	}
-	if g.tick(); !due() || g.mailbox.ticks != 2 {
+	if g.tick(0); !due() || g.mailbox.ticks != 2 {
 		t.Fatalf("a tick later: due %v with %d ticks", due(), g.mailbox.ticks)
 	}
 }

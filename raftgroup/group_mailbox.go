@@ -107,12 +107,13 @@ func (g *Group) schedule() {
 // to be made anyway, but no longer than until the next one that counts: with thousands of
 // groups that do something now and then, every fifth step would be for a tick alone.
 // And some ticks are left out, where many groups are awake (group_slowclock.go): the
-// group's clock goes slower, which raft does not mind (see quietness).
-func (g *Group) tick() {
+// group's clock goes slower, which raft does not mind (see quietness). Those that the
+// host has missed before this one are among them: the other replicas' clocks went on.
+func (g *Group) tick(missed uint8) {
 	m := &g.mailbox
 	m.mu.Lock()
-	if m.skippedTicks < m.skipTicks {
-		m.skippedTicks++
+	if m.skippedTicks+missed < m.skipTicks {
+		m.skippedTicks += missed + 1
 		m.mu.Unlock()
 		return
 	}

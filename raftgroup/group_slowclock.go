@@ -7,6 +7,9 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // Where many groups are awake, their clocks alone would keep the node busy: of each tick of a leader come
@@ -30,6 +33,38 @@ type pauses struct {
 	chosenAt time.Time // the step that did: all its heartbeats announce the same
 	quorumAt time.Time // when it had last heard a majority
 	heard    uint64    // since then: a bit for each voter, by its place among them
+	words    []lastWord
+}
+
+// lastWord is when a leader has last heard of a member.
+type lastWord struct {
+	from uint64
+	at   time.Time
+}
+
+// noteWord notes a word from another replica, if that is a member.
+func (p *pauses) noteWord(from uint64, members map[id.Replica]id.Node, now time.Time) {
+	for i := range p.words {
+		if p.words[i].from == from {
+			p.words[i].at = now
+			return
+		}
+	}
+	p.words = slices.DeleteFunc(append(p.words, lastWord{from, now}), func(w lastWord) bool {
+		_, member := members[id.Replica(w.from)]
+		return !member
+	})
+}
+
+// isActive reports whether a leader has heard of a member lately. Raft forgets that once in ten of its
+// ticks, which are ten pauses: too rarely to choose the next voters by.
+func (g *Group) isActive(r id.Replica, pr *tracker.Progress) bool {
+	if !pr.RecentActive || g.pause == 0 || r == g.self {
+		return pr.RecentActive
+	}
+	return slices.ContainsFunc(g.leader.pauses.words, func(w lastWord) bool {
+		return w.from == uint64(r) && g.now.Sub(w.at) < g.pauseTime()+g.election()
+	})
 }
 
 // noteHeard notes a word from another replica.
@@ -67,6 +102,9 @@ func (g *Group) pauseTime() time.Duration { return time.Duration(g.pause) * g.ho
 // announcePause writes the pause into a heartbeat of this leader, and reports whether that must
 // go out for its sake.
 func (g *Group) announcePause(m *raftpb.Message) bool {
+	if !g.isLeader() {
+		return false // deposed in this step: the pause is its successor's to choose
+	}
 	if p := &g.leader.pauses; !p.chosenAt.Equal(g.now) {
 		if g.pause > 0 {
 			g.heartbeats.tick() // none is redundant: all followers are to hear if the pauses end

@@ -84,3 +84,63 @@ func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
 		same(t, js...)
 	})
 }
+
+// slowest keeps a group awake, and has its leader pause for a second between heartbeats.
+func slowest(cfg *raftgroup.Config) {
+	cfg.SlowClockThreshold, cfg.SlowClockPause, cfg.QuietAfter = 1, 10, time.Hour
+}
+
+// TestPausingLeaderKnowsWhoIsSilent: a voter and a learner are cut off, and some seconds later the other
+// voter wants to leave. Raft still takes the two for active, since its clock is slow; with them
+// as voters, the group would stand still.
+func TestPausingLeaderKnowsWhoIsSilent(t *testing.T) {
+	t.Parallel()
+	for wait := range 10 { // raft forgets who is active every ten seconds
+		synctest.Test(t, func(t *testing.T) {
+			c := rig.New(t, 4, 11)
+			c.Tune = slowest
+			s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+			leader, _ := awaitLeader(c, s)
+			others := but(c, leader) // the learner's node is the last
+			j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+			learner := subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s})
+			j.propose("a", 1)
+			c.Wait(time.Minute, "a change at the learner", func() bool { return learner.count() == 1 })
+			time.Sleep(time.Duration(20+wait) * time.Second)
+			for _, n := range others[1:] {
+				c.Net.Cut(n.ID, leader.ID)
+			}
+			time.Sleep(2500 * time.Millisecond)
+			others[0].SetLeaving(true)
+			time.Sleep(10 * time.Second)
+			j.propose("b", 1)
+			c.Wait(10*time.Second, "another change", func() bool { return j.count() == 2 })
+		})
+	}
+}
+
+// fastClock goes five times as fast as the time.
+type fastClock struct{ began time.Time }
+
+func (c fastClock) Now() time.Time { return c.began.Add(5 * time.Since(c.began)) }
+
+// TestPauseOnAStarvedNode: four of five ticks are lost on the leader's node. Its pause is a time
+// all the same, and no number of ticks: followers wait by their own clocks.
+func TestPauseOnAStarvedNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 11)
+		c.Tune = func(cfg *raftgroup.Config) {
+			slowest(cfg)
+			if cfg.Node == c.Nodes[0].ID {
+				cfg.TickInterval, cfg.Clock = 500*time.Millisecond, fastClock{time.Now()}
+			}
+		}
+		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		awaitLeader(c, s)
+		time.Sleep(time.Minute)
+		if st := c.Nodes[0].Host.Groups()[0]; !st.IsLeader || st.Term != 1 {
+			t.Errorf("the first leader is a %s in term %d", st.Role, st.Term)
+		}
+	})
+}

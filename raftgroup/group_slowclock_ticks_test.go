@@ -18,7 +18,7 @@ func TestTickLeftOut(t *testing.T) {
 		g := &Group{host: h, mailbox: mailbox{skipTicks: leaveOut}}
 		got := 0
 		for range 12 {
-			g.tick()
+			g.tick(0)
 			got += int(g.mailbox.ticks)
 			g.mailbox.ticks = 0
 		}
@@ -95,5 +95,15 @@ func TestPausesNeedAMajority(t *testing.T) {
 		if p.noteHeard(from, []uint64{1, 2, 3, 4, 5}, time.Unix(1, 0)); p.quorumAt.IsZero() == (from == 3) {
 			t.Fatalf("after replica %d a majority was heard at %v", from, p.quorumAt)
 		}
+	}
+}
+
+// Heartbeats may still go out in the step that has deposed their leader.
+func TestDeposedLeaderChoosesNoPause(t *testing.T) {
+	t.Parallel()
+	deposed, other := leaderAndFollower()
+	deposed.role = raft.StateFollower
+	if heartbeatAmong(512, deposed, other); deposed.pause != 0 {
+		t.Errorf("it waits %d ticks longer for its successor", deposed.pause)
 	}
 }

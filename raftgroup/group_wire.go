@@ -234,6 +234,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		g.leaderContact.heardAt = g.now
 	case g.isLeader():
 		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
+		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)
 	}
 	if g.quietness.quiet && g.mustWake(m) {
 		g.wakeUp(id.Node{})

@@ -91,6 +91,7 @@ type Host struct {
 	ticking      []*Group     // those that are awake, in no order
 	scratch      []*Group     // of Tick
 	tickingCount atomic.Int32 // the number of ticking
+	tickedAt     time.Time    // Tick's
 	askedStopped time.Time    // Tick's: when it was last asked for replicas that have stopped
 	logFailed    bool         // Tick's: the log's failure was told to all replicas
 }
@@ -230,13 +231,23 @@ func (h *Host) Tick() {
 	h.tickMu.Lock()
 	h.scratch = append(h.scratch[:0], h.ticking...)
 	h.tickMu.Unlock()
+	missed := h.missedTicks()
 	for _, g := range h.scratch {
-		g.tick()
+		g.tick(missed)
 	}
 	clear(h.scratch)
 	if publish {
 		h.dir.Publish(h.hosted())
 	}
+}
+
+// missedTicks is how many ticks were due since the last one and did not come, as on a node that is
+// short of processors; as far as that matters to a pause.
+func (h *Host) missedTicks() uint8 {
+	now := h.cfg.Clock.Now()
+	due := now.Sub(h.tickedAt) / h.cfg.TickInterval
+	h.tickedAt = now
+	return uint8(min(max(due-1, 0), maxPause))
 }
 
 // Step works off one group that has something to do, and reports whether there

@@ -131,7 +131,7 @@ func (p *originTracker) successor(g *Group, center string, centers map[id.Node]s
 	g.rn.WithProgress(func(v uint64, kind raft.ProgressType, pr tracker.Progress) { // in ascending order
 		r := id.Replica(v)
 		node := g.state.Members[r]
-		if kind != raft.ProgressTypePeer || centers[node] != center || !pr.RecentActive || !g.leader.hasCaughtUp(g, r, &pr) {
+		if kind != raft.ProgressTypePeer || centers[node] != center || !g.isActive(r, &pr) || !g.leader.hasCaughtUp(g, r, &pr) {
 			return
 		}
 		if best == 0 || p.weights[node] > p.weights[g.state.Members[best]] {

@@ -194,7 +194,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 	commit := g.rn.BasicStatus().GetCommit()
 	g.rn.WithProgress(func(rid uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(rid)
-		if pr.RecentActive {
+		if g.isActive(r, &pr) {
 			v.Active[r] = true
 			v.CaughtUp[r] = v.CaughtUp[r] || g.leader.hasCaughtUp(g, r, &pr)
 		}
