@@ -149,7 +149,7 @@ func (l *Log) flushTaken() error {
 	if w.frames == 0 && !l.shortOfNumbers() {
 		return nil
 	}
-	vfs.SetBusy(w.active.file, w.load.isBusy())
+	vfs.SetBusy(w.active.file, w.load.isBusy() || areCrowded(int(committers.Load())))
 	return l.writeLocked(0)
 }
 

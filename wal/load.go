@@ -1,5 +1,10 @@
 package wal
 
+import (
+	"runtime"
+	"sync/atomic"
+)
+
 // busyStreak is from how many batches without a pause the log of a single group counts as busy.
 // Fewer happen where one change follows the other, too: at the follower that the commit did not wait for.
 const busyStreak = 4
@@ -27,3 +32,13 @@ func (l *load) note(batch []queued) {
 }
 
 func (l *load) isBusy() bool { return l.mixed || l.streak == busyStreak }
+
+// committers counts those of all logs in the process, since they share its processors.
+var committers atomic.Int32
+
+// areCrowded reports whether so many committers could keep all of Go's processors in system calls while
+// one more waits: with several nodes in one process, as in tests and benchmarks. Then another node's
+// work is as good a reason to leave the processor as this one's.
+func areCrowded(committers int) bool {
+	return committers > 1 && committers > runtime.GOMAXPROCS(0) // which takes the scheduler's lock
+}
