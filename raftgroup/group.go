@@ -69,8 +69,8 @@ type Group struct {
 	lastIndex uint64            // handed to the log store
 	hardState *raftpb.HardState // newest, perhaps not submitted
 
-	appends     []*pendingAppend // submitted to the log store and not durable yet, oldest first
-	unanswered  int              // of appends: with the log store, which answers each
+	appends     []*pendingAppend // not durable yet, oldest first
+	unanswered  int              // so many of the first appends are with the log store, which answers each
 	onLogAnswer func(error)      // postLogAnswer, made once
 	tail        tail             // of the log, in bytes
 
@@ -254,6 +254,8 @@ func (g *Group) drainReady() {
 		for _, m := range applies {
 			g.apply(m)
 		}
+		// Go runs first whom it has woken last. That is to be the log's committer: the disk then works while consumers do.
+		g.submitAppends()
 		if g.failure == nil {
 			g.propose()
 		}

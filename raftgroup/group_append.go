@@ -21,7 +21,7 @@ type pendingAppend struct {
 	size      int64 // of the entries
 }
 
-// append hands entries, hard state and snapshot to the log store.
+// append queues entries, hard state and snapshot for the log store: see submitAppends.
 func (g *Group) append(m *raftpb.Message) {
 	mustWrite := len(m.GetEntries()) > 0 || m.GetSnapshot() != nil
 	if m.Term != nil {
@@ -56,28 +56,28 @@ func (g *Group) append(m *raftpb.Message) {
 			return
 		}
 	}
-	g.submit(a)
+	g.queueAppend(a)
 }
 
-// submit queues an append, and gives it to the log store unless the disk is full.
-func (g *Group) submit(a *pendingAppend) {
+// queueAppend puts an append behind the others, with the newest hard state.
+func (g *Group) queueAppend(a *pendingAppend) {
 	if g.hardDirty {
 		a.updates[0].HardState, g.hardDirty = g.hardState, false
 	}
 	g.appends = append(g.appends, a)
 	g.countUnwritten(a.size)
-	if !g.diskFull {
-		g.writeToLog(a)
-	}
 }
 
-// writeToLog gives an append to the log store. The log store refuses entries that
-// would leave a hole, so that of several appends under way none is kept if an
-// earlier one was not.
-func (g *Group) writeToLog(a *pendingAppend) {
-	g.unanswered++
-	g.host.snapshotWrites.appends.Add(1)
-	g.host.log.Submit(a.updates[:], g.onLogAnswer)
+// submitAppends gives the log store the appends that it does not have, unless the disk is full.
+// It refuses entries that would leave a hole, so that of several appends under way none is kept
+// if an earlier one was not.
+func (g *Group) submitAppends() {
+	for !g.diskFull && g.unanswered < len(g.appends) {
+		a := g.appends[g.unanswered]
+		g.unanswered++
+		g.host.snapshotWrites.appends.Add(1)
+		g.host.log.Submit(a.updates[:], g.onLogAnswer)
+	}
 }
 
 // appendSucceeded is the answer to almost every append.
@@ -150,9 +150,7 @@ func (g *Group) resumeAppends() {
 	}
 	g.diskFull, g.statusDirty = false, true
 	g.log.Info("disk has room again: this replica goes on")
-	for _, a := range g.appends {
-		g.writeToLog(a)
-	}
+	g.submitAppends()
 }
 
 // respond delivers what raft attached to an append.

@@ -173,7 +173,8 @@ func (k *snapshotKeeper) adopt(g *Group, ref SnapshotRef, s *grouplog.State) {
 	g.record = meta
 	a.updates[0].Meta = data
 	g.hardDirty = true // the frame of a snapshot carries the hard state too
-	g.submit(a)
+	g.queueAppend(a)
+	g.submitAppends()
 }
 
 // adopted runs when the frame is durable.
