@@ -26,11 +26,16 @@ func (s *Store) Confirm(group uint64) error {
 // know what happened to them.
 const keepBad = 2
 
-// removeIfThere removes a file; that it is not there is no error.
+// removeIfThere removes a file; that it is not there is no error. A closed store leaves it: the
+// name may be its successor's by now.
 func (s *Store) removeIfThere(file string) error {
 	s.mu.Lock()
 	delete(s.left, file)
+	closed := s.closed
 	s.mu.Unlock()
+	if closed {
+		return nil
+	}
 	if err := s.fs.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

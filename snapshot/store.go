@@ -73,7 +73,7 @@ func OpenStore(o Options) (*Store, error) {
 
 // Close makes every later call fail with ErrClosed. Writers, Readers and
 // Receivers that are open stay with their owners, who close them; what they
-// have not committed is not committed any more.
+// have not committed is not committed any more, and left for the next store to remove.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	s.closed = true

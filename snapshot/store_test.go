@@ -338,10 +338,30 @@ func TestClosed(t *testing.T) {
 	if _, err := rest.Write([]byte("x")); !errors.Is(err, ErrClosed) {
 		t.Errorf("write after abort: %v", err)
 	}
-	wantSuffixes(t, s, 1)
+	wantSuffixes(t, s, 1, tempSuffix, tempSuffix)
 	wantNoneOpen(t, m)
 	if _, err := OpenStore(Options{}); err == nil {
 		t.Error("opened a store without a file system")
+	}
+}
+
+// A Writer that outlives its store leaves the directory alone: the next store gives out the same names.
+func TestWriterOfAClosedStore(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*Writer){"abort": (*Writer).Abort, "commit": func(w *Writer) { _, _ = w.Commit() }} {
+		m := newMem(t)
+		closed := openStore(t, m)
+		late, err := closed.Create(1, testHead(1))
+		must(t, err)
+		must(t, closed.Close())
+		s := openStore(t, m)
+		must(t, s.ClearTemporary(1))
+		w, err := s.Create(1, testHead(2))
+		must(t, err)
+		end(late)
+		if _, err := w.Commit(); err != nil {
+			t.Errorf("after the other one's %s: %v", name, err)
+		}
 	}
 }
 
