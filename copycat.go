@@ -286,8 +286,8 @@ type CopyCat interface {
 	// and for the last node of a cluster. Subscriptions end, with their unresolved proposals
 	// reported; when it returns, goroutines have ended and ports and files are free. It
 	// waits for unread errors to be read, a second if nobody reads and some seconds at most,
-	// and as long as a SnapshotConsumer takes to load a snapshot from the disk (80 s for 10 GB
-	// at 125 MB/s), but not for a SnapshotProvider that blocks. The goroutine of a consumer may
+	// but not for a SnapshotProvider that blocks, nor for the rest of a snapshot that is being
+	// loaded: that SnapshotConsumer returns ErrClosed. The goroutine of a consumer may
 	// call it, and a provider. Calling it again does nothing, but waits for a call that is
 	// under way. The other nodes take the node for crashed, until it is back.
 	Shutdown()

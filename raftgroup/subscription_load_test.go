@@ -442,3 +442,34 @@ func TestRoomForAnotherCopy(t *testing.T) {
 		c.Wait(time.Minute, "another copy", replaced.Load)
 	})
 }
+
+// TestShutdownCutsALoadShort: the disk would take a minute for the rest of a snapshot that is being loaded.
+func TestShutdownCutsALoadShort(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		n, s := c.Nodes[0], c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
+		first := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		first.propose(strings.Repeat("a", 1<<20), 10)
+		c.Wait(time.Minute, "a snapshot", func() bool { return held(c, 0).Size > 10<<20 })
+		n.FS.SetFault(func(op vfs.Op, name string, _, size int64) error {
+			if op == vfs.OpRead && strings.HasSuffix(name, ".snap") {
+				time.Sleep(time.Duration(size) * 6 * time.Second >> 20)
+			}
+			return nil
+		})
+		sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: first.provide})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-sub.Commits()
+		loaded := make(chan error, 1)
+		go func() { _, err := sub.Consume(); loaded <- err }()
+		synctest.Wait()
+		began := time.Now()
+		n.Stop()
+		if took, err := time.Since(began), <-loaded; took > 10*time.Second || !errors.Is(err, raftgroup.ErrClosed) {
+			t.Errorf("the shutdown took %v, and the load came to %v", took, err)
+		}
+	})
+}

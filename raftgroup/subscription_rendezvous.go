@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -168,7 +169,9 @@ func (s *Subscription) loadNewest(r *rendezvous) ([]byte, error) {
 				r.rewind = at
 				return data, nil
 			}
-			s.report(fmt.Errorf("group %s: load snapshot, will try again: %w", g.key, err))
+			if !errors.Is(err, ErrClosed) {
+				s.report(fmt.Errorf("group %s: load snapshot, will try again: %w", g.key, err))
+			}
 			if s.manual {
 				return nil, err
 			}
@@ -201,10 +204,12 @@ func (s *Subscription) loadBytes(g *Group) ([]byte, *grouplog.State, error) {
 	if at.reader == nil {
 		return findBase(g, at.state)
 	}
-	data, err := readSnapshot(at.reader)
+	data, err := readSnapshot(at.reader, s.stop)
 	s.closeReader(at.reader)
 	if err != nil {
-		g.call(func() { g.refetch(at.ref, err) })
+		if !errors.Is(err, ErrClosed) {
+			g.call(func() { g.refetch(at.ref, err) })
+		}
 		return nil, nil, err
 	}
 	return data, at.state, nil
@@ -235,11 +240,19 @@ func findBase(g *Group, s *grouplog.State) ([]byte, *grouplog.State, error) {
 	}
 }
 
-// readSnapshot reads a whole snapshot, and has it checked to its end.
-func readSnapshot(r *snapshot.Reader) ([]byte, error) {
+// loadPiece is how much of a snapshot a shutdown waits for: 8 ms of a disk that reads 125 MB/s.
+const loadPiece = 1 << 20
+
+// readSnapshot reads a whole snapshot, and has it checked to its end. ErrClosed: stop came first.
+func readSnapshot(r *snapshot.Reader, stop <-chan struct{}) ([]byte, error) {
 	data := make([]byte, r.UserSize())
-	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, err
+	for piece := range slices.Chunk(data, loadPiece) {
+		if isClosed(stop) {
+			return nil, ErrClosed
+		}
+		if _, err := io.ReadFull(r, piece); err != nil {
+			return nil, err
+		}
 	}
 	// The checks of the file's end run where the reader finds it.
 	if _, err := r.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // io.Reader's contract
