@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,8 +18,9 @@ import (
 
 const allUsage = `bench all measures all that docs/performance.md shows, one part after the other,
 and writes it there: CopyCat beside its peers, and by itself while its leader's
-process is killed and across data centers. That takes an hour and a half on two
-processors, 70 GB of free disk and 10 GB of memory, and a machine that does nothing else.
+process is killed and across data centers. That takes some four hours on two
+processors (one with -rounds 1), 70 GB of free disk and 10 GB of memory, and a machine
+that does nothing else.
 What fails is told at the end of its part, and does not keep the rest from being
 measured; what was finished stays if you interrupt it.
 `
@@ -27,31 +29,32 @@ measured; what was finished stays if you interrupt it.
 type allOptions struct {
 	dir, doc, plots  string
 	systems, results string
+	rounds           int
 	quick, thorough  bool
 }
 
-// What "bench all" runs, as one would type it.
+// What "bench all" runs, as one would type it; %d is the number of rounds.
 var (
 	allParts = []string{
-		"compare -scenario lan -rounds 5 -seconds 1.5 -warmup 5",
-		"compare -scenario memory -rounds 3 -seconds 1.5 -warmup 5",
-		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds 1 -seconds 1.5 -warmup 3",
-		"compare -scenario groups -systems copycat,etcd -rounds 1 -seconds 6 -warmup 3",
-		"compare -scenario rate -systems copycat,etcd -rounds 2 -seconds 2 -warmup 2",
-		"compare -scenario idle -systems copycat,etcd -rounds 1 -seconds 5 -warmup 10",
-		"compare -scenario subscribers -rounds 1 -seconds 1.5 -warmup 1",
-		"failover -runs 5",
-		"compare -scenario failover -rounds 2",
-		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds 1",
-		"compare -scenario backpressure -systems copycat -rounds 1 -seconds 3 -warmup 6",
-		"wan -runs 2 -seconds 5 -warmup 3",
+		"compare -scenario lan -rounds %d -seconds 1.5 -warmup 5",
+		"compare -scenario memory -rounds %d -seconds 1.5 -warmup 5",
+		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds %d -seconds 1.5 -warmup 3",
+		"compare -scenario groups -systems copycat,etcd -rounds %d -seconds 6 -warmup 3",
+		"compare -scenario rate -systems copycat,etcd -rounds %d -seconds 2 -warmup 2",
+		"compare -scenario idle -systems copycat,etcd -rounds %d -seconds 5 -warmup 10",
+		"compare -scenario subscribers -rounds %d -seconds 1.5 -warmup 1",
+		"failover -runs %d",
+		"compare -scenario failover -rounds %d",
+		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds %d",
+		"compare -scenario backpressure -systems copycat -rounds %d -seconds 3 -warmup 6",
+		"wan -runs %d -seconds 5 -warmup 3",
 		"compare -scenario soak -rounds 1 -seconds 180",
 	}
 	thoroughParts = []string{
-		"compare -scenario all -rounds 5",
+		"compare -scenario all -rounds %d",
 		"compare -scenario soak -rounds 1 -seconds 3600",
-		"failover -runs 5",
-		"wan -runs 5",
+		"failover -runs %d",
+		"wan -runs %d",
 	}
 	quickParts = []string{
 		"compare -scenario all,soak -quick",
@@ -68,13 +71,18 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	f.StringVar(&o.results, "results", ".", "`directory` for bench-results.json and wan.jsonl")
 	f.StringVar(&o.doc, "doc", "docs/performance.md", "`file` whose tables are to be replaced")
 	f.StringVar(&o.plots, "plots", "docs/performance", "`directory` for plots; empty: none")
-	f.BoolVar(&o.thorough, "thorough", false, "every case with every system, five rounds, longer windows and an hour of soak for each: most of a day")
+	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds of each part but the soak; with fewer than five say so where you show the figures")
+	f.BoolVar(&o.thorough, "thorough", false, "every case with every system, longer windows and an hour of soak for each: most of a day")
 	f.BoolVar(&o.quick, "quick", false, "see that everything works, and not how fast, in a quarter of an hour: what it writes goes to a temporary directory, which is removed")
 	if code, done := cli.Flags(f, allUsage, args, stderr); done {
 		return code
 	}
 	if o.quick && o.thorough {
 		fmt.Fprintln(stderr, "quick and thorough: choose one")
+		return 2
+	}
+	if o.rounds < 1 {
+		fmt.Fprintf(stderr, "rounds: %d, need 1 or more\n", o.rounds)
 		return 2
 	}
 	if o.quick {
@@ -132,7 +140,7 @@ func (o *allOptions) parts() (out [][]string) {
 		chosen = thoroughParts
 	}
 	for _, text := range chosen {
-		part := append(strings.Fields(text), "-dir", o.dir, "-doc", o.doc)
+		part := append(strings.Fields(strings.ReplaceAll(text, "%d", strconv.Itoa(o.rounds))), "-dir", o.dir, "-doc", o.doc)
 		switch part[0] {
 		case "compare":
 			part = append(part, "-json", filepath.Join(o.results, "bench-results.json"), "-plots", o.plots)

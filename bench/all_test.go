@@ -23,6 +23,7 @@ func TestAllCommandLine(t *testing.T) {
 		{[]string{"-x"}, 2, "-x"},
 		{[]string{"stray"}, 2, "stray"},
 		{[]string{"-quick", "-thorough"}, 2, "choose"},
+		{[]string{"-rounds", "0"}, 2, "rounds"},
 	} {
 		var out, progress bytes.Buffer
 		if code := runAll(t.Context(), c.args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
@@ -37,7 +38,7 @@ func TestAllParts(t *testing.T) {
 	t.Parallel()
 	ended, end := context.WithCancel(t.Context())
 	end()
-	for _, o := range []allOptions{{}, {quick: true}, {thorough: true}} {
+	for _, o := range []allOptions{{rounds: 5}, {quick: true}, {rounds: 5, thorough: true}} {
 		o.dir, o.doc, o.results, o.systems = "/nonexistent", "/nonexistent", t.TempDir(), "copycat"
 		for _, part := range o.parts() {
 			var out, progress bytes.Buffer
