@@ -28,5 +28,6 @@
 // (internal/measure), the form of the results (internal/report) and the
 // command line (internal/cli) know nothing of CopyCat: other systems are
 // measured by the same code, each from a module of its own (peers), so that none
-// of them enters this library's dependencies.
+// of them enters this library's dependencies. The main module's tests do not see
+// those: peers/check.sh runs theirs.
 package main

@@ -1,15 +1,20 @@
 #!/usr/bin/env bash
 # Builds, vets and runs each peer for some seconds, and draws a plot: what a
-# change to bench/internal may break without the main module's tests noticing.
-# Fetches the peers' modules where they are not yet there. With "build" as
-# argument it only builds and vets.
+# change to bench/internal, or to what that imports, may break without the main
+# module's tests noticing. Fetches the peers' modules where they are not yet there.
+#
+# With "quick" as argument, as in CI, it only looks whether each module has all that
+# it imports, and vets the smallest peer: to compile them all takes minutes.
 set -euo pipefail
 cd "$(dirname "$0")"
 for dir in hashicorp etcd nats dragonboat ../plot; do
-	printf '\n== %s\n' "$dir"
-	(
-		cd "$dir"
-		go vet ./...
-		[ "${1:-}" = build ] || go test -count 1 ./...
-	)
+	echo "$dir"
+	if [ "${1:-}" != quick ]; then
+		go -C "$dir" vet ./...
+		go -C "$dir" test -count 1 ./...
+	elif [ "$dir" = hashicorp ]; then
+		go -C "$dir" vet ./...
+	else
+		go -C "$dir" list -deps ./... >/dev/null
+	fi
 done
