@@ -118,9 +118,14 @@ func (g *Group) announcePause(m *raftpb.Message) bool {
 }
 
 // cutPause has a leader that wakes send its next heartbeat at once: for its followers the pause is long over.
+// They have agreed to rest, so that does not count as their silence.
 func (g *Group) cutPause() {
-	if g.isLeader() {
-		g.pause = min(g.pause, 1) // and not 0, which they have not been told
+	if !g.isLeader() {
+		return
+	}
+	g.pause = min(g.pause, 1) // and not 0, which they have not been told
+	for i := range g.leader.pauses.words {
+		g.leader.pauses.words[i].at = g.now
 	}
 }
 

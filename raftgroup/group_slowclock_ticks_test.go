@@ -7,6 +7,9 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // TestTickLeftOut: behind each tick that counts, as many are left out as the group allows.
@@ -105,5 +108,21 @@ func TestDeposedLeaderChoosesNoPause(t *testing.T) {
 	deposed.role = raft.StateFollower
 	if heartbeatAmong(512, deposed, other); deposed.pause != 0 {
 		t.Errorf("it waits %d ticks longer for its successor", deposed.pause)
+	}
+}
+
+// Members that have agreed to rest were not silent meanwhile, however long that was.
+func TestRestIsNoSilence(t *testing.T) {
+	t.Parallel()
+	leader, follower := leaderAndFollower()
+	heartbeatAmong(512, leader, follower)
+	leader.leader.pauses.noteWord(1, map[id.Replica]id.Node{1: {}}, leader.now)
+	leader.now = leader.now.Add(time.Hour)
+	known := &tracker.Progress{RecentActive: true}
+	if leader.isActive(1, known) {
+		t.Error("active after an hour without a word")
+	}
+	if leader.cutPause(); !leader.isActive(1, known) {
+		t.Error("not active after an hour of rest")
 	}
 }
