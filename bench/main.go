@@ -48,7 +48,7 @@ func command() *cli.Command {
 			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
 			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, or machine (a StateMachine that CopyCat calls)", apiChannels, apiMachine)
 			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
-			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread) or snapshots (they are made and sent, again and again); empty: nothing", "", besideStuck, besideSnapshots)
+			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB) or snapshots (again and again,\nfor which it is sent 50 MB a second); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots)
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
 		},
@@ -63,7 +63,7 @@ type settings struct {
 	logLevel                       string
 	api                            string // apiChannels or apiMachine
 	detached                       bool
-	beside                         string // "", besideStuck or besideSnapshots
+	beside                         string // "", besideStuck, besideSnapshot or besideSnapshots
 	besideBytes                    int64
 }
 
@@ -85,6 +85,8 @@ func (s *settings) String() string {
 	switch s.beside {
 	case besideStuck:
 		parts = append(parts, "beside a structure with a consumer that does not read")
+	case besideSnapshot:
+		parts = append(parts, fmt.Sprintf("beside a structure with one snapshot of %d MB", s.besideBytes>>20))
 	case besideSnapshots:
 		parts = append(parts, fmt.Sprintf("beside a structure with snapshots of %d MB", s.besideBytes>>20))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,15 +15,16 @@ import (
 // What may go on beside the structures that are measured.
 const (
 	besideStuck     = "stuck"
+	besideSnapshot  = "snapshot"
 	besideSnapshots = "snapshots"
 )
 
 const (
 	neighbourStructure = 99_999_999
-	// stuckEvery is the pause between two proposals to a structure whose
-	// consumer is stuck: 1,000 a second, which lag behind without end.
-	stuckEvery   = time.Millisecond
-	stuckPayload = 128
+	// lightEvery is the pause between two proposals to a structure that needs
+	// no more snapshots: 1,000 a second, behind which a stuck consumer lags without end.
+	lightEvery   = time.Millisecond
+	lightPayload = 128
 	// A snapshot is due after 64 MiB of proposals (the default), or after the
 	// number of commits that the flag says.
 	bulkPayload = 256 << 10
@@ -34,14 +36,20 @@ type neighbour struct {
 	working sync.WaitGroup
 	state   []byte // the same for all snapshots: what it costs a program to write them is its own
 	commits atomic.Uint64
+	wanted  atomic.Int64 // snapshots that are still to be made: until then much is proposed
 }
 
 // startNeighbour subscribes all nodes to it, and has the first one propose.
 func (s *settings) startNeighbour(c *cluster) (*neighbour, error) {
 	n := &neighbour{}
-	pause, payload := stuckEvery, stuckPayload
-	if s.beside == besideSnapshots {
-		pause, payload, n.state = bulkEvery, bulkPayload, bytes.Repeat([]byte("state..."), int(s.besideBytes/8))
+	switch s.beside {
+	case besideSnapshot:
+		n.wanted.Store(1)
+	case besideSnapshots:
+		n.wanted.Store(math.MaxInt64)
+	}
+	if n.wanted.Load() > 0 {
+		n.state = bytes.Repeat([]byte("state..."), int(s.besideBytes/8))
 	}
 	id, err := structureID(neighbourStructure)
 	if err != nil {
@@ -56,7 +64,7 @@ func (s *settings) startNeighbour(c *cluster) (*neighbour, error) {
 		n.working.Go(func() { n.apply(c, commits, consume, stuck) })
 		n.working.Go(func() { n.listen(c, errs, stuck) })
 		if i == 0 {
-			n.working.Go(func() { n.propose(c, propose, make([]byte, payload), pause) })
+			n.working.Go(func() { n.propose(c, propose) })
 		}
 	}
 	return n, nil
@@ -68,6 +76,7 @@ func (n *neighbour) provide() ([]byte, error) {
 	if n.commits.Load() == 0 {
 		return nil, nil
 	}
+	n.wanted.Add(-1)
 	return n.state, nil
 }
 
@@ -94,17 +103,22 @@ func (n *neighbour) listen(c *cluster, errs <-chan error, stuck bool) {
 	}
 }
 
-func (n *neighbour) propose(c *cluster, to chan<- []byte, payload []byte, pause time.Duration) {
-	t := time.NewTicker(pause)
+// propose has snapshots come due, as many as are wanted, and then goes on with little.
+func (n *neighbour) propose(c *cluster, to chan<- []byte) {
+	t := time.NewTicker(bulkEvery)
 	defer t.Stop()
-	for {
+	for size := bulkPayload; ; {
+		if size == bulkPayload && n.wanted.Load() <= 0 {
+			size = lightPayload
+			t.Reset(lightEvery)
+		}
 		select {
 		case <-t.C:
 		case <-c.done:
 			return
 		}
 		select {
-		case to <- append([]byte(nil), payload...):
+		case to <- make([]byte, size):
 		case <-c.done:
 			return
 		}

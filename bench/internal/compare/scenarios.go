@@ -217,7 +217,8 @@ func backpressure(o *options) []preset {
 	beside := func(what string, more ...string) []string {
 		return append(append(flags[:len(flags):len(flags)], "-beside", what), more...)
 	}
-	const long = 60 // a snapshot of 1 GiB is written for 16 s, and sent after that
+	const long = 60
+	const inFlight = 40 // a snapshot of 1 GiB is written for 16 s, and then sent to two nodes for 32
 	// Only with the third one is the log behind them as long as it gets, and moves to the cold store.
 	const threeSnapshots = 130
 	return []preset{
@@ -225,6 +226,7 @@ func backpressure(o *options) []preset {
 		{name: "128 B, as many as the window takes, for a minute", flags: outstanding(1 << 20), only: []string{copycat}, seconds: long},
 		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: long},
 		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: long},
+		{name: "the same beside one large snapshot in flight", flags: beside("snapshot", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},
 		{name: "the same beside a structure that writes 50 MB a second", flags: beside("snapshots", "-beside-bytes", "1024"), only: []string{copycat}, seconds: long / 4},
 		{name: "the same beside a structure that writes 50 MB a second, with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: threeSnapshots},
 	}
