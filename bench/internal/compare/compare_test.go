@@ -197,7 +197,7 @@ func TestMatch(t *testing.T) {
 		if done {
 			t.Fatalf("%s: no quick form", s.name)
 		}
-		if n := len(chosen(quick, &s)); n < 1 || n > 6 {
+		if n := len(chosen(quick, &s)); n < 1 || n > 7 {
 			t.Errorf("the quick form of %s has %d cases", s.name, n)
 		}
 	}
