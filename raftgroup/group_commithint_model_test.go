@@ -1,7 +1,3 @@
-//go:build !race
-
-// The model has one goroutine: the race detector would only make it take a minute.
-
 package raftgroup
 
 import (
