@@ -133,7 +133,7 @@ func (w *Writer) writeOut(b []byte) error {
 }
 
 // Commit ends the file and gives it its name. When it returns without an error
-// the file survives a crash. After an error the temporary file is gone; the
+// the file survives a crash. After an error the temporary file is gone, unless the store is closed; the
 // final name may be there only if syncing the directory was what failed, and
 // then it names a complete file.
 func (w *Writer) Commit() (Ref, error) {
@@ -167,7 +167,7 @@ func (w *Writer) commit() (Ref, error) {
 }
 
 // finish makes a file that is written completely durable under its final name,
-// and closes it. If it fails, the temporary name is gone.
+// and closes it. If it fails, the temporary name is gone, unless the store is closed.
 func (s *Store) finish(group uint64, file vfs.File, temp string, ref Ref) error {
 	err := errors.Join(file.Sync(), file.Close())
 	if err == nil {
@@ -183,7 +183,7 @@ func (s *Store) finish(group uint64, file vfs.File, temp string, ref Ref) error 
 	return s.fs.SyncDir(s.groupDir(group))
 }
 
-// Abort gives up and removes the temporary file. After Commit or Abort it does
+// Abort gives up and removes the temporary file, unless the store is closed. After Commit or Abort it does
 // nothing.
 func (w *Writer) Abort() {
 	if err := w.discard(); err != nil {
