@@ -80,3 +80,14 @@ func TestTickRides(t *testing.T) {
 		t.Fatalf("a tick later: due %v with %d ticks", due(), g.mailbox.ticks)
 	}
 }
+
+// TestLateTickDoesNotWait: the next one may be as late, and a leader's followers do not wait for two.
+func TestLateTickDoesNotWait(t *testing.T) {
+	t.Parallel()
+	h := &Host{}
+	h.ready.wake = sync.NewCond(&h.ready.mu)
+	g := &Group{host: h, mailbox: mailbox{busy: true}}
+	if g.tick(1); !g.mailbox.due {
+		t.Error("a tick waits, although the one before it was missed")
+	}
+}
