@@ -324,9 +324,19 @@ func (g *Group) refuseWaiting() {
 }
 
 // isLeader reports whether this replica leads, as far as it knows. One that stands still for
-// want of room does not: others lead instead, and it hears nothing of them.
+// want of room does not: others lead instead, and it hears nothing of them. That is as of the last
+// drainReady: who speaks as the leader past raft asks leadsNow.
 func (g *Group) isLeader() bool {
 	return g.rn != nil && g.role == raft.StateLeader && g.failure == nil && !g.diskFull
+}
+
+// leadsNow is isLeader, unless a message or a tick of this very step has ended that.
+func (g *Group) leadsNow() bool {
+	if !g.isLeader() {
+		return false
+	}
+	st := g.rn.BasicStatus()
+	return st.RaftState == raft.StateLeader && st.GetTerm() == g.ledTerm
 }
 
 // proposeRecord proposes a record of any kind but a batch. A nil error

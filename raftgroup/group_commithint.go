@@ -148,11 +148,8 @@ func (h *commitHints) isRedundant(m *raftpb.Message) bool {
 // follower's disk.
 func (g *Group) hintCommits() {
 	h, commit, term := &g.hints, g.hardState.GetCommit(), g.hardState.GetTerm()
-	if len(h.followers) == 0 || !g.isLeader() || g.lastIndex == commit {
+	if len(h.followers) == 0 || g.lastIndex == commit || !g.leadsNow() { // raft takes its whole log for written once it has ceased to lead
 		return
-	}
-	if now := g.rn.BasicStatus(); now.RaftState != raft.StateLeader || now.GetTerm() != term {
-		return // raft has ceased to lead, and drainReady has not heard of it yet: it takes its whole log for written then
 	}
 	if grouplog.IsJoint(g.state.Conf) || g.state.Term != term {
 		// Two majorities would have to agree. Or nothing of this term is committed yet: a follower that has only part

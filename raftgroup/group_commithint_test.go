@@ -7,13 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -156,15 +153,9 @@ func TestLaterTermAndFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaultyLeader(t)
 		f.net.loses.Store(&f.others[0].ID)
-		to, from := f.status(f.leader), f.status(f.others[0])
-		payload, _, err := raftcodec.Encode(1, &raftpb.Message{
-			Type: raftpb.MsgAppResp.Enum(), From: new(uint64(from.Replica)), To: new(uint64(to.Replica)), Term: new(to.Term + 1),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		answer := answerOfALaterTerm(t, f.status(f.others[0]), f.status(f.leader))
 		f.logs[f.leader.ID].onWrite(func(done func(error)) {
-			f.leader.Host.HandleMessage(f.others[0].ID, raftgroup.Message{Group: to.Group, From: from.Replica, To: to.Replica, Payload: payload})
+			f.leader.Host.HandleMessage(f.others[0].ID, answer)
 			done(wal.ErrDiskFull)
 		})
 		f.proposeOnOneDisk(t, f.others[1])

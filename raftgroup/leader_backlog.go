@@ -59,7 +59,8 @@ func (g *Group) sendBacklog(to uint64) {
 	}
 	delete(g.leader.backlogs, to)
 	node, known := g.nodeOf(id.Replica(to))
-	for known && g.isLeader() && x.next <= x.last {
+	// In the term of a successor, these entries would replace what the follower has acknowledged to that one.
+	for known && g.leadsNow() && x.next <= x.last {
 		m, err := g.readAppend(to, x)
 		if err == nil {
 			err = g.transmit(node, m)

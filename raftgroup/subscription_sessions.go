@@ -298,9 +298,7 @@ const minPooledBatch = 16 << 10
 
 // proposeNext proposes the next batch of a proposer, of n proposals.
 func (g *Group) proposeNext(p *grouplog.Proposer) (n int, err error) {
-	// What is forwarded is kept by raft until it is sent. And raft may have
-	// stepped down in this very step, without having said so yet.
-	if !g.isLeader() || !p.Fills(minPooledBatch) || g.rn.BasicStatus().RaftState != raft.StateLeader {
+	if !p.Fills(minPooledBatch) || !g.leadsNow() { // what is forwarded is kept by raft until it is sent
 		data, n := p.Next(nil, maxBatchBytes)
 		if n == 0 {
 			return 0, nil

@@ -60,6 +60,7 @@ var kinds = []faultKind{
 		s.net.slowest = between(p.rng, 20*time.Millisecond, 400*time.Millisecond)
 		return func() { s.net.slowest = 5 * time.Millisecond }
 	}},
+	{"full queues", func(s *Sim, p particulars) func() { return s.congest(p) }},
 	{"slow disk", func(_ *Sim, p particulars) func() {
 		p.n.diskDelay = between(p.rng, 50*time.Millisecond, time.Second)
 		return func() { p.n.diskDelay = time.Millisecond }
@@ -150,6 +151,24 @@ func (s *Sim) isolate(n *node) func() {
 		}
 	}
 	return s.cut(links...)
+}
+
+// congest has the queues of a node refuse some of its bulk; or all of it, since nothing that it sends
+// gets through. It still hears the others.
+func (s *Sim) congest(p particulars) func() {
+	var stalled [][2]int
+	s.net.refused[p.n.number] = p.rng.Float64()
+	if p.rng.IntN(2) == 0 {
+		s.net.refused[p.n.number] = 1
+		for _, o := range s.nodes {
+			stalled = append(stalled, [2]int{p.n.number, o.number})
+		}
+	}
+	reconnect := s.cut(stalled...)
+	return func() {
+		delete(s.net.refused, p.n.number)
+		reconnect()
+	}
 }
 
 // failSync fails one sync: the log must not acknowledge anything any more, so

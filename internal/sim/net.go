@@ -15,13 +15,14 @@ import (
 
 var errUnreachable = errors.New("unreachable")
 
-// network decides about each message by itself: lost, doubled, and how late.
+// network decides about each message by itself: refused, lost, doubled, and how late.
 type network struct {
 	s         *Sim
 	loss      float64
 	double    float64
 	slowest   time.Duration
 	cut       map[[2]int]bool // one way
+	refused   map[int]float64 // by sender: the part of its bulk for which the queue has no room
 	delivered uint64
 	lost      uint64
 }
@@ -37,6 +38,7 @@ func (n *network) late(from, to *node) time.Duration {
 func (n *network) calm() {
 	n.loss, n.double, n.slowest = 0, 0, 5*time.Millisecond
 	clear(n.cut)
+	clear(n.refused)
 }
 
 // endpoint is a node's view of the network.
@@ -48,6 +50,9 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 	target := s.byID[to]
 	if target == nil || target == e.from {
 		return errUnreachable
+	}
+	if part, full := s.net.refused[e.from.number]; full && !m.Urgent && s.chance(part) {
+		return raftgroup.ErrBusy
 	}
 	copies := 1
 	if s.chance(s.net.double) {

@@ -112,7 +112,7 @@ func newSim(plan Plan, opt Options) (s *Sim, end func(), err error) {
 	}
 	s.rec = history.NewRecorder(func() time.Time { return s.now }, nil)
 	s.watch, s.epoch = newWatch(s), s.now
-	s.net = network{s: s, cut: make(map[[2]int]bool)}
+	s.net = network{s: s, cut: make(map[[2]int]bool), refused: make(map[int]float64)}
 	s.net.calm()
 	if plan.Town {
 		s.town = newTown(s)

@@ -124,6 +124,9 @@ func ofOneKind(t *testing.T, kind string) {
 // each message is late by itself, so that they overtake one another.
 func TestLossAndReordering(t *testing.T) { ofOneKind(t, "loss") }
 
+// TestFullQueues has the queues in front of a node's links refuse appends and forwarded proposals.
+func TestFullQueues(t *testing.T) { ofOneKind(t, "full queues") }
+
 // TestClockJumps sets nodes' clocks forwards and backwards by up to an hour.
 func TestClockJumps(t *testing.T) { ofOneKind(t, "clock jump") }
 
