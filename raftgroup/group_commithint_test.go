@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -153,7 +155,8 @@ func TestLaterTermAndFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFaultyLeader(t)
 		f.net.loses.Store(&f.others[0].ID)
-		answer := answerOfALaterTerm(t, f.status(f.others[0]), f.status(f.leader))
+		to := f.status(f.leader)
+		answer := forged(t, f.status(f.others[0]), to, &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(to.Term + 1)})
 		f.logs[f.leader.ID].onWrite(func(done func(error)) {
 			f.leader.Host.HandleMessage(f.others[0].ID, answer)
 			done(wal.ErrDiskFull)

@@ -118,7 +118,7 @@ func (g *Group) tick(missed uint8) {
 		return
 	}
 	m.skippedTicks = 0
-	m.ticks = min(m.ticks+1, 2) // a node that was paused does not make up for lost time
+	m.ticks = min(m.ticks+1, 2)                    // a node that was paused does not make up for lost time
 	waits := m.busy && m.ticks == 1 && missed == 0 // one that is late has waited
 	m.mu.Unlock()
 	if !waits {

@@ -83,7 +83,13 @@ func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if written < x.next {
+	newest, err := g.store.Term(written)
+	if err != nil {
+		return nil, err
+	}
+	// Others' votes can make a leader of a replica whose disk still holds entries that raft has
+	// replaced. From the first entry of its own term on, the disk has a beginning of raft's log.
+	if written < x.next || newest != g.ledTerm {
 		return nil, ErrBusy // they are on their way to the disk here, too
 	}
 	term, err := g.store.Term(x.next - 1)

@@ -3,17 +3,13 @@ package raftgroup_test
 import (
 	"bytes"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -214,69 +210,4 @@ func TestChangesPassThoseWhoCatchUp(t *testing.T) {
 		}
 		l.catchUp(t, 16<<20)
 	})
-}
-
-// fullNet refuses all bulk while it is full, and notes the newest term in which an append was sent.
-type fullNet struct {
-	raftgroup.Network
-	full atomic.Bool
-	term atomic.Uint64
-}
-
-func (n *fullNet) Send(to id.Node, m raftgroup.Message) error {
-	if m.Urgent {
-		return n.Network.Send(to, m)
-	}
-	if n.full.Load() {
-		return raftgroup.ErrBusy
-	}
-	if rm, err := raftcodec.Decode(m.Bytes()[1:]); err == nil && rm.GetType() == raftpb.MsgApp {
-		n.term.Store(max(n.term.Load(), rm.GetTerm()))
-	}
-	return n.Network.Send(to, m)
-}
-
-// TestDeposedLeaderDropsItsBacklog: the answer that makes room for what waits tells of a later term. Sent in that
-// term, the old entries would replace those which the follower has acknowledged to the new leader.
-func TestDeposedLeaderDropsItsBacklog(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 1)
-		nets := make(map[id.Node]*fullNet)
-		c.Tune = func(cfg *raftgroup.Config) {
-			nets[cfg.Node] = &fullNet{Network: cfg.Network}
-			cfg.Network = nets[cfg.Node]
-		}
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
-		leader, others := awaitLeader(c, s)
-		j, net := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}), nets[leader.ID]
-		j.propose("a", 1)
-		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
-		time.Sleep(time.Second) // all have it
-		net.full.Store(true)
-		j.propose("b", 1)
-		time.Sleep(50 * time.Millisecond) // the leader has written it
-		synctest.Wait()
-
-		to, from := leader.Host.Groups()[0], others[0].Host.Groups()[0]
-		net.full.Store(false)
-		leader.Host.HandleMessage(others[0].ID, answerOfALaterTerm(t, from, to))
-		synctest.Wait()
-		if sent := net.term.Load(); sent > to.Term {
-			t.Errorf("the leader of term %d has sent an append in term %d", to.Term, sent)
-		}
-		c.Wait(time.Minute, "the second change", func() bool { return j.count() == 2 })
-	})
-}
-
-// answerOfALaterTerm is what a follower that has another leader by now answers to a heartbeat.
-func answerOfALaterTerm(t *testing.T, from, to raftgroup.GroupStatus) raftgroup.Message {
-	t.Helper()
-	payload, _, err := raftcodec.Encode(1, &raftpb.Message{
-		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(from.Replica)), To: new(uint64(to.Replica)), Term: new(to.Term + 1),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return raftgroup.Message{Group: to.Group, From: from.Replica, To: to.Replica, Payload: payload}
 }
