@@ -25,6 +25,7 @@ type slowLine struct {
 	mu       sync.Mutex
 	free     time.Time // when all that waits is through
 	waiting  int       // bytes
+	patient  int       // those of them that can wait
 	sent     int       // bytes
 	messages int
 	streams  int // of snapshots, on the same link
@@ -50,23 +51,23 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	for _, p := range m.Parts {
 		size += len(p)
 	}
-	limit := l.limit
+	patient := 0
 	if m.Patient {
-		limit /= 8
+		patient = size
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiting > 0 && l.waiting+size > limit {
+	if l.waiting > 0 && l.waiting+size > l.limit || m.Patient && l.patient > 0 && l.patient+size > l.limit/8 {
 		return raftgroup.ErrBusy
 	}
-	l.waiting += size
+	l.waiting, l.patient = l.waiting+size, l.patient+patient
 	if now := time.Now(); l.free.Before(now) {
 		l.free = now
 	}
 	l.free = l.free.Add(l.takes(size, l.streams))
 	time.AfterFunc(time.Until(l.free), func() {
 		l.mu.Lock()
-		l.waiting -= size
+		l.waiting, l.patient = l.waiting-size, l.patient-patient
 		l.sent += size
 		l.messages++
 		lost := l.loses > 0 && l.messages%l.loses == 0

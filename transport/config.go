@@ -31,8 +31,8 @@ type Message struct {
 	// their own, and so overtake the others. One above Config.PieceBytes is treated
 	// as an ordinary one.
 	Urgent bool
-	// Patient messages leave most of the queue to the others: they are refused when an
-	// eighth of it is taken.
+	// Patient messages leave most of the queue to the others: they are refused when
+	// they hold an eighth of it.
 	Patient bool
 }
 

@@ -5,21 +5,22 @@ import "github.com/copycat-replication/copycat/id"
 // sendQueue holds the messages that wait in an outbox. It is not safe for
 // concurrent use.
 type sendQueue struct {
-	limit int
-	list  []Message
-	bytes int // accepted and not packed, as far as the packer has settled
+	limit   int
+	list    []Message
+	bytes   int // accepted and not packed, as far as the packer has settled
+	patient int // those of them that are of patient messages
 }
 
-// push takes m, unless that is too much. One message always fits.
+// push takes m, unless that is too much. One message always fits, and one patient one into their share.
 func (q *sendQueue) push(m Message) bool {
-	size, limit := messageSize(&m), q.limit
-	if m.Patient {
-		limit /= 8
-	}
-	if q.bytes+size > limit && q.bytes > 0 {
+	size := messageSize(&m)
+	if q.bytes > 0 && q.bytes+size > q.limit || m.Patient && q.patient > 0 && q.patient+size > q.limit/8 {
 		return false
 	}
 	q.bytes += size
+	if m.Patient {
+		q.patient += size
+	}
 	q.list = append(q.list, m)
 	return true
 }
@@ -45,8 +46,9 @@ type packer struct {
 	held    []Message // wait until large is through
 	blocked map[id.Group]struct{}
 	// What was packed since the queue was last told.
-	packedBytes int
-	packed      int // messages, since they were last counted
+	packedBytes   int
+	packedPatient int
+	packed        int // messages, since they were last counted
 
 	compress bool
 	scratch  []byte
@@ -94,8 +96,8 @@ func (p *packer) take(q *sendQueue) bool {
 
 // settle gives back the room of what was packed.
 func (p *packer) settle(q *sendQueue) {
-	q.bytes -= p.packedBytes
-	p.packedBytes = 0
+	q.bytes, q.patient = q.bytes-p.packedBytes, q.patient-p.packedPatient
+	p.packedBytes, p.packedPatient = 0, 0
 }
 
 // loaded reports whether there is something to pack.
@@ -196,6 +198,10 @@ func (p *packer) seal(buf []byte, start int, kind byte) []byte {
 }
 
 func (p *packer) count(m *Message) {
+	size := messageSize(m)
 	p.packed++
-	p.packedBytes += messageSize(m)
+	p.packedBytes += size
+	if m.Patient {
+		p.packedPatient += size
+	}
 }

@@ -164,6 +164,21 @@ func TestQueueBounds(t *testing.T) {
 	}
 }
 
+// TestPatientMessagesGetTheirShare: also where others keep more than that in the queue, again and again.
+func TestPatientMessagesGetTheirShare(t *testing.T) {
+	t.Parallel()
+	q, p := sendQueue{limit: 8 << 10}, packer{piece: 8 << 10}
+	patient, other := Message{Payload: make([]byte, 600), Patient: true}, Message{Payload: make([]byte, 4<<10)}
+	for round := range 3 {
+		if !q.push(other) || !q.push(patient) || q.push(patient) {
+			t.Fatalf("round %d: %d messages of %d bytes wait", round, len(q.list), q.bytes)
+		}
+		for p.take(&q) {
+			p.pack(nil)
+		}
+	}
+}
+
 // TestPatientMessagesLeaveRoom: those that can wait take an eighth of the queue, and one always fits.
 func TestPatientMessagesLeaveRoom(t *testing.T) {
 	t.Parallel()
