@@ -99,6 +99,32 @@ func TestOnlyAppendsAreRelayed(t *testing.T) {
 	}
 }
 
+// TestLeaderHearsOfARelayedAppendThatIsDropped: it would else send all that follows in vain.
+func TestLeaderHearsOfARelayedAppendThatIsDropped(t *testing.T) {
+	t.Parallel()
+	s := hostileStage(t, 3)
+	leader, relay, full := s.nodes[0], s.nodes[1], s.nodes[2]
+	g := s.replicaOf(full)
+	g.countUnwritten(g.host.cfg.MaxUnwritten + 1)
+	defer g.countUnwritten(-g.host.cfg.MaxUnwritten - 1)
+	term, last := g.term(), g.lastIndex
+	payload, _, err := raftcodec.Encode(wireRelayed, &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: u64(1), To: u64(3), Term: u64(term), LogTerm: u64(term), Index: u64(last),
+		Entries: []*raftpb.Entry{{Term: u64(term), Index: u64(last + 1)}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := g.receive(relay.id, Message{Group: g.key, From: 2, To: 3, Payload: payload}); !errors.Is(err, ErrBusy) {
+		t.Fatal(err)
+	}
+	for full.host.Step() {
+	}
+	if !slices.ContainsFunc(s.flight, func(p *parcel) bool { return p.to == leader.n && p.message.Payload[0] == wireNoRoom }) {
+		t.Error("the leader is not told")
+	}
+}
+
 // TestRelayHoldsOneLearnerOnly: what a relay holds back for one learner does not
 // hold up what it passes on to another, and each gets its own in order.
 func TestRelayHoldsOneLearnerOnly(t *testing.T) {

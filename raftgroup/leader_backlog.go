@@ -107,9 +107,22 @@ func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 	}, nil
 }
 
-// refuse tells a leader that its append was dropped, since too much waits for the disk here.
+// refuse tells a leader that its append was dropped, since too much waits for the disk here. It runs
+// outside the step. Of a relayed append, from is zero: only the step knows where the leader is.
 func (g *Group) refuse(from id.Node, m *raftpb.Message) {
-	g.tell(id.Replica(m.GetFrom()), from, binary.AppendUvarint([]byte{wireNoRoom}, m.GetIndex()))
+	leader, payload := id.Replica(m.GetFrom()), binary.AppendUvarint([]byte{wireNoRoom}, m.GetIndex())
+	if !from.IsZero() {
+		g.tell(leader, from, payload)
+		return
+	}
+	g.post(event{size: eventOverhead, call: func() { // or it is lost, as any message may be
+		if g.rn == nil {
+			return // there are no members yet
+		}
+		if node, known := g.nodeOf(leader); known {
+			g.tell(leader, node, payload)
+		}
+	}})
 }
 
 // onNoRoom hears that a follower has dropped the append behind an index. What raft sends it from
