@@ -126,3 +126,19 @@ func TestRestIsNoSilence(t *testing.T) {
 		t.Error("not active after an hour of rest")
 	}
 }
+
+// TestCampaignIsNoAnswer: a voter that asks for votes does not hear its leader, which must not pause on its account.
+func TestCampaignIsNoAnswer(t *testing.T) {
+	t.Parallel()
+	s := hostileStage(t, 3)
+	s.now = s.now.Add(time.Second)
+	if err := s.inStep(s.nodes[0], func(g *Group) {
+		before := g.leader.pauses.quorumAt
+		g.onMessage(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: u64(2), To: u64(1), Term: u64(g.term() + 1)}, s.nodes[1].id)
+		if !g.leader.pauses.quorumAt.Equal(before) {
+			t.Error("the leader takes it for the word of a majority")
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -232,6 +232,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	switch {
 	case m.GetFrom() == g.lead:
 		g.leaderContact.heardAt = g.now
+	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
 	case g.isLeader():
 		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
 		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)
