@@ -19,6 +19,7 @@ func TestNextSnapshotAwaitsTransfers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const state = 2 << 20
 				c := rig.New(t, 3, 1)
+				c.Net.KeepOrder() // a follower that has seen a gap waits for the log before it fetches
 				c.Tune = func(cfg *raftgroup.Config) {
 					cfg.CompactionBytes = 1 << 20
 					switch cfg.Node {

@@ -31,7 +31,11 @@ func TestWait(t *testing.T) {
 	away := nodes[2].Status().NodeID
 	nodes[2].Shutdown()
 	code, printed := wait(cfgs[0].CopyCatDataDir, "-timeout", "3s") // it says after half of that what is missing
-	if code != 1 || !strings.Contains(printed, id.String()) || !strings.Contains(printed, away) || !strings.HasSuffix(printed, "not healthy after 3s\n") {
+	if code != 1 || !strings.Contains(printed, id.String()) || !strings.HasSuffix(printed, "not healthy after 3s\n") {
+		t.Errorf("%d: %s", code, printed)
+	}
+	// The leader names a silent voter after an election time-out, for which half of 3 s leaves a busy machine too little room.
+	if code, printed = wait(cfgs[0].CopyCatDataDir, "-timeout", "6s"); code != 1 || !strings.Contains(printed, away) {
 		t.Errorf("%d: %s", code, printed)
 	}
 	t.Logf("as it was printed:\n%s", printed) // for docs/operations.md; shown with -v
