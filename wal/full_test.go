@@ -57,6 +57,27 @@ func TestDiskFullAndRoomAgain(t *testing.T) {
 	}
 }
 
+// TestDeadSegmentsGoFromAFullDisk: no new segment fits, and the last one has room for a seal, but not
+// for one with the table of all groups.
+func TestDeadSegmentsGoFromAFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *Options) { o.SegmentSize = 16 << 10 })
+	dead, last := r.group(), uint64(0)
+	for len(r.log.order) < 4 {
+		last++
+		r.must(Update{Group: dead, Entries: entries(dead, last, last, 1, 1000)})
+	}
+	r.fs.SetCapacity(r.fs.Used())
+	for s := r.log.writer.active; s.size-s.end > 800; {
+		r.must(Update{Group: r.group(), HardState: hard(1, 1, 0)})
+	}
+	r.must(Update{Group: dead, Remove: true})
+	r.reclaimAll()
+	if n := len(r.log.order); n > 1 {
+		t.Errorf("%d segments are left", n)
+	}
+}
+
 // TestNoNewFile: a new segment cannot be made although there is space: the process has no
 // descriptor left, or none for the directory, or the disk has no inode, or a quota is used up.
 // Nothing is final: when files can be made again, the log goes on, and until then it says so,

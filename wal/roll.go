@@ -66,7 +66,11 @@ func (l *Log) sealLocked(last bool) error {
 	if !full {
 		table = 0
 	}
-	if err := l.beginLocked(table + frameHeaderSize); err != nil {
+	err = l.beginLocked(table + frameHeaderSize)
+	if full && errors.Is(err, ErrDiskFull) { // no segment goes before the seal, so that would never end
+		full, err = false, l.beginLocked(frameHeaderSize)
+	}
+	if err != nil {
 		return err
 	}
 	if full {
