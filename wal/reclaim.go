@@ -196,8 +196,11 @@ func (l *Log) removeSegment(s *segment) error {
 	default:
 		err = l.fs.Remove(name)
 	}
-	// One that is gone already must not keep those behind it.
-	if spare = spare && err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// One that is gone already must not keep those behind it. An earlier call may have renamed it.
+	if spare = spare && err == nil; errors.Is(err, fs.ErrNotExist) {
+		err = l.fs.Remove(spareName(name))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: remove %s: %w", s.name, err)
 	}
 	switch err := syncNames(l.fs, l.dir); {

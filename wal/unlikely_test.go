@@ -236,6 +236,10 @@ func TestRemoveWithoutDescriptor(t *testing.T) {
 		if err := r.log.Health(); err != nil {
 			t.Fatalf("with descriptors again: %v", err)
 		}
+		r.reclaimAll()
+		if files := r.spareFiles(); len(files) != len(r.log.writer.spares) {
+			t.Errorf("%v are there, and the log knows of %d", files, len(r.log.writer.spares))
+		}
 	})
 }
 
