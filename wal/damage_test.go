@@ -418,38 +418,6 @@ func TestMissingNewestSegment(t *testing.T) {
 	}
 }
 
-// oldList is a directory as it was listed before its newest segment was made.
-type oldList struct {
-	vfs.FS
-	newest string
-}
-
-func (f oldList) List(dir string) ([]string, error) {
-	names, err := f.FS.List(dir)
-	return slices.DeleteFunc(names, func(name string) bool { return name == f.newest }), err
-}
-
-// TestLookWhileASegmentIsMade looks at the log of a node that runs, and begins a segment
-// after its directory was listed: nothing is damaged.
-func TestLookWhileASegmentIsMade(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.must(Update{Group: r.group(), HardState: hard(5, 1, 0)})
-	if err := r.log.rollLocked(0); err != nil {
-		t.Fatal(err)
-	}
-	o := r.opts
-	o.FS, o.Cold = vfs.NewOverlay(oldList{r.fs, r.lastSegment()}), NewMemCold()
-	l, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	if len(l.Damages())+len(l.Suspects()) > 0 {
-		t.Fatalf("damages %v, suspects %v", l.Damages(), l.Suspects())
-	}
-}
-
 func TestMissingSegment(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

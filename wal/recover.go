@@ -43,8 +43,9 @@ type scan struct {
 	last     bool           // nothing tells where the segment ends but itself
 	unread   map[int64]bool // numbers of the pages that could not be read
 
-	data []byte // what was read last
-	from int64  // where it stands in the segment
+	data   []byte // what was read last
+	from   int64  // where it stands in the segment
+	reread int64  // where a batch was last read a second time
 }
 
 func (r *recovery) report(d *DamageError) {
@@ -88,6 +89,9 @@ func (r *recovery) run(numbers []uint64) error {
 			end = int64(heads[i+1].prevEnd)
 		}
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
+	}
+	if err := r.freedMeanwhile(); err != nil {
+		return err
 	}
 	r.setAsideUnproven()
 	if err := r.settleTail(); err != nil {

@@ -3,7 +3,9 @@ package wal
 import (
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
+	"slices"
 )
 
 // batches reads the batches from off on and returns where they end.
@@ -14,6 +16,9 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 			next := r.findBatch(sc, off+batchAlign, off)
 			if next < 0 {
 				break
+			}
+			if sc.readsAgain(off) {
+				continue
 			}
 			r.report(&DamageError{File: sc.seg.name, Offset: off, Reason: "batch header is damaged"})
 			r.chained = false
@@ -33,6 +38,9 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 			r.l.logger.Warn("wal: torn batch dropped", "file", sc.seg.name, "offset", off, "batch", h.seq)
 			return off
 		}
+		if !whole && sc.readsAgain(off) {
+			continue
+		}
 		r.batch(sc, off, &h, frames, whole)
 		if sc.last && whole {
 			r.tail = tailBatch{sc.seg, off, append(r.tail.data[:0], b...)}
@@ -44,6 +52,30 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 		r.lose(&DamageError{File: sc.seg.name, Offset: off, Reason: "pages cannot be read"})
 	}
 	return min(off, sc.size)
+}
+
+// readsAgain has what seems damaged in the last segment read once more, now that a batch was found behind it: a
+// node that runs may have written both meanwhile. False: that was the second time.
+func (sc *scan) readsAgain(off int64) bool {
+	if !sc.last || sc.reread == off {
+		return false
+	}
+	sc.data, sc.reread = sc.data[:0], off
+	return true
+}
+
+// freedMeanwhile tells of a segment that seems damaged, and is gone: a node that runs has freed it,
+// and may have written another one into its file.
+func (r *recovery) freedMeanwhile() error {
+	for _, d := range r.damages {
+		if !slices.ContainsFunc(r.l.order, func(s *segment) bool { return s.name == d.File }) {
+			continue
+		}
+		if there, err := r.l.fs.Exists(path.Join(r.l.dir, d.File)); !there && err == nil {
+			return fmt.Errorf("wal: %s was freed while it was read: %w", d.File, fs.ErrNotExist)
+		}
+	}
+	return nil
 }
 
 // isThere reports whether a segment is there that was not listed: a node that runs may have
