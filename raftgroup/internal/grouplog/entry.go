@@ -79,6 +79,7 @@ type Batch struct {
 	First   uint64
 	Count   uint32
 	Attempt uint32
+	voids   uint32 // so many of its numbers are void
 	lengths []byte // count × u32
 	Body    []byte
 }
@@ -178,12 +179,17 @@ func DecodeBatch(data []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("%w: batch of %d numbers from %d in %d bytes", ErrMalformedEntry, b.Count, b.First, len(data))
 	}
 	b.lengths, b.Body = rest[:4*b.Count], rest[4*b.Count:]
-	total := uint64(0)
-	for i := uint32(0); i < b.Count; i++ {
-		if b.Void(i) && b.Length(i) != 0 {
-			return Batch{}, fmt.Errorf("%w: number %d is void and has %d bytes", ErrMalformedEntry, b.First+uint64(i), b.Length(i))
+	var total uint64
+	for lengths := b.lengths; len(lengths) >= 4; lengths = lengths[4:] {
+		switch length := binary.LittleEndian.Uint32(lengths); {
+		case length < voidBit:
+			total += uint64(length)
+		case length == voidBit:
+			b.voids++
+		default:
+			number := b.First + uint64(len(b.lengths)-len(lengths))/4
+			return Batch{}, fmt.Errorf("%w: number %d is void and has %d bytes", ErrMalformedEntry, number, length&^voidBit)
 		}
-		total += uint64(b.Length(i))
 	}
 	if total != uint64(len(b.Body)) {
 		return Batch{}, fmt.Errorf("%w: batch lengths sum up to %d, body has %d bytes", ErrMalformedEntry, total, len(b.Body))
@@ -199,6 +205,18 @@ func (b *Batch) Length(i uint32) uint32 {
 // Void reports whether number i was given up: it has no payload.
 func (b *Batch) Void(i uint32) bool {
 	return binary.LittleEndian.Uint32(b.lengths[4*i:])&voidBit != 0
+}
+
+// payloadsFrom counts the payloads from number i on, and their bytes. It takes no longer than
+// to skip the others: nearly every batch counts from its first number.
+func (b *Batch) payloadsFrom(i uint32) (n, bytes uint64) {
+	n, bytes = uint64(b.Count-b.voids), uint64(len(b.Body))
+	for skipped := range i {
+		if !b.Void(skipped) {
+			n, bytes = n-1, bytes-uint64(b.Length(skipped))
+		}
+	}
+	return n, bytes
 }
 
 // DecodeRecord reads the protobuf message behind the fixed header.

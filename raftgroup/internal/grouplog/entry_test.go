@@ -32,6 +32,9 @@ func TestBatchRoundTrip(t *testing.T) {
 			if b.Void(uint32(i)) != it.void || (it.void && n != 0) || (!it.void && !bytes.Equal(body[:n], it.Payload)) {
 				t.Fatalf("item %d: void %v, %d bytes, want %+v", i, b.Void(uint32(i)), n, it)
 			}
+			if count, size := b.payloadsFrom(uint32(i)); count != uint64(len(CopyPayloads(nil, &b, first+uint64(i)))) || size != uint64(len(body)) {
+				t.Fatalf("from item %d on: %d payloads of %d bytes, of %+v", i, count, size, list)
+			}
 			body = body[n:]
 		}
 		if len(body) != 0 {

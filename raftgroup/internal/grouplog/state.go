@@ -160,12 +160,8 @@ func (s *State) applyBatch(data []byte, o *Outcome) error {
 	}
 	s.BaseSet = true // proposers wait for the base; whoever does not finds it empty
 	o.FirstN = s.Commits + 1
-	for i := uint32(o.From - b.First); i < b.Count; i++ {
-		if !b.Void(i) {
-			s.Commits++
-			s.bytes += uint64(b.Length(i))
-		}
-	}
+	n, bytes := b.payloadsFrom(uint32(o.From - b.First))
+	s.Commits, s.bytes = s.Commits+n, s.bytes+bytes
 	return nil
 }
 
