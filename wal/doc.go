@@ -103,7 +103,8 @@
 //     With a batch behind it, it is damage.
 //   - Damage in the very last batch cannot be told from a tear. Therefore the
 //     log seals: it writes an empty batch when it is idle, at Close, and before
-//     it removes a segment.
+//     it removes a segment. A seal may stand in the same page as the small batches before it:
+//     if the disk answers that whole page with zeros, and without an error, they pass for a tear.
 //
 // What was accepted from the tail may have been in the page cache only, so it
 // is written again and synced before anything relies on it, and a fresh
