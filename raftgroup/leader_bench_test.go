@@ -110,7 +110,11 @@ func BenchmarkLeader(b *testing.B) {
 			}
 			b.StopTimer()
 			runtime.ReadMemStats(&after)
-			b.ReportMetric(float64(after.Mallocs-before.Mallocs)/float64(b.N), "allocs/proposal")
+			allocs := float64(after.Mallocs-before.Mallocs) / float64(b.N)
+			if window >= 1024 && b.N >= 10*window && allocs >= 1 {
+				b.Errorf("%.2f allocations for each proposal", allocs)
+			}
+			b.ReportMetric(allocs, "allocs/proposal")
 			b.ReportMetric(float64(after.TotalAlloc-before.TotalAlloc)/float64(b.N), "B/proposal")
 		})
 	}
