@@ -93,7 +93,7 @@ func (o *failoverOptions) measure(ctx context.Context, args []string, stdout, st
 
 // name says what a result of a node's own process is of.
 func name(r *report.Result, command string, args []string, run, runs int) {
-	r.CoresOthers = 0 // what was read has the other nodes in it
+	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, 0 // what was read of the machine has the other nodes in it
 	r.Format, r.System, r.Run, r.Runs = report.Format, "copycat", run, runs
 	r.Command = strings.Join(append([]string{command}, compare.Telling(args)...), " ")
 }

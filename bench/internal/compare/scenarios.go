@@ -222,7 +222,7 @@ func backpressure(o *options) []preset {
 	// Only with the third one is the log behind them as long as it gets, and moves to the cold store.
 	const threeSnapshots = 130
 	return []preset{
-		{name: "128 B, 4,096 outstanding", flags: outstanding(4096), only: []string{copycat}},
+		{name: "128 B, 16,384 outstanding: what it can carry", flags: outstanding(16384), only: []string{copycat}, seconds: long / 4},
 		{name: "128 B, as many as the window takes, for a minute", flags: outstanding(1 << 20), only: []string{copycat}, seconds: long},
 		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: long},
 		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: long},

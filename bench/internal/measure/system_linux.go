@@ -30,7 +30,7 @@ func readSystem(u *Usage) {
 		kb, _ := field(data, "VmRSS:")
 		u.Memory = kb << 10
 	}
-	u.sent = sentBySocket()
+	u.sent, u.kernel = sentBySocket(), kernelThreads(os.DirFS("/proc"))
 	if data, err := os.ReadFile("/proc/stat"); err == nil {
 		u.MachineBusy, u.MachineLost = machineTime(data)
 	}
@@ -72,6 +72,32 @@ func sentBySocket() map[uint64]uint64 {
 		}
 	}
 	return sent
+}
+
+// kernelThreads tells for how many nanoseconds each thread of the kernel has run, by its ID (proc(5)).
+func kernelThreads(proc fs.FS) map[uint64]uint64 {
+	const flagsField, kernelThread = 6, 0x00200000 // behind the name; PF_KTHREAD
+	ran := make(map[uint64]uint64)
+	entries, _ := fs.ReadDir(proc, ".") // what cannot be read has ended meanwhile, or is hidden
+	for _, e := range entries {
+		pid, err := strconv.ParseUint(e.Name(), 10, 64)
+		if err != nil {
+			continue
+		}
+		stat, _ := fs.ReadFile(proc, e.Name()+"/stat")
+		words := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+		if len(words) <= flagsField {
+			continue
+		}
+		if flags, err := strconv.ParseUint(words[flagsField], 10, 64); err != nil || flags&kernelThread == 0 {
+			continue
+		}
+		times, _ := fs.ReadFile(proc, e.Name()+"/schedstat")
+		if ns, ok := field(times, ""); ok {
+			ran[pid] = ns
+		}
+	}
+	return ran
 }
 
 // field finds the number behind a name at the start of a line.

@@ -3,6 +3,7 @@ package measure
 import (
 	"net"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -19,6 +20,19 @@ func TestMachineTime(t *testing.T) {
 	}
 	if clockTick != 10*time.Millisecond {
 		t.Error("USER_HZ is 100")
+	}
+}
+
+func TestKernelThreads(t *testing.T) {
+	t.Parallel()
+	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	got := kernelThreads(fstest.MapFS{
+		"17/stat": file("17 (kworker/1:1H-kblockd) I 2 0 0 0 -1 69238880 0 0\n"), "17/schedstat": file("610000 28 284\n"),
+		"90/stat": file("90 (a) b) S 1 90 90 0 -1 4194560 0 0\n"), "90/schedstat": file("5 6 7\n"),
+		"91/status": file("it has ended"), "stat": file("cpu 1 2 3\n"),
+	})
+	if len(got) != 1 || got[17] != 610000 {
+		t.Errorf("%v", got)
 	}
 }
 

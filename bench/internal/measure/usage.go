@@ -7,9 +7,13 @@ import (
 
 // Usage is a reading of the counters. All of them but Memory only grow.
 type Usage struct {
-	At          time.Time
-	User        time.Duration // processor time of this process, all threads
-	System      time.Duration
+	At     time.Time
+	User   time.Duration // processor time of this process, all threads
+	System time.Duration
+	// Kernel is the processor time of the kernel's own threads, of Since only. They end writes and syncs that
+	// a process does not wait for in a system call, and Linux bills that to no process. 0 where they are hidden,
+	// as in a container.
+	Kernel      time.Duration
 	DiskWritten uint64        // bytes that this process had written to a device
 	CallWritten uint64        // bytes given to write calls: files, sockets and pipes
 	Memory      uint64        // bytes resident now; Since has the later reading
@@ -20,7 +24,8 @@ type Usage struct {
 	Allocated   uint64        // bytes
 	Collections uint32        // of garbage
 
-	sent map[uint64]uint64 // bytes, by socket
+	sent   map[uint64]uint64 // bytes, by socket
+	kernel map[uint64]uint64 // nanoseconds, by thread
 }
 
 // Read reads all counters. It stops the world for some microseconds.
@@ -34,12 +39,8 @@ func Read() Usage {
 
 // Since is what was used between two readings; At is zero.
 func (u Usage) Since(from Usage) Usage {
-	var sent uint64
-	for socket, n := range u.sent {
-		sent += n - min(n, from.sent[socket])
-	}
 	return Usage{
-		Sent: sent, Memory: u.Memory,
+		Sent: growth(from.sent, u.sent), Kernel: time.Duration(growth(from.kernel, u.kernel)), Memory: u.Memory,
 		User: u.User - from.User, System: u.System - from.System,
 		DiskWritten: u.DiskWritten - from.DiskWritten, CallWritten: u.CallWritten - from.CallWritten,
 		MachineBusy: u.MachineBusy - from.MachineBusy, MachineLost: u.MachineLost - from.MachineLost,
@@ -48,5 +49,13 @@ func (u Usage) Since(from Usage) Usage {
 	}
 }
 
-// CPU is the processor time in user and system mode together.
+// growth adds up what counters have gained that are still there.
+func growth(before, after map[uint64]uint64) (sum uint64) {
+	for key, n := range after {
+		sum += n - min(n, before[key])
+	}
+	return sum
+}
+
+// CPU is this process's processor time in user and system mode together.
 func (u Usage) CPU() time.Duration { return u.User + u.System }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/measure"
@@ -71,6 +72,10 @@ func (c *Case) kind() string {
 // Sum fills in what follows from the runs: summaries, ratios and settings.
 func (c *Case) Sum() {
 	metrics := Metrics(c.kind())
+	if i := slices.IndexFunc(metrics, func(m Metric) bool { return m.Key == share.Key }); i >= 0 {
+		disk := c.diskRate()
+		metrics[i].Of = func(r *Result) float64 { return shareOf(disk, r) }
+	}
 	for i := range c.Contenders {
 		k := &c.Contenders[i]
 		k.Summary, k.Ratio = nil, nil
@@ -89,6 +94,17 @@ func (c *Case) Sum() {
 			}
 		}
 	}
+}
+
+// diskRate is the median of what the disk took before each run: single probes differ by a factor of three.
+func (c *Case) diskRate() float64 {
+	var rates []float64
+	for _, k := range c.Contenders {
+		for i := range k.Runs {
+			rates = append(rates, k.Runs[i].Machine.DiskRate)
+		}
+	}
+	return summarize(rates).Median
 }
 
 // paired divides the figures of the same rounds. Rounds in which one of them

@@ -57,6 +57,21 @@ func TestSum(t *testing.T) {
 }
 
 // TestPairedNeedsFigures: a round in which one of both measured nothing has no ratio.
+// TestShareOfTheDisk: a probe that happened to be slow makes nobody look better.
+func TestShareOfTheDisk(t *testing.T) {
+	t.Parallel()
+	var c Case
+	for _, disk := range []float64{3000, 1000, 3000} {
+		r := Result{OpsPerSecond: 5}
+		r.Plan.Payload, r.Plan.Nodes, r.Machine.DiskRate = 100, 3, disk
+		c.Contenders = append(c.Contenders, Contender{Runs: []Result{r}})
+	}
+	c.Sum()
+	if got := c.Contenders[1].Summary[share.Key].Median; got != 0.5 {
+		t.Errorf("%v of the disk", got)
+	}
+}
+
 func TestPairedNeedsFigures(t *testing.T) {
 	t.Parallel()
 	a, b := []Result{sample(1, 100), sample(2, 100)}, []Result{sample(1, 0), sample(2, 50)}

@@ -30,7 +30,7 @@ var (
 	rss       = Metric{"rss_peak_bytes", "RSS", func(r *Result) float64 { return float64(r.RSSPeak) }, size, -1}
 	disk      = Metric{"disk_bytes_per_payload_byte", "disk/payload", func(r *Result) float64 { return r.DiskPerByte }, digits, 0}
 	sent      = Metric{"sent_bytes_per_payload_byte", "sent/payload", func(r *Result) float64 { return r.SentPerByte }, digits, 0}
-	share     = Metric{"share_of_disk", "of the disk", shareOfDisk, percent, 0}
+	share     = Metric{"share_of_disk", "of the disk", func(r *Result) float64 { return shareOf(r.Machine.DiskRate, r) }, percent, 0}
 	silence   = Metric{"silence_ms", "without commits", func(r *Result) float64 { return r.Silence * 1000 }, span, -1}
 	create    = Metric{"create_seconds", "creation", ofIdle(func(i *Idle) float64 { return i.Create * 1e6 }), span, -1}
 	reopen    = Metric{"reopen_seconds", "reopening", ofIdle(func(i *Idle) float64 { return i.Reopen * 1e6 }), span, -1}
@@ -127,13 +127,13 @@ func span(us float64) string {
 	return fmt.Sprintf("%.0f µs", us)
 }
 
-// shareOfDisk is how much of what the disk takes goes into the payloads of all
+// shareOf is how much of what the disk takes, in bytes a second, goes into the payloads of all
 // copies: 1 would be no bytes but those, and a disk that never waits.
-func shareOfDisk(r *Result) float64 {
-	if r.Machine.DiskRate == 0 {
+func shareOf(disk float64, r *Result) float64 {
+	if disk == 0 {
 		return 0
 	}
-	return r.OpsPerSecond * float64(r.Plan.Payload) * float64(r.Plan.Nodes) / r.Machine.DiskRate
+	return r.OpsPerSecond * float64(r.Plan.Payload) * float64(r.Plan.Nodes) / disk
 }
 
 func percent(f float64) string { return fmt.Sprintf("%.0f %%", 100*f) }

@@ -34,10 +34,12 @@ type Result struct {
 	PerSecond    []uint64 `json:"ops_by_second"`
 	Latency      Latency  `json:"latency_us"`
 
-	// Of this process: all replicas, all proposers and the harness together.
+	// Of this process: all replicas, all proposers and the harness together. CPU and CoresUsed
+	// have the kernel's threads in them, too: see measure.Usage.
 	CPU          float64 `json:"cpu_us_per_op"`
 	CPUUser      float64 `json:"cpu_user_us_per_op"`
 	CPUSystem    float64 `json:"cpu_system_us_per_op"`
+	CPUKernel    float64 `json:"cpu_kernel_threads_us_per_op,omitempty"`
 	CoresUsed    float64 `json:"cores_used"`
 	CoresOthers  float64 `json:"cores_used_by_others"` // other processes, and the machine's own host
 	RSSPeak      uint64  `json:"rss_peak_bytes"`
@@ -134,8 +136,8 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 		return
 	}
 	n := float64(o.Ops)
-	r.CPUUser, r.CPUSystem = micros(used.User)/n, micros(used.System)/n
-	r.CPU = r.CPUUser + r.CPUSystem
+	r.CPUUser, r.CPUSystem, r.CPUKernel = micros(used.User)/n, micros(used.System)/n, micros(used.Kernel)/n
+	r.CPU = r.CPUUser + r.CPUSystem + r.CPUKernel
 	r.AllocsPerOp, r.AllocBytes = float64(used.Allocations)/n, float64(used.Allocated)/n
 	r.DiskPerByte = float64(r.DiskBytes) / float64(r.PayloadBytes)
 	r.SentPerByte = float64(r.SentBytes) / float64(r.PayloadBytes)
@@ -143,8 +145,9 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 
 // AddUsage puts only what it cost into the result, where nothing was to be done.
 func (r *Result) AddUsage(used measure.Usage, took time.Duration, peak uint64) {
-	r.CoresUsed = used.CPU().Seconds() / took.Seconds()
-	r.CoresOthers = max(0, used.MachineBusy.Seconds()+used.MachineLost.Seconds()-used.CPU().Seconds()) / took.Seconds()
+	own := used.CPU() + used.Kernel
+	r.CoresUsed = own.Seconds() / took.Seconds()
+	r.CoresOthers = max(0, used.MachineBusy+used.MachineLost-own).Seconds() / took.Seconds()
 	r.RSSPeak = peak
 }
 

@@ -48,8 +48,8 @@ func Table(w io.Writer, results []Result) error {
 				r.Run, r.Errors.Failed, r.Errors.Broken, r.Errors.Unfinished, r.Errors.Warnings, r.Errors.First)
 		}
 	}
-	fmt.Fprintln(&b, "CPU is of one process: all replicas and proposers in it, and the harness. \"others\" is the")
-	fmt.Fprintln(&b, "number of cores that everything else on the machine used meanwhile: near 0, or the figures are low.")
+	fmt.Fprintln(&b, "CPU is of one process (all replicas and proposers in it, and the harness) and of the kernel's threads.")
+	fmt.Fprintln(&b, "\"others\" is the number of cores that all else on the machine used meanwhile: near 0, or the figures are low.")
 	_, err := io.WriteString(w, b.String())
 	if err != nil {
 		return fmt.Errorf("write table: %w", err)
