@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -151,6 +152,22 @@ func (g *Group) resumeAppends() {
 	g.diskFull, g.statusDirty = false, true
 	g.log.Info("disk has room again: this replica goes on")
 	g.submitAppends()
+}
+
+// holdVote has a vote for this replica wait until its own is durable, and reports whether it does. Raft
+// would let the others' votes elect it before. After a crash it could then lead the same term again, and
+// write other entries under the same numbers. So a leader's disk has its term, and all that was written before.
+func (g *Group) holdVote(m *raftpb.Message) bool {
+	if m.GetReject() || len(g.appends) == 0 || m.GetTerm() != g.term() {
+		return false
+	}
+	last := g.appends[len(g.appends)-1]
+	if !slices.ContainsFunc(last.responses, func(r *raftpb.Message) bool { // the same again would take memory while the disk hangs
+		return r.GetType() == raftpb.MsgVoteResp && r.GetFrom() == m.GetFrom() && r.GetTerm() == m.GetTerm()
+	}) {
+		last.responses = append(last.responses, m)
+	}
+	return true
 }
 
 // respond delivers what raft attached to an append.

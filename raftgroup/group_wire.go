@@ -268,6 +268,10 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		g.onVoteRequest(m)
+	case raftpb.MsgVoteResp:
+		if g.holdVote(m) {
+			return
+		}
 	case raftpb.MsgProp:
 		if g.isLeader() {
 			g.hints.noteProposals(m)

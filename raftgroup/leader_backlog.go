@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -26,6 +27,7 @@ type backlogs map[uint64]backlog
 type backlog struct {
 	next, last uint64
 	refused    bool
+	unwritten  time.Time // since when next was looked for on the disk in vain
 }
 
 // follow has an append wait behind what waits for the same follower. False: nothing does, or
@@ -65,7 +67,10 @@ func (g *Group) sendBacklog(to uint64) {
 		if err == nil {
 			err = g.transmit(node, m)
 		}
-		if errors.Is(err, ErrBusy) {
+		unwritten := errors.Is(err, errNotWritten)
+		trackSince(&x.unwritten, unwritten, g.now)
+		// A disk that takes as long as an election may hang. Raft has the entries in memory.
+		if errors.Is(err, ErrBusy) || unwritten && g.now.Sub(x.unwritten) < g.election() {
 			put(&g.leader.backlogs, to, x)
 			return
 		}
@@ -77,20 +82,18 @@ func (g *Group) sendBacklog(to uint64) {
 	}
 }
 
-// readAppend makes the first append of what waits for a follower.
+// errNotWritten says that entries are on their way to the leader's own disk.
+var errNotWritten = errors.New("not on the disk yet")
+
+// readAppend makes the first append of what waits for a follower. A leader's disk has
+// a beginning of raft's log: see holdVote.
 func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 	written, err := g.store.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	newest, err := g.store.Term(written)
-	if err != nil {
-		return nil, err
-	}
-	// Others' votes can make a leader of a replica whose disk still holds entries that raft has
-	// replaced. From the first entry of its own term on, the disk has a beginning of raft's log.
-	if written < x.next || newest != g.ledTerm {
-		return nil, ErrBusy // they are on their way to the disk here, too
+	if written < x.next {
+		return nil, errNotWritten
 	}
 	term, err := g.store.Term(x.next - 1)
 	if err != nil {

@@ -32,7 +32,7 @@ func TestDeposedLeaderDropsItsBacklog(t *testing.T) {
 	})
 }
 
-// TestBacklogWaitsForTheDisk: a replica leads again while its disk still holds entries that a leader in
+// TestBacklogWaitsForTheDisk: a replica is elected again while its disk still holds entries that a leader in
 // between has replaced. A follower that got those would apply them in place of the right ones.
 func TestBacklogWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
@@ -50,6 +50,8 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 		}
 		l.net.setFull(false)
 		time.Sleep(300 * time.Millisecond) // ticks look for room
+		l.log.release()
+		time.Sleep(300 * time.Millisecond)
 		if st := l.node.Host.Groups()[0]; !st.IsLeader || st.Term != term+2 {
 			t.Fatalf("it is a %s in term %d", st.Role, st.Term)
 		}
@@ -60,8 +62,22 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 				}
 			}
 		}
-		l.log.release()
 		l.awaitAll()
+	})
+}
+
+// TestBacklogOfALeaderWhoseDiskHangs: what waits is read from the disk. The followers get it all the same.
+func TestBacklogOfALeaderWhoseDiskHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newCongestedLeader(t)
+		l.log.hold()
+		defer l.log.release()
+		follower := l.journals[1]
+		follower.propose("late", 1)
+		time.Sleep(50 * time.Millisecond)
+		l.net.setFull(false)
+		l.Wait(5*time.Second, "the change", func() bool { return follower.count() == congestedChanges+1 })
 	})
 }
 
