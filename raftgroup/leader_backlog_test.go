@@ -57,7 +57,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiting > 0 && l.waiting+size > l.limit || m.Patient && l.patient > 0 && l.patient+size > l.limit/8 {
+	if l.waiting > 0 && l.waiting+size > l.limit || m.Patient && l.patient >= l.limit/8 {
 		return raftgroup.ErrBusy
 	}
 	l.waiting, l.patient = l.waiting+size, l.patient+patient

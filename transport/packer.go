@@ -11,10 +11,11 @@ type sendQueue struct {
 	patient int // those of them that are of patient messages
 }
 
-// push takes m, unless that is too much. One message always fits, and one patient one into their share.
+// push takes m, unless that is too much. One message always fits. A patient one may overdraw
+// their share: small ones would else keep a large one out.
 func (q *sendQueue) push(m Message) bool {
 	size := messageSize(&m)
-	if q.bytes > 0 && q.bytes+size > q.limit || m.Patient && q.patient > 0 && q.patient+size > q.limit/8 {
+	if q.bytes > 0 && q.bytes+size > q.limit || m.Patient && q.patient >= q.limit/8 {
 		return false
 	}
 	q.bytes += size

@@ -168,7 +168,7 @@ func TestQueueBounds(t *testing.T) {
 func TestPatientMessagesGetTheirShare(t *testing.T) {
 	t.Parallel()
 	q, p := sendQueue{limit: 8 << 10}, packer{piece: 8 << 10}
-	patient, other := Message{Payload: make([]byte, 600), Patient: true}, Message{Payload: make([]byte, 4<<10)}
+	patient, other := Message{Payload: make([]byte, 1<<10), Patient: true}, Message{Payload: make([]byte, 4<<10)}
 	for round := range 3 {
 		if !q.push(other) || !q.push(patient) || q.push(patient) {
 			t.Fatalf("round %d: %d messages of %d bytes wait", round, len(q.list), q.bytes)
@@ -179,11 +179,20 @@ func TestPatientMessagesGetTheirShare(t *testing.T) {
 	}
 }
 
+// TestLargePatientMessageGetsItsTurn: small ones never leave all of their share free.
+func TestLargePatientMessageGetsItsTurn(t *testing.T) {
+	t.Parallel()
+	q := sendQueue{limit: 8 << 10}
+	if !q.push(Message{Payload: make([]byte, 100), Patient: true}) || !q.push(Message{Payload: make([]byte, 1<<10), Patient: true}) {
+		t.Errorf("%d messages of %d bytes wait", len(q.list), q.bytes)
+	}
+}
+
 // TestPatientMessagesLeaveRoom: those that can wait take an eighth of the queue, and one always fits.
 func TestPatientMessagesLeaveRoom(t *testing.T) {
 	t.Parallel()
 	q := sendQueue{limit: 8 << 10}
-	patient, other := Message{Payload: make([]byte, 600), Patient: true}, Message{Payload: make([]byte, 6<<10)}
+	patient, other := Message{Payload: make([]byte, 1<<10), Patient: true}, Message{Payload: make([]byte, 6<<10)}
 	if !q.push(patient) || q.push(patient) || !q.push(other) || q.push(other) {
 		t.Errorf("%d messages of %d bytes wait", len(q.list), q.bytes)
 	}
