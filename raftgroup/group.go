@@ -351,6 +351,9 @@ func (g *Group) proposeRecord(kind grouplog.Kind, body protoMessage) error {
 
 // proposeData proposes an encoded entry.
 func (g *Group) proposeData(data []byte) error {
+	if g.isOutgoing() {
+		return fmt.Errorf("group %s: propose: %w: the leader is being replaced", g.key, raft.ErrProposalDropped)
+	}
 	if g.isLeader() {
 		grouplog.StampClock(data, g.clock())
 	}

@@ -273,6 +273,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 			return
 		}
 	case raftpb.MsgProp:
+		if g.isOutgoing() {
+			return
+		}
 		if g.isLeader() {
 			g.hints.noteProposals(m)
 			for _, e := range m.GetEntries() {
