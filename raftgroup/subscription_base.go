@@ -28,8 +28,7 @@ func (s *Subscription) awaitBegin() bool {
 				return false
 			}
 		case <-s.news:
-			ends := s.drainAt.Load() > 0 || s.group.Load() == nil && s.expectsNoReplica()
-			if ends && !isClosed(s.begin) {
+			if s.needsNoBase() && !isClosed(s.begin) {
 				return false // nothing was ever delivered, and nothing was sent
 			}
 		case <-s.stop:
@@ -58,7 +57,7 @@ func (s *Subscription) provideBase() bool {
 		}
 		if !s.pauseForBase() {
 			// With somebody else's base, what was sent may be committed, and is to be delivered.
-			return isClosed(s.begin) || !s.leaving()
+			return isClosed(s.begin) || !s.needsNoBase()
 		}
 	}
 }
@@ -116,6 +115,11 @@ func (s *Subscription) leaving() bool {
 	return isClosed(s.stop) || s.drainAt.Load() > 0
 }
 
+// needsNoBase reports whether it is leaving, or would be but for proposals that no replica will take.
+func (s *Subscription) needsNoBase() bool {
+	return s.leaving() || s.group.Load() == nil && s.expectsNoReplica()
+}
+
 // pauseForBase waits before the provider is asked again; false: it need not be.
 func (s *Subscription) pauseForBase() bool {
 	t := time.NewTimer(baseRetry)
@@ -127,7 +131,7 @@ func (s *Subscription) pauseForBase() bool {
 		case <-s.begin:
 			return false
 		case <-s.news:
-			if s.leaving() {
+			if s.needsNoBase() {
 				return false
 			}
 		case <-s.stop:

@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -35,6 +36,36 @@ func TestLargeBaseIsNotProposedInARow(t *testing.T) {
 		log.release()
 		j.propose("a", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() == 2 })
+	})
+}
+
+// TestUnsubscribeWhileTheProviderFails: there is no base, the replica is gone, and none will come.
+func TestUnsubscribeWhileTheProviderFails(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		s, host := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0].Host
+		sub, err := host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Passive: true, Provider: func() ([]byte, error) { return nil, errors.New("not yet") }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sub.Propose() <- []byte("x")
+		time.Sleep(5 * time.Second)
+		if err := host.RemoveReplica(s); err != nil {
+			t.Fatal(err)
+		}
+		close(sub.Propose())
+		var said error
+		for closed := time.Now(); time.Since(closed) < time.Minute; {
+			err, open := <-sub.Errors()
+			if !open {
+				break
+			}
+			said = errors.Join(said, err)
+		}
+		if !errors.Is(said, raftgroup.ErrNeverCommitted) {
+			t.Errorf("the proposal is not reported: %.200v", said)
+		}
 	})
 }
 
