@@ -245,7 +245,7 @@ func (s *Subscription) settle(f grouplog.Settlement) {
 	case f.Fate == grouplog.FateVoided:
 	case isClosed(s.proposalsEnded):
 		err = fmt.Errorf("%w: %w", err, s.why())
-	case g != nil && g.state != nil && g.state.Deleted:
+	case g != nil && !s.isGone() && g.state != nil && g.state.Deleted: // once it is gone, this is not the step
 		err = fmt.Errorf("%w: %w", err, ErrDeleted)
 	}
 	s.reportUncommitted(f.Proposal, err)

@@ -103,6 +103,10 @@ func (s *Subscription) noteProviderAnswer(data []byte, err error) {
 // removed just now, and another one will come.
 func (s *Subscription) offerBase(g *Group, data []byte) bool {
 	return g.call(func() {
+		if g.retired { // the subscription may be another replica's by now
+			s.wantBase()
+			return
+		}
 		s.base, s.baseReady, s.baseAt = data, true, time.Time{}
 		if g.rn != nil { // else it waits for its snapshot, and then a tick does it
 			g.tickSessions()

@@ -227,7 +227,7 @@ func (p *Proposer) Rewind() bool {
 // sending the window again for each that expires would leave room for nothing else.
 func (p *Proposer) Tick(now time.Time) {
 	if len(p.window) == 0 && cap(p.store) > keepWindow {
-		p.window, p.store = nil, nil
+		p.window, p.store, p.scratch = nil, nil, nil
 	}
 	if p.sent == 0 {
 		return
