@@ -180,6 +180,7 @@ func (g *Group) step(events []event, ticks int) {
 	}
 	switch {
 	case g.diskFull:
+	case g.isWritingItsVote(): // its time-out begins when it has asked, or slow disks would never elect
 	case !g.catchingUp || g.isLeader(): // else an election might be due
 		for range g.raftTicks(ticks) {
 			g.rn.Tick()
@@ -240,17 +241,20 @@ func (g *Group) drainReady() {
 			g.onSoftState(rd.SoftState)
 		}
 		g.onReadStates(rd.ReadStates)
-		var applies []*raftpb.Message
+		var applies, voteRequests []*raftpb.Message
 		for _, m := range rd.Messages {
-			switch m.GetTo() {
-			case raft.LocalAppendThread:
+			switch {
+			case m.GetTo() == raft.LocalAppendThread:
 				g.append(m)
-			case raft.LocalApplyThread:
+			case m.GetTo() == raft.LocalApplyThread:
 				applies = append(applies, m)
+			case m.GetType() == raftpb.MsgVote:
+				voteRequests = append(voteRequests, m)
 			default:
 				g.send(m)
 			}
 		}
+		g.respondWhenDurable(voteRequests) // see isWritingItsVote
 		for _, m := range applies {
 			g.apply(m)
 		}
@@ -351,9 +355,6 @@ func (g *Group) proposeRecord(kind grouplog.Kind, body protoMessage) error {
 
 // proposeData proposes an encoded entry.
 func (g *Group) proposeData(data []byte) error {
-	if g.isOutgoing() {
-		return fmt.Errorf("group %s: propose: %w: the leader is being replaced", g.key, raft.ErrProposalDropped)
-	}
 	if g.isLeader() {
 		grouplog.StampClock(data, g.clock())
 	}

@@ -3,8 +3,8 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
-	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -40,11 +40,7 @@ func (g *Group) append(m *raftpb.Message) {
 		// Only the commit index moved: nothing that has to be durable by
 		// itself, so it rides on the next write. What raft wants to send must
 		// still wait for the appends before it.
-		if n := len(g.appends); n > 0 {
-			g.appends[n-1].responses = append(g.appends[n-1].responses, m.GetResponses()...)
-			return
-		}
-		g.respond(m.GetResponses())
+		g.respondWhenDurable(m.GetResponses())
 		return
 	}
 	a := &pendingAppend{updates: [1]wal.Update{{Group: g.localID, Entries: m.GetEntries()}}, responses: m.GetResponses()}
@@ -154,21 +150,20 @@ func (g *Group) resumeAppends() {
 	g.submitAppends()
 }
 
-// holdVote has a vote for this replica wait until its own is durable, and reports whether it does. Raft
-// would let the others' votes elect it before. After a crash it could then lead the same term again, and
-// write other entries under the same numbers. So a leader's disk has its term, and all that was written before.
-func (g *Group) holdVote(m *raftpb.Message) bool {
-	if m.GetReject() || len(g.appends) == 0 || m.GetTerm() != g.term() {
-		return false
+// respondWhenDurable is respond, once all appends so far are durable.
+func (g *Group) respondWhenDurable(responses []*raftpb.Message) {
+	if n := len(g.appends); n > 0 {
+		g.appends[n-1].responses = append(g.appends[n-1].responses, responses...)
+		return
 	}
-	last := g.appends[len(g.appends)-1]
-	if !slices.ContainsFunc(last.responses, func(r *raftpb.Message) bool { // the same again would take memory while the disk hangs
-		return r.GetType() == raftpb.MsgVoteResp && r.GetFrom() == m.GetFrom() && r.GetTerm() == m.GetTerm()
-	}) {
-		last.responses = append(last.responses, m)
-	}
-	return true
+	g.respond(responses)
 }
+
+// isWritingItsVote reports whether this is a candidate whose requests for votes wait for its disk. Raft
+// would send them at once, and let the others' votes elect it. After a crash it could then lead the same
+// term again, with other entries under the same numbers, or be elected for a log that it has lost. So a
+// leader's disk has its term, and all that was written before (Ongaro, 2014, section 3.8).
+func (g *Group) isWritingItsVote() bool { return g.role == raft.StateCandidate && len(g.appends) > 0 }
 
 // respond delivers what raft attached to an append.
 func (g *Group) respond(responses []*raftpb.Message) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -29,13 +28,6 @@ func (g *Group) proposeConf(cc *raftpb.ConfChangeV2, nonce [16]byte) error {
 	}
 	g.leader.changeProposedAt = g.now
 	return nil
-}
-
-// isOutgoing reports whether this is a leader that the joint change under way removes. Once it has committed the
-// end of that, it cannot lead again, and voters that have not heard of the commit still need its vote, which
-// they do not get with a shorter log. So it appends nothing behind that end: its successor takes the proposals.
-func (g *Group) isOutgoing() bool {
-	return g.isLeader() && grouplog.IsJoint(g.state.Conf) && !slices.Contains(g.state.Conf.GetVoters(), uint64(g.self))
 }
 
 // onConfChange gives raft a membership change that the log has, and does what follows.
@@ -111,7 +103,7 @@ func (g *Group) confirmChange(done func(error)) {
 		done(nil)
 		return
 	}
-	if behind == 0 || g.isOutgoing() || len(g.confirmations) >= maxConfirmations {
+	if behind == 0 || len(g.confirmations) >= maxConfirmations {
 		done(fmt.Errorf("group %s: %w: too early, or too many questions", g.key, ErrBusy))
 		return
 	}

@@ -26,6 +26,7 @@ const (
 	wireRemovedNotice  = 8  // nothing: the receiver was removed, and had better ask (replica_standing.go)
 	wireNoRoom         = 9  // the index behind which an append was dropped (leader_backlog.go)
 	wireCommitHint     = 10 // a term and an index: what is committed once the receiver has it (group_commithint.go)
+	wireMembership     = 11 // a term and a raftpb.SnapshotMetadata: what the sender has applied (group_toldmembership.go)
 )
 
 // send hands a raft message to the network. A message that is lost is raft's
@@ -45,6 +46,10 @@ func (g *Group) send(m *raftpb.Message) {
 	case raftpb.MsgApp:
 		if g.hints.isRedundant(m) {
 			return
+		}
+	case raftpb.MsgPreVoteResp:
+		if m.GetReject() {
+			g.tellMembership(id.Replica(m.GetTo()))
 		}
 	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		return // only a leader asks, and only for itself: one that has stepped down meanwhile gets no answer
@@ -211,6 +216,12 @@ func (g *Group) receive(from id.Node, m Message) error {
 		if !g.post(event{hint: &h, size: len(payload) + eventOverhead, urgent: true}) {
 			return ErrBusy
 		}
+	case wireMembership:
+		told, err := decodeMembership(m, payload, g.self)
+		if err != nil {
+			return err
+		}
+		return g.postRemote(len(payload), func() { g.onMembership(told) })
 	case wireRemovedNotice:
 		if m.To == g.self { // and not the replica that was here before
 			return g.postRemote(len(payload), g.onRemovedNotice)
@@ -268,14 +279,11 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		g.onVoteRequest(m)
-	case raftpb.MsgVoteResp:
-		if g.holdVote(m) {
-			return
+	case raftpb.MsgPreVoteResp:
+		if m.GetReject() {
+			g.tellMembership(id.Replica(m.GetFrom()))
 		}
 	case raftpb.MsgProp:
-		if g.isOutgoing() {
-			return
-		}
 		if g.isLeader() {
 			g.hints.noteProposals(m)
 			for _, e := range m.GetEntries() {

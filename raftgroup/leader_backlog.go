@@ -86,7 +86,7 @@ func (g *Group) sendBacklog(to uint64) {
 var errNotWritten = errors.New("not on the disk yet")
 
 // readAppend makes the first append of what waits for a follower. A leader's disk has
-// a beginning of raft's log: see holdVote.
+// a beginning of raft's log: see isWritingItsVote.
 func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 	written, err := g.store.LastIndex()
 	if err != nil {

@@ -45,9 +45,7 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 			Entries: []*raftpb.Entry{{Term: new(term + 1), Index: new(committed + 1)}},
 		})
 		l.hear(l.others[0], &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), Term: new(term + 1)})
-		for _, voter := range l.others {
-			l.hear(voter, &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(term + 2)})
-		}
+		time.Sleep(50 * time.Millisecond) // for the votes, if it asks for them
 		l.net.setFull(false)
 		time.Sleep(300 * time.Millisecond) // ticks look for room
 		l.log.release()

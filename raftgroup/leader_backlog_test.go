@@ -83,6 +83,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 type pacedLog struct {
 	raftgroup.LogStore
 	rate int
+	sync time.Duration // what each write takes besides
 	mu   sync.Mutex
 	free time.Time
 }
@@ -93,7 +94,7 @@ func (l *pacedLog) Submit(updates []wal.Update, done func(error)) {
 	if now := time.Now(); l.free.Before(now) {
 		l.free = now
 	}
-	l.free = l.free.Add(time.Nanosecond)
+	l.free = l.free.Add(max(l.sync, time.Nanosecond))
 	for _, u := range updates {
 		for _, e := range u.Entries {
 			l.free = l.free.Add(time.Duration(len(e.GetData())) * time.Second / time.Duration(l.rate))

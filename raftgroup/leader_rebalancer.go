@@ -175,9 +175,6 @@ func trackSince(since *time.Time, so bool, now time.Time) {
 // stuckJoint reports whether a joint change has been under way for longer than
 // the leave, which raft proposes by itself, takes.
 func (b *rebalancer) stuckJoint(g *Group) bool {
-	if g.isOutgoing() && g.state.Index < g.lastIndex {
-		return false // the leave may be among those entries
-	}
 	return !b.jointSince.IsZero() && g.now.Sub(b.jointSince) >= changeRetry && g.rn.BasicStatus().LeadTransferee == raft.None
 }
 

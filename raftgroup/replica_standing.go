@@ -57,6 +57,11 @@ func (l *leaderContact) tick(g *Group) {
 	l.askedAt = g.now
 	l.pause = min(max(2*l.pause, leaderlessTime), maxLeaderlessTime)
 	g.host.askStanding(g, nodesOf(g.state.Members))
+	if g.roleName() == RoleLearner { // it may be the only one that has heard of the end of a membership change
+		for _, voter := range g.state.Conf.GetVoters() {
+			g.tellMembership(id.Replica(voter))
+		}
+	}
 }
 
 // due reports whether it is time to ask.

@@ -24,8 +24,8 @@ var errInvariant = errors.New("invariant broken")
 // it sees every message, every update of every log when it is durable, and
 // every command of the catalog.
 //
-//   - One replica leads in a term of a group, and has that term on its disk; a replica
-//     votes for one in a term.
+//   - One replica leads in a term of a group, and had that term on its disk when it
+//     asked for votes; a replica votes for one in a term.
 //   - An entry is the same wherever it has the same index and term, and so is
 //     the term of a committed index.
 //   - Term, vote and commit of a replica's hard state never go back, not over
@@ -152,10 +152,12 @@ func (w *watch) message(from *node, m raftgroup.Message) {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
 		if l := w.leaders[at]; l == 0 {
 			w.leaders[at] = fields[fieldFrom]
-			w.beginsToLead(from, key, at.term)
+			w.hasTerm(from, key, at.term)
 		} else if l != fields[fieldFrom] {
 			w.broken("replicas %d and %d of %s lead in term %d", l, fields[fieldFrom], m.Group, at.term)
 		}
+	case raftpb.MsgVote:
+		w.hasTerm(from, key, at.term)
 	case raftpb.MsgVoteResp:
 		if fields[fieldReject] != 0 {
 			return
@@ -169,14 +171,14 @@ func (w *watch) message(from *node, m raftgroup.Message) {
 	}
 }
 
-// beginsToLead hears a leader's first word in its term.
-func (w *watch) beginsToLead(n *node, who replicaOf, term uint64) {
+// hasTerm looks at the disk of a replica that asks for votes, or begins to lead.
+func (w *watch) hasTerm(n *node, who replicaOf, term uint64) {
 	for key, r := range w.locals {
 		if key.node == n.number && r.group == who.group && r.meta.Replica == who.replica && r.hard.term >= term {
 			return
 		}
 	}
-	w.broken("replica %d of %s leads in term %d, of which its disk knows nothing", who.replica, who.group, term)
+	w.broken("replica %d of %s leads, or asks to, in term %d, of which its disk knows nothing", who.replica, who.group, term)
 }
 
 // varints reads the numbers of a message without decoding the rest.
