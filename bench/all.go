@@ -41,7 +41,7 @@ var (
 		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds %d -seconds 1.5 -warmup 3",
 		"compare -scenario groups -systems copycat,etcd,dragonboat -rounds %d -seconds 3 -warmup 3",
 		"compare -scenario rate -systems copycat,etcd -rounds %d -seconds 6 -warmup 2",
-		"compare -scenario idle -match ^1000 -systems copycat,hashicorp,etcd,dragonboat -rounds %d -seconds 5",
+		"compare -scenario idle -match 1000 -systems copycat,hashicorp,etcd,dragonboat -rounds %d -seconds 5",
 		"compare -scenario subscribers -rounds %d -seconds 1.5 -warmup 3",
 		"failover -runs %d",
 		"compare -scenario failover -rounds %d",
