@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
@@ -59,7 +60,10 @@ func (g *Group) append(m *raftpb.Message) {
 // queueAppend puts an append behind the others, with the newest hard state.
 func (g *Group) queueAppend(a *pendingAppend) {
 	if g.hardDirty {
-		a.updates[0].HardState, g.hardDirty = g.hardState, false
+		u := &a.updates[0]
+		if u.HardState, g.hardDirty = g.hardState, false; len(u.Entries) == 0 {
+			u.HardState = proto.CloneOf(u.HardState) // by that alone the log store tells it from one that it has refused
+		}
 	}
 	g.appends = append(g.appends, a)
 	g.countUnwritten(a.size)

@@ -21,7 +21,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 		}
 		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
 		first, others := awaitLeader(c, s)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // all have written the leader's first entry
 		for _, l := range logs {
 			l.mu.Lock()
 			l.sync = 1050 * time.Millisecond

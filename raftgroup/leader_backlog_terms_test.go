@@ -39,7 +39,7 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCongestedLeader(t)
 		term, committed := l.before.Term, l.before.Applied
-		l.log.hold()
+		l.log.hold(func(wal.Update) bool { return true })
 		l.hear(l.others[0], &raftpb.Message{
 			Type: raftpb.MsgApp.Enum(), Term: new(term + 1), Index: new(committed), LogTerm: new(term),
 			Entries: []*raftpb.Entry{{Term: new(term + 1), Index: new(committed + 1)}},
@@ -49,7 +49,7 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 		l.net.setFull(false)
 		time.Sleep(300 * time.Millisecond) // ticks look for room
 		l.log.release()
-		time.Sleep(300 * time.Millisecond)
+		time.Sleep(300 * time.Millisecond) // it is elected, and sends what waits
 		if st := l.node.Host.Groups()[0]; !st.IsLeader || st.Term != term+2 {
 			t.Fatalf("it is a %s in term %d", st.Role, st.Term)
 		}
@@ -69,11 +69,11 @@ func TestBacklogOfALeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := newCongestedLeader(t)
-		l.log.hold()
+		l.log.hold(func(wal.Update) bool { return true })
 		defer l.log.release()
 		follower := l.journals[1]
 		follower.propose("late", 1)
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // the leader has it, and finds the queues full
 		l.net.setFull(false)
 		l.Wait(5*time.Second, "the change", func() bool { return follower.count() == congestedChanges+1 })
 	})
@@ -86,7 +86,7 @@ type congestedLeader struct {
 	others   []*rig.Node
 	before   raftgroup.GroupStatus // of the leader, before those changes
 	net      *fullNet
-	log      *heldLog
+	log      *faultyLog
 	journals []*journal // the leader's is the first
 }
 
@@ -95,9 +95,9 @@ const congestedChanges = 3
 func newCongestedLeader(t *testing.T) *congestedLeader {
 	t.Helper()
 	l := &congestedLeader{Cluster: rig.New(t, 3, 1)}
-	nets, logs := make(map[id.Node]*fullNet), make(map[id.Node]*heldLog)
+	nets, logs := make(map[id.Node]*fullNet), make(map[id.Node]*faultyLog)
 	l.Tune = func(cfg *raftgroup.Config) {
-		nets[cfg.Node], logs[cfg.Node] = &fullNet{Network: cfg.Network}, &heldLog{LogStore: cfg.Log}
+		nets[cfg.Node], logs[cfg.Node] = &fullNet{Network: cfg.Network}, &faultyLog{Log: cfg.Log.(*wal.Log)}
 		cfg.Network, cfg.Log = nets[cfg.Node], logs[cfg.Node]
 	}
 	s := l.Born(rig.Structure(7), 3, raftgroup.Options{})
@@ -173,37 +173,4 @@ func (n *fullNet) Send(to id.Node, m raftgroup.Message) error {
 		n.sent = append(n.sent, rm)
 	}
 	return n.Network.Send(to, m)
-}
-
-// heldLog is a log store whose disk can stand still for a while.
-type heldLog struct {
-	raftgroup.LogStore
-	mu      sync.Mutex
-	held    bool
-	waiting []func()
-}
-
-func (l *heldLog) hold() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.held = true
-}
-
-func (l *heldLog) release() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, submit := range l.waiting {
-		submit()
-	}
-	l.held, l.waiting = false, nil
-}
-
-func (l *heldLog) Submit(updates []wal.Update, done func(error)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.held {
-		l.waiting = append(l.waiting, func() { l.LogStore.Submit(updates, done) })
-		return
-	}
-	l.LogStore.Submit(updates, done)
 }

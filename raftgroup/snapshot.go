@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -173,8 +172,7 @@ func (k *snapshotKeeper) adopt(g *Group, ref SnapshotRef, s *grouplog.State) {
 	}
 	g.record = meta
 	a.updates[0].Meta = data
-	// The frame of a snapshot carries the hard state too. A copy: by that the log store tells it from a vote that it has refused.
-	g.hardState, g.hardDirty = proto.CloneOf(g.hardState), true
+	g.hardDirty = true // the frame of a snapshot carries the hard state too
 	g.queueAppend(a)
 	g.submitAppends()
 }

@@ -50,7 +50,7 @@ func TestUnsubscribeWhileTheProviderFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		sub.Propose() <- []byte("x")
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // the provider has failed several times
 		if err := host.RemoveReplica(s); err != nil {
 			t.Fatal(err)
 		}
