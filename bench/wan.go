@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -39,7 +37,7 @@ Without -rtt it runs a list of cases:
               off for a third of the window, and comes back
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
-how well the emulation held to stderr.
+how well the emulation held to stderr. Beside its peers: compare -scenario distance.
 
 For example:
   wan -case matrix -runs 3
@@ -61,11 +59,6 @@ type wanCase struct {
 }
 
 const (
-	// relayMemory is how much this process may use before it collects garbage:
-	// a collection stops the relay until ordinary threads, which compete with
-	// the nodes' processes, have had their turn.
-	relayMemory = 1 << 30
-
 	wanDefaultPayload = 128
 	ownCase           = "own"
 	streamSeconds     = 5
@@ -233,10 +226,7 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 	if err := report.Places(o.doc, wanPart); err != nil {
 		return err
 	}
-	// The relay is in this process. What else runs here shall not keep it waiting.
-	runtime.GOMAXPROCS(max(8, runtime.GOMAXPROCS(0)))
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(relayMemory))
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	defer wan.YieldToRelay()()
 	var results []wanResult
 	var failed []error
 	for run := 1; run <= o.runs; run++ {

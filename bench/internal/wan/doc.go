@@ -31,6 +31,13 @@
 // datagrams only, a rate belongs to each pair of hosts, and a proxy's timers are
 // Go's. [Report] says which of the two it was, and how well it held.
 //
+// # A cluster in one process
+//
+// The programs that measure CopyCat's peers have all nodes in one process, on
+// loopback addresses. With Config.Loopback such a program runs unchanged on one host
+// whose loopback goes through the relay. All its nodes are then equally far from
+// each other, and share one line.
+//
 // # Packets that the kernel has not cut yet
 //
 // The MTU is 1500. But the devices offer segmentation offload, as network cards
@@ -55,5 +62,5 @@
 //
 // netem: the kernel must have it, and ours do not. A relay process of its own:
 // one more process to care for, for what a thread does. A nested module with a
-// netlink library: of netlink we need one message.
+// netlink library: of netlink we need a route and three rules.
 package wan

@@ -1,7 +1,6 @@
 package wan
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -21,8 +20,7 @@ const (
 	device      = "tun0"
 	mtu         = 1500
 	queueLength = 8192 // packets that wait for the relay
-	network     = "10.99.0.0"
-	networkBits = 16
+	network     = "10.99.0.0/16"
 	streamPort  = 11983
 	gossipPort  = 12983
 )
@@ -117,7 +115,7 @@ func newNamespaces(n *Net) (_ backend, err error) {
 		h.Bind, h.StreamPort, h.GossipPort = h.Address, streamPort, gossipPort
 		s := &spot{thread: newThread(), tun: -1, address: address}
 		b.spots = append(b.spots, s)
-		if err := s.thread.do(s.enter); err != nil {
+		if err := s.thread.do(func() error { return s.enter(n.cfg.Loopback) }); err != nil {
 			return nil, fmt.Errorf("namespace of host %s: %w", h.Name, err)
 		}
 	}
@@ -168,7 +166,7 @@ func lacking(err error) error {
 }
 
 // enter moves the thread into a new namespace and sets that up.
-func (s *spot) enter() (err error) {
+func (s *spot) enter(loopback bool) (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return lacking(fmt.Errorf("unshare: %w", err))
 	}
@@ -189,17 +187,28 @@ func (s *spot) enter() (err error) {
 	if err := s.configure(); err != nil {
 		return err
 	}
-	for name, value := range map[string]string{
+	err = setIPv4(map[string]string{
 		"tcp_rmem":            fmt.Sprintf("4096 131072 %d", socketBuffer),
 		"tcp_wmem":            fmt.Sprintf("4096 16384 %d", socketBuffer),
 		"tcp_no_metrics_save": "1", // a connection does not begin with what an earlier one found out
-	} {
-		// /proc/sys/net shows the namespace of the thread that opens it.
+	})
+	if err != nil {
+		return err
+	}
+	if loopback {
+		return divertLoopback()
+	}
+	return addRoute(unix.RT_TABLE_MAIN, netip.MustParsePrefix(network))
+}
+
+// setIPv4 changes settings of the kernel: /proc/sys/net shows the namespace of the thread that opens it.
+func setIPv4(settings map[string]string) error {
+	for name, value := range settings {
 		if err := os.WriteFile("/proc/sys/net/ipv4/"+name, []byte(value), 0); err != nil {
 			return fmt.Errorf("set %s: %w", name, err)
 		}
 	}
-	return addRoute()
+	return nil
 }
 
 // configure gives the device its address and brings it up, and loopback too.
@@ -233,70 +242,6 @@ func (s *spot) configure() error {
 		set(device, unix.SIOCSIFTXQLEN, number(queueLength)),
 		set(device, unix.SIOCSIFFLAGS, up),
 	)
-}
-
-// addRoute sends the one netlink message that we need: all hosts are behind
-// the device, and connections to them use that congestion control.
-func addRoute() error {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		return fmt.Errorf("netlink: %w", err)
-	}
-	defer func() { _ = unix.Close(fd) }()
-	index, err := deviceIndex()
-	if err != nil {
-		return err
-	}
-	to := netip.MustParseAddr(network).As4()
-	body := []byte{unix.AF_INET, networkBits, 0, 0, unix.RT_TABLE_MAIN, unix.RTPROT_STATIC, unix.RT_SCOPE_LINK, unix.RTN_UNICAST, 0, 0, 0, 0}
-	body = appendAttribute(body, unix.RTA_DST, to[:])
-	body = appendAttribute(body, unix.RTA_OIF, binary.NativeEndian.AppendUint32(nil, index))
-	body = appendAttribute(body, unix.RTA_METRICS, appendAttribute(nil, unix.RTAX_CC_ALGO, append([]byte(congestion), 0)))
-	request := binary.NativeEndian.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+len(body)))
-	request = binary.NativeEndian.AppendUint16(request, unix.RTM_NEWROUTE)
-	request = binary.NativeEndian.AppendUint16(request, unix.NLM_F_REQUEST|unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
-	request = append(request, 1, 0, 0, 0, 0, 0, 0, 0) // sequence number 1, from the kernel's own port
-	if err := unix.Sendto(fd, append(request, body...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return fmt.Errorf("netlink: %w", err)
-	}
-	answer := make([]byte, 4096)
-	n, _, err := unix.Recvfrom(fd, answer, 0)
-	if err != nil {
-		return fmt.Errorf("netlink: %w", err)
-	}
-	if n < unix.SizeofNlMsghdr+4 || binary.NativeEndian.Uint16(answer[4:]) != unix.NLMSG_ERROR {
-		return fmt.Errorf("netlink: answer of %d bytes makes no sense", n)
-	}
-	if code := -int32(binary.NativeEndian.Uint32(answer[unix.SizeofNlMsghdr:])); code != 0 {
-		return fmt.Errorf("add route: %w", syscall.Errno(code))
-	}
-	return nil
-}
-
-func deviceIndex() (uint32, error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return 0, fmt.Errorf("control socket: %w", err)
-	}
-	defer func() { _ = unix.Close(fd) }()
-	ifr, err := unix.NewIfreq(device)
-	if err != nil {
-		return 0, err
-	}
-	if err := unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, ifr); err != nil {
-		return 0, fmt.Errorf("index of %s: %w", device, err)
-	}
-	return ifr.Uint32(), nil
-}
-
-func appendAttribute(to []byte, kind uint16, value []byte) []byte {
-	to = binary.NativeEndian.AppendUint16(to, uint16(4+len(value)))
-	to = binary.NativeEndian.AppendUint16(to, kind)
-	to = append(to, value...)
-	for len(to)%4 != 0 {
-		to = append(to, 0)
-	}
-	return to
 }
 
 func (b *namespaces) set(from, to int, link Link) {

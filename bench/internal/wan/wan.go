@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -67,6 +69,10 @@ type Config struct {
 	// nil: all are zero.
 	Link func(from, to int) Link
 	Mode Mode
+	// Loopback sends what a host has for itself, at any loopback address, over the link
+	// inside its data center: the nodes of a cluster in one process are then that far from
+	// each other, whatever system they are of. It needs one host, and the mode Namespaces.
+	Loopback bool
 	// Seed decides about loss and jitter.
 	Seed uint64
 	// Realtime gives this whole process a real-time priority, for good, and not
@@ -102,6 +108,9 @@ func (c *Config) validate() error {
 	}
 	if !slices.Contains([]Mode{Auto, Namespaces, Proxies}, c.Mode) {
 		errs = append(errs, fmt.Errorf("mode %q, need %q or %q", c.Mode, Namespaces, Proxies))
+	}
+	if c.Loopback && (hosts != 1 || c.Mode != Namespaces) {
+		errs = append(errs, fmt.Errorf("loopback with %d hosts and mode %q, need one and %q", hosts, c.Mode, Namespaces))
 	}
 	return errors.Join(errs...)
 }
@@ -145,9 +154,23 @@ type Host struct {
 	StreamPort, GossipPort uint16
 }
 
-// New makes a network. The caller closes it. With namespaces, the relay
-// competes with this process's own goroutines for its GOMAXPROCS: a process
-// that does more than wait needs more than it has busy goroutines.
+// relayMemory is how much a process may use before it collects garbage, while it yields to a relay.
+const relayMemory = 1 << 30
+
+// YieldToRelay keeps what else runs in this process from holding a relay up, until undo is called.
+// The relay competes with other goroutines for GOMAXPROCS; and a collection of garbage stops
+// it until ordinary threads, which compete with the hosts' processes, have had their turn.
+func YieldToRelay() (undo func()) {
+	procs := runtime.GOMAXPROCS(max(8, runtime.GOMAXPROCS(0)))
+	limit, percent := debug.SetMemoryLimit(relayMemory), debug.SetGCPercent(-1)
+	return func() {
+		debug.SetGCPercent(percent)
+		debug.SetMemoryLimit(limit)
+		runtime.GOMAXPROCS(procs)
+	}
+}
+
+// New makes a network. The caller closes it. Who measures with it calls YieldToRelay.
 func New(cfg Config) (*Net, error) {
 	if cfg.Link == nil {
 		cfg.Link = func(int, int) Link { return Link{} }
