@@ -48,6 +48,7 @@ var (
 		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds %d",
 		"compare -scenario backpressure -systems copycat -rounds %d -seconds 3 -warmup 6",
 		"wan -runs %d -seconds 5 -warmup 3",
+		"compare -scenario distance -rounds %d -seconds 2.5 -warmup 1.5",
 		"compare -scenario soak -rounds 1 -seconds 180",
 	}
 	thoroughParts = []string{

@@ -72,6 +72,7 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	f.IntVar(&o.plan.Payload, "payload", 128, "`bytes` of a proposal, 8 at least")
 	f.IntVar(&o.plan.Outstanding, "outstanding", 256, "`number` of proposals under way at any time, over all proposers together;\nwith fewer than proposers, only as many structures are active and the rest idles")
 	f.Float64Var(&o.plan.Rate, "rate", 0, "`number` of proposals in a second over all proposers together, as long as -outstanding has room; 0: as many\nas it has room for. Latency counts from when each was due")
+	f.Float64Var(&o.plan.Overload, "overload", 0, "in place of -rate: this `number` of times what the system has taken in the second half of the warm-up; what is\noverdue by "+load.Patience.String()+" is left out. With a large -outstanding it is the system's own window that pushes back")
 	Choice(f, &o.plan.Proposers, "proposers", "`where` the proposers are: leader, follower (one for each structure) or all (one on each node)", load.AtLeader, load.AtFollower, load.AtAll)
 	f.IntVar(&o.plan.Subscribers, "subscribers", 0, "`number` of subscribers of each structure, number i on node i modulo -nodes; 0: one on each node;\nthe others only look on, and with fewer the other nodes' replicas have none")
 	f.Float64Var(&o.plan.Seconds, "seconds", 10, "`length` of the measured window")

@@ -48,7 +48,7 @@ For example, from the root of the source tree:
 A scenario has cases, whose names are the heads of its tables, and which -match
 picks; each case is one run for each system and round. The whole of groups, rate,
 idle and recovery takes hours with the peers, and tens of GB of disk and memory.
-Commits while a process is killed, and networks between data centers, are
+Commits while a process is killed, and data centers at different distances, are
 measured by the commands failover and wan, since they take a process for each node.
 
 Scenarios:

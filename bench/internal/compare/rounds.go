@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
 // spare is how long a run may take beyond its window and warm-up: nodes and
@@ -90,7 +91,7 @@ func (r *runner) measure(ctx context.Context, p *preset, chosen []string, second
 			}
 			fmt.Fprintf(r.stderr, "run %d of %d%s: %s: %s, round %d\n", r.done, r.planned, left, p.name, k.Name, round+1)
 			limit := time.Duration((seconds+warmup)*float64(time.Second)) + spare
-			result, err := r.once(ctx, system[at], append(append([]string(nil), c.Flags...), k.Flags...), limit)
+			result, err := r.once(ctx, system[at], append(append([]string(nil), c.Flags...), k.Flags...), p.link, limit)
 			if err != nil {
 				k.Failed = fmt.Sprintf("round %d: %v", round+1, err)
 				fmt.Fprintln(r.stderr, k.Failed)
@@ -108,8 +109,8 @@ func (r *runner) measure(ctx context.Context, p *preset, chosen []string, second
 func number(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // once runs a program in a process of its own, whose memory and processor time
-// are then the system's.
-func (r *runner) once(ctx context.Context, system string, flags []string, limit time.Duration) (*report.Result, error) {
+// are then the system's. A link that is not zero stands between its nodes.
+func (r *runner) once(ctx context.Context, system string, flags []string, link wan.Link, limit time.Duration) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	file := filepath.Join(r.scratch, "result.jsonl")
@@ -125,9 +126,18 @@ func (r *runner) once(ctx context.Context, system string, flags []string, limit 
 	cmd.WaitDelay = farewell
 	var said bytes.Buffer
 	cmd.Stderr = &said
-	runErr := cmd.Run()
+	var emulation *report.Emulation
+	var runErr, netErr error
+	if link == (wan.Link{}) {
+		runErr = cmd.Run()
+	} else {
+		emulation, runErr, netErr = runApart(cmd, link)
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("directory of a run: %w", err)
+	}
+	if netErr != nil {
+		return nil, netErr
 	}
 	results, err := report.Read[report.Result](file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -140,6 +150,7 @@ func (r *runner) once(ctx context.Context, system string, flags []string, limit 
 		return nil, fmt.Errorf("%w: %d results: %s", errRun, len(results), why(said.String(), dir))
 	}
 	result := results[0]
+	result.Emulation = emulation
 	result.Command = strings.Join(append([]string{system}, flags...), " ")
 	return &result, nil
 }

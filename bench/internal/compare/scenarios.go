@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
+
+	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
 // The systems, in the order of the tables; what others are compared with is the first.
@@ -32,7 +35,8 @@ type preset struct {
 	only []string
 	// variants are systems that take part with more flags.
 	variants []variant
-	seconds  float64 // of this case, whatever the others have; 0: as they have
+	seconds  float64  // of this case, whatever the others have; 0: as they have
+	link     wan.Link // between any two nodes; zero: plain loopback
 }
 
 type variant struct {
@@ -57,6 +61,7 @@ func scenarios() []scenario {
 		{name: "failover", about: "The leader's node is ended a third into the window, inside its process: the longest time that a proposer on another node had nothing applied. NATS is not in it: its servers hand their leaderships over when they are shut down, which a crash does not.", cases: failover, seconds: 12, quick: 6},
 		{name: "recovery", about: "All nodes are closed and opened again, in one process. What peers have written is in the page cache then; CopyCat's log is read from the disk, since it was written past that cache.", cases: recovery, seconds: 1},
 		{name: "backpressure", about: "CopyCat under more load than it can carry, and beside a structure in trouble.", cases: backpressure},
+		{name: "distance", about: "Three nodes in one process, with a round trip of 30 ms between any two: the process has a network namespace whose loopback goes through a relay (TCP is cubic). That needs root.", cases: distance},
 		{name: "soak", about: "Memory and disk over time, under a steady load: the most that they held in the first and in the second half of it.", cases: soak, seconds: 300, quick: 11},
 	}
 }
@@ -223,12 +228,31 @@ func backpressure(o *options) []preset {
 	const threeSnapshots = 130
 	return []preset{
 		{name: "128 B, 16,384 outstanding: what it can carry", flags: outstanding(16384), only: []string{copycat}, seconds: long / 4},
-		{name: "128 B, as many as the window takes, for a minute", flags: outstanding(1 << 20), only: []string{copycat}, seconds: long},
+		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", "2"), only: []string{copycat}, seconds: long},
 		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: long},
 		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: long},
 		{name: "the same beside one large snapshot in flight", flags: beside("snapshot", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},
 		{name: "the same beside a structure that writes 50 MB a second", flags: beside("snapshots", "-beside-bytes", "1024"), only: []string{copycat}, seconds: long / 4},
 		{name: "the same beside a structure that writes 50 MB a second, with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: threeSnapshots},
+	}
+}
+
+func distance(*options) []preset {
+	link := wan.Link{Delay: 15 * time.Millisecond}
+	lossy := wan.Link{Delay: link.Delay, Loss: 0.001}
+	// More requests in flight may help where latency is high, say its authors; 130 was their default once.
+	piped := variant{"hashicorp, 130 in flight", "hashicorp", []string{"-in-flight", "130"}}
+	// The servers choose where a consumer is served from, which may be a round trip away.
+	acked := variant{"nats, acknowledged", "nats", []string{"-settle", "ack"}}
+	return []preset{
+		{name: "1 outstanding, at the leader", flags: outstanding(1), link: link, variants: []variant{acked}},
+		{name: "1 outstanding, at a follower", flags: append(outstanding(1), "-proposers", "follower"), link: link, variants: []variant{acked}},
+		{name: "1,000 outstanding, at the leader", flags: outstanding(1000), link: link, variants: []variant{piped, acked}},
+		{name: "1,000 outstanding, at the leader, 0.1 % of packets lost", flags: outstanding(1000), link: lossy, variants: []variant{piped, acked}},
+		{
+			name: "20 idle structures are woken", flags: []string{"-measure", "idle", "-structures", "20", "-wake", "20"}, kind: "idle", link: link,
+			only: []string{copycat, "dragonboat"}, seconds: idleWarmup / 2, // the others never fall quiet
+		},
 	}
 }
 

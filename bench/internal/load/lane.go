@@ -24,6 +24,7 @@ type lane struct {
 	window, step    uint64
 	first           uint64 // number
 	begin, interval int64  // when the first is due, and the time to the next; 0: at once
+	halfway         uint64 // the number at the middle of the warm-up, with Plan.Overload
 	ring            ring
 
 	sent    atomic.Uint64
@@ -62,6 +63,9 @@ func (ln *lane) pace(began int64, i, n int) {
 // due waits until a number is due, and returns when that was; false: the load ends.
 func (ln *lane) due(seq uint64, timer *time.Timer) (at int64, ok bool) {
 	now := ln.load.now()
+	if ln.load.plan.Overload > 0 {
+		ln.overload(seq, now)
+	}
 	if ln.interval == 0 {
 		return now, true
 	}

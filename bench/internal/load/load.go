@@ -66,7 +66,11 @@ type Plan struct {
 	// Rate is how many proposals are due in a second over all lanes, evenly; 0: each is
 	// due as soon as the lane's window has room. Latency counts from when a
 	// proposal was due, so that what a full window holds back is not left out.
-	Rate      float64   `json:"rate,omitempty"`
+	Rate float64 `json:"rate,omitempty"`
+	// Overload, in place of Rate, is how many times as much is due in the window as the system has
+	// taken in the second half of the warm-up. What is overdue by more than Patience is left out, as
+	// a program sheds load: else it would be its own queue that is measured.
+	Overload  float64   `json:"overload,omitempty"`
 	Proposers Proposers `json:"proposers"`
 	Seconds   float64   `json:"seconds"`
 	Warmup    float64   `json:"warmup_seconds"`
@@ -127,6 +131,7 @@ func (p Plan) Validate() error {
 	check(p.Payload >= HeaderBytes && p.Payload <= 8<<20, "payload: %d bytes, need %d to %d", p.Payload, HeaderBytes, 8<<20)
 	check(p.Outstanding >= 1 && p.Outstanding <= 1<<24, "outstanding: %d, need 1 to %d", p.Outstanding, 1<<24)
 	check(p.Rate >= 0 && p.Rate <= 1e8, "rate: %v in a second, need 0 to %v", p.Rate, 1e8)
+	check(p.Overload == 0 || p.Overload > 0 && p.Overload <= 100 && p.Rate == 0 && p.Warmup > 0, "overload: %v times, need 0 to 100, a warm-up, and no rate", p.Overload)
 	check(p.Subscribers >= 0 && p.Subscribers <= 1<<12, "subscribers: %d, need 0 to %d", p.Subscribers, 1<<12)
 	check(p.State >= 0 && p.State <= maxState, "state: %d bytes, need 0 to %d", p.State, int64(maxState))
 	check(p.Seconds > 0, "seconds: %v, need more than 0", p.Seconds)

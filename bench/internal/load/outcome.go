@@ -11,6 +11,7 @@ import (
 // Unfinished are of the window of measuring.
 type Outcome struct {
 	Ops       uint64
+	Offered   float64                 // proposals that were due in a second, with Plan.Overload
 	PerSecond []uint64                // operations in each second
 	Latency   *hdrhistogram.Histogram // in nanoseconds
 	Slowest   time.Duration           // exact, where the histogram is not
@@ -31,7 +32,7 @@ func (o *Outcome) Errors() uint64 { return o.Failed + o.Broken + o.Unfinished }
 // have no locks.
 func (l *Load) Outcome() Outcome {
 	l.proposing.Wait()
-	o := Outcome{Warnings: l.warnings.Load(), Unfinished: l.left, Latency: newHistogram(len(l.lanes))}
+	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Latency: newHistogram(len(l.lanes))}
 	for _, c := range l.consumers {
 		if !l.isGone(c.node) {
 			o.Failed += c.failed.Load()

@@ -67,3 +67,25 @@ func TestRateCountsWhatIsHeldBackAtTheEnd(t *testing.T) {
 		}
 	})
 }
+
+// Twice as much is due as the system has taken in the warm-up. It takes as much as before, and what it
+// does take waits for its window, and the proposer's patience, and no longer as time goes on.
+func TestOverload(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := testPlan()
+		p.Overload, p.Structures, p.Outstanding, p.Seconds, p.Warmup = 2, 1, 16, 10, 2
+		o := run(t, p, func(node int, payload []byte) [][]byte {
+			if node == 0 {
+				time.Sleep(time.Millisecond)
+			}
+			return [][]byte{payload}
+		})
+		if o.Errors() != 0 || o.Ops < 9900 || o.Ops > 10100 || o.Offered < 1980 || o.Offered > 2020 {
+			t.Errorf("%d operations in 10 s, of 1,000 a second; %.0f a second offered: %+v", o.Ops, o.Offered, o)
+		}
+		if window := 16 * time.Millisecond; o.Slowest <= window || o.Slowest > window+Patience {
+			t.Errorf("the slowest took %s", o.Slowest)
+		}
+	})
+}

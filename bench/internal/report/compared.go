@@ -13,7 +13,8 @@ import (
 func shown(measure string) (out []Metric) {
 	for _, m := range Metrics(measure) {
 		switch m.Key {
-		case given.Key, disk.Key, share.Key, sent.Key, others.Key, allocs.Key, threads.Key, stored.Key, memory1.Key, disk1.Key:
+		case given.Key, disk.Key, share.Key, sent.Key, others.Key, allocs.Key, threads.Key, stored.Key, memory1.Key, disk1.Key,
+			offered.Key, roundTrip.Key, late.Key, dropped.Key:
 		default:
 			if m.Ratio == 0 {
 				continue

@@ -51,18 +51,23 @@ type Contender struct {
 	Ratio map[string]Summary `json:"ratio,omitempty"`
 }
 
-// kind is what the case measures: what its flags said, and of a load what its runs show.
+// kind is what the case measures: what its flags said, and what its runs show.
 func (c *Case) kind() string {
-	if c.Measure != "" && c.Measure != "load" {
-		return c.Measure
-	}
 	for i := range c.Contenders {
 		for j := range c.Contenders[i].Runs {
 			switch r := &c.Contenders[i].Runs[j]; {
+			case r.Emulation != nil && c.Measure == "idle":
+				return idleApart
+			case c.Measure != "" && c.Measure != "load":
+				return c.Measure
+			case r.Emulation != nil:
+				return apart
 			case len(r.Samples) > 0:
 				return overTime
 			case r.Plan.Rate > 0:
 				return fixedRate
+			case r.Plan.Overload > 0:
+				return overload
 			}
 		}
 	}

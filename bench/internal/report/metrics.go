@@ -19,6 +19,7 @@ type Metric struct {
 var (
 	given     = Metric{"ops_per_second", "op/s", func(r *Result) float64 { return r.OpsPerSecond }, thousands, 0}
 	rate      = Metric{"ops_per_second", "op/s", func(r *Result) float64 { return r.OpsPerSecond }, thousands, +1}
+	offered   = Metric{"offered_per_second", "offered/s", func(r *Result) float64 { return r.Offered }, thousands, 0}
 	p50       = Metric{"p50_us", "p50", func(r *Result) float64 { return r.Latency.P50 }, span, -1}
 	p99       = Metric{"p99_us", "p99", func(r *Result) float64 { return r.Latency.P99 }, span, -1}
 	p999      = Metric{"p99_9_us", "p99.9", func(r *Result) float64 { return r.Latency.P999 }, span, -1}
@@ -42,6 +43,9 @@ var (
 	fill      = Metric{"fill_seconds", "filled in", ofRecovery(func(r *Recovery) float64 { return r.Fill * 1e6 }), span, 0}
 	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), size, 0}
 	opened    = Metric{"open_seconds", "open after", ofRecovery(func(r *Recovery) float64 { return r.Open * 1e6 }), span, -1}
+	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
+	late      = Metric{"late_p99_us", "relay late, p99", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
+	dropped   = Metric{"dropped", "dropped by the relay", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
 	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), size, 0}
 	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), size, -1}
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), size, 0}
@@ -85,11 +89,24 @@ func ofRecovery(f func(*Recovery) float64) func(*Result) float64 {
 	}
 }
 
+func ofEmulation(f func(*Emulation) float64) func(*Result) float64 {
+	return func(r *Result) float64 {
+		if r.Emulation == nil {
+			return 0
+		}
+		return f(r.Emulation)
+	}
+}
+
 // Kinds of measurement beside those that -measure names. A case is of one of
 // them by what its runs have.
 const (
-	fixedRate = "rate" // so many operations a second were given: they are no result
-	overTime  = "soak" // samples were taken
+	fixedRate = "rate"     // so many operations a second were given: they are no result
+	overTime  = "soak"     // samples were taken
+	overload  = "overload" // more was offered than the system takes
+	// The nodes were apart. The relay's processor time is not counted, so none is shown.
+	apart     = "apart"
+	idleApart = "idle apart"
 )
 
 // Metrics are the figures of a kind of measurement, in the order of a table.
@@ -99,6 +116,12 @@ func Metrics(measure string) []Metric {
 		return []Metric{p99, p50, p999, slowest, cpu, given, cores, others, allocs, rss, disk, share, sent}
 	case overTime:
 		return []Metric{memory1, memory2, disk1, disk2, given, p50, p99, cpu, others}
+	case overload:
+		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss}
+	case apart:
+		return []Metric{rate, p50, p99, p999, sent, roundTrip, late, dropped}
+	case idleApart:
+		return []Metric{woken, awake, roundTrip, late, dropped}
 	case "idle":
 		return []Metric{idleCPU, memory, threads, rss, create, reopen, woken, awake, others}
 	case "failover":

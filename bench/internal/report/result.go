@@ -31,6 +31,7 @@ type Result struct {
 
 	Ops          uint64   `json:"ops"`
 	OpsPerSecond float64  `json:"ops_per_second"`
+	Offered      float64  `json:"offered_per_second,omitempty"` // with Plan.Overload
 	PerSecond    []uint64 `json:"ops_by_second"`
 	Latency      Latency  `json:"latency_us"`
 
@@ -63,6 +64,18 @@ type Result struct {
 	Idle     *Idle     `json:"idle,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`
 	Samples  []Sample  `json:"samples,omitempty"`
+	// Emulation is nil for plain loopback, and for "bench wan", whose results tell of each link.
+	Emulation *Emulation `json:"emulation,omitempty"`
+}
+
+// Emulation says what network stood between nodes in one process, and how well it held.
+type Emulation struct {
+	Mode       string  `json:"mode"`
+	Congestion string  `json:"congestion"`
+	RoundTrip  float64 `json:"rtt_measured_p50_us"` // at rest, before the run
+	LateP99    float64 `json:"late_p99_us"`         // of packets, behind their time
+	Lost       uint64  `json:"lost"`                // segments, as was asked for
+	Dropped    uint64  `json:"dropped"`             // packets that were not to be: none, where it held
 }
 
 // Idle is what structures cost that nothing is proposed to.
@@ -121,7 +134,7 @@ func (e Errors) Any() bool { return e.Failed+e.Broken+e.Unfinished > 0 }
 func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, peak uint64) {
 	r.Ops = o.Ops
 	r.OpsPerSecond = float64(o.Ops) / r.Plan.Seconds
-	r.PerSecond = o.PerSecond
+	r.Offered, r.PerSecond = o.Offered, o.PerSecond
 	r.Latency = latencyOf(o.Latency, o.Slowest)
 	r.AddUsage(used, took, peak)
 	r.Collections = used.Collections

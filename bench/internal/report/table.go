@@ -17,7 +17,9 @@ func Table(w io.Writer, results []Result) error {
 	var metrics []Metric
 	if len(results) > 0 {
 		describe(&b, &results[0])
-		metrics = Metrics(results[0].Measure)
+		if metrics = Metrics(results[0].Measure); results[0].Plan.Overload > 0 {
+			metrics = Metrics(overload)
+		}
 	}
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(t, "system\trun\t")
