@@ -38,6 +38,7 @@ type sockets struct {
 	udp       *net.UDPConn
 	advertise netip.Addr
 	port      int
+	encrypted bool // what comes is screened: see screen.go
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
 	ctx       context.Context
@@ -55,11 +56,11 @@ type sockets struct {
 var _ memberlist.NodeAwareTransport = (*sockets)(nil)
 
 // listen binds TCP and UDP to the same port.
-func listen(address string, port int, advertise netip.Addr) (*sockets, error) {
+func listen(address string, port int, advertise netip.Addr, encrypted bool) (*sockets, error) {
 	var err error
 	for range bindAttempts {
 		var s *sockets
-		if s, err = listenOnce(address, port, advertise); err == nil {
+		if s, err = listenOnce(address, port, advertise, encrypted); err == nil {
 			return s, nil
 		}
 		if port != 0 || !errors.Is(err, ErrAddressInUse) {
@@ -69,7 +70,7 @@ func listen(address string, port int, advertise netip.Addr) (*sockets, error) {
 	return nil, err
 }
 
-func listenOnce(address string, port int, advertise netip.Addr) (*sockets, error) {
+func listenOnce(address string, port int, advertise netip.Addr, encrypted bool) (*sockets, error) {
 	ip := net.ParseIP(address)
 	tcp, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
 	if err != nil {
@@ -85,7 +86,7 @@ func listenOnce(address string, port int, advertise netip.Addr) (*sockets, error
 	for size := receiveBuffer; size > 0 && udp.SetReadBuffer(size) != nil; size /= 2 {
 	}
 	s := &sockets{
-		tcp: tcp, udp: udp, advertise: advertise, port: port,
+		tcp: tcp, udp: udp, advertise: advertise, port: port, encrypted: encrypted,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		dialed: make(map[*stream]struct{}), cut: make(map[*stream]struct{}),
 	}
@@ -143,7 +144,7 @@ func (s *sockets) receive() {
 				continue
 			}
 		}
-		if n == 0 {
+		if n == 0 || s.encrypted && !passesScreen(buf[:n]) {
 			continue
 		}
 		// memberlist keeps the packet beyond this round.
@@ -222,6 +223,9 @@ func (s *sockets) Shutdown() error {
 // the oldest one is cut: an honest exchange takes some round trips.
 func (s *sockets) track(conn net.Conn, inbound bool) (net.Conn, error) {
 	tracked := &stream{Conn: conn, sockets: s}
+	if s.encrypted {
+		tracked.screen = newStreamScreen(inbound)
+	}
 	var oldest *stream
 	s.mu.Lock()
 	full := !inbound && len(s.dialed) >= maxStreams || inbound && len(s.cut) >= maxStreams
@@ -269,8 +273,17 @@ func (s *sockets) untrack(c *stream) {
 type stream struct {
 	net.Conn
 	sockets *sockets
+	screen  streamScreen // of the one goroutine that reads
 	once    sync.Once
 	err     error
+}
+
+func (c *stream) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if refusal := c.screen.check(b[:n]); refusal != nil {
+		return 0, refusal
+	}
+	return n, err
 }
 
 func (c *stream) Close() error {

@@ -120,7 +120,7 @@ func (g *Gossip) bind() error {
 		if err != nil {
 			return err
 		}
-		s, err := listen(g.config.BindAddress, g.config.BindPort, addr)
+		s, err := listen(g.config.BindAddress, g.config.BindPort, addr, g.keys != nil)
 		if err != nil {
 			return err
 		}

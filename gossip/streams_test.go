@@ -13,7 +13,7 @@ import (
 // its own nor from taking those of others: the oldest are cut.
 func TestSilentStreamsDoNotShutANodeOff(t *testing.T) {
 	t.Parallel()
-	s, err := listen("127.0.0.1", 0, netip.MustParseAddr("127.0.0.1"))
+	s, err := listen("127.0.0.1", 0, netip.MustParseAddr("127.0.0.1"), false)
 	if err != nil {
 		t.Fatal(err)
 	}
