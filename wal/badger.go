@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 const (
@@ -24,7 +25,10 @@ const (
 	coldKeySize  = 18 // group 8, index 8, piece 2, big endian
 )
 
-type badgerCold struct{ db *badger.DB }
+type badgerCold struct {
+	db  *badger.DB
+	dir string
+}
 
 // openBadger opens the cold store that is kept in a Badger database in dir,
 // on the operating system's file system. Every write is synced: with
@@ -34,7 +38,7 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
 	}
 	o := badger.DefaultOptions(dir).
@@ -55,7 +59,7 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 		WithMetricsEnabled(false).
 		WithCompactL0OnClose(false).
 		WithLogger(badgerLogger{logger})
-	c := &badgerCold{}
+	c := &badgerCold{dir: dir}
 	err := contained("open", func() (err error) {
 		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
 			c.db, err = badger.Open(o)
@@ -233,15 +237,47 @@ func (c *badgerCold) keys(start []byte, end string, prefix []byte, n int) (keys 
 			if string(k) >= end {
 				break
 			}
-			keys = append(keys, k)
+			if string(k) >= string(start) { // else it has rotted, and would be met for ever
+				keys = append(keys, k)
+			}
 		}
 		return nil
 	})
 	return keys, err
 }
 
-// Sync has nothing left to do for records: every transaction was synced.
-func (c *badgerCold) Sync() error { return contained("sync", c.db.Sync) }
+// tableBytes is what the tables take on the disk, with what was deleted from them.
+func (c *badgerCold) tableBytes() (n uint64) {
+	for _, t := range c.db.Tables() {
+		n += uint64(t.OnDiskSize)
+	}
+	return n
+}
+
+// compact gives back the room of what was deleted. Badger would when more is written, which may be
+// never. It may write all that is left once more. Nothing else may be written meanwhile.
+func (c *badgerCold) compact() error {
+	return contained("compact", func() error {
+		// The deletions are in the memtable, which nothing flushes but the dropping of a key that is there.
+		key := coldKey(endOfColdKeys, 0)
+		if err := c.db.Update(func(txn *badger.Txn) error { return txn.Set(key, nil) }); err != nil {
+			return err
+		}
+		if err := c.db.DropPrefix(key); err != nil {
+			return err
+		}
+		return c.db.Flatten(1)
+	})
+}
+
+// Sync has nothing left to do for records: every transaction was synced. But the name of a new
+// memtable's file was not.
+func (c *badgerCold) Sync() error {
+	if err := contained("sync", c.db.Sync); err != nil {
+		return err
+	}
+	return syncNames(vfs.OS{}, c.dir)
+}
 
 func (c *badgerCold) Close() error { return contained("close", c.db.Close) }
 

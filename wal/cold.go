@@ -39,6 +39,9 @@ type ColdStore interface {
 // ColdKey names a record. Keys are ordered by group, then by index.
 type ColdKey struct{ Group, Index uint64 }
 
+// endOfColdKeys is behind those of all records.
+var endOfColdKeys = ColdKey{Group: 1<<64 - 1, Index: 1<<64 - 1}
+
 // ColdRecord is one entry, encoded; the bytes are the log's, for the call.
 type ColdRecord struct {
 	Key   ColdKey
@@ -162,6 +165,11 @@ func (l *Log) coldWriter() (store ColdStore, release func(), err error) {
 	if f := l.cold.failed.Load(); f != nil {
 		return nil, nil, f.error
 	}
+	if l.opts.Cold == nil { // Badger that gets no file for its next memtable does not even read any more
+		if err := takeDescriptors(spareDescriptors); err != nil {
+			return nil, nil, fmt.Errorf("%w: no descriptors for the cold store: %w", ErrDiskFull, err)
+		}
+	}
 	return l.coldStore()
 }
 
@@ -215,7 +223,15 @@ func roomForCold(dir string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for range len(names) + 16 {
+	return takeDescriptors(len(names) + spareDescriptors)
+}
+
+// spareDescriptors is more than Badger opens for a write, and the compactions that follow it.
+const spareDescriptors = 16
+
+// takeDescriptors checks that the process may open so many more files.
+func takeDescriptors(n int) error {
+	for range n {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
 			return err

@@ -39,33 +39,8 @@ func TestColdStoreWithoutDescriptors(t *testing.T) {
 		r, g, open := badgerLog(t)
 		dir := filepath.Join(r.opts.Dir, coldDirectoryName)
 		open()
-		var was syscall.Rlimit
-		if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was); err != nil {
-			t.Fatal(err)
-		}
-		now := was
-		now.Cur = 100
-		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &now); err != nil {
-			t.Fatal(err)
-		}
-		var taken []*os.File // connections, say
-		for {
-			f, err := os.Open("/dev/null")
-			if err != nil {
-				break
-			}
-			taken = append(taken, f)
-		}
-		for _, f := range taken[:more] {
-			_ = f.Close()
-		}
-		_, err := r.log.Entries(g, 1, 41, math.MaxUint64)
-		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was); err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range taken[more:] {
-			_ = f.Close()
-		}
+		var err error
+		withDescriptors(t, more, func() { _, err = r.log.Entries(g, 1, 41, math.MaxUint64) })
 		_, aside := os.Stat(dir + ".damaged.1")
 		_, later := r.all(g, 1, 41)
 		t.Logf("%d more: aside %v; then %v; with descriptors again: %v", more, aside == nil, err, later)
@@ -73,5 +48,64 @@ func TestColdStoreWithoutDescriptors(t *testing.T) {
 			t.Errorf("%d more: a sound store was set aside", more)
 		}
 		_ = r.log.Close()
+	}
+}
+
+// TestColdWriteWithoutDescriptors: Badger that gets no file for its next memtable reads nothing any
+// more, until it is opened anew. Not parallel, likewise.
+func TestColdWriteWithoutDescriptors(t *testing.T) {
+	r, g, open := badgerLog(t)
+	r.opts.SegmentSize = 32 << 20
+	open()
+	r.reclaimAll()
+	r.check(g, 1, 50, 1, 500) // which opens the store
+	large := r.group()
+	const n, size = 200, 200 << 10 // a segment of them is more than a memtable
+	for i := uint64(1); i <= n; i += 10 {
+		r.must(Update{Group: large, Entries: entries(large, i, i+9, 1, size), HardState: hard(1, 1, i+9)})
+	}
+	for range n {
+		var more bool
+		if withDescriptors(t, 0, func() { more, _ = r.log.Reclaim() }); !more {
+			break
+		}
+	}
+	r.check(g, 1, 50, 1, 500)
+	r.reclaimAll()
+	r.check(large, 1, n, 1, size)
+	if s := r.log.Stats(); s.ColdBytes < n*size/2 {
+		t.Errorf("%d bytes have gone cold since", s.ColdBytes)
+	}
+}
+
+// withDescriptors calls f while the process has so many left.
+func withDescriptors(t *testing.T, left int, f func()) {
+	t.Helper()
+	var was syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was); err != nil {
+		t.Fatal(err)
+	}
+	now := was
+	now.Cur = 100
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &now); err != nil {
+		t.Fatal(err)
+	}
+	var taken []*os.File // connections, say
+	for {
+		f, err := os.Open("/dev/null")
+		if err != nil {
+			break
+		}
+		taken = append(taken, f)
+	}
+	for _, f := range taken[:left] {
+		_ = f.Close()
+	}
+	f()
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &was); err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range taken[left:] {
+		_ = f.Close()
 	}
 }

@@ -20,7 +20,7 @@ func (l *Log) putCold(jobs []moveJob, full error) error {
 	if full != nil {
 		return full
 	}
-	if err := l.coldRoom(size); err != nil {
+	if err := l.coldRoom(l.opts.ReserveBytes + 4*size); err != nil {
 		return err
 	}
 	store, release, err := l.coldWriter()
@@ -40,9 +40,8 @@ func (l *Log) putCold(jobs []moveJob, full error) error {
 	return nil
 }
 
-// coldRoom checks that there is room for a write to the cold store.
-func (l *Log) coldRoom(size uint64) error {
-	need := l.opts.ReserveBytes + 4*size
+// coldRoom checks that so many bytes are free for a write to the cold store, and Badger's margin.
+func (l *Log) coldRoom(need uint64) error {
 	if l.opts.Cold == nil {
 		need += coldMargin
 	}
@@ -89,7 +88,9 @@ func (l *Log) emptyTrash() error {
 }
 
 func (l *Log) deleteCold(trash []coldRange) error {
-	if err := l.coldRoom(0); err != nil {
+	// Most of the reserve may go for this: it is what gives room back where the cold store has filled the disk.
+	keep := l.opts.ReserveBytes / 3
+	if err := l.coldRoom(keep); err != nil {
 		return err
 	}
 	store, release, err := l.coldWriter()
@@ -106,6 +107,24 @@ func (l *Log) deleteCold(trash []coldRange) error {
 		}
 	}
 	if err := store.Sync(); err != nil {
+		return l.cold.fail(err)
+	}
+	if own, ok := store.(*badgerCold); ok {
+		return l.compactCold(own, keep)
+	}
+	return nil
+}
+
+// compactCold has Badger give back the room of what was deleted, once that is more than what is left:
+// so it writes no more again than was deleted. Without room for that, the next deletion sees to it.
+func (l *Log) compactCold(store *badgerCold, keep uint64) error {
+	const perEntry = 64 // Badger's key and head
+	s := l.Stats()
+	live := s.ColdBytes + perEntry*s.ColdEntries
+	if store.tableBytes() <= 2*live+coldMemtable || l.coldRoom(keep+live) != nil {
+		return nil
+	}
+	if err := store.compact(); err != nil {
 		return l.cold.fail(err)
 	}
 	return nil
@@ -141,7 +160,7 @@ func (l *Log) sweep(store ColdStore) error {
 		}
 		from = ColdKey{k.group, k.last + 1}
 	}
-	if err := store.Delete(from, ColdKey{Group: 1<<64 - 1, Index: 1<<64 - 1}); err != nil {
+	if err := store.Delete(from, endOfColdKeys); err != nil {
 		return l.cold.fail(err)
 	}
 	l.cold.swept = true

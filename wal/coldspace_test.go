@@ -1,0 +1,105 @@
+package wal
+
+import (
+	"bytes"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// tableBytes is what Badger's tables take.
+func (r *rig) tableBytes() (n int64) {
+	r.t.Helper()
+	names, err := filepath.Glob(filepath.Join(r.opts.Dir, coldDirectoryName, "*.sst"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for _, name := range names {
+		if info, err := os.Stat(name); err == nil { // else compacted meanwhile
+			n += info.Size()
+		}
+	}
+	return n
+}
+
+// What is deleted from Badger gives its room back, though nothing is written behind it that would
+// have Badger compact its tables; and what is needed stays.
+func TestColdSpaceComesBack(t *testing.T) {
+	t.Parallel()
+	r, kept, open := badgerLog(t)
+	r.opts.SegmentSize = 4 << 20
+	open()
+	large := r.group()
+	const n, size = 400, 200 << 10
+	for i := uint64(1); i <= n; i += 10 {
+		r.must(Update{Group: large, Entries: entries(large, i, i+9, 1, size), HardState: hard(1, 1, i+9)})
+		r.reclaimAll()
+	}
+	if got := r.tableBytes(); got < n*size/2 {
+		t.Fatalf("%d bytes in tables", got)
+	}
+	r.must(Update{Group: large, Remove: true})
+	r.reclaimAll()
+	if got := r.tableBytes(); got > 1<<20 {
+		t.Errorf("%d bytes in tables, for %d of entries", got, r.log.Stats().ColdBytes)
+	}
+	r.check(kept, 1, 50, 1, 500)
+	other := r.group()
+	r.must(Update{Group: other, Entries: entries(other, 1, 50, 1, size), HardState: hard(1, 1, 50)})
+	r.reclaimAll()
+	if err := r.log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	open()
+	r.check(kept, 1, 50, 1, 500)
+	r.check(other, 1, 50, 1, size)
+}
+
+// A key that has rotted into an earlier one is met again and again, behind its own deletion: that
+// kept all segments from being freed, and the log from closing.
+func TestDeleteOverARottenKey(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	open := func() ColdStore {
+		store, err := openBadger(dir, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return store
+	}
+	store := open()
+	const last = 40
+	value := func(group, index uint64) []byte { return bytes.Repeat([]byte{byte(group), byte(index)}, 250) }
+	for group := uint64(1); group <= 2; group++ { // the second has the table's last block, which is checked
+		for i := uint64(1); i <= last; i++ {
+			if err := store.Put([]ColdRecord{{ColdKey{group, i}, value(group, i)}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if err := store.Close(); err != nil {
+		t.Fatal(err)
+	}
+	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	if err != nil || len(tables) != 1 {
+		t.Fatalf("tables %v, %v", tables, err)
+	}
+	b, err := os.ReadFile(tables[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Before a value stands the end of its key: the index's last byte, the piece, and Badger's version.
+	before := b[:bytes.Index(b, value(1, last))]
+	b[bytes.LastIndex(before, binary.BigEndian.AppendUint32([]byte{last}, 0xffff))] = 8
+	if err := os.WriteFile(tables[0], b, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	store = open()
+	if err := store.Delete(ColdKey{1, 1}, ColdKey{1, last + 1}); err != nil {
+		t.Error(err)
+	}
+	if err := store.Close(); err != nil {
+		t.Error(err)
+	}
+}
