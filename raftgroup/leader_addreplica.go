@@ -53,7 +53,7 @@ func (g *Group) joinStep(req *grouppb.JoinRequest, node id.Node, reply func(prot
 		}
 		resp := &grouppb.JoinResponse{Genesis: g.genesis.encode(), Replica: uint64(o.Intent), Members: grouplog.EncodeMembers(g.state.Members)}
 		if g.snaps.held.Index != 0 {
-			resp.Snapshot = grouplog.EncodeRef(g.snaps.held)
+			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.held), g.term()
 		}
 		reply(resp, nil)
 	})

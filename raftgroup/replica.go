@@ -281,7 +281,7 @@ func (g *Group) fetchAwaitedSnapshot() {
 
 // create makes a replica durable and registers it. A replica that was seeded
 // with a snapshot starts behind it.
-func (h *Host) create(meta grouppb.Replica, local *uint64, seed *SnapshotRef) (*Group, error) {
+func (h *Host) create(meta grouppb.Replica, local *uint64, seed *toldSnapshot) (*Group, error) {
 	genesis, err := decodeGenesis(meta.Genesis)
 	if err != nil {
 		return nil, err
@@ -296,9 +296,9 @@ func (h *Host) create(meta grouppb.Replica, local *uint64, seed *SnapshotRef) (*
 	meta.Version, meta.Created = firstVersion, h.cfg.Wall().UnixNano()
 	u := wal.Update{Group: *local}
 	if seed != nil {
-		meta.Snapshot = grouplog.EncodeRef(*seed)
+		meta.Snapshot = grouplog.EncodeRef(seed.SnapshotRef)
 		u.Compact = &wal.Mark{Index: seed.Index, Term: seed.Term}
-		u.HardState = &raftpb.HardState{Term: new(seed.Term), Vote: new(uint64(0)), Commit: new(seed.Index)}
+		u.HardState = &raftpb.HardState{Term: new(seed.toldIn), Vote: new(uint64(0)), Commit: new(seed.Index)}
 	}
 	if u.Meta, err = encodeReplica(meta, genesis); err != nil {
 		return nil, err

@@ -125,12 +125,12 @@ func (g *Group) repairEntryLater(index uint64) bool {
 // other replicas answer, and have neither, it is lost.
 func (h *Host) awaitNewerSnapshot(g *Group, gone SnapshotRef) {
 	began := h.spawn(func() {
-		var newest SnapshotRef
+		var newest toldSnapshot
 		nodes := h.sources(g.key.Structure, id.Node{}, nil)
 		answers := 0
 		for _, node := range nodes {
 			resp, err := h.askEntries(h.ctx, node, g, 0)
-			if ref, rerr := grouplog.DecodeRef(resp.Snapshot); err == nil && rerr == nil {
+			if ref, rerr := decodeTold(resp.Snapshot, resp.Term); err == nil && rerr == nil {
 				answers++
 				if ref.Index > newest.Index {
 					newest = ref
@@ -184,10 +184,10 @@ func (h *Host) repairEntry(g *Group, index uint64) error {
 		case next == index:
 			return err
 		default: // it gets that far, and asks again
-			return h.resumeReplica(g, SnapshotRef{})
+			return h.resumeReplica(g, toldSnapshot{})
 		}
 	}
-	return h.resumeReplica(g, SnapshotRef{})
+	return h.resumeReplica(g, toldSnapshot{})
 }
 
 // maxRepairs bounds the replicas that fetch entries at the same time: where the cold store is
@@ -196,11 +196,11 @@ const maxRepairs = 256
 
 // mendEntries fetches some entries from index on, and has the log keep them, or else this replica
 // alone, whose log begins with first.
-func (h *Host) mendEntries(g *Group, index, first uint64) ([]*raftpb.Entry, SnapshotRef, error) {
+func (h *Host) mendEntries(g *Group, index, first uint64) ([]*raftpb.Entry, toldSnapshot, error) {
 	select {
 	case h.repairSlots <- struct{}{}:
 	case <-h.ctx.Done():
-		return nil, SnapshotRef{}, context.Cause(h.ctx)
+		return nil, toldSnapshot{}, context.Cause(h.ctx)
 	}
 	defer func() { <-h.repairSlots }()
 	entries, newer, err := h.fetchEntries(g, index)
@@ -212,12 +212,12 @@ func (h *Host) mendEntries(g *Group, index, first uint64) ([]*raftpb.Entry, Snap
 
 // fetchEntries asks the other replicas for committed entries from index on. If
 // none has them any more, it tells the newest snapshot that one has instead.
-func (h *Host) fetchEntries(g *Group, index uint64) ([]*raftpb.Entry, SnapshotRef, error) {
+func (h *Host) fetchEntries(g *Group, index uint64) ([]*raftpb.Entry, toldSnapshot, error) {
 	term, err := h.log.Term(g.localID, index)
 	if err != nil {
-		return nil, SnapshotRef{}, err
+		return nil, toldSnapshot{}, err
 	}
-	var newer SnapshotRef
+	var newer toldSnapshot
 	errs := []error{fmt.Errorf("group %s: entry %d: no replica reached that has it", g.key, index)}
 	for _, node := range h.otherMembers(g) {
 		resp, err := h.askEntries(h.ctx, node, g, index)
@@ -227,10 +227,10 @@ func (h *Host) fetchEntries(g *Group, index uint64) ([]*raftpb.Entry, SnapshotRe
 				err = fmt.Errorf("%w: entry %d of term %d instead of %d", errBadMessage, index, entries[0].GetTerm(), term)
 			}
 			if err == nil {
-				return entries, SnapshotRef{}, nil
+				return entries, toldSnapshot{}, nil
 			}
 		}
-		if ref, rerr := grouplog.DecodeRef(resp.Snapshot); rerr == nil && ref.Index > newer.Index {
+		if ref, rerr := decodeTold(resp.Snapshot, resp.Term); rerr == nil && ref.Index > newer.Index {
 			newer = ref
 		}
 		if err != nil {
@@ -281,7 +281,8 @@ func (h *Host) serveEntries(request []byte) (protoMessage, error) {
 		return nil, err
 	}
 	applied := g.applied.Load() // what is applied is committed
-	resp := &grouppb.EntriesResponse{Snapshot: grouplog.EncodeRef(g.Status().Snapshot)}
+	st := g.Status()
+	resp := &grouppb.EntriesResponse{Snapshot: grouplog.EncodeRef(st.Snapshot), Term: st.Term}
 	if req.First == 0 || req.First > applied {
 		return resp, nil
 	}
@@ -305,7 +306,7 @@ func (h *Host) serveEntries(request []byte) (protoMessage, error) {
 // resumeReplica lets a replica go on after its log was mended. One that has stopped
 // over the damage, or waits for a snapshot, is started again: behind another
 // snapshot, if one is named.
-func (h *Host) resumeReplica(g *Group, behind SnapshotRef) error {
+func (h *Host) resumeReplica(g *Group, behind toldSnapshot) error {
 	stopped, err := inStep(h.ctx, g, func(reply func(bool, error)) {
 		for _, sub := range g.subs {
 			sub.notify()
@@ -321,9 +322,9 @@ func (h *Host) resumeReplica(g *Group, behind SnapshotRef) error {
 	}
 	if behind.Index != 0 {
 		st := g.Status()
-		g.files.pin(behind) // until it starts again
-		if _, _, err := h.fetch(g, behind, st.LeaderNode, nodesOf(st.Voters)); err != nil {
-			g.files.unpin(behind)
+		g.files.pin(behind.SnapshotRef) // until it starts again
+		if _, _, err := h.fetch(g, behind.SnapshotRef, st.LeaderNode, nodesOf(st.Voters)); err != nil {
+			g.files.unpin(behind.SnapshotRef)
 			return err
 		}
 	}

@@ -153,7 +153,7 @@ type joiner struct {
 type joinGrant struct {
 	replica  uint64
 	genesis  Genesis
-	snapshot SnapshotRef // zero: none, the log is whole
+	snapshot toldSnapshot // zero: none, the log is whole
 	members  []id.Node
 }
 
@@ -170,7 +170,7 @@ func decodeGrant(s id.Structure, m *grouppb.JoinResponse) (*joinGrant, error) {
 	if err != nil {
 		return nil, err
 	}
-	ref, err := grouplog.DecodeRef(m.Snapshot)
+	ref, err := decodeTold(m.Snapshot, m.Term)
 	if err != nil {
 		return nil, err
 	}
@@ -329,7 +329,7 @@ func (h *Host) makeReplica(n *joiner) (*Group, error) {
 	}
 	defer h.endCreate(n.grant.genesis.Token)
 	meta := grouppb.Replica{Replica: n.grant.replica, Phase: grouppb.Replica_STARTED, Genesis: n.grant.genesis.encode()}
-	var seed *SnapshotRef
+	var seed *toldSnapshot
 	if n.grant.snapshot.Index != 0 {
 		seed = &n.grant.snapshot
 	}
@@ -397,13 +397,13 @@ func (h *Host) seed(n *joiner) error {
 		return nil
 	}
 	// What came of an older one goes: nobody offers it any more.
-	if err := h.snaps.Retain(n.localID, p.snapshot); err != nil {
+	if err := h.snaps.Retain(n.localID, p.snapshot.SnapshotRef); err != nil {
 		return err
 	}
 	// Nobody else knows this group yet: it only gives the files their place.
 	g := &Group{host: h, key: p.genesis.Group, localID: n.localID}
 	defer h.renewGrant(n)()
-	_, received, err := h.fetch(g, p.snapshot, n.hint, p.members)
+	_, received, err := h.fetch(g, p.snapshot.SnapshotRef, n.hint, p.members)
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {
 		n.grant = nil // perhaps nobody has this one any more: ask for the newest

@@ -218,7 +218,7 @@ func (h *Host) eraseWhenRoom(g *Group) {
 // restartReplica starts a replica again that takeOffline has taken off: it tries until it
 // has, or the log takes nothing any more, or the host closes, or the group has
 // said meanwhile that it was removed.
-func (h *Host) restartReplica(g *Group, behind SnapshotRef) error {
+func (h *Host) restartReplica(g *Group, behind toldSnapshot) error {
 	for pause := repairPause; h.beginRestart(g); pause = min(2*pause, maxRepairPause) {
 		now, err := h.reopen(g, behind)
 		if !h.endRestart(g, err) {
@@ -291,7 +291,7 @@ func (h *Host) remove(ctx context.Context, g *Group, keep func() bool) (bool, er
 
 // reopen opens a replica anew whose group has been dropped. What that one
 // had submitted is durable, or never will be, before this reads the log.
-func (h *Host) reopen(g *Group, behind SnapshotRef) (*Group, error) {
+func (h *Host) reopen(g *Group, behind toldSnapshot) (*Group, error) {
 	g.files.stopRemoving() // those of the replica as it starts again begin with what is written here
 	u := wal.Update{Group: g.localID}
 	meta := g.record
@@ -304,12 +304,12 @@ func (h *Host) reopen(g *Group, behind SnapshotRef) (*Group, error) {
 		if hard == nil {
 			hard = &raftpb.HardState{}
 		}
-		meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(behind)
+		meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(behind.SnapshotRef)
 		u.Compact = &wal.Mark{Index: behind.Index, Term: behind.Term}
 		u.HardState = &raftpb.HardState{
-			Term: new(max(hard.GetTerm(), behind.Term)), Vote: new(hard.GetVote()), Commit: new(max(hard.GetCommit(), behind.Index)),
+			Term: new(max(hard.GetTerm(), behind.toldIn)), Vote: new(hard.GetVote()), Commit: new(max(hard.GetCommit(), behind.Index)),
 		}
-		if behind.Term > hard.GetTerm() {
+		if behind.toldIn > hard.GetTerm() {
 			u.HardState.Vote = new(uint64(0)) // a vote is for its term
 		}
 	}

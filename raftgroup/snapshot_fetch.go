@@ -29,6 +29,24 @@ const avoidStalled = time.Minute
 // errStalled says that a transfer stood still for too long.
 var errStalled = errors.New("transfer stands still")
 
+// toldSnapshot is one that a replica is to start behind on another's word, and not by its leader's offer.
+// It must start in the term of who has told it. Raft answers an append from before the commit index with
+// "I have all up to there", unseen; a leader from before the term in which that was committed may have
+// other entries there, and would count this replica for them.
+type toldSnapshot struct {
+	SnapshotRef
+	toldIn uint64 // never less than Term
+}
+
+// decodeTold reads a snapshot and its teller's term, which an older binary leaves out.
+func decodeTold(m *grouppb.SnapshotRef, term uint64) (toldSnapshot, error) {
+	ref, err := grouplog.DecodeRef(m)
+	if err == nil && term > maxNumber {
+		err = fmt.Errorf("%w: snapshot told in term %d", errBadMessage, term)
+	}
+	return toldSnapshot{ref, max(term, ref.Term)}, err
+}
+
 // fetchSnapshot gets a snapshot's file onto this node, if it is not here yet,
 // and calls done in the group's step with the state that it holds. A group has
 // two under way at most: one that it wants, and one that its leader offers.
