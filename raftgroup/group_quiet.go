@@ -253,12 +253,17 @@ func (g *Group) wakeUp(suspect id.Node) {
 			suspect = d
 		}
 		g.cutPause()
+		if suspect.IsZero() && g.roleName() == RoleLearner {
+			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
+		}
 		g.host.startTicking(g)
 	}
 	if suspect.IsZero() || g.isLeader() || g.lead == raft.None {
 		return
 	}
 	if node, ok := g.nodeOf(id.Replica(g.lead)); ok && node == suspect {
+		// One that has only stalled has not noticed, and would go on resting.
+		g.tellQuiet(id.Replica(g.lead), node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
 		if err := g.rn.ForgetLeader(); err != nil {
 			g.log.Debug("leader not forgotten", "error", err)
 		}

@@ -245,23 +245,31 @@ func TestQuietAndANewNode(t *testing.T) {
 	})
 }
 
+// quietWithLearner is a quiet group of three voters and a learner, with a subscription on the first node and on the fourth.
+func quietWithLearner(t *testing.T) (c *rig.Cluster, s id.Structure, first, late *journal) {
+	t.Helper()
+	c = rig.New(t, 4, 5)
+	s = c.Born(rig.Structure(3), 3, raftgroup.Options{})
+	first = subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+	first.propose("base", 1)
+	c.Wait(time.Minute, "a commit", func() bool { return first.count() == 1 })
+	fourth := c.Nodes[3]
+	if err := fourth.Host.Join(s, c.Nodes[0].ID); err != nil {
+		t.Fatal(err)
+	}
+	late = subscribe(t, fourth, raftgroup.SubscriptionConfig{Structure: s})
+	c.Wait(time.Minute, "it at the learner", func() bool { return late.count() == 1 })
+	awaitQuiet(c)
+	return c, s, first, late
+}
+
 // TestQuietLearnerInDoubt has a learner alone doubt its leader, whose group is
 // quiet: it cannot ask for votes, which would wake the others, so it calls them.
 func TestQuietLearnerInDoubt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 4, 5)
-		s := c.Born(rig.Structure(3), 3, raftgroup.Options{})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		first.propose("base", 1)
-		c.Wait(time.Minute, "a commit", func() bool { return first.count() == 1 })
+		c, s, first, late := quietWithLearner(t)
 		fourth := c.Nodes[3]
-		if err := fourth.Host.Join(s, c.Nodes[0].ID); err != nil {
-			t.Fatal(err)
-		}
-		late := subscribe(t, fourth, raftgroup.SubscriptionConfig{Structure: s})
-		c.Wait(time.Minute, "it at the learner", func() bool { return late.count() == 1 })
-		awaitQuiet(c)
 		leader, _ := leaderOf(c, s)
 		fourth.Host.PeerDown(leader.ID)
 		began := time.Now()
@@ -276,6 +284,23 @@ func TestQuietLearnerInDoubt(t *testing.T) {
 		}
 		same(t, first, late)
 		awaitQuiet(c)
+	})
+}
+
+// TestLearnerWakesWithALeader: the time in which a learner has rested is no silence of its leader's.
+func TestLearnerWakesWithALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, s, _, late := quietWithLearner(t)
+		time.Sleep(time.Minute) // at rest
+		c.Net.SetLatency(200 * time.Millisecond)
+		late.propose("after", 1)
+		c.Wait(time.Minute, "its commit", func() bool {
+			if st, _ := c.Nodes[3].Host.GroupStatus(s); st.Leaderless {
+				t.Fatal("it says that it has no leader")
+			}
+			return late.count() == 2
+		})
 	})
 }
 

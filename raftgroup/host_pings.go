@@ -106,8 +106,8 @@ func (h *Host) handleNode(from id.Node, payload []byte) error {
 }
 
 // answerPing says that this process is here, what it does not lead, and whom it
-// does not follow. One whose log takes no writes leads nothing that others should
-// wait for. To a replica that was removed it does not lead either: one whose
+// does not follow. One whose disk is full leads until a write is refused: where all
+// disks are, no successor could commit its first entry, and reads would end. To a replica that was removed it does not lead: one whose
 // process stood still meanwhile rests, and nobody else would ever wake it. So does
 // a leader that stood still while the others elected another one. A host whose log has failed
 // for good is not here: see tickFailedLog.
@@ -116,17 +116,14 @@ func (h *Host) answerPing(from id.Node, m *grouppb.NodePing) error {
 		return nil
 	}
 	pong := grouppb.NodePong{Incarnation: h.cfg.Incarnation}
-	able := h.log.Health() == nil
 	for _, l := range m.Led {
 		key, err := groupKey(l)
 		if err != nil {
 			return err
 		}
-		if able {
-			if g := h.replica(key); g != nil {
-				if st := g.status.Load(); st.IsLeader && st.Term == l.Term && st.has(id.Replica(l.Replica)) {
-					continue
-				}
+		if g := h.replica(key); g != nil {
+			if st := g.status.Load(); st.IsLeader && st.Term == l.Term && st.has(id.Replica(l.Replica)) {
+				continue
 			}
 		}
 		pong.Refused = append(pong.Refused, l)

@@ -93,3 +93,26 @@ func TestBarrierWhileAllDisksAreFull(t *testing.T) {
 		}
 	})
 }
+
+// TestBarrierOfAQuietGroupOnFullDisks: a group to which nobody writes keeps its leader. Another one
+// could not commit the entry that its term begins with, and nobody would read any more.
+func TestBarrierOfAQuietGroupOnFullDisks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, s, ls := ledgers(t, raftgroup.Options{})
+		settled(t, c, s, ls)
+		awaitQuiet(c)
+		for _, n := range c.Nodes {
+			n.FS.SetCapacity(n.FS.Used())
+			c.Wait(time.Minute, "a full disk", func() bool { return n.Log.Health() != nil })
+		}
+		time.Sleep(10 * time.Second) // several election time-outs
+		for _, l := range ls {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if err := l.sub.ReadBarrier(ctx); err != nil {
+				t.Error(err)
+			}
+			cancel()
+		}
+	})
+}
