@@ -158,8 +158,10 @@ type CopyCat interface {
 	CreateDataStructure(ctx context.Context, id *ID, opts ...AllocationOption) error
 
 	// DeleteDataStructure deletes a data structure, for good and for everybody:
-	// what was committed before is still delivered, then each subscription gets
-	// ErrDeleted, and its channels close. Replicas and files go on all nodes, also
+	// each subscription gets ErrDeleted at once, and its channels close when what was
+	// committed before has been delivered. One that needs more than a minute for that
+	// is cut short, with ErrUndelivered; one on a node that is away at the time ends with
+	// what its node has. Replicas and files go on all nodes, also
 	// on those that are away at present, once they are back. Subscribing to the ID
 	// fails with ErrDeleted from then on, until CreateDataStructure.
 	// It needs a quorum of the structure and one of the catalog, and waits for both

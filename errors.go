@@ -74,7 +74,8 @@ var (
 	ErrOtherLife = raftgroup.ErrOtherLife
 	// ErrUndelivered: the subscription ended before all of its own committed
 	// changes were delivered to it: the structure was deleted or rebuilt, or this
-	// node's disk failed. They stand in the order.
+	// node's disk failed. They stand in the order. After a deletion, it is also about the
+	// changes of others.
 	ErrUndelivered = raftgroup.ErrUndelivered
 	// ErrUnknownStructure: there is no data structure of that ID.
 	ErrUnknownStructure = catalog.ErrUnknown

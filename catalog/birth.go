@@ -115,6 +115,11 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 	if err != nil || rec.Lives() {
 		return rec, false, err
 	}
+	if b.anew {
+		if rec, err = s.orUnrecorded(ctx, b.structure, rec); err != nil || rec.Lives() {
+			return rec, false, err
+		}
+	}
 	if rec.Deleted != 0 && !b.anew {
 		return Record{}, false, &DeletedError{Structure: b.structure, Incarnation: rec.Incarnation}
 	}
@@ -175,6 +180,10 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		return Record{}, false, fmt.Errorf("%w: deleted meanwhile", errNextAttempt)
 	case Abandoned, Stale:
 		s.discardAll(genesis)
+		if b.anew && res.Record.Incarnation.Birth > rec.Incarnation.Birth {
+			// An earlier copy of the command may have been that birth: another attempt would undo the deletion.
+			return Record{}, false, fmt.Errorf("%w: it was born, perhaps by this call, and deleted before an answer came", ErrCatalogUnavailable)
+		}
 		return Record{}, false, fmt.Errorf("%w: %w: too slow, the token is %s", errNextAttempt, ErrCatalogUnavailable, res.Outcome)
 	}
 	return Record{}, false, fmt.Errorf("%w: create came to %s", ErrInvalid, res.Outcome)

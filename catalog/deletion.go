@@ -35,6 +35,11 @@ const consumerPatience = 6
 func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) error {
 	// Not a lookup: a holder that is behind may not know of the newest life.
 	rec, err := s.Record(ctx, structure)
+	if err == nil && !rec.Lives() {
+		if rec, err = s.orUnrecorded(ctx, structure, rec); err == nil && rec.Lives() && len(rec.Nodes()) == 0 {
+			err = fmt.Errorf("structure %s: %w: it was rebuilt, and has not heard yet of the life born at %d", structure, ErrCatalogUnavailable, rec.Incarnation.Birth)
+		}
+	}
 	switch {
 	case err != nil:
 		return err
@@ -150,10 +155,12 @@ func (s *Service) checkAwaited(w id.Structure) error {
 		return err
 	}
 	// A holder that is behind may not know of a life after the deletion.
-	rec, err = s.Record(ctx, w)
-	if err == nil && rec.Deleted != 0 {
+	s.cfg.Engine.GiveUp(w, func() bool {
+		if rec, err = s.Record(ctx, w); err != nil || rec.Deleted == 0 {
+			return false
+		}
 		s.log.Info("not waiting any more for a structure that was deleted", "structure", w.String())
-		s.cfg.Engine.GiveUp(w)
-	}
+		return true
+	})
 	return err
 }

@@ -35,7 +35,8 @@ type Engine interface {
 	// EndGroup commits the end of an incarnation in its own log.
 	EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error
 	RemoveEnded(context.Context, id.Group) error
-	GiveUp(id.Structure)
+	// GiveUp ends what has waited for a replica before deleted was called, if that says so.
+	GiveUp(s id.Structure, deleted func() bool)
 	// PassOver has the replica here serve no new subscription if ended says so of its birth.
 	PassOver(s id.Structure, ended func(birth uint64) bool)
 	// Warn reports an error to the subscriptions on the replica here.

@@ -185,7 +185,7 @@ func (e *fakeEngine) Waiting() []id.Structure                     { return nil }
 func (e *fakeEngine) SetAside() []id.Group                        { return nil }
 func (e *fakeEngine) RemoveEnded(context.Context, id.Group) error { return nil }
 func (e *fakeEngine) Warn(id.Group, error)                        {}
-func (e *fakeEngine) GiveUp(id.Structure)                         {}
+func (e *fakeEngine) GiveUp(id.Structure, func() bool)            {}
 func (e *fakeEngine) PassOver(id.Structure, func(uint64) bool)    {}
 
 func (e *fakeEngine) EndGroup(context.Context, id.Structure, uint64, ...id.Node) error { return nil }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -35,18 +34,43 @@ func (s *Service) Holdings(ctx context.Context, structure id.Structure) (Record,
 			nodes = append(nodes, n)
 		}
 	}
+	return rec, s.askHolders(ctx, structure, nodes), nil
+}
+
+// askHolders asks nodes for their replicas of a structure, all at once, for Config.CallTimeout at most.
+func (s *Service) askHolders(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
 	out := make([]Holding, len(nodes))
 	ctx, cancel := s.tasks.Within(ctx, s.cfg.CallTimeout)
 	defer cancel()
-	var asked sync.WaitGroup
-	for i, n := range nodes {
-		asked.Go(func() {
-			out[i].Node = n
-			out[i].Life, out[i].Err = s.cfg.Engine.Keeps(ctx, n, structure)
-		})
+	s.atOnce(len(nodes), func(i int) {
+		out[i].Node = nodes[i]
+		out[i].Life, out[i].Err = s.cfg.Engine.Keeps(ctx, nodes[i], structure)
+	})
+	return out
+}
+
+// orUnrecorded takes the record of a structure that does not live by it, and returns a newer one if a node that
+// gossip names has a later life. A catalog that was rebuilt may have lost its birth, and hears of it only from its
+// leader: until then the record is made up here, and has no members.
+func (s *Service) orUnrecorded(ctx context.Context, structure id.Structure, rec Record) (Record, error) {
+	nodes := s.cfg.Directory.Holders(structure)
+	if len(nodes) == 0 {
+		return rec, nil
 	}
-	asked.Wait()
-	return rec, out, nil
+	var life id.Incarnation
+	for _, h := range s.askHolders(ctx, structure, nodes) {
+		if life.Less(h.Life) {
+			life = h.Life
+		}
+	}
+	if life.Birth <= rec.Incarnation.Birth {
+		return rec, nil
+	}
+	rec, err := s.Record(ctx, structure) // it may just have been born
+	if err != nil || life.Birth <= rec.Incarnation.Birth {
+		return rec, err
+	}
+	return Record{Structure: structure, Incarnation: life}, nil
 }
 
 // GiveUpLost deletes a structure of which no replica is left, so that its ID is

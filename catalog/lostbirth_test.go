@@ -43,7 +43,10 @@ func (e *countingEngine) RemoveEnded(_ context.Context, g id.Group) error {
 	return nil
 }
 
-func (e *countingEngine) GiveUp(s id.Structure) {
+func (e *countingEngine) GiveUp(s id.Structure, deleted func() bool) {
+	if !deleted() {
+		return
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.givenUp = append(e.givenUp, s)

@@ -260,3 +260,73 @@ func TestReplicaBesideAnotherLife(t *testing.T) {
 		}
 	})
 }
+
+// TestCreateOfWhatTheCatalogHasLost: a catalog was rebuilt from a replica that had not heard of a birth.
+// The structure is neither created a second time, nor does its deletion pass for done, while a node has it.
+func TestCreateOfWhatTheCatalogHasLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 5, 1)
+		w.found(3)
+		s := rig.Structure(5)
+		w.stop(0)
+		if err := w.bornOn(1, s, 1, 3, 4); err != nil {
+			t.Fatal(err)
+		}
+		for i := 1; i < 5; i++ {
+			w.stop(i)
+		}
+		w.rebuild(0, catalog.ID)
+		w.c.Nodes[0].Start()
+		w.c.Nodes[3].Start() // one of three: no leader tells the catalog of it
+		w.c.Wait(time.Minute, "gossip to name it", func() bool { return len(w.directories[w.c.Nodes[0].ID].Holders(s)) > 0 })
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+			t.Fatalf("created: %+v, %v", rec, err)
+		}
+		if err := w.on(0).svc.DeleteStructure(ctx, s); !errors.Is(err, catalog.ErrCatalogUnavailable) {
+			t.Errorf("deleted: %v", err)
+		}
+	})
+}
+
+// TestPreparedBesideARebuiltGroup: a node that has missed a birth for which it was prepared joins the group
+// after that was rebuilt. What it had prepared goes: it would keep the node from leaving.
+func TestPreparedBesideARebuiltGroup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		w.c.StartAll()
+		s := rig.Structure(5)
+		g := w.c.Genesis(s, 3, raftgroup.Options{})
+		for i, n := range w.c.Nodes {
+			if err := n.Host.Prepare(g); err != nil {
+				t.Fatal(err)
+			}
+			if i == 2 {
+				continue
+			}
+			if err := n.Host.StartPrepared(t.Context(), g.Token, id.Incarnation{Birth: 2}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		runs := func(i int) func() bool {
+			return func() bool { r, here := w.c.Nodes[i].Host.Group(s); return here && r.Status().Applied > 0 }
+		}
+		w.stop(2)
+		w.c.Wait(time.Minute, "a commit", runs(0))
+		w.stop(0)
+		w.stop(1)
+		w.rebuild(0, s)
+		w.c.Nodes[0].Start()
+		w.c.Nodes[2].Start()
+		if err := w.c.Nodes[2].Host.Join(s, w.c.Nodes[0].ID); err != nil {
+			t.Fatal(err)
+		}
+		w.c.Wait(time.Minute, "a replica that has joined", runs(2))
+		if all := w.c.Nodes[2].Host.Groups(); len(all) != 1 {
+			t.Errorf("replicas %+v", all)
+		}
+	})
+}

@@ -149,6 +149,38 @@ func TestGivenUpAndWon(t *testing.T) {
 	})
 }
 
+// TestCreatedAndDeletedUnheard: a Create is committed, and its caller does not hear of it before
+// others have deleted the structure. What it sends again brings nothing back.
+func TestCreatedAndDeletedUnheard(t *testing.T) {
+	run(t, func(t *testing.T, s *Service, e *fakeEngine) {
+		e.set(func() { e.deaf = true })
+		created := make(chan error)
+		go func() {
+			_, err := s.Create(t.Context(), structure(1), raftgroup.Options{}, alone(1))
+			created <- err
+		}()
+		synctest.Wait()
+		create, _, err := decodeCommand(e.held[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []command{create, deleteCommand{structure(1), 1}} {
+			data, err := encodeCommand(c, Nonce{}) // nobody here waits for these
+			if err != nil {
+				t.Fatal(err)
+			}
+			e.sub().commits <- data
+		}
+		e.set(func() { e.deaf = false })
+		if err := <-created; !errors.Is(err, ErrCatalogUnavailable) {
+			t.Error(err)
+		}
+		if rec, err := s.Record(t.Context(), structure(1)); err != nil || rec.Lives() {
+			t.Errorf("%+v, %v", rec, err)
+		}
+	})
+}
+
 // TestCloseEndsRequests closes a service under requests that nobody answers.
 func TestCloseEndsRequests(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, e *fakeEngine) {

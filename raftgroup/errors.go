@@ -56,9 +56,9 @@ var (
 	// that a state machine has not returned.
 	ErrSlowConsumer = errors.New("the consumer takes no changes")
 	// ErrUndelivered says that a subscription ended before it was handed all of its
-	// own changes that were committed: nothing comes any more from where it would
-	// get them. They stand in the order all the same.
-	ErrUndelivered = errors.New("the subscription ended before all of its own committed changes were delivered to it")
+	// own changes that were committed, or all of anybody's before a deletion: nothing comes
+	// any more from where it would get them. They stand in the order all the same.
+	ErrUndelivered = errors.New("the subscription ended before all committed changes were delivered that it was to get")
 	// ErrStateMachine says that the user's state machine panicked, which ends its
 	// subscription, or that it could not capture or restore its state.
 	ErrStateMachine = errors.New("state machine failed")

@@ -26,7 +26,9 @@ func (h *Host) register(g *Group) {
 		h.prepared[g.genesis.Token] = PreparedReplica{Genesis: g.genesis, Created: time.Unix(0, g.record.Created), group: g}
 		return
 	}
-	delete(h.prepared, g.genesis.Token)
+	if h.prepared[g.genesis.Token].group == g {
+		delete(h.prepared, g.genesis.Token)
+	}
 	h.startTicking(g)
 	cur := h.groups[g.key]
 	h.hasDuplicates = h.hasDuplicates || cur != nil && cur != g

@@ -95,10 +95,11 @@ func (h *Host) startDecided(born Genesis) (*Group, error) {
 		return started, nil // meanwhile
 	}
 	g := prepared.group
-	// A group that was rebuilt since has no place for it: it is removed by who
-	// settles births.
-	if g == nil || born.Group.Incarnation.Recovery != 0 || !maps.Equal(prepared.Genesis.Members, born.Members) {
+	if g == nil {
 		return nil, nil
+	}
+	if born.Group.Incarnation.Recovery != 0 || !maps.Equal(prepared.Genesis.Members, born.Members) {
+		return nil, h.DiscardPrepared(h.ctx, born.Token) // a group that was rebuilt since has no place for it
 	}
 	if err := h.StartPrepared(h.ctx, born.Token, born.Group.Incarnation); err != nil {
 		return nil, err

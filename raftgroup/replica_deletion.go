@@ -78,17 +78,33 @@ func (h *Host) Waiting() []id.Structure {
 	return out
 }
 
-// GiveUp ends what waits for a replica of a structure that was deleted: a join,
-// and subscriptions, with ErrDeleted.
-func (h *Host) GiveUp(s id.Structure) {
+// GiveUp calls deleted, which asks the catalog. If that says so, it ends what waits for a replica of the
+// structure: a join, and subscriptions, with ErrDeleted. Those that have begun since it was
+// called may be of a new life, and stay.
+func (h *Host) GiveUp(s id.Structure, deleted func() bool) {
 	h.mu.Lock()
-	waiting := h.waiting[s]
-	delete(h.waiting, s)
-	if j := h.joining[s]; j != nil {
-		j.gone = true
+	asked := h.subCount
+	h.mu.Unlock()
+	if !deleted() {
+		return
+	}
+	var ended []*Subscription
+	h.mu.Lock()
+	h.waiting[s] = slices.DeleteFunc(h.waiting[s], func(sub *Subscription) bool {
+		if h.subs[sub] >= asked {
+			return false
+		}
+		ended = append(ended, sub)
+		return true
+	})
+	if len(h.waiting[s]) == 0 {
+		delete(h.waiting, s)
+		if j := h.joining[s]; j != nil {
+			j.gone = true
+		}
 	}
 	h.mu.Unlock()
-	for _, sub := range waiting {
+	for _, sub := range ended {
 		sub.dismiss(fmt.Errorf("structure %s: %w", s, ErrDeleted), 0)
 	}
 }

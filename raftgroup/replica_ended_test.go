@@ -101,7 +101,7 @@ func TestEndGroup(t *testing.T) {
 				t.Errorf("node %s keeps snapshots: %v, %v", n.DataCenter, files, err)
 			}
 		}
-		c.Nodes[0].Host.GiveUp(s)
+		c.Nodes[0].Host.GiveUp(s, surely)
 		late.ended(c, raftgroup.ErrDeleted)
 	})
 }

@@ -349,7 +349,7 @@ func TestSubscribeToWhatWasCreatedAnew(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		n.Host.GiveUp(s)
+		n.Host.GiveUp(s, surely)
 		c.Born(s, 1, raftgroup.Options{Voters: 1})
 		subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(6*time.Second, "a replica", func() bool { return holds(n, s) })

@@ -186,8 +186,8 @@ func (s *Subscription) run() {
 	s.leaveGroup()
 	s.refuseRest() // what lies there was sent before this end
 	read := s.errs.await()
-	// A select over both channels must not miss buffered commits: the error
-	// channel closes last.
+	// The error channel closes last. It does not wait until buffered commits are read: who
+	// reads the errors to their end first would wait for ever.
 	s.mu.Lock()
 	s.ending = true
 	s.mu.Unlock()

@@ -157,7 +157,11 @@ func (d *deliverer) drained() bool {
 // end ends delivery, and says so if something is missing.
 func (d *deliverer) end() step {
 	s := d.sub
-	if owed, come := s.owed.Load(), d.index(); come < owed {
+	owed := s.owed.Load()
+	if at := s.drainAt.Load(); at > 0 && s.dismissed() {
+		owed = max(owed, at-1) // all that was committed before a deletion
+	}
+	if come := d.index(); come < owed {
 		s.errs.end(fmt.Errorf("structure %s: %w: the last is entry %d, delivery ended at %d", s.cfg.Structure, ErrUndelivered, owed, come))
 	}
 	return stepEnd
@@ -276,6 +280,9 @@ func (s *Subscription) drive(d *deliverer) {
 
 // deliverReady hands out what delivery has come to. False: the host shuts down.
 func (s *Subscription) deliverReady(d *deliverer) bool {
+	if isClosed(s.stop) {
+		return false
+	}
 	if s.machine != nil {
 		return s.machine.deliverReady(d)
 	}

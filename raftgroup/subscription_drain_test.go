@@ -269,7 +269,7 @@ func TestDrainOfWhatIsDeleted(t *testing.T) {
 					if d.j.over() {
 						t.Fatal("ended before anybody knew that it was deleted")
 					}
-					d.n.Host.GiveUp(d.s)
+					d.n.Host.GiveUp(d.s, surely)
 				}
 				if how != "replica gone, then deleted" {
 					close(d.j.gate)
@@ -430,7 +430,7 @@ func TestConsumeOfWhatIsDeleted(t *testing.T) {
 			t.Fatalf("given up while another replica may come: %v", err)
 		default:
 		}
-		n.Host.GiveUp(s)
+		n.Host.GiveUp(s, surely)
 		select {
 		case err := <-consumed:
 			if !errors.Is(err, raftgroup.ErrClosed) || !errors.Is(err, raftgroup.ErrDeleted) {

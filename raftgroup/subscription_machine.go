@@ -91,9 +91,6 @@ func (b *baseBuffer) Write(p []byte) (int, error) {
 // subscription ends.
 func (m *machine) deliverReady(d *deliverer) bool {
 	s := m.sub
-	if isClosed(s.stop) {
-		return false
-	}
 	r := d.rendezvous
 	if r == nil {
 		m.apply(d)

@@ -306,7 +306,7 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 				}
 			}
 			for err := range late.sub.Errors() { // ends
-				if !errors.Is(err, raftgroup.ErrStateMachine) && !errors.Is(err, raftgroup.ErrDeleted) {
+				if cutShort := deleted && errors.Is(err, raftgroup.ErrUndelivered); !errors.Is(err, raftgroup.ErrStateMachine) && !errors.Is(err, raftgroup.ErrDeleted) && !cutShort {
 					t.Error(err)
 				}
 			}

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -189,7 +190,8 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 	case <-ctx.Done():
 		s.machine.forgetReply(r)
 		if !isClosed(r.done) { // what is known counts before the context does
-			return nil, s.proposalError(change, s.explainLeaderless(fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))))
+			// The error's bytes are its receiver's, and the change is still on its way.
+			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))))
 		}
 	}
 	return r.result, r.err
