@@ -130,9 +130,9 @@
 // A failed write or sync is final (ErrFailed): what is on disk is unknown then,
 // and trying the sync again would lie. Running out of space is not: below the
 // reserve, entries are refused with ErrDiskFull while hard states, compactions
-// and removals still go, and nothing is written to the cold store, since a
-// full disk under Badger's memory maps kills the process. For the same reason it is neither
-// opened nor closed then. What is needed of the oldest segment moves to the newest one instead,
+// and removals still go, and nothing more moves to the cold store, since a
+// full disk under Badger's memory maps kills the process. Deletions from it may take two thirds of the
+// reserve, and with next to no room it is neither opened nor closed. What is needed of the oldest segment moves to the newest one instead,
 // if more than half of what the segments hold is dead: one quiet group keeps no disk full.
 //
 // The manifest alone says what the cold store must hold. A record that it
