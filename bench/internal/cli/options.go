@@ -102,6 +102,9 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	if o.fill < int64(o.plan.Payload) || o.sample < 0 || o.wake < 0 {
 		err = errors.Join(err, fmt.Errorf("fill: %d bytes, need a payload at least; sample: %g seconds, wake: %d, need 0 or more", o.fill, o.sample, o.wake))
 	}
+	if o.plan.Overload > 0 && o.mode != modeLoad {
+		err = errors.Join(err, fmt.Errorf("overload: need -measure %s", modeLoad))
+	}
 	if o.runs < 1 {
 		err = errors.Join(err, fmt.Errorf("runs: %d, need 1 or more", o.runs))
 	}

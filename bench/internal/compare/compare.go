@@ -32,6 +32,17 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 }
 
 func compare(ctx context.Context, o *options, args []string, stdout, stderr io.Writer) (err error) {
+	// A scenario that cannot be run keeps its results and tables.
+	o.scenarios = slices.DeleteFunc(o.scenarios, func(s scenario) bool {
+		why := canRun(o, &s)
+		if why != nil {
+			fmt.Fprintln(stderr, "left out:", why)
+		}
+		return why != nil
+	})
+	if len(o.scenarios) == 0 {
+		return errors.New("nothing is left to be measured")
+	}
 	root, err := source(ctx)
 	if err != nil {
 		return err

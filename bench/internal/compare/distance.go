@@ -2,7 +2,9 @@ package compare
 
 import (
 	"errors"
+	"fmt"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
@@ -12,14 +14,31 @@ import (
 // probes is how many round trips are measured before a run.
 const probes = 5
 
+// apart makes a network of one host whose loopback is a link.
+func apart(link wan.Link) (*wan.Net, error) {
+	return wan.New(wan.Config{
+		Centers: []wan.Center{{Name: "all", Hosts: 1}}, Mode: wan.Namespaces, Loopback: true, Seed: 1,
+		Link: func(int, int) wan.Link { return link },
+	})
+}
+
+// canRun says why a scenario cannot be run on this machine, by this user.
+func canRun(o *options, s *scenario) error {
+	if !slices.ContainsFunc(chosen(o, s), func(p preset) bool { return p.link != wan.Link{} }) {
+		return nil
+	}
+	net, err := apart(wan.Link{})
+	if err != nil {
+		return fmt.Errorf("scenario %s: %w", s.name, err)
+	}
+	return net.Close()
+}
+
 // runApart runs a program whose loopback is a link, and tells how that held. How the program
 // has ended is ran; err is of the network.
 func runApart(cmd *exec.Cmd, link wan.Link) (_ *report.Emulation, ran, err error) {
 	defer wan.YieldToRelay()()
-	net, err := wan.New(wan.Config{
-		Centers: []wan.Center{{Name: "all", Hosts: 1}}, Mode: wan.Namespaces, Loopback: true, Seed: 1,
-		Link: func(int, int) wan.Link { return link },
-	})
+	net, err := apart(link)
 	if err != nil {
 		return nil, nil, err
 	}

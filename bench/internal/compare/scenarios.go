@@ -152,9 +152,9 @@ func rate(*options) (out []preset) {
 	return out
 }
 
-// Idle structures are left alone for twice as long as dragonboat's shards take to
-// fall quiet: ten times their election time-out of a second.
-const idleWarmup = 20
+// Idle structures are left alone for longer than dragonboat's shards take to
+// fall quiet: twenty times their election time-out of a second.
+const idleWarmup = 30
 
 func idle(*options) (out []preset) {
 	for _, n := range []int{1, 100, 1000, 10000} {
@@ -246,12 +246,12 @@ func distance(*options) []preset {
 	acked := variant{"nats, acknowledged", "nats", []string{"-settle", "ack"}}
 	return []preset{
 		{name: "1 outstanding, at the leader", flags: outstanding(1), link: link, variants: []variant{acked}},
-		{name: "1 outstanding, at a follower", flags: append(outstanding(1), "-proposers", "follower"), link: link, variants: []variant{acked}},
+		{name: "1 outstanding, at a follower", flags: append(outstanding(1), "-proposers", "follower"), link: link, variants: []variant{piped, acked}},
 		{name: "1,000 outstanding, at the leader", flags: outstanding(1000), link: link, variants: []variant{piped, acked}},
 		{name: "1,000 outstanding, at the leader, 0.1 % of packets lost", flags: outstanding(1000), link: lossy, variants: []variant{piped, acked}},
 		{
 			name: "20 idle structures are woken", flags: []string{"-measure", "idle", "-structures", "20", "-wake", "20"}, kind: "idle", link: link,
-			only: []string{copycat, "dragonboat"}, seconds: idleWarmup / 2, // the others never fall quiet
+			only: []string{copycat, "dragonboat"}, seconds: idleWarmup, // the others never fall quiet
 		},
 	}
 }

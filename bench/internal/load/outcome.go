@@ -61,6 +61,10 @@ func (l *Load) Outcome() Outcome {
 			o.PerSecond[i] += n
 		}
 	}
+	if taken := float64(o.Ops) / l.plan.Seconds; l.plan.Overload > 1 && taken > 0.99*o.Offered {
+		o.Warnings++
+		l.note(fmt.Errorf("no overload: all %.0f proposals a second were taken, since the warm-up was slower", o.Offered))
+	}
 	if err := l.first.Load(); err != nil {
 		o.FirstError = *err
 	}

@@ -81,11 +81,30 @@ func TestOverload(t *testing.T) {
 			}
 			return [][]byte{payload}
 		})
-		if o.Errors() != 0 || o.Ops < 9900 || o.Ops > 10100 || o.Offered < 1980 || o.Offered > 2020 {
+		if o.Errors()+o.Warnings != 0 || o.Ops < 9900 || o.Ops > 10100 || o.Offered < 1980 || o.Offered > 2020 {
 			t.Errorf("%d operations in 10 s, of 1,000 a second; %.0f a second offered: %+v", o.Ops, o.Offered, o)
 		}
 		if window := 16 * time.Millisecond; o.Slowest <= window || o.Slowest > window+Patience {
 			t.Errorf("the slowest took %s", o.Slowest)
+		}
+	})
+}
+
+// A system that is slow only while it warms up is not overloaded, and the outcome says so.
+func TestOverloadThatIsNone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := testPlan()
+		p.Overload, p.Structures, p.Outstanding, p.Seconds, p.Warmup = 2, 1, 16, 10, 2
+		warm := time.Now().Add(2 * time.Second)
+		o := run(t, p, func(_ int, payload []byte) [][]byte {
+			if time.Now().Before(warm) {
+				time.Sleep(time.Millisecond)
+			}
+			return [][]byte{payload}
+		})
+		if o.Warnings != 1 || o.FirstError == nil {
+			t.Errorf("%+v", o)
 		}
 	})
 }

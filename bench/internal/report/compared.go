@@ -90,6 +90,9 @@ func table(c *Case) (head []string, rows [][]string) {
 		for i, m := range metrics {
 			s := k.Summary[m.Key]
 			cell := m.Show(s.Median)
+			if m.Key == late.Key || m.Key == dropped.Key { // a median would hide two runs of five in which the emulation failed
+				cell = m.Show(s.Most)
+			}
 			if i == 0 && len(k.Runs) > 1 {
 				cell += fmt.Sprintf(" (%s to %s)", m.Show(s.Least), m.Show(s.Most))
 			}

@@ -44,8 +44,8 @@ var (
 	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), size, 0}
 	opened    = Metric{"open_seconds", "open after", ofRecovery(func(r *Recovery) float64 { return r.Open * 1e6 }), span, -1}
 	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
-	late      = Metric{"late_p99_us", "relay late, p99", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
-	dropped   = Metric{"dropped", "dropped by the relay", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
+	late      = Metric{"late_p99_us", "relay late, p99 (worst run)", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
+	dropped   = Metric{"dropped", "dropped by it (worst run)", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
 	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), size, 0}
 	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), size, -1}
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), size, 0}
@@ -119,9 +119,9 @@ func Metrics(measure string) []Metric {
 	case overload:
 		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss}
 	case apart:
-		return []Metric{rate, p50, p99, p999, sent, roundTrip, late, dropped}
+		return []Metric{rate, p50, p99, p999, sent, others, roundTrip, late, dropped}
 	case idleApart:
-		return []Metric{woken, awake, roundTrip, late, dropped}
+		return []Metric{woken, awake, others, roundTrip, late, dropped}
 	case "idle":
 		return []Metric{idleCPU, memory, threads, rss, create, reopen, woken, awake, others}
 	case "failover":
