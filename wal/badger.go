@@ -254,6 +254,22 @@ func (c *badgerCold) tableBytes() (n uint64) {
 	return n
 }
 
+// holdsAtMost reports whether what is not deleted has so many bytes, or fewer.
+func (c *badgerCold) holdsAtMost(limit uint64) (bool, error) {
+	var n uint64
+	err := contained("count", func() error {
+		return c.db.View(func(txn *badger.Txn) error {
+			it := txn.NewIterator(badger.IteratorOptions{})
+			defer it.Close()
+			for it.Rewind(); it.Valid() && n <= limit; it.Next() {
+				n += uint64(it.Item().ValueSize())
+			}
+			return nil
+		})
+	})
+	return err == nil && n <= limit, err
+}
+
 // compact gives back the room of what was deleted. Badger would when more is written, which may be
 // never. It may write all that is left once more. Nothing else may be written meanwhile.
 func (c *badgerCold) compact() error {

@@ -23,6 +23,20 @@ func (r *rig) tableBytes() (n int64) {
 	return n
 }
 
+const coldEntryBytes = 200 << 10
+
+// writeCold commits so many bytes for a group, most of which go to Badger's tables.
+func (r *rig) writeCold(group uint64, bytes int64) {
+	r.t.Helper()
+	for i := uint64(1); i <= uint64(bytes/coldEntryBytes); i += 10 {
+		r.must(Update{Group: group, Entries: entries(group, i, i+9, 1, coldEntryBytes), HardState: hard(1, 1, i+9)})
+		r.reclaimAll()
+	}
+	if got := r.tableBytes(); got < bytes/2 {
+		r.t.Fatalf("%d bytes in tables", got)
+	}
+}
+
 // What is deleted from Badger gives its room back, though nothing is written behind it that would
 // have Badger compact its tables; and what is needed stays.
 func TestColdSpaceComesBack(t *testing.T) {
@@ -31,14 +45,7 @@ func TestColdSpaceComesBack(t *testing.T) {
 	r.opts.SegmentSize = 4 << 20
 	open()
 	large := r.group()
-	const n, size = 400, 200 << 10
-	for i := uint64(1); i <= n; i += 10 {
-		r.must(Update{Group: large, Entries: entries(large, i, i+9, 1, size), HardState: hard(1, 1, i+9)})
-		r.reclaimAll()
-	}
-	if got := r.tableBytes(); got < n*size/2 {
-		t.Fatalf("%d bytes in tables", got)
-	}
+	r.writeCold(large, 80<<20)
 	r.must(Update{Group: large, Remove: true})
 	r.reclaimAll()
 	if got := r.tableBytes(); got > 1<<20 {
@@ -46,14 +53,34 @@ func TestColdSpaceComesBack(t *testing.T) {
 	}
 	r.check(kept, 1, 50, 1, 500)
 	other := r.group()
-	r.must(Update{Group: other, Entries: entries(other, 1, 50, 1, size), HardState: hard(1, 1, 50)})
+	r.must(Update{Group: other, Entries: entries(other, 1, 50, 1, coldEntryBytes), HardState: hard(1, 1, 50)})
 	r.reclaimAll()
 	if err := r.log.Close(); err != nil {
 		t.Fatal(err)
 	}
 	open()
 	r.check(kept, 1, 50, 1, 500)
-	r.check(other, 1, 50, 1, size)
+	r.check(other, 1, 50, 1, coldEntryBytes)
+}
+
+// Badger that compacts writes what is left once more, for which there may be no room, no descriptors, and
+// no time. So much must not be left, also of a group that the log has just given up, and not deleted yet.
+func TestColdCompactionIsBounded(t *testing.T) {
+	t.Parallel()
+	r, _, open := badgerLog(t)
+	r.opts.SegmentSize = 4 << 20
+	open()
+	large := r.group()
+	r.writeCold(large, 2*maxColdCompacted)
+	r.must(Update{Group: large, Remove: true})
+	store, release, err := r.log.coldStore()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	if compacts, err := r.log.mayCompactCold(store.(*badgerCold), 0); compacts || err != nil {
+		t.Errorf("compacts: %t, %v", compacts, err)
+	}
 }
 
 // A key that has rotted into an earlier one is met again and again, behind its own deletion: that

@@ -109,25 +109,36 @@ func (l *Log) deleteCold(trash []coldRange) error {
 	if err := store.Sync(); err != nil {
 		return l.cold.fail(err)
 	}
-	if own, ok := store.(*badgerCold); ok {
-		return l.compactCold(own, keep)
+	own, ok := store.(*badgerCold)
+	if !ok {
+		return nil
+	}
+	if compacts, err := l.mayCompactCold(own, keep); err != nil || !compacts {
+		return err
+	}
+	if err := own.compact(); err != nil {
+		return l.cold.fail(err)
 	}
 	return nil
 }
 
-// compactCold has Badger give back the room of what was deleted, once that is more than what is left:
-// so it writes no more again than was deleted. Without room for that, the next deletion sees to it.
-func (l *Log) compactCold(store *badgerCold, keep uint64) error {
-	const perEntry = 64 // Badger's key and head
+// maxColdCompacted is how much may be left in Badger for the log to have it compact. That may write all of it
+// once more, in one go, and nothing stops it: no full disk, no want of descriptors, no Close.
+const maxColdCompacted = 64 << 20
+
+// mayCompactCold reports whether Badger is to give back the room of what was deleted: when that is more
+// than what is left, which is little. Else the next deletion sees to it, or Badger when more is written.
+func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
+	const perEntry, tableBytes = 64, 2 << 20 // Badger's key and head; its smallest tables
 	s := l.Stats()
 	live := s.ColdBytes + perEntry*s.ColdEntries
-	if store.tableBytes() <= 2*live+coldMemtable || l.coldRoom(keep+live) != nil {
-		return nil
+	if live > maxColdCompacted || store.tableBytes() <= 2*live+coldMemtable {
+		return false, nil
 	}
-	if err := store.compact(); err != nil {
-		return l.cold.fail(err)
+	if l.coldRoom(keep+live) != nil || takeDescriptors(spareDescriptors+int(live/tableBytes)) != nil {
+		return false, nil
 	}
-	return nil
+	return store.holdsAtMost(live) // and not what a manifest has given up meanwhile, too
 }
 
 // sweep deletes, once in a life, what no manifest names: an earlier life may
