@@ -156,7 +156,10 @@ func (s *Service) checkAwaited(w id.Structure) error {
 	}
 	// A holder that is behind may not know of a life after the deletion.
 	s.cfg.Engine.GiveUp(w, func() bool {
-		if rec, err = s.Record(ctx, w); err != nil || rec.Deleted == 0 {
+		if rec, err = s.Record(ctx, w); err == nil && rec.Deleted != 0 {
+			rec, err = s.orUnrecorded(ctx, w, rec)
+		}
+		if err != nil || rec.Deleted == 0 {
 			return false
 		}
 		s.log.Info("not waiting any more for a structure that was deleted", "structure", w.String())

@@ -22,10 +22,10 @@ type Holding struct {
 // Holdings asks every node where the catalog or gossip places a structure whether
 // it has a replica of it, all at once, and waits for their answers at most
 // Config.CallTimeout. The record is as of now, by a commit; its zero: the structure
-// was never born, and nobody was asked.
+// was never born, or the catalog was rebuilt and has not heard of it yet.
 func (s *Service) Holdings(ctx context.Context, structure id.Structure) (Record, []Holding, error) {
 	rec, err := s.Record(ctx, structure)
-	if err != nil || rec.Incarnation.Birth == 0 {
+	if err != nil {
 		return rec, nil, err
 	}
 	nodes := rec.Nodes()
@@ -59,6 +59,9 @@ func (s *Service) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	}
 	var life id.Incarnation
 	for _, h := range s.askHolders(ctx, structure, nodes) {
+		if d, ok := s.cfg.Directory.(incarnations); ok && h.Err != nil {
+			h.Life = d.Incarnations(structure)[h.Node] // what it has said last
+		}
 		if life.Less(h.Life) {
 			life = h.Life
 		}

@@ -288,6 +288,10 @@ func TestCreateOfWhatTheCatalogHasLost(t *testing.T) {
 		if err := w.on(0).svc.DeleteStructure(ctx, s); !errors.Is(err, catalog.ErrCatalogUnavailable) {
 			t.Errorf("deleted: %v", err)
 		}
+		w.c.Net.Cut(w.c.Nodes[0].ID, w.c.Nodes[3].ID) // gossip goes on naming it
+		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+			t.Fatalf("created while its holder does not answer: %+v, %v", rec, err)
+		}
 	})
 }
 

@@ -278,6 +278,11 @@ func TestTermBehindAFetchedSnapshot(t *testing.T) {
 		if st := status(r.victim); st.Term <= old.Term {
 			t.Errorf("term %d, its snapshot may have been committed in %d", st.Term, status(r.leader).Term)
 		}
+		r.leader.Host.Panic(rig.Structure(9)) // one that has stopped is asked, too, and answers from its status
+		r.Wait(time.Minute, "it to stop", func() bool { return status(r.leader).Failed })
+		if st := status(r.leader); st.Term <= old.Term {
+			t.Errorf("a replica that has stopped tells %s in term %d", st.Snapshot, st.Term)
+		}
 	})
 }
 

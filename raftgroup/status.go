@@ -80,6 +80,7 @@ func (g *Group) publishStatus(ticked bool) {
 		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.failure != nil,
 		Subscriptions: len(g.subs), DiskFull: g.diskFull, Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
 		Waits: g.leader.rebalancer.waits, Missing: g.leader.rebalancer.shownMissing,
+		Term: g.hardState.GetTerm(), // also of one that has stopped: see toldSnapshot
 	}
 	if st.Waits == "" && !st.IsLeader && g.host.leaving.Load() {
 		st.Waits = g.leaveWaits

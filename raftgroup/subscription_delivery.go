@@ -157,12 +157,14 @@ func (d *deliverer) drained() bool {
 // end ends delivery, and says so if something is missing.
 func (d *deliverer) end() step {
 	s := d.sub
-	owed := s.owed.Load()
-	if at := s.drainAt.Load(); at > 0 && s.dismissed() {
-		owed = max(owed, at-1) // all that was committed before a deletion
+	var commits uint64
+	if d.cursor.State != nil {
+		commits = d.cursor.State.Commits
 	}
-	if come := d.index(); come < owed {
+	if owed, come := s.owed.Load(), d.index(); come < owed {
 		s.errs.end(fmt.Errorf("structure %s: %w: the last is entry %d, delivery ended at %d", s.cfg.Structure, ErrUndelivered, owed, come))
+	} else if last := s.lastCommit.Load(); commits < last {
+		s.errs.end(fmt.Errorf("structure %s: %w: %d of the %d before its deletion", s.cfg.Structure, ErrUndelivered, commits, last))
 	}
 	return stepEnd
 }

@@ -44,31 +44,37 @@ func TestGivenUpProposalIsTheCallers(t *testing.T) {
 }
 
 // TestReaderBehindADeletion: a subscription that has proposed nothing, and whose replica goes before
-// it has been handed all, hears so: its channels close as they do after the last change.
+// it has been handed all, hears so: its channels close as they do after the last change. One that is
+// amid the last entry gets all, and hears nothing.
 func TestReaderBehindADeletion(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 1, 1)
-		s, n := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0]
-		writer, reader := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}), newJournal(t)
-		reader.gate = make(chan struct{})
-		reader.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
-		writer.proposeSlowly("w")
-		c.Wait(time.Minute, "all of it", func() bool { return writer.count() == behind })
-		key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: birth(t, n, s)}}
-		if err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
-			t.Fatal(err)
-		}
-		writer.ended(c, raftgroup.ErrDeleted)
-		if err := n.Host.RemoveEnded(t.Context(), key); err != nil {
-			t.Fatal(err)
-		}
-		close(reader.gate)
-		reader.ended(c, raftgroup.ErrDeleted)
-		if reader.count() >= behind || !reader.told(raftgroup.ErrUndelivered) || writer.told(raftgroup.ErrUndelivered) {
-			t.Errorf("%d of %d changes, errors %v; who has all: %v", reader.count(), behind, reader.errors(), writer.errors())
-		}
-	})
+	const room = 64 // in a commit channel
+	for _, changes := range []int{behind, room + 1} {
+		synctest.Test(t, func(t *testing.T) {
+			c := rig.New(t, 1, 1)
+			s, n := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0]
+			writer, reader := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}), newJournal(t)
+			reader.gate = make(chan struct{})
+			reader.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
+			for i := range changes { // an entry for each
+				writer.propose(fmt.Sprint(i), 1)
+				c.Wait(time.Minute, "its commit", func() bool { return writer.count() > i })
+			}
+			key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: birth(t, n, s)}}
+			if err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
+				t.Fatal(err)
+			}
+			writer.ended(c, raftgroup.ErrDeleted)
+			if err := n.Host.RemoveEnded(t.Context(), key); err != nil {
+				t.Fatal(err)
+			}
+			close(reader.gate)
+			reader.ended(c, raftgroup.ErrDeleted)
+			if short := changes == behind; short != (reader.count() < changes) || short != reader.told(raftgroup.ErrUndelivered) {
+				t.Errorf("%d of %d changes, errors %v", reader.count(), changes, reader.errors())
+			}
+		})
+	}
 }
 
 // slowReads is a log each of whose reads takes a second, once it is slow.

@@ -476,6 +476,7 @@ func (g *Group) dismiss(sub *Subscription, cause error) {
 	sub.prop.Ended(last, known, g.now, sub.settle)
 	sub.prop.Abandon(sub.settle)
 	sub.finished = true
+	sub.lastCommit.Store(g.state.Commits)
 	sub.dismiss(fmt.Errorf("group %s: %w", g.key, cause), g.state.Index)
 }
 
