@@ -16,7 +16,7 @@ import (
 const unknownName = "unknown"
 
 // purge removes replicas that a node keeps and does not use any more.
-func purge(_ context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
+func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
 	which := flags.String("structure", "", "ID of the structure, \"catalog\", \"unknown\" (nothing tells which), or \"all\"")
 	reason := flags.String("reason", "", "why, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
@@ -45,6 +45,9 @@ func purge(_ context.Context, flags *flag.FlagSet, args []string, in io.Reader, 
 		if err := confirm(in, node); err != nil {
 			return err
 		}
+	}
+	if err := stillWanted(ctx); err != nil {
+		return err
 	}
 	err = operator.Purge(dirs[0], chosen, *reason, time.Now(), func(r operator.PurgeRecord) {
 		g := r.What.Group

@@ -35,6 +35,15 @@ func confirm(in io.Reader, word string) error {
 	return nil
 }
 
+// stillWanted is the last thing before a directory is changed: after Ctrl-C no question has been
+// answered either.
+func stillWanted(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("nothing was changed: %w", context.Cause(ctx))
+	}
+	return nil
+}
+
 const recoverText = `Brings back structures that have lost a majority of their voters for good. Each goes on from its replica in DIR.
 
 FIRST try to start the lost nodes with their directories. Then nothing is lost, and this is not needed.
@@ -102,6 +111,9 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 			return err
 		}
 	}
+	if err := stillWanted(ctx); err != nil {
+		return err
+	}
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
 		fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group, r.Case.Catalog), r.From, r.To)
 	})
@@ -152,7 +164,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) ([]operator.Case, 
 		return which != "all" && which != c.Structure && !(which == "catalog" && c.Catalog)
 	})
 	if q.running != "" {
-		if err := q.ask(ctx, all); err != nil {
+		if err := q.ask(ctx, reports[0].Identity.ClusterID, all); err != nil {
 			return nil, nil, fmt.Errorf("-ask: %w", err)
 		}
 	}
@@ -187,7 +199,15 @@ func (q *question) choose(ctx context.Context, out io.Writer) ([]operator.Case, 
 const asked = 32
 
 // ask learns what the node that runs says of the cases.
-func (q *question) ask(ctx context.Context, cases []operator.Case) error {
+func (q *question) ask(ctx context.Context, cluster string, cases []operator.Case) error {
+	// A node that is not reached, or is a stranger, must not pass for one that knows of no quorum.
+	st, err := nodestatus.Ask(ctx, q.running)
+	if err != nil {
+		return err
+	}
+	if st.ClusterID != cluster {
+		return fmt.Errorf("the node on %s is of another cluster than %s", q.running, q.dirs[0])
+	}
 	asking, ctx := errgroup.WithContext(ctx)
 	asking.SetLimit(asked)
 	for i := range cases {
@@ -204,7 +224,7 @@ func (q *question) ask(ctx context.Context, cases []operator.Case) error {
 			return err
 		})
 	}
-	err := asking.Wait()
+	err = asking.Wait()
 	if err != nil && !errors.Is(err, nodestatus.ErrNotRunning) {
 		err = fmt.Errorf("%w (if the catalog has lost its majority too: rebuild it first, with -structure catalog, start that node, wait until copycat wait succeeds there, and ask again)", err)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -66,6 +67,20 @@ func TestRecoverWithCare(t *testing.T) {
 	try(1, "a node runs on "+berlin, "-structure", kept.String(), berlin) // before it asks
 	try(1, "a majority of the voters: start the nodes", "-structure", kept.String(), "-yes", "-ask", forward(t, berlin), lisbon)
 	try(1, "the catalog of the cluster that was asked has its quorum", "-structure", "catalog", "-yes", "-ask", berlin, lisbon)
+	try(1, "does not answer", "-structure", "catalog", "-yes", "-ask", forward(t, t.TempDir()), lisbon) // which is no "it has no quorum"
+	stranger := config(t, "rome")
+	start(t, stranger)
+	try(1, "is of another cluster", "-structure", kept.String(), "-yes", "-ask", stranger.CopyCatDataDir, lisbon)
+	try(1, "is of another cluster", "-structure", kept.String(), "-yes", "-ask", "none", lisbon, stranger.CopyCatDataDir)
+	interrupted, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	before := files(t, lisbon)
+	for _, command := range [][]string{{"recover"}, {"recover", "-ask", "none"}, {"purge", "-used"}} {
+		args := append(command, "-structure", kept.String(), "-yes", lisbon)
+		if code := run(interrupted, args, strings.NewReader(""), io.Discard, io.Discard); code != 1 || files(t, lisbon) != before {
+			t.Fatalf("%v goes on after Ctrl-C: %d", args, code)
+		}
+	}
 	nodes[0].Shutdown()
 	nodes[2].Shutdown()
 	try(1, "-ask: no node runs", "-structure", "catalog", "-ask", berlin, lisbon)

@@ -77,3 +77,15 @@ func TestRootGivesNothingElseAway(t *testing.T) {
 		}
 	}
 }
+
+// TestRecordStaysInTheDirectory: root writes no line to a file that the directory's owner has linked the record to.
+func TestRecordStaysInTheDirectory(t *testing.T) {
+	t.Parallel()
+	dir, other := t.TempDir(), filepath.Join(t.TempDir(), "profile")
+	if err := errors.Join(os.WriteFile(other, nil, 0o600), os.Symlink(other, filepath.Join(dir, RecordFile))); err != nil {
+		t.Fatal(err)
+	}
+	if s, err := openStopped(dir, RecordFile); err == nil {
+		t.Errorf("opened: %v", s.close())
+	}
+}

@@ -66,6 +66,9 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 		if r.Identity == nil {
 			return nil, nil, fmt.Errorf("%s: %w: no identity: %s", dir, ErrRefused, strings.Join(r.Damage, "; "))
 		}
+		if len(reports) > 0 && r.Identity.ClusterID != reports[0].Identity.ClusterID {
+			return nil, nil, fmt.Errorf("%w: %s is of another cluster than %s", ErrRefused, dir, dirs[0])
+		}
 		reports = append(reports, r)
 	}
 	usable := func(g Group) bool {
@@ -146,6 +149,11 @@ func unfit(g Group, beside []Group) string {
 			}
 		}
 	}
+	for _, o := range beside {
+		if o.key == g.key && o.Phase == g.Phase && o.SetAside == "" && o.Replica > g.Replica {
+			return fmt.Sprintf("its node has replica %d in its place", o.Replica)
+		}
+	}
 	switch {
 	case g.SetAside != "":
 		return "set aside: " + g.SetAside
@@ -185,7 +193,8 @@ func (c *Case) findMissing() {
 // and nothing has to be rebuilt. Those that were set aside are not used, however many they
 // are; and if one is of a later life than the first, it is another group that would live.
 // A log that is not read to its end may tell of no voter but the founder, where there are more: that
-// is believed only beside nodes that run, from which a group could be taken away.
+// is believed only beside nodes that run, from which a group could be taken away. So is an only voter with
+// learners: if its directory is an old copy, it would lead a term again of which they have other entries.
 func (c *Case) HasQuorum() bool {
 	first := &c.Survivors[0].Group
 	newest := first
@@ -195,7 +204,7 @@ func (c *Case) HasQuorum() bool {
 	if newest.Phase == raftgroup.PhaseSuperseded || newest.key.Incarnation != first.key.Incarnation {
 		return false
 	}
-	if newest.Incomplete != "" && len(newest.view.Voters) == 1 && len(c.Running) == 0 {
+	if len(newest.view.Voters) == 1 && len(c.Running) == 0 && (newest.Incomplete != "" || len(newest.Members) > 1) {
 		return false
 	}
 	for _, voters := range []map[id.Replica]id.Node{newest.view.Voters, newest.view.Outgoing} {

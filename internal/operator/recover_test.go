@@ -55,3 +55,26 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 		t.Errorf("perhaps a majority, with a node that runs: %v", err)
 	}
 }
+
+// TestOnlyVoterWithALearner: the directory of an only voter may be an old copy. Started as it is, it would lead a term
+// again of which its learner has other entries. Beside a learner that runs, it is taken for what it says.
+func TestOnlyVoterWithALearner(t *testing.T) {
+	t.Parallel()
+	g := Group{Phase: raftgroup.PhaseStarted, Last: 5, LastTerm: 1, Replica: 1, self: 1, Members: []Member{{Replica: 1, Voter: true}, {Replica: 2, NodeID: "two"}}}
+	g.view.Voters = map[id.Replica]id.Node{1: {1}}
+	for _, running := range [][]string{nil, {"two"}} {
+		c := Case{Survivors: []Survivor{{Dir: "/dir", Group: g}}, Running: running}
+		if err := c.Check(Overrule{}); (err == nil) != (running == nil) {
+			t.Errorf("with %v running: %v", running, err)
+		}
+	}
+}
+
+// TestOlderReplicaBesideANewerOne: the log of a replica that was removed may still be there.
+func TestOlderReplicaBesideANewerOne(t *testing.T) {
+	t.Parallel()
+	both := []Group{{Phase: raftgroup.PhaseStarted, Last: 5, Local: 1, Replica: 3}, {Phase: raftgroup.PhaseStarted, Last: 9, Local: 2, Replica: 4}}
+	if older, newer := unfit(both[0], both), unfit(both[1], both); older == "" || newer != "" {
+		t.Errorf("the older one: %q; the newer one: %q", older, newer)
+	}
+}

@@ -37,10 +37,20 @@ func openStopped(dir, recordFile string) (_ *stopped, err error) {
 		return nil, errors.Join(err, s.close())
 	}
 	s.log.Start()
-	if s.record, err = os.OpenFile(path.Join(dir, recordFile), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640); err != nil {
+	if s.record, err = openRecord(dir, recordFile); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
+}
+
+// openRecord follows no link out of the directory, whose owner may be less than who runs this.
+func openRecord(dir, name string) (*os.File, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close() // the file does not need it
+	return root.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 }
 
 func lock(dir string) (io.Closer, error) {
