@@ -150,8 +150,8 @@ func unfit(g Group, beside []Group) string {
 		}
 	}
 	for _, o := range beside {
-		if o.key == g.key && o.Phase == g.Phase && o.SetAside == "" && o.Replica > g.Replica {
-			return fmt.Sprintf("its node has replica %d in its place", o.Replica)
+		if o.key == g.key && o.Phase == g.Phase && cmp.Or(compareLogs(&o, &g), cmp.Compare(o.Replica, g.Replica)) > 0 && unfit(o, nil) == "" {
+			return fmt.Sprintf("replica %d beside it has as much of the log, or more", o.Replica)
 		}
 	}
 	switch {
@@ -228,12 +228,13 @@ func (c *Case) holds(g *Group, r id.Replica) bool {
 	})
 }
 
-// Better is the survivor that has more of the log than the first one, if there is one.
+// Better is the survivor that has more of the log than the first one, if there is one; or as much, and is
+// the only voter: left as it is, that would go on committing beside the group that is rebuilt.
 func (c *Case) Better() *Survivor {
 	best := &c.Survivors[0]
 	for i := range c.Survivors[1:] {
 		s := &c.Survivors[i+1]
-		if s.Unfit == "" && (best.Unfit != "" || s.ahead(best)) {
+		if s.Unfit == "" && (best.Unfit != "" || s.ahead(best) || s.Group.isOnlyVoter() && !best.ahead(s) && !best.Group.isOnlyVoter()) {
 			best = s
 		}
 	}
@@ -249,7 +250,17 @@ func (s *Survivor) ahead(o *Survivor) bool {
 	if a.key.Incarnation != b.key.Incarnation {
 		return b.key.Incarnation.Less(a.key.Incarnation)
 	}
-	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last)) > 0
+	return compareLogs(a, b) > 0
+}
+
+func compareLogs(a, b *Group) int {
+	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+}
+
+// isOnlyVoter reports whether a replica needs no other one to commit.
+func (g *Group) isOnlyVoter() bool {
+	_, votes := g.view.Voters[g.self]
+	return votes && len(g.view.Voters) == 1 && len(g.view.Outgoing) == 0 && g.Incomplete == ""
 }
 
 // Check says why the group should not be rebuilt from the first survivor,
@@ -264,6 +275,8 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s; rebuilt, it would be ended and removed again as soon as it reaches the catalog (-deleted overrules this)", ErrRefused, c.Ended)
 	case better != nil && better.Group.isAlone():
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
+	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoter():
+		return fmt.Errorf("%w: %s has its only voter: start that node, or, if that is an old copy, rebuild from there", ErrRefused, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
 	case c.Survivors[0].Unfit != "":
@@ -272,6 +285,8 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s: if that is left anywhere, rebuild from there; if it is lost for good, say -force", ErrRefused, c.Later)
 	case c.Answers && !o.Lesser:
 		return fmt.Errorf("%w: the catalog of the cluster that was asked has its quorum: nothing is to be rebuilt (-force overrules this)", ErrRefused)
+	case c.Survivors[0].Group.isOnlyVoter() && len(c.Running) > 0 && c.Moved() == "" && !o.Lesser:
+		return fmt.Errorf("%w: %s has its only voter: start that node, and nothing is lost. But not on an old copy: then rebuild it from its replica on %s (-force overrules this)", ErrRefused, c.Survivors[0].Dir, strings.Join(c.Running, ", "))
 	case c.HasQuorum() && len(c.Running) > 0 && !o.Lesser:
 		return fmt.Errorf("%w: with what is on %s there is a majority of the voters: start the nodes of these directories, and nothing is lost (if replicas there have stopped, as their status says, and do not start again either, -force overrules this)", ErrRefused, strings.Join(c.Running, ", "))
 	case c.Moved() != "" && !o.Lesser:

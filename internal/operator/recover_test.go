@@ -57,24 +57,47 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 }
 
 // TestOnlyVoterWithALearner: the directory of an only voter may be an old copy. Started as it is, it would lead a term
-// again of which its learner has other entries. Beside a learner that runs, it is taken for what it says.
+// again of which its learner has other entries. And where the group is rebuilt from the learner instead, it
+// goes on committing until it hears of that.
 func TestOnlyVoterWithALearner(t *testing.T) {
 	t.Parallel()
-	g := Group{Phase: raftgroup.PhaseStarted, Last: 5, LastTerm: 1, Replica: 1, self: 1, Members: []Member{{Replica: 1, Voter: true}, {Replica: 2, NodeID: "two"}}}
-	g.view.Voters = map[id.Replica]id.Node{1: {1}}
-	for _, running := range [][]string{nil, {"two"}} {
-		c := Case{Survivors: []Survivor{{Dir: "/dir", Group: g}}, Running: running}
-		if err := c.Check(Overrule{}); (err == nil) != (running == nil) {
-			t.Errorf("with %v running: %v", running, err)
+	survivor := func(self id.Replica, last uint64) Survivor {
+		g := Group{Phase: raftgroup.PhaseStarted, Last: last, LastTerm: 1, Replica: uint64(self), self: self}
+		g.Members = []Member{{Replica: 1, Voter: true}, {Replica: 2, NodeID: "two"}}
+		g.view.Voters = map[id.Replica]id.Node{1: {1}}
+		return Survivor{Dir: "/dir", Group: g}
+	}
+	voter := survivor(1, 5)
+	for name, c := range map[string]struct {
+		Case
+		want string // in the refusal
+	}{
+		"the voter":                   {Case{Survivors: []Survivor{voter}}, ""},
+		"the voter, then the learner": {Case{Survivors: []Survivor{voter, survivor(2, 5)}}, ""},
+		"the learner, then the voter": {Case{Survivors: []Survivor{survivor(2, 5), voter}}, "has its only voter"},
+		"a learner that has more":     {Case{Survivors: []Survivor{survivor(2, 6), voter}}, ""},
+		"the voter, its learner runs": {Case{Survivors: []Survivor{voter}, Running: []string{"two"}}, "an old copy"},
+	} {
+		if err := c.Check(Overrule{}); c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%s: %v, wanted %q", name, err, c.want)
 		}
 	}
 }
 
-// TestOlderReplicaBesideANewerOne: the log of a replica that was removed may still be there.
-func TestOlderReplicaBesideANewerOne(t *testing.T) {
+// TestTwoReplicasInADirectory: the log of a replica that was removed may still be there, beside its
+// successor's. The group is rebuilt from one: that which has more.
+func TestTwoReplicasInADirectory(t *testing.T) {
 	t.Parallel()
-	both := []Group{{Phase: raftgroup.PhaseStarted, Last: 5, Local: 1, Replica: 3}, {Phase: raftgroup.PhaseStarted, Last: 9, Local: 2, Replica: 4}}
-	if older, newer := unfit(both[0], both), unfit(both[1], both); older == "" || newer != "" {
-		t.Errorf("the older one: %q; the newer one: %q", older, newer)
+	older := Group{Phase: raftgroup.PhaseStarted, Last: 5, Local: 1, Replica: 3}
+	for _, c := range []struct {
+		last       uint64
+		incomplete string
+		newerIsFit bool
+	}{{9, "", true}, {5, "", true}, {2, "", false}, {0, "", false}, {9, "damaged", false}} {
+		newer := Group{Phase: raftgroup.PhaseStarted, Last: c.last, Incomplete: c.incomplete, Local: 2, Replica: 4}
+		both := []Group{older, newer}
+		if a, b := unfit(older, both), unfit(newer, both); (a != "") != c.newerIsFit || (b == "") != c.newerIsFit {
+			t.Errorf("%+v: the older one: %q; the newer one: %q", c, a, b)
+		}
 	}
 }
