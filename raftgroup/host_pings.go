@@ -107,7 +107,8 @@ func (h *Host) handleNode(from id.Node, payload []byte) error {
 
 // answerPing says that this process is here, what it does not lead, and whom it
 // does not follow. One whose disk is full leads until a write is refused: where all
-// disks are, no successor could commit its first entry, and reads would end. To a replica that was removed it does not lead: one whose
+// disks are, no successor could commit its first entry, and reads would end.
+// To a replica that was removed it does not lead: one whose
 // process stood still meanwhile rests, and nobody else would ever wake it. So does
 // a leader that stood still while the others elected another one. A host whose log has failed
 // for good is not here: see tickFailedLog.

@@ -132,7 +132,8 @@
 // reserve, entries are refused with ErrDiskFull while hard states, compactions
 // and removals still go, and nothing more moves to the cold store, since a
 // full disk under Badger's memory maps kills the process. Deletions from it may take two thirds of the
-// reserve, and with next to no room it is neither opened nor closed. What is needed of the oldest segment moves to the newest one instead,
+// reserve, and with next to no room it is neither opened nor closed.
+// What is needed of the oldest segment moves to the newest one instead,
 // if more than half of what the segments hold is dead: one quiet group keeps no disk full.
 //
 // The manifest alone says what the cold store must hold. A record that it
