@@ -230,18 +230,7 @@ func TestCreatedAnewByWhoWasAway(t *testing.T) {
 func TestReplicaBesideAnotherLife(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 5, 1)
-		w.found(3)
-		s := rig.Structure(5)
-		w.stop(0) // its replica of the catalog does not hear of the birth
-		if err := w.bornOn(1, s, 1, 3, 4); err != nil {
-			t.Fatal(err)
-		}
-		for i := 1; i < 5; i++ {
-			w.stop(i)
-		}
-		w.rebuild(0, catalog.ID)
-		w.c.Nodes[0].Start()
+		w, s := birthThatIsLost(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} })
@@ -266,18 +255,7 @@ func TestReplicaBesideAnotherLife(t *testing.T) {
 func TestCreateOfWhatTheCatalogHasLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 5, 1)
-		w.found(3)
-		s := rig.Structure(5)
-		w.stop(0)
-		if err := w.bornOn(1, s, 1, 3, 4); err != nil {
-			t.Fatal(err)
-		}
-		for i := 1; i < 5; i++ {
-			w.stop(i)
-		}
-		w.rebuild(0, catalog.ID)
-		w.c.Nodes[0].Start()
+		w, s := birthThatIsLost(t)
 		w.c.Nodes[3].Start() // one of three: no leader tells the catalog of it
 		w.c.Wait(time.Minute, "gossip to name it", func() bool { return len(w.directories[w.c.Nodes[0].ID].Holders(s)) > 0 })
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -333,4 +311,23 @@ func TestPreparedBesideARebuiltGroup(t *testing.T) {
 			t.Errorf("replicas %+v", all)
 		}
 	})
+}
+
+// birthThatIsLost has a structure born on nodes 1, 3 and 4, which are stopped, and the catalog rebuilt without
+// it on node 0, which runs.
+func birthThatIsLost(t *testing.T) (*world, id.Structure) {
+	t.Helper()
+	w := newWorld(t, 5, 1)
+	w.found(3)
+	s := rig.Structure(5)
+	w.stop(0) // its replica of the catalog does not hear of the birth
+	if err := w.bornOn(1, s, 1, 3, 4); err != nil {
+		t.Fatal(err)
+	}
+	for i := 1; i < 5; i++ {
+		w.stop(i)
+	}
+	w.rebuild(0, catalog.ID)
+	w.c.Nodes[0].Start()
+	return w, s
 }

@@ -85,7 +85,7 @@ type slowReads struct {
 
 func (l slowReads) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	if l.slow.Load() {
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // virtual
 	}
 	return l.LogStore.Entries(group, lo, hi, maxBytes)
 }

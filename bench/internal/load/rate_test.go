@@ -77,7 +77,7 @@ func TestOverload(t *testing.T) {
 		p.Overload, p.Structures, p.Outstanding, p.Seconds, p.Warmup = 2, 1, 16, 10, 2
 		o := run(t, p, func(node int, payload []byte) [][]byte {
 			if node == 0 {
-				time.Sleep(time.Millisecond)
+				time.Sleep(time.Millisecond) // virtual: what the system takes for an operation
 			}
 			return [][]byte{payload}
 		})
@@ -99,7 +99,7 @@ func TestOverloadThatIsNone(t *testing.T) {
 		warm := time.Now().Add(2 * time.Second)
 		o := run(t, p, func(_ int, payload []byte) [][]byte {
 			if time.Now().Before(warm) {
-				time.Sleep(time.Millisecond)
+				time.Sleep(time.Millisecond) // virtual: what the system takes for an operation
 			}
 			return [][]byte{payload}
 		})
