@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/pprof"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ var cycles = flag.Int("cycles", 0, "how often TestSubscribeAndClose subscribes a
 // usage is what a process holds on to.
 type usage struct {
 	goroutines, files int
+	connections       int // for messages, of the nodes in it
 	heap, objects     uint64
 }
 
@@ -31,6 +34,11 @@ func used(t testing.TB) (u usage) {
 	if names, err := os.ReadDir("/proc/self/fd"); err == nil { // only Linux has it
 		u.files = len(names)
 	}
+	var stacks strings.Builder
+	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 2); err != nil {
+		t.Fatal(err)
+	}
+	u.connections = strings.Count(stacks.String(), "/transport.(*outbox).write(")
 	return u
 }
 
@@ -183,11 +191,14 @@ func subscribeAndClose(t *testing.T, rounds, n int, nodes ...CopyCat) {
 		return ok && len(st.Voters) == len(nodes)
 	})
 	before := used(t)
+	for last := (usage{}); before.goroutines != last.goroutines || before.connections != last.connections; {
+		last, before = before, used(t) // a connection that is being made counts in part
+	}
 	began := time.Now()
 	commits += churn(t, n, nodes...)
 	t.Logf("%d cycles on %d nodes in %s", n, len(nodes), time.Since(began))
 	settled(t, commits, nodes...)
-	noMore(t, before, n)
+	noMore(t, before, n, len(nodes))
 	for i, cc := range nodes {
 		for _, g := range cc.(*node).host.Load().Groups() {
 			if g.Group.Structure.String() != sampleID {
@@ -208,17 +219,22 @@ func subscribeAndClose(t *testing.T, rounds, n int, nodes ...CopyCat) {
 
 // noMore wants the process to hold what it held before n cycles: a leak of a
 // kilobyte, or of two objects, for each cycle of a long run would show.
-func noMore(t testing.TB, before usage, n int) {
+//
+// A node has two connections for messages to each other one, but dials each only when it
+// first needs it: the catalog's leader, say, for its first heartbeat, a second after the
+// start. Such a one stays, with three goroutines and two files over both its ends.
+func noMore(t testing.TB, before usage, n, nodes int) {
 	t.Helper()
 	var after usage
 	ok := func() bool {
 		after = used(t)
-		return after.goroutines <= before.goroutines && after.files <= before.files+2 &&
+		dialed := after.connections - before.connections
+		return after.connections <= 2*nodes*(nodes-1) &&
+			after.goroutines <= before.goroutines+3*dialed && after.files <= before.files+2*dialed+2 &&
 			after.heap <= before.heap+4<<20+uint64(n)*512 && after.objects <= before.objects+5000+uint64(n)
 	}
 	// The last goroutines of the subscriptions end just after their channels; and
-	// where another node has come to lead, connections that nobody uses any more
-	// end after a minute.
+	// a connection for calls that nobody uses any more ends after a minute.
 	deadline := time.Now().Add(3 * time.Minute)
 	for tick := time.NewTicker(100 * time.Millisecond); !ok(); <-tick.C {
 		if time.Now().After(deadline) {
