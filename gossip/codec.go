@@ -95,6 +95,7 @@ type hello struct {
 	sender
 	incarnation uint64
 	vector      []version
+	instance    uint64 // see Gossip.instance; 0: not said
 }
 
 type page struct {
@@ -132,6 +133,7 @@ func senderFrom(cluster, node []byte) (sender, error) {
 func encodeHello(h hello) ([]byte, error) {
 	return encode(kindHello, &gossippb.Hello{
 		Cluster: clusterBytes(h.cluster), Node: h.node[:], Incarnation: h.incarnation, Vector: versionsToWire(h.vector),
+		Instance: h.instance,
 	})
 }
 
@@ -145,7 +147,7 @@ func decodeHello(b []byte) (hello, error) {
 		return hello{}, err
 	}
 	vector, err := versionsFromWire(m.Vector)
-	return hello{from, m.Incarnation, vector}, err
+	return hello{from, m.Incarnation, vector, m.Instance}, err
 }
 
 func encodeDelta(cluster id.Cluster, u *update) ([]byte, error) {

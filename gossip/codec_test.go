@@ -54,7 +54,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 				t.Fatalf("%s: %+v, %v, want %+v", name, value, err, want)
 			}
 		}
-		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector}
+		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance")}
 		b, err := encodeHello(h)
 		check("hello", kindHello, b, err, func(b []byte) (any, error) { return decodeHello(b) }, h)
 		b, err = encodeWant(from, vector)
@@ -187,7 +187,7 @@ func FuzzMessage(f *testing.F) {
 	update := d.own.current.collect(d.self, 0, 1000)
 	from := sender{testCluster(1), d.self}
 	for _, encode := range []func() ([]byte, error){
-		func() ([]byte, error) { return encodeHello(hello{from, 1, d.vector()}) },
+		func() ([]byte, error) { return encodeHello(hello{from, 1, d.vector(), 1}) },
 		func() ([]byte, error) { return encodeDelta(from.cluster, &update) },
 		func() ([]byte, error) { return encodeWant(from, d.vector()) },
 		func() ([]byte, error) { return encodePage(page{from, append(d.announce(3, 3, true), update), true}) },

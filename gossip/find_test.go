@@ -170,8 +170,12 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 	for _, test := range []struct {
 		profile     Profile
 		down, limit time.Duration
-	}{{LAN, 0, 5 * time.Second}, {WAN, 0, 15 * time.Second}, {WAN, 20 * time.Second, 15 * time.Second}} {
-		t.Run(fmt.Sprint(test.profile, " after ", test.down), func(t *testing.T) {
+		forwarded   bool // the old address leads to the new process, as behind a router
+	}{
+		{LAN, 0, 5 * time.Second, false}, {WAN, 0, 15 * time.Second, false}, {WAN, 20 * time.Second, 15 * time.Second, false},
+		{LAN, 0, 5 * time.Second, true}, {WAN, 0, 15 * time.Second, true},
+	} {
+		t.Run(fmt.Sprint(test.profile, " after ", test.down, ", forwarded ", test.forwarded), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				w := newTown(t, 5, test.profile)
@@ -179,6 +183,9 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 				w.stop(3)
 				time.Sleep(test.down)
 				w.startAt(3, 33)
+				if test.forwarded {
+					w.wire.forward(wireAddress(3), 33)
+				}
 				took := w.until(test.limit, "all know the new address", func() bool {
 					for _, g := range w.nodes {
 						if n, _ := g.Node(testNode(3)); !n.Alive || n.Address != wireAddress(33) || n.Incarnation != 2 {

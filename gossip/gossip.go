@@ -34,6 +34,10 @@ type Gossip struct {
 	inbox   *inbox
 	jobs    chan job
 
+	// instance tells this process from one on a copy of its data directory, which has the
+	// same ID and incarnation. So it is drawn from nothing that is in there; it is not 0.
+	instance uint64
+
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
 	owned    sync.WaitGroup // every goroutine of ours, and callers inside
@@ -183,7 +187,7 @@ func (g *Gossip) hello() []byte {
 	g.mu.RLock()
 	vector := g.directory.vector()
 	g.mu.RUnlock()
-	b, err := encodeHello(hello{sender{g.cluster(), g.config.Node}, g.config.Incarnation, vector})
+	b, err := encodeHello(hello{sender{g.cluster(), g.config.Node}, g.config.Incarnation, vector, g.instance})
 	if err != nil {
 		g.log.Error("encoding the gossip state", "error", err)
 		return nil

@@ -37,23 +37,26 @@ func (g *Gossip) newAddress() (netip.AddrPort, bool) {
 	defer cancel()
 	now := g.address()
 	named, err := lookUp(ctx, net.JoinHostPort(g.config.AdvertiseHost, strconv.Itoa(int(now.Port()))))
-	if err != nil || slices.Contains(named, now) || g.leadsToOurID(now.String()) {
+	if err != nil || slices.Contains(named, now) || g.whoIsAt(now.String()).self {
 		return netip.AddrPort{}, false
 	}
 	for _, address := range named {
-		if address.Addr().Is4() == now.Addr().Is4() && g.leadsToOurID(address.String()) {
+		if address.Addr().Is4() == now.Addr().Is4() && g.whoIsAt(address.String()).self {
 			return address, true
 		}
 	}
 	return netip.AddrPort{}, false
 }
 
-// leadsToOurID reports whether a node with this node's ID answers at ip:port.
-func (g *Gossip) leadsToOurID(address string) bool {
+// whoIsAt returns who answers at ip:port: nobody, if it is zero.
+func (g *Gossip) whoIsAt(address string) peer {
 	ctx, cancel := context.WithTimeout(g.ctx, 2*g.config.Profile.memberlist().ProbeTimeout)
 	defer cancel()
 	found, err := g.scout(ctx, address)
-	return err == nil && found.node == g.config.Node
+	if err != nil {
+		g.log.Debug("nobody answers", "error", err)
+	}
+	return found
 }
 
 // moveTo has a new memberlist take over, at another address and on the same sockets. It
@@ -110,12 +113,14 @@ func (g *Gossip) moveFrom(former *net.TCPAddr) {
 	if former.String() == now {
 		return // it is there again
 	}
-	if g.leadsToOurID(former.String()) && !g.isHere(former) {
-		// Or this process is there again, and has not noticed yet.
-		if g.leadsToOurID(now) && g.contacts.firstRefusal(former.String(), "same ID", time.Now()) {
+	switch there := g.whoIsAt(former.String()); {
+	case there.node == g.config.Node && !there.self:
+		if g.contacts.firstRefusal(former.String(), "same ID", time.Now()) {
 			g.log.Error("another process has this node's ID: was its data directory copied?", "address", former.String())
 		}
 		return
+	case there.self && !g.isHere(former) && !g.whoIsAt(now).self:
+		return // it is there again, and has not noticed yet
 	}
 	member, ok := g.contacts.anyLive()
 	if !ok {

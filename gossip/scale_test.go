@@ -47,7 +47,7 @@ func TestScale(t *testing.T) {
 		for n, d := range directories {
 			now += 1000
 			from := directories[(n+nodes-1)%nodes]
-			b, err := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector()})
+			b, err := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector(), 1})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -34,6 +34,7 @@ var errNotGossip = errors.New("what answers does not gossip: peers are given by 
 type peer struct {
 	node    id.Node
 	cluster id.Cluster // zero: it looks for one itself
+	self    bool       // it is this very process
 }
 
 // scout finds out who answers at ip:port.
@@ -70,7 +71,7 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 	if err != nil {
 		return fail(err)
 	}
-	return peer{h.node, h.cluster}, nil
+	return peer{h.node, h.cluster, h.instance == g.instance}, nil
 }
 
 func (g *Gossip) newScout(dials *dialOnly, d *scoutDelegate) (*memberlist.Memberlist, error) {

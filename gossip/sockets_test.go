@@ -357,7 +357,7 @@ func TestPeerThatKnowsALaterListOfOurs(t *testing.T) {
 	c.Logger = slog.New(slog.NewTextHandler(&out, nil))
 	m := start(t, c)
 	m.Found(testCluster(1))
-	b, err := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}})
+	b, err := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}, 0})
 	if err != nil {
 		t.Fatal(err)
 	}
