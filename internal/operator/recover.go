@@ -153,6 +153,9 @@ func unfit(g Group, beside []Group) string {
 		if o.key == g.key && o.Phase == g.Phase && cmp.Or(compareLogs(&o, &g), cmp.Compare(o.Replica, g.Replica)) > 0 && unfit(o, nil) == "" {
 			return fmt.Sprintf("replica %d beside it has as much of the log, or more", o.Replica)
 		}
+		if o.key.Structure == g.key.Structure && g.key.Incarnation.Less(o.key.Incarnation) && o.Phase == raftgroup.PhaseStarted && unfit(o, nil) == "" {
+			return fmt.Sprintf("replica %d beside it is of %s, which is later", o.Replica, o.Incarnation)
+		}
 	}
 	switch {
 	case g.SetAside != "":
@@ -234,7 +237,7 @@ func (c *Case) Better() *Survivor {
 	best := &c.Survivors[0]
 	for i := range c.Survivors[1:] {
 		s := &c.Survivors[i+1]
-		if s.Unfit == "" && (best.Unfit != "" || s.ahead(best) || s.Group.isOnlyVoter() && !best.ahead(s) && !best.Group.isOnlyVoter()) {
+		if s.Unfit == "" && (best.Unfit != "" || s.ahead(best) || s.Group.isOnlyVoterBeside(&best.Group) && !best.ahead(s) && !best.Group.isOnlyVoter()) {
 			best = s
 		}
 	}
@@ -259,8 +262,19 @@ func compareLogs(a, b *Group) int {
 
 // isOnlyVoter reports whether a replica needs no other one to commit.
 func (g *Group) isOnlyVoter() bool {
-	_, votes := g.view.Voters[g.self]
-	return votes && len(g.view.Voters) == 1 && len(g.view.Outgoing) == 0 && g.Incomplete == ""
+	return g.Incomplete == "" && g.hasOnlyVoter(g.self)
+}
+
+// isOnlyVoterBeside is isOnlyVoter, or another replica says so: a log that is not read to
+// its end cannot tell by itself.
+func (g *Group) isOnlyVoterBeside(o *Group) bool {
+	return g.isOnlyVoter() || g.key == o.key && g.self != o.self && o.hasOnlyVoter(g.self)
+}
+
+// hasOnlyVoter reports whether r is the only voter, as far as the log was read.
+func (g *Group) hasOnlyVoter(r id.Replica) bool {
+	_, votes := g.view.Voters[r]
+	return votes && len(g.view.Voters) == 1 && len(g.view.Outgoing) == 0
 }
 
 // Check says why the group should not be rebuilt from the first survivor,
@@ -275,7 +289,7 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s; rebuilt, it would be ended and removed again as soon as it reaches the catalog (-deleted overrules this)", ErrRefused, c.Ended)
 	case better != nil && better.Group.isAlone():
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
-	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoter():
+	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoterBeside(&c.Survivors[0].Group):
 		return fmt.Errorf("%w: %s has its only voter: start that node, or, if that is an old copy, rebuild from there", ErrRefused, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)

@@ -67,16 +67,18 @@ func TestOnlyVoterWithALearner(t *testing.T) {
 		g.view.Voters = map[id.Replica]id.Node{1: {1}}
 		return Survivor{Dir: "/dir", Group: g}
 	}
-	voter := survivor(1, 5)
+	voter, cold := survivor(1, 5), survivor(1, 5)
+	cold.Group.Incomplete = errCold.Error()
 	for name, c := range map[string]struct {
 		Case
 		want string // in the refusal
 	}{
-		"the voter":                   {Case{Survivors: []Survivor{voter}}, ""},
-		"the voter, then the learner": {Case{Survivors: []Survivor{voter, survivor(2, 5)}}, ""},
-		"the learner, then the voter": {Case{Survivors: []Survivor{survivor(2, 5), voter}}, "has its only voter"},
-		"a learner that has more":     {Case{Survivors: []Survivor{survivor(2, 6), voter}}, ""},
-		"the voter, its learner runs": {Case{Survivors: []Survivor{voter}, Running: []string{"two"}}, "an old copy"},
+		"the voter":                      {Case{Survivors: []Survivor{voter}}, ""},
+		"the voter, then the learner":    {Case{Survivors: []Survivor{voter, survivor(2, 5)}}, ""},
+		"the learner, then the voter":    {Case{Survivors: []Survivor{survivor(2, 5), voter}}, "has its only voter"},
+		"the learner, then a cold voter": {Case{Survivors: []Survivor{survivor(2, 5), cold}}, "has its only voter"},
+		"a learner that has more":        {Case{Survivors: []Survivor{survivor(2, 6), voter}}, ""},
+		"the voter, its learner runs":    {Case{Survivors: []Survivor{voter}, Running: []string{"two"}}, "an old copy"},
 	} {
 		if err := c.Check(Overrule{}); c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, wanted %q", name, err, c.want)
@@ -99,5 +101,12 @@ func TestTwoReplicasInADirectory(t *testing.T) {
 		if a, b := unfit(older, both), unfit(newer, both); (a != "") != c.newerIsFit || (b == "") != c.newerIsFit {
 			t.Errorf("%+v: the older one: %q; the newer one: %q", c, a, b)
 		}
+	}
+	// A second run must not make a still later life of the one that the first has passed over.
+	rebuilt := Group{Phase: raftgroup.PhaseStarted, Last: 9, Local: 2, Replica: 5}
+	rebuilt.key.Incarnation.Recovery = 1
+	both := []Group{older, rebuilt}
+	if a, b := unfit(older, both), unfit(rebuilt, both); a == "" || b != "" {
+		t.Errorf("the one left over: %q; the rebuilt one: %q", a, b)
 	}
 }
