@@ -14,7 +14,8 @@ type EventKind = raftgroup.EventKind
 
 // The kinds of events.
 const (
-	// EventLeaderChanged: a structure has another leader (Event.Node).
+	// EventLeaderChanged: a structure has another leader (Event.Node), or, after a
+	// time in which this node knew none, the same one again.
 	EventLeaderChanged = raftgroup.EventLeaderChanged
 	// EventReplicaLost: the leader, which is on this node, gives up the replica
 	// on Event.Node, which is gone; it is to be replaced.

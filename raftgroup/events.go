@@ -15,7 +15,8 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	// EventLeaderChanged: the group has another leader, as this replica sees it.
+	// EventLeaderChanged: the group has a leader that it had not a moment ago, as this
+	// replica sees it. After a time without any, that may be the one of before.
 	EventLeaderChanged EventKind = iota + 1
 	// EventReplicaLost: the leader, on whose node this is told, gives up a
 	// replica whose node is gone; it is to be replaced.
@@ -66,21 +67,33 @@ func (g *Group) noteLeader() {
 	if g.lead == raft.None {
 		return
 	}
-	r := id.Replica(g.lead)
-	e := Event{Kind: EventLeaderChanged, Replica: r, Node: g.state.Members[r]}
-	g.emit(e)
+	g.emitLeader(EventLeaderChanged)
 	g.leaderContact.found(g.now)
+	g.noteQuorum()
+}
+
+// emitLeader tells of an event that names the leader.
+func (g *Group) emitLeader(kind EventKind) {
+	r := id.Replica(g.lead)
+	g.emit(Event{Kind: kind, Replica: r, Node: g.state.Members[r]})
+}
+
+// noteQuorum notes that a leader is heard.
+func (g *Group) noteQuorum() {
 	if g.quorumLost {
 		g.quorumLost, g.statusDirty = false, true
-		e.Kind = EventQuorumRegained
-		g.emit(e)
+		g.emitLeader(EventQuorumRegained)
 	}
 }
 
 // watchQuorum is called with every tick.
 func (g *Group) watchQuorum() {
+	if g.lead != raft.None && !g.leaderContact.unheardByLearner(g) {
+		g.noteQuorum() // a learner's may be the leader of before, which is no change to raft
+		return
+	}
 	since := g.leaderContact.lostAt
-	if g.lead != raft.None || g.quorumLost || g.state.Deleted || since.IsZero() || g.now.Sub(since) < quorumLostAfter*g.election() {
+	if g.quorumLost || g.state.Deleted || since.IsZero() || g.now.Sub(since) < quorumLostAfter*g.election() {
 		return
 	}
 	g.quorumLost, g.statusDirty = true, true

@@ -95,7 +95,7 @@ type Group struct {
 	// What GroupStatus shows.
 	lastError  error
 	leaveWaits string            // why the leader does not take this replica from a node that leaves; as it said last
-	shownIndex uint64            // applied index of the status shown
+	shownAt    uint64            // commit index plus applied index of the status shown
 	toldIndex  uint64            // committed when raft began here: the log has told of it before
 	shownConf  *raftpb.ConfState // whose members it shows
 

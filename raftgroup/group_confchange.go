@@ -61,8 +61,9 @@ type replacement struct {
 // the change is forgotten, and by every replica: another one may end a joint
 // change than has begun it.
 func (g *Group) noteMembers(o *grouplog.Outcome) {
+	ended := g.replacement
+	g.replacement = replacement{}
 	if grouplog.IsJoint(g.state.Conf) {
-		g.replacement = replacement{}
 		for _, c := range o.Conf.GetChanges() {
 			r := id.Replica(c.GetNodeId())
 			switch c.GetType() {
@@ -81,10 +82,9 @@ func (g *Group) noteMembers(o *grouplog.Outcome) {
 	if grouplog.IsJoint(g.state.Conf) {
 		return
 	}
-	if s := g.replacement; s.old != 0 && s.by != 0 {
-		g.emit(Event{Kind: EventReplicaReplaced, Replica: s.old, Node: s.oldNode, By: s.by, ByNode: s.byNode})
+	if ended.old != 0 && ended.by != 0 {
+		g.emit(Event{Kind: EventReplicaReplaced, Replica: ended.old, Node: ended.oldNode, By: ended.by, ByNode: ended.byNode})
 	}
-	g.replacement = replacement{}
 }
 
 // confirmChange calls done, in a step, once a majority of the voters has on disk

@@ -429,3 +429,20 @@ func TestRollingRestart(t *testing.T) {
 		w.verify()
 	})
 }
+
+// TestReplacementIsToldOnce: who has followed a replacement does not tell of it when it leads.
+func TestReplacementIsToldOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWard(t, 41, 5, 3)
+		leader, _, _ := leadNode(w.Cluster, w.s)
+		follower := w.Nodes[(slices.Index(w.Nodes, leader)+1)%3]
+		for i, n := range []*rig.Node{follower, leader} {
+			n.Crash(1)
+			w.Wait(time.Minute, "three voters", func() bool { return w.healed(3) })
+			if n := w.told(raftgroup.EventReplicaReplaced); n != i+1 {
+				t.Errorf("told of %d replacements, want %d", n, i+1)
+			}
+		}
+	})
+}

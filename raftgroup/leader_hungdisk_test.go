@@ -52,6 +52,25 @@ func (s *spared) replaced(by *rig.Node) bool {
 
 func asItIs(n raftgroup.Network) raftgroup.Network { return n }
 
+// TestLagBehindAHungDisk: the status of a follower that can apply nothing shows how far
+// the others have come.
+func TestLagBehindAHungDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpared(t, 1, asItIs)
+		defer s.StopAll()
+		s.Wait(time.Minute, "the first changes", func() bool { return s.first.count() == 10 })
+		s.log.hold(func(wal.Update) bool { return true })
+		defer s.log.release()
+		for i := range 5 {
+			time.Sleep(200 * time.Millisecond) // for a tick, which shows what was applied before
+			s.first.propose(fmt.Sprint(i), 1)
+		}
+		g, _ := s.Nodes[1].Host.Group(s.structure)
+		s.Wait(time.Second, "the lag to show", func() bool { st := g.Status(); return st.Commit >= st.Applied+5 })
+	})
+}
+
 // TestVoterWhoseDiskHangs: no write returns any more on a voter's node, which answers
 // heartbeats all the same. Another node gets its vote, also if it led,
 // and the old replica goes when the disk is well again.

@@ -62,7 +62,12 @@ func TestProposeOnALearnerThatWasCutOff(t *testing.T) {
 		c.Net.Cut(leader.ID, n.ID)
 		j.propose("meanwhile", 1)
 		time.Sleep(35 * time.Second)
+		g, _ := n.Host.Group(s)
+		if !g.Status().QuorumLost {
+			t.Error("the learner does not say that it has lost its quorum")
+		}
 		c.Net.Heal()
 		c.Wait(3*time.Second, "the other one", func() bool { return j.count() == 2 })
+		c.Wait(time.Second, "the quorum", func() bool { return !g.Status().QuorumLost })
 	})
 }

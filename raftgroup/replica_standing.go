@@ -40,11 +40,15 @@ type leaderContact struct {
 // has no leader.
 func (l *leaderContact) found(now time.Time) { l.lostAt, l.heardAt, l.pause = time.Time{}, now, 0 }
 
+// unheardByLearner reports whether a learner has not heard of its leader for long. It never
+// asks for votes, and so its raft never forgets a leader by itself.
+func (l *leaderContact) unheardByLearner(g *Group) bool {
+	return g.roleName() == RoleLearner && g.now.Sub(l.heardAt) >= leaderlessTime
+}
+
 // tick looks whether there is a leader, and asks for the standing when it is time.
 func (l *leaderContact) tick(g *Group) {
-	// A learner never asks for votes, and so never forgets its leader by itself. Neither does a
-	// replica whose disk is full.
-	silent := g.diskFull || g.roleName() == RoleLearner && g.now.Sub(l.heardAt) >= leaderlessTime
+	silent := g.diskFull || l.unheardByLearner(g) // with a full disk it asks for no votes either
 	was := l.lostAt
 	trackSince(&l.lostAt, g.lead == raft.None || silent, g.now)
 	if l.lostAt.IsZero() {

@@ -68,14 +68,14 @@ type GroupStatus struct {
 // publishStatus lets others see how the replica does: when something about its
 // role or membership changed, and with a tick when the log has moved.
 func (g *Group) publishStatus(ticked bool) {
-	moved := g.state != nil && g.state.Index != g.shownIndex
-	if !g.statusDirty && !(ticked && moved) {
+	position := g.hardState.GetCommit() // which goes on alone while the disk hangs
+	if g.state != nil {
+		position += g.state.Index
+	}
+	if !g.statusDirty && !(ticked && position != g.shownAt) {
 		return
 	}
-	g.statusDirty = false
-	if g.state != nil {
-		g.shownIndex = g.state.Index
-	}
+	g.statusDirty, g.shownAt = false, position
 	st := &GroupStatus{
 		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.failure != nil,
 		Subscriptions: len(g.subs), DiskFull: g.diskFull, Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
