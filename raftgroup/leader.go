@@ -109,10 +109,10 @@ func (d *leaderDuties) tick(g *Group) {
 
 // hasCaughtUp reports whether a member has the log but for the last entries, or for what
 // was committed within the last moments: where much is, one that is far away never has
-// what came within the last round trip. A voter that is behind and comes no further has not:
-// its disk may hang, and the lead would wait for it in vain.
+// what came within the last round trip. One that is behind and comes no further has not:
+// its disk may hang, and the lead or a commit would wait for it in vain.
 func (d *leaderDuties) hasCaughtUp(g *Group, r id.Replica, pr *tracker.Progress) bool {
-	if since := d.rebalancer.members[r].since; !pr.IsLearner && !since.IsZero() && g.now.Sub(since) >= silenceTime {
+	if since := d.rebalancer.members[r].since; !since.IsZero() && g.now.Sub(since) >= silenceTime {
 		return false
 	}
 	return hasLog(g, pr) || pr.State == tracker.StateReplicate && d.earlierIndex > 0 && pr.Match >= d.earlierIndex

@@ -68,13 +68,13 @@ func (b *rebalancer) note(r id.Replica, m memberHealth) {
 	put(&b.members, r, m)
 }
 
-// trackProgress notes since when a member comes no further: a learner that has not caught up (raft
-// forgets now and then, for a moment, that one has), or a voter that lacks something committed. One
+// trackProgress notes since when a member comes no further: one that lacks something committed, or a
+// learner that does not follow (raft forgets now and then, for a moment, that one does). A voter
 // that gets a snapshot may take hours; the leader itself waits for its disk alone.
-func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress, caughtUp bool, commit uint64) {
+func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress, follows bool, commit uint64) {
 	m := b.members[r]
 	switch {
-	case pr.IsLearner && caughtUp, !pr.IsLearner && pr.Match >= commit:
+	case pr.Match >= commit && (follows || !pr.IsLearner):
 		m.forgetProgress()
 	case m.since.IsZero() || m.match != pr.Match:
 		m.match, m.since, m.timeout, m.hangs = pr.Match, g.now, arrivalTimeout, false

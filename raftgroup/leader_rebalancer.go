@@ -64,6 +64,8 @@ type rebalancer struct {
 	placements         map[id.Node]*placementRequest
 	betterSince        time.Time // since when a better spread is possible; zero: it is not
 	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
+	noSpareIndex       uint64    // the end of the log then
+	repairing          bool      // a voter's grace period runs, or its replacement
 	jointSince         time.Time // since when a joint change is under way; zero: none is
 	leadElsewhereSince time.Time // since when the lead could be where an option wishes for it, and is not; zero: it is not so
 	settledAt          time.Time // when all members were last found active, and where they should be
@@ -124,8 +126,14 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	if d.Settled() && len(v.Active) == len(v.Members) {
 		b.settledAt = g.now
 	}
+	if d.Settled() {
+		b.placements = nil // who has refused may take one by the time that one is needed again
+	}
+	b.repairing = slices.ContainsFunc(v.Voters, func(r id.Replica) bool {
+		return v.Lost[r] && !d.Settled() || !v.Lost[r] && !b.members[r].goneSince.IsZero()
+	})
 	trackSince(&b.betterSince, d.Better, g.now)
-	trackSince(&b.noSpareSince, d.NoSpare, g.now)
+	b.trackNoSpare(g, d.NoSpare)
 	trackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.now)
 	trackSince(&b.jointSince, grouplog.IsJoint(g.state.Conf), g.now)
 	b.trackIdle(g, d.Surplus)
@@ -172,6 +180,20 @@ func trackSince(since *time.Time, so bool, now time.Time) {
 	}
 }
 
+// trackNoSpare counts for how long nobody has been there for a leaving voter's place. The leader is
+// about to be the only voter, so it writes something first: nothing else shows that its disk hangs.
+func (b *rebalancer) trackNoSpare(g *Group, so bool) {
+	if b.noSpareSince.IsZero() {
+		b.noSpareIndex = g.lastIndex
+	}
+	trackSince(&b.noSpareSince, so, g.now)
+	if so && g.lastIndex == b.noSpareIndex {
+		if err := g.rn.Propose(nil); err != nil {
+			g.log.Debug("empty entry not proposed, will try again", "error", err)
+		}
+	}
+}
+
 // stuckJoint reports whether a joint change has been under way for longer than
 // the leave, which raft proposes by itself, takes.
 func (b *rebalancer) stuckJoint(g *Group) bool {
@@ -198,7 +220,10 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 			v.Active[r] = true
 			v.CaughtUp[r] = v.CaughtUp[r] || g.leader.hasCaughtUp(g, r, &pr)
 		}
-		b.trackProgress(g, r, &pr, v.CaughtUp[r], commit)
+		b.trackProgress(g, r, &pr, v.Active[r] && hasLog(g, &pr), commit)
+		if r == g.self && pr.Match <= b.noSpareIndex {
+			v.NoSpareLong = false
+		}
 	})
 	replaceAfter := g.host.cfg.ReplaceAfter
 	for r, m := range b.members {
@@ -221,8 +246,10 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 	}
 	for node, p := range b.placements {
 		put(&v.Avoided, node, g.now.Before(p.avoidUntil))
-		put(&v.GivenUp, node, p.cooldowns >= maxCooldowns)
 		put(&v.Refusals, node, p.why)
+		if _, has := st.ReplicaOn(node); !has && p.cooldowns >= maxCooldowns {
+			put(&v.GivenUp, node, p.cooldowns)
+		}
 	}
 	if !g.onlyFollowed() {
 		for _, s := range st.Sessions.Live {

@@ -35,12 +35,11 @@ func (v *View) lowerAsWished(d *Decision) bool {
 // replaceable reports whether a node can get a voter in place of one that has to
 // go, now, or when it has been asked again.
 func (v *View) replaceable() bool {
-	_, ok := v.pick(v.nodesOf(v.good))
-	if ok {
+	if node, ok := v.pick(v.nodesOf(v.good)); ok && v.GivenUp[node] == 0 {
 		return true
 	}
 	node, rests := v.avoidedNode(v.nodesOf(v.good))
-	return rests && !v.GivenUp[node]
+	return rests && v.GivenUp[node] == 0
 }
 
 // lowerForLeaving lowers the number of voters when a node leaves in order and nobody can
@@ -149,7 +148,7 @@ func (v *View) lower(d *Decision, want int, why string) bool {
 // those that spread the voters most.
 func (v *View) keepVoters(want int) []id.Replica {
 	missing := func(r id.Replica) int {
-		if v.Active[r] {
+		if v.counts(r) {
 			return 0
 		}
 		return 1

@@ -67,10 +67,12 @@ func (s *scene) survey() *View {
 	v := &View{
 		Structure: id.Structure{1, byte(s.seed)}, Self: s.lead, Conf: s.conf, Members: s.on, Options: s.opt, Lost: s.lost, InUse: s.busy,
 		Active: map[id.Replica]bool{}, CaughtUp: map[id.Replica]bool{}, MayMove: true, NoSpareLong: true, Unneeded: map[id.Replica]bool{}, Misplaced: map[id.Replica]bool{},
-		Silent: map[id.Replica]bool{}, Avoided: s.rests, GivenUp: map[id.Node]bool{}, Refusals: map[id.Node]string{}, Unreachable: map[id.Replica]bool{},
+		Silent: map[id.Replica]bool{}, Avoided: s.rests, GivenUp: map[id.Node]int{}, Refusals: map[id.Node]string{}, Unreachable: map[id.Replica]bool{},
 	}
 	for n, times := range s.asked {
-		v.GivenUp[n], v.Refusals[n] = times >= oftenAsked, "no"
+		if v.Refusals[n] = "no"; times >= oftenAsked {
+			v.GivenUp[n] = times
+		}
 	}
 	for _, n := range s.nodes {
 		if !s.dead[n.ID] {

@@ -11,7 +11,8 @@ import (
 	"github.com/copycat-replication/copycat/placement"
 )
 
-// pick returns the node that should get a voter beside those on keep: in the
+// pick returns the node that should get a voter beside those on keep: of those that were
+// given up the least often, so that many which refuse do not keep all turns for themselves; in the
 // data centers that the plan has, where the options limit them; where it
 // spreads the voters most; where there is a replica already; as placement has it.
 func (v *View) pick(keep []id.Node) (best id.Node, ok bool) {
@@ -21,7 +22,7 @@ func (v *View) pick(keep []id.Node) (best id.Node, ok bool) {
 			continue
 		}
 		s := placement.SpreadOf(append(slices.Clone(keep), n.ID), v.usable)
-		if !ok || v.prefer(n.ID, best, s, spread) {
+		if less := v.GivenUp[best] - v.GivenUp[n.ID]; !ok || less > 0 || less == 0 && v.prefer(n.ID, best, s, spread) {
 			best, spread, ok = n.ID, s, true
 		}
 	}
@@ -39,7 +40,7 @@ func (v *View) avoidedNode(keep []id.Node) (found id.Node, ok bool) {
 		all := v.Options.Placement()
 		all.Voters, all.DataCenters, all.LearnersPerDataCenter = 1, 0, 0
 		alone := []placement.Node{{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity}}
-		if slices.Contains(placement.Choose(v.Structure, alone, all).Voters, n.ID) && (!ok || v.GivenUp[found]) {
+		if slices.Contains(placement.Choose(v.Structure, alone, all).Voters, n.ID) && (!ok || v.GivenUp[found] > 0) {
 			found, ok = n.ID, true
 		}
 	}

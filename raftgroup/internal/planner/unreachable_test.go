@@ -115,3 +115,32 @@ func TestLearnerThatOnlyRaftHears(t *testing.T) {
 		}
 	}
 }
+
+// TestMovePastAStuckLearner has two voters in one data center, and two nodes in a third one.
+// The learner on the first of these comes no further: the other one is asked.
+func TestMovePastAStuckLearner(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 3, 6, 3, grouplog.Options{})
+	s.on[3] = sceneNode(4)
+	s.step()
+	v := s.survey()
+	v.CaughtUp[4], v.Stuck = false, map[id.Replica]bool{4: true}
+	if d := v.Decide(); len(d.Place) != 1 || d.Place[0] == s.on[4] || v.where[d.Place[0]].DataCenter != "dc2" {
+		t.Errorf("beside a learner on %s: place %v, waits %q", s.on[4], d.Place, d.Waits)
+	}
+}
+
+// TestFewerVotersBesideThoseThatDoNotWrite: two of five are heard of, and come no further.
+// Whichever they are, they do not stay.
+func TestFewerVotersBesideThoseThatDoNotWrite(t *testing.T) {
+	t.Parallel()
+	for _, behind := range [][2]id.Replica{{2, 3}, {4, 5}, {2, 5}} {
+		s := newScene(t, 3, 5, 5, grouplog.Options{Voters: 3})
+		v := s.survey()
+		v.Behind = map[id.Replica]bool{behind[0]: true, behind[1]: true}
+		s.change(v, v.Decide())
+		if slices.ContainsFunc(s.conf.Voters, func(r uint64) bool { return v.Behind[id.Replica(r)] }) {
+			t.Errorf("%v are behind, and the voters are %v", behind, s.conf.Voters)
+		}
+	}
+}

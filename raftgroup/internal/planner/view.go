@@ -32,7 +32,7 @@ type View struct {
 	Options           grouplog.Options
 	Nodes             []Node              // by gossip's word; the order is that of their IDs
 	Avoided           map[id.Node]bool    // asked to hold a replica, and did not get one
-	GivenUp           map[id.Node]bool    // of these, those that were asked again and again
+	GivenUp           map[id.Node]int     // asked again and again, avoided now or not: how often they were; others have 0
 	Refusals          map[id.Node]string  // what nodes that were asked to hold a replica said last
 	Stopped           map[id.Replica]bool // their node says that they have stopped, or they hang
 	Lost              map[id.Replica]bool // gone for good, as far as anybody can tell
@@ -48,7 +48,7 @@ type View struct {
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
-	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough
+	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough, and the leader has written meanwhile
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay
@@ -91,7 +91,7 @@ func wishedVoters(o grouplog.Options) int { return max(int(o.Voters)-1+int(o.Vot
 // keeps these rules:
 //
 //   - one change at a time: nothing while a joint change is under way;
-//   - the majority of the new voters is active, and the new voters can lose as
+//   - the majority of the new voters is active and writes, and they can lose as
 //     many as the old ones could, unless a node leaves in order or an operator
 //     wished for fewer; below three voters only when it has been clear for a
 //     while that nobody can take the leaving one's place;
@@ -101,6 +101,10 @@ func (v *View) Decide() Decision {
 	var d Decision
 	if grouplog.IsJoint(v.Conf) {
 		d.Waits, d.Pending = "a membership change is under way", true
+		if v.Lost[v.Self] { // its disk hangs: the others may have ended the change, and it would never know
+			v.derive()
+			v.handOverLead(&d)
+		}
 		return d
 	}
 	v.derive()
@@ -138,6 +142,11 @@ func (v *View) derive() {
 		v.Voters = append(v.Voters, id.Replica(r))
 	}
 	slices.Sort(v.Voters)
+	// Moves go towards the plan, and would wait for ever for a node on which no voter is to be had.
+	inVain := func(n placement.Node) bool { return v.takesNone(n.ID) && !slices.Contains(v.nodesOf(v.Voters), n.ID) }
+	if len(v.Stuck)+len(v.Stopped) > 0 && slices.ContainsFunc(v.usable, inVain) {
+		v.plan = placement.Choose(v.Structure, slices.DeleteFunc(slices.Clone(v.usable), inVain), v.Options.Placement())
+	}
 	for _, r := range v.Voters {
 		if v.urgency(r) == voterStays {
 			v.good = append(v.good, r)
@@ -215,13 +224,16 @@ func (v *View) nodesOf(replicas []id.Replica) []id.Node {
 	return out
 }
 
-// isSafe reports whether a majority of the new voters is active, and, unless
+// counts reports whether a replica would help to commit. One whose disk hangs is heard of all the same.
+func (v *View) counts(r id.Replica) bool { return v.Active[r] && !v.Lost[r] && !v.Behind[r] }
+
+// isSafe reports whether a majority of the new voters counts, and, unless
 // fewer are meant to be, they can lose as many as the old ones could.
 func (v *View) isSafe(next []id.Replica, fewer bool) bool {
 	slack := func(voters []id.Replica) int {
 		n := 0
 		for _, r := range voters {
-			if v.Active[r] && !v.Lost[r] {
+			if v.counts(r) {
 				n++
 			}
 		}
@@ -294,7 +306,7 @@ func (v *View) replace(d *Decision) bool {
 	if !ok {
 		node, rests := v.avoidedNode(v.nodesOf(v.good))
 		switch {
-		case rests && !v.GivenUp[node]:
+		case rests && v.GivenUp[node] == 0:
 			d.Waits, d.Pending = what+": node "+node.String()+" did not get a replica, and is asked again: "+v.Refusals[node], true
 		case v.lowerForLeaving(d):
 		case rests:
@@ -305,6 +317,9 @@ func (v *View) replace(d *Decision) bool {
 		return true
 	}
 	l := v.learnerOn(node)
+	if l == 0 && !v.replaceable() && v.lowerForLeaving(d) {
+		return true // with many that refuse, one of them is always due to be asked again
+	}
 	if l == 0 {
 		d.Place = append(d.Place, node)
 		d.Waits = what + ": node " + node.String() + " is getting a replica"

@@ -22,7 +22,7 @@ func TestLeaveWaitsForASpare(t *testing.T) {
 			v.Avoided = map[id.Node]bool{sceneNode(4): true}
 		}, false},
 		{"the spare one never gets a replica", func(s *scene, v *View) {
-			v.Avoided, v.GivenUp = map[id.Node]bool{sceneNode(4): true}, map[id.Node]bool{sceneNode(4): true}
+			v.Avoided, v.GivenUp = map[id.Node]bool{sceneNode(4): true}, map[id.Node]int{sceneNode(4): oftenAsked}
 		}, true},
 		{"the spare one is not seen at the moment", func(s *scene, v *View) {
 			v.Nodes, v.NoSpareLong = v.Nodes[:3], false
