@@ -268,7 +268,7 @@ func (g *Group) isOnlyVoter() bool {
 // isOnlyVoterBeside is isOnlyVoter, or another replica says so: a log that is not read to
 // its end cannot tell by itself.
 func (g *Group) isOnlyVoterBeside(o *Group) bool {
-	return g.isOnlyVoter() || g.key == o.key && g.self != o.self && o.hasOnlyVoter(g.self)
+	return g.isOnlyVoter() || g.Incomplete != "" && g.key == o.key && g.self != o.self && o.hasOnlyVoter(g.self)
 }
 
 // hasOnlyVoter reports whether r is the only voter, as far as the log was read.
@@ -290,7 +290,7 @@ func (c *Case) Check(o Overrule) error {
 	case better != nil && better.Group.isAlone():
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
 	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoterBeside(&c.Survivors[0].Group):
-		return fmt.Errorf("%w: %s has its only voter: start that node, or, if that is an old copy, rebuild from there", ErrRefused, better.Dir)
+		return fmt.Errorf("%w: %s has its only voter, as far as the logs tell: start that node, or, if that is an old copy or gets no quorum, rebuild from there", ErrRefused, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
 	case c.Survivors[0].Unfit != "":

@@ -69,16 +69,20 @@ func TestOnlyVoterWithALearner(t *testing.T) {
 	}
 	voter, cold := survivor(1, 5), survivor(1, 5)
 	cold.Group.Incomplete = errCold.Error()
+	founder, knowsOnlyIt := survivor(1, 5), survivor(2, 5)
+	founder.Group.view.Voters = map[id.Replica]id.Node{1: {1}, 2: {2}, 3: {3}, 4: {4}, 5: {5}}
+	knowsOnlyIt.Group.Incomplete = errCold.Error()
 	for name, c := range map[string]struct {
 		Case
 		want string // in the refusal
 	}{
-		"the voter":                      {Case{Survivors: []Survivor{voter}}, ""},
-		"the voter, then the learner":    {Case{Survivors: []Survivor{voter, survivor(2, 5)}}, ""},
-		"the learner, then the voter":    {Case{Survivors: []Survivor{survivor(2, 5), voter}}, "has its only voter"},
-		"the learner, then a cold voter": {Case{Survivors: []Survivor{survivor(2, 5), cold}}, "has its only voter"},
-		"a learner that has more":        {Case{Survivors: []Survivor{survivor(2, 6), voter}}, ""},
-		"the voter, its learner runs":    {Case{Survivors: []Survivor{voter}, Running: []string{"two"}}, "an old copy"},
+		"the voter":                            {Case{Survivors: []Survivor{voter}}, ""},
+		"the voter, then the learner":          {Case{Survivors: []Survivor{voter, survivor(2, 5)}}, ""},
+		"the learner, then the voter":          {Case{Survivors: []Survivor{survivor(2, 5), voter}}, "has its only voter"},
+		"the learner, then a cold voter":       {Case{Survivors: []Survivor{survivor(2, 5), cold}}, "has its only voter"},
+		"a cold log, then the founder of five": {Case{Survivors: []Survivor{knowsOnlyIt, founder}}, ""},
+		"a learner that has more":              {Case{Survivors: []Survivor{survivor(2, 6), voter}}, ""},
+		"the voter, its learner runs":          {Case{Survivors: []Survivor{voter}, Running: []string{"two"}}, "an old copy"},
 	} {
 		if err := c.Check(Overrule{}); c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, wanted %q", name, err, c.want)
