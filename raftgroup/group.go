@@ -180,7 +180,7 @@ func (g *Group) step(events []event, ticks int) {
 	}
 	switch {
 	case g.diskFull:
-	case g.isWritingItsVote(): // its time-out begins when it has asked, or slow disks would never elect
+	case g.isWritingItsVote(): // its time-out begins when it has asked or answered, or slow disks would never elect
 	case !g.catchingUp || g.isLeader(): // else an election might be due
 		for range g.raftTicks(ticks) {
 			g.rn.Tick()
@@ -240,7 +240,7 @@ func (g *Group) drainReady() {
 		if rd.SoftState != nil {
 			g.onSoftState(rd.SoftState)
 		}
-		g.onReadStates(rd.ReadStates)
+		g.onReadStates(&rd)
 		var applies, voteRequests []*raftpb.Message
 		for _, m := range rd.Messages {
 			switch {
@@ -275,6 +275,7 @@ func (g *Group) onSoftState(s *raft.SoftState) {
 	if s.RaftState == raft.StateLeader {
 		g.ledTerm = g.term()
 	}
+	g.countCampaign(s)
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
 	if s.Lead != raft.None {
 		g.earlyCampaign.leader = id.Replica(s.Lead)

@@ -25,6 +25,8 @@ type activeState struct {
 	wards          []ward
 	earlyCampaign  earlyCampaign
 	snaps          snapshotKeeper
+
+	unansweredCampaigns int // since it last knew a leader: see campaignBackoff
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

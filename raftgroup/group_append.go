@@ -167,7 +167,8 @@ func (g *Group) respondWhenDurable(responses []*raftpb.Message) {
 // would send them at once, and let the others' votes elect it. After a crash it could then lead the same
 // term again, with other entries under the same numbers, or be elected for a log that it has lost. So a
 // leader's disk has its term, and all that was written before (Ongaro, 2014, section 3.8).
-func (g *Group) isWritingItsVote() bool { return g.role == raft.StateCandidate && len(g.appends) > 0 }
+// Or it is a voter whose answer to a candidate waits for the same.
+func (g *Group) isWritingItsVote() bool { return g.lead == raft.None && len(g.appends) > 0 }
 
 // respond delivers what raft attached to an append.
 func (g *Group) respond(responses []*raftpb.Message) {

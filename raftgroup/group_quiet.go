@@ -144,7 +144,10 @@ func (d *leaderDuties) canRest(g *Group, nodes []Node) bool {
 func (g *Group) tickQuiet() {
 	q := &g.quietness
 	after := g.host.cfg.QuietAfter
-	if g.lead == raft.None && g.roleName() == RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
+	// A learner asks for no votes, which would wake the others: so it calls them, also if a late
+	// message has woken it alone.
+	alone := g.lead == raft.None || g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime()+g.election()
+	if alone && g.roleName() == RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
 		q.calledAt = g.now
 		g.tellMembers(&grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
 	}

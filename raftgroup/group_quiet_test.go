@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -383,4 +385,26 @@ func restartedUnheard(t *testing.T, c *rig.Cluster, snapshotEntries uint64) (lat
 	gone.Start()
 	<-j.done
 	return late, s, leader, others
+}
+
+// TestLearnerThatIsWokenAlone: a late append wakes a learner, and its answer does not wake the leader.
+// It does not take that for the loss of the quorum, and all rest again.
+func TestLearnerThatIsWokenAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, s, _, _ := quietWithLearner(t)
+		leader, _ := leaderOf(c, s)
+		learner := c.Nodes[3].Host
+		st := learner.Groups()[0]
+		learner.HandleMessage(leader.ID, forged(t, leader.Host.Groups()[0], st, &raftpb.Message{
+			Type: raftpb.MsgApp.Enum(), Term: &st.Term, LogTerm: &st.Term, Index: &st.Commit, Commit: &st.Commit,
+		}))
+		c.Wait(time.Second, "it to wake", func() bool { return !learner.Groups()[0].Quiet })
+		c.Wait(time.Minute, "it to rest", func() bool {
+			if st = learner.Groups()[0]; st.Leaderless || st.QuorumLost {
+				t.Fatal("it says that it has no leader")
+			}
+			return st.Quiet
+		})
+	})
 }

@@ -3,6 +3,8 @@ package raftgroup
 import (
 	"time"
 
+	"go.etcd.io/raft/v3"
+
 	"github.com/copycat-replication/copycat/id"
 )
 
@@ -16,6 +18,9 @@ const (
 	// maxTimeoutFactor bounds how much longer election time-outs become: round trips
 	// that grow since a link is full must not keep a dead leader for minutes.
 	maxTimeoutFactor = 5
+	// maxCampaignBackoff bounds how often the time doubles for which a candidate waits for votes:
+	// 32 election time-outs are enough for a disk that takes half a minute for a write.
+	maxCampaignBackoff = 5
 	// rttInterval is how often a replica looks at its round trips.
 	rttInterval = 2 * time.Second
 )
@@ -40,10 +45,30 @@ func timeoutFactor(roundTrip, election time.Duration) int {
 	return int(min(max((need+election-1)/election, 1), maxTimeoutFactor))
 }
 
-// ticks turns ticks of the clock into raft's.
-func (p *raftClock) ticks(n int) int {
-	stretch := max(p.factor, 1)
-	p.pending += n
+// countCampaign counts the campaigns that have timed out, before a change of the role is noted.
+func (g *Group) countCampaign(next *raft.SoftState) {
+	switch {
+	case next.Lead != raft.None:
+		g.unansweredCampaigns = 0
+	case g.role == raft.StateCandidate && next.RaftState == raft.StatePreCandidate:
+		g.unansweredCampaigns++
+	}
+}
+
+// campaignBackoff says how often the time-out of a candidate is doubled. A vote is sent when it is on
+// the voter's disk: if that takes longer than the time-out, each one comes too late for its term. One
+// campaign in vain changes nothing, since votes are split now and then.
+func (g *Group) campaignBackoff() int {
+	if g.role != raft.StateCandidate {
+		return 0
+	}
+	return min(max(g.unansweredCampaigns-1, 0), maxCampaignBackoff)
+}
+
+// ticks turns ticks of the clock into raft's, which are rarer by so many doublings besides.
+func (p *raftClock) ticks(n, doublings int) int {
+	stretch := max(p.factor, 1) << doublings
+	p.pending = min(p.pending, stretch-1) + n // what a slower clock has saved up is not due at once
 	n = p.pending / stretch
 	p.pending %= stretch
 	return n

@@ -17,15 +17,15 @@ func TestTimeoutFactor(t *testing.T) {
 		}
 	}
 	p := raftClock{}
-	if n := p.ticks(3); n != 3 {
+	if n := p.ticks(3, 0); n != 3 {
 		t.Errorf("without a stretch 3 ticks are %d", n)
 	}
 	p.factor = 3
 	total := 0
 	for range 10 {
-		total += p.ticks(1)
+		total += p.ticks(1, 0)
 	}
-	if total += p.ticks(2); total != 4 {
+	if total += p.ticks(2, 0); total != 4 {
 		t.Errorf("12 ticks are %d of raft's, want 4", total)
 	}
 }

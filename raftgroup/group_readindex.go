@@ -16,6 +16,7 @@ type leadConfirmation struct {
 	index uint64      // to be applied; 0: raft has not answered
 	floor uint64      // the same, as far as followers may have applied it already
 	check *voterCheck // nil: a majority is enough
+	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
 	done  func(error)
 }
 
@@ -23,50 +24,58 @@ type leadConfirmation struct {
 // replica leads, and its applied state holds all that was committed before; or
 // with an error. Each attempt has a context of its own: raft answers one that
 // is used twice with an index that is too old.
-func (g *Group) confirm(done func(error)) { g.confirmWith(nil, done) }
+func (g *Group) confirm(done func(error)) { g.confirmWith(&leadConfirmation{done: done}) }
 
-// confirmWith is confirm that also waits for a check of the voters; nil: none.
-func (g *Group) confirmWith(check *voterCheck, done func(error)) {
+// confirmWith is confirm for a question that says what else it waits for, or what not.
+func (g *Group) confirmWith(q *leadConfirmation) {
 	if err := g.requireLeader(); err != nil {
-		done(err)
+		q.done(err)
 		return
 	}
 	if len(g.confirmations) >= maxConfirmations {
-		done(fmt.Errorf("group %s: %w: too many questions", g.key, ErrBusy))
+		q.done(fmt.Errorf("group %s: %w: too many questions", g.key, ErrBusy))
 		return
 	}
-	var nonce [16]byte
-	if err := g.host.random(nonce[:]); err != nil {
-		done(err)
+	if err := g.host.random(q.nonce[:]); err != nil {
+		q.done(err)
 		return
 	}
-	g.confirmations = append(g.confirmations, &leadConfirmation{nonce: nonce, floor: g.hints.reach(g.term()), until: g.now.Add(g.host.cfg.CallTimeout), check: check, done: done})
-	g.rn.ReadIndex(nonce[:])
+	q.floor, q.until = g.hints.reach(g.term()), g.now.Add(g.host.cfg.CallTimeout)
+	g.confirmations = append(g.confirmations, q)
+	g.rn.ReadIndex(q.nonce[:])
 }
 
-// onReadStates hears for which questions a majority has confirmed that this replica leads.
-func (g *Group) onReadStates(states []raft.ReadState) {
-	for _, s := range states {
+// onReadStates hears for which questions a majority has confirmed that this replica leads, and
+// that the commit has moved.
+func (g *Group) onReadStates(rd *raft.Ready) {
+	if len(g.confirmations) == 0 {
+		return
+	}
+	for _, s := range rd.ReadStates {
 		for _, r := range g.confirmations {
 			if string(r.nonce[:]) == string(s.RequestCtx) {
 				r.index = max(s.Index, r.floor, 1)
 			}
 		}
 	}
-	if len(states) > 0 {
+	if len(rd.ReadStates) > 0 || !raft.IsEmptyHardState(rd.HardState) {
 		g.answerConfirmations()
 	}
 }
 
-// answerConfirmations answers what the applied state has come up to.
+// answerConfirmations answers what the applied state, or for reads the commit, has come up to.
 func (g *Group) answerConfirmations() {
 	g.endConfirmations(func(r *leadConfirmation) (error, bool) {
 		if err := g.requireLeader(); err != nil { // raft does not answer who has stepped down
 			return err, true
 		}
+		reached := g.state.Index
+		if r.read {
+			reached = g.rn.BasicStatus().GetCommit()
+		}
 		// Raft answers a lone voter by the commit index that it knows. That may be older
 		// than what it has acknowledged, until the first entry of its term is committed.
-		return nil, r.index != 0 && g.state.Index >= r.index && g.state.Term == g.term() && r.check.complete(g, r.index)
+		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.term() && r.check.complete(g, r.index)
 	})
 }
 

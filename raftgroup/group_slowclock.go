@@ -162,5 +162,5 @@ func (g *Group) raftTicks(n int) int {
 	if n == 0 || g.ticksToSkip() > 0 {
 		return n
 	}
-	return g.raftClock.ticks(n)
+	return g.raftClock.ticks(n, g.campaignBackoff())
 }

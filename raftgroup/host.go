@@ -43,6 +43,7 @@ type Host struct {
 	peerWarnings peerWarnings           // of nodes whose messages are refused
 	nodes        atomic.Pointer[[]Node] // nil since a tick: see liveNodes
 	stalled      sync.Map               // id.Node to time.Time: when a snapshot last did not come from there
+	unanswered   sync.Map               // the same, for the answer to a question that goes round
 
 	// Limits.
 	placements        tokenBucket // replicas that leaders here have others get
@@ -50,7 +51,7 @@ type Host struct {
 	snapshotWrites    writePacer
 	unwritten         atomic.Int64 // bytes of the entries that wait for the log store, of all groups
 
-	logAsked atomic.Pointer[time.Time] // since when the log owes an answer; nil: it owes none, see logHangs
+	logProbe atomic.Pointer[logProbe] // to which the log owes an answer; nil: it owes none
 
 	leaving atomic.Bool   // this node must not hold replicas any more
 	news    atomic.Uint64 // see News

@@ -76,10 +76,12 @@ func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, me
 }
 
 // askAround asks nodes one after the other, and first whom they take for the leader, until one
-// answers that leads. except is not asked.
+// answers that leads. except is not asked. Who has lately let such a question time out is asked last:
+// each attempt of a caller with little time would end with that one.
 func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, method uint16, req, resp protoMessage) (leader id.Node, _ error) {
 	var tried []id.Node
 	errs := []error{&remoteError{kind: ErrUnknownGroup, text: "no leader reached"}}
+	nodes = h.stalledLast(nodes, &h.unanswered)
 	for len(nodes) > 0 && len(tried) < maxAsked && ctx.Err() == nil {
 		node := nodes[0]
 		nodes = nodes[1:]
@@ -92,6 +94,9 @@ func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, m
 			return node, err
 		}
 		errs = append(errs, err)
+		if errors.Is(err, context.DeadlineExceeded) {
+			h.unanswered.Store(node, h.cfg.Clock.Now())
+		}
 		var nl *notLeader
 		if errors.As(err, &nl) {
 			nodes = append([]id.Node{nl.leader}, nodes...)

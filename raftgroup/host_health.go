@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,7 +41,7 @@ func (e *UnhealthyError) Unwrap() error { return e.Err }
 // AwaitHealthy returns when every group that had a replica here at the call, also one that
 // was set aside, or for which a subscription waited here, could do without one of its nodes:
 // when its leader, which a majority confirms, has heard so many voters that a majority is
-// left without any one of them, and those hold what was committed when it was first asked;
+// left without any one of them, and those can write, and hold what was committed when it was first asked;
 // when the replica here has applied that; and when no more voters are on their way, as long
 // as there are fewer than three. A group of one voter or two is healthy with all of them. It
 // does not see whether followers reach one another.
@@ -139,11 +140,12 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	var nodes []id.Node // a replay must not depend on map order
 	at := make(map[id.Node][]*healthTarget)
 	e, now := h.explainer(), h.cfg.Clock.Now()
+	aside, voters := h.SetAside(), make(map[id.Node]bool)
 	for _, p := range all {
 		if p.lacks == "" && now.Sub(p.checkedAt) < healthFresh && !every {
 			continue
 		}
-		node, lacks := p.askWhom(h, &e)
+		node, lacks := p.askWhom(h, &e, aside)
 		if node.IsZero() {
 			p.lacks, p.checkedAt = lacks, now
 			continue
@@ -155,22 +157,53 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 			nodes = append(nodes, node)
 		}
 		at[node] = append(at[node], p)
+		for _, n := range p.status.Voters {
+			voters[n] = true
+		}
 	}
+	unwritable := h.askWritable(ctx, voters)
+	h.forEach(ctx, len(nodes), func(i int) {
+		for some := range slices.Chunk(at[nodes[i]], maxHealthAsked) {
+			h.askHealth(ctx, nodes[i], some, unwritable)
+		}
+	})
+}
+
+// askWritable lists those of some nodes that say that their logs take no entries. Of one that does not
+// answer, or is too old to know the question, the leaders have to tell.
+func (h *Host) askWritable(ctx context.Context, some map[id.Node]bool) (unwritable [][]byte) {
+	nodes := slices.DeleteFunc(slices.Clone(h.liveNodes()), func(n Node) bool { return !some[n.ID] })
+	errs := make([]error, len(nodes))
+	h.forEach(ctx, len(nodes), func(i int) {
+		if nodes[i].ID == h.cfg.Node {
+			errs[i] = h.writable(ctx)
+		} else {
+			errs[i] = h.ask(ctx, nodes[i].ID, methodWritable, &grouppb.WritableRequest{}, &grouppb.WritableResponse{})
+		}
+	})
+	for i, err := range errs {
+		if errors.Is(err, errRefused) {
+			unwritable = append(unwritable, nodes[i].ID[:])
+		}
+	}
+	return unwritable
+}
+
+// forEach runs f(0) to f(n-1) side by side, and waits for them: they have to end with ctx.
+func (h *Host) forEach(ctx context.Context, n int, f func(i int)) {
 	var ends []chan struct{}
-	for _, node := range nodes {
+	for i := range n {
 		end := make(chan struct{})
 		began := h.spawn(func() {
 			defer close(end)
-			for some := range slices.Chunk(at[node], maxHealthAsked) {
-				h.askHealth(ctx, node, some)
-			}
+			f(i)
 		})
 		if began {
 			ends = append(ends, end)
 		}
 	}
 	for _, end := range ends {
-		_ = h.tasks.Await(context.WithoutCancel(ctx), end) // it ends with ctx
+		_ = h.tasks.Await(context.WithoutCancel(ctx), end)
 	}
 }
 
@@ -201,21 +234,21 @@ func (h *Host) checkSubscriptions(all []*healthTarget) {
 }
 
 // whyOffline says why a group has no replica at work here that should have one; "": it should not.
-func (h *Host) whyOffline(key id.Group) string {
+func (h *Host) whyOffline(key id.Group, aside []id.Group) string {
 	if slices.ContainsFunc(h.restarting(), func(g *Group) bool { return g.Status().Group == key }) {
 		return "the replica here is about to start again"
 	}
 	if later, here := h.Group(key.Structure); here && key.Incarnation.Less(later.Status().Group.Incarnation) {
 		return ""
 	}
-	if slices.Contains(h.SetAside(), key) {
+	if slices.Contains(aside, key) {
 		return "the replica here was set aside for damage"
 	}
 	return ""
 }
 
 // askWhom says which node is to be asked about a group, and what it lacks until that has answered.
-func (t *healthTarget) askWhom(h *Host, e *explainer) (node id.Node, lacks string) {
+func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id.Node, lacks string) {
 	if t.key.Incarnation == (id.Incarnation{}) {
 		if h.awaits(t.key.Structure) {
 			return id.Node{}, noReplicaYet
@@ -228,7 +261,7 @@ func (t *healthTarget) askWhom(h *Host, e *explainer) (node id.Node, lacks strin
 	}
 	g := h.replica(t.key)
 	if g == nil {
-		why := h.whyOffline(t.key)
+		why := h.whyOffline(t.key, aside)
 		if g = h.replica(t.key); g == nil {
 			return t.askHolder(h, why)
 		}
@@ -273,8 +306,8 @@ func (t *healthTarget) askHolder(h *Host, why string) (node id.Node, lacks strin
 }
 
 // askHealth asks a node about groups that it should lead.
-func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget) {
-	var req grouppb.HealthRequest
+func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget, unwritable [][]byte) {
+	req := grouppb.HealthRequest{Unwritable: unwritable}
 	for _, p := range some {
 		req.Groups = append(req.Groups, &grouppb.HealthRequest_Group{
 			Structure: p.key.Structure[:], Birth: p.key.Incarnation.Birth, Recovery: p.key.Incarnation.Recovery, Goal: p.goal,

@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -184,4 +185,40 @@ func TestHealthIsNotSecondsOld(t *testing.T) {
 			t.Errorf("%q, and a node of %s has been away for a minute", why, first)
 		}
 	})
+}
+
+// TestUnhealthyBesideADiskThatTakesNothing: nothing is written, so that its voter answers and has all
+// of the log. A group of three could not do without another one; a group of five could.
+func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		voters       int
+		quiet, hangs bool
+	}{{3, true, false}, {3, false, false}, {3, true, true}, {5, true, false}, {5, false, true}} {
+		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := rig.New(t, test.voters, 93)
+				if !test.quiet {
+					c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
+				}
+				disk := withFaultyLog(c, c.Nodes[2])
+				c.Born(rig.Structure(1), test.voters, raftgroup.Options{Voters: uint32(test.voters)})
+				defer c.StopAll()
+				time.Sleep(10 * time.Second) // it rests by now, if it may
+				if test.hangs {
+					disk.hold(func(wal.Update) bool { return true })
+				} else {
+					disk.refuse(wal.ErrDiskFull)
+				}
+				why := lacks(t, c.Nodes[1], 10*time.Second)
+				if test.voters == 3 && !strings.Contains(why, c.Nodes[2].ID.String()+" cannot write") || test.voters == 5 && why != "" {
+					t.Errorf("it lacks %q", why)
+				}
+				disk.release()
+				disk.refuse(nil)
+				allHealthy(t, c, 10*time.Second)
+			})
+		})
+	}
 }

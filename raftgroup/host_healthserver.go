@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -21,9 +23,10 @@ func enoughVoters(voters int) int { return min(voters, voters/2+2) }
 // voterCheck has a leader wait for enough voters, and not only for a majority: for their word,
 // and until they have the log up to some index.
 type voterCheck struct {
-	until time.Time // who has not answered by then is not waited for
-	goal  uint64    // 0: what is committed now
-	heard map[id.Replica]bool
+	until      time.Time // who has not answered by then is not waited for
+	goal       uint64    // 0: what is committed now
+	heard      map[id.Replica]bool
+	unwritable map[id.Node]bool // their voters answer, and would not help to commit
 }
 
 // complete reports whether nobody needs to be waited for any more. index covers all that
@@ -40,7 +43,7 @@ func (c *voterCheck) complete(g *Group, index uint64) bool {
 	}
 	there, held := 0, g.progress()
 	for _, r := range g.state.Conf.GetVoters() {
-		if c.heard[id.Replica(r)] && held[id.Replica(r)] >= c.goal {
+		if r := id.Replica(r); c.heard[r] && held[r] >= c.goal && !c.unwritable[g.state.Members[r]] {
 			there++
 		}
 	}
@@ -64,16 +67,16 @@ func (g *Group) noteVoterReply(m *raftpb.Message) {
 }
 
 // healthStep replies with how the group does, at its leader.
-func (g *Group) healthStep(goal uint64, reply func(*grouppb.HealthResponse_Group, error)) {
+func (g *Group) healthStep(goal uint64, unwritable map[id.Node]bool, reply func(*grouppb.HealthResponse_Group, error)) {
 	timeout := min(g.election(), g.host.cfg.CallTimeout/2)
-	check := &voterCheck{until: g.now.Add(timeout), goal: goal, heard: map[id.Replica]bool{g.self: true}}
-	g.confirmWith(check, func(err error) {
+	check := &voterCheck{until: g.now.Add(timeout), goal: goal, heard: map[id.Replica]bool{g.self: true}, unwritable: unwritable}
+	g.confirmWith(&leadConfirmation{check: check, done: func(err error) {
 		if err != nil {
 			reply(nil, err)
 			return
 		}
 		reply(&grouppb.HealthResponse_Group{Index: g.state.Index, Lacks: g.lacks(check)}, nil)
-	})
+	}})
 }
 
 // lacks says, for people, what a group lacks, by what its voters have answered.
@@ -91,6 +94,8 @@ func (g *Group) lacks(check *voterCheck) string {
 		switch behind := int64(check.goal) - int64(held[r]); {
 		case !check.heard[r]:
 			why = fmt.Sprintf("replica %d on node %s does not answer its leader", r, v.Members[r])
+		case check.unwritable[v.Members[r]]:
+			why = cannotWrite(r, v.Members[r])
 		case behind > 0 && why == "":
 			why = fmt.Sprintf("replica %d on node %s has %d log entries still to get", r, v.Members[r], behind)
 		case behind <= 0:
@@ -101,6 +106,20 @@ func (g *Group) lacks(check *voterCheck) string {
 		return ""
 	}
 	return why
+}
+
+// writable returns errRefused if the log here takes no entries now. A group in which nothing is
+// written does not notice that. A disk that hangs shows only if a write waits for it.
+func (h *Host) writable(ctx context.Context) error {
+	if err := h.log.Health(); err != nil {
+		return fmt.Errorf("%w: %w", errRefused, err)
+	}
+	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout/2) // so that the answer comes in time
+	defer cancel()
+	if err := h.tasks.Await(ctx, h.probeLog().answered); err != nil {
+		return fmt.Errorf("%w: the log does not answer: %w", errRefused, err)
+	}
+	return nil
 }
 
 // serveHealth answers a node that waits for its groups: see health.
@@ -116,7 +135,7 @@ func (h *Host) serveHealth(ctx context.Context, request []byte) (protoMessage, e
 }
 
 // health says how groups do that are led here. One that rests is not woken: all its members have
-// agreed that they hold the same, and it is enough that their nodes still answer.
+// agreed that they hold the same, and it is enough that their nodes still answer, and can write.
 func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.HealthResponse {
 	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout/2) // so that the answer comes in time
 	defer cancel()
@@ -133,6 +152,12 @@ func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.
 			}
 		}
 	}
+	unwritable := make(map[id.Node]bool)
+	for _, b := range req.Unwritable {
+		if node, err := id.NodeFromBytes(b); err == nil { // else it is no voter's
+			unwritable[node] = true
+		}
+	}
 	for since, open := h.watch.tick(), true; open; {
 		open = false
 		for i, g := range groups {
@@ -143,11 +168,12 @@ func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.
 			switch {
 			case !rests:
 				asked[i] = newPromise[*grouppb.HealthResponse_Group]()
-				if !g.call(func() { g.healthStep(req.Groups[i].Goal, asked[i].resolve) }) {
+				if !g.call(func() { g.healthStep(req.Groups[i].Goal, unwritable, asked[i].resolve) }) {
 					asked[i].resolve(nil, ErrClosed)
 				}
 			case unheard.IsZero():
-				resp.Groups[i] = &grouppb.HealthResponse_Group{Index: g.status.Load().Applied}
+				st := g.status.Load()
+				resp.Groups[i] = &grouppb.HealthResponse_Group{Index: st.Applied, Lacks: lacksWriters(st.Voters, unwritable)}
 			case ctx.Err() != nil:
 				resp.Groups[i] = &grouppb.HealthResponse_Group{Lacks: fmt.Sprintf("node %s, which has a replica of it, does not answer", unheard)}
 			default:
@@ -164,6 +190,26 @@ func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.
 		}
 	}
 	return resp
+}
+
+// lacksWriters says, for people, what a group lacks all of whose voters answer and have the log.
+func lacksWriters(voters map[id.Replica]id.Node, unwritable map[id.Node]bool) (why string) {
+	there := 0
+	for _, r := range slices.Sorted(maps.Keys(voters)) {
+		if unwritable[voters[r]] {
+			why = cannotWrite(r, voters[r])
+		} else {
+			there++
+		}
+	}
+	if there >= enoughVoters(len(voters)) {
+		return ""
+	}
+	return why
+}
+
+func cannotWrite(r id.Replica, node id.Node) string {
+	return fmt.Sprintf("replica %d on node %s cannot write: the disk there is full, has failed or hangs", r, node)
 }
 
 // diagnosis is what a group's step has said, or why it has said nothing.

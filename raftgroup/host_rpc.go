@@ -23,9 +23,10 @@ const (
 	methodDelete uint16 = 17 // end a structure
 	methodLives  uint16 = 18 // which incarnation of a structure lives on a node
 
-	methodEntries uint16 = 24 // a replica that cannot read its log asks for committed entries
-	methodRead    uint16 = 25 // a read barrier asks up to where the log is committed
-	methodHealth  uint16 = 26 // a node asks a leader whether all voters are there, and how far
+	methodEntries  uint16 = 24 // a replica that cannot read its log asks for committed entries
+	methodRead     uint16 = 25 // a read barrier asks up to where the log is committed
+	methodHealth   uint16 = 26 // a node asks a leader whether all voters are there, and how far
+	methodWritable uint16 = 27 // and the voters' nodes whether their logs take entries
 
 	MaxMethod uint16 = 31
 )
@@ -79,6 +80,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = h.serveRead(ctx, request)
 	case methodHealth:
 		body, err = h.serveHealth(ctx, request)
+	case methodWritable:
+		body, err = &grouppb.WritableResponse{}, h.writable(ctx)
 	default:
 		err = fmt.Errorf("%w: method %d", ErrNewerFormat, method)
 	}

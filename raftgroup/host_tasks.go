@@ -100,7 +100,7 @@ const (
 	// fileWorkers is how many groups have snapshot files removed at once.
 	fileWorkers = 2
 	// callWorkers is how many calls wait for their answers at once, each for
-	// Config.CallTimeout at most. Questions have as many workers of their own.
+	// Config.CallTimeout at most. Inquiries and questions have as many workers of their own.
 	callWorkers = 8
 )
 
@@ -108,26 +108,31 @@ const (
 // Each kind of waiting has a queue and workers of its own: transfers, which may
 // take hours, must keep neither a file's removal nor a call of a second waiting,
 // and calls to nodes that do not answer must not keep transfers out. Calls are those
-// of leaders, who heal their groups. Questions are those of replicas that may not be
-// wanted any more: after the loss of many nodes they are many, and nobody answers.
+// of leaders, who heal their groups. Inquiries are those of leaders who miss a replica:
+// one node whose disk has failed is asked for thousands, again and again. Questions are those
+// of replicas that may not be wanted any more: after the loss of many nodes they are many,
+// and nobody answers.
 //
 // What bounds the queues: a group has two transfers at most (one wanted, one
 // offered, see fetchSnapshot), one removal of old files that has not begun, one call
-// to each node that it asks to host a replica, and one question.
+// to each node that it asks to host a replica, one inquiry for each member, and one question.
 type jobs struct {
-	transfers, files, calls, questions *jobQueue
+	transfers, files, calls, inquiries, questions *jobQueue
 }
 
 func newJobs() jobs {
-	return jobs{transfers: newJobQueue(), files: newJobQueue(), calls: newJobQueue(), questions: newJobQueue()}
+	return jobs{transfers: newJobQueue(), files: newJobQueue(), calls: newJobQueue(), inquiries: newJobQueue(), questions: newJobQueue()}
 }
 
-func (j jobs) all() []*jobQueue { return []*jobQueue{j.transfers, j.files, j.calls, j.questions} }
+func (j jobs) all() []*jobQueue {
+	return []*jobQueue{j.transfers, j.files, j.calls, j.inquiries, j.questions}
+}
 
 func (j jobs) start() {
 	j.transfers.start(transferWorkers)
 	j.files.start(fileWorkers)
 	j.calls.start(callWorkers)
+	j.inquiries.start(callWorkers)
 	j.questions.start(callWorkers)
 }
 

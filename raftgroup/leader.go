@@ -43,6 +43,7 @@ type leaderDuties struct {
 	lookedAt         time.Time
 	snapshotWanted   bool
 	requestedAt      time.Time
+	requestedBehind  uint64 // the end of the log then
 	requestIndex     uint64 // index of the request that waits for its maker
 	requestSince     time.Time
 	failedRequest    uint64    // index of the last one whose maker, on this node, could not store it
@@ -71,7 +72,8 @@ func (d *leaderDuties) onRole(g *Group, leading bool) {
 	if leading == d.leading {
 		return
 	}
-	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}}
+	// A maker's time runs on: with a lead that swings, one that has failed would never be passed over.
+	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}, requestIndex: d.requestIndex, requestSince: d.requestSince}
 	if leading {
 		g.log.Info("leading", "term", g.rn.BasicStatus().GetTerm())
 	}
@@ -207,14 +209,15 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	} else if !d.needsSnapshot(g) || d.awaitsTransfers(g) {
 		return
 	}
-	if g.now.Sub(d.requestedAt) < changeRetry {
+	// The followers commit a request without this leader's disk, and each one costs a snapshot.
+	if g.now.Sub(d.requestedAt) < changeRetry || g.state.Index <= d.requestedBehind && g.lastIndex > d.requestedBehind {
 		return
 	}
 	maker, ok := g.maker(nodes, attempt)
 	if !ok {
 		return // nobody has the state: detached replicas keep the log until somebody subscribes
 	}
-	d.requestedAt, d.snapshotWanted = g.now, false
+	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
 	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: attempt}); err != nil {
 		g.log.Debug("snapshot not requested, will try again", "error", err)
 	}
@@ -229,12 +232,15 @@ func (g *Group) maker(nodes []Node, attempt uint32) (uint64, bool) {
 
 // chooseMaker picks a live session: those on the leader's own node that keep up
 // with the log first, then those of other nodes, then the rest of its own; one
-// further with each attempt. lag tells how many entries the delivery of a session
+// further with each attempt. But each node has its turn before any has a second one: what keeps one
+// session from making a snapshot is often its node. lag tells how many entries the delivery of a session
 // on this node is behind, and no if it will not make anything: who is not
 // reading would keep everybody waiting.
 func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attempt uint32, lag func(session uint64) (entries uint64, ok bool)) (uint64, bool) {
 	type candidate struct {
 		session uint64
+		node    id.Node
+		turn    int // of its node
 		rank    int
 		lag     uint64
 	}
@@ -243,7 +249,7 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node && n.Incarnation == s.Incarnation }) {
 			continue
 		}
-		c := candidate{session: s.ID, rank: 1}
+		c := candidate{session: s.ID, node: s.Node, rank: 1}
 		if s.Node == self {
 			behind, ok := lag(s.ID)
 			c.lag = behind
@@ -259,6 +265,12 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 	slices.SortStableFunc(live, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.lag, b.lag))
 	})
+	turns := make(map[id.Node]int)
+	for i, c := range live {
+		live[i].turn = turns[c.node]
+		turns[c.node]++
+	}
+	slices.SortStableFunc(live, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
 	return live[int(attempt)%len(live)].session, true
 }
 

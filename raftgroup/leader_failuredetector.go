@@ -17,8 +17,8 @@ const (
 	// catchUpTimeout is how long a learner that has not caught up may stay where it
 	// is before a voter is made elsewhere, beside the time for its snapshot.
 	catchUpTimeout = 5 * time.Minute
-	// standTime is how long a voter that is heard of may be behind and come no further before
-	// its node is asked whether its disk hangs, and then asked again.
+	// standTime is how often the node of a voter that is heard of, is behind and comes no further is
+	// asked whether its disk hangs. It is first asked after silenceTime: the lead may not last for longer.
 	standTime = time.Minute
 	// hangTimeout is how long a node's log may answer nothing before its disk is taken to hang.
 	hangTimeout = 10 * time.Minute
@@ -48,6 +48,7 @@ type memberHealth struct {
 	match   uint64
 	since   time.Time
 	timeout time.Duration
+	learner bool // it was one then
 	hangs   bool // its node says that it does nothing more; of one that has not caught up
 }
 
@@ -76,8 +77,8 @@ func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress,
 	switch {
 	case pr.Match >= commit && (follows || !pr.IsLearner):
 		m.forgetProgress()
-	case m.since.IsZero() || m.match != pr.Match:
-		m.match, m.since, m.timeout, m.hangs = pr.Match, g.now, arrivalTimeout, false
+	case m.since.IsZero() || m.match != pr.Match || m.learner != pr.IsLearner:
+		m.match, m.since, m.timeout, m.learner, m.hangs = pr.Match, g.now, arrivalTimeout, pr.IsLearner, false
 		if pr.IsLearner {
 			m.timeout = g.catchUpTime()
 		} else if r == g.self {
@@ -91,7 +92,7 @@ func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress,
 }
 
 func (m *memberHealth) forgetProgress() {
-	m.match, m.since, m.timeout, m.hangs = 0, time.Time{}, 0, false
+	m.match, m.since, m.timeout, m.learner, m.hangs = 0, time.Time{}, 0, false, false
 }
 
 // catchUpTime is how long a learner may come no further.
@@ -117,7 +118,7 @@ func (b *rebalancer) detectLost(g *Group, v *planner.View) {
 		lost := false
 		if v.Active[r] {
 			// A slow link looks the same from here as a disk that hangs, so its node is asked.
-			if !learner && r != g.self && !m.since.IsZero() && g.now.Sub(m.since) >= standTime && g.now.Sub(m.askedAt) >= standTime {
+			if !learner && r != g.self && !m.since.IsZero() && g.now.Sub(m.since) >= silenceTime && g.now.Sub(m.askedAt) >= standTime {
 				m.askedAt = g.now
 				g.host.askHosting(g, r, node)
 			}
@@ -181,7 +182,7 @@ type hostingRequest struct {
 
 // askHosting asks a node whether it has a replica that it should have.
 func (h *Host) askHosting(g *Group, r id.Replica, node id.Node) {
-	h.jobs.calls.addAlone(hostingRequest{g, r}, func() {
+	h.jobs.inquiries.addAlone(hostingRequest{g, r}, func() {
 		var resp grouppb.HostingResponse
 		if err := h.ask(h.ctx, node, methodHosting, g.named(r), &resp); err != nil {
 			g.log.Debug("node does not say whether it has a replica", "node", node.String(), "error", err)
@@ -226,14 +227,28 @@ func (g *Group) hasStopped() bool {
 }
 
 // logHangs reports whether the log has answered nothing for hangTimeout. It finds out from one
-// call to the next: with each, unless it still waits, it asks the log for an answer.
-func (h *Host) logHangs() bool {
-	now := h.cfg.Clock.Now()
-	if h.logAsked.CompareAndSwap(nil, &now) {
-		h.log.Submit(nil, func(error) { h.logAsked.Store(nil) })
+// call to the next.
+func (h *Host) logHangs() bool { return h.cfg.Clock.Now().Sub(h.probeLog().at) >= hangTimeout }
+
+// logProbe is an empty write, which the log answers when all before it is written.
+type logProbe struct {
+	at       time.Time
+	answered chan struct{}
+}
+
+// probeLog returns the probe that the log has not answered yet, or a new one.
+func (h *Host) probeLog() *logProbe {
+	p := &logProbe{at: h.cfg.Clock.Now(), answered: make(chan struct{})}
+	for !h.logProbe.CompareAndSwap(nil, p) {
+		if other := h.logProbe.Load(); other != nil {
+			return other
+		}
 	}
-	asked := h.logAsked.Load()
-	return asked != nil && now.Sub(*asked) >= hangTimeout
+	h.log.Submit(nil, func(error) {
+		h.logProbe.Store(nil)
+		close(p.answered)
+	})
+	return p
 }
 
 // isPrepared reports whether a replica waits here for its birth to be decided,

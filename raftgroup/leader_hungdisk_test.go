@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,9 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -275,4 +279,145 @@ func TestPreparedVoterWhoseDiskIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestLeaveBesideALeaderWhoseDiskHangs: one of three nodes leaves, so that one voter is left. That
+// is not the leader, on whose node no write returns, whether anything has shown that or not.
+func TestLeaveBesideALeaderWhoseDiskHangs(t *testing.T) {
+	t.Parallel()
+	for _, changes := range []int{0, 3} {
+		t.Run(fmt.Sprint(changes, " changes"), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				s := newSpared(t, 0, asItIs)
+				defer s.StopAll()
+				s.Nodes[3].Stop()
+				s.Wait(time.Minute, "the first changes", func() bool { return s.first.count() == 10 })
+				s.log.hold(func(wal.Update) bool { return true })
+				defer s.log.release()
+				s.first.propose("b", changes)
+				if err := vacate(t, s.Nodes[1], 3*time.Minute); err != nil {
+					t.Error(err)
+				}
+				s.first.propose("c", 1)
+				s.Wait(time.Minute, "a change", func() bool { return s.first.count() == 11+changes })
+			})
+		})
+	}
+}
+
+// TestLearnerWhoseDiskHangs: the only voter's node leaves. Its learner writes no more, whether
+// anything has shown that or not, so the vote goes to a node that has nothing yet.
+func TestLearnerWhoseDiskHangs(t *testing.T) {
+	t.Parallel()
+	for _, changes := range []int{0, 3} {
+		t.Run(fmt.Sprint(changes, " changes"), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := rig.New(t, 3, 1)
+				disk := withFaultyLog(c, c.Nodes[1])
+				s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+				defer c.StopAll()
+				j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s, Join: true})
+				j.propose("a", 1)
+				c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
+				disk.hold(func(wal.Update) bool { return true })
+				defer disk.release()
+				j.propose("b", changes)
+				if err := vacate(t, c.Nodes[0], 10*time.Minute); err != nil {
+					t.Fatal(err)
+				}
+				c.Wait(time.Minute, "the third node to lead", func() bool { return leads(c.Nodes[2], s) })
+			})
+		})
+	}
+}
+
+// TestLeadersDiskHangsAmidAJointChange: the others commit the end of the change, which the leader
+// never applies. It hands the lead over all the same.
+func TestLeadersDiskHangsAmidAJointChange(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpared(t, 0, asItIs)
+		defer s.StopAll()
+		s.log.hold(func(u wal.Update) bool {
+			return slices.ContainsFunc(u.Entries, func(e *raftpb.Entry) bool {
+				return e.GetType() == raftpb.EntryConfChangeV2 && len(e.GetData()) == 0
+			})
+		})
+		defer s.log.release()
+		if err := vacate(t, s.Nodes[1], 3*time.Minute); err != nil {
+			t.Error(err)
+		}
+		s.Wait(3*time.Minute, "another leader", func() bool { return leads(s.Nodes[2], s.structure) || leads(s.Nodes[3], s.structure) })
+	})
+}
+
+// TestBarrierBesideALeadersHungDisk: the followers commit, and a learner reads what they have
+// committed, long before the leader hands over.
+func TestBarrierBesideALeadersHungDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpared(t, 0, asItIs)
+		defer s.StopAll()
+		if err := s.Nodes[3].Host.Join(s.structure, s.Nodes[0].ID); err != nil {
+			t.Fatal(err)
+		}
+		l := newLedger(t).subscribe(s.Nodes[3], s.structure)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if _, err := l.sub.ProposeAndWait(ctx, []byte("before")); err != nil {
+			t.Fatal(err)
+		}
+		s.log.hold(func(wal.Update) bool { return true })
+		defer s.log.release()
+		if _, err := l.sub.ProposeAndWait(ctx, []byte("after")); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.sub.ReadBarrier(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestLeaveBesideAHungLeaderOfMany: the groups rest, so that none knows that its leader's disk hangs.
+// They do not find it out eight at a time, in the places that the spare has for new replicas.
+func TestLeaveBesideAHungLeaderOfMany(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 4, 1)
+		disk := withFaultyLog(c, c.Nodes[0])
+		for i := range 80 {
+			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+		}
+		defer c.StopAll()
+		awaitQuiet(c)
+		disk.hold(func(wal.Update) bool { return true })
+		defer disk.release()
+		if err := vacate(t, c.Nodes[2], 3*time.Minute); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestOneRequestBesideALeadersHungDisk: the leader does not see that its request for a snapshot
+// was committed. It does not ask for one after the other.
+func TestOneRequestBesideALeadersHungDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSpared(t, 0, asItIs)
+		defer s.StopAll()
+		s.log.hold(func(u wal.Update) bool {
+			return slices.ContainsFunc(u.Entries, func(e *raftpb.Entry) bool {
+				kind, _, err := grouplog.EntryKind(e.GetData())
+				return err == nil && kind == grouplog.KindSnapshotRequest
+			})
+		})
+		defer s.log.release()
+		s.first.propose("b", 140)
+		time.Sleep(50 * time.Second) // nearly until it hands over
+		if n := s.first.loaded(); n != 1 {
+			t.Errorf("%d snapshots were made", n)
+		}
+	})
 }

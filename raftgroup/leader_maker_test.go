@@ -34,7 +34,7 @@ func TestChooseMaker(t *testing.T) {
 		}
 		order = append(order, maker)
 	}
-	if want := []uint64{5, 4, 2, 7, 1, 5}; !slices.Equal(order, want) {
+	if want := []uint64{5, 2, 4, 7, 1, 5}; !slices.Equal(order, want) {
 		t.Errorf("asked %v, want %v", order, want)
 	}
 	if _, ok := chooseMaker(sessions[2:3], nodes, self, 0, lag); ok {

@@ -115,8 +115,8 @@ func (p *originTracker) tick(g *Group, centers map[id.Node]string) {
 	case !g.leader.rebalancer.betterSince.IsZero():
 		// The voters are to be moved, perhaps the one over there: who leads hands
 		// over before it is, and must not be handed the lead for that again.
-	case g.leader.rebalancer.repairing:
-		// Each leader begins the grace period anew: with a lead that swings none would end.
+	case g.leader.rebalancer.repairing || len(g.leader.missingSessions) > 0:
+		// Each leader begins the grace periods anew: with a lead that swings none would end.
 	case len(g.state.Options.PinnedDataCenters) > 0 && !slices.Contains(g.state.Options.PinnedDataCenters, to):
 		// A voter that nobody can replace would only hand it back (see handOverLead).
 	case g.now.Sub(g.leader.transferredAt) < originRetry:

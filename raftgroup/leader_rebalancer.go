@@ -64,7 +64,7 @@ type rebalancer struct {
 	placements         map[id.Node]*placementRequest
 	betterSince        time.Time // since when a better spread is possible; zero: it is not
 	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
-	noSpareIndex       uint64    // the end of the log then
+	soleVoter          soleVoterProbe
 	repairing          bool      // a voter's grace period runs, or its replacement
 	jointSince         time.Time // since when a joint change is under way; zero: none is
 	leadElsewhereSince time.Time // since when the lead could be where an option wishes for it, and is not; zero: it is not so
@@ -78,6 +78,7 @@ type placementRequest struct {
 	firstAsked time.Time // when it began to be asked, after it was last avoided
 	began      time.Time // the same, or later: what it does counts as progress until then
 	askedAt    time.Time
+	answered   bool // a call to it has ended
 	failures   int
 	avoidUntil time.Time // until then
 	cooldowns  int       // how often it has been avoided, and asked again in between
@@ -126,14 +127,14 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	if d.Settled() && len(v.Active) == len(v.Members) {
 		b.settledAt = g.now
 	}
-	if d.Settled() {
+	if d.Settled() && d.Waits == "" {
 		b.placements = nil // who has refused may take one by the time that one is needed again
 	}
-	b.repairing = slices.ContainsFunc(v.Voters, func(r id.Replica) bool {
-		return v.Lost[r] && !d.Settled() || !v.Lost[r] && !b.members[r].goneSince.IsZero()
-	})
+	inGrace := func(r id.Replica) bool { return !v.Lost[r] && !b.members[r].goneSince.IsZero() }
+	b.repairing = v.Replaces() && !d.Settled() || slices.ContainsFunc(v.Voters, inGrace)
 	trackSince(&b.betterSince, d.Better, g.now)
-	b.trackNoSpare(g, d.NoSpare)
+	trackSince(&b.noSpareSince, d.NoSpare, g.now)
+	b.soleVoter.want(g, d.Sole)
 	trackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.now)
 	trackSince(&b.jointSince, grouplog.IsJoint(g.state.Conf), g.now)
 	b.trackIdle(g, d.Surplus)
@@ -143,9 +144,7 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	if b.waits != d.Waits {
 		b.waits, g.statusDirty = d.Waits, true
 	}
-	for _, node := range d.Place {
-		b.requestReplica(g, node)
-	}
+	b.place(g, d.Place)
 	switch {
 	case g.leader.changePending(g.now):
 		// Raft drops its leave of a joint change while the lead is handed over.
@@ -180,17 +179,30 @@ func trackSince(since *time.Time, so bool, now time.Time) {
 	}
 }
 
-// trackNoSpare counts for how long nobody has been there for a leaving voter's place. The leader is
-// about to be the only voter, so it writes something first: nothing else shows that its disk hangs.
-func (b *rebalancer) trackNoSpare(g *Group, so bool) {
-	if b.noSpareSince.IsZero() {
-		b.noSpareIndex = g.lastIndex
+// soleVoterProbe has a replica write an entry before it becomes the only voter: where nothing is
+// written, nothing else shows that its disk hangs, and the change could be neither ended nor undone.
+type soleVoterProbe struct {
+	replica  id.Replica
+	behind   uint64    // it has to have an entry behind this one
+	wantedAt time.Time // when the change last waited for it, or was due
+}
+
+// isFor reports whether the probe is one of that replica, and for the change that is due now.
+func (p *soleVoterProbe) isFor(g *Group, r id.Replica) bool {
+	return p.replica == r && g.now.Sub(p.wantedAt) < silenceTime
+}
+
+// want begins to probe a replica, or goes on; 0: none.
+func (p *soleVoterProbe) want(g *Group, r id.Replica) {
+	if r == 0 {
+		return
 	}
-	trackSince(&b.noSpareSince, so, g.now)
-	if so && g.lastIndex == b.noSpareIndex {
-		if err := g.rn.Propose(nil); err != nil {
-			g.log.Debug("empty entry not proposed, will try again", "error", err)
-		}
+	if !p.isFor(g, r) {
+		p.replica, p.behind = r, g.lastIndex
+	}
+	p.wantedAt = g.now
+	if g.lastIndex == p.behind {
+		g.proposeEmpty()
 	}
 }
 
@@ -221,8 +233,8 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 			v.CaughtUp[r] = v.CaughtUp[r] || g.leader.hasCaughtUp(g, r, &pr)
 		}
 		b.trackProgress(g, r, &pr, v.Active[r] && hasLog(g, &pr), commit)
-		if r == g.self && pr.Match <= b.noSpareIndex {
-			v.NoSpareLong = false
+		if b.soleVoter.isFor(g, r) && pr.Match > b.soleVoter.behind {
+			put(&v.HasWritten, r, true)
 		}
 	})
 	replaceAfter := g.host.cfg.ReplaceAfter
@@ -247,7 +259,8 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 	for node, p := range b.placements {
 		put(&v.Avoided, node, g.now.Before(p.avoidUntil))
 		put(&v.Refusals, node, p.why)
-		if _, has := st.ReplicaOn(node); !has && p.cooldowns >= maxCooldowns {
+		atIt := p.avoidUntil.IsZero() && p.failures == 0 && g.isGettingReplica(node)
+		if _, has := st.ReplicaOn(node); !has && !atIt && p.cooldowns >= maxCooldowns {
 			put(&v.GivenUp, node, p.cooldowns)
 		}
 	}
@@ -283,6 +296,28 @@ func (g *Group) transferLead(to id.Replica, why string) {
 	g.rn.TransferLeader(uint64(to))
 }
 
+// place asks nodes for replicas, unless the disk here stands still: they would wait in vain for their
+// ReplicaIDs, in places that other leaders need. Then it sees to it that this group has something to
+// write, or nothing would show that it needs another leader.
+func (b *rebalancer) place(g *Group, nodes []id.Node) {
+	switch {
+	case len(nodes) == 0:
+	case g.now.Sub(g.host.probeLog().at) < silenceTime:
+		for _, node := range nodes {
+			b.requestReplica(g, node)
+		}
+	case len(g.appends) == 0:
+		g.proposeEmpty()
+	}
+}
+
+// proposeEmpty proposes an entry for the sake of its being written. Who needs one tries again.
+func (g *Group) proposeEmpty() {
+	if err := g.rn.Propose(nil); err != nil {
+		g.log.Debug("empty entry not proposed, will try again", "error", err)
+	}
+}
+
 // requestReplica asks a node to get a replica of this group, as often as is good.
 func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	p := b.placements[node]
@@ -304,8 +339,8 @@ func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	case !p.askedAt.IsZero() && g.now.Sub(p.askedAt) >= placementTimeout/2: // it was not wanted for a while
 		*p = *newPlacementRequest(g.now)
 	}
-	if n := g.state.RecentIntents(node, g.clock()); n > 0 && n <= maxPlaceFailures {
-		p.began = g.now // it is at it, and a large snapshot may take long; with more it begins again and again
+	if !p.answered || g.isGettingReplica(node) {
+		p.began = g.now // the call waits for its turn here, or a large snapshot takes long
 	}
 	if p.failures >= maxPlaceFailures || g.now.Sub(p.began) >= placementTimeout {
 		g.log.Warn("node does not get a replica, picking another", "node", node.String(), "failures", p.failures, "why", p.why)
@@ -318,12 +353,21 @@ func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	g.host.askToHost(g, node)
 }
 
+// isGettingReplica reports whether a node has lately asked for a ReplicaID, and not for one after the other.
+func (g *Group) isGettingReplica(node id.Node) bool {
+	n := g.state.RecentIntents(node, g.clock())
+	return n > 0 && n <= maxPlaceFailures
+}
+
 // onPlacementAnswer hears what came of asking a node. One that is busy is asked again, for
 // some minutes: what keeps it busy may never end.
 func (b *rebalancer) onPlacementAnswer(g *Group, node id.Node, err error) {
 	p := b.placements[node]
+	if p == nil || !g.isLeader() {
+		return
+	}
+	p.answered = true
 	switch {
-	case p == nil || !g.isLeader():
 	case err == nil:
 		p.failures, p.why = 0, "it has agreed, and has not come to an end"
 	case errors.Is(err, ErrBusy):

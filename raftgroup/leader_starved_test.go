@@ -1,16 +1,21 @@
 package raftgroup_test
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -18,28 +23,60 @@ import (
 
 // Repairs, and what might keep them from ever being made.
 
-// TestRepairWhileProposalsSwing: a voter is dead, and the changes come now from one data center
-// and now from the other, each for half the time that the voter is given.
+// withFaultyLog gives a node, which has not been started, a log that can fail.
+func withFaultyLog(c *rig.Cluster, n *rig.Node) *faultyLog {
+	disk, tune := new(faultyLog), c.Tune
+	c.Tune = func(cfg *raftgroup.Config) {
+		if tune != nil {
+			tune(cfg)
+		}
+		if cfg.Node == n.ID {
+			disk.Log, cfg.Log = n.Log, disk
+		}
+	}
+	return disk
+}
+
+// TestRepairWhileProposalsSwing: a voter has to go, and the changes come now from one data center
+// and now from the other, each for half the time that a dead voter is given.
 func TestRepairWhileProposalsSwing(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 4, 31)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		defer c.StopAll()
-		cfg := raftgroup.SubscriptionConfig{Structure: s}
-		journals := []*journal{subscribe(t, c.Nodes[0], cfg), subscribe(t, c.Nodes[1], cfg)}
-		c.Nodes[2].Stop()
-		for i := range 6 * 60 {
-			journals[(i/60+1)%2].propose(fmt.Sprint(i), 1)
-			time.Sleep(500 * time.Millisecond)
-		}
-		if !onlyOn(c, s, c.Nodes[0], c.Nodes[1], c.Nodes[3]) {
-			t.Error("the voter was not replaced")
-		}
-		if !leads(c.Nodes[0], s) {
-			t.Error("the lead does not follow the proposals again")
-		}
-	})
+	for fault, minutes := range map[string]int{"dies": 3, "hangs": 13, "leaves, and the spare refuses": 4} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := rig.New(t, 4, 31)
+				disk, spare := withFaultyLog(c, c.Nodes[2]), withFaultyLog(c, c.Nodes[3])
+				s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+				defer c.StopAll()
+				cfg := raftgroup.SubscriptionConfig{Structure: s}
+				journals := []*journal{subscribe(t, c.Nodes[0], cfg), subscribe(t, c.Nodes[1], cfg)}
+				awaitLeader(c, s)
+				want := 3
+				switch fault {
+				case "dies":
+					c.Nodes[2].Stop()
+				case "hangs":
+					disk.hold(func(wal.Update) bool { return true })
+					defer disk.release()
+				default:
+					spare.refuse(wal.ErrDiskFull)
+					c.Nodes[2].SetLeaving(true)
+					want = 1
+				}
+				for i := range minutes * 120 {
+					journals[(i/60+1)%2].propose(fmt.Sprint(i), 1)
+					time.Sleep(500 * time.Millisecond)
+				}
+				if nodes, _ := voterNodes(c, s); len(nodes) != want || slices.Contains(nodes, c.Nodes[2]) {
+					t.Error("the voter is still there")
+				}
+				if want == 3 && !leads(c.Nodes[0], s) {
+					t.Error("the lead does not follow the proposals again")
+				}
+			})
+		})
+	}
 }
 
 // TestManySparesRefuse: so many nodes have full disks that the first of them is to be asked again
@@ -57,12 +94,9 @@ func TestManySparesRefuse(t *testing.T) {
 					c.Add("dc3")
 				}
 				refusing, disks := slices.Clone(c.Nodes[3:]), make(map[*rig.Node]*faultyLog)
-				c.Tune = func(cfg *raftgroup.Config) {
-					if i := slices.IndexFunc(refusing, func(n *rig.Node) bool { return n.ID == cfg.Node }); i >= 0 {
-						disk := &faultyLog{Log: refusing[i].Log}
-						disk.refuse(wal.ErrDiskFull)
-						cfg.Log, disks[refusing[i]] = disk, disk
-					}
+				for _, n := range refusing {
+					disks[n] = withFaultyLog(c, n)
+					disks[n].refuse(wal.ErrDiskFull)
 				}
 				var spare *rig.Node
 				if with == "a spare elsewhere" {
@@ -99,76 +133,209 @@ func lastChoice(s id.Structure, nodes []*rig.Node) *rig.Node {
 	return nodes[slices.IndexFunc(nodes, func(n *rig.Node) bool { return n.ID == order[len(order)-1] })]
 }
 
-// TestLeaveBesideALeaderWhoseDiskHangs: one of three nodes leaves, so that one voter is left. That
-// is not the leader, on whose node no write returns, whether anything has shown that or not.
-func TestLeaveBesideALeaderWhoseDiskHangs(t *testing.T) {
+// slowSpare is a group of three with a snapshot, and a fourth node to which snapshots come slowly.
+type slowSpare struct {
+	*rig.Cluster
+	s       id.Structure
+	first   *journal
+	disk    *faultyLog
+	fetches atomic.Int64
+}
+
+// newSlowSpare gives that node each snapshot through slow. Two voters share a data center, and the
+// first choice for another one is that node.
+func newSlowSpare(t *testing.T, size int, slow func(io.Reader) io.Reader, more ...string) *slowSpare {
+	w := &slowSpare{Cluster: rig.New(t, 0, 1), s: rig.Structure(9)}
+	for _, dc := range append([]string{"dc1", "dc1", "dc2", "dc3"}, more...) {
+		w.Add(dc)
+	}
+	w.Tune = func(cfg *raftgroup.Config) {
+		cfg.CompactionTail, cfg.CompactionBytes = 1, 1
+		if cfg.Node != w.Nodes[3].ID {
+			return
+		}
+		net := &faultyNet{Network: cfg.Network}
+		net.onFetch(func(ctx context.Context, to id.Node, req grouppb.FetchRequest) (io.ReadCloser, error) {
+			w.fetches.Add(1)
+			in, err := net.open(ctx, t, to, req)
+			if err != nil {
+				return nil, err
+			}
+			return stream{slow(in), in}, nil
+		})
+		cfg.Network = net
+	}
+	w.disk = withFaultyLog(w.Cluster, w.Nodes[3])
+	w.Born(w.s, 3, raftgroup.Options{SnapshotEntries: 100})
+	t.Cleanup(w.StopAll)
+	state := []byte(strings.Repeat("x", size) + "\n")
+	w.first = subscribe(t, w.Nodes[0], raftgroup.SubscriptionConfig{Structure: w.s, Provider: func() ([]byte, error) { return state, nil }})
+	w.first.propose("a", 150)
+	w.Wait(time.Minute, "a snapshot", func() bool { return w.Nodes[0].Host.Groups()[0].Snapshot.Index > 0 })
+	return w
+}
+
+func tardy(r io.Reader) io.Reader { return tardyReader{r} }
+
+// keepsThree has the second node leave, and wants the fourth to take its place.
+func (w *slowSpare) keepsThree(t *testing.T) {
+	t.Helper()
+	if err := vacate(t, w.Nodes[1], time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	if !onlyOn(w.Cluster, w.s, w.Nodes[0], w.Nodes[2], w.Nodes[3]) {
+		t.Error("the leave has not waited for the spare")
+	}
+}
+
+// TestLeaveWaitsForASpareThatHasRefused: that was before, and now its snapshot is on the way.
+func TestLeaveWaitsForASpareThatHasRefused(t *testing.T) {
 	t.Parallel()
-	for _, changes := range []int{0, 3} {
-		t.Run(fmt.Sprint(changes, " changes"), func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSlowSpare(t, 200<<10, tardy)
+		w.disk.refuse(wal.ErrDiskFull)
+		time.Sleep(5 * time.Minute) // it is asked for a move, again and again
+		w.disk.refuse(nil)
+		w.Wait(2*time.Minute, "a fetch", func() bool { return w.fetches.Load() > 0 })
+		w.keepsThree(t)
+	})
+}
+
+// TestLeaveWaitsForATransferThatIsCutOften: each attempt is shorter than the pause after which the
+// group is told that the snapshot still comes, and all of them are longer than the group waits for that.
+func TestLeaveWaitsForATransferThatIsCutOften(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newSlowSpare(t, 12<<20, func(r io.Reader) io.Reader {
+			time.Sleep(12 * time.Second)
+			var part bytes.Buffer
+			if _, err := io.CopyN(&part, r, 300<<10); err != nil {
+				return &part // the rest
+			}
+			return io.MultiReader(&part, cutReader{})
+		})
+		w.keepsThree(t)
+	})
+}
+
+// TestSpareThatIsAlwaysTooLate: each time that its snapshot has come, the log has moved on. A node
+// in a worse place gets the dead voter's vote.
+func TestSpareThatIsAlwaysTooLate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newSlowSpare(t, 200<<10, tardy, "dc1")
+		w.Nodes[1].Stop()
+		w.Wait(10*time.Minute, "a voter on the other spare", func() bool {
+			w.first.propose(strings.Repeat("b", 1000), 100)
+			time.Sleep(5 * time.Second)
+			nodes, _ := voterNodes(w.Cluster, w.s)
+			return slices.Contains(nodes, w.Nodes[4])
+		})
+	})
+}
+
+// tardyInquiries is a node that takes long to say whether it has a replica.
+type tardyInquiries struct{ rig.Handler }
+
+func (h tardyInquiries) HandleCall(ctx context.Context, from id.Node, method uint16, req []byte) ([]byte, error) {
+	if method == 9 {
+		time.Sleep(4 * time.Second)
+	}
+	return h.Handler.HandleCall(ctx, from, method, req)
+}
+
+// TestPlacementBesideManyInquiries: a leader's node asks another one for a hundred replicas, again and
+// again. A voter of another group is replaced as soon as ever.
+func TestPlacementBesideManyInquiries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 4, 1)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = time.Hour }
+		c.Wrap = func(n *rig.Node) rig.Handler { return tardyInquiries{n.Host} }
+		disk := withFaultyLog(c, c.Nodes[2])
+		for i := range 100 {
+			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+		}
+		other := c.Born(rig.Structure(200), 1, raftgroup.Options{Voters: 1})
+		defer c.StopAll()
+		awaitQuiet(c)
+		disk.refuse(wal.ErrFailed)
+		time.Sleep(20 * time.Second) // until all have missed their replicas there
+		c.Nodes[0].SetLeaving(true)
+		c.Wait(10*time.Second, "another node to lead", func() bool { n, _, ok := leadNode(c, other); return ok && n != c.Nodes[0] })
+	})
+}
+
+// TestSnapshotsAndExpiryWhileProposalsSwing: the first maker of a snapshot fails, or a subscriber's node
+// dies, and no leader lasts for as long as either is given.
+func TestSnapshotsAndExpiryWhileProposalsSwing(t *testing.T) {
+	t.Parallel()
+	for _, dies := range []bool{false, true} {
+		t.Run(fmt.Sprint("dies ", dies), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				s := newSpared(t, 0, asItIs)
-				defer s.StopAll()
-				s.Nodes[3].Stop()
-				s.Wait(time.Minute, "the first changes", func() bool { return s.first.count() == 10 })
-				s.log.hold(func(wal.Update) bool { return true })
-				defer s.log.release()
-				s.first.propose("b", changes)
-				if err := vacate(t, s.Nodes[1], 3*time.Minute); err != nil {
-					t.Error(err)
+				c := rig.New(t, 4, 31)
+				s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 100})
+				defer c.StopAll()
+				var fails atomic.Bool
+				cfg := raftgroup.SubscriptionConfig{Structure: s, Join: true, Provider: func() ([]byte, error) {
+					if fails.Swap(false) {
+						return nil, errors.New("a test says so")
+					}
+					return []byte("state\n"), nil
+				}}
+				var journals []*journal
+				for _, n := range []*rig.Node{c.Nodes[0], c.Nodes[1], c.Nodes[3]} {
+					journals = append(journals, subscribe(t, n, cfg))
 				}
-				s.first.propose("c", 1)
-				s.Wait(time.Minute, "a change", func() bool { return s.first.count() == 11+changes })
+				c.Wait(time.Minute, "all sessions", func() bool { return c.Nodes[0].Host.Groups()[0].Sessions == 3 })
+				if fails.Store(!dies); dies {
+					c.Nodes[3].Crash(1)
+				}
+				for i := range 5 * 120 {
+					journals[(i/40+1)%2].propose(fmt.Sprint(i), 1)
+					time.Sleep(500 * time.Millisecond)
+				}
+				if st := c.Nodes[0].Host.Groups()[0]; st.Snapshot.Commits < 300 || dies && st.Sessions != 2 {
+					t.Errorf("a snapshot of %d commits of %d, and %d sessions", st.Snapshot.Commits, st.Commits, st.Sessions)
+				}
 			})
 		})
 	}
 }
 
-// TestLearnerWhoseDiskHangs: the only voter's node leaves. Its learner lacks a few changes and
-// writes no more, so the vote goes to a node that has nothing yet.
-func TestLearnerWhoseDiskHangs(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 1)
-		var disk *faultyLog
-		c.Tune = func(cfg *raftgroup.Config) {
-			if n := c.Nodes[1]; cfg.Node == n.ID {
-				disk = &faultyLog{Log: n.Log}
-				cfg.Log = disk
-			}
-		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
-		defer c.StopAll()
-		j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s, Join: true})
-		j.propose("a", 1)
-		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
-		disk.hold(func(wal.Update) bool { return true })
-		defer disk.release()
-		j.propose("b", 3)
-		time.Sleep(10 * time.Second) // a disk that is slow for a moment is none that hangs
-		if err := vacate(t, c.Nodes[0], 10*time.Minute); err != nil {
-			t.Fatal(err)
-		}
-		c.Wait(time.Minute, "the third node to lead", func() bool { return leads(c.Nodes[2], s) })
-	})
+// deaf is a node that takes calls, and answers none.
+type deaf struct{ rig.Handler }
+
+func (deaf) HandleCall(ctx context.Context, _ id.Node, _ uint16, _ []byte) ([]byte, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
 }
 
-// TestLeadersDiskHangsAmidAJointChange: the others commit the end of the change, which the leader
-// never applies. It hands the lead over all the same.
-func TestLeadersDiskHangsAmidAJointChange(t *testing.T) {
+// TestLeaderIsAskedPastADeafNode: a caller has less time for each attempt than a call takes to fail.
+func TestLeaderIsAskedPastADeafNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSpared(t, 0, asItIs)
-		defer s.StopAll()
-		s.log.hold(func(u wal.Update) bool {
-			return slices.ContainsFunc(u.Entries, func(e *raftpb.Entry) bool {
-				return e.GetType() == raftpb.EntryConfChangeV2 && len(e.GetData()) == 0
-			})
-		})
-		defer s.log.release()
-		if err := vacate(t, s.Nodes[1], 3*time.Minute); err != nil {
+		c := rig.New(t, 4, 1)
+		first := c.Nodes[1]
+		c.Wrap = func(n *rig.Node) rig.Handler {
+			if n == first {
+				return deaf{n.Host}
+			}
+			return n.Host
+		}
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		defer c.StopAll()
+		awaitLeader(c, s)
+		_, st, _ := leadNode(c, s)
+		var err error
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			err = c.Nodes[3].Host.EndGroup(ctx, s, st.Group.Incarnation.Birth, first.ID)
+			cancel()
+		}
+		if err != nil {
 			t.Error(err)
 		}
-		s.Wait(3*time.Minute, "another leader", func() bool { return leads(s.Nodes[2], s.structure) || leads(s.Nodes[3], s.structure) })
 	})
 }

@@ -70,7 +70,7 @@ func (h *Host) Waiting() []id.Structure {
 		out = append(out, s)
 	}
 	for s := range h.joining {
-		if h.current[s] == nil && !slices.Contains(out, s) {
+		if _, listed := h.waiting[s]; !listed && h.current[s] == nil {
 			out = append(out, s)
 		}
 	}

@@ -45,12 +45,20 @@ type joinState struct {
 	attempt time.Time // when the present attempt began; zero: none is under way
 	fails   error     // why the last ones have not made a replica here
 	since   time.Time // when the first of these ended; none of them got any of the snapshot
+	tooLate int       // how many replicas were made here, and refused by their group
 }
+
+// maxTooLate is how often a replica may be refused, since the log has moved on while its snapshot
+// came, before the leader is told to look for a node that is faster.
+const maxTooLate = 2
 
 // stuck says why no replica comes of a join, if it has been so for as long as a
 // leader waits for one, and the present attempt has not lasted: one that has may
 // get what the others did not.
 func (w *joinState) stuck(now time.Time) error {
+	if w.tooLate >= maxTooLate {
+		return w.fails
+	}
 	if w.fails == nil || now.Sub(w.since) < placementTimeout || !w.attempt.IsZero() && now.Sub(w.attempt) >= placementTimeout {
 		return nil
 	}
@@ -66,6 +74,10 @@ func (h *Host) noteAttempt(w *joinState, n *joiner, began bool) {
 	case began:
 		w.attempt = now
 		return
+	case w.tooLate >= maxTooLate: // however much of the next snapshot comes
+	case n.refused != nil:
+		w.tooLate++
+		w.fails, w.since = n.refused, now
 	case n.fails == nil || n.received:
 		w.fails, w.since = nil, time.Time{}
 	case w.fails == nil:
@@ -74,7 +86,7 @@ func (h *Host) noteAttempt(w *joinState, n *joiner, began bool) {
 	default:
 		w.fails = n.fails
 	}
-	w.attempt, n.received, n.fails = time.Time{}, false, nil
+	w.attempt, n.received, n.fails, n.refused = time.Time{}, false, nil, nil
 }
 
 // beginJoin begins to get a replica, unless there is a member here.
@@ -147,6 +159,8 @@ type joiner struct {
 	progressed bool       // by the last attempt: a leader answered, or some of the snapshot came
 	received   bool       // by the last attempt: some of the snapshot
 	fails      error      // of the last attempt: the group has given a place, and no replica could be made here
+	refused    error      // of the last attempt: the replica was made, and the group does not take it
+	askedAt    time.Time  // when the group last heard of it, or earlier
 }
 
 // joinGrant is the ReplicaID that a group grants a joiner, and what the replica starts from.
@@ -288,6 +302,7 @@ func (h *Host) joinOnce(n *joiner) error {
 			// which waits for as long as this goes on.
 			return nil
 		}
+		n.refused = err
 		err = errors.Join(fmt.Errorf("%w: %w", errUnwanted, err), rerr)
 	}
 	return err
@@ -356,7 +371,7 @@ func (h *Host) requestGrant(n *joiner) error {
 	}
 	resp, err := h.askToJoin(n.structure, n.nonce, &n.hint)
 	if err == nil {
-		n.progressed = true
+		n.progressed, n.askedAt = true, h.cfg.Clock.Now()
 		n.grant, err = decodeGrant(n.structure, resp)
 	}
 	return err
@@ -369,12 +384,17 @@ func (h *Host) askToJoin(s id.Structure, nonce [16]byte, hint *id.Node) (*groupp
 }
 
 // renewGrant asks the group again and again until stop is called, so that it keeps the log
-// behind the snapshot that is being fetched, however long that takes.
+// behind the snapshot that is being fetched, however long that takes, and in how many attempts.
 func (h *Host) renewGrant(n *joiner) (stop func()) {
 	ctx, stop := context.WithCancel(h.ctx)
 	structure, nonce, hint := n.structure, n.nonce, n.hint
+	now := h.cfg.Clock.Now()
+	due := now.Sub(n.askedAt) >= grantRenewal
+	if due {
+		n.askedAt = now
+	}
 	h.spawn(func() {
-		for h.sleep(ctx, grantRenewal) == nil {
+		for ; due || h.sleep(ctx, grantRenewal) == nil; due = false {
 			if _, err := h.askToJoin(structure, nonce, &hint); err != nil {
 				h.cfg.Logger.Debug("the group has not heard that a snapshot is still on its way", "structure", structure.String(), "error", err)
 			}

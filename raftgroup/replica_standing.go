@@ -105,7 +105,7 @@ func (h *Host) askStanding(g *Group, members []id.Node) {
 	h.jobs.questions.addAlone(askedStanding{g}, func() {
 		req := g.named(g.self)
 		req.Release = h.leaving.Load()
-		var hint id.Node
+		hint := g.Status().LeaderNode
 		var resp grouppb.StandingResponse
 		if err := h.askLeader(g.key.Structure, &hint, methodStanding, req, &resp, members...); err != nil {
 			g.log.Debug("nobody can say whether this replica is still wanted", "error", err)

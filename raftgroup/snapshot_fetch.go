@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -138,9 +139,14 @@ func (h *Host) sources(s id.Structure, holder id.Node, members []id.Node) []id.N
 		}
 	}
 	all = append(near, h.nearestFirst(far)...)
+	return h.stalledLast(all, &h.stalled)
+}
+
+// stalledLast puts those nodes behind the others, in place, for which stalled has a recent time.
+func (h *Host) stalledLast(all []id.Node, stalled *sync.Map) []id.Node {
 	now, last := h.cfg.Clock.Now(), []id.Node(nil)
 	all = slices.DeleteFunc(all, func(n id.Node) bool {
-		at, ok := h.stalled.Load(n)
+		at, ok := stalled.Load(n)
 		if ok = ok && now.Sub(at.(time.Time)) < avoidStalled; ok {
 			last = append(last, n)
 		}

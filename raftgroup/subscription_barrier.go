@@ -186,13 +186,15 @@ func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
 // readStep replies with an index that covers all that was committed before, once a
 // majority has confirmed that this replica leads.
 func (g *Group) readStep(reply func(uint64, error)) {
-	g.confirm(func(err error) {
+	q := &leadConfirmation{read: true}
+	q.done = func(err error) {
 		if err != nil { // there may be no state: a replica may wait for its snapshot
 			reply(0, err)
 			return
 		}
-		reply(g.state.Index, nil)
-	})
+		reply(max(q.index, g.state.Index), nil) // a lone voter's index may be too old: see answerConfirmations
+	}
+	g.confirmWith(q)
 }
 
 // serveRead answers a read barrier on another node: at once if the question itself confirms that
@@ -225,7 +227,7 @@ func (g *Group) awaitReach(reply func(uint64, error)) {
 	case len(g.confirmations) >= maxConfirmations:
 		reply(0, fmt.Errorf("group %s: %w: too many questions", g.key, ErrBusy))
 	default:
-		g.confirmations = append(g.confirmations, &leadConfirmation{index: index, until: g.now.Add(g.host.cfg.CallTimeout), done: func(err error) { reply(index, err) }})
+		g.confirmations = append(g.confirmations, &leadConfirmation{index: index, read: true, until: g.now.Add(g.host.cfg.CallTimeout), done: func(err error) { reply(index, err) }})
 	}
 }
 

@@ -130,6 +130,9 @@ func (v *View) lower(d *Decision, want int, why string) bool {
 		d.Pending = true
 		return v.waitsFor(d, why, keep)
 	}
+	if v.waitsForWrite(d, why, keep) {
+		return true
+	}
 	for _, r := range v.Voters {
 		switch {
 		case slices.Contains(keep, r):

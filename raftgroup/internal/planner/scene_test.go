@@ -68,6 +68,7 @@ func (s *scene) survey() *View {
 		Structure: id.Structure{1, byte(s.seed)}, Self: s.lead, Conf: s.conf, Members: s.on, Options: s.opt, Lost: s.lost, InUse: s.busy,
 		Active: map[id.Replica]bool{}, CaughtUp: map[id.Replica]bool{}, MayMove: true, NoSpareLong: true, Unneeded: map[id.Replica]bool{}, Misplaced: map[id.Replica]bool{},
 		Silent: map[id.Replica]bool{}, Avoided: s.rests, GivenUp: map[id.Node]int{}, Refusals: map[id.Node]string{}, Unreachable: map[id.Replica]bool{},
+		HasWritten: map[id.Replica]bool{},
 	}
 	for n, times := range s.asked {
 		if v.Refusals[n] = "no"; times >= oftenAsked {
@@ -83,6 +84,7 @@ func (s *scene) survey() *View {
 		v.Active[r] = !s.dead[n] && !s.away[r] && !s.lost[r]
 		v.CaughtUp[r] = v.Active[r] && !s.slow[r]
 		v.Silent[r], v.Unneeded[r], v.Misplaced[r] = !v.Active[r], true, true
+		v.HasWritten[r] = true
 		v.Unreachable[r] = s.away[r] && s.seed%2 == 0 // or for a moment
 	}
 	return v

@@ -134,7 +134,7 @@ func (v *View) improveSpread(d *Decision) bool {
 	case !v.CaughtUp[l] || !v.isSafe(next, false):
 	case old == v.Self && len(v.Voters) > 1:
 		d.Transfer, d.Why = v.successor(v.good), what
-	default:
+	case !v.waitsForWrite(d, what, next):
 		d.replaceVoter(old, l, what)
 	}
 	return true

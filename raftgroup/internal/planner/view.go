@@ -48,7 +48,8 @@ type View struct {
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
-	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough, and the leader has written meanwhile
+	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough
+	HasWritten        map[id.Replica]bool // since a Decision named it as Sole
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay
@@ -74,6 +75,7 @@ type Decision struct {
 	LeadElsewhere bool                      // the lead could be where the options wish for it, and is not
 	Surplus       []id.Replica              // learners that nobody needs
 	NoSpare       bool                      // nobody can take a leaving voter's place, and few would be left
+	Sole          id.Replica                // it is to be the only voter, when it has shown that it writes
 }
 
 // Settled reports whether nothing is to be done, neither now nor when time has passed.
@@ -96,7 +98,7 @@ func wishedVoters(o grouplog.Options) int { return max(int(o.Voters)-1+int(o.Vot
 //     wished for fewer; below three voters only when it has been clear for a
 //     while that nobody can take the leaving one's place;
 //   - the number of voters never falls because nodes died, and is odd if it was;
-//   - who becomes a voter is a learner that has caught up.
+//   - who becomes a voter is a learner that has caught up, and who becomes the only one has just written.
 func (v *View) Decide() Decision {
 	var d Decision
 	if grouplog.IsJoint(v.Conf) {
@@ -243,6 +245,18 @@ func (v *View) isSafe(next []id.Replica, fewer bool) bool {
 	return margin >= 0 && (fewer || margin >= slack(v.Voters))
 }
 
+// waitsForWrite has a change to a single voter wait until that has written something.
+func (v *View) waitsForWrite(d *Decision, why string, next []id.Replica) bool {
+	if len(next) != 1 {
+		return false
+	}
+	if d.Sole = next[0]; v.HasWritten[d.Sole] {
+		return false
+	}
+	d.Waits, d.Pending = fmt.Sprintf("%s; waiting for replica %d to write", why, d.Sole), true
+	return true
+}
+
 // successor picks who should lead instead of this replica: one of those voters,
 // which has what has been committed.
 func (v *View) successor(of []id.Replica) id.Replica {
@@ -334,9 +348,14 @@ func (v *View) replace(d *Decision) bool {
 		d.Waits, d.Pending = what+": it leads, and nobody else can at present", true
 		return true
 	}
-	d.replaceVoter(old, l, what)
+	if !v.waitsForWrite(d, what, next) {
+		d.replaceVoter(old, l, what)
+	}
 	return true
 }
+
+// Replaces reports, after Decide, whether a voter is gone or has to go.
+func (v *View) Replaces() bool { return len(v.bad) > 0 }
 
 // pinnedNote says, for people, which nodes the options leave.
 func (v *View) pinnedNote() string {
