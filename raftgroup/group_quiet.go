@@ -34,7 +34,7 @@ type quietness struct {
 	quiet     bool
 	idleSince time.Time // since when nothing is under way here; zero: something is
 	offer     *quietOffer
-	calledAt  time.Time // when a learner without a leader last called the others
+	calledAt  time.Time // when a learner last called the others
 }
 
 // quietOffer is the leader's, until all members have agreed.
@@ -144,12 +144,8 @@ func (d *leaderDuties) canRest(g *Group, nodes []Node) bool {
 func (g *Group) tickQuiet() {
 	q := &g.quietness
 	after := g.host.cfg.QuietAfter
-	// A learner asks for no votes, which would wake the others: so it calls them, also if a late
-	// message has woken it alone.
-	alone := g.lead == raft.None || g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime()+g.election()
-	if alone && g.roleName() == RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
-		q.calledAt = g.now
-		g.tellMembers(&grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+	if g.roleName() == RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
+		g.callOthers()
 	}
 	if after < 0 || !g.isIdle() {
 		q.idleSince, q.offer = time.Time{}, nil
@@ -176,6 +172,22 @@ func (g *Group) tickQuiet() {
 	q.offer = &quietOffer{term: g.term(), index: g.lastIndex, nodes: change, made: g.now, agreed: make(map[id.Replica]bool)}
 	g.tellMembers(&grouppb.Quiet{Kind: grouppb.Quiet_OFFER, Term: q.offer.term, Index: q.offer.index})
 	g.fallQuiet(false)
+}
+
+// callOthers has a learner wake those who may rest while it does not: it asks for no votes, which
+// would. Without a leader that is all of them; its leader, if a late message has woken it alone.
+func (g *Group) callOthers() {
+	switch lead := id.Replica(g.lead); {
+	case g.lead == raft.None:
+		g.tellMembers(&grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+	case g.diskFull || g.now.Sub(g.leaderContact.heardAt) < g.pauseTime()+g.election(): // with a full disk it does not listen
+		return
+	default:
+		if node, ok := g.nodeOf(lead); ok {
+			g.tellQuiet(lead, node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+		}
+	}
+	g.quietness.calledAt = g.now
 }
 
 func (g *Group) term() uint64 { return g.rn.BasicStatus().GetTerm() }

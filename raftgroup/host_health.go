@@ -137,14 +137,39 @@ func (h *Host) awaits(s id.Structure) bool {
 // checkHealth has leaders asked about those groups that lack something, or of which their word is
 // old, or about every one. When ctx ends it leaves what is known.
 func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool) {
+	now := h.cfg.Clock.Now()
+	due := slices.DeleteFunc(slices.Clone(all), func(t *healthTarget) bool {
+		return t.lacks == "" && now.Sub(t.checkedAt) < healthFresh && !every
+	})
+	h.askLeaders(ctx, due, nil)
+	// What a leader misses is said first: a node that is silent takes long to ask.
+	well := slices.DeleteFunc(due, func(t *healthTarget) bool { return t.lacks != "" })
+	unwritable := h.askWritable(ctx, well)
+	var doubted []*healthTarget
+	for _, t := range well {
+		if i := slices.IndexFunc(unwritable, t.hasVoterOn); i >= 0 {
+			t.lacks = fmt.Sprintf("node %s cannot write, or has not said that it can", unwritable[i])
+			doubted = append(doubted, t)
+		}
+	}
+	h.askLeaders(ctx, doubted, unwritable) // whether the other voters are enough
+}
+
+func (t *healthTarget) hasVoterOn(node id.Node) bool {
+	for _, n := range t.status.Voters {
+		if n == node {
+			return true
+		}
+	}
+	return false
+}
+
+// askLeaders asks about some groups, whose voters on the unwritable nodes do not count.
+func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable []id.Node) {
 	var nodes []id.Node // a replay must not depend on map order
 	at := make(map[id.Node][]*healthTarget)
-	e, now := h.explainer(), h.cfg.Clock.Now()
-	aside, voters := h.SetAside(), make(map[id.Node]bool)
-	for _, p := range all {
-		if p.lacks == "" && now.Sub(p.checkedAt) < healthFresh && !every {
-			continue
-		}
+	e, now, aside := h.explainer(), h.cfg.Clock.Now(), h.SetAside()
+	for _, p := range some {
 		node, lacks := p.askWhom(h, &e, aside)
 		if node.IsZero() {
 			p.lacks, p.checkedAt = lacks, now
@@ -157,11 +182,7 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 			nodes = append(nodes, node)
 		}
 		at[node] = append(at[node], p)
-		for _, n := range p.status.Voters {
-			voters[n] = true
-		}
 	}
-	unwritable := h.askWritable(ctx, voters)
 	h.forEach(ctx, len(nodes), func(i int) {
 		for some := range slices.Chunk(at[nodes[i]], maxHealthAsked) {
 			h.askHealth(ctx, nodes[i], some, unwritable)
@@ -169,21 +190,26 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	})
 }
 
-// askWritable lists those of some nodes that say that their logs take no entries. Of one that does not
-// answer, or is too old to know the question, the leaders have to tell.
-func (h *Host) askWritable(ctx context.Context, some map[id.Node]bool) (unwritable [][]byte) {
-	nodes := slices.DeleteFunc(slices.Clone(h.liveNodes()), func(n Node) bool { return !some[n.ID] })
+// askWritable lists the nodes of some groups' voters that say that their logs take no entries, or say nothing
+// in time: to look at a disk that hangs may hang, too. One that is too old to know the question is not listed.
+func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node) {
+	var nodes []id.Node
+	for _, n := range h.liveNodes() {
+		if slices.ContainsFunc(some, func(t *healthTarget) bool { return t.hasVoterOn(n.ID) }) {
+			nodes = append(nodes, n.ID)
+		}
+	}
 	errs := make([]error, len(nodes))
 	h.forEach(ctx, len(nodes), func(i int) {
-		if nodes[i].ID == h.cfg.Node {
+		if nodes[i] == h.cfg.Node {
 			errs[i] = h.writable(ctx)
 		} else {
-			errs[i] = h.ask(ctx, nodes[i].ID, methodWritable, &grouppb.WritableRequest{}, &grouppb.WritableResponse{})
+			errs[i] = h.ask(ctx, nodes[i], methodWritable, &grouppb.WritableRequest{}, &grouppb.WritableResponse{})
 		}
 	})
 	for i, err := range errs {
-		if errors.Is(err, errRefused) {
-			unwritable = append(unwritable, nodes[i].ID[:])
+		if errors.Is(err, errRefused) || errors.Is(err, context.DeadlineExceeded) || err != nil && ctx.Err() != nil {
+			unwritable = append(unwritable, nodes[i])
 		}
 	}
 	return unwritable
@@ -306,8 +332,11 @@ func (t *healthTarget) askHolder(h *Host, why string) (node id.Node, lacks strin
 }
 
 // askHealth asks a node about groups that it should lead.
-func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget, unwritable [][]byte) {
-	req := grouppb.HealthRequest{Unwritable: unwritable}
+func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget, unwritable []id.Node) {
+	var req grouppb.HealthRequest
+	for _, n := range unwritable {
+		req.Unwritable = append(req.Unwritable, n[:])
+	}
 	for _, p := range some {
 		req.Groups = append(req.Groups, &grouppb.HealthRequest_Group{
 			Structure: p.key.Structure[:], Birth: p.key.Incarnation.Birth, Recovery: p.key.Incarnation.Recovery, Goal: p.goal,

@@ -187,6 +187,23 @@ func TestHealthIsNotSecondsOld(t *testing.T) {
 	})
 }
 
+// TestUnhealthyBesideANodeThatSaysNothingOfItsDisk: its replica answers the leader, and the node no call.
+func TestUnhealthyBesideANodeThatSaysNothingOfItsDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 94)
+		withDeaf(c, c.Nodes[2])
+		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		defer c.StopAll()
+		awaitQuiet(c)
+		for _, patience := range []time.Duration{2 * time.Second, 20 * time.Second} {
+			if why := lacks(t, c.Nodes[1], patience); !strings.Contains(why, c.Nodes[2].ID.String()+" cannot write") {
+				t.Errorf("after %s it lacks %q", patience, why)
+			}
+		}
+	})
+}
+
 // TestUnhealthyBesideADiskThatTakesNothing: nothing is written, so that its voter answers and has all
 // of the log. A group of three could not do without another one; a group of five could.
 func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {

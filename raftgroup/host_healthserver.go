@@ -209,7 +209,7 @@ func lacksWriters(voters map[id.Replica]id.Node, unwritable map[id.Node]bool) (w
 }
 
 func cannotWrite(r id.Replica, node id.Node) string {
-	return fmt.Sprintf("replica %d on node %s cannot write: the disk there is full, has failed or hangs", r, node)
+	return fmt.Sprintf("replica %d on node %s cannot write: the disk there is full, has failed or hangs, or the node does not answer", r, node)
 }
 
 // diagnosis is what a group's step has said, or why it has said nothing.

@@ -421,3 +421,27 @@ func TestOneRequestBesideALeadersHungDisk(t *testing.T) {
 		}
 	})
 }
+
+// TestOnlyVoterOnASlowDisk: who is to be the only voter takes so long for each write that it seems
+// to stand still in between. The leave ends all the same.
+func TestOnlyVoterOnASlowDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		disk := &pacedLog{rate: 1 << 30}
+		c.Tune = func(cfg *raftgroup.Config) {
+			if cfg.Node == c.Nodes[0].ID {
+				disk.LogStore, cfg.Log = cfg.Log, disk
+			}
+		}
+		c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		defer c.StopAll()
+		awaitQuiet(c)
+		disk.mu.Lock()
+		disk.sync = 12 * time.Second
+		disk.mu.Unlock()
+		if err := vacate(t, c.Nodes[1], 10*time.Minute); err != nil {
+			t.Error(err)
+		}
+	})
+}

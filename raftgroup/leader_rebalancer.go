@@ -127,8 +127,8 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	if d.Settled() && len(v.Active) == len(v.Members) {
 		b.settledAt = g.now
 	}
-	if d.Settled() && d.Waits == "" {
-		b.placements = nil // who has refused may take one by the time that one is needed again
+	if !v.Replaces() && len(d.Place) == 0 && !grouplog.IsJoint(g.state.Conf) {
+		b.forgive(g)
 	}
 	inGrace := func(r id.Replica) bool { return !v.Lost[r] && !b.members[r].goneSince.IsZero() }
 	b.repairing = v.Replaces() && !d.Settled() || slices.ContainsFunc(v.Voters, inGrace)
@@ -192,6 +192,15 @@ func (p *soleVoterProbe) isFor(g *Group, r id.Replica) bool {
 	return p.replica == r && g.now.Sub(p.wantedAt) < silenceTime
 }
 
+// isAnswered reports whether a replica, which has the log up to match, has written the probe. Until
+// it has, the probe does not get old: on a slow disk each new one would.
+func (p *soleVoterProbe) isAnswered(g *Group, r id.Replica, match uint64) bool {
+	if p.replica == r && match <= p.behind {
+		p.wantedAt = g.now
+	}
+	return p.isFor(g, r) && match > p.behind
+}
+
 // want begins to probe a replica, or goes on; 0: none.
 func (p *soleVoterProbe) want(g *Group, r id.Replica) {
 	if r == 0 {
@@ -233,7 +242,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 			v.CaughtUp[r] = v.CaughtUp[r] || g.leader.hasCaughtUp(g, r, &pr)
 		}
 		b.trackProgress(g, r, &pr, v.Active[r] && hasLog(g, &pr), commit)
-		if b.soleVoter.isFor(g, r) && pr.Match > b.soleVoter.behind {
+		if b.soleVoter.isAnswered(g, r, pr.Match) {
 			put(&v.HasWritten, r, true)
 		}
 	})
@@ -260,7 +269,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 		put(&v.Avoided, node, g.now.Before(p.avoidUntil))
 		put(&v.Refusals, node, p.why)
 		atIt := p.avoidUntil.IsZero() && p.failures == 0 && g.isGettingReplica(node)
-		if _, has := st.ReplicaOn(node); !has && !atIt && p.cooldowns >= maxCooldowns {
+		if r, has := st.ReplicaOn(node); (!has || b.members[r].absent) && !atIt && p.cooldowns >= maxCooldowns {
 			put(&v.GivenUp, node, p.cooldowns)
 		}
 	}
@@ -351,6 +360,16 @@ func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	p.askedAt = g.now
 	g.log.Info("asking a node to host a replica", "node", node.String())
 	g.host.askToHost(g, node)
+}
+
+// forgive gives another chance to the nodes that were given up and could be asked again, but are not
+// for now: what they said will be old when a leave depends on it.
+func (b *rebalancer) forgive(g *Group) {
+	for _, p := range b.placements {
+		if !g.now.Before(p.avoidUntil) {
+			p.cooldowns = min(p.cooldowns, maxCooldowns-1)
+		}
+	}
 }
 
 // isGettingReplica reports whether a node has lately asked for a ReplicaID, and not for one after the other.

@@ -188,17 +188,23 @@ func (w *slowSpare) keepsThree(t *testing.T) {
 	}
 }
 
-// TestLeaveWaitsForASpareThatHasRefused: that was before, and now its snapshot is on the way.
+// TestLeaveWaitsForASpareThatHasRefused: that was before. Now it has room, whether it has been asked
+// since or not.
 func TestLeaveWaitsForASpareThatHasRefused(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newSlowSpare(t, 200<<10, tardy)
-		w.disk.refuse(wal.ErrDiskFull)
-		time.Sleep(5 * time.Minute) // it is asked for a move, again and again
-		w.disk.refuse(nil)
-		w.Wait(2*time.Minute, "a fetch", func() bool { return w.fetches.Load() > 0 })
-		w.keepsThree(t)
-	})
+	for _, asked := range []bool{false, true} {
+		t.Run(fmt.Sprint("asked ", asked), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				w := newSlowSpare(t, 200<<10, tardy)
+				w.disk.refuse(wal.ErrDiskFull)
+				time.Sleep(5 * time.Minute) // it is asked for a move, again and again
+				w.disk.refuse(nil)
+				w.Wait(2*time.Minute, "a fetch", func() bool { return !asked || w.fetches.Load() > 0 })
+				w.keepsThree(t)
+			})
+		})
+	}
 }
 
 // TestLeaveWaitsForATransferThatIsCutOften: each attempt is shorter than the pause after which the
@@ -312,18 +318,23 @@ func (deaf) HandleCall(ctx context.Context, _ id.Node, _ uint16, _ []byte) ([]by
 	return nil, ctx.Err()
 }
 
+// withDeaf makes one node deaf, before it is started.
+func withDeaf(c *rig.Cluster, which *rig.Node) {
+	c.Wrap = func(n *rig.Node) rig.Handler {
+		if n == which {
+			return deaf{n.Host}
+		}
+		return n.Host
+	}
+}
+
 // TestLeaderIsAskedPastADeafNode: a caller has less time for each attempt than a call takes to fail.
 func TestLeaderIsAskedPastADeafNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)
 		first := c.Nodes[1]
-		c.Wrap = func(n *rig.Node) rig.Handler {
-			if n == first {
-				return deaf{n.Host}
-			}
-			return n.Host
-		}
+		withDeaf(c, first)
 		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
 		defer c.StopAll()
 		awaitLeader(c, s)

@@ -144,3 +144,14 @@ func TestFewerVotersBesideThoseThatDoNotWrite(t *testing.T) {
 		}
 	}
 }
+
+// TestGivenUpSpareIsAskedWhileALeaveWaits: it waits for a voter that is not heard, so nothing is lowered
+// for now. The spare may have room by now.
+func TestGivenUpSpareIsAskedWhileALeaveWaits(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 3, 4, 3, grouplog.Options{})
+	s.nodes[2].Leaving, s.asked[sceneNode(4)] = true, oftenAsked
+	if d := unheard(s, 2, true).Decide(); !slices.Equal(d.Place, []id.Node{sceneNode(4)}) {
+		t.Errorf("place %v, waits %q", d.Place, d.Waits)
+	}
+}

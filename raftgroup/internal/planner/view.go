@@ -331,8 +331,11 @@ func (v *View) replace(d *Decision) bool {
 		return true
 	}
 	l := v.learnerOn(node)
-	if l == 0 && !v.replaceable() && v.lowerForLeaving(d) {
-		return true // with many that refuse, one of them is always due to be asked again
+	// With many that refuse, one of them is always due to be asked again. It is, as long as a
+	// leave waits for something else anyway.
+	if fewer := *d; l == 0 && !v.replaceable() && v.lowerForLeaving(&fewer) && (fewer.NoSpare || len(fewer.Change) > 0) {
+		*d = fewer
+		return true
 	}
 	if l == 0 {
 		d.Place = append(d.Place, node)
