@@ -73,8 +73,8 @@
 //   - Snapshots: snapshot.go, snapshot_fetch.go, snapshot_files.go, snapshot_transfers.go.
 //   - What a leader looks after: leader.go, leader_origins.go, group_readindex.go. Where
 //     replicas should be: package planner (internal/planner), a pure function. How they
-//     get there: leader_rebalancer.go, leader_failuredetector.go, leader_addreplica.go,
-//     group_confchange.go, group_toldmembership.go.
+//     get there: leader_rebalancer.go, leader_failuredetector.go, leader_placement.go,
+//     leader_addreplica.go, group_confchange.go, group_toldmembership.go.
 //   - Clocks and elections: group_raftclock.go, group_slowclock.go, group_coalesce.go,
 //     group_earlycampaign.go. Groups with nothing to do: group_quiet.go, host_watch.go,
 //     host_pings.go.
