@@ -144,15 +144,17 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	h.askLeaders(ctx, due, nil)
 	// What a leader misses is said first: a node that is silent takes long to ask.
 	well := slices.DeleteFunc(due, func(t *healthTarget) bool { return t.lacks != "" })
+	answeredAt := h.cfg.Clock.Now()
 	unwritable := h.askWritable(ctx, well)
-	var doubted []*healthTarget
 	for _, t := range well {
 		if i := slices.IndexFunc(unwritable, t.hasVoterOn); i >= 0 {
 			t.lacks = fmt.Sprintf("node %s cannot write, or has not said that it can", unwritable[i])
-			doubted = append(doubted, t)
 		}
 	}
-	h.askLeaders(ctx, doubted, unwritable) // whether the other voters are enough
+	// Leaders say whether the other voters are enough; and all of them again, if their word has got old.
+	if ctx.Err() == nil && (len(unwritable) > 0 || h.cfg.Clock.Now().Sub(answeredAt) >= lastHealthPause) {
+		h.askLeaders(ctx, well, unwritable)
+	}
 }
 
 func (t *healthTarget) hasVoterOn(node id.Node) bool {
@@ -190,8 +192,8 @@ func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable 
 	})
 }
 
-// askWritable lists the nodes of some groups' voters that say that their logs take no entries, or say nothing
-// in time: to look at a disk that hangs may hang, too. One that is too old to know the question is not listed.
+// askWritable lists the nodes of some groups' voters that say that their logs take no entries, or say
+// nothing: to look at a disk that hangs may hang, too. One that is too old to know the question is not listed.
 func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node) {
 	var nodes []id.Node
 	for _, n := range h.liveNodes() {
@@ -208,7 +210,7 @@ func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritabl
 		}
 	})
 	for i, err := range errs {
-		if errors.Is(err, errRefused) || errors.Is(err, context.DeadlineExceeded) || err != nil && ctx.Err() != nil {
+		if errors.Is(err, errRefused) || errors.As(err, new(unanswered)) {
 			unwritable = append(unwritable, nodes[i])
 		}
 	}

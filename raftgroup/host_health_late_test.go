@@ -204,6 +204,21 @@ func TestUnhealthyBesideANodeThatSaysNothingOfItsDisk(t *testing.T) {
 	})
 }
 
+// TestUnhealthyBesideAVoterOutOfReach: its leader hears it, and the node that asks cannot find out how its disk does.
+func TestUnhealthyBesideAVoterOutOfReach(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 95)
+		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		defer c.StopAll()
+		awaitQuiet(c)
+		c.Net.Cut(c.Nodes[1].ID, c.Nodes[2].ID)
+		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) {
+			t.Errorf("it lacks %q", why)
+		}
+	})
+}
+
 // TestUnhealthyBesideADiskThatTakesNothing: nothing is written, so that its voter answers and has all
 // of the log. A group of three could not do without another one; a group of five could.
 func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {

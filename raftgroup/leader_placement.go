@@ -70,13 +70,12 @@ func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	if g.now.Before(p.avoidUntil) || (!p.askedAt.IsZero() && g.now.Sub(p.askedAt) < placeRetry) {
 		return
 	}
-	switch {
-	case !p.avoidUntil.IsZero(): // it has been avoided for long enough
+	// It begins anew if it has been avoided for long enough, or was not wanted for a while. That may be
+	// because others that refuse have had their turns, so what counts against it stays.
+	if !p.avoidUntil.IsZero() || !p.askedAt.IsZero() && g.now.Sub(p.askedAt) >= placementTimeout/2 {
 		rests, why := p.cooldowns, p.why
 		*p = *newPlacementRequest(g.now)
 		p.cooldowns, p.why = rests, why
-	case !p.askedAt.IsZero() && g.now.Sub(p.askedAt) >= placementTimeout/2: // it was not wanted for a while
-		*p = *newPlacementRequest(g.now)
 	}
 	if !p.answered || g.isGettingReplica(node) {
 		p.began = g.now // the call waits for its turn here, or a large snapshot takes long

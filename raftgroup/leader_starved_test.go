@@ -133,6 +133,31 @@ func lastChoice(s id.Structure, nodes []*rig.Node) *rig.Node {
 	return nodes[slices.IndexFunc(nodes, func(n *rig.Node) bool { return n.ID == order[len(order)-1] })]
 }
 
+// TestLeaveBesideAGhostWhoseNodeRefuses: of five voters one has lost its log, and its node has no room
+// for another one. Another node leaves, and three voters go on.
+func TestLeaveBesideAGhostWhoseNodeRefuses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 5, 1)
+		s := c.Born(rig.Structure(9), 5, raftgroup.Options{Voters: 5})
+		defer c.StopAll()
+		awaitQuiet(c)
+		ghost := c.Nodes[4]
+		ghost.Stop()
+		disk := withFaultyLog(c, ghost)
+		disk.groups = func([]wal.GroupState) []wal.GroupState { return nil }
+		disk.refuse(wal.ErrDiskFull)
+		ghost.Start()
+		c.Wait(time.Minute, "the leader to know", func() bool { _, st, ok := leadNode(c, s); return ok && st.Missing[5].Lost })
+		if err := vacate(t, c.Nodes[3], 10*time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		if !onlyOn(c, s, c.Nodes[:3]...) {
+			t.Error("the voters are not the three that are well")
+		}
+	})
+}
+
 // slowSpare is a group of three with a snapshot, and a fourth node to which snapshots come slowly.
 type slowSpare struct {
 	*rig.Cluster

@@ -151,7 +151,9 @@ func TestGivenUpSpareIsAskedWhileALeaveWaits(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, 3, 4, 3, grouplog.Options{})
 	s.nodes[2].Leaving, s.asked[sceneNode(4)] = true, oftenAsked
-	if d := unheard(s, 2, true).Decide(); !slices.Equal(d.Place, []id.Node{sceneNode(4)}) {
-		t.Errorf("place %v, waits %q", d.Place, d.Waits)
+	for _, long := range []bool{false, true} {
+		if d := unheard(s, 2, long).Decide(); !slices.Equal(d.Place, []id.Node{sceneNode(4)}) || d.NoSpare == long {
+			t.Errorf("for long %t: place %v, no spare %t, waits %q", long, d.Place, d.NoSpare, d.Waits)
+		}
 	}
 }

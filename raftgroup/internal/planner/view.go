@@ -332,9 +332,8 @@ func (v *View) replace(d *Decision) bool {
 	}
 	l := v.learnerOn(node)
 	// With many that refuse, one of them is always due to be asked again. It is, as long as a
-	// leave waits for something else anyway.
-	if fewer := *d; l == 0 && !v.replaceable() && v.lowerForLeaving(&fewer) && (fewer.NoSpare || len(fewer.Change) > 0) {
-		*d = fewer
+	// leave waits anyway.
+	if l == 0 && !v.replaceable() && v.lowerForLeaving(d) && len(d.Change) > 0 {
 		return true
 	}
 	if l == 0 {
