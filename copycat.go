@@ -248,6 +248,7 @@ type CopyCat interface {
 	// was set aside for damage, or is to get one for a subscription, could do without one of
 	// its nodes, this one for instance: its leader has heard enough voters, within the last
 	// seconds, and they hold what was committed before the call; so does the replica here.
+	// A voter counts only if its node has told this one that its disk takes writes.
 	// Call it before Shutdown in a rolling restart, and after the start, when the program
 	// has subscribed: for that only the command copycat wait waits. Structures with fewer than
 	// three voters, as in a cluster of two nodes, cannot do without one, and count as healthy

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -76,6 +77,20 @@ type faultyLog struct {
 	refusal func(wal.Update) error // of some; nil: of none
 	silent  func(wal.Update) bool  // writes whose answers wait
 	unsaid  []func()
+}
+
+// withFaultyLog gives a node, which has not been started, a log that can fail.
+func withFaultyLog(c *rig.Cluster, n *rig.Node) *faultyLog {
+	disk, tune := new(faultyLog), c.Tune
+	c.Tune = func(cfg *raftgroup.Config) {
+		if tune != nil {
+			tune(cfg)
+		}
+		if cfg.Node == n.ID {
+			disk.Log, cfg.Log = n.Log, disk
+		}
+	}
+	return disk
 }
 
 func (l *faultyLog) Groups() []wal.GroupState {

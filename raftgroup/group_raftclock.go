@@ -19,7 +19,7 @@ const (
 	// that grow since a link is full must not keep a dead leader for minutes.
 	maxTimeoutFactor = 5
 	// maxCampaignBackoff bounds how often the time doubles for which a candidate waits for votes:
-	// 32 election time-outs are enough for a disk that takes half a minute for a write.
+	// 32 election time-outs are enough for disks that take ten seconds for a write, and split few votes.
 	maxCampaignBackoff = 5
 	// rttInterval is how often a replica looks at its round trips.
 	rttInterval = 2 * time.Second

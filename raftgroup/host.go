@@ -43,7 +43,7 @@ type Host struct {
 	peerWarnings peerWarnings           // of nodes whose messages are refused
 	nodes        atomic.Pointer[[]Node] // nil since a tick: see liveNodes
 	stalled      sync.Map               // id.Node to time.Time: when a snapshot last did not come from there
-	unanswered   sync.Map               // the same, for the answer to a question that goes round
+	stalledCalls sync.Map               // the same, for the answer to a question that goes round
 
 	// Limits.
 	placements        tokenBucket // replicas that leaders here have others get

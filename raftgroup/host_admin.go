@@ -81,7 +81,7 @@ func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, me
 func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, method uint16, req, resp protoMessage) (leader id.Node, _ error) {
 	var tried []id.Node
 	errs := []error{&remoteError{kind: ErrUnknownGroup, text: "no leader reached"}}
-	nodes = h.stalledLast(nodes, &h.unanswered)
+	nodes = h.stalledLast(nodes, &h.stalledCalls)
 	for len(nodes) > 0 && len(tried) < maxAsked && ctx.Err() == nil {
 		node := nodes[0]
 		nodes = nodes[1:]
@@ -95,7 +95,7 @@ func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, m
 		}
 		errs = append(errs, err)
 		if errors.Is(err, context.DeadlineExceeded) {
-			h.unanswered.Store(node, h.cfg.Clock.Now())
+			h.stalledCalls.Store(node, h.cfg.Clock.Now())
 		}
 		var nl *notLeader
 		if errors.As(err, &nl) {

@@ -210,7 +210,8 @@ func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritabl
 		}
 	})
 	for i, err := range errs {
-		if errors.Is(err, errRefused) || errors.As(err, new(unanswered)) {
+		if errors.Is(err, errRefused) || errors.As(err, new(callError)) {
+			h.cfg.Logger.Debug("the voters on a node do not count", "node", nodes[i].String(), "error", err)
 			unwritable = append(unwritable, nodes[i])
 		}
 	}

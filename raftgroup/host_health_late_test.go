@@ -154,25 +154,9 @@ func TestHealthIsNotSecondsOld(t *testing.T) {
 		c := rig.New(t, 5, 95)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = time.Hour }
 		c.StartAll()
-		born := func(s id.Structure, nodes ...int) {
-			g := c.Genesis(s, 0, raftgroup.Options{})
-			for i, n := range nodes {
-				g.Members[id.Replica(i+1)] = c.Nodes[n].ID
-			}
-			for _, n := range nodes {
-				if err := c.Nodes[n].Host.Prepare(g); err != nil {
-					t.Fatal(err)
-				}
-			}
-			for _, n := range nodes {
-				if err := c.Nodes[n].Host.StartPrepared(t.Context(), g.Token, id.Incarnation{Birth: 2}); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
 		first, late := rig.Structure(1), rig.Structure(2)
-		born(first, 0, 1, 2)
-		born(late, 0, 3, 4)
+		bornOn(t, c, first, 0, 1, 2)
+		bornOn(t, c, late, 0, 3, 4)
 		awaitQuiet(c)
 		c.Nodes[4].Stop()
 		go func() {
@@ -201,6 +185,29 @@ func TestUnhealthyBesideANodeThatSaysNothingOfItsDisk(t *testing.T) {
 				t.Errorf("after %s it lacks %q", patience, why)
 			}
 		}
+	})
+}
+
+// TestHealthIsNotOlderThanTheDisksAnswers: a group of five has a voter on a node that takes long to say
+// nothing of its disk. Meanwhile a group of three, which has none there, loses a voter.
+func TestHealthIsNotOlderThanTheDisksAnswers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 6, 96)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = time.Hour }
+		withDeaf(c, c.Nodes[4])
+		c.StartAll()
+		defer c.StopAll()
+		three := rig.Structure(2)
+		bornOn(t, c, rig.Structure(1), 0, 1, 2, 3, 4)
+		bornOn(t, c, three, 0, 1, 5)
+		awaitQuiet(c)
+		stopped := make(chan struct{})
+		time.AfterFunc(time.Second, func() { c.Nodes[5].Stop(); close(stopped) })
+		if why := lacks(t, c.Nodes[0], 20*time.Second); !strings.Contains(why, three.String()) {
+			t.Errorf("it lacks %q", why)
+		}
+		<-stopped
 	})
 }
 
@@ -252,5 +259,24 @@ func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {
 				allHealthy(t, c, 10*time.Second)
 			})
 		})
+	}
+}
+
+// bornOn starts a structure with its voters on some of the nodes, which run.
+func bornOn(t *testing.T, c *rig.Cluster, s id.Structure, nodes ...int) {
+	t.Helper()
+	g := c.Genesis(s, 0, raftgroup.Options{Voters: uint32(len(nodes))})
+	for i, n := range nodes {
+		g.Members[id.Replica(i+1)] = c.Nodes[n].ID
+	}
+	for _, n := range nodes {
+		if err := c.Nodes[n].Host.Prepare(g); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range nodes {
+		if err := c.Nodes[n].Host.StartPrepared(t.Context(), g.Token, id.Incarnation{Birth: 2}); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -143,10 +143,10 @@ func (e *remoteError) Unwrap() error { return e.kind }
 // errRefused says that asking the same again is in vain.
 var errRefused = errors.New("refused")
 
-// unanswered is the error of a call to which no answer has come, for whatever reason.
-type unanswered struct{ error }
+// callError is the error of a call to which no answer has come, for whatever reason.
+type callError struct{ error }
 
-func (e unanswered) Unwrap() error { return e.error }
+func (e callError) Unwrap() error { return e.error }
 
 // ask calls a method of another host and opens the envelope of its answer.
 func (h *Host) ask(ctx context.Context, node id.Node, method uint16, request, response protoMessage) error {
@@ -158,7 +158,7 @@ func (h *Host) ask(ctx context.Context, node id.Node, method uint16, request, re
 	defer cancel()
 	data, err := h.net.Call(ctx, node, method, body)
 	if err != nil {
-		return unanswered{err}
+		return callError{err}
 	}
 	var a grouppb.Answer
 	if err := a.Unmarshal(data); err != nil {

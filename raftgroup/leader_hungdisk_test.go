@@ -129,13 +129,7 @@ func TestLeadFollowsProposalsPastAHungDisk(t *testing.T) {
 		for _, dc := range []string{"dc1", "dc2", "dc2", "dc2"} {
 			c.Add(dc)
 		}
-		var disk *faultyLog
-		c.Tune = func(cfg *raftgroup.Config) {
-			if n := c.Nodes[1]; cfg.Node == n.ID {
-				disk = &faultyLog{Log: n.Log}
-				cfg.Log = disk
-			}
-		}
+		disk := withFaultyLog(c, c.Nodes[1])
 		c.Born(s, 3, raftgroup.Options{})
 		defer c.StopAll()
 		c.Wait(time.Minute, "the first node to lead", func() bool { return leads(c.Nodes[0], s) })

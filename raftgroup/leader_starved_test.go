@@ -23,20 +23,6 @@ import (
 
 // Repairs, and what might keep them from ever being made.
 
-// withFaultyLog gives a node, which has not been started, a log that can fail.
-func withFaultyLog(c *rig.Cluster, n *rig.Node) *faultyLog {
-	disk, tune := new(faultyLog), c.Tune
-	c.Tune = func(cfg *raftgroup.Config) {
-		if tune != nil {
-			tune(cfg)
-		}
-		if cfg.Node == n.ID {
-			disk.Log, cfg.Log = n.Log, disk
-		}
-	}
-	return disk
-}
-
 // TestRepairWhileProposalsSwing: a voter has to go, and the changes come now from one data center
 // and now from the other, each for half the time that a dead voter is given.
 func TestRepairWhileProposalsSwing(t *testing.T) {
@@ -66,7 +52,7 @@ func TestRepairWhileProposalsSwing(t *testing.T) {
 				}
 				for i := range minutes * 120 {
 					journals[(i/60+1)%2].propose(fmt.Sprint(i), 1)
-					time.Sleep(500 * time.Millisecond)
+					time.Sleep(500 * time.Millisecond) // virtual: the pace of the proposals
 				}
 				if nodes, _ := voterNodes(c, s); len(nodes) != want || slices.Contains(nodes, c.Nodes[2]) {
 					t.Error("the voter is still there")
@@ -238,7 +224,7 @@ func TestLeaveWaitsForATransferThatIsCutOften(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newSlowSpare(t, 12<<20, func(r io.Reader) io.Reader {
-			time.Sleep(12 * time.Second)
+			time.Sleep(12 * time.Second) // virtual: the slow link
 			var part bytes.Buffer
 			if _, err := io.CopyN(&part, r, 300<<10); err != nil {
 				return &part // the rest
@@ -258,7 +244,7 @@ func TestSpareThatIsAlwaysTooLate(t *testing.T) {
 		w.Nodes[1].Stop()
 		w.Wait(10*time.Minute, "a voter on the other spare", func() bool {
 			w.first.propose(strings.Repeat("b", 1000), 100)
-			time.Sleep(5 * time.Second)
+			time.Sleep(5 * time.Second) // virtual: the pace of the proposals
 			nodes, _ := voterNodes(w.Cluster, w.s)
 			return slices.Contains(nodes, w.Nodes[4])
 		})
@@ -270,7 +256,7 @@ type tardyInquiries struct{ rig.Handler }
 
 func (h tardyInquiries) HandleCall(ctx context.Context, from id.Node, method uint16, req []byte) ([]byte, error) {
 	if method == 9 {
-		time.Sleep(4 * time.Second)
+		time.Sleep(4 * time.Second) // virtual: just within the time-out of a call
 	}
 	return h.Handler.HandleCall(ctx, from, method, req)
 }
@@ -325,7 +311,7 @@ func TestSnapshotsAndExpiryWhileProposalsSwing(t *testing.T) {
 				}
 				for i := range 5 * 120 {
 					journals[(i/40+1)%2].propose(fmt.Sprint(i), 1)
-					time.Sleep(500 * time.Millisecond)
+					time.Sleep(500 * time.Millisecond) // virtual: the pace of the proposals
 				}
 				if st := c.Nodes[0].Host.Groups()[0]; st.Snapshot.Commits < 300 || dies && st.Sessions != 2 {
 					t.Errorf("a snapshot of %d commits of %d, and %d sessions", st.Snapshot.Commits, st.Commits, st.Sessions)

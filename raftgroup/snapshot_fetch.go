@@ -23,7 +23,7 @@ import (
 // tried. There is no limit on a whole transfer: one that moves is not given up.
 const fetchStall = 15 * time.Second
 
-// avoidStalled is for how long a node from which a transfer stood still is tried last, for all
+// avoidStalled is for how long a node from which a transfer or an answer stood still is tried last, for all
 // groups: it may serve messages while its disk hangs, and each of thousands would find out anew.
 const avoidStalled = time.Minute
 
