@@ -24,7 +24,7 @@ import (
 //
 // That is no more than to ask sooner. Whether a vote is granted, and what an
 // election means, is raft's as ever; a leader that lives after all, and reaches
-// its followers, is followed again with its next heartbeat, and is given up
+// its followers, is followed again after a moment, and is given up
 // like this once in a term. No read relies on a leader's lease.
 const (
 	// probeTicks is how many ticks a node is asked for after its connection
@@ -160,11 +160,13 @@ type earlyCampaign struct {
 	term       uint64     // in which that leader was given up; 0: none was
 	start, end time.Time  // when this replica asks for the lead, and stops to
 	next       time.Time  // when it asks next
+	deafUntil  time.Time  // see isLastWord
+	// The last pre-vote that came while this replica had a leader, so that raft did not answer it.
+	unanswered *raftpb.Message
 }
 
 // suspectRefusedLeader gives up a leader whose node refuses connections, once in a term,
-// and not in one in which this replica has voted for somebody else: that one may
-// be elected as soon as the votes are on disk, and another bid would depose it.
+// and not in one in which this replica has voted for somebody else.
 func (g *Group) suspectRefusedLeader() {
 	c := &g.earlyCampaign
 	if g.rn == nil || g.failure != nil || g.diskFull || c.leader == 0 || c.leader == g.self || !g.host.refusals.some.Load() {
@@ -174,15 +176,17 @@ func (g *Group) suspectRefusedLeader() {
 	if c.term == st.GetTerm() || st.Lead != raft.None && st.Lead != uint64(c.leader) || st.RaftState == raft.StateLeader {
 		return
 	}
-	if v := st.GetVote(); v != raft.None && v != uint64(c.leader) {
+	if c.hasVotedForAnother(st) {
 		return
 	}
 	node, known := g.nodeOf(c.leader)
 	if !known || !g.host.refusals.refuses(node) {
 		return
 	}
-	c.term = st.GetTerm()
-	if st.Lead != raft.None {
+	wait := earlyCampaignTicks*g.host.cfg.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
+	c.term, c.deafUntil = st.GetTerm(), time.Time{}
+	if st.Lead != raft.None { // else the leader of this term may be still to come
+		c.deafUntil = g.now.Add(wait)
 		g.log.Info("the leader's node refuses connections: not waiting for it", "leader", uint64(c.leader), "term", c.term)
 		if err := g.rn.ForgetLeader(); err != nil {
 			g.log.Debug("leader not forgotten", "error", err)
@@ -195,13 +199,30 @@ func (g *Group) suspectRefusedLeader() {
 			rank++
 		}
 	}
-	wait := earlyCampaignTicks*g.host.cfg.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
 	c.start, c.end = g.now.Add(time.Duration(rank)*wait), g.now.Add(g.election())
 	if !slices.Contains(voters, uint64(g.self)) {
 		c.end = g.now
 	}
 	c.next = c.start
+	// Who has heard of the refusal first need not ask again, unless this replica's own turn comes before.
+	if m := c.unanswered; m != nil && m.GetFrom() < uint64(g.self) {
+		c.unanswered = nil
+		g.onMessage(m, id.Node{})
+	}
 	g.campaignEarly()
+}
+
+// hasVotedForAnother tells whether this replica has voted in its term, and not for the leader that is gone.
+// That one may be elected as soon as the votes are on disk, and another bid would depose it.
+func (c *earlyCampaign) hasVotedForAnother(st raft.BasicStatus) bool {
+	return st.GetVote() != raft.None && st.GetVote() != uint64(c.leader)
+}
+
+// isLastWord tells whether a message is of a leader that has just been given up. What its process had
+// sent may arrive behind the refusal, on another connection. Raft would follow it again, and grant no
+// vote for an election time-out; so it is dropped, which to raft is a loss like any other.
+func (c *earlyCampaign) isLastWord(m *raftpb.Message, now time.Time) bool {
+	return m.GetTerm() == c.term && m.GetFrom() == uint64(c.leader) && now.Before(c.deafUntil)
 }
 
 // onVoteRequest has a replica that is asked for its vote look whether its own
@@ -209,6 +230,9 @@ func (g *Group) suspectRefusedLeader() {
 // therefore is not elected, it asks for the lead itself and does not wait.
 func (g *Group) onVoteRequest(m *raftpb.Message) {
 	g.suspectRefusedLeader()
+	if m.GetType() == raftpb.MsgPreVote && g.rn.BasicStatus().Lead != raft.None {
+		g.earlyCampaign.unanswered = m
+	}
 	if g.earlyCampaign.term == 0 || !g.isCampaigningEarly() || !g.now.Before(g.earlyCampaign.start) {
 		return
 	}
@@ -222,8 +246,8 @@ func (g *Group) onVoteRequest(m *raftpb.Message) {
 
 // isCampaigningEarly tells whether this replica asks, or will ask, for the lead.
 func (g *Group) isCampaigningEarly() bool {
-	st := g.rn.BasicStatus()
-	return g.earlyCampaign.term == st.GetTerm() && st.Lead == raft.None && st.RaftState != raft.StateCandidate && g.now.Before(g.earlyCampaign.end)
+	c, st := &g.earlyCampaign, g.rn.BasicStatus()
+	return c.term == st.GetTerm() && st.Lead == raft.None && !c.hasVotedForAnother(st) && g.now.Before(c.end)
 }
 
 // campaignEarly asks for the lead, if it is time. When it asks first, the others may

@@ -92,7 +92,7 @@ func killedOnSlowDisks(t *testing.T, seed uint64) {
 	}()
 	j.sub.Propose() <- []byte("after")
 	c.Wait(5*time.Minute, "a commit under another leader", func() bool { return j.count() == 2 })
-	if n := newestTerm(c, others...) - term; n > 3 {
+	if n := newestTerm(c, others...) - term; n > 1 {
 		t.Errorf("seed %d: %d elections for one dead leader", seed, n)
 	}
 	close(stop)

@@ -33,52 +33,63 @@ func newestTerm(c *rig.Cluster, nodes ...*rig.Node) (most uint64) {
 // time-out is a second.
 func TestLeaderRefusesConnections(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		name  string
-		nodes int
-		late  time.Duration // by how much later each follower hears of it
-		quiet bool
-		limit time.Duration
-	}{
-		{"three nodes", 3, 0, false, 300 * time.Millisecond},
-		{"three nodes, one hears late", 3, 150 * time.Millisecond, false, 500 * time.Millisecond},
-		{"five nodes", 5, 20 * time.Millisecond, false, 400 * time.Millisecond},
-		{"a quiet group", 3, 10 * time.Millisecond, true, 400 * time.Millisecond},
+	for name, k := range map[string]kill{
+		"three nodes":                  {nodes: 3, limit: 50 * time.Millisecond},
+		"three nodes, one hears late":  {nodes: 3, late: 150 * time.Millisecond, limit: 400 * time.Millisecond},
+		"the first to ask hears first": {nodes: 3, late: -10 * time.Millisecond, limit: 50 * time.Millisecond},
+		"its last words come late":     {nodes: 3, lastWords: true, limit: 50 * time.Millisecond},
+		"five nodes":                   {nodes: 5, late: 20 * time.Millisecond, limit: 400 * time.Millisecond},
+		"a quiet group":                {nodes: 3, late: 10 * time.Millisecond, quiet: true, limit: 400 * time.Millisecond},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range uint64(8) {
-				took := killed(t, 300+seed, c.nodes, c.late, c.quiet)
-				if took > c.limit {
-					t.Errorf("seed %d: %v until a commit under another leader, want at most %v", 300+seed, took, c.limit)
+				if took := k.run(t, 300+seed); took > k.limit {
+					t.Errorf("seed %d: %v until a commit under another leader, want at most %v", 300+seed, took, k.limit)
 				}
 			}
 		})
 	}
 }
 
-// killed kills the process of a leader, and returns how long nothing was committed.
-func killed(t *testing.T, seed uint64, nodes int, late time.Duration, quiet bool) (took time.Duration) {
+// kill is a way in which the process of a leader ends.
+type kill struct {
+	nodes     int
+	late      time.Duration // by how much later each follower hears of it than the next; negative: than the one before
+	quiet     bool
+	lastWords bool // appends are under way, and arrive behind the refusal
+	limit     time.Duration
+}
+
+// run kills the leader, and returns how long nothing was committed.
+func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, nodes, seed)
-		if !quiet {
+		c := rig.New(t, k.nodes, seed)
+		if !k.quiet {
 			c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
 		}
-		s := c.Born(rig.Structure(1), nodes, raftgroup.Options{Voters: uint32(nodes)})
-		_, others := awaitLeader(c, s)
+		s := c.Born(rig.Structure(1), k.nodes, raftgroup.Options{Voters: uint32(k.nodes)})
+		leader, others := awaitLeader(c, s)
 		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
 		j.sub.Propose() <- []byte("before")
 		c.Wait(time.Minute, "the first commit", func() bool { return len(j.all()) == 1 })
-		if quiet {
+		if k.quiet {
 			awaitQuiet(c)
 		}
 		time.Sleep(time.Duration(seed) * 7 * time.Millisecond) // ticks are not always as near
-		leader, others := leaderOf(c, s)
+		if k.lastWords {
+			c.Net.SetLatency(20 * time.Millisecond)
+			subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}) // its session is an entry
+			synctest.Wait()
+			c.Net.SetLatency(time.Millisecond)
+		}
+		leader, others = leaderOf(c, s)
 		leader.Crash(seed)
 		died := time.Now()
 		for i, o := range others {
-			time.AfterFunc(time.Duration(len(others)-i)*late, func() { refuse(o, leader) })
+			wait := max(time.Duration(len(others)-i)*k.late, time.Duration(-i)*k.late)
+			time.AfterFunc(wait, func() { refuse(o, leader) })
 		}
 		j.sub.Propose() <- []byte("after")
 		c.Wait(time.Minute, "a commit under another leader", func() bool { return len(j.all()) == 2 })

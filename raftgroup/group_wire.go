@@ -234,7 +234,7 @@ func (g *Group) receive(from id.Node, m Message) error {
 
 // onMessage steps a message of another replica.
 func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
-	if g.rn == nil || g.failure != nil || g.diskFull {
+	if g.rn == nil || g.failure != nil || g.diskFull || g.earlyCampaign.isLastWord(m, g.now) {
 		return
 	}
 	g.noteNode(id.Replica(m.GetFrom()), from)
