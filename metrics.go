@@ -72,6 +72,8 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 
 		{name: "disk_full", help: "1: this node takes no changes, since the disk is below its reserve, or no new file can be made for the log.", value: one(errors.Is(health, ErrDiskFull))},
 		{name: "storage_failed", help: "1: a write or a sync has failed, and this node writes no more until it is started again.", value: one(errors.Is(health, ErrStorageFailed))},
+		{name: "log_cold_failed", help: "1: old entries cannot move to the log's cold tier, so that the log may grow until the disk is full.", value: one(log.ColdFailed)},
+		{name: "log_lost_entries_total", help: "Entries that could not be read when they had to move; other replicas have to give them.", value: float64(log.Lost)},
 		{name: "log_bytes", help: "What the log's segments hold.", value: float64(log.SegmentBytes)},
 		{name: "log_queued_bytes", help: "What waits for the disk.", value: float64(log.QueuedBytes)},
 		{name: "log_batches_total", help: "Batches written to the log, each with one sync.", value: float64(log.Batches)},

@@ -90,7 +90,7 @@ func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 		return entries, err
 	}
 	if damage.Index > lo {
-		return s.log.Entries(s.group, lo, damage.Index, maxBytes)
+		return s.ReadEntries(lo, damage.Index, maxBytes)
 	}
 	if e := s.repaired.get(lo); e != nil {
 		return []*raftpb.Entry{e}, nil

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -64,6 +65,14 @@ func checkBadger(dir string) error {
 		return err
 	}
 	manifest, _, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir))
+	if err != nil { // Badger calls a file that the disk refuses one with a bad magic: so read it, and ask once more
+		if _, err = os.ReadFile(f.Name()); err == nil {
+			_, err = f.Seek(0, io.SeekStart)
+		}
+		if err == nil {
+			manifest, _, err = badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir))
+		}
+	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("badger: manifest: %w", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -66,10 +67,11 @@ type coldTier struct {
 	store   ColdStore
 	own     bool // opened by the log
 	closed  bool
-	opens   int   // that have failed
-	openErr error // of the last one
+	refusal coldRefusal
 
-	failed atomic.Pointer[coldFailure] // of a write; who asks must not wait for the store to open
+	// Who asks for these must not wait for the store to open.
+	failed  atomic.Pointer[coldFailure] // of a write
+	refused atomic.Bool                 // it did not open when that was tried last
 
 	// swept says that what no manifest names was deleted in this life, or
 	// must not be. Guarded by Log.reclaimMu.
@@ -78,9 +80,24 @@ type coldTier struct {
 
 type coldFailure struct{ error }
 
-// maxColdOpens is how often it is tried in a life to open the cold store: Badger
-// leaves goroutines behind when it fails.
-const maxColdOpens = 8
+// coldRefusal is what is known of a store that does not open.
+type coldRefusal struct {
+	err            error // of the last attempt
+	since, retryAt time.Time
+}
+
+// note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
+// comes when the trouble has lasted twice as long: 25 in a year.
+func (f *coldRefusal) note(err error, now time.Time) {
+	if f.err == nil {
+		f.since = now
+	}
+	f.err, f.retryAt = err, now.Add(max(now.Sub(f.since), time.Second))
+}
+
+// diskPatience is for how long the disk may refuse to read something before that is taken for lost:
+// longer than a controller's reset or a path's failover, which Linux gives 30 s.
+const diskPatience = time.Minute
 
 // coldStore returns the store for reading; the caller calls release.
 func (l *Log) coldStore() (store ColdStore, release func(), err error) {
@@ -93,7 +110,8 @@ func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 		return nil, nil, ErrClosed
 	}
 	if c.store == nil {
-		if err := l.openColdLocked(); err != nil {
+		err := l.openColdLocked()
+		if c.refused.Store(err != nil); err != nil {
 			c.use.RUnlock()
 			return nil, nil, err
 		}
@@ -106,8 +124,8 @@ func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 // was in it is damage, as the manifest says, and what comes goes cold again.
 func (l *Log) openColdLocked() error {
 	c := &l.cold
-	if c.opens == maxColdOpens {
-		return c.openErr
+	if time.Now().Before(c.refusal.retryAt) {
+		return c.refusal.err
 	}
 	if err := l.roomForMaps(); err != nil {
 		return fmt.Errorf("the cold store is not opened: %w", err)
@@ -117,10 +135,13 @@ func (l *Log) openColdLocked() error {
 		return fmt.Errorf("%w: no descriptors for the cold store: %w", ErrDiskFull, err)
 	}
 	s, err := openBadger(dir, l.logger)
-	if err != nil && coldMayPass(err) {
+	switch {
+	case err == nil:
+	case isErrno(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
-	}
-	if err != nil {
+	case isErrno(err, syscall.EIO) && (c.refusal.err == nil || time.Since(c.refusal.since) < diskPatience):
+		l.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
+	default:
 		aside, aerr := setColdAside(dir)
 		l.logger.Error("wal: cold store does not open", "dir", dir, "error", err, "aside", aside, "aside error", aerr)
 		if aerr == nil {
@@ -128,8 +149,8 @@ func (l *Log) openColdLocked() error {
 		}
 	}
 	if err != nil {
-		c.opens, c.openErr = c.opens+1, fmt.Errorf("wal: open cold store: %w", err)
-		return c.openErr
+		c.refusal.note(fmt.Errorf("wal: open cold store: %w", err), time.Now())
+		return c.refusal.err
 	}
 	c.store, c.own = s, true
 	return nil
@@ -178,7 +199,7 @@ func (c *coldTier) fail(err error) error {
 	return c.failed.Load().error
 }
 
-func (c *coldTier) hasFailed() bool { return c.failed.Load() != nil }
+func (c *coldTier) hasFailed() bool { return c.failed.Load() != nil || c.refused.Load() }
 
 // roomForMaps checks that Badger may open or close. It writes then, through memory
 // maps: a full disk under them kills the process.
@@ -208,12 +229,10 @@ func (l *Log) closeCold() error {
 	return c.store.Close()
 }
 
-// coldMayPass reports whether a store did not open for a want that may end. Badger
-// keeps the text of the cause, and not the cause.
-func coldMayPass(err error) bool {
-	return slices.ContainsFunc([]syscall.Errno{syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, func(e syscall.Errno) bool {
-		return strings.Contains(err.Error(), e.Error())
-	})
+// isErrno reports whether one of these is the cause of an error. Badger keeps the text of the cause,
+// and not the cause.
+func isErrno(err error, causes ...syscall.Errno) bool {
+	return err != nil && slices.ContainsFunc(causes, func(e syscall.Errno) bool { return strings.Contains(err.Error(), e.Error()) })
 }
 
 // roomForCold takes as many descriptors as Badger will, for a moment: with too few it

@@ -297,7 +297,7 @@ func TestBadgerIsNotOpenedOnAFullDisk(t *testing.T) {
 	full := &roomyFS{}
 	r.opts.FS = full
 	open()
-	for range 2 * maxColdOpens {
+	for range 3 {
 		var d *DamageError
 		if _, err := r.log.Entries(g, 1, 41, math.MaxUint64); !errors.As(err, &d) || d.Index != 1 || !errors.Is(err, ErrDiskFull) {
 			t.Fatal(err)

@@ -130,3 +130,43 @@ func TestDeleteOverARottenKey(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// countingCold counts how many keys Delete is asked for.
+type countingCold struct {
+	*MemCold
+	deleted uint64
+}
+
+func (c *countingCold) Delete(from, to ColdKey) error {
+	if from.Group == to.Group {
+		c.deleted += to.Index - from.Index
+	}
+	return c.MemCold.Delete(from, to)
+}
+
+// TestTrashGoesInSteps: to delete millions of cold entries takes long. Segments that nobody needs do not
+// wait for it, nor does Close, which waits for one step.
+func TestTrashGoesInSteps(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	cold := &countingCold{MemCold: r.cold}
+	r.log.cold.store, r.log.cold.swept = cold, true
+	if err := r.log.rollLocked(0); err != nil {
+		t.Fatal(err)
+	}
+	const all = 3*trashStep + 15
+	r.log.trash = []coldRange{{1, 1, 5}, {1, 6, all - 5}, {2, 1, 5}}
+	if more, err := r.log.Reclaim(); !more || err != nil || r.log.Stats().SegmentsFreed != 1 || cold.deleted > 0 {
+		t.Fatalf("%v, %v, %d deleted, %+v", more, err, cold.deleted, r.log.Stats())
+	}
+	for more := true; more; {
+		before := cold.deleted
+		var err error
+		if more, err = r.log.Reclaim(); err != nil || cold.deleted-before > trashStep {
+			t.Fatalf("%d in one step: %v", cold.deleted-before, err)
+		}
+	}
+	if cold.deleted != all {
+		t.Errorf("%d of %d are deleted", cold.deleted, all)
+	}
+}

@@ -32,5 +32,5 @@ func (l *Log) Mend(number uint64, entries []*raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
-	return l.putCold([]moveJob{job}, l.emptyTrash())
+	return l.putCold([]moveJob{job}, l.emptyAllTrash())
 }

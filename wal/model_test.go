@@ -224,7 +224,7 @@ func (m *machine) reclaim(t *rapid.T) {
 // moves was read and that when it is written again.
 func (m *machine) move(t *rapid.T) {
 	l := m.rig.log
-	if m.dead || len(l.order) < 2 || l.emptyTrash() != nil {
+	if m.dead || len(l.order) < 2 || l.emptyAllTrash() != nil {
 		t.Skip()
 	}
 	jobs, err := l.planMove(l.order[0], rapid.Bool().Draw(t, "hot"))

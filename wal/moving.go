@@ -172,7 +172,8 @@ func (l *Log) readMoving(jobs []moveJob, victim *segment) {
 }
 
 // maxRefusals is how often the disk may refuse an entry of a segment that must be
-// freed before it is taken for lost. There is an attempt with each new segment, and each minute.
+// freed before it is taken for lost. There is an attempt with each new segment, and each minute;
+// those that count are spread over diskPatience.
 const maxRefusals = 3
 
 // moved returns the record of an entry as it moves out of its segment, so that the

@@ -5,6 +5,8 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -243,5 +245,32 @@ func TestManyGroupsMoveInSteps(t *testing.T) {
 	}
 	if steps < 3 || r.log.order[0] == victim || r.cold.Len() > 0 {
 		t.Fatalf("%d steps, %d cold records, %+v", steps, r.cold.Len(), r.log.Stats())
+	}
+}
+
+// A busy log tries again with each new segment, many times a second: that is no proof that an entry is lost.
+func TestRefusedEntryOutlastsABurst(t *testing.T) {
+	t.Parallel()
+	for lasts, lost := range map[time.Duration]uint64{diskPatience / 2: 0, 2 * diskPatience: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
+			g := r.group()
+			r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 500), HardState: hard(1, 1, 5)})
+			name, at := r.lastSegment(), int64(r.log.groups[g].places[2].off)
+			r.log.opts.HotBytes = 1
+			if err := r.log.rollLocked(0); err != nil {
+				t.Fatal(err)
+			}
+			r.refuse(name, at)
+			for range 20 {
+				_, _, _ = r.log.pacedReclaim() // it fails while the entry is waited for
+				time.Sleep(lasts / 20)         // virtual time
+			}
+			r.fs.SetFault(nil)
+			r.reclaimAll()
+			if s := r.log.Stats(); s.Lost != lost || s.Segments != 1 {
+				t.Errorf("refused for %s: %+v", lasts, s)
+			}
+		})
 	}
 }

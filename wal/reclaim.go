@@ -16,6 +16,8 @@ const (
 	// up a commit for one batch at most.
 	coldStep  = 4 << 20
 	carryStep = 1 << 20
+	// trashStep is how many cold entries a step deletes: Badger syncs eight times for them.
+	trashStep = 32 << 10
 	// chunkBytes is how large a chunk may get by growing; what is compacted
 	// is deleted from the cold store chunk by chunk.
 	chunkBytes = 64 << 20
@@ -55,17 +57,20 @@ func (l *Log) reclaim(patient bool) (more bool, err error) {
 	if n := len(l.order); err == nil && n > 1 {
 		victim = l.order[0]
 	}
-	dead := victim != nil && victim.live == 0 && victim.bases == 0
+	dead, low := victim != nil && victim.live == 0 && victim.bases == 0, l.low
 	l.mu.RUnlock()
 	if err != nil {
 		return false, err
 	}
+	if dead {
+		return true, l.removeSegment(victim)
+	}
 	// Nothing new goes cold before the trash is out: a range in it that was
 	// put in vain may be put again.
-	full := l.emptyTrash()
+	left, full := l.emptyTrash()
 	switch { // a cold store that has failed keeps nothing here that need not go there
-	case dead:
-		return true, l.removeSegment(victim)
+	case left:
+		return true, nil
 	case victim == nil && errors.Is(full, ErrDiskFull):
 		return false, nil
 	case victim == nil:
@@ -77,8 +82,9 @@ func (l *Log) reclaim(patient bool) (more bool, err error) {
 	}
 	err = l.empty(victim, hot, full)
 	var d *DamageError
-	if pressing && errors.As(err, &d) {
-		victim.refusals++
+	// A busy log tries many times a second. A full one cannot wait.
+	if pressing && errors.As(err, &d) && (!patient || low || time.Since(victim.refusedAt) >= diskPatience/(maxRefusals-1)) {
+		victim.refusals, victim.refusedAt = victim.refusals+1, time.Now()
 	}
 	return err == nil, err
 }

@@ -26,7 +26,9 @@ type segment struct {
 	liveBytes int64 // what their records take; Log.mu
 	bases     int   // groups whose base it is; Log.mu
 
-	refusals int // how often the disk has refused what was to move out of it; Log.reclaimMu
+	// How often the disk has refused what was to move out of it, and when that was counted last; Log.reclaimMu.
+	refusals  int
+	refusedAt time.Time
 
 	refs atomic.Int32 // one for the log itself, one for each read under way
 }

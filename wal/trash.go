@@ -68,26 +68,51 @@ func (l *Log) giveUp(job *moveJob) {
 	l.mu.Unlock()
 }
 
-// emptyTrash deletes from the cold store what the manifest has given up. It
-// answers ErrDiskFull, and keeps the trash, when space is low: deleting writes.
-func (l *Log) emptyTrash() error {
+// emptyTrash deletes from the cold store a step's worth of what the manifest has given up; left says that it
+// did, and that there is more. It answers ErrDiskFull, and keeps the trash, when space is low: deleting writes.
+func (l *Log) emptyTrash() (left bool, err error) {
 	l.mu.Lock()
-	trash := l.trash
-	l.trash = nil
+	var step []coldRange
+	step, l.trash = cutRanges(l.trash, trashStep)
+	left = len(l.trash) > 0
 	l.mu.Unlock()
-	if len(trash) == 0 {
-		return nil
+	if len(step) == 0 {
+		return false, nil
 	}
-	err := l.deleteCold(trash)
-	if err != nil {
+	if err := l.deleteCold(step, !left); err != nil {
 		l.mu.Lock()
-		l.trash = append(trash, l.trash...)
+		l.trash = append(step, l.trash...)
 		l.mu.Unlock()
+		return false, err
 	}
-	return err
+	return left, nil
 }
 
-func (l *Log) deleteCold(trash []coldRange) error {
+// emptyAllTrash is emptyTrash until nothing is left.
+func (l *Log) emptyAllTrash() error {
+	for {
+		if left, err := l.emptyTrash(); !left {
+			return err
+		}
+	}
+}
+
+// cutRanges cuts ranges in two behind their first n entries. The rest is made of their memory.
+func cutRanges(ranges []coldRange, n uint64) (first, rest []coldRange) {
+	for rest = ranges; n > 0 && len(rest) > 0; {
+		r := rest[0]
+		if r.last-r.first >= n {
+			r.last, rest[0].first = r.first+n-1, r.first+n
+		} else {
+			rest = rest[1:]
+		}
+		first, n = append(first, r), n-(r.last-r.first+1)
+	}
+	return first, rest
+}
+
+// deleteCold deletes ranges. After the last ones of the trash it sees to their room.
+func (l *Log) deleteCold(trash []coldRange, last bool) error {
 	// Most of the reserve may go for this: it is what gives room back where the cold store has filled the disk.
 	keep := l.opts.ReserveBytes / 3
 	if err := l.coldRoom(keep); err != nil {
@@ -110,7 +135,7 @@ func (l *Log) deleteCold(trash []coldRange) error {
 		return l.cold.fail(err)
 	}
 	own, ok := store.(*badgerCold)
-	if !ok {
+	if !ok || !last {
 		return nil
 	}
 	if compacts, err := l.mayCompactCold(own, keep); err != nil || !compacts {

@@ -5,8 +5,9 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // Options of Open. Zero values mean the defaults; FS and Dir must be given.
@@ -108,7 +109,7 @@ type Stats struct {
 	QueuedBytes   int64
 	ColdEntries   uint64
 	ColdBytes     uint64
-	ColdFailed    bool // a write to the cold store failed: nothing more moves to it in this life
+	ColdFailed    bool // nothing moves to the cold store: it does not open, or a write to it failed, which is for this life
 
 	Batches      uint64 // written since Open, seals included
 	Frames       uint64

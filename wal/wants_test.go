@@ -244,7 +244,7 @@ func (w *wanting) reclaim() {
 // move has what the oldest segment holds go elsewhere, with updates in between.
 func (w *wanting) move() {
 	l := w.log
-	if len(l.order) < 2 || l.emptyTrash() != nil {
+	if len(l.order) < 2 || l.emptyAllTrash() != nil {
 		return
 	}
 	jobs, err := l.planMove(l.order[0], w.rng.IntN(2) == 0)

@@ -1,0 +1,31 @@
+package raftgroup
+
+import (
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// failingAtTheEnd is a log of which each read fails at its last entry, as in a burst of I/O errors.
+type failingAtTheEnd struct{ LogStore }
+
+func (failingAtTheEnd) Entries(group, _, hi, _ uint64) ([]*raftpb.Entry, error) {
+	return nil, &wal.DamageError{Group: group, Index: hi - 1}
+}
+
+// TestFailedReadBeginsARepair: an error stops the replica, and only a repair starts it again. So there is one
+// also if what lies before the damage cannot be read the second time.
+func TestFailedReadBeginsARepair(t *testing.T) {
+	t.Parallel()
+	var wanted []uint64
+	s := &groupStorage{log: failingAtTheEnd{}, repaired: &repairedEntries{wanted: func(index uint64) bool {
+		wanted = append(wanted, index)
+		return true
+	}}}
+	if _, err := s.ReadEntries(5, 8, 1<<20); err == nil || !slices.Equal(wanted, []uint64{5}) {
+		t.Errorf("error %v, repairs of %v", err, wanted)
+	}
+}
