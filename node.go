@@ -180,7 +180,7 @@ func (n *node) listen(self identity, own string) error {
 		n.transport, err = transport.New(transport.Config{
 			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
-			Resolve: n.resolve, Handler: inbound{n}, Logger: n.log, Compress: n.far,
+			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
 		})
 		return err
 	})
@@ -307,23 +307,31 @@ func (n *node) clusterWhenReady() id.Cluster {
 	return n.dir.get().cluster
 }
 
-func (n *node) resolve(other id.Node) (string, bool) {
-	g := n.gossip.Load()
-	if g == nil {
-		return "", false
+// known is what gossip knows of a node, once it runs.
+func (n *node) known(other id.Node) (gossip.Node, bool) {
+	if g := n.gossip.Load(); g != nil {
+		return g.Node(other)
 	}
-	found, ok := g.Node(other)
+	return gossip.Node{}, false
+}
+
+func (n *node) resolve(other id.Node) (string, bool) {
+	found, ok := n.known(other)
 	return found.Transport, ok && found.Transport != ""
+}
+
+// lastSeen is a node's port at the IP address under which it gossips.
+func (n *node) lastSeen(other id.Node) (string, bool) {
+	found, _ := n.known(other)
+	ip, _, ipErr := net.SplitHostPort(found.Address)
+	_, port, portErr := net.SplitHostPort(found.Transport)
+	return net.JoinHostPort(ip, port), ipErr == nil && portErr == nil
 }
 
 // far tells whether a node is in another data center: what goes there crosses
 // a link that is dearer than the processor time of compression.
 func (n *node) far(other id.Node) bool {
-	g := n.gossip.Load()
-	if g == nil {
-		return false
-	}
-	found, ok := g.Node(other)
+	found, ok := n.known(other)
 	return ok && found.DataCenter != n.cfg.DataCenter
 }
 

@@ -23,9 +23,8 @@ const (
 	// hangTimeout is how long a node's log may answer nothing before its disk is taken to hang.
 	hangTimeout = 10 * time.Minute
 	// arrivalTimeout is how long a voter may be behind and come no further although its disk
-	// does not hang. The transport gives up a connection that carries less than 256 KiB in ten
-	// seconds: over any other one, the largest change is there within 65 minutes, also behind
-	// 64 MiB for other groups.
+	// does not hang. Over a connection that carries 256 KiB in ten seconds, the largest change is
+	// there within 65 minutes, also behind 64 MiB for other groups.
 	arrivalTimeout = 2 * time.Hour
 	// minSnapshotRate is what a snapshot is taken to travel with, in bytes a second:
 	// only its end shows that it was under way, so this errs on the side of waiting.

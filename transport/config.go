@@ -101,7 +101,10 @@ type Config struct {
 
 	// Resolve tells where a node is. It must not block; it is called often.
 	Resolve func(id.Node) (address string, ok bool)
-	Handler Handler
+	// LastSeen tells, like Resolve, an address without a name in it. A node is dialed there
+	// while its name cannot be looked up. Nil: it is not.
+	LastSeen func(id.Node) (address string, ok bool)
+	Handler  Handler
 	// Logger takes what an operator should know; nil discards it.
 	Logger *slog.Logger
 	// Compress, if set, tells whether what goes to the node is worth the CPU
@@ -141,7 +144,8 @@ type Config struct {
 	// give the round-trip time. Default 1 s.
 	PingInterval time.Duration
 	// StallTimeout is how long a probe may stay unanswered, and a write may
-	// take, before the connection is given up. Default 10 s.
+	// take, before the connection is given up; for messages, counted from the
+	// last word that some of their bytes have arrived. Default 10 s.
 	StallTimeout time.Duration
 	// IdleTimeout is how long a connection stays open unused; at least
 	// StallTimeout. Those for ordinary messages and calls stay as long as urgent

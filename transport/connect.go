@@ -29,6 +29,7 @@ type conn struct {
 	// Set before the connection is used, by its one reader.
 	readTimeout time.Duration // how long it may be silent; 0: forever
 	live        *liveness     // told of whatever arrives; may be nil
+	receipts    *receipts     // told of each read; may be nil. With readTimeout only
 }
 
 func newConn(raw, secured net.Conn, maxFrame int) *conn {
@@ -47,8 +48,14 @@ type incoming conn
 
 func (c *incoming) Read(b []byte) (int, error) {
 	if c.readTimeout > 0 {
-		if err := c.Conn.SetReadDeadline(time.Now().Add(c.readTimeout)); err != nil {
+		now := time.Now()
+		if err := c.Conn.SetReadDeadline(now.Add(c.readTimeout)); err != nil {
 			return 0, err
+		}
+		if c.receipts != nil {
+			if err := c.receipts.sendIfDue(now); err != nil {
+				return 0, err
+			}
 		}
 	}
 	n, err := c.Conn.Read(b)
@@ -116,6 +123,7 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 		return nil, fmt.Errorf("dial node %s: %w", p.node, context.Cause(ctx)) // says nothing about the peer
 	}
 	p.unreachable(err)
+	p.nameless.Store(false) // the name may know better
 	if !errors.Is(err, ErrNotReady) {
 		t.warnings.warn("dial "+p.node.String(), "cannot connect", "node", p.node, "for", use, "error", err)
 	}
@@ -190,7 +198,7 @@ const (
 var errMoved = errors.New("the node has moved meanwhile")
 
 // reach dials the peer where it is, and elsewhere when it moves meanwhile. It
-// returns the address, too.
+// returns the address, too, with the name that TLS is to check.
 func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error) {
 	for moves := 0; ; moves++ {
 		incarnation := p.newest()
@@ -198,11 +206,17 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		if !ok {
 			return nil, "", fmt.Errorf("%w: %s", ErrUnknownNode, p.node)
 		}
+		target := address
+		if p.nameless.Load() {
+			if seen, ok := t.cfg.LastSeen(p.node); ok {
+				target = seen
+			}
+		}
 		dialing, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
 		dialing, moved := context.WithCancelCause(dialing)
 		var follower sync.WaitGroup
 		follower.Go(func() { t.follow(dialing, p, address, incarnation, moved) })
-		raw, err := t.cfg.network.Dial(dialing, address)
+		raw, err := t.cfg.network.Dial(dialing, target)
 		cancel()
 		follower.Wait()
 		switch {
@@ -210,10 +224,14 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 			return raw, address, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
 			continue
+		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
+			p.nameless.Store(true)
+			t.warnings.warn("name "+p.node.String(), "a node's name cannot be looked up: dialing where it was seen last", "node", p.node, "error", err)
+			continue
 		case errors.Is(err, syscall.ECONNREFUSED):
 			err = fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return nil, "", fmt.Errorf("%s: %w", address, err)
+		return nil, "", fmt.Errorf("%s: %w", target, err)
 	}
 }
 

@@ -26,7 +26,8 @@
 // and closes after Config.IdleTimeout (liveness), with a goodbye, so that the other
 // side can tell rest from death. While a connection is in use it is probed by
 // pings, which find a peer that fell silent within Config.StallTimeout, and measure
-// the round-trip time for Transport.RTT.
+// the round-trip time for Transport.RTT. One for messages stays, however slow, as long
+// as bytes arrive (receipts).
 //
 // Messages to a peer travel on two connections, each with a queue of its own
 // (outbox): the urgent ones wait neither for the bulk that the kernel has taken nor

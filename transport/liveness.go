@@ -109,3 +109,28 @@ func (l *liveness) pong(now time.Time, number uint64) (time.Duration, bool) {
 	l.owed = false
 	return now.Sub(l.pinged), true
 }
+
+// receipts lets a sender know that its bytes arrive while its pings do not, since they stand behind more
+// than a thin link carries within the stall time-out. It would else give the connection up, and send the
+// same on the next one, for ever. A receipt is the answer to a ping that nobody has sent.
+//
+// It belongs to the reader of an inbound connection.
+type receipts struct {
+	conn     *conn
+	stall    time.Duration
+	answered time.Time // last pong
+}
+
+// answer answers a ping.
+func (r *receipts) answer(now time.Time, number []byte) error {
+	r.answered = now
+	return r.conn.write(appendFrame(nil, framePong, number), r.stall)
+}
+
+// sendIfDue is called before each read, so behind one that has brought something.
+func (r *receipts) sendIfDue(now time.Time) error {
+	if now.Sub(r.answered) < r.stall/4 {
+		return nil
+	}
+	return r.answer(now, make([]byte, 8)) // pings are counted from 1
+}

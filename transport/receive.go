@@ -91,7 +91,7 @@ func (p *peer) receiveMessages(c *conn) error {
 	t := p.t
 	var batch []Message
 	large := assembler{max: t.cfg.MaxFrame}
-	c.readTimeout = t.inboundTimeout(c)
+	c.readTimeout, c.receipts = t.inboundTimeout(c), &receipts{conn: c, stall: t.cfg.StallTimeout, answered: time.Now()}
 	for {
 		f, err := c.next()
 		if err != nil {
@@ -110,7 +110,7 @@ func (p *peer) receiveMessages(c *conn) error {
 				batch = p.deliver(append(batch, m))
 			}
 		case framePing:
-			err = c.write(appendFrame(nil, framePong, f.body), t.cfg.StallTimeout)
+			err = c.receipts.answer(time.Now(), f.body)
 		case frameBye:
 			return nil
 		default:

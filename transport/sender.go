@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"sync"
@@ -24,6 +25,9 @@ type sender struct {
 	buf    []byte
 	rest   []byte // of buf, packed and not written
 	failed error  // of a write in flush
+
+	deadline sync.Mutex // held to move that of a write, and to end it
+	waits    bool       // a write does, for the socket
 
 	broken  chan struct{} // closed when reading fails, readErr set
 	readErr error
@@ -223,16 +227,36 @@ func (s *sender) finish() error {
 		s.rest = s.rest[n:]
 	}
 	if len(s.rest) > 0 {
-		if err := s.conn.write(s.rest, s.out.peer.t.cfg.StallTimeout); err != nil {
-			return err
-		}
-		if err := s.conn.SetWriteDeadline(time.Time{}); err != nil { // or it would end the writes of flush
+		if err := s.writeRest(); err != nil {
 			return err
 		}
 	}
 	s.rest = nil
 	s.written()
 	return nil
+}
+
+// writeRest waits for the socket for as long as the other side is heard of: see receipts.
+func (s *sender) writeRest() error {
+	s.deadline.Lock()
+	s.waits = true
+	s.deadline.Unlock()
+	err := s.conn.write(s.rest, s.out.peer.t.cfg.StallTimeout)
+	s.deadline.Lock()
+	defer s.deadline.Unlock()
+	s.waits = false
+	return cmp.Or(err, s.conn.SetWriteDeadline(time.Time{})) // or it would end the writes of flush
+}
+
+// prolongWrite gives a write that waits its whole time again. That cannot be left until its time is
+// over: TLS takes no write after one that has timed out.
+func (s *sender) prolongWrite(now time.Time) error {
+	s.deadline.Lock()
+	defer s.deadline.Unlock()
+	if !s.waits {
+		return nil
+	}
+	return s.conn.SetWriteDeadline(now.Add(s.out.peer.t.cfg.StallTimeout))
 }
 
 // takeOrRelease moves waiting messages into the packer. When there are none,
@@ -280,11 +304,15 @@ func (s *sender) readPongs() {
 		if err == nil && (f.kind != framePong || len(f.body) != 8) {
 			err = fmt.Errorf("%w: frame of type %d, %d bytes, where pongs are due", ErrMalformed, f.kind, len(f.body))
 		}
+		now := time.Now()
+		if err == nil {
+			err = s.prolongWrite(now)
+		}
 		if err != nil {
 			s.readErr = err
 			return
 		}
-		if rtt, ok := s.live.pong(time.Now(), binary.LittleEndian.Uint64(f.body)); ok {
+		if rtt, ok := s.live.pong(now, binary.LittleEndian.Uint64(f.body)); ok {
 			s.out.peer.measured(rtt, s.out.purpose)
 			s.out.wakeWriter() // it waits for another time now
 		}
