@@ -48,18 +48,16 @@ func (g *Gossip) Join(ctx context.Context) (id.Cluster, error) {
 			return id.Cluster{}, err
 		}
 		cluster, err := g.joinAny(ctx, addresses)
-		switch {
-		case err == nil && cluster.IsZero():
-			// Nobody but ourselves, and members that are live already.
-			if mine := g.cluster(); !mine.IsZero() && g.contacts.alive.Load() > 0 {
-				return mine, nil
-			}
-			last = errItself
-		case err == nil:
+		switch mine := g.cluster(); {
+		case err == nil && !cluster.IsZero():
 			g.contacts.wake()
 			return cluster, nil
-		case errors.Is(err, ErrClosed), errors.Is(err, ErrWrongCluster) && !g.cluster().IsZero():
+		case errors.Is(err, ErrClosed), errors.Is(err, ErrWrongCluster) && !mine.IsZero():
 			return id.Cluster{}, err
+		case !mine.IsZero() && g.contacts.alive.Load() > 0: // members that are live already are not contacted
+			return mine, nil
+		case err == nil:
+			last = errItself
 		case ctx.Err() == nil || errors.Is(last, errNothingGiven):
 			last = err
 		}

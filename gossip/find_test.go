@@ -290,3 +290,21 @@ func TestTwoNodesSwapAddresses(t *testing.T) {
 		})
 	})
 }
+
+// A node that a member has found meanwhile has joined, although one of its peers keeps silent, and
+// the other one need not be asked. Else its start would fail, or with Bootstrap make a second cluster.
+func TestJoinOfANodeThatWasFound(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, 2, WAN)
+		w.start(0)
+		w.stop(0)
+		w.remembered[0] = []string{wireAddress(9), wireAddress(1)}
+		w.startAll()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if cluster, err := w.nodes[0].Join(ctx); err != nil || cluster != testCluster(1) {
+			t.Errorf("cluster %s: %v", cluster, err)
+		}
+	})
+}

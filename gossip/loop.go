@@ -228,17 +228,9 @@ func (g *Gossip) takeWant(from id.Node, since []version) {
 		return
 	}
 	g.answering[from] = true
-	j := job{to: m.target(from), since: since, answer: true}
+	j := job{node: from, to: m.target(from), since: since, answer: true}
 	g.mu.Unlock()
-	if !g.enqueue(j) {
-		g.answered(from)
-	}
-}
-
-func (g *Gossip) answered(node id.Node) {
-	g.mu.Lock()
-	delete(g.answering, node)
-	g.mu.Unlock()
+	g.enqueue(j)
 }
 
 // ask sends the requests that are due.
@@ -250,8 +242,9 @@ func (g *Gossip) ask() {
 	requests := g.directory.wants(g.elapsed(time.Now()), int64(g.timing.retry), int64(g.timing.settle), min(maxWantsOut, maxJobs-len(g.jobs)))
 	jobs := make([]job, 0, len(requests))
 	for _, w := range requests {
-		if m := g.members[w.from]; m != nil {
-			jobs = append(jobs, job{to: m.target(w.from), since: w.since})
+		if m := g.members[w.from]; m != nil && !g.asking[w.from] { // or one that takes no streams would hold all senders
+			g.asking[w.from] = true
+			jobs = append(jobs, job{node: w.from, to: m.target(w.from), since: w.since})
 		}
 	}
 	g.mu.Unlock()

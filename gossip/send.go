@@ -12,6 +12,7 @@ const (
 
 // job is a request to send, or an answer to make and send.
 type job struct {
+	node   id.Node
 	to     *memberlist.Node
 	since  []version
 	answer bool
@@ -23,14 +24,24 @@ func (m *member) target(node id.Node) *memberlist.Node {
 	return &memberlist.Node{Name: node.String(), Addr: m.address.Addr().AsSlice(), Port: m.address.Port()}
 }
 
-// enqueue reports false if the queue is full; what is lost is asked for again.
-func (g *Gossip) enqueue(j job) bool {
+// enqueue drops a job if the queue is full; what is lost is asked for again.
+func (g *Gossip) enqueue(j job) {
 	select {
 	case g.jobs <- j:
-		return true
 	default:
 		g.counters.dropped.Add(1)
-		return false
+		g.finish(j)
+	}
+}
+
+// finish makes room for the next job of that kind, for the same node.
+func (g *Gossip) finish(j job) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if j.answer {
+		delete(g.answering, j.node)
+	} else {
+		delete(g.asking, j.node)
 	}
 }
 
@@ -47,6 +58,7 @@ func (g *Gossip) send() {
 			} else {
 				g.sendWant(j)
 			}
+			g.finish(j)
 		}
 	}
 }
@@ -63,11 +75,6 @@ func (g *Gossip) sendWant(j job) {
 // sendAnswer makes the pages only now, so that nothing but the page that is
 // being sent takes memory.
 func (g *Gossip) sendAnswer(j job) {
-	asker, err := id.ParseNode(j.to.Name)
-	if err != nil {
-		return
-	}
-	defer g.answered(asker)
 	since := j.since
 	for budget := maxAnswerBytes; ; {
 		g.mu.RLock()

@@ -81,7 +81,8 @@ func newGossip(config Config) *Gossip {
 		config: config, timing: config.Profile.timing(), name: config.Node.String(), since: time.Now(),
 		log: config.Logger.With("node", config.Node.String()), inbox: newInbox(),
 		jobs: make(chan job, maxJobs), members: make(map[id.Node]*member), changed: make(chan struct{}),
-		directory: newDirectory(config.Node, config.Incarnation, defaultLimits), answering: make(map[id.Node]bool),
+		directory: newDirectory(config.Node, config.Incarnation, defaultLimits),
+		answering: make(map[id.Node]bool), asking: make(map[id.Node]bool),
 		done: make(chan struct{}), staying: make(chan struct{}, 1), instance: rand.Uint64() | 1,
 	}
 	g.says.Store(&statement{identity: identity{

@@ -24,6 +24,7 @@ type wire struct {
 	ends  map[string]*wireEnd // by address
 	sides map[string]int
 	deaf  string // packets to this address are lost
+	shut  string // so are attempts to connect to this one
 }
 
 const (
@@ -53,6 +54,19 @@ func (w *wire) isDeaf(address string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.deaf == address
+}
+
+// dropStreams has nobody connect to an address; packets pass.
+func (w *wire) dropStreams(address string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.shut = address
+}
+
+func (w *wire) isShut(address string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.shut == address
 }
 
 // move has a node be at the address of another number, and nowhere else.
@@ -164,7 +178,7 @@ var errNoRoute = errors.New("no route")
 func (e *wireEnd) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	time.Sleep(2 * wireLatency)
 	to := e.wire.peer(e.addr(), a.Addr)
-	if to == nil {
+	if to == nil || e.wire.isShut(a.Addr) {
 		time.Sleep(timeout) // nobody answers, and nobody says so
 		return nil, errNoRoute
 	}
