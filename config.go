@@ -123,6 +123,7 @@ type Config struct {
 	TLS *tls.Config
 
 	// Logger takes what an operator should know. Default: nothing is logged.
+	// It is called from the goroutines that do the work: a handler that blocks holds the node up.
 	Logger *slog.Logger
 }
 

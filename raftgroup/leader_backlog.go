@@ -27,6 +27,7 @@ type backlogs map[uint64]backlog
 type backlog struct {
 	next, last uint64
 	refused    bool
+	patient    bool      // there was no room for it as a patient message
 	unwritten  time.Time // since when next was looked for on the disk in vain
 }
 
@@ -46,10 +47,18 @@ func (b backlogs) follow(m *raftpb.Message) bool {
 	return true
 }
 
-// sendBacklogs is sendBacklog for all followers.
+// sendBacklogs is sendBacklog for all followers, with each tick. Whether there is room shows only when the
+// entries have been read. So where one group has found none in this tick, the hundreds behind it do not look.
 func (g *Group) sendBacklogs() {
 	for _, to := range slices.Sorted(maps.Keys(g.leader.backlogs)) {
+		node, _ := g.nodeOf(id.Replica(to))
+		if _, full := g.host.fullQueues.Load(node); full && g.leader.backlogs[to].patient {
+			continue
+		}
 		g.sendBacklog(to)
+		if g.leader.backlogs[to].patient {
+			g.host.fullQueues.Store(node, nil)
+		}
 	}
 }
 
@@ -67,6 +76,7 @@ func (g *Group) sendBacklog(to uint64) {
 		if err == nil {
 			err = g.transmit(node, m)
 		}
+		x.patient = errors.Is(err, ErrBusy) && g.isPatient(m)
 		unwritten := errors.Is(err, errNotWritten)
 		trackSince(&x.unwritten, unwritten, g.now)
 		// A disk that takes as long as an election may hang. Raft has the entries in memory.

@@ -3,9 +3,12 @@ package raftgroup_test
 import (
 	"bytes"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
@@ -211,5 +214,50 @@ func TestChangesPassThoseWhoCatchUp(t *testing.T) {
 			c.Wait(2*time.Second, "the change", func() bool { g, _ := c.Nodes[2].Host.Group(s); return g.Status().Commits == 1 })
 		}
 		l.catchUp(t, 16<<20)
+	})
+}
+
+// readCounter counts how often entries are read.
+type readCounter struct {
+	raftgroup.LogStore
+	reads *atomic.Int64
+}
+
+func (l readCounter) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	l.reads.Add(1)
+	return l.LogStore.Entries(group, lo, hi, maxBytes)
+}
+
+// TestFullQueueIsNotReadFor: many groups have a backlog for one node, whose link carries next to nothing.
+// That its queue is full is found out once in a tick, and not by each of them with a read of the log:
+// the workers that read are those of all other groups.
+func TestFullQueueIsNotReadFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const groups, ticks = 24, 50
+		c := rig.New(t, 3, 1)
+		var reads atomic.Int64
+		l := &slowLine{to: c.Nodes[2].ID, rate: 10_000, limit: 256 << 10}
+		c.Tune = func(cfg *raftgroup.Config) {
+			cfg.Network, cfg.Log = slowLineNet{cfg.Network, l}, readCounter{cfg.Log, &reads}
+		}
+		c.StartAll()
+		var journals []*journal
+		for i := range uint64(groups) {
+			j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(i+1), 3, raftgroup.Options{})})
+			journals = append(journals, j)
+		}
+		time.Sleep(5 * time.Second) // until every follower is streamed to
+		for _, j := range journals {
+			for range 3 {
+				j.sub.Propose() <- bytes.Repeat([]byte("x"), 150<<10)
+			}
+		}
+		time.Sleep(2 * time.Second) // until they are committed without the slow node
+		before := reads.Load()
+		time.Sleep(ticks * 100 * time.Millisecond)
+		if n := reads.Load() - before; n == 0 || n > 5*ticks { // four workers may find it out at once
+			t.Errorf("%d reads in %d ticks", n, ticks)
+		}
 	})
 }
