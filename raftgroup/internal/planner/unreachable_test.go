@@ -152,7 +152,7 @@ func TestGivenUpSpareIsAskedWhileALeaveWaits(t *testing.T) {
 	s := newScene(t, 3, 4, 3, grouplog.Options{})
 	s.nodes[2].Leaving, s.asked[sceneNode(4)] = true, oftenAsked
 	for _, long := range []bool{false, true} {
-		if d := unheard(s, 2, long).Decide(); !slices.Equal(d.Place, []id.Node{sceneNode(4)}) || d.NoSpare == long {
+		if d := unheard(s, 2, long).Decide(); !slices.Equal(d.Place, []id.Node{sceneNode(4)}) || d.NoSpare == long || !strings.Contains(d.Waits, "replica 2") {
 			t.Errorf("for long %t: place %v, no spare %t, waits %q", long, d.Place, d.NoSpare, d.Waits)
 		}
 	}

@@ -338,7 +338,7 @@ func (v *View) replace(d *Decision) bool {
 	}
 	if l == 0 {
 		d.Place = append(d.Place, node)
-		d.Waits = what + ": node " + node.String() + " is getting a replica"
+		d.Waits = cmp.Or(d.Waits, what+": node "+node.String()+" is getting a replica") // a leave may wait for something else
 		return true
 	}
 	next := append(slices.DeleteFunc(slices.Clone(v.Voters), func(r id.Replica) bool { return r == old }), l)
