@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -43,7 +42,7 @@ func (s *Service) yieldToRebuilt() {
 			}
 		}
 		if len(o.later) > 0 {
-			slices.SortFunc(o.later, func(a, b id.Node) int { return bytes.Compare(a[:], b[:]) })
+			slices.SortFunc(o.later, id.Node.Compare)
 			all = append(all, o)
 		}
 	}

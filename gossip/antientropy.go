@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
@@ -82,11 +81,9 @@ func (d *directory) expire(now, keep int64) (forgotten []id.Node, changed bool) 
 			changed = true
 		}
 	}
-	slices.SortFunc(forgotten, compareNodes)
+	slices.SortFunc(forgotten, id.Node.Compare)
 	return forgotten, changed
 }
-
-func compareNodes(a, b id.Node) int { return bytes.Compare(a[:], b[:]) }
 
 // maxDeltaChanges is how many changes are broadcast; of more, only the new head
 // is, and everyone fetches the rest over a stream. A broadcast costs its bytes
@@ -120,7 +117,7 @@ func (d *directory) vector() []version {
 			vector = append(vector, v)
 		}
 	}
-	slices.SortFunc(vector, func(a, b version) int { return compareNodes(a.node, b.node) })
+	slices.SortFunc(vector, func(a, b version) int { return a.node.Compare(b.node) })
 	return vector
 }
 
@@ -191,10 +188,10 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 	}
 	requests := make([]want, 0, len(byTarget))
 	for target, since := range byTarget {
-		slices.SortFunc(since, func(a, b version) int { return compareNodes(a.node, b.node) })
+		slices.SortFunc(since, func(a, b version) int { return a.node.Compare(b.node) })
 		requests = append(requests, want{target, since})
 	}
-	slices.SortFunc(requests, func(a, b want) int { return compareNodes(a.from, b.from) })
+	slices.SortFunc(requests, func(a, b want) int { return a.from.Compare(b.from) })
 	return requests
 }
 

@@ -296,7 +296,7 @@ func (d *directory) holders(s id.Structure) []Holding {
 			}
 			return 1
 		}
-		return cmp.Or(compareIncarnations(b.Group.Incarnation, a.Group.Incarnation), compareNodes(a.Node, b.Node))
+		return cmp.Or(compareIncarnations(b.Group.Incarnation, a.Group.Incarnation), a.Node.Compare(b.Node))
 	})
 	holdings := make([]Holding, len(all))
 	for i, f := range all {

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -228,7 +227,7 @@ func (g *Gossip) Nodes() []Node {
 	}
 	g.mu.RUnlock()
 	nodes = append(nodes, g.self())
-	slices.SortFunc(nodes, func(a, b Node) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(nodes, func(a, b Node) int { return a.ID.Compare(b.ID) })
 	return nodes
 }
 

@@ -8,6 +8,7 @@
 package id
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -119,6 +120,9 @@ func (s Structure) IsZero() bool { return s == Structure{} }
 
 // IsZero reports whether n names nothing.
 func (n Node) IsZero() bool { return n == Node{} }
+
+// Compare orders nodes by their bytes, as slices.SortFunc wants it.
+func (n Node) Compare(other Node) int { return bytes.Compare(n[:], other[:]) }
 
 // IsZero reports whether c names nothing.
 func (c Cluster) IsZero() bool { return c == Cluster{} }

@@ -115,7 +115,7 @@ func newChooser(structure id.Structure, nodes []Node, opt Options) *chooser {
 		}
 	}
 	slices.SortFunc(c.nodes, func(a, b candidate) int {
-		return cmp.Or(a.draw.compare(b.draw), compareIDs(a.ID, b.ID))
+		return cmp.Or(a.draw.compare(b.draw), a.ID.Compare(b.ID))
 	})
 	c.divide()
 	return c
@@ -165,7 +165,7 @@ func distinct(nodes []Node) []Node {
 }
 
 func compareNodes(a, b Node) int {
-	return cmp.Or(compareIDs(a.ID, b.ID), cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Rack, b.Rack), cmp.Compare(a.Capacity, b.Capacity))
+	return cmp.Or(a.ID.Compare(b.ID), cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Rack, b.Rack), cmp.Compare(a.Capacity, b.Capacity))
 }
 
 // best returns the rack whose next node is next among the data centers that are

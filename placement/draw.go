@@ -1,7 +1,6 @@
 package placement
 
 import (
-	"bytes"
 	"cmp"
 	"math/bits"
 
@@ -63,6 +62,3 @@ func (d draw) compare(e draw) int {
 	hi2, lo2 := bits.Mul64(e.length, d.weight)
 	return cmp.Or(cmp.Compare(hi1, hi2), cmp.Compare(lo1, lo2))
 }
-
-// compareIDs orders nodes by their IDs.
-func compareIDs(a, b id.Node) int { return bytes.Compare(a[:], b[:]) }

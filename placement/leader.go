@@ -26,7 +26,7 @@ func Leaders(structure id.Structure, voters []id.Node, nodes []Node, opt Options
 		}
 	}
 	slices.SortFunc(able, func(a, b candidate) int {
-		return cmp.Or(preferredFirst(a.prefers(opt), b.prefers(opt)), a.draw.compare(b.draw), compareIDs(a.ID, b.ID))
+		return cmp.Or(preferredFirst(a.prefers(opt), b.prefers(opt)), a.draw.compare(b.draw), a.ID.Compare(b.ID))
 	})
 	order := make([]id.Node, 0, len(able))
 	for _, n := range able {

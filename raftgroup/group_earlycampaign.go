@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"bytes"
 	"maps"
 	"slices"
 	"sync"
@@ -56,7 +55,7 @@ type brokenNode struct {
 }
 
 func (r *refusals) at(node id.Node) (int, bool) {
-	return slices.BinarySearchFunc(r.list, node, func(b *brokenNode, n id.Node) int { return bytes.Compare(b.node[:], n[:]) })
+	return slices.BinarySearchFunc(r.list, node, func(b *brokenNode, n id.Node) int { return b.node.Compare(n) })
 }
 
 // broke notes that a connection with a node broke; false: it is asked for already.
@@ -136,7 +135,7 @@ func (h *Host) probe(node id.Node) {
 // making one takes two round trips, in each direction: half a second across an ocean.
 func (h *Host) connect(nodes map[id.Node]bool) {
 	// In order: a replay must not depend on map order.
-	for _, node := range slices.SortedFunc(maps.Keys(nodes), func(a, b id.Node) int { return bytes.Compare(a[:], b[:]) }) {
+	for _, node := range slices.SortedFunc(maps.Keys(nodes), id.Node.Compare) {
 		h.probe(node)
 	}
 }

@@ -92,6 +92,7 @@ type healthTarget struct {
 	lacks     string      // for people; "": nothing
 	checkedAt time.Time   // when that was found; zero: never
 	leader    id.Node     // as somebody has said; zero: nobody has
+	voters    []id.Node   // as its replica here has them; without one, all holders
 	turn      int         // of the holders of a group whose replica here was set aside
 	obsolete  bool        // that one is of an earlier life of its structure
 }
@@ -157,14 +158,7 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	}
 }
 
-func (t *healthTarget) hasVoterOn(node id.Node) bool {
-	for _, n := range t.status.Voters {
-		if n == node {
-			return true
-		}
-	}
-	return false
-}
+func (t *healthTarget) hasVoterOn(node id.Node) bool { return slices.Contains(t.voters, node) }
 
 // askLeaders asks about some groups, whose voters on the unwritable nodes do not count.
 func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable []id.Node) {
@@ -192,15 +186,24 @@ func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable 
 	})
 }
 
-// askWritable lists the nodes of some groups' voters that say that their logs take no entries, or say
-// nothing: to look at a disk that hangs may hang, too. One that is too old to know the question is not listed.
+// askWritable lists the nodes of some groups' voters that gossip does not see, that say that their logs take no
+// entries, or say nothing: to look at a disk that hangs may hang, too. One that is too old to know the question
+// is not listed.
 func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node) {
-	var nodes []id.Node
-	for _, n := range h.liveNodes() {
-		if slices.ContainsFunc(some, func(t *healthTarget) bool { return t.hasVoterOn(n.ID) }) {
-			nodes = append(nodes, n.ID)
+	voters := make(map[id.Node]bool)
+	for _, t := range some {
+		for _, n := range t.voters {
+			voters[n] = true
 		}
 	}
+	var nodes []id.Node
+	for _, n := range h.liveNodes() {
+		if voters[n.ID] {
+			nodes = append(nodes, n.ID)
+			delete(voters, n.ID)
+		}
+	}
+	unwritable = slices.SortedFunc(maps.Keys(voters), id.Node.Compare) // to call the dead would take seconds
 	errs := make([]error, len(nodes))
 	h.forEach(ctx, len(nodes), func(i int) {
 		if nodes[i] == h.cfg.Node {
@@ -288,6 +291,7 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 		}
 		t.key = g.key
 	}
+	t.voters = nil
 	g := h.replica(t.key)
 	if g == nil {
 		why := h.whyOffline(t.key, aside)
@@ -297,9 +301,11 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 	}
 	st := g.Status()
 	t.status = st
-	switch {
-	case st.Deleted:
+	if st.Deleted {
 		return id.Node{}, "" // it is about to go
+	}
+	t.voters = slices.Collect(maps.Values(st.Voters))
+	switch {
 	case st.Failed:
 		return id.Node{}, fmt.Sprintf("replica %d has stopped here: %v", st.Replica, st.LastError)
 	case st.DiskFull:
@@ -323,6 +329,7 @@ func (t *healthTarget) askHolder(h *Host, why string) (node id.Node, lacks strin
 		return id.Node{}, "" // deleted, moved to another node, or begun anew
 	}
 	others := slices.DeleteFunc(h.dir.Holders(t.key.Structure), func(n id.Node) bool { return n == h.cfg.Node })
+	t.voters = others
 	switch t.turn++; {
 	case !t.leader.IsZero():
 		node, t.leader = t.leader, id.Node{}

@@ -2,6 +2,7 @@ package raftgroup_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -220,6 +221,37 @@ func TestUnhealthyBesideAVoterOutOfReach(t *testing.T) {
 		defer c.StopAll()
 		awaitQuiet(c)
 		c.Net.Cut(c.Nodes[1].ID, c.Nodes[2].ID)
+		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) {
+			t.Errorf("it lacks %q", why)
+		}
+	})
+}
+
+// blindTo is a directory that does not list a node, as after a restart.
+type blindTo struct {
+	raftgroup.Directory
+	node id.Node
+}
+
+func (d blindTo) Nodes() []raftgroup.Node {
+	return slices.DeleteFunc(d.Directory.Nodes(), func(n raftgroup.Node) bool { return n.ID == d.node })
+}
+
+// TestUnhealthyBesideAVoterOutOfSight: its disk is full, which its leader does not notice, and the gossip of
+// the node that asks does not list it.
+func TestUnhealthyBesideAVoterOutOfSight(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 96)
+		c.Tune = func(cfg *raftgroup.Config) {
+			if cfg.Node == c.Nodes[1].ID {
+				cfg.Directory = blindTo{cfg.Directory, c.Nodes[2].ID}
+			}
+		}
+		disk := withFaultyLog(c, c.Nodes[2])
+		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		awaitQuiet(c)
+		disk.refuse(wal.ErrDiskFull)
 		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) {
 			t.Errorf("it lacks %q", why)
 		}

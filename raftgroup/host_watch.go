@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -168,7 +167,7 @@ func (w *nodeWatch) wake(g *Group) (suspect id.Node) {
 
 // peer finds a watched node; add has it watched if it is not.
 func (w *nodeWatch) peer(node id.Node, add bool) *watchedPeer {
-	i, ok := slices.BinarySearchFunc(w.peers, node, func(p *watchedPeer, n id.Node) int { return bytes.Compare(p.node[:], n[:]) })
+	i, ok := slices.BinarySearchFunc(w.peers, node, func(p *watchedPeer, n id.Node) int { return p.node.Compare(n) })
 	if ok {
 		return w.peers[i]
 	}
@@ -312,7 +311,7 @@ func (w *nodeWatch) nodesChanged(dir Directory, now time.Time) bool {
 		return false
 	}
 	nodes := dir.Nodes()
-	slices.SortFunc(nodes, func(a, b Node) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(nodes, func(a, b Node) int { return a.ID.Compare(b.ID) })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := w.lastSeen != nil && !slices.Equal(w.lastSeen, nodes)
