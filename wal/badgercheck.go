@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/fb"
@@ -24,7 +25,11 @@ import (
 func contained(doing string, f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
-		if r := recover(); r != nil {
+		switch r := recover().(type) {
+		case nil:
+		case interface{ Addr() uintptr }: // of a fault: see debug.SetPanicOnFault
+			err = fmt.Errorf("badger: %s: a page of a memory map: %w: panic: %v", doing, syscall.EIO, r)
+		default:
 			err = fmt.Errorf("badger: %s: panic: %v", doing, r)
 		}
 	}()

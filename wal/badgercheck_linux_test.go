@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -33,8 +34,8 @@ func TestContained(t *testing.T) {
 		t.Fatal(err)
 	}
 	sum := 0
-	if err := contained("read", func() error { sum += int(b[1<<15]); return nil }); err == nil {
-		t.Fatal("no error of a page that is not there", sum)
+	if err := contained("read", func() error { sum += int(b[1<<15]); return nil }); !errors.Is(err, unix.EIO) {
+		t.Fatal("a page that is not there:", err, sum)
 	}
 	if err := contained("read", func() error { return nil }); err != nil {
 		t.Fatal(err)

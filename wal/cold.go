@@ -95,10 +95,6 @@ func (f *coldRefusal) note(err error, now time.Time) {
 	f.err, f.retryAt = err, now.Add(max(now.Sub(f.since), time.Second))
 }
 
-// diskPatience is for how long the disk may refuse to read something before that is taken for lost:
-// longer than a controller's reset or a path's failover, which Linux gives 30 s.
-const diskPatience = time.Minute
-
 // coldStore returns the store for reading; the caller calls release.
 func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 	c := &l.cold
@@ -154,6 +150,17 @@ func (l *Log) openColdLocked() error {
 	}
 	c.store, c.own = s, true
 	return nil
+}
+
+// retryCold tries to open a store that did not: nobody may ask for it for days, and the next refusal
+// would then pass for one that has lasted so long.
+func (l *Log) retryCold() {
+	if !l.cold.refused.Load() {
+		return
+	}
+	if _, release, err := l.coldStore(); err == nil { // else Stats go on to say so
+		release()
+	}
 }
 
 // setColdAside renames the directory of a store that does not open, and says as what.

@@ -21,6 +21,9 @@ import (
 // places are in Damages, and nothing is deleted. Open fails with ErrLocked,
 // ErrNewerFormat, a *DamageError if not even one segment can be attributed to
 // this log, or what the file system says. A full disk does not fail it.
+//
+// A read that the disk refuses is tried again for up to a minute. After that a few pages
+// are damage; many fail Open with the disk's error, and nothing is changed.
 func Open(opts Options) (*Log, error) {
 	if opts.FS == nil || opts.Dir == "" {
 		return nil, fmt.Errorf("wal: Options need FS and Dir")

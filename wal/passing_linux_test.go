@@ -83,8 +83,9 @@ func TestColdStoreOpensAfterManyReads(t *testing.T) {
 	}
 	restore()
 	r.age(diskPatience)
-	r.check(g, 1, 50, 1, 500)
+	r.log.retryCold()
 	if s := r.log.Stats(); s.ColdFailed {
 		t.Errorf("%+v", s)
 	}
+	r.check(g, 1, 50, 1, 500)
 }

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"path"
 )
@@ -23,6 +24,8 @@ type recovery struct {
 	listed  bool // the oldest segment's head could be read: it lists all groups
 	ceiling uint64
 	unsure  bool // a frame with a ceiling may be lost
+
+	disk diskWatch
 
 	buf  []byte // of the last scan, for the next one
 	tail tailBatch
@@ -90,7 +93,7 @@ func (r *recovery) run(numbers []uint64) error {
 		}
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
 	}
-	if err := r.freedMeanwhile(); err != nil {
+	if err := cmp.Or(r.disk.failure, r.freedMeanwhile()); err != nil {
 		return err
 	}
 	r.setAsideUnproven()
@@ -131,7 +134,7 @@ func (r *recovery) openSegment(n uint64, last bool) (*segment, headOf, error) {
 		_ = f.Close()
 		return nil, headOf{}, fmt.Errorf("wal: size of %s: %w", s.name, err)
 	}
-	h, ok, err := readHead(f, s.name)
+	h, ok, err := readHead(insistentFile{f, r}, s.name)
 	if err != nil {
 		_ = f.Close()
 		return nil, headOf{}, err

@@ -134,6 +134,7 @@ func (l *Log) reclaimLoop() {
 			return
 		case <-look.C: // see what was compacted meanwhile
 			l.checkSpace() // others may have filled the disk
+			l.retryCold()
 		case <-r.reclaim:
 		}
 		for more := true; more; {

@@ -292,21 +292,26 @@ func (sc *scan) bytes(off, n int64) []byte {
 	return sc.data[at : at+n]
 }
 
-// read fills b with what stands at off. Pages that the disk refuses are zeros, and are
+// read fills b with what stands at off. Pages that the disk goes on refusing are zeros, and are
 // reported; what was in them shows as damage.
 func (sc *scan) read(b []byte, off int64) {
+	r := sc.recovery
+	if r.disk.failure != nil {
+		clear(b) // recovery fails
+		return
+	}
 	if n, err := sc.seg.file.ReadAt(b, off); err == nil || (err == io.EOF && n == len(b)) {
 		return
 	}
 	clear(b)
-	for len(b) > 0 {
+	for len(b) > 0 && r.disk.failure == nil {
 		n := min(readPage-off%readPage, int64(len(b)))
 		page := b[:n]
-		if got, err := sc.seg.file.ReadAt(page, off); err != nil && got < len(page) {
+		if got, err := (insistentFile{sc.seg.file, r}).ReadAt(page, off); err != nil && got < len(page) {
 			clear(page)
 			if !sc.unread[off/readPage] {
 				sc.unread[off/readPage] = true
-				sc.recovery.report(&DamageError{File: sc.seg.name, Offset: off, Reason: "page cannot be read", Err: err})
+				r.unreadable(&DamageError{File: sc.seg.name, Offset: off, Reason: "page cannot be read", Err: err})
 			}
 		}
 		b, off = b[n:], off+n

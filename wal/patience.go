@@ -1,0 +1,55 @@
+package wal
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
+)
+
+// diskPatience is for how long the disk may refuse to read something before that is taken for lost:
+// longer than a controller's reset or a path's failover, which Linux gives 30 s.
+const diskPatience = time.Minute
+
+// diskWatch is what a recovery knows of reads that the disk has refused. What recovery concludes from a page
+// that it does not get is final: the next segment's head says which groups are set aside, and lacks those
+// that were not found. So it must tell a bad sector from a disk that is away.
+type diskWatch struct {
+	refusedAt time.Time // the first read
+	pages     int64     // that were given up
+	failure   error     // they are too many for bad sectors
+}
+
+// insistentFile is a segment whose reads are tried again, until diskPatience after the first one that the disk
+// has refused in this recovery.
+type insistentFile struct {
+	vfs.File
+	recovery *recovery
+}
+
+func (f insistentFile) ReadAt(b []byte, off int64) (int, error) {
+	l, disk := f.recovery.l, &f.recovery.disk
+	for {
+		n, err := f.File.ReadAt(b, off)
+		if err == nil || err == io.EOF || n == len(b) {
+			return n, err
+		}
+		if disk.refusedAt.IsZero() {
+			disk.refusedAt = time.Now()
+			l.logger.Warn("wal: the disk refuses a read, which is tried again", "dir", l.dir, "for", diskPatience, "error", err)
+		}
+		if time.Since(disk.refusedAt) >= diskPatience {
+			return n, err
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+// unreadable reports a page that is given up. A quarter of a segment of them fails the recovery.
+func (r *recovery) unreadable(d *DamageError) {
+	r.report(d)
+	if r.disk.pages++; r.disk.pages*readPage > r.l.opts.SegmentSize/4 {
+		r.disk.failure = fmt.Errorf("wal: %d pages in %s cannot be read, and nothing is changed there: %s: %w", r.disk.pages, r.l.dir, d.File, d.Err)
+	}
+}
