@@ -176,7 +176,7 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 			continue
 		}
 		target, ok := d.target(h)
-		if !ok {
+		if !ok || d.asking[target] {
 			continue
 		}
 		if _, open := byTarget[target]; !open && len(byTarget) >= limit {

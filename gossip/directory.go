@@ -34,6 +34,9 @@ type directory struct {
 	live   int // replicas in the index
 	// rebuilt counts those in the index whose incarnation has a recovery number.
 	rebuilt map[id.Structure]int
+	// asking are the nodes to which a request is queued or being sent. They get no second one: a node that
+	// takes no streams would hold all senders.
+	asking map[id.Node]bool
 }
 
 // ref is a live entry of a list.
@@ -45,6 +48,7 @@ type ref struct {
 
 func newDirectory(self id.Node, incarnation uint64, bounds limits) *directory {
 	d := &directory{self: self, limits: bounds, nodes: make(map[id.Node]*hosted), index: make(map[id.Structure][]ref), rebuilt: make(map[id.Structure]int)}
+	d.asking = make(map[id.Node]bool)
 	d.own = &hosted{node: self, alive: true, answered: true, incarnation: incarnation}
 	d.own.current = newList(epoch{incarnation: incarnation})
 	d.nodes[self] = d.own

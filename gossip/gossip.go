@@ -64,7 +64,6 @@ type Gossip struct {
 	changed   chan struct{}
 	changes   uint64
 	answering map[id.Node]bool // askers whose answer is queued or being sent
-	asking    map[id.Node]bool // and those to whom a request is
 	left      bool
 	closed    bool
 	done      chan struct{} // closed when Close has finished

@@ -242,8 +242,8 @@ func (g *Gossip) ask() {
 	requests := g.directory.wants(g.elapsed(time.Now()), int64(g.timing.retry), int64(g.timing.settle), min(maxWantsOut, maxJobs-len(g.jobs)))
 	jobs := make([]job, 0, len(requests))
 	for _, w := range requests {
-		if m := g.members[w.from]; m != nil && !g.asking[w.from] { // or one that takes no streams would hold all senders
-			g.asking[w.from] = true
+		if m := g.members[w.from]; m != nil {
+			g.directory.asking[w.from] = true
 			jobs = append(jobs, job{node: w.from, to: m.target(w.from), since: w.since})
 		}
 	}

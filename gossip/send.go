@@ -41,7 +41,7 @@ func (g *Gossip) finish(j job) {
 	if j.answer {
 		delete(g.answering, j.node)
 	} else {
-		delete(g.asking, j.node)
+		delete(g.directory.asking, j.node)
 	}
 }
 

@@ -82,8 +82,8 @@ func newGossip(config Config) *Gossip {
 		log: config.Logger.With("node", config.Node.String()), inbox: newInbox(),
 		jobs: make(chan job, maxJobs), members: make(map[id.Node]*member), changed: make(chan struct{}),
 		directory: newDirectory(config.Node, config.Incarnation, defaultLimits),
-		answering: make(map[id.Node]bool), asking: make(map[id.Node]bool),
-		done: make(chan struct{}), staying: make(chan struct{}, 1), instance: rand.Uint64() | 1,
+		answering: make(map[id.Node]bool),
+		done:      make(chan struct{}), staying: make(chan struct{}, 1), instance: rand.Uint64() | 1,
 	}
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,

@@ -206,16 +206,11 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		if !ok {
 			return nil, "", fmt.Errorf("%w: %s", ErrUnknownNode, p.node)
 		}
-		target := address
-		if p.nameless.Load() {
-			if seen, ok := t.cfg.LastSeen(p.node); ok {
-				target = seen
-			}
-		}
+		target := p.target(address)
 		dialing, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
 		dialing, moved := context.WithCancelCause(dialing)
 		var follower sync.WaitGroup
-		follower.Go(func() { t.follow(dialing, p, address, incarnation, moved) })
+		follower.Go(func() { t.follow(dialing, p, target, incarnation, moved) })
 		raw, err := t.cfg.network.Dial(dialing, target)
 		cancel()
 		follower.Wait()
@@ -223,6 +218,7 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		case err == nil:
 			return raw, address, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
+			p.nameless.Store(false) // a name that did not exist for a moment has followed it
 			continue
 		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
 			p.nameless.Store(true)
@@ -233,6 +229,16 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		}
 		return nil, "", fmt.Errorf("%s: %w", target, err)
 	}
+}
+
+// target is what is dialed for the peer's address.
+func (p *peer) target(address string) string {
+	if p.nameless.Load() {
+		if seen, ok := p.t.cfg.LastSeen(p.node); ok {
+			return seen
+		}
+	}
+	return address
 }
 
 // follow ends a dial by moved when the peer has another address, or, since that may
@@ -246,7 +252,7 @@ func (t *Transport) follow(ctx context.Context, p *peer, address string, incarna
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if now, ok := t.cfg.Resolve(p.node); ok && now != address || p.newest() > incarnation {
+			if now, ok := t.cfg.Resolve(p.node); ok && p.target(now) != address || p.newest() > incarnation {
 				moved(errMoved)
 				return
 			}
