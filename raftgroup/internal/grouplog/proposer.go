@@ -24,6 +24,8 @@ type Proposer struct {
 
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
 	retryAfter   time.Duration // doubles with each time-out without progress
+	refused      bool          // the network did not take a batch of this attempt
+	refusedWait  time.Duration // how long it was waited after the last such attempt, since there was progress
 	nextDeadline time.Time     // no deadline in the window is before this; zero: there is none
 	scratch      []Item        // reused by Next
 	voidDue      bool          // something turned void that this attempt sent with its payload
@@ -79,7 +81,11 @@ func (w *pending) size() int {
 	return len(w.Payload)
 }
 
-const minRetryAfter = 2 * time.Second
+const (
+	minRetryAfter = 2 * time.Second
+	// firstRetryAfter is for what the network has refused: mostly it is only not to dial for some milliseconds.
+	firstRetryAfter = 50 * time.Millisecond
+)
 
 // Add takes a proposal into the window. A deadline of zero is none.
 func (p *Proposer) Add(what Proposal, deadline time.Time) {
@@ -165,8 +171,9 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 }
 
 // Refused notes that the network did not take a batch, since the leader is out of reach.
-// Nothing is on its way then that would deserve more patience with each time-out.
-func (p *Proposer) Refused() { p.retryAfter = minRetryAfter }
+// Nothing is on its way then that would deserve more patience with each time-out: it is sent again
+// soon, and ever less soon up to the shortest time-out.
+func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, true }
 
 // Counted settles the numbers from..first+count-1 of an own batch that counted.
 func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Settlement)) {
@@ -183,7 +190,7 @@ func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Set
 		}
 		p.pop(f, settle)
 	}
-	p.progress, p.retryAfter = now, minRetryAfter
+	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
 }
 
 // pop settles the first number of the window.
@@ -212,7 +219,7 @@ func (p *Proposer) Dropped(attempt uint32) bool {
 
 // Rewind goes back to the first unsettled number.
 func (p *Proposer) Rewind() bool {
-	p.voidDue = false
+	p.voidDue, p.refused = false, false
 	if p.sent == 0 {
 		return false
 	}
@@ -233,7 +240,10 @@ func (p *Proposer) Tick(now time.Time) {
 		return
 	}
 	idle := now.Sub(p.progress)
-	if idle >= max(p.retryAfter, minRetryAfter) {
+	if wait := min(max(2*p.refusedWait, firstRetryAfter), minRetryAfter); p.refused && idle >= wait {
+		p.refusedWait = wait
+		p.Rewind()
+	} else if idle >= max(p.retryAfter, minRetryAfter) {
 		p.retryAfter = min(2*max(p.retryAfter, minRetryAfter), 16*minRetryAfter)
 		p.Rewind()
 	} else if p.voidDue && idle >= minRetryAfter {
@@ -278,7 +288,7 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
-	p.progress, p.retryAfter = now, minRetryAfter
+	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
 }
 
 // Reconcile settles by what the session table says after the apply cursor
@@ -296,7 +306,7 @@ func (p *Proposer) Reconcile(last uint64, now time.Time, settle func(Settlement)
 	if last > p.settled {
 		p.settled = last
 	}
-	p.progress, p.retryAfter = now, minRetryAfter
+	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
 	p.Rewind()
 }
 

@@ -121,6 +121,24 @@ func TestTimeoutsBackOff(t *testing.T) {
 	}
 }
 
+// What the network refuses is sent again soon, and while it goes on refusing no more often than what is lost.
+func TestRefusalsBackOff(t *testing.T) {
+	t.Parallel()
+	p, now := proposerWith(1, 8), t0
+	for _, want := range []time.Duration{50, 100, 200, 400, 800, 1600, 2000, 2000} {
+		sendOne(t, p, 8, now)
+		p.Refused()
+		sent := now
+		for p.sent > 0 {
+			now = now.Add(10 * time.Millisecond)
+			p.Tick(now)
+		}
+		if wait := now.Sub(sent); wait != want*time.Millisecond {
+			t.Fatalf("waits %v, want %d ms", wait, want)
+		}
+	}
+}
+
 // What is past its deadline goes as void from then on, under its number.
 func TestDeadlineVoids(t *testing.T) {
 	t.Parallel()
