@@ -45,6 +45,10 @@ func (o outbound) Send(to id.Node, m raftgroup.Message) error {
 	return err
 }
 
+func (o outbound) HasRoom(to id.Node, size int, patient bool) bool {
+	return o.t.HasRoom(to, size, patient)
+}
+
 func (o outbound) Flush() { o.t.Flush() }
 
 func (o outbound) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {

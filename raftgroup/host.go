@@ -40,7 +40,6 @@ type Host struct {
 	// What is known of other nodes.
 	watch        nodeWatch              // of the nodes that quiet groups rely on
 	refusals     refusals               // of nodes whose connections broke
-	fullQueues   sync.Map               // the nodes for which a backlog has found no room in this tick
 	peerWarnings peerWarnings           // of nodes whose messages are refused
 	nodes        atomic.Pointer[[]Node] // nil since a tick: see liveNodes
 	stalled      sync.Map               // id.Node to time.Time: when a snapshot last did not come from there
@@ -216,7 +215,6 @@ func (h *Host) Resume() {
 // are quiet, and publishes what changed. One call at a time.
 func (h *Host) Tick() {
 	h.nodes.Store(nil)
-	h.fullQueues.Clear()
 	h.mu.Lock()
 	h.unpublishedTicks++
 	publish := h.publishDue && h.unpublishedTicks > len(h.replicasLocked())/publishShare

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -27,8 +28,11 @@ type backlogs map[uint64]backlog
 type backlog struct {
 	next, last uint64
 	refused    bool
-	patient    bool      // there was no room for it as a patient message
 	unwritten  time.Time // since when next was looked for on the disk in vain
+
+	// Of the append from next on, when it found no room last; 0: it is not known.
+	size    int
+	patient bool
 }
 
 // follow has an append wait behind what waits for the same follower. False: nothing does, or
@@ -47,18 +51,10 @@ func (b backlogs) follow(m *raftpb.Message) bool {
 	return true
 }
 
-// sendBacklogs is sendBacklog for all followers, with each tick. Whether there is room shows only when the
-// entries have been read. So where one group has found none in this tick, the hundreds behind it do not look.
+// sendBacklogs is sendBacklog for all followers.
 func (g *Group) sendBacklogs() {
 	for _, to := range slices.Sorted(maps.Keys(g.leader.backlogs)) {
-		node, _ := g.nodeOf(id.Replica(to))
-		if _, full := g.host.fullQueues.Load(node); full && g.leader.backlogs[to].patient {
-			continue
-		}
 		g.sendBacklog(to)
-		if g.leader.backlogs[to].patient {
-			g.host.fullQueues.Store(node, nil)
-		}
 	}
 }
 
@@ -68,15 +64,21 @@ func (g *Group) sendBacklog(to uint64) {
 	if !waits || x.refused {
 		return
 	}
-	delete(g.leader.backlogs, to)
 	node, known := g.nodeOf(id.Replica(to))
+	// Behind a thin link, hundreds of groups would else read the log with each tick, on the workers of all others.
+	if known && x.size > 0 && !g.host.net.HasRoom(node, x.size, x.patient) {
+		return
+	}
+	delete(g.leader.backlogs, to)
 	// In the term of a successor, these entries would replace what the follower has acknowledged to that one.
 	for known && g.leadsNow() && x.next <= x.last {
 		m, err := g.readAppend(to, x)
 		if err == nil {
 			err = g.transmit(node, m)
 		}
-		x.patient = errors.Is(err, ErrBusy) && g.isPatient(m)
+		if x.size = 0; errors.Is(err, ErrBusy) {
+			x.size, x.patient = proto.Size(m), g.isPatient(m)
+		}
 		unwritten := errors.Is(err, errNotWritten)
 		trackSince(&x.unwritten, unwritten, g.now)
 		// A disk that takes as long as an election may hang. Raft has the entries in memory.

@@ -45,6 +45,16 @@ type slowLineNet struct {
 	line *slowLine
 }
 
+func (l *slowLine) isFullLocked(size int, patient bool) bool {
+	return l.waiting > 0 && l.waiting+size > l.limit || patient && l.patient >= l.limit/8
+}
+
+func (n slowLineNet) HasRoom(to id.Node, size int, patient bool) bool {
+	n.line.mu.Lock()
+	defer n.line.mu.Unlock()
+	return to != n.line.to || !n.line.isFullLocked(size, patient)
+}
+
 func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	l := n.line
 	if to != l.to || m.Urgent {
@@ -60,7 +70,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waiting > 0 && l.waiting+size > l.limit || m.Patient && l.patient >= l.limit/8 {
+	if l.isFullLocked(size, m.Patient) {
 		return raftgroup.ErrBusy
 	}
 	l.waiting, l.patient = l.waiting+size, l.patient+patient
@@ -229,7 +239,7 @@ func (l readCounter) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, e
 }
 
 // TestFullQueueIsNotReadFor: many groups have a backlog for one node, whose link carries next to nothing.
-// That its queue is full is found out once in a tick, and not by each of them with a read of the log:
+// They do not read the log with each tick to find out that its queue is full:
 // the workers that read are those of all other groups.
 func TestFullQueueIsNotReadFor(t *testing.T) {
 	t.Parallel()
@@ -256,7 +266,7 @@ func TestFullQueueIsNotReadFor(t *testing.T) {
 		time.Sleep(2 * time.Second) // until they are committed without the slow node
 		before := reads.Load()
 		time.Sleep(ticks * 100 * time.Millisecond)
-		if n := reads.Load() - before; n == 0 || n > 5*ticks { // four workers may find it out at once
+		if n := reads.Load() - before; n > groups {
 			t.Errorf("%d reads in %d ticks", n, ticks)
 		}
 	})

@@ -140,8 +140,13 @@ func TestQueueFullAndStall(t *testing.T) {
 		start := time.Now()
 		sent := 0
 		for {
+			synctest.Wait() // for the writer, which makes room
+			room := a.HasRoom(nodeID(2), 64<<10, false)
 			err := a.Send(nodeID(2), numbered(1, 0, 64<<10))
-			if errors.Is(err, ErrQueueFull) {
+			if room == errors.Is(err, ErrQueueFull) {
+				t.Fatalf("room: %t, and Send says %v", room, err)
+			}
+			if !room {
 				break
 			}
 			if err != nil {

@@ -11,11 +11,16 @@ type sendQueue struct {
 	patient int // those of them that are of patient messages
 }
 
-// push takes m, unless that is too much. One message always fits. A patient one may overdraw
+// hasRoom tells whether a message would be taken. One always fits. A patient one may overdraw
 // their share: small ones would else keep a large one out.
+func (q *sendQueue) hasRoom(size int, patient bool) bool {
+	return (q.bytes == 0 || q.bytes+size <= q.limit) && (!patient || q.patient < q.limit/8)
+}
+
+// push takes m, unless that is too much.
 func (q *sendQueue) push(m Message) bool {
 	size := messageSize(&m)
-	if q.bytes > 0 && q.bytes+size > q.limit || m.Patient && q.patient >= q.limit/8 {
+	if !q.hasRoom(size, m.Patient) {
 		return false
 	}
 	q.bytes += size

@@ -83,6 +83,9 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 // Flush has nothing to do: Send holds nothing back.
 func (e endpoint) Flush() {}
 
+// HasRoom leaves it to Send, where chance decides.
+func (e endpoint) HasRoom(id.Node, int, bool) bool { return true }
+
 // Call asks another node. What it does there is that node's own task: it goes
 // on when the caller is gone, waits while the node is paused, and its answer
 // may be lost.
