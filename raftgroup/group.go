@@ -186,9 +186,7 @@ func (g *Group) step(events []event, ticks int) {
 			g.rn.Tick()
 		}
 	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime()+g.election():
-		if err := g.rn.ForgetLeader(); err != nil { // others may have this vote
-			g.log.Debug("leader not forgotten", "error", err)
-		}
+		g.forgetLeader() // others may have this vote
 	}
 	if ticks > 0 {
 		g.heartbeats.beginTicks()

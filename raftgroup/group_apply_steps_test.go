@@ -67,11 +67,18 @@ func (l *countedLog) leave(t *testing.T, structure byte, voters, entries int) {
 // fromLeader has a replica hear from its leader.
 func fromLeader(t *testing.T, h *Host, to *Group, what raftpb.MessageType) {
 	t.Helper()
-	payload, _, err := raftcodec.Encode(wireRaft, &raftpb.Message{Type: what.Enum(), From: u64(2), To: u64(1), Term: u64(1)})
+	hears(t, h, to, &raftpb.Message{Type: what.Enum()})
+}
+
+// hears is fromLeader for a message that says more.
+func hears(t *testing.T, h *Host, to *Group, m *raftpb.Message) {
+	t.Helper()
+	m.From, m.To, m.Term = u64(2), u64(1), u64(1)
+	payload, parts, err := raftcodec.Encode(wireRaft, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.HandleMessage(nodeN(2), Message{Group: to.key, From: 2, To: 1, Payload: payload})
+	h.HandleMessage(nodeN(2), Message{Group: to.key, From: 2, To: 1, Payload: payload, Parts: parts})
 }
 
 // comeBack makes a host as after a restart: of two groups, the first has so many voters, and entries
@@ -158,5 +165,37 @@ func TestTakesTheLeadWithLittleToApply(t *testing.T) {
 	}
 	if g.role != raft.StateCandidate {
 		t.Errorf("it is a %v", g.role)
+	}
+}
+
+// TestTakesTheLeadBehindAChangeOfMembers: the word that the change is committed, and the one to take the lead,
+// come in one step. Raft does not campaign before the change is applied.
+func TestTakesTheLeadBehindAChangeOfMembers(t *testing.T) {
+	t.Parallel()
+	h, log := comeBack(t, 4, 1, fixedClock{})
+	defer log.Close()
+	g, _ := h.Group(id.Structure{1})
+	work := func() {
+		for more := true; more; more = h.Step() {
+			if _, err := log.Flush(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	kind, change, err := raftpb.MarshalConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: u64(4)}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	work()
+	hears(t, h, g, &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), Index: u64(1), LogTerm: u64(1), Commit: u64(1),
+		Entries: []*raftpb.Entry{{Index: u64(2), Term: u64(1), Type: kind.Enum(), Data: change}},
+	})
+	work()
+	hears(t, h, g, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Commit: u64(2)})
+	fromLeader(t, h, g, raftpb.MsgTimeoutNow)
+	work()
+	if g.role != raft.StateCandidate || len(g.state.Members) != 3 {
+		t.Errorf("it is a %v, of %d members", g.role, len(g.state.Members))
 	}
 }

@@ -155,27 +155,48 @@ func (h *Host) PeerRefused(node id.Node) {
 // earlyCampaign is a follower's attempt to lead before an election time-out is over, in place
 // of a leader whose node refuses connections.
 type earlyCampaign struct {
-	leader     id.Replica // who was the last to lead
-	term       uint64     // in which that leader was given up; 0: none was
-	start, end time.Time  // when this replica asks for the lead, and stops to
-	next       time.Time  // when it asks next
-	deafUntil  time.Time  // see isLastWord
-	// The last pre-vote that came while this replica had a leader, so that raft did not answer it.
+	leader      id.Replica // who was the last to lead
+	term        uint64     // in which that leader was given up; 0: none was
+	decided     bool       // it was the leader of that term; else of an earlier one
+	start, end  time.Time  // when this replica asks for the lead, and stops to
+	next        time.Time  // when it asks next
+	deafUntil   time.Time  // see isLastWord
+	forgottenIn uint64     // the last term whose leader raft was made to forget
+	// The last pre-vote that came while this replica had a leader, so that raft did not answer it, and when.
 	unanswered *raftpb.Message
+	askedAt    time.Time
+}
+
+// forgetLeader has raft grant votes although its leader's time is not over.
+func (g *Group) forgetLeader() {
+	if st := g.rn.BasicStatus(); st.Lead != raft.None {
+		g.earlyCampaign.forgottenIn = st.GetTerm()
+	}
+	if err := g.rn.ForgetLeader(); err != nil {
+		g.log.Debug("leader not forgotten", "error", err)
+	}
+}
+
+// isDecided tells whether the election of this term is known to be over.
+func (c *earlyCampaign) isDecided(st raft.BasicStatus) bool {
+	return st.Lead != raft.None || c.forgottenIn == st.GetTerm()
 }
 
 // suspectRefusedLeader gives up a leader whose node refuses connections, once in a term,
-// and not in one in which this replica has voted for somebody else.
+// unless this replica has a vote under way.
 func (g *Group) suspectRefusedLeader() {
 	c := &g.earlyCampaign
 	if g.rn == nil || g.failure != nil || g.diskFull || c.leader == 0 || c.leader == g.self || !g.host.refusals.some.Load() {
 		return
 	}
 	st := g.rn.BasicStatus()
-	if c.term == st.GetTerm() || st.Lead != raft.None && st.Lead != uint64(c.leader) || st.RaftState == raft.StateLeader {
+	if c.term == st.GetTerm() && c.decided == c.isDecided(st) { // a leader that was elected since is another matter
 		return
 	}
-	if c.hasVotedForAnother(st) {
+	if st.Lead != raft.None && st.Lead != uint64(c.leader) || st.RaftState == raft.StateLeader {
+		return
+	}
+	if c.isVoting(st) {
 		return
 	}
 	node, known := g.nodeOf(c.leader)
@@ -183,13 +204,10 @@ func (g *Group) suspectRefusedLeader() {
 		return
 	}
 	wait := earlyCampaignTicks*g.host.cfg.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
-	c.term, c.deafUntil = st.GetTerm(), time.Time{}
-	if st.Lead != raft.None { // else the leader of this term may be still to come
-		c.deafUntil = g.now.Add(wait)
+	c.term, c.decided, c.deafUntil = st.GetTerm(), c.isDecided(st), g.now.Add(wait)
+	if st.Lead != raft.None {
 		g.log.Info("the leader's node refuses connections: not waiting for it", "leader", uint64(c.leader), "term", c.term)
-		if err := g.rn.ForgetLeader(); err != nil {
-			g.log.Debug("leader not forgotten", "error", err)
-		}
+		g.forgetLeader()
 	}
 	rank := 0
 	voters := g.state.Conf.GetVoters()
@@ -204,24 +222,24 @@ func (g *Group) suspectRefusedLeader() {
 	}
 	c.next = c.start
 	// Who has heard of the refusal first need not ask again, unless this replica's own turn comes before.
-	if m := c.unanswered; m != nil && m.GetFrom() < uint64(g.self) {
-		c.unanswered = nil
+	m := c.unanswered
+	if c.unanswered = nil; m != nil && m.GetFrom() < uint64(g.self) && g.now.Sub(c.askedAt) < wait {
 		g.onMessage(m, id.Node{})
 	}
 	g.campaignEarly()
 }
 
-// hasVotedForAnother tells whether this replica has voted in its term, and not for the leader that is gone.
-// That one may be elected as soon as the votes are on disk, and another bid would depose it.
-func (c *earlyCampaign) hasVotedForAnother(st raft.BasicStatus) bool {
-	return st.GetVote() != raft.None && st.GetVote() != uint64(c.leader)
+// isVoting tells whether this replica has voted in an election that may not be over, and not for the leader
+// that is gone. That one may be elected as soon as the votes are on disk, and another bid would depose it.
+func (c *earlyCampaign) isVoting(st raft.BasicStatus) bool {
+	return !c.isDecided(st) && st.GetVote() != raft.None && st.GetVote() != uint64(c.leader)
 }
 
 // isLastWord tells whether a message is of a leader that has just been given up. What its process had
 // sent may arrive behind the refusal, on another connection. Raft would follow it again, and grant no
 // vote for an election time-out; so it is dropped, which to raft is a loss like any other.
 func (c *earlyCampaign) isLastWord(m *raftpb.Message, now time.Time) bool {
-	return m.GetTerm() == c.term && m.GetFrom() == uint64(c.leader) && now.Before(c.deafUntil)
+	return c.decided && m.GetTerm() == c.term && m.GetFrom() == uint64(c.leader) && now.Before(c.deafUntil)
 }
 
 // onVoteRequest has a replica that is asked for its vote look whether its own
@@ -230,7 +248,7 @@ func (c *earlyCampaign) isLastWord(m *raftpb.Message, now time.Time) bool {
 func (g *Group) onVoteRequest(m *raftpb.Message) {
 	g.suspectRefusedLeader()
 	if m.GetType() == raftpb.MsgPreVote && g.rn.BasicStatus().Lead != raft.None {
-		g.earlyCampaign.unanswered = m
+		g.earlyCampaign.unanswered, g.earlyCampaign.askedAt = m, g.now
 	}
 	if g.earlyCampaign.term == 0 || !g.isCampaigningEarly() || !g.now.Before(g.earlyCampaign.start) {
 		return
@@ -246,7 +264,7 @@ func (g *Group) onVoteRequest(m *raftpb.Message) {
 // isCampaigningEarly tells whether this replica asks, or will ask, for the lead.
 func (g *Group) isCampaigningEarly() bool {
 	c, st := &g.earlyCampaign, g.rn.BasicStatus()
-	return c.term == st.GetTerm() && st.Lead == raft.None && !c.hasVotedForAnother(st) && g.now.Before(c.end)
+	return c.term == st.GetTerm() && st.Lead == raft.None && !c.isVoting(st) && g.now.Before(c.end)
 }
 
 // campaignEarly asks for the lead, if it is time. When it asks first, the others may

@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -42,7 +43,8 @@ func (s *slowLog) Submit(u []wal.Update, done func(error)) {
 
 // TestLeaderRefusesConnectionsOnSlowDisks has votes take so long to get on disk
 // that the next who hears of a refused connection could bid meanwhile: it leaves
-// alone whom it has voted for.
+// alone whom it has voted for. Two are candidates then; that the loser has voted for itself
+// does not keep it from giving up the winner later.
 func TestLeaderRefusesConnectionsOnSlowDisks(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(6) {
@@ -71,17 +73,17 @@ func killedOnSlowDisks(t *testing.T, seed uint64) {
 	j.sub.Propose() <- []byte("before")
 	c.Wait(time.Minute, "the first commit", func() bool { return j.count() == 1 })
 	time.Sleep(3*time.Second + time.Duration(seed)*7*time.Millisecond)
-	leader, others := leaderOf(c, s)
+	first, others := leaderOf(c, s)
 	term := newestTerm(c, others...)
 	for _, l := range logs {
 		l.delay.Store(int64(700 * time.Millisecond))
 	}
-	leader.Crash(seed)
+	first.Crash(seed)
 	stop := make(chan struct{})
 	go func() { // each connection that is tried is refused
 		for {
 			for _, o := range others {
-				go refuse(o, leader)
+				go refuse(o, first)
 			}
 			select {
 			case <-time.After(time.Second):
@@ -99,5 +101,13 @@ func killedOnSlowDisks(t *testing.T, seed uint64) {
 	for _, l := range logs {
 		l.delay.Store(0)
 	}
-	time.Sleep(5 * time.Second)
+	time.Sleep(3 * time.Second) // what the disks were slow with is through
+	second, rest := leaderOf(c, s)
+	second.Crash(seed)
+	for _, o := range rest {
+		refuse(o, second)
+	}
+	c.Wait(700*time.Millisecond, "a third leader", func() bool {
+		return slices.ContainsFunc(rest, func(n *rig.Node) bool { return leads(n, s) })
+	})
 }

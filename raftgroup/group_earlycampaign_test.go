@@ -2,10 +2,12 @@ package raftgroup_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -38,6 +40,7 @@ func TestLeaderRefusesConnections(t *testing.T) {
 		"three nodes, one hears late":  {nodes: 3, late: 150 * time.Millisecond, limit: 400 * time.Millisecond},
 		"the first to ask hears first": {nodes: 3, late: -10 * time.Millisecond, limit: 50 * time.Millisecond},
 		"its last words come late":     {nodes: 3, lastWords: true, limit: 50 * time.Millisecond},
+		"one has asked long before":    {nodes: 3, askedBefore: true, limit: 50 * time.Millisecond},
 		"five nodes":                   {nodes: 5, late: 20 * time.Millisecond, limit: 400 * time.Millisecond},
 		"a quiet group":                {nodes: 3, late: 10 * time.Millisecond, quiet: true, limit: 400 * time.Millisecond},
 	} {
@@ -54,11 +57,12 @@ func TestLeaderRefusesConnections(t *testing.T) {
 
 // kill is a way in which the process of a leader ends.
 type kill struct {
-	nodes     int
-	late      time.Duration // by how much later each follower hears of it than the next; negative: than the one before
-	quiet     bool
-	lastWords bool // appends are under way, and arrive behind the refusal
-	limit     time.Duration
+	nodes       int
+	late        time.Duration // by how much later each follower hears of it than the next; negative: than the one before
+	quiet       bool
+	lastWords   bool // appends are under way, and arrive behind the refusal
+	askedBefore bool // the first follower was cut off from it once, and has asked for votes
+	limit       time.Duration
 }
 
 // run kills the leader, and returns how long nothing was committed.
@@ -72,6 +76,11 @@ func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 		s := c.Born(rig.Structure(1), k.nodes, raftgroup.Options{Voters: uint32(k.nodes)})
 		leader, others := awaitLeader(c, s)
 		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		if k.askedBefore {
+			c.Net.Cut(leader.ID, others[0].ID)
+			time.Sleep(3 * time.Second) // longer than an election time-out
+			c.Net.Heal()
+		}
 		j.sub.Propose() <- []byte("before")
 		c.Wait(time.Minute, "the first commit", func() bool { return len(j.all()) == 1 })
 		if k.quiet {
@@ -94,12 +103,81 @@ func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 		j.sub.Propose() <- []byte("after")
 		c.Wait(time.Minute, "a commit under another leader", func() bool { return len(j.all()) == 2 })
 		took = time.Since(died)
+		if k.askedBefore && !leads(others[0], s) {
+			t.Errorf("seed %d: the second follower has not waited for its turn, and might have split the vote", seed)
+		}
 		time.Sleep(time.Minute) // what a refusal had asked for is over
 		if got := fmt.Sprint(j.all()); got != "[before after]" {
 			t.Errorf("seed %d: %s", seed, got)
 		}
 	})
 	return took
+}
+
+// withheld is a network that keeps the messages for one node, until they are let out.
+type withheld struct {
+	raftgroup.Network
+	to   atomic.Pointer[id.Node]
+	kept chan raftgroup.Message
+}
+
+func (w *withheld) Send(to id.Node, m raftgroup.Message) error {
+	if n := w.to.Load(); n == nil || *n != to {
+		return w.Network.Send(to, m)
+	}
+	w.kept <- m
+	return nil
+}
+
+// TestLastWordsToAQuietFollower: the leader wakes, sends an append, and is killed. That arrives behind the
+// refusal: before the tick that wakes the follower, or after it.
+func TestLastWordsToAQuietFollower(t *testing.T) {
+	t.Parallel()
+	for _, late := range []time.Duration{time.Millisecond, 150 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := rig.New(t, 3, 310)
+			nets := make(map[id.Node]*withheld)
+			c.Tune = func(cfg *raftgroup.Config) {
+				nets[cfg.Node] = &withheld{Network: cfg.Network, kept: make(chan raftgroup.Message, 16)}
+				cfg.Network = nets[cfg.Node]
+			}
+			s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+			leader, others := awaitLeader(c, s)
+			j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+			awaitQuiet(c)
+			quiet, net := others[1], nets[leader.ID]
+			net.to.Store(&quiet.ID)
+			j.sub.Propose() <- []byte("last")
+			c.Wait(time.Second, "the commit", func() bool { return j.count() == 1 })
+			leader.Crash(310)
+			refuse(quiet, leader)
+			time.Sleep(late) // virtual time
+			for len(net.kept) > 0 {
+				quiet.Host.HandleMessage(leader.ID, <-net.kept)
+			}
+			refuse(others[0], leader)
+			c.Wait(400*time.Millisecond, "another leader", func() bool { return leads(others[0], s) || leads(quiet, s) })
+		})
+	}
+}
+
+// TestProposalBehindABrokenConnection: the network refuses what is sent again at once, since it is not to
+// dial for some milliseconds. The change does not wait for the time-out of a lost one, which is 2 s.
+func TestProposalBehindABrokenConnection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 312)
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		leader, others := awaitLeader(c, s)
+		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.sub.Propose() <- []byte("before")
+		c.Wait(time.Minute, "the first commit", func() bool { return j.count() == 1 })
+		c.Net.Cut(others[0].ID, leader.ID)
+		j.sub.Propose() <- []byte("after")
+		others[0].Host.PeerDown(leader.ID)
+		time.AfterFunc(20*time.Millisecond, c.Net.Heal)
+		c.Wait(400*time.Millisecond, "its commit", func() bool { return j.count() == 2 })
+	})
 }
 
 // TestSubscribeWhileTheLeaderIsDead: nobody knows yet that the leader has died, and the request for a

@@ -279,9 +279,7 @@ func (g *Group) wakeUp(suspect id.Node) {
 	if node, ok := g.nodeOf(id.Replica(g.lead)); ok && node == suspect {
 		// One that has only stalled has not noticed, and would go on resting.
 		g.tellQuiet(id.Replica(g.lead), node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
-		if err := g.rn.ForgetLeader(); err != nil {
-			g.log.Debug("leader not forgotten", "error", err)
-		}
+		g.forgetLeader()
 		g.suspectRefusedLeader()
 	}
 }

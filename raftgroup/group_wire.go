@@ -234,7 +234,7 @@ func (g *Group) receive(from id.Node, m Message) error {
 
 // onMessage steps a message of another replica.
 func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
-	if g.rn == nil || g.failure != nil || g.diskFull || g.earlyCampaign.isLastWord(m, g.now) {
+	if g.rn == nil || g.failure != nil || g.diskFull {
 		return
 	}
 	g.noteNode(id.Replica(m.GetFrom()), from)
@@ -250,6 +250,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	if g.quietness.quiet && g.mustWake(m) {
 		g.wakeUp(id.Node{})
+	}
+	if g.earlyCampaign.isLastWord(m, g.now) { // of a leader that was given up before, or by that waking
+		return
 	}
 	if g.isAhead(m) {
 		g.drainReady() // appends of this very step may have made the log longer, or shorter
@@ -271,9 +274,10 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}
 	case raftpb.MsgTimeoutNow:
-		if g.catchingUp {
-			g.drainReady() // where much is written, a little is always left
-		}
+		// Raft does not campaign before a change of the members is applied, which may have come in this step.
+		// And where much is written, a little is always left.
+		g.commitHinted()
+		g.drainReady()
 		if g.catchingUp || g.failure != nil || g.diskFull {
 			return // the leader goes on after an election time-out, and may hand over the lead again
 		}
