@@ -300,6 +300,15 @@ func TestLogIsGone(t *testing.T) {
 			t.Error("the test did not remove all of it")
 		}
 	})
+	t.Run("a segment that is still being copied", func(t *testing.T) {
+		t.Parallel()
+		cfg := testConfig(t, "")
+		testLogIsGone(t, cfg, func(logs string) {
+			if err := errors.Join(os.Mkdir(logs, 0o700), os.WriteFile(filepath.Join(logs, ".0000000000000007.seg.Ab12Cd"), nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		})
+	})
 }
 
 func testLogIsGone(t *testing.T, cfg *Config, leave func(logs string)) {

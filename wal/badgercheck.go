@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
@@ -64,6 +65,10 @@ var errTable = errors.New("badger: table is cut off or damaged")
 func checkBadger(dir string) error {
 	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
 	if errors.Is(err, fs.ErrNotExist) {
+		files, _ := os.ReadDir(dir) // what it cannot list, Badger does not open
+		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".sst" }) {
+			return fmt.Errorf("badger: there are tables, which it would remove: %w", err)
+		}
 		return nil
 	}
 	if err != nil {

@@ -87,7 +87,7 @@ type coldRefusal struct {
 }
 
 // note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
-// comes when the trouble has lasted twice as long: 25 in a year.
+// comes when the trouble has lasted twice as long.
 func (f *coldRefusal) note(err error, now time.Time) {
 	if f.err == nil {
 		f.since = now

@@ -218,12 +218,17 @@ func TestBadgerThatDoesNotOpen(t *testing.T) {
 		}
 	}
 	for name, damage := range map[string]func(*testing.T, string){
-		"table cut off":         change("*.sst", func(b []byte) []byte { return b[:len(b)/2] }),
-		"table of few bytes":    change("*.sst", func(b []byte) []byte { return b[len(b)-6:] }),
-		"empty table":           change("*.sst", func(b []byte) []byte { return nil }),
-		"checksum's length":     change("*.sst", func(b []byte) []byte { b[len(b)-4] ^= 1; return b }),
-		"checksum":              change("*.sst", func(b []byte) []byte { b[len(b)-5] ^= 64; return b }),
-		"index":                 change("*.sst", func(b []byte) []byte { b[len(b)-40] ^= 1; return b }),
+		"table cut off":      change("*.sst", func(b []byte) []byte { return b[:len(b)/2] }),
+		"table of few bytes": change("*.sst", func(b []byte) []byte { return b[len(b)-6:] }),
+		"empty table":        change("*.sst", func(b []byte) []byte { return nil }),
+		"checksum's length":  change("*.sst", func(b []byte) []byte { b[len(b)-4] ^= 1; return b }),
+		"checksum":           change("*.sst", func(b []byte) []byte { b[len(b)-5] ^= 64; return b }),
+		"index":              change("*.sst", func(b []byte) []byte { b[len(b)-40] ^= 1; return b }),
+		"no manifest": func(t *testing.T, dir string) { // Badger would remove all tables
+			if err := os.Remove(filepath.Join(dir, "MANIFEST")); err != nil {
+				t.Fatal(err)
+			}
+		},
 		"manifest":              change("MANIFEST", func(b []byte) []byte { b[len(b)-3] ^= 1; return b }),
 		"manifest of few bytes": change("MANIFEST", func(b []byte) []byte { return b[:3] }),
 	} {

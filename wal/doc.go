@@ -110,6 +110,9 @@
 // is written again and synced before anything relies on it, and a fresh
 // segment is started, whose head puts on record where the old one ends.
 //
+// A read that the disk refuses is waited for (patience.go), and a last segment that is shorter than
+// what was written into it is a loss, not a tear.
+//
 // Damage does not fail Open, and nothing is cut or deleted for it. Recovery goes on at
 // the next readable frame, or batch, or segment, and decides for each group
 // whether it is proven current. A broken payload concerns one group. Where it

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"go.uber.org/goleak"
@@ -381,25 +382,27 @@ func TestFormatFileLost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t)
-			g := r.group()
-			r.must(Update{Group: g, Entries: entries(g, 1, 2, 1, 10)})
-			if err := r.log.Close(); err != nil {
-				t.Fatal(err)
-			}
-			if err := lose(r); err != nil {
-				t.Fatal(err)
-			}
-			r.open()
-			r.fs.SetFault(nil)
-			r.check(g, 1, 2, 1, 10)
-			if d := r.log.Damages(); len(d) != 1 || d[0].File != formatName {
-				t.Fatalf("damages %v", d)
-			}
-			r.reopen()
-			if d := r.log.Damages(); len(d) != 0 {
-				t.Fatalf("damages %v", d)
-			}
+			synctest.Test(t, func(t *testing.T) { // a refusal is waited for
+				r := newRig(t)
+				g := r.group()
+				r.must(Update{Group: g, Entries: entries(g, 1, 2, 1, 10)})
+				if err := r.log.Close(); err != nil {
+					t.Fatal(err)
+				}
+				if err := lose(r); err != nil {
+					t.Fatal(err)
+				}
+				r.open()
+				r.fs.SetFault(nil)
+				r.check(g, 1, 2, 1, 10)
+				if d := r.log.Damages(); len(d) != 1 || d[0].File != formatName {
+					t.Fatalf("damages %v", d)
+				}
+				r.reopen()
+				if d := r.log.Damages(); len(d) != 0 {
+					t.Fatalf("damages %v", d)
+				}
+			})
 		})
 	}
 }

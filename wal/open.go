@@ -23,7 +23,7 @@ import (
 // this log, or what the file system says. A full disk does not fail it.
 //
 // A read that the disk refuses is tried again for up to a minute. After that a few pages
-// are damage; many fail Open with the disk's error, and nothing is changed.
+// are damage; many, or all that there are, fail Open with the disk's error, and nothing is changed.
 func Open(opts Options) (*Log, error) {
 	if opts.FS == nil || opts.Dir == "" {
 		return nil, fmt.Errorf("wal: Options need FS and Dir")
@@ -118,7 +118,7 @@ func Look(fsys vfs.FS, dir string) (segments, begun bool, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, false, fmt.Errorf("wal: list %s: %w", dir, err)
 	}
-	segments = slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, segmentSuffix) })
+	segments = slices.ContainsFunc(names, func(name string) bool { _, is := parseSegmentName(name); return is })
 	return segments, segments || slices.Contains(names, formatName), nil
 }
 
@@ -126,11 +126,15 @@ func Look(fsys vfs.FS, dir string) (segments, begun bool, err error) {
 // damaged, in a segment's head. A new directory gets one.
 func (r *recovery) identify(numbers []uint64) error {
 	l := r.l
+	var refusal error
 	f, err := l.fs.Open(path.Join(l.dir, formatName))
 	switch {
 	case err == nil:
 		b := make([]byte, 4096)
-		n, _ := f.ReadAt(b, 0) // unreadable is damaged
+		n, err := insistentFile{f, r}.ReadAt(b, 0)
+		if err != io.EOF {
+			refusal = err // unreadable is damaged
+		}
 		_ = f.Close()
 		identity, ok, err := decodeFormatFile(b[:n])
 		if err != nil {
@@ -145,7 +149,7 @@ func (r *recovery) identify(numbers []uint64) error {
 	case len(numbers) == 0:
 		return l.newIdentity()
 	}
-	d := &DamageError{File: formatName, Offset: 0, Reason: "missing or damaged"}
+	d := &DamageError{File: formatName, Offset: 0, Reason: "missing or damaged", Err: refusal}
 	if !r.identityFromHeads(numbers) {
 		return d
 	}
@@ -174,7 +178,7 @@ func (r *recovery) identityFromHeads(numbers []uint64) bool {
 		if err != nil {
 			continue
 		}
-		h, ok, err := readHead(f, name)
+		h, ok, err := readHead(insistentFile{f, r}, name)
 		_ = f.Close()
 		if err == nil && ok && h.number == n {
 			r.l.identity = h.identity

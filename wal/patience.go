@@ -16,13 +16,14 @@ const diskPatience = time.Minute
 // that it does not get is final: the next segment's head says which groups are set aside, and lacks those
 // that were not found. So it must tell a bad sector from a disk that is away.
 type diskWatch struct {
-	refusedAt time.Time // the first read
-	pages     int64     // that were given up
-	failure   error     // they are too many for bad sectors
+	refusedAt time.Time    // since when; zero again if the disk has given in
+	last      *DamageError // of the pages
+	pages     int64        // that were given up
+	failure   error        // they are too many for bad sectors
 }
 
-// insistentFile is a segment whose reads are tried again, until diskPatience after the first one that the disk
-// has refused in this recovery.
+// insistentFile is a file whose reads are tried again for diskPatience. When one has been given up, the
+// others in this recovery are not: bad sectors seldom come alone.
 type insistentFile struct {
 	vfs.File
 	recovery *recovery
@@ -30,9 +31,12 @@ type insistentFile struct {
 
 func (f insistentFile) ReadAt(b []byte, off int64) (int, error) {
 	l, disk := f.recovery.l, &f.recovery.disk
-	for {
+	for again := false; ; again = true {
 		n, err := f.File.ReadAt(b, off)
 		if err == nil || err == io.EOF || n == len(b) {
+			if again {
+				disk.refusedAt = time.Time{}
+			}
 			return n, err
 		}
 		if disk.refusedAt.IsZero() {
@@ -46,10 +50,21 @@ func (f insistentFile) ReadAt(b []byte, off int64) (int, error) {
 	}
 }
 
-// unreadable reports a page that is given up. A quarter of a segment of them fails the recovery.
+// maxUnreadable is how many bytes may be bad sectors; a quarter of a segment at most.
+const maxUnreadable = 256 << 10
+
+// unreadable reports a page that is given up.
 func (r *recovery) unreadable(d *DamageError) {
 	r.report(d)
-	if r.disk.pages++; r.disk.pages*readPage > r.l.opts.SegmentSize/4 {
+	r.disk.last = d
+	if r.disk.pages++; r.disk.pages*readPage > min(maxUnreadable, r.l.opts.SegmentSize/4) {
+		r.giveUp()
+	}
+}
+
+// giveUp fails the recovery, if the disk has refused any page.
+func (r *recovery) giveUp() {
+	if d := r.disk.last; d != nil {
 		r.disk.failure = fmt.Errorf("wal: %d pages in %s cannot be read, and nothing is changed there: %s: %w", r.disk.pages, r.l.dir, d.File, d.Err)
 	}
 }

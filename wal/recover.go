@@ -93,6 +93,9 @@ func (r *recovery) run(numbers []uint64) error {
 		}
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
 	}
+	if len(l.groups) == 0 && !r.listed { // nothing was readable of a log of a few pages
+		r.giveUp()
+	}
 	if err := cmp.Or(r.disk.failure, r.freedMeanwhile()); err != nil {
 		return err
 	}

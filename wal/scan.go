@@ -32,6 +32,9 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 			break
 		}
 		size := int64(align(batchHeaderSize + int(h.length)))
+		if sc.last && off+size > sc.size {
+			return r.cutShort(sc, off)
+		}
 		b := sc.bytes(off, size)
 		frames, whole := readBatch(b, off, &h, sc.seg.seed)
 		if !whole && sc.last && r.findBatch(sc, off+batchAlign, off) < 0 && len(sc.unread) == 0 {
@@ -47,11 +50,21 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 		}
 		off += size
 	}
+	if sc.last && off+batchHeaderSize > sc.size && sc.size < r.l.opts.SegmentSize { // a whole one may be full
+		return r.cutShort(sc, min(off, sc.size))
+	}
 	// Batches follow one another: where the next header can be read, and is none, is the end.
 	if sc.last && (sc.unread[off/readPage] || sc.unread[(off+batchHeaderSize-1)/readPage]) {
 		r.lose(&DamageError{File: sc.seg.name, Offset: off, Reason: "pages cannot be read"})
 	}
 	return min(off, sc.size)
+}
+
+// cutShort notes that the last segment's file ends amid what was written, at off. That is no torn tail:
+// a segment has its size before it has its name.
+func (r *recovery) cutShort(sc *scan, off int64) int64 {
+	r.lose(&DamageError{File: sc.seg.name, Offset: off, Reason: "the file is cut short"})
+	return off
 }
 
 // readsAgain has what seems damaged in the last segment read once more, now that a batch was found behind it: a

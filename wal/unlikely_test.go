@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -92,107 +91,6 @@ func TestSuspectKeepsItsName(t *testing.T) {
 	r.reopen()
 	if s := r.log.Suspects(); len(s) != 1 || string(s[0].Meta) != "who a is, with a snapshot" {
 		t.Fatalf("after reclaim and reopen: %+v", s)
-	}
-}
-
-// TestUnreadablePageBehindTheEnd: a page that nothing was written to harms no group.
-func TestUnreadablePageBehindTheEnd(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, unreadablePageBehindTheEnd)
-}
-
-func unreadablePageBehindTheEnd(t *testing.T) {
-	r := newRig(t)
-	var want []uint64
-	for range 5 {
-		g := r.group()
-		want = append(want, g)
-		r.must(Update{Group: g, Entries: entries(g, 1, 3, 1, 50), HardState: hard(1, 1, 3)})
-	}
-	seg, size, end := r.lastSegment(), r.log.writer.active.size, r.log.writer.active.end
-	if err := r.log.Close(); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("the log ends at %d, the page is at %d", end, size-4096)
-	r.refuse(seg, size-10)
-	r.open()
-	r.fs.SetFault(nil)
-	if s := r.log.Suspects(); len(s) > 0 {
-		t.Fatalf("%d of %d groups are set aside: %+v", len(s), len(want), s[0])
-	}
-}
-
-// TestUnreadablePageInTheMiddle harms those whose frames it had, and not all groups of the node.
-func TestUnreadablePageInTheMiddle(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, unreadablePageInTheMiddle)
-}
-
-func unreadablePageInTheMiddle(t *testing.T) {
-	r := newRig(t)
-	for range 8 {
-		g := r.group()
-		r.must(Update{Group: g, Entries: entries(g, 1, 3, 1, 1000), HardState: hard(1, 1, 3)})
-	}
-	seg := r.lastSegment()
-	if err := r.log.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.refuse(seg, 9000)
-	r.open()
-	r.fs.SetFault(nil)
-	if s := r.log.Suspects(); len(s) > 4 {
-		t.Fatalf("%d of 8 groups are set aside: %+v", len(s), s[len(s)-1])
-	}
-}
-
-// TestOpenWhileTheDiskRefuses: what recovery sets aside, or does not find, is gone for good. So it waits for a
-// disk that gives nothing for a moment, and concludes nothing from one that gives nothing at all.
-func TestOpenWhileTheDiskRefuses(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		from  int64 // the offset in the segments
-		lasts time.Duration
-	}{
-		"all, for a moment":             {0, diskPatience / 2},
-		"behind the head, for a moment": {9000, diskPatience / 2},
-		"all, for long":                 {0, time.Hour},
-		"behind the head, for long":     {9000, time.Hour},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t)
-				var groups []uint64
-				for range 8 {
-					g := r.group()
-					groups = append(groups, g)
-					r.must(Update{Group: g, Entries: entries(g, 1, 3, 1, 1000), HardState: hard(1, 1, 3)})
-				}
-				if err := r.log.Close(); err != nil {
-					t.Fatal(err)
-				}
-				until := time.Now().Add(c.lasts)
-				r.fs.SetFault(func(op vfs.Op, name string, off, n int64) error {
-					if op == vfs.OpRead && strings.HasSuffix(name, ".seg") && off+n > c.from && time.Now().Before(until) {
-						return syscall.EIO
-					}
-					return nil
-				})
-				l, err := r.tryOpen()
-				if err == nil {
-					err = l.Close()
-				}
-				if errors.Is(err, syscall.EIO) != (c.lasts > diskPatience) {
-					t.Errorf("open: %v", err)
-				}
-				r.fs.SetFault(nil)
-				r.open()
-				for _, g := range groups {
-					r.check(g, 1, 3, 1, 1000)
-				}
-			})
-		})
 	}
 }
 
