@@ -176,7 +176,7 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 			continue
 		}
 		target, ok := d.target(h)
-		if !ok || d.asking[target] {
+		if !ok {
 			continue
 		}
 		if _, open := byTarget[target]; !open && len(byTarget) >= limit {
@@ -195,17 +195,18 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 	return requests
 }
 
-// target picks whom to ask for a list.
+// target picks whom to ask for a list, of those who are not being asked.
 func (d *directory) target(h *hosted) (id.Node, bool) {
 	teller := d.nodes[h.teller]
-	told := teller != nil && teller != d.own && teller.alive
+	told := teller != nil && teller != d.own && teller.alive && !d.asking[h.teller]
+	owner := h.alive && !d.asking[h.node]
 	// A node that knows nothing yet has just joined: the one that told it knows
 	// it for sure, the owner perhaps not yet.
 	tellerFirst := h.current != nil && h.current.cover.prefix == 0
 	switch {
-	case told && (!h.alive || (h.asks%2 == 0) == tellerFirst):
+	case told && (!owner || (h.asks%2 == 0) == tellerFirst):
 		return h.teller, true
-	case h.alive:
+	case owner:
 		return h.node, true
 	}
 	return id.Node{}, false

@@ -31,6 +31,7 @@ type slowLine struct {
 	patient  int       // those of them that can wait
 	sent     int       // bytes
 	messages int
+	asked    int // for room, in vain
 	streams  int // of snapshots, on the same link
 }
 
@@ -52,7 +53,11 @@ func (l *slowLine) isFullLocked(size int, patient bool) bool {
 func (n slowLineNet) HasRoom(to id.Node, size int, patient bool) bool {
 	n.line.mu.Lock()
 	defer n.line.mu.Unlock()
-	return to != n.line.to || !n.line.isFullLocked(size, patient)
+	if to != n.line.to || !n.line.isFullLocked(size, patient) {
+		return true
+	}
+	n.line.asked++
+	return false
 }
 
 func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
@@ -266,8 +271,10 @@ func TestFullQueueIsNotReadFor(t *testing.T) {
 		time.Sleep(2 * time.Second) // until they are committed without the slow node
 		before := reads.Load()
 		time.Sleep(ticks * 100 * time.Millisecond)
-		if n := reads.Load() - before; n > groups {
-			t.Errorf("%d reads in %d ticks", n, ticks)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if n := reads.Load() - before; n > groups || l.asked < groups {
+			t.Errorf("%d reads in %d ticks, and %d questions for room", n, ticks, l.asked)
 		}
 	})
 }

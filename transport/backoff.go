@@ -11,14 +11,23 @@ import (
 type backoff struct {
 	min, max       time.Duration
 	failures       int // in a row, without a connection that lasted between them
+	failedAt       time.Time
 	notBefore      time.Time
 	afterHandshake bool  // what failed last was a connection that stood, not a dial
 	err            error // of allow, made once: it may be asked for every message
 }
 
+// rowWaits is for how many of the longest waits a failure counts as the one before the next. To wait
+// for the end of a connection that has lasted is not enough: one may stand for months.
+const rowWaits = 30
+
 // failed notes a failed attempt. fraction, random and in [0, 1), spreads the next
 // ones: it decides on half of the wait.
 func (b *backoff) failed(now time.Time, err error, fraction float64) {
+	if now.Sub(b.failedAt) > rowWaits*b.max {
+		b.failures = 0
+	}
+	b.failedAt = now
 	wait := b.max
 	if b.failures < 32 && b.min<<b.failures > 0 {
 		wait = min(wait, b.min<<b.failures)

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // readBuffer is large enough that small frames share a read.
@@ -206,11 +208,18 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		if !ok {
 			return nil, "", fmt.Errorf("%w: %s", ErrUnknownNode, p.node)
 		}
-		target := p.target(address)
+		locate := t.cfg.Resolve
+		if p.nameless.Load() {
+			locate = t.cfg.LastSeen
+		}
+		target, ok := locate(p.node)
+		if !ok {
+			target = address
+		}
 		dialing, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
 		dialing, moved := context.WithCancelCause(dialing)
 		var follower sync.WaitGroup
-		follower.Go(func() { t.follow(dialing, p, target, incarnation, moved) })
+		follower.Go(func() { p.follow(dialing, locate, target, incarnation, moved) })
 		raw, err := t.cfg.network.Dial(dialing, target)
 		cancel()
 		follower.Wait()
@@ -218,7 +227,6 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		case err == nil:
 			return raw, address, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
-			p.nameless.Store(false) // a name that did not exist for a moment has followed it
 			continue
 		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
 			p.nameless.Store(true)
@@ -231,20 +239,10 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 	}
 }
 
-// target is what is dialed for the peer's address.
-func (p *peer) target(address string) string {
-	if p.nameless.Load() {
-		if seen, ok := p.t.cfg.LastSeen(p.node); ok {
-			return seen
-		}
-	}
-	return address
-}
-
 // follow ends a dial by moved when the peer has another address, or, since that may
 // be a name which stays, when a later process of it than the given one has connected.
 // It ends with ctx.
-func (t *Transport) follow(ctx context.Context, p *peer, address string, incarnation uint64, moved context.CancelCauseFunc) {
+func (p *peer) follow(ctx context.Context, locate func(id.Node) (string, bool), address string, incarnation uint64, moved context.CancelCauseFunc) {
 	tick := time.NewTicker(moveCheck)
 	defer tick.Stop()
 	for {
@@ -252,7 +250,7 @@ func (t *Transport) follow(ctx context.Context, p *peer, address string, incarna
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if now, ok := t.cfg.Resolve(p.node); ok && p.target(now) != address || p.newest() > incarnation {
+			if now, ok := locate(p.node); ok && now != address || p.newest() > incarnation {
 				moved(errMoved)
 				return
 			}

@@ -106,7 +106,7 @@ func (n deadNameServer) Dial(ctx context.Context, address string) (net.Conn, err
 	return nil, &net.OpError{Op: "dial", Err: &net.DNSError{Name: "name", IsTimeout: true}}
 }
 
-// While a peer's name cannot be looked up, it is dialed where it was seen last; only the first dial waits for the name server.
+// While a peer's name cannot be looked up, it is dialed where it was seen last; only the first dials wait for the name server.
 func TestDialWithoutANameServer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -120,13 +120,16 @@ func TestDialWithoutANameServer(t *testing.T) {
 		if err := a.Send(nodeID(2), numbered(1, 1, 8)); err != nil {
 			t.Fatal(err)
 		}
-		await(t, hb.messages, "message")
-		if _, err := a.Call(t.Context(), nodeID(2), 1, nil); err != nil || asked.Load() != 1 {
-			t.Errorf("%v, after %d look-ups", err, asked.Load())
+		began := time.Now()
+		time.Sleep(time.Second) // a second dial begins while the first one waits
+		if _, err := a.Call(t.Context(), nodeID(2), 1, nil); err != nil || time.Since(began) > a.cfg.DialTimeout+time.Second {
+			t.Errorf("%v after %s", err, time.Since(began))
 		}
+		await(t, hb.messages, "message")
+		asked.Store(0)
 		c.locate(nodeID(2), "host3:1") // where nobody is: then the name is tried again
 		for want := range int32(2) {
-			if _, err := a.Fetch(t.Context(), nodeID(2), nil); err == nil || asked.Load() != 1+want {
+			if _, err := a.Fetch(t.Context(), nodeID(2), nil); err == nil || asked.Load() != want {
 				t.Errorf("%v, after %d look-ups", err, asked.Load())
 			}
 			time.Sleep(a.cfg.BackoffMax) // virtual time

@@ -40,6 +40,10 @@ func TestBackoffGrowsAndResets(t *testing.T) {
 	if b.allow(now) != nil {
 		t.Fatal("success ends the wait")
 	}
+	now = now.Add(time.Hour)
+	if b.failed(now, cause, 0); b.allow(now.Add(10*time.Millisecond)) != nil {
+		t.Fatal("failures of long ago count")
+	}
 }
 
 func TestLiveness(t *testing.T) {

@@ -173,7 +173,7 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 // Refused notes that the network did not take a batch, since the leader is out of reach.
 // Nothing is on its way then that would deserve more patience with each time-out: it is sent again
 // soon, and ever less soon up to the shortest time-out.
-func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, true }
+func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, p.sent > 0 }
 
 // Counted settles the numbers from..first+count-1 of an own batch that counted.
 func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Settlement)) {

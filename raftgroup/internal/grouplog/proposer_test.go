@@ -125,6 +125,11 @@ func TestTimeoutsBackOff(t *testing.T) {
 func TestRefusalsBackOff(t *testing.T) {
 	t.Parallel()
 	p, now := proposerWith(1, 8), t0
+	p.Refused() // another proposer's batch: this one has sent none
+	sendOne(t, p, 8, now)
+	if p.Tick(now.Add(time.Second)); !p.Rewind() {
+		t.Fatal("it has gone back for nothing")
+	}
 	for _, want := range []time.Duration{50, 100, 200, 400, 800, 1600, 2000, 2000} {
 		sendOne(t, p, 8, now)
 		p.Refused()
