@@ -284,8 +284,12 @@ func (g *Group) transferLead(to id.Replica, why string) {
 // nobody looks again while the group rests.
 func (b *rebalancer) canRest(g *Group, nodes []Node) bool {
 	d := b.view(g, nodes).Decide()
-	if b.waits != d.Waits || len(b.shownMissing) > 0 {
+	if b.waits != d.Waits || len(b.shownMissing) > 0 || !d.Settled() {
 		return false
 	}
-	return d.Settled()
+	// What the next look would end: behind the rest it would seem to have lasted.
+	b.forgive(g)
+	trackSince(&b.betterSince, d.Better, g.now)
+	trackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.now)
+	return true
 }

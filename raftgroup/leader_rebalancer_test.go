@@ -1,6 +1,11 @@
 package raftgroup
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
 
 // joining is a directory in which another node shows up each time that it is asked.
 type joining struct {
@@ -23,5 +28,29 @@ func TestNodesAreListedAnewWhenTheyChange(t *testing.T) {
 	h.tickWatch()
 	if now := len(h.liveNodes()); now == before {
 		t.Errorf("%d nodes before another one joined, and behind it", now)
+	}
+}
+
+// TestRestEndsTheWaits: what they waited for ends between a look and the rest. Nobody looks then, for days perhaps:
+// a node that comes back must not seem to have been there all the while, nor one that refused to refuse still.
+func TestRestEndsTheWaits(t *testing.T) {
+	t.Parallel()
+	h, log := comeBack(t, 1, 0, fixedClock{})
+	defer log.Close()
+	g, _ := h.Group(id.Structure{1})
+	for !g.isLeader() {
+		h.Tick()
+		h.Step()
+		if _, err := log.Flush(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b, nodes := &g.leader.rebalancer, []Node{{ID: nodeN(1), Capacity: 1}}
+	b.rebalance(g, nodes)
+	refuser := &placementRequest{cooldowns: maxCooldowns}
+	put(&b.placements, nodeN(2), refuser)
+	b.betterSince = g.now.Add(-time.Second)
+	if !b.canRest(g, nodes) || !b.betterSince.IsZero() || refuser.cooldowns == maxCooldowns {
+		t.Errorf("a better place since %v, %d cool-downs, waits %q", b.betterSince, refuser.cooldowns, b.waits)
 	}
 }
