@@ -39,6 +39,7 @@ type repairedEntries struct {
 	entries map[uint64]*raftpb.Entry
 	bytes   int
 	busy    bool              // they are being fetched
+	missed  uint64            // one that was asked for meanwhile
 	wanted  func(uint64) bool // begins to fetch; false: that is not possible now
 }
 
@@ -46,11 +47,24 @@ type repairedEntries struct {
 func (m *repairedEntries) get(index uint64) *raftpb.Entry {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if e := m.entries[index]; e != nil || m.busy || m.wanted == nil {
+	switch e := m.entries[index]; {
+	case e != nil || m.wanted == nil:
 		return e
+	case m.busy:
+		m.missed = index
+	default:
+		m.busy = m.wanted(index)
 	}
-	m.busy = m.wanted(index)
 	return nil
+}
+
+// finish ends a repair. A read that has failed meanwhile gets another one, if the replica is still in use: it
+// may have stopped the replica just after this repair has found it running.
+func (m *repairedEntries) finish(inUse bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.busy = inUse && m.missed != 0 && m.entries[m.missed] == nil && m.wanted(m.missed)
+	m.missed = 0
 }
 
 // put keeps entries; what the log has compacted goes.
@@ -102,11 +116,7 @@ func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 func (g *Group) repairEntryLater(index uint64) bool {
 	h := g.host
 	return h.spawn(func() {
-		defer func() {
-			g.store.repaired.mu.Lock()
-			g.store.repaired.busy = false
-			g.store.repaired.mu.Unlock()
-		}()
+		defer func() { g.store.repaired.finish(h.ctx.Err() == nil && h.hasReplica(g)) }()
 		for pause := repairPause; ; pause = min(2*pause, maxRepairPause) {
 			err := h.repairEntry(g, index)
 			if err == nil {

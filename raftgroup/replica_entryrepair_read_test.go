@@ -29,3 +29,20 @@ func TestFailedReadBeginsARepair(t *testing.T) {
 		t.Errorf("error %v, repairs of %v", err, wanted)
 	}
 }
+
+// TestReadThatFailsDuringARepair: the repair may have looked at the replica already, and found it running.
+func TestReadThatFailsDuringARepair(t *testing.T) {
+	t.Parallel()
+	var wanted []uint64
+	m := &repairedEntries{wanted: func(index uint64) bool {
+		wanted = append(wanted, index)
+		return true
+	}}
+	m.get(5)
+	m.get(9)
+	m.finish(true)
+	m.finish(true)
+	if !slices.Equal(wanted, []uint64{5, 9}) || m.busy {
+		t.Errorf("repairs of %v, busy: %t", wanted, m.busy)
+	}
+}
