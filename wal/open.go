@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -120,6 +122,11 @@ func Look(fsys vfs.FS, dir string) (segments, begun bool, err error) {
 	}
 	segments = slices.ContainsFunc(names, func(name string) bool { _, is := parseSegmentName(name); return is })
 	return segments, segments || slices.Contains(names, formatName), nil
+}
+
+// HasCold reports whether the directory of a log holds a cold store, which is not opened for that.
+func HasCold(fsys vfs.FS, dir string) (bool, error) {
+	return fsys.Exists(path.Join(dir, coldDirectoryName, badger.ManifestFilename))
 }
 
 // identify finds the log's identity: in the FORMAT file, or, if that is gone or

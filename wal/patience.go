@@ -16,7 +16,8 @@ const diskPatience = time.Minute
 // that it does not get is final: the next segment's head says which groups are set aside, and lacks those
 // that were not found. So it must tell a bad sector from a disk that is away.
 type diskWatch struct {
-	refusedAt time.Time    // since when; zero again if the disk has given in
+	refusedAt time.Time // since when; zero again if the disk has given in
+	warned    bool
 	last      *DamageError // of the pages
 	pages     int64        // that were given up
 	failure   error        // they are too many for bad sectors
@@ -31,22 +32,26 @@ type insistentFile struct {
 
 func (f insistentFile) ReadAt(b []byte, off int64) (int, error) {
 	l, disk := f.recovery.l, &f.recovery.disk
-	for again := false; ; again = true {
+	const firstPause = time.Millisecond // of a disk that refuses one read in ten, gigabytes are still to be read
+	for pause := firstPause; ; pause = min(2*pause, time.Second) {
 		n, err := f.File.ReadAt(b, off)
 		if err == nil || err == io.EOF || n == len(b) {
-			if again {
+			if pause > firstPause {
 				disk.refusedAt = time.Time{}
 			}
 			return n, err
 		}
 		if disk.refusedAt.IsZero() {
 			disk.refusedAt = time.Now()
+		}
+		if !disk.warned {
+			disk.warned = true
 			l.logger.Warn("wal: the disk refuses a read, which is tried again", "dir", l.dir, "for", diskPatience, "error", err)
 		}
 		if time.Since(disk.refusedAt) >= diskPatience {
 			return n, err
 		}
-		time.Sleep(time.Second)
+		time.Sleep(pause)
 	}
 }
 

@@ -166,3 +166,20 @@ func TestSegmentThatIsCutShort(t *testing.T) {
 		}
 	}
 }
+
+// TestBadSectorInAnEmptyLog: the next segment's head says that there is nothing to lose.
+func TestBadSectorInAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		g := r.group()
+		r.must(Update{Group: g, Meta: []byte("g")})
+		r.must(Update{Group: g, Remove: true})
+		r.reopen()
+		if err := r.log.Close(); err != nil {
+			t.Fatal(err)
+		}
+		r.refuse(segmentName(1), 0)
+		r.open()
+	})
+}

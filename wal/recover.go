@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"slices"
 )
 
 // recovery reads the segments in order and rebuilds the index. The rules are
@@ -93,7 +94,7 @@ func (r *recovery) run(numbers []uint64) error {
 		}
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
 	}
-	if len(l.groups) == 0 && !r.listed { // nothing was readable of a log of a few pages
+	if len(l.groups) == 0 && !slices.ContainsFunc(heads, func(h headOf) bool { return h.ok }) { // nothing was readable of a log of a few pages
 		r.giveUp()
 	}
 	if err := cmp.Or(r.disk.failure, r.freedMeanwhile()); err != nil {

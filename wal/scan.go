@@ -50,7 +50,8 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 		}
 		off += size
 	}
-	if sc.last && off+batchHeaderSize > sc.size && sc.size < r.l.opts.SegmentSize { // a whole one may be full
+	// A whole one may be full. Were SegmentSize ever raised, a full one of an earlier life would seem cut here.
+	if sc.last && off+batchHeaderSize > sc.size && sc.size < r.l.opts.SegmentSize {
 		return r.cutShort(sc, min(off, sc.size))
 	}
 	// Batches follow one another: where the next header can be read, and is none, is the end.
