@@ -153,6 +153,11 @@ func (q *question) choose(ctx context.Context, out io.Writer) ([]operator.Case, 
 	if err != nil {
 		return nil, nil, err
 	}
+	for _, r := range reports { // replicas may be missing there that nothing else tells of
+		for _, d := range r.Damage {
+			fmt.Fprintf(out, "DAMAGE in %s: %s\n", r.Dir, d)
+		}
+	}
 	if which != "all" && which != "catalog" {
 		s, err := id.ParseStructure(which)
 		if err != nil {

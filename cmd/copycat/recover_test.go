@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -253,6 +254,11 @@ func TestRecoverTheFounder(t *testing.T) {
 		t.Fatal(err)
 	}
 	tr := &transcript{t: t}
+	restore := hide(t, filepath.Join(berlin, "wal", "cold"))
+	if code, printed := tr.say("", "recover", "-structure", "catalog", "-yes", berlin); code != 1 || !strings.Contains(printed, "cold store is missing") {
+		t.Fatalf("without its old entries: %d\n%s", code, printed)
+	}
+	restore()
 	if code, printed := tr.say("", "recover", "-structure", "all", "-yes", berlin); code != 0 || !strings.Contains(printed, "rebuilt catalog: ") {
 		t.Fatalf("recover: %d\n%s", code, printed)
 	}
@@ -261,5 +267,50 @@ func TestRecoverTheFounder(t *testing.T) {
 	await(t, nodes[0], "two groups of one voter that leads", calm(1, 2))
 	if _, err := nodes[0].AllocateNewDataStructure(); err != nil {
 		t.Errorf("a birth by the rebuilt catalog: %v", err)
+	}
+}
+
+// hide takes the files of a pattern away until restore is called.
+func hide(t *testing.T, pattern string) (restore func()) {
+	t.Helper()
+	names, err := filepath.Glob(pattern)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no %s: %v", pattern, err)
+	}
+	away := t.TempDir()
+	move := func(rename func(name, hidden string) error) {
+		for _, name := range names {
+			if err := rename(name, filepath.Join(away, filepath.Base(name))); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	move(os.Rename)
+	return func() { move(func(name, hidden string) error { return os.Rename(hidden, name) }) }
+}
+
+// TestRecoverBesideAnUnfinishedCopy: a directory whose log cannot be read is not one that has less. These two
+// are a majority, so that nothing needs to be lost.
+func TestRecoverBesideAnUnfinishedCopy(t *testing.T) {
+	t.Parallel()
+	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
+	nodes, _ := three(t, cfgs)
+	settled(t, nodes)
+	for _, n := range nodes {
+		n.Shutdown()
+	}
+	berlin, paris := cfgs[0].CopyCatDataDir, cfgs[2].CopyCatDataDir
+	tr := &transcript{t: t}
+	for _, missing := range []string{"wal", "wal/*.seg"} {
+		restore := hide(t, filepath.Join(paris, missing))
+		for _, dirs := range [][]string{{berlin, paris}, {paris, berlin}} {
+			if code, printed := tr.say("", append([]string{"recover", "-structure", "all", "-yes"}, dirs...)...); code != 1 || !strings.Contains(printed, "there is no log") {
+				t.Fatalf("without %s: %d\n%s", missing, code, printed)
+			}
+		}
+		if code, printed := tr.say("", "inspect", paris); code != 3 {
+			t.Errorf("inspect without %s: %d\n%s", missing, code, printed)
+		}
+		restore()
 	}
 }

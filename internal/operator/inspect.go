@@ -42,6 +42,7 @@ type Report struct {
 	Groups   []Group   `json:"groups"`
 	Extra    []string  `json:"extra,omitempty"` // files that nothing names
 
+	hasLog   bool               // it could be opened
 	catalogs []*catalog.Machine // of each replica of the catalog here, to the end of its log
 }
 
@@ -156,7 +157,7 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	over := vfs.NewOverlay(vfs.OS{})
 	defer func() { err = errors.Join(err, over.Close()) }()
 	r.readIdentity(over)
-	if there, err := over.Exists(path.Join(dir, "wal")); err != nil || !there {
+	if there, _, err := wal.Look(over, path.Join(dir, "wal")); err != nil || !there {
 		r.Damage = append(r.Damage, "wal: there is no log")
 		return r, err
 	}
@@ -169,6 +170,7 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 		return r, nil //nolint:nilerr // it is in the report
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
+	r.hasLog = true
 	snaps, err := snapshot.OpenStore(snapshot.Options{FS: over, Dir: path.Join(dir, "snapshots"), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return r, err
@@ -184,6 +186,12 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	in := inspection{r: &r, log: l, snaps: snaps, fs: over, verify: verify, cold: make(map[uint64][]Cold)}
 	for _, c := range l.ColdRanges() {
 		in.cold[c.Group] = append(in.cold[c.Group], Cold{First: c.First, Last: c.Last, Bytes: c.Bytes})
+	}
+	if in.hasCold, err = wal.HasCold(over, path.Join(dir, "wal")); err != nil {
+		return r, err
+	}
+	if len(in.cold) > 0 && !in.hasCold {
+		r.Damage = append(r.Damage, "wal: "+errColdMissing.Error())
 	}
 	return r, in.groups()
 }
@@ -204,7 +212,10 @@ func (r *Report) readIdentity(fsys vfs.FS) {
 // noCold stands for the cold store, which cannot be opened without writing to it.
 type noCold struct{}
 
-var errCold = errors.New("entries in the cold store are not read here")
+var (
+	errCold        = errors.New("entries in the cold store are not read here")
+	errColdMissing = errors.New("the cold store is missing, which has old entries")
+)
 
 func (noCold) Put([]wal.ColdRecord) error              { return errCold }
 func (noCold) Get(_, _, _, _ uint64) ([][]byte, error) { return nil, errCold }
@@ -214,12 +225,13 @@ func (noCold) Close() error                            { return nil }
 
 // inspection is one look at a directory.
 type inspection struct {
-	r      *Report
-	log    *wal.Log
-	snaps  *snapshot.Store
-	fs     vfs.FS
-	verify bool
-	cold   map[uint64][]Cold
+	r       *Report
+	log     *wal.Log
+	snaps   *snapshot.Store
+	fs      vfs.FS
+	verify  bool
+	cold    map[uint64][]Cold
+	hasCold bool
 }
 
 func (in *inspection) groups() error {
@@ -288,6 +300,9 @@ func (in *inspection) read(g *Group, rec raftgroup.ReplicaRecord, state []byte) 
 	}
 	if errors.Is(err, errCold) {
 		err = errCold // which is no damage
+		if !in.hasCold {
+			err = errColdMissing
+		}
 	}
 	if err != nil {
 		g.Incomplete = err.Error()

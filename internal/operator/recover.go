@@ -66,6 +66,9 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 		if r.Identity == nil {
 			return nil, nil, fmt.Errorf("%s: %w: no identity: %s", dir, ErrRefused, strings.Join(r.Damage, "; "))
 		}
+		if !r.hasLog { // it may have more than all others
+			return nil, nil, fmt.Errorf("%s: %w: %s. If it is a copy, let that end; if its log is lost, leave it out", dir, ErrRefused, strings.Join(r.Damage, "; "))
+		}
 		if len(reports) > 0 && r.Identity.ClusterID != reports[0].Identity.ClusterID {
 			return nil, nil, fmt.Errorf("%w: %s is of another cluster than %s", ErrRefused, dir, dirs[0])
 		}
@@ -308,7 +311,17 @@ func (c *Case) Check(o Overrule) error {
 	case c.HasQuorum() && !o.Lesser:
 		return fmt.Errorf("%w: these directories are a majority of the voters: start their nodes, and nothing is lost", ErrRefused)
 	}
+	if i := slices.IndexFunc(c.Survivors, c.hadMore); i >= 0 && !o.Lesser {
+		s := c.Survivors[i]
+		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): if it is a copy, make it again (-force overrules this)", ErrRefused, s.Dir, s.Unfit)
+	}
 	return nil
+}
+
+// hadMore reports whether a survivor that is unfit shows that the first one lacks something.
+func (c *Case) hadMore(s Survivor) bool {
+	first := &c.Survivors[0]
+	return s.Unfit != "" && !s.Group.Deleted && s.Group.key == first.Group.key && (s.ahead(first) || s.Group.Commit > first.Group.Last)
 }
 
 // Record is the durable record of a rebuilding, beside the one in the log itself.

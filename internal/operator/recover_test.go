@@ -26,6 +26,9 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 	founder.Group.Replica, founder.Group.Members, founder.Group.Incomplete = 1, []Member{{Replica: 1, Voter: true}}, errCold.Error()
 	cold := survivor(1, 5, 1, 2, 3)
 	cold.Group.Incomplete = errCold.Error()
+	longer, setAside, shorter := survivor(2, 6, 1, 2, 3), survivor(2, 0, 1, 2, 3), survivor(2, 4, 1, 2, 3)
+	longer.Unfit, shorter.Unfit = "its snapshot cannot be read", "its snapshot cannot be read"
+	setAside.Unfit, setAside.Group.LastTerm, setAside.Group.Commit = "set aside", 0, 6
 	for _, c := range []struct {
 		name      string
 		survivors []Survivor
@@ -37,6 +40,9 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 		{"a majority of what the second knows is past", []Survivor{survivor(1, 4, 1, 2, 3), survivor(2, 5, 2, 7, 8)}, "more of the log"},
 		{"no majority, the first has more", []Survivor{survivor(1, 5, 1, 2, 3)}, ""},
 		{"a majority, the old log of one is cold", []Survivor{cold, survivor(2, 4, 1, 2, 3)}, "start their nodes"},
+		{"the second has more, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), longer}, "had more of the log"},
+		{"the second knows of more, and is set aside", []Survivor{survivor(1, 5, 1, 2, 3), setAside}, "had more of the log"},
+		{"the second has less, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), shorter}, ""},
 		{"perhaps no majority", []Survivor{founder}, ""},
 		{"perhaps no majority, the second has more", []Survivor{survivor(2, 4, 1, 2, 3), founder}, "more of the log"},
 	} {
