@@ -179,7 +179,7 @@ func TestBadSectorInAnEmptyLog(t *testing.T) {
 		if err := r.log.Close(); err != nil {
 			t.Fatal(err)
 		}
-		r.refuse(segmentName(1), 0)
+		r.refuse(segmentName(1), 200) // in the head's page, behind the head
 		r.open()
 	})
 }
