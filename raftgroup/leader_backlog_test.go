@@ -270,7 +270,7 @@ func TestFullQueueIsNotReadFor(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second) // until they are committed without the slow node
 		before := reads.Load()
-		time.Sleep(ticks * 100 * time.Millisecond)
+		time.Sleep(ticks * 100 * time.Millisecond) // virtual time: the window in which reads are counted
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if n := reads.Load() - before; n > groups || l.asked < groups {

@@ -80,7 +80,7 @@ func TestThinConnectionIsKept(t *testing.T) {
 					}
 				}
 				send()
-				time.Sleep(15 * time.Second)
+				time.Sleep(15 * time.Second) // until it is in the midst of a frame
 				rate.Store(0)
 				silent := time.Now()
 				if e := await(t, ha.events, "the end"); e.err == nil || time.Since(silent) > a.cfg.StallTimeout {
