@@ -2,7 +2,9 @@ package copycat
 
 import (
 	"errors"
+	"fmt"
 	"net"
+	"net/netip"
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
@@ -35,5 +37,22 @@ func TestEngineHearsOfAFullQueue(t *testing.T) {
 	}
 	if !errors.Is(err, raftgroup.ErrBusy) {
 		t.Error(err)
+	}
+}
+
+// TestLastSeenHasNoName: it is where a node is dialed while no name server answers.
+func TestLastSeenHasNoName(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, "here")
+	cfg.Hostname = "localhost"
+	n := start(t, cfg).(*node)
+	named, _ := n.resolve(n.dir.get().node)
+	seen, ok := n.lastSeen(n.dir.get().node)
+	at, err := netip.ParseAddrPort(seen)
+	if !ok || err != nil || !at.Addr().IsLoopback() || named != fmt.Sprint("localhost:", at.Port()) {
+		t.Errorf("%q was seen at %q: %v", named, seen, err)
+	}
+	if seen, ok := n.lastSeen(id.Node{1}); ok {
+		t.Errorf("a stranger was seen at %q", seen)
 	}
 }

@@ -223,7 +223,8 @@ func (g *Group) suspectRefusedLeader() {
 	c.next = c.start
 	// Who has heard of the refusal first need not ask again, unless this replica's own turn comes before.
 	m := c.unanswered
-	if c.unanswered = nil; m != nil && m.GetFrom() < uint64(g.self) && g.now.Sub(c.askedAt) < wait {
+	c.unanswered = nil
+	if m != nil && m.GetFrom() < uint64(g.self) && g.now.Sub(c.askedAt) < wait {
 		g.onMessage(m, id.Node{})
 	}
 	g.campaignEarly()

@@ -40,7 +40,7 @@ type thinConn struct {
 func (c thinConn) Read(b []byte) (int, error) {
 	time.Sleep(100 * time.Millisecond) // virtual time, as all below
 	for c.rate.Load() == 0 {
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the link carries nothing
 	}
 	return c.Conn.Read(b[:min(len(b), int(c.rate.Load()/10))])
 }

@@ -253,15 +253,7 @@ func TestRefusedEntryOutlastsABurst(t *testing.T) {
 	t.Parallel()
 	for lasts, lost := range map[time.Duration]uint64{diskPatience / 2: 0, 2 * diskPatience: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
-			g := r.group()
-			r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 500), HardState: hard(1, 1, 5)})
-			name, at := r.lastSegment(), int64(r.log.groups[g].places[2].off)
-			r.log.opts.HotBytes = 1
-			if err := r.log.rollLocked(0); err != nil {
-				t.Fatal(err)
-			}
-			r.refuse(name, at)
+			r, _ := withRefusedEntry(t)
 			for range 20 {
 				_, _, _ = r.log.pacedReclaim() // it fails while the entry is waited for
 				time.Sleep(lasts / 20)         // virtual time

@@ -119,19 +119,26 @@ func damagedEntryPinsNothing(t *testing.T, size int, cold bool) {
 	r.check(g, 8, 9, 1, size)
 }
 
+// withRefusedEntry is a log whose oldest segment must go, and of which the disk refuses the third of a group's five entries.
+func withRefusedEntry(t *testing.T) (*rig, uint64) {
+	t.Helper()
+	r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
+	g := r.group()
+	r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 500), HardState: hard(1, 1, 5)})
+	name, at := r.lastSegment(), int64(r.log.groups[g].places[2].off)
+	r.log.opts.HotBytes = 1
+	if err := r.log.rollLocked(0); err != nil {
+		t.Fatal(err)
+	}
+	r.refuse(name, at)
+	return r, g
+}
+
 // TestUnreadableEntryIsTriedAgain: what the disk refuses it may give the next time.
 func TestUnreadableEntryIsTriedAgain(t *testing.T) {
 	t.Parallel()
 	for _, refusals := range []int{maxRefusals, maxRefusals + 1} {
-		r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
-		g := r.group()
-		r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 500), HardState: hard(1, 1, 5)})
-		name, at := r.lastSegment(), int64(r.log.groups[g].places[2].off)
-		r.log.opts.HotBytes = 1
-		if err := r.log.rollLocked(0); err != nil {
-			t.Fatal(err)
-		}
-		r.refuse(name, at)
+		r, g := withRefusedEntry(t)
 		for i := range maxRefusals {
 			var d *DamageError
 			if _, err := r.log.Reclaim(); !errors.As(err, &d) || d.Index != 3 || d.Err == nil {

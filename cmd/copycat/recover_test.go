@@ -234,12 +234,7 @@ func TestRecoverReadsSnapshots(t *testing.T) {
 // was born with one voter, has gone to Badger. That is read when the node starts, and not before.
 func TestRecoverTheFounder(t *testing.T) {
 	t.Parallel()
-	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
-	nodes, _ := three(t, cfgs)
-	settled(t, nodes)
-	for _, n := range nodes {
-		n.Shutdown()
-	}
+	cfgs := threeStopped(t)
 	berlin := cfgs[0].CopyCatDataDir
 	l, err := wal.Open(wal.Options{FS: vfs.OS{}, Dir: filepath.Join(berlin, "wal"), SegmentSize: 4 << 10, HotBytes: 1})
 	if err != nil {
@@ -263,11 +258,23 @@ func TestRecoverTheFounder(t *testing.T) {
 		t.Fatalf("recover: %d\n%s", code, printed)
 	}
 	cfgs[0].PeersToContact = nil
-	nodes[0] = start(t, cfgs[0])
-	await(t, nodes[0], "two groups of one voter that leads", calm(1, 2))
-	if _, err := nodes[0].AllocateNewDataStructure(); err != nil {
+	node := start(t, cfgs[0])
+	await(t, node, "two groups of one voter that leads", calm(1, 2))
+	if _, err := node.AllocateNewDataStructure(); err != nil {
 		t.Errorf("a birth by the rebuilt catalog: %v", err)
 	}
+}
+
+// threeStopped leaves the directories of a cluster of three, with one structure.
+func threeStopped(t *testing.T) []*copycat.Config {
+	t.Helper()
+	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
+	nodes, _ := three(t, cfgs)
+	settled(t, nodes)
+	for _, n := range nodes {
+		n.Shutdown()
+	}
+	return cfgs
 }
 
 // hide takes the files of a pattern away until restore is called.
@@ -293,12 +300,7 @@ func hide(t *testing.T, pattern string) (restore func()) {
 // are a majority, so that nothing needs to be lost.
 func TestRecoverBesideAnUnfinishedCopy(t *testing.T) {
 	t.Parallel()
-	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
-	nodes, _ := three(t, cfgs)
-	settled(t, nodes)
-	for _, n := range nodes {
-		n.Shutdown()
-	}
+	cfgs := threeStopped(t)
 	berlin, paris := cfgs[0].CopyCatDataDir, cfgs[2].CopyCatDataDir
 	tr := &transcript{t: t}
 	for _, missing := range []string{"wal", "wal/*.seg"} {
