@@ -263,7 +263,7 @@ func printCase(out io.Writer, c operator.Case) {
 			kind = "UNFIT"
 		}
 		changes, newest := strconv.FormatUint(g.Changes, 10), g.LastWritten().UTC().Format("2006-01-02 15:04:05Z")
-		if g.Incomplete != "" {
+		if g.Incomplete != "" || g.SetAside != "" {
 			changes, newest = "?", "?"
 		}
 		fmt.Fprintf(w, "%s%s\t%d\t%s\t%d (%d)\t%s\t%s\t%s\n", mark, s.NodeID, g.Replica, kind, g.Last, g.LastTerm, changes, newest, s.Dir)

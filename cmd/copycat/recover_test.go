@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // TestRecoverWithCare: lisbon is away while a structure is deleted. Its directory
@@ -253,6 +254,19 @@ func TestRecoverTheFounder(t *testing.T) {
 	if code, printed := tr.say("", "recover", "-structure", "catalog", "-yes", berlin); code != 1 || !strings.Contains(printed, "cold store is missing") {
 		t.Fatalf("without its old entries: %d\n%s", code, printed)
 	}
+	// A node that was started meanwhile has made an empty store.
+	if l, err = wal.Open(wal.Options{FS: vfs.OS{}, Dir: filepath.Join(berlin, "wal")}); err != nil {
+		t.Fatal(err)
+	}
+	if lost, closed := l.VerifyCold(l.ColdRanges()[0].Group), l.Close(); lost == nil || closed != nil {
+		t.Fatal(lost, closed)
+	}
+	if code, printed := tr.say("", "recover", "-structure", "catalog", "-yes", berlin); code != 1 || !strings.Contains(printed, "old entries cannot be read") {
+		t.Fatalf("with an empty store: %d\n%s", code, printed)
+	}
+	if err := os.RemoveAll(filepath.Join(berlin, "wal", "cold")); err != nil {
+		t.Fatal(err)
+	}
 	restore()
 	if code, printed := tr.say("", "recover", "-structure", "all", "-yes", berlin); code != 0 || !strings.Contains(printed, "rebuilt catalog: ") {
 		t.Fatalf("recover: %d\n%s", code, printed)
@@ -315,4 +329,47 @@ func TestRecoverBesideAnUnfinishedCopy(t *testing.T) {
 		}
 		restore()
 	}
+
+	// The copy has ended amid a segment: between two batches, and before the groups were made.
+	segments := lengthen(t, paris)
+	for i, at := range []int64{segments[len(segments)-1].End, 200} {
+		file := filepath.Join(paris, "wal", segments[len(segments)-1-i].Name)
+		if err := os.Truncate(file, at); err != nil {
+			t.Fatal(err)
+		}
+		if code, printed := tr.say("", "recover", "-structure", "catalog", "-yes", berlin, paris); code != 1 || !strings.Contains(printed, "may have had more") {
+			t.Fatalf("cut at %d: %d\n%s", at, code, printed)
+		}
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// lengthen gives the log of a stopped node one more segment, with 2 MiB that mean nothing.
+func lengthen(t *testing.T, dir string) []wal.SegmentInfo {
+	t.Helper()
+	l, err := wal.Open(wal.Options{FS: vfs.OS{}, Dir: filepath.Join(dir, "wal")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	group, err := l.NewGroup()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, u := range []wal.Update{
+		{Group: group, Entries: []*raftpb.Entry{{Index: new(uint64(1)), Term: new(uint64(1)), Data: make([]byte, 2<<20)}}},
+		{Group: group, Remove: true},
+	} {
+		written := make(chan error, 1)
+		l.Submit([]wal.Update{u}, func(err error) { written <- err })
+		if _, err := l.Flush(); err != nil || <-written != nil {
+			t.Fatalf("not written: %v", err)
+		}
+	}
+	segments := l.Segments()
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return segments
 }

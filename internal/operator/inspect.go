@@ -43,6 +43,7 @@ type Report struct {
 	Extra    []string  `json:"extra,omitempty"` // files that nothing names
 
 	hasLog   bool               // it could be opened
+	hasGaps  bool               // in the log: it may have had groups of which nothing is left
 	catalogs []*catalog.Machine // of each replica of the catalog here, to the end of its log
 }
 
@@ -161,7 +162,7 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 		r.Damage = append(r.Damage, "wal: there is no log")
 		return r, err
 	}
-	l, err := wal.Open(wal.Options{FS: over, Dir: path.Join(dir, "wal"), SegmentSize: 1 << 20, Cold: noCold{}})
+	l, err := wal.Open(wal.Options{FS: over, Dir: path.Join(dir, "wal"), Cold: noCold{}})
 	if err != nil {
 		r.Damage = append(r.Damage, err.Error())
 		if errors.Is(err, fs.ErrNotExist) {
@@ -177,7 +178,7 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	}
 	defer func() { err = errors.Join(err, snaps.Close()) }()
 	for _, d := range l.Damages() {
-		r.Damage = append(r.Damage, d.Error())
+		r.Damage, r.hasGaps = append(r.Damage, d.Error()), true
 	}
 	segments := l.Segments()
 	for _, s := range segments[:max(len(segments)-1, 0)] { // the last one is the overlay's

@@ -44,6 +44,7 @@ type Case struct {
 	Answers   bool       `json:"answers,omitempty"` // it is the catalog, and has answered: it has its quorum
 
 	facts  []Fact
+	unread string // another directory, of which nobody can tell how much of the group's log it had
 	beyond uint32 // the greatest recovery number of this birth that is known of
 }
 
@@ -91,6 +92,7 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 			}
 		}
 		c.findMissing()
+		c.findUnread(reports[1:])
 		c.findLives(reports)
 		if !c.Catalog {
 			c.facts = known(reports, g.key.Structure)
@@ -194,6 +196,25 @@ func (c *Case) findMissing() {
 	}
 }
 
+// findUnread looks for a directory whose replica is set aside, or, being a member's, has a damaged log and
+// none: where a log ended that has lost its end, nothing tells.
+func (c *Case) findUnread(others []Report) {
+	first := &c.Survivors[0].Group
+	for _, r := range others {
+		found, whole := false, false
+		for _, s := range c.Survivors[1:] {
+			if s.Dir == r.Dir && !s.Group.key.Incarnation.Less(first.key.Incarnation) {
+				found, whole = true, whole || s.Group.SetAside == ""
+			}
+		}
+		isMember := slices.ContainsFunc(first.Members, func(m Member) bool { return m.NodeID == r.Identity.NodeID })
+		// Of a log that is not read to its end, not all members are known.
+		if !whole && (found || r.hasGaps && (isMember || first.Incomplete != "")) {
+			c.unread = r.Dir
+		}
+	}
+}
+
 // HasQuorum reports whether the survivors, and the nodes that run, are a majority
 // of the voters, as the one that has most of the log knows them: then they are to be started,
 // and nothing has to be rebuilt. Those that were set aside are not used, however many they
@@ -294,6 +315,10 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
 	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoterBeside(&c.Survivors[0].Group):
 		return fmt.Errorf("%w: %s has its only voter, as far as the logs tell: start that node, or, if that is an old copy or gets no quorum, rebuild from there", ErrRefused, better.Dir)
+	case c.Survivors[0].Unfit == errColdMissing.Error() && (better == nil || c.Survivors[0].ahead(better)):
+		return fmt.Errorf("%w: %s: %s: %s", ErrRefused, c.Survivors[0].Dir, errColdMissing, coldAdvice)
+	case better != nil && !c.HasQuorum() && c.Survivors[0].Unfit != "":
+		return fmt.Errorf("%w: %s: %s: rebuild from %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
 	case c.Survivors[0].Unfit != "":
@@ -311,9 +336,28 @@ func (c *Case) Check(o Overrule) error {
 	case c.HasQuorum() && !o.Lesser:
 		return fmt.Errorf("%w: these directories are a majority of the voters: start their nodes, and nothing is lost", ErrRefused)
 	}
-	if i := slices.IndexFunc(c.Survivors, c.hadMore); i >= 0 && !o.Lesser {
-		s := c.Survivors[i]
-		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): if it is a copy, make it again (-force overrules this)", ErrRefused, s.Dir, s.Unfit)
+	if o.Lesser {
+		return nil
+	}
+	return c.checkUnfit()
+}
+
+const (
+	copyAdvice = "if it is a copy, make it again"
+	coldAdvice = copyAdvice + "; else start its node beside the others that are left, since it gets from them what they have"
+)
+
+// checkUnfit says why a directory that cannot be used stands against a rebuilding from the first one.
+func (c *Case) checkUnfit() error {
+	if i := slices.IndexFunc(c.Survivors, c.hadMore); i >= 0 {
+		s, advice := c.Survivors[i], copyAdvice
+		if s.Unfit == errColdMissing.Error() {
+			advice = coldAdvice
+		}
+		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): %s (-force overrules this)", ErrRefused, s.Dir, s.Unfit, advice)
+	}
+	if c.unread != "" {
+		return fmt.Errorf("%w: %s is damaged, and may have had more of the log: %s; if the original is damaged too, leave it out", ErrRefused, c.unread, copyAdvice)
 	}
 	return nil
 }
@@ -321,7 +365,7 @@ func (c *Case) Check(o Overrule) error {
 // hadMore reports whether a survivor that is unfit shows that the first one lacks something.
 func (c *Case) hadMore(s Survivor) bool {
 	first := &c.Survivors[0]
-	return s.Unfit != "" && !s.Group.Deleted && s.Group.key == first.Group.key && (s.ahead(first) || s.Group.Commit > first.Group.Last)
+	return s.Unfit != "" && !s.Group.Deleted && (s.ahead(first) || s.Group.key == first.Group.key && s.Group.Commit > first.Group.Last)
 }
 
 // Record is the durable record of a rebuilding, beside the one in the log itself.
@@ -374,6 +418,11 @@ func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error
 	if err != nil {
 		return Record{}, err
 	}
+	if chosen.Group.Incomplete == errCold.Error() {
+		if err := readRest(l, st.Group, chosen.Group.MembersAsOf+1, st.LastIndex); err != nil {
+			return Record{}, fmt.Errorf("%w: its old entries cannot be read, so rebuild it from another replica, with -force if that has less: %w", ErrRefused, err)
+		}
+	}
 	node, err := id.ParseNode(chosen.NodeID)
 	if err != nil {
 		return Record{}, err
@@ -397,4 +446,18 @@ func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error
 		At: now.UTC(), Group: c.Structure, From: r.From.String(), To: r.To.String(), NodeID: chosen.NodeID,
 		Index: st.LastIndex + 1, Reason: reason, Case: c,
 	}, nil
+}
+
+// readRest reads the entries that Inspect could not, since some are in the cold store. What a rebuilt
+// replica lacks, nobody gives to it.
+func readRest(l *wal.Log, group, first, last uint64) error {
+	const step = 4 << 20 // bytes
+	for first <= last {
+		entries, err := l.Entries(group, first, last+1, step)
+		if err != nil {
+			return err
+		}
+		first += uint64(len(entries))
+	}
+	return nil
 }

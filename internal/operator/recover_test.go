@@ -29,6 +29,9 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 	longer, setAside, shorter := survivor(2, 6, 1, 2, 3), survivor(2, 0, 1, 2, 3), survivor(2, 4, 1, 2, 3)
 	longer.Unfit, shorter.Unfit = "its snapshot cannot be read", "its snapshot cannot be read"
 	setAside.Unfit, setAside.Group.LastTerm, setAside.Group.Commit = "set aside", 0, 6
+	laterLife, withoutCold := survivor(2, 3, 2), survivor(2, 6, 1, 2, 3)
+	laterLife.Unfit, laterLife.Group.key.Incarnation.Recovery = errColdMissing.Error(), 1
+	withoutCold.Unfit = errColdMissing.Error()
 	for _, c := range []struct {
 		name      string
 		survivors []Survivor
@@ -43,6 +46,9 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 		{"the second has more, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), longer}, "had more of the log"},
 		{"the second knows of more, and is set aside", []Survivor{survivor(1, 5, 1, 2, 3), setAside}, "had more of the log"},
 		{"the second has less, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), shorter}, ""},
+		{"the second is of a later life, and unfit", []Survivor{survivor(1, 5, 1, 2, 3), laterLife}, "had more of the log"},
+		{"the second lacks old entries", []Survivor{survivor(1, 5, 1, 2, 3), withoutCold}, "start its node"},
+		{"the first lacks old entries", []Survivor{withoutCold, survivor(1, 5, 1, 2, 3)}, "cold store is missing"},
 		{"perhaps no majority", []Survivor{founder}, ""},
 		{"perhaps no majority, the second has more", []Survivor{survivor(2, 4, 1, 2, 3), founder}, "more of the log"},
 	} {
