@@ -194,10 +194,11 @@ func TestNumbersAfterAFullDisk(t *testing.T) {
 
 // pinnedByAQuietGroup is a log on a full disk: a quiet group needs a little of the oldest segment, and keeps
 // with it those behind, which a busy group has written. It returns the busy one, and its next entry.
-func pinnedByAQuietGroup(t *testing.T, compacted bool) (*rig, uint64, Update) {
+// So many entries of the quiet one are beyond the commit index that it has stored.
+func pinnedByAQuietGroup(t *testing.T, compacted bool, beyond uint64) (*rig, uint64, Update) {
 	r := newRig(t, func(o *Options) { o.SegmentSize, o.ReserveBytes, o.HotBytes = 16<<10, 48<<10, 512<<10 })
 	quiet, busy := r.group(), r.group()
-	r.must(Update{Group: quiet, Entries: entries(quiet, 1, 3, 1, 1000), HardState: hard(1, 1, 3)})
+	r.must(Update{Group: quiet, Entries: entries(quiet, 1, 3+beyond, 1, 1000), HardState: hard(1, 1, 3)})
 	const last = 150
 	for i := uint64(1); i <= last; i++ {
 		r.must(Update{Group: busy, Entries: entries(busy, i, i, 1, 1000), HardState: hard(1, 1, i)})
@@ -210,7 +211,7 @@ func pinnedByAQuietGroup(t *testing.T, compacted bool) (*rig, uint64, Update) {
 	if err := r.try(next); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("below the reserve: %v", err)
 	}
-	t.Cleanup(func() { r.check(quiet, 1, 3, 1, 1000) })
+	t.Cleanup(func() { r.check(quiet, 1, 3+beyond, 1, 1000) })
 	return r, busy, next
 }
 
@@ -218,16 +219,18 @@ func pinnedByAQuietGroup(t *testing.T, compacted bool) (*rig, uint64, Update) {
 // newest segment, when that frees room.
 func TestQuietGroupOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	r, _, next := pinnedByAQuietGroup(t, true)
-	r.reclaimAll()
-	r.must(next)
+	for _, beyond := range []uint64{0, 9} { // a group that falls quiet has not stored its last commit index
+		r, _, next := pinnedByAQuietGroup(t, true, beyond)
+		r.reclaimAll()
+		r.must(next)
+	}
 }
 
 // TestCompactionOnAFullDisk: what is compacted while the disk is full is freed too, without a call.
 func TestCompactionOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r, busy, next := pinnedByAQuietGroup(t, false)
+		r, busy, next := pinnedByAQuietGroup(t, false, 0)
 		r.log.Start()
 		synctest.Wait()
 		answer := make(chan error, 1)

@@ -174,7 +174,7 @@ func (l *Log) trimLocked(g *group, first uint64) {
 	l.releaseLocked(g.places[:n])
 	g.places, g.first = g.places[n:], first
 	// A slice that is only ever cut at the front keeps what it lost until it grows.
-	if spare := cap(g.places) - len(g.places); len(g.places) == 0 {
+	if spare := int(n) + cap(g.places) - len(g.places); len(g.places) == 0 {
 		g.places = nil
 	} else if spare > 64 && spare > 3*len(g.places) {
 		g.places = slices.Clone(g.places)

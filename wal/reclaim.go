@@ -129,7 +129,7 @@ func (l *Log) hotBytesLocked() int64 {
 func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	var used, dead, stuck, states int64
+	var used, dead, uncommitted, allStates, states int64
 	var entries int
 	for _, s := range l.order[:len(l.order)-1] {
 		used += s.end
@@ -137,22 +137,22 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 	}
 	for _, g := range l.groups {
 		n := int64(stateSize(g))
-		stuck += n
+		allStates += n
 		entries += len(g.places)
 		if g.base == victim.number {
 			states += n
 		}
 		for i := len(g.places) - 1; i >= 0 && g.first+uint64(i) > g.committed(); i-- {
-			stuck += int64(g.places[i].size)
+			uncommitted += int64(g.places[i].size)
 		}
 	}
-	// What is stuck may be written anew for each segment that is emptied: it must not eat up the gain.
-	hot = l.mostlyFree(victim) || l.low && dead >= 2*l.opts.SegmentSize+used/2+stuck*int64(len(l.order))
+	// States may be written anew for each segment that is emptied: they must not eat up the gain. Entries are once.
+	hot = l.mostlyFree(victim) || l.low && dead >= 2*l.opts.SegmentSize+used/2+allStates*int64(len(l.order))
 	bound := l.hotBytesLocked()
 	if entries > roomyEntries {
 		bound = l.opts.HotBytes
 	}
-	bound += 2 * stuck
+	bound += 2 * (allStates + uncommitted)
 	over := used > bound || int64(len(l.order)) > 16+2*bound/l.opts.SegmentSize
 	return over || hot && (l.low || states*4 <= l.opts.SegmentSize), hot, over || l.low
 }
