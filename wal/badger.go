@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 
 	"github.com/dgraph-io/badger/v4"
@@ -197,32 +198,47 @@ func (c *badgerCold) get(group, lo, hi, maxBytes uint64) ([][]byte, error) {
 
 // Delete removes key by key: DropPrefix would fail concurrent commits.
 func (c *badgerCold) Delete(from, to ColdKey) error {
-	return contained("delete", func() error { return c.remove(from, to) })
+	_, _, err := c.deleteSome(from, to, math.MaxInt)
+	return err
 }
 
-func (c *badgerCold) remove(from, to ColdKey) error {
+// deleteSome is Delete for the first keys, up to limit of them; n is how many there were. Of the last
+// record, pieces may be left.
+func (c *badgerCold) deleteSome(from, to ColdKey, limit int) (last ColdKey, n int, err error) {
+	err = contained("delete", func() error {
+		last, n, err = c.remove(from, to, limit)
+		return err
+	})
+	return last, n, err
+}
+
+func (c *badgerCold) remove(from, to ColdKey, limit int) (last ColdKey, n int, _ error) {
 	start, end := coldKey(from, 0), string(coldKey(to, 0))
 	var prefix []byte
 	if from.Group == to.Group {
 		prefix = coldKey(from, 0)[:8]
 	}
-	for {
-		keys, err := c.keys(start, end, prefix, 4096)
+	for n < limit {
+		keys, err := c.keys(start, end, prefix, min(4096, limit-n))
 		if err != nil || len(keys) == 0 {
-			return err
+			return last, n, err
 		}
 		batch := c.db.NewWriteBatch()
 		for _, k := range keys {
 			if err := batch.Delete(k); err != nil {
 				batch.Cancel()
-				return fmt.Errorf("badger: delete: %w", err)
+				return last, n, fmt.Errorf("badger: delete: %w", err)
 			}
 		}
 		if err := batch.Flush(); err != nil {
-			return fmt.Errorf("badger: delete: %w", err)
+			return last, n, fmt.Errorf("badger: delete: %w", err)
 		}
 		start = append(keys[len(keys)-1], 0)
+		var key [coldKeySize]byte // a rotten one may be shorter
+		copy(key[:], start)
+		last, n = ColdKey{binary.BigEndian.Uint64(key[:]), binary.BigEndian.Uint64(key[8:])}, n+len(keys)
 	}
+	return last, n, nil
 }
 
 func (c *badgerCold) keys(start []byte, end string, prefix []byte, n int) (keys [][]byte, err error) {

@@ -73,9 +73,9 @@ type coldTier struct {
 	failed  atomic.Pointer[coldFailure] // of a write
 	refused atomic.Bool                 // it did not open when that was tried last
 
-	// swept says that what no manifest names was deleted in this life, or
-	// must not be. Guarded by Log.reclaimMu.
-	swept bool
+	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
+	// has left; nil: none, or it must stay. Guarded by Log.reclaimMu.
+	unswept *ColdKey
 }
 
 type coldFailure struct{ error }

@@ -150,7 +150,7 @@ func TestTrashGoesInSteps(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	cold := &countingCold{MemCold: r.cold}
-	r.log.cold.store, r.log.cold.swept = cold, true
+	r.log.cold.store, r.log.cold.unswept = cold, nil
 	if err := r.log.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
@@ -169,4 +169,54 @@ func TestTrashGoesInSteps(t *testing.T) {
 	if cold.deleted != all {
 		t.Errorf("%d of %d are deleted", cold.deleted, all)
 	}
+}
+
+// TestColdTrashOutlivesARestart: what was still to be deleted when the log closed goes in its next life, also
+// if no segment tells of it any more and nothing else goes cold; and in steps, as all trash.
+func TestColdTrashOutlivesARestart(t *testing.T) {
+	t.Parallel()
+	r, kept, open := badgerLog(t)
+	open()
+	r.reclaimAll()
+	const gone, orphans = 77, trashStep + 10
+	records := make([]ColdRecord, orphans)
+	for i := range records {
+		records[i] = ColdRecord{ColdKey{gone, uint64(i)}, []byte("x")}
+	}
+	withStore := func(f func(ColdStore) error) {
+		t.Helper()
+		store, release, err := r.log.coldStore()
+		if err == nil {
+			defer release()
+			err = f(store)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	has := func(index uint64) (there bool) {
+		withStore(func(store ColdStore) error {
+			got, err := store.Get(gone, index, index+1, 1)
+			there = len(got) > 0
+			return err
+		})
+		return there
+	}
+	withStore(func(store ColdStore) error { return store.Put(records) })
+	if err := r.log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	open()
+	for has(0) {
+		if more, err := r.log.Reclaim(); !more || err != nil {
+			t.Fatalf("nothing is deleted: %v", err)
+		}
+	}
+	if !has(orphans - 1) {
+		t.Error("all is deleted in one step")
+	}
+	if r.reclaimAll(); has(orphans - 1) {
+		t.Error("not all is deleted")
+	}
+	r.check(kept, 1, 50, 1, 500)
 }

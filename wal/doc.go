@@ -139,7 +139,8 @@
 // What is needed of the oldest segment moves to the newest one instead,
 // if more than half of what the segments hold is dead: one quiet group keeps no disk full.
 //
-// The manifest alone says what the cold store must hold. A record that it
+// The manifest alone says what the cold store must hold; what else it has is deleted in
+// steps after each start that has lost nothing (planSweep). A record that it
 // names and the store does not have, or has with a wrong checksum, is a
 // *DamageError that names group and index. A write to the cold store that
 // failed ends its use for this life: segments are kept instead. A store that does not

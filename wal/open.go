@@ -72,11 +72,8 @@ func (l *Log) start() error {
 		return err
 	}
 	l.damages = r.damages
-	l.cold.swept = r.epoch > 0
-	// What compactions of an earlier life left in the cold store may be gone
-	// or not. If the store may be swept, one range is enough to have it used, and swept.
-	if len(l.trash) > 0 && !l.cold.swept {
-		l.trash = l.trash[:1]
+	if err := l.planSweep(r.epoch > 0); err != nil {
+		return err
 	}
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()

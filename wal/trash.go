@@ -28,9 +28,6 @@ func (l *Log) putCold(jobs []moveJob, full error) error {
 		return err
 	}
 	defer release()
-	if err := l.sweep(store); err != nil {
-		return err
-	}
 	if err = store.Put(records); err == nil {
 		err = store.Sync()
 	}
@@ -69,8 +66,13 @@ func (l *Log) giveUp(job *moveJob) {
 }
 
 // emptyTrash deletes from the cold store a step's worth of what the manifest has given up; left says that it
-// did, and that there is more. It answers ErrDiskFull, and keeps the trash, when space is low: deleting writes.
+// did, and that there may be more. It answers ErrDiskFull, and keeps the trash, when space is low: deleting writes.
 func (l *Log) emptyTrash() (left bool, err error) {
+	if l.cold.unswept != nil {
+		if err := l.deleteCold(l.sweep); err != nil || l.cold.unswept != nil {
+			return err == nil, err
+		}
+	}
 	l.mu.Lock()
 	var step []coldRange
 	step, l.trash = cutRanges(l.trash, trashStep)
@@ -79,7 +81,15 @@ func (l *Log) emptyTrash() (left bool, err error) {
 	if len(step) == 0 {
 		return false, nil
 	}
-	if err := l.deleteCold(step, !left); err != nil {
+	err = l.deleteCold(func(store ColdStore) (bool, error) {
+		for _, t := range step {
+			if err := store.Delete(ColdKey{t.group, t.first}, ColdKey{t.group, t.last + 1}); err != nil {
+				return false, err
+			}
+		}
+		return !left, nil
+	})
+	if err != nil {
 		l.mu.Lock()
 		l.trash = append(step, l.trash...)
 		l.mu.Unlock()
@@ -111,8 +121,8 @@ func cutRanges(ranges []coldRange, n uint64) (first, rest []coldRange) {
 	return first, rest
 }
 
-// deleteCold deletes ranges. After the last ones of the trash it sees to their room.
-func (l *Log) deleteCold(trash []coldRange, last bool) error {
+// deleteCold makes a step of deletions. After the last one it sees to their room.
+func (l *Log) deleteCold(step func(ColdStore) (last bool, err error)) error {
 	// Most of the reserve may go for this: it is what gives room back where the cold store has filled the disk.
 	keep := l.opts.ReserveBytes / 3
 	if err := l.coldRoom(keep); err != nil {
@@ -123,15 +133,11 @@ func (l *Log) deleteCold(trash []coldRange, last bool) error {
 		return err
 	}
 	defer release()
-	if err := l.sweep(store); err != nil {
-		return err
+	last, err := step(store)
+	if err == nil {
+		err = store.Sync()
 	}
-	for _, t := range trash {
-		if err := store.Delete(ColdKey{t.group, t.first}, ColdKey{t.group, t.last + 1}); err != nil {
-			return l.cold.fail(err)
-		}
-	}
-	if err := store.Sync(); err != nil {
+	if err != nil {
 		return l.cold.fail(err)
 	}
 	own, ok := store.(*badgerCold)
@@ -166,39 +172,71 @@ func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
 	return store.holdsAtMost(live) // and not what a manifest has given up meanwhile, too
 }
 
-// sweep deletes, once in a life, what no manifest names: an earlier life may
-// have ended before it did.
-func (l *Log) sweep(store ColdStore) error {
-	if l.cold.swept {
+// planSweep has the cold store swept, if there is one: the trash is in memory, and an earlier life may
+// have ended before it was out. Not after a loss, since a manifest may be among what is lost: then only
+// that goes of which the segments tell.
+func (l *Log) planSweep(loss bool) (err error) {
+	if loss {
 		return nil
 	}
+	l.trash = nil
+	there := l.opts.Cold != nil
+	if !there {
+		there, err = HasCold(l.fs, l.dir)
+	}
+	if there {
+		l.cold.unswept = &ColdKey{}
+	}
+	return err
+}
+
+// sweep deletes a step's worth of what no manifest names; done says that this was the last step.
+func (l *Log) sweep(store ColdStore) (done bool, err error) {
+	from, room := *l.cold.unswept, trashStep
+	// upTo deletes from there up to a key, unless the step ends before.
+	upTo := func(to ColdKey) (reached bool, err error) {
+		own, ok := store.(*badgerCold)
+		switch {
+		case compareColdKeys(from, to) >= 0:
+			return true, nil
+		case !ok:
+			return true, store.Delete(from, to)
+		}
+		last, n, err := own.deleteSome(from, to, room)
+		if room -= n; room == 0 && err == nil {
+			l.cold.unswept = &last
+		}
+		return room > 0, err
+	}
+	for _, k := range l.namedCold() {
+		if reached, err := upTo(ColdKey{k.group, k.first}); !reached || err != nil {
+			return false, err
+		}
+		if behind := (ColdKey{k.group, k.last + 1}); compareColdKeys(from, behind) < 0 {
+			from = behind
+		}
+	}
+	if done, err = upTo(endOfColdKeys); done && err == nil {
+		l.cold.unswept = nil
+	}
+	return done, err
+}
+
+// namedCold lists what the cold store is to keep, in the order of the keys.
+func (l *Log) namedCold() (named []coldRange) {
 	l.mu.RLock()
-	var live []coldRange
 	for _, g := range l.groups {
 		if g.suspect != nil {
-			live = append(live, coldRange{g.number, 0, 1<<64 - 2}) // its manifest may be lost
+			named = append(named, coldRange{g.number, 0, 1<<64 - 2}) // its manifest may be lost
 			continue
 		}
 		for _, k := range g.chunks {
-			live = append(live, coldRange{g.number, k.first, k.last})
+			named = append(named, coldRange{g.number, k.first, k.last})
 		}
 	}
 	l.mu.RUnlock()
-	slices.SortFunc(live, func(a, b coldRange) int {
+	slices.SortFunc(named, func(a, b coldRange) int {
 		return compareColdKeys(ColdKey{a.group, a.first}, ColdKey{b.group, b.first})
 	})
-	from := ColdKey{}
-	for _, k := range live {
-		if to := (ColdKey{k.group, k.first}); from != to {
-			if err := store.Delete(from, to); err != nil {
-				return l.cold.fail(err)
-			}
-		}
-		from = ColdKey{k.group, k.last + 1}
-	}
-	if err := store.Delete(from, endOfColdKeys); err != nil {
-		return l.cold.fail(err)
-	}
-	l.cold.swept = true
-	return nil
+	return named
 }
