@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,13 +65,15 @@ func (s *Service) birth(ctx context.Context, structure id.Structure, options raf
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	if s.births.acquire(ctx, s.tasks) != nil {
-		return Record{}, false, fmt.Errorf("birth of structure %s: %w", structure, s.unavailable(ctx, ErrBusy))
-	}
-	defer s.births.release()
 	b := &birth{s: s, structure: structure, options: options, anew: anew, silent: make(map[id.Node]bool)}
 	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
+		// A turn is for one attempt: births that wait for nodes must not keep the others out.
+		if s.births.acquire(ctx, s.tasks) != nil {
+			err = s.unavailable(ctx, cmp.Or(err, ErrBusy))
+			break
+		}
 		rec, created, err = b.attempt(ctx, pick)
+		s.births.release()
 		if !errors.Is(err, errNextAttempt) {
 			break
 		}

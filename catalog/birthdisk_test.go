@@ -2,10 +2,13 @@ package catalog_test
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -80,5 +83,28 @@ func TestNodesArePickedAfterTheLookup(t *testing.T) {
 		if !late {
 			t.Error("all nodes pick before they ask")
 		}
+	})
+}
+
+// TestBirthsWithoutNodesKeepNoneOut: programs may wait for as long as they like for a data center that is
+// not there yet.
+func TestBirthsWithoutNodesKeepNoneOut(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		w.found(3)
+		ctx, cancel := context.WithCancel(t.Context())
+		var waiting sync.WaitGroup
+		defer waiting.Wait()
+		defer cancel()
+		for i := range uint64(300) {
+			waiting.Go(func() {
+				if _, err := w.on(0).svc.Create(ctx, rig.Structure(100+i), raftgroup.Options{}, func() []id.Node { return nil }); !errors.Is(err, catalog.ErrNoNodes) {
+					t.Errorf("without nodes: %v", err)
+				}
+			})
+		}
+		synctest.Wait()
+		w.born(rig.Structure(99), raftgroup.Options{})
 	})
 }
