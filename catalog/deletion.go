@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -80,17 +81,63 @@ type endedGroup struct {
 	marked bool      // the catalog knows of the deletion
 }
 
+// marksPerSweep bounds the questions of findMarks.
+const marksPerSweep = 32 * perSweep
+
+// findMarks notes which groups have ended, and of which the catalog knows that already. It mostly does,
+// from who has deleted them; and a program may delete many more than a sweep may commit.
+func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+	var open []id.Group
+	for _, g := range groups {
+		if st.ended[g.Group] == nil {
+			st.ended[g.Group] = &endedGroup{since: now}
+		}
+		if !st.ended[g.Group].marked && len(open) < marksPerSweep {
+			open = append(open, g.Group)
+		}
+	}
+	for some := range slices.Chunk(open, perSweep) {
+		errs := make([]error, len(some))
+		ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+		s.atOnce(len(some), func(i int) {
+			var rec Record
+			rec, _, errs[i] = s.lookup(ctx, some[i].Structure)
+			st.ended[some[i]].marked = rec.Ends(some[i].Incarnation.Birth)
+		})
+		cancel()
+		for i, err := range errs {
+			if err := s.sweepError(err, some[i].Structure); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// finishDeletions is finishDeletion for all groups here that have ended. The error is that of a catalog
+// which does not answer.
+func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+	if err := s.findMarks(st, groups, now); err != nil {
+		return err
+	}
+	for _, g := range groups {
+		if err := s.sweepError(s.finishDeletion(st, g, now), g.Group.Structure); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // finishDeletion marks the record of a group that has ended, and removes the replica when
 // nobody needs it here any more.
 func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus, now time.Time) error {
 	ended := st.ended[g.Group]
-	if ended == nil {
-		ended = &endedGroup{since: now}
-		st.ended[g.Group] = ended
-	}
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
 	if !ended.marked {
+		if ended.since.Equal(now) { // who has deleted it is about to tell the catalog
+			return nil
+		}
 		if st.budget--; st.budget < 0 {
 			return nil
 		}

@@ -75,7 +75,8 @@
 // for a birth that was overtaken by ten thousand others. Of a deleted structure
 // the ID, the births and the index of the deletion are kept for good, so that a late
 // subscriber, Delete or hint finds out whom it is about: some 50 bytes in a snapshot,
-// and 100 in memory.
+// and 100 in memory. A million of them hold the node that makes a snapshot for seconds
+// (BenchmarkSnapshotOfTombstones).
 //
 // # Formats, version 1; commands: 2
 //

@@ -206,6 +206,7 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 	st.forget(groups)
 	var catalog id.Incarnation // of the replica of the catalog here
 	var alone []id.Group       // nobody leads them, as far as is known here
+	var ended []*raftgroup.GroupStatus
 	led := make(map[id.Group]bool)
 	for g := range groups {
 		switch {
@@ -215,15 +216,15 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 				catalog = g.Group.Incarnation
 			}
 		case g.Deleted:
-			st.settled = false
-			if err := s.sweepError(s.finishDeletion(st, g, now), g.Group.Structure); err != nil {
-				return err
-			}
+			st.settled, ended = false, append(ended, g)
 		case g.Leader == 0 || g.Leaderless:
 			alone = append(alone, g.Group)
 		case len(aside) > 0:
 			led[g.Group] = true
 		}
+	}
+	if err := s.finishDeletions(st, ended, now); err != nil {
+		return err
 	}
 	aside = slices.DeleteFunc(aside, func(g id.Group) bool { return led[g] }) // it has another replica here, which does well
 	for g := range due(st.alone, append(alone, aside...), now, s.cfg.Patience) {
