@@ -332,9 +332,9 @@ func (h *Host) resumeReplica(g *Group, behind toldSnapshot) error {
 	}
 	if behind.Index != 0 {
 		st := g.Status()
-		g.files.pin(behind.SnapshotRef) // until it starts again
+		g.files.pin(behind.SnapshotRef)
+		defer g.files.unpin(behind.SnapshotRef) // once it starts again, nothing is removed for g any more
 		if _, _, err := h.fetch(g, behind.SnapshotRef, st.LeaderNode, nodesOf(st.Voters)); err != nil {
-			g.files.unpin(behind.SnapshotRef)
 			return err
 		}
 	}

@@ -124,10 +124,10 @@ func (k *snapshotKeeper) makeRoom(g *Group, size int64) {
 	}
 }
 
-// makeRoomAfter lets go of the last but one snapshot if an error says that another one found no room: the next
+// makeRoomAfter lets go of all but the newest snapshot if an error says that another one found no room: the next
 // attempt does. It is for others than the group's step.
 func (g *Group) makeRoomAfter(err error) {
-	if errors.Is(err, snapshot.ErrNoSpace) && g.files.names()[1].Index != 0 {
+	if errors.Is(err, snapshot.ErrNoSpace) && g.self != 0 { // a joiner has no steps yet
 		g.call(func() { g.snaps.dropPrevious(g) })
 	}
 }

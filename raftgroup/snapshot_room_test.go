@@ -244,8 +244,8 @@ func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
 // before the log has heard of it, so nothing ever will name that file. There is no room for a third one.
 func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const state = 16 << 20
+	const state = 16 << 20
+	play := func(t *testing.T, room int64, next int) {
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, 1<<20 }
 		n, s := c.Nodes[0], rig.Structure(9)
@@ -255,7 +255,7 @@ func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 		b.write(1<<20, 1500*time.Millisecond)
 		c.Wait(10*time.Second, "the first", func() bool { return snap() > 0 })
 		first := snap()
-		limit(n, state*9/4)
+		limit(n, room)
 		var dead atomic.Pointer[vfs.Mem]
 		onComplete(n, func() { dead.Store(n.FS.CrashClone(vfs.KeepAll)) })
 		b.write(state/4, 2500*time.Millisecond)
@@ -266,9 +266,11 @@ func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 		if snap() != first {
 			t.Fatalf("the log names snapshot %d", snap())
 		}
-		newBulky(t, n, s, state)
+		newBulky(t, n, s, next)
 		c.Wait(2*time.Minute, "another one", func() bool { return snap() > first })
-	})
+	}
+	synctest.Test(t, func(t *testing.T) { play(t, state*9/4, state) })
+	synctest.Test(t, func(t *testing.T) { play(t, state*13/4, 2*state) }) // there would be for one like the last
 }
 
 // TestSnapshotThatWasNotAnnouncedMakesRoom: a leader is cut off when it has made a snapshot, and the others make
