@@ -282,6 +282,11 @@ func (g *Group) onSoftState(s *raft.SoftState) {
 	if changed && s.Lead != raft.None {
 		g.log.Debug("leader changed", "leader", s.Lead, "role", s.RaftState.String())
 		g.proposeAgain()
+		for _, sub := range g.subs {
+			if sub.machine != nil {
+				sub.machine.reads.askAgain()
+			}
+		}
 	}
 	if changed {
 		g.pause = 0

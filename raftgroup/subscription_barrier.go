@@ -36,6 +36,7 @@ type readRounds struct {
 	next    *readRound // nil: nobody waits for one to begin
 	running bool
 	ended   bool
+	giveUp  context.CancelFunc // the question that was asked last; nil: none was
 }
 
 // readRound is one confirmation.
@@ -138,6 +139,23 @@ func (q *readRounds) confirm(r *readRound) (uint64, error) {
 	}
 }
 
+// asking notes how the question that begins is given up.
+func (q *readRounds) asking(giveUp context.CancelFunc) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.giveUp = giveUp
+}
+
+// askAgain gives up the question that is under way, since there is another leader: the old one may be silent,
+// and all later reads wait for this one.
+func (q *readRounds) askAgain() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.giveUp != nil {
+		q.giveUp()
+	}
+}
+
 // end refuses further reads, and waits for the goroutine.
 func (q *readRounds) end() {
 	q.mu.Lock()
@@ -171,6 +189,7 @@ func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
 	h := s.host
 	within, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout)
 	defer cancel()
+	s.machine.reads.asking(cancel)
 	index, err := inStep(within, g, g.readStep)
 	var nl *notLeader
 	if !errors.As(err, &nl) || nl.leader.IsZero() {

@@ -2,6 +2,7 @@ package raftgroup_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -113,6 +114,51 @@ func TestBarrierOfAQuietGroupOnFullDisks(t *testing.T) {
 				t.Error(err)
 			}
 			cancel()
+		}
+	})
+}
+
+// silenceNet lets calls to one node hang, as they do when its machine has fallen silent.
+type silenceNet struct {
+	raftgroup.Network
+	silent *atomic.Pointer[id.Node]
+}
+
+func (n silenceNet) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
+	if s := n.silent.Load(); s != nil && *s == to {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return n.Network.Call(ctx, to, method, request)
+}
+
+// TestBarrierBehindASilentLeader: reads go on when writes do, and do not wait until the question
+// to the old leader has timed out.
+func TestBarrierBehindASilentLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		var silent atomic.Pointer[id.Node]
+		c.Tune = func(cfg *raftgroup.Config) { cfg.Network = silenceNet{cfg.Network, &silent} }
+		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		var ls []*ledger
+		for _, n := range c.Nodes {
+			ls = append(ls, newLedger(t).subscribe(n, s))
+		}
+		leader := settled(t, c, s, ls)
+		other := ls[(slices.Index(c.Nodes, leader)+1)%3]
+		silent.Store(&leader.ID)
+		for _, n := range c.Nodes {
+			c.Net.Cut(leader.ID, n.ID)
+		}
+		read := make(chan error, 1)
+		go func() { read <- other.sub.ReadBarrier(t.Context()) }()
+		if _, err := other.sub.ProposeAndWait(t.Context(), []byte("under the next leader")); err != nil {
+			t.Fatal(err)
+		}
+		wrote := time.Now()
+		if err := <-read; err != nil || time.Since(wrote) > 100*time.Millisecond {
+			t.Errorf("%s after the write: %v", time.Since(wrote), err)
 		}
 	})
 }
