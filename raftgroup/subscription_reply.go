@@ -102,7 +102,7 @@ func (w *applyWaiters) advance(index uint64, last *grouplog.Delivery, results []
 			r.answer(results[i], nil)
 		case i >= 0:
 			r.answer(nil, nil)
-		case r.index <= index:
+		case r.index <= index || last != nil && last.IsBehind(r.session, r.number):
 			r.answer(nil, ErrNoResult)
 		default:
 			w.answerReadsLocked(index)

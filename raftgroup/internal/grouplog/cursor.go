@@ -90,6 +90,11 @@ func (p *PayloadFinder) Find(session, number uint64) int {
 	return p.index
 }
 
+// IsBehind reports whether the delivery is of a session's changes that all follow one of its numbers.
+func (d *Delivery) IsBehind(session, number uint64) bool {
+	return session == d.batch.Session && number < d.from
+}
+
 // Next advances over one entry at or below limit. ok is false at the limit.
 func (c *Cursor) Next(r EntryReader, limit uint64) (d Delivery, ok bool, err error) {
 	if c.State.Index >= limit {
