@@ -26,7 +26,8 @@ const (
 	// EventQuorumLost: the replica here has known no leader for several election
 	// time-outs. As far as it can see, nothing is committed.
 	EventQuorumLost = raftgroup.EventQuorumLost
-	// EventQuorumRegained: there is a leader again (Event.Node).
+	// EventQuorumRegained: there is a leader again (Event.Node). A replica that has taken the place of the
+	// one that lost it tells of EventLeaderChanged alone: so either one ends an alarm.
 	EventQuorumRegained = raftgroup.EventQuorumRegained
 )
 

@@ -34,6 +34,9 @@ func (h *Host) tickStopped() {
 // replica away looks who waits at that moment, and may fail before it has.
 func (h *Host) serveWaiting() {
 	gone := h.logHasFailed()
+	if gone {
+		h.dismissWaiting()
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, waiting := range h.waiting {
@@ -46,6 +49,28 @@ func (h *Host) serveWaiting() {
 			h.beginJoinLocked(structure, id.Node{}, joinState{wanted: true})
 		}
 	}
+}
+
+// dismissWaiting ends the subscriptions that wait for a replica, on a node that can have none any more. Nothing
+// would report their proposals; and with a full window, nothing would see that they are unsubscribed.
+func (h *Host) dismissWaiting() {
+	for _, s := range h.waitingWhere(func(s *Subscription) bool { return !s.cfg.Passive }) {
+		s.dismiss(fmt.Errorf("structure %s: %w: %w", s.cfg.Structure, ErrGroupFailed, h.log.Failure()), s.owed.Load())
+	}
+}
+
+// waitingWhere lists some of the subscriptions that wait for a replica.
+func (h *Host) waitingWhere(is func(*Subscription) bool) (some []*Subscription) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, waiting := range h.waiting {
+		for _, s := range waiting {
+			if is(s) {
+				some = append(some, s)
+			}
+		}
+	}
+	return some
 }
 
 // logHasFailed reports whether the log store has failed for good.

@@ -15,6 +15,7 @@ func (h *Host) notCurrent(g *Group) {
 	defer h.mu.Unlock()
 	if h.current[g.key.Structure] == g {
 		delete(h.current, g.key.Structure)
+		delete(h.broken, g.key.Structure)
 	}
 	h.publishDue = true
 }

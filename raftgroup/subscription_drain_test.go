@@ -283,6 +283,16 @@ func TestDrainOfWhatIsDeleted(t *testing.T) {
 	}
 }
 
+// faultyLogs gives each node that starts a log which a test can have fail.
+func faultyLogs(c *rig.Cluster) map[id.Node]*faultyLog {
+	logs := make(map[id.Node]*faultyLog)
+	c.Tune = func(cfg *raftgroup.Config) {
+		log := &faultyLog{Log: cfg.Log.(*wal.Log)}
+		cfg.Log, logs[cfg.Node] = log, log
+	}
+	return logs
+}
+
 // TestDrainWithoutHope: where no replica comes any more, a subscription that
 // drains ends, and hears that it has not been handed all of its own: one that
 // none is got for, and one on a node whose log takes no writes any more.
@@ -292,11 +302,7 @@ func TestDrainWithoutHope(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 2, 1)
-			logs := make(map[id.Node]*faultyLog)
-			c.Tune = func(cfg *raftgroup.Config) {
-				log := &faultyLog{Log: cfg.Log.(*wal.Log)}
-				cfg.Log, logs[cfg.Node] = log, log
-			}
+			logs := faultyLogs(c)
 			d := newDrains(t, c)
 			close(d.j.sub.Propose())
 			time.Sleep(time.Second)
@@ -307,6 +313,23 @@ func TestDrainWithoutHope(t *testing.T) {
 			}
 			logs[d.n.ID].refuse(fmt.Errorf("%w: a test says so", wal.ErrFailed))
 			d.j.ended(c, raftgroup.ErrUndelivered)
+		})
+	})
+	t.Run("log failed, window full", func(t *testing.T) { // nobody sees that the channel is closed
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			c := rig.New(t, 2, 1)
+			logs := faultyLogs(c)
+			d := newDrains(t, c)
+			close(d.j.gate)
+			j := subscribe(t, d.n, raftgroup.SubscriptionConfig{Structure: d.s, Window: 1})
+			synctest.Wait()
+			d.remove()
+			logs[d.n.ID].refuse(fmt.Errorf("%w: a test says so", wal.ErrFailed))
+			j.propose("r0-n2", 3)
+			close(j.sub.Propose())
+			j.ended(c, raftgroup.ErrNeverCommitted)
+			d.j.ended(c, wal.ErrFailed)
 		})
 	})
 	t.Run("passive", func(t *testing.T) {

@@ -209,17 +209,7 @@ func (s *Subscription) addToWindow(inbox []grouplog.Proposal, now time.Time) {
 // expireWaiting gives up proposals that are past their deadline and whose subscriptions wait
 // for a replica: there is no group whose step would.
 func (h *Host) expireWaiting() {
-	var subs []*Subscription
-	h.mu.Lock()
-	for _, waiting := range h.waiting {
-		for _, s := range waiting {
-			if s.cfg.ProposalTimeout > 0 {
-				subs = append(subs, s)
-			}
-		}
-	}
-	h.mu.Unlock()
-	for _, s := range subs {
+	for _, s := range h.waitingWhere(func(s *Subscription) bool { return s.cfg.ProposalTimeout > 0 }) {
 		s.expireWithoutGroup(h.cfg.Clock.Now())
 	}
 }
