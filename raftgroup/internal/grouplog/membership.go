@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/confchange"
+	"go.etcd.io/raft/v3/quorum"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
@@ -229,12 +230,9 @@ func (s *State) OnlyVoters() bool {
 // apply cursor asks it before it tells raft, and delivery cursors use it to
 // know the membership as of their own place in the log.
 func ApplyConfChange(cs *raftpb.ConfState, cc *raftpb.ConfChangeV2) (*raftpb.ConfState, error) {
-	changer := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}
-	cfg, progress, err := confchange.Restore(changer, cs)
-	if err != nil {
-		return nil, fmt.Errorf("membership %v: %w", cs, err)
-	}
-	changer.Tracker.Config, changer.Tracker.Progress = cfg, progress
+	changer := confchange.Changer{Tracker: trackerOf(cs), LastIndex: 1}
+	var cfg tracker.Config
+	var err error
 	if cc.LeaveJoint() {
 		cfg, _, err = changer.LeaveJoint()
 	} else if autoLeave, ok := cc.EnterJoint(); ok {
@@ -247,6 +245,25 @@ func ApplyConfChange(cs *raftpb.ConfState, cc *raftpb.ConfChangeV2) (*raftpb.Con
 	}
 	next := tracker.ProgressTracker{Config: cfg}
 	return next.ConfState(), nil
+}
+
+// trackerOf is what confchange.Restore makes of a sound membership. That adds one member after the other, and
+// copies all of them each time.
+func trackerOf(cs *raftpb.ConfState) tracker.ProgressTracker {
+	t := tracker.MakeProgressTracker(1, 0)
+	set := func(replicas []uint64, learners bool) map[uint64]struct{} {
+		if len(replicas) == 0 {
+			return nil
+		}
+		m := make(map[uint64]struct{}, len(replicas))
+		for _, r := range replicas {
+			m[r], t.Progress[r] = struct{}{}, &tracker.Progress{IsLearner: learners}
+		}
+		return m
+	}
+	t.Voters = quorum.JointConfig{set(cs.GetVoters(), false), set(cs.GetVotersOutgoing(), false)}
+	t.Learners, t.LearnersNext, t.AutoLeave = set(cs.GetLearners(), true), set(cs.GetLearnersNext(), false), cs.GetAutoLeave()
+	return t
 }
 
 // CheckConf tells whether raft could restore a membership: it panics if not.

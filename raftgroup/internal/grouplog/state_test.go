@@ -387,3 +387,18 @@ func TestSecondCopyOfAnOpen(t *testing.T) {
 		t.Fatalf("%+v", o)
 	}
 }
+
+// BenchmarkApplyConfChange is what one learner more costs beside 200: each replica and each subscription
+// pays it for all such entries behind the last snapshot.
+func BenchmarkApplyConfChange(b *testing.B) {
+	cs := newTestState().Conf
+	for r := range uint64(200) {
+		cs.Learners = append(cs.Learners, 100+r)
+	}
+	cc := &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(1000))}}}
+	for b.Loop() {
+		if _, err := ApplyConfChange(cs, cc); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
