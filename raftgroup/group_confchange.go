@@ -43,6 +43,9 @@ func (g *Group) onConfChange(o *grouplog.Outcome) {
 		g.leader.confirmPending = true
 		g.confirmEnd()
 	}
+	if g.isLeader() && len(o.Removed) > 0 && !o.Conf.AsV2().LeaveJoint() {
+		g.call(func() { g.leader.rebalancer.removeNext(g) }) // raft takes the next change once it knows that this one is applied
+	}
 	g.notifyAllRemoved(o)
 	level := slog.LevelInfo
 	if o.Index <= g.toldIndex {

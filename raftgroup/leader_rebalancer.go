@@ -136,6 +136,14 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	}
 }
 
+// removeNext looks again when a learner has been removed. Learners come as fast as the group commits,
+// and hundreds may go at once: one for each of the leader's looks would be too few.
+func (b *rebalancer) removeNext(g *Group) {
+	if g.isLeader() && !g.state.Deleted {
+		b.rebalance(g, g.host.liveNodes())
+	}
+}
+
 // trackSince notes since when something is so.
 func trackSince(since *time.Time, so bool, now time.Time) {
 	switch {

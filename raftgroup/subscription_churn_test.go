@@ -1,0 +1,56 @@
+package raftgroup_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// TestOnlyShortSubscriptions: each subscription proposes a little and ends, as that of a request handler
+// does, and none stays. Snapshots are made all the same, or each would replay more than the one before.
+func TestOnlyShortSubscriptions(t *testing.T) {
+	t.Parallel()
+	for node := range 2 { // the leader's, and another one
+		synctest.Test(t, func(t *testing.T) {
+			c := rig.New(t, 3, 1)
+			const due, rounds, each = 20, 30, 3
+			s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: due})
+			n := c.Nodes[node]
+			for i := range rounds {
+				j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+				j.propose(fmt.Sprint("round", i), each)
+				close(j.sub.Propose())
+				ends(c, j)
+				if got := j.count(); got != (i+1)*each || len(j.errors()) > 0 {
+					t.Fatalf("round %d: %d changes, errors %v", i, got, j.errors())
+				}
+			}
+			c.Wait(time.Minute, "a snapshot of nearly all", func() bool { return n.Host.Groups()[0].Snapshot.Commits > rounds*each-2*due })
+		})
+	}
+}
+
+// TestManyLearnersLeaveAtOnce: a fleet of subscribers is stopped, and each has some seconds to leave.
+func TestManyLearnersLeaveAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const fleet = 30
+		c := rig.New(t, 1+fleet, 1)
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		learners := func() int { return len(c.Nodes[0].Host.Groups()[0].Learners) }
+		for _, n := range c.Nodes[1:] {
+			if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.Wait(2*time.Minute, "all of them", func() bool { return learners() == fleet })
+		for _, n := range c.Nodes[1:] {
+			n.SetLeaving(true)
+		}
+		c.Wait(2*time.Second, "none of them", func() bool { return learners() == 0 })
+	})
+}
