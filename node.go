@@ -159,6 +159,9 @@ func (n *node) findLog() error {
 	if err != nil || segments || n.dir.get().cluster.IsZero() {
 		return err
 	}
+	if cold, err := wal.HasCold(n.env.fs, logs); err != nil || cold {
+		return cmp.Or(err, fmt.Errorf("this node was in a cluster, and there is no log in %s but its cold store: bring the rest back, or remove that directory and %s, to go on without the replicas that were here", logs, snapshots))
+	}
 	there, err := n.env.fs.Exists(snapshots)
 	if err != nil || !there {
 		return err

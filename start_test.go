@@ -300,6 +300,15 @@ func TestLogIsGone(t *testing.T) {
 			t.Error("the test did not remove all of it")
 		}
 	})
+	t.Run("with a cold store", func(t *testing.T) { // which would be swept
+		t.Parallel()
+		testLogIsGone(t, testConfig(t, ""), func(logs string) {
+			cold, format := filepath.Join(logs, "cold"), filepath.Join(logs, "..", "elsewhere", "FORMAT")
+			if err := errors.Join(os.MkdirAll(cold, 0o700), os.WriteFile(filepath.Join(cold, "MANIFEST"), nil, 0o600), os.Link(format, filepath.Join(logs, "FORMAT"))); err != nil {
+				t.Fatal(err)
+			}
+		})
+	})
 	t.Run("a segment that is still being copied", func(t *testing.T) {
 		t.Parallel()
 		cfg := testConfig(t, "")

@@ -3,6 +3,7 @@ package wal
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -219,4 +220,21 @@ func TestColdTrashOutlivesARestart(t *testing.T) {
 		t.Error("not all is deleted")
 	}
 	r.check(kept, 1, 50, 1, 500)
+}
+
+// TestColdStoreIsLeftAlone: a cold store that nothing is needed of does not keep the log from opening, whatever is
+// wrong with it; and a tool does not set it aside for the sake of a sweep.
+func TestColdStoreIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	r, _, open := badgerLog(t)
+	cold := filepath.Join(r.opts.Dir, coldDirectoryName)
+	r.opts.NoSweep = true
+	if open().reclaimAll(); r.log.cold.store != nil {
+		t.Error("it is opened")
+	}
+	if err := errors.Join(r.log.Close(), os.RemoveAll(cold), os.WriteFile(cold, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r.opts.NoSweep = false
+	open()
 }

@@ -299,3 +299,24 @@ func TestRoomyDisk(t *testing.T) {
 	}
 	r.check(g, 1, last, 1, 1000)
 }
+
+// TestLastRoomIsNotCarriedAway: the disk has no room for another segment, nor has the newest one for what is needed
+// of the oldest. To move some of it would free nothing, and take the room of votes and compactions.
+func TestLastRoomIsNotCarriedAway(t *testing.T) {
+	t.Parallel()
+	const segment, entry = 4 * carryStep, carryStep / 4
+	r := newRig(t, func(o *Options) { o.SegmentSize, o.ReserveBytes, o.HotBytes = segment, 3*segment, 32*segment })
+	quiet, busy := r.group(), r.group()
+	for i := uint64(1); i <= 12; i++ {
+		r.must(Update{Group: quiet, Entries: entries(quiet, i, i, 1, entry)})
+	}
+	for i := uint64(1); len(r.log.order) < 9 || r.log.writer.active.end < segment/2; i++ {
+		r.must(Update{Group: busy, Entries: entries(busy, i, i, 1, entry), HardState: hard(1, 1, i), Compact: &Mark{i - 1, 1}})
+	}
+	r.fs.SetCapacity(r.fs.Used())
+	r.log.checkSpace()
+	before := r.log.writer.active.end
+	if _, err := r.log.Reclaim(); err != nil || r.log.writer.active.end != before {
+		t.Errorf("%d bytes are moved: %v", r.log.writer.active.end-before, err)
+	}
+}

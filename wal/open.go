@@ -72,9 +72,7 @@ func (l *Log) start() error {
 		return err
 	}
 	l.damages = r.damages
-	if err := l.planSweep(r.epoch > 0); err != nil {
-		return err
-	}
+	l.planSweep(r.epoch > 0)
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.checkSpace()

@@ -147,7 +147,8 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 		}
 	}
 	// States may be written anew for each segment that is emptied: they must not eat up the gain. Entries are once.
-	hot = l.mostlyFree(victim) || l.low && dead >= 2*l.opts.SegmentSize+used/2+allStates*int64(len(l.order))
+	gains := dead >= 2*l.opts.SegmentSize+used/2+allStates*int64(len(l.order))
+	hot = l.mostlyFree(victim) || l.low && gains && l.hasRoomLocked(victim.liveBytes+states)
 	bound := l.hotBytesLocked()
 	if entries > roomyEntries {
 		bound = l.opts.HotBytes
@@ -155,6 +156,12 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 	bound += 2 * (allStates + uncommitted)
 	over := used > bound || int64(len(l.order)) > 16+2*bound/l.opts.SegmentSize
 	return over || hot && (l.low || states*4 <= l.opts.SegmentSize), hot, over || l.low
+}
+
+// hasRoomLocked reports whether so many bytes can be carried, with room left for votes and compactions.
+func (l *Log) hasRoomLocked(n int64) bool {
+	newest := l.order[len(l.order)-1]
+	return l.free >= uint64(l.opts.SegmentSize) || n+l.opts.SegmentSize/16 <= newest.size-newest.end
 }
 
 // stateSize is an upper bound of a group's state frame without entries.

@@ -175,19 +175,17 @@ func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
 // planSweep has the cold store swept, if there is one: the trash is in memory, and an earlier life may
 // have ended before it was out. Not after a loss, since a manifest may be among what is lost: then only
 // that goes of which the segments tell.
-func (l *Log) planSweep(loss bool) (err error) {
+func (l *Log) planSweep(loss bool) {
 	if loss {
-		return nil
+		return
 	}
-	l.trash = nil
-	there := l.opts.Cold != nil
-	if !there {
-		there, err = HasCold(l.fs, l.dir)
+	if l.trash = nil; l.opts.NoSweep {
+		return
 	}
-	if there {
+	// What is wrong with a store is found out, and told, by who opens it.
+	if there, err := HasCold(l.fs, l.dir); there || err != nil || l.opts.Cold != nil {
 		l.cold.unswept = &ColdKey{}
 	}
-	return err
 }
 
 // sweep deletes a step's worth of what no manifest names; done says that this was the last step.

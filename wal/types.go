@@ -43,6 +43,9 @@ type Options struct {
 	// close. Nil: Badger in Dir/cold on the operating system's file system,
 	// opened when it is first needed, whatever FS is.
 	Cold ColdStore
+	// NoSweep leaves in the cold store what an earlier life has not deleted, so that it is not opened for
+	// that: for a tool that writes a little and closes the log.
+	NoSweep bool
 	// Entropy gives the log its identity, once. Nil: crypto/rand.
 	Entropy io.Reader
 	Logger  *slog.Logger

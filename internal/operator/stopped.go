@@ -33,7 +33,7 @@ func openStopped(dir, recordFile string) (_ *stopped, err error) {
 	if s.lock, err = lock(dir); err != nil {
 		return nil, err
 	}
-	if s.log, err = wal.Open(wal.Options{FS: fsys, Dir: path.Join(dir, "wal"), Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if s.log, err = wal.Open(wal.Options{FS: fsys, Dir: path.Join(dir, "wal"), NoSweep: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.log.Start()
