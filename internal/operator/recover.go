@@ -207,9 +207,11 @@ func (c *Case) findUnread(others []Report) {
 				found, whole = true, whole || s.Group.SetAside == ""
 			}
 		}
-		isMember := slices.ContainsFunc(first.Members, func(m Member) bool { return m.NodeID == r.Identity.NodeID })
-		// Of a log that is not read to its end, not all members are known.
-		if !whole && (found || r.hasGaps && (isMember || first.Incomplete != "")) {
+		isMember := slices.ContainsFunc(slices.Concat(first.Members, c.Voters), func(m Member) bool { return m.NodeID == r.Identity.NodeID })
+		// Not all members are known to a log that is not read to its end; nor those that came after it, of which
+		// one that has lost its end, and so all that it has, may have been one.
+		lostAll := !slices.ContainsFunc(r.Groups, func(g Group) bool { return g.SetAside == "" })
+		if !whole && (found || r.hasGaps && (isMember || first.Incomplete != "" || lostAll)) {
 			c.unread = r.Dir
 		}
 	}
@@ -357,7 +359,7 @@ func (c *Case) checkUnfit() error {
 		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): %s (-force overrules this)", ErrRefused, s.Dir, s.Unfit, advice)
 	}
 	if c.unread != "" {
-		return fmt.Errorf("%w: %s is damaged, and may have had more of the log: %s; if the original is damaged too, leave it out", ErrRefused, c.unread, copyAdvice)
+		return fmt.Errorf("%w: %s is damaged, and may have had more of the log: %s (-force overrules this: for this structure alone, and with all directories)", ErrRefused, c.unread, copyAdvice)
 	}
 	return nil
 }
@@ -384,16 +386,21 @@ type Record struct {
 // one frame in its log, after which the group's only member is this replica, in
 // a new incarnation. It takes the directory's lock (vfs.ErrLocked if a node runs
 // on it) and does not check whether it is wise: Case.Check does. Each is recorded
-// in RecordFile before done hears of it; an error ends it, and what was rebuilt
-// before that stays so.
+// in RecordFile before done hears of it. One that is refused (ErrRefused) is left as it is; any
+// other error ends it, and what was rebuilt before that stays so.
 func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(Record)) (err error) {
 	node, err := openStopped(dir, RecordFile)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.close()) }()
+	var refused []error
 	for _, c := range cases {
 		r, err := rebuildOne(node.log, c, reason, now)
+		if errors.Is(err, ErrRefused) {
+			refused = append(refused, fmt.Errorf("structure %s: %w", c.Structure, err))
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("structure %s: %w", c.Structure, err)
 		}
@@ -402,7 +409,7 @@ func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(R
 		}
 		done(r)
 	}
-	return node.sync()
+	return errors.Join(append(refused, node.sync())...)
 }
 
 func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error) {
