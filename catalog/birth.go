@@ -115,6 +115,12 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		now, err = s.command(ctx, barrierCommand{b.structure})
 		rec, index = now.Record, now.Index
 	}
+	if err == nil && rec.Lives() && b.anew && s.hasEndedHere(rec) {
+		// Subscribers hear of a deletion before the catalog does.
+		if err = s.Delete(ctx, b.structure, rec.Incarnation.Birth); err == nil {
+			err = fmt.Errorf("%w: the life before has just ended", errNextAttempt)
+		}
+	}
 	if err != nil || rec.Lives() {
 		return rec, false, err
 	}

@@ -75,6 +75,16 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 	return s.Delete(ctx, structure, rec.Incarnation.Birth)
 }
 
+// hasEndedHere reports whether a replica here has applied the end of the life that a record tells of.
+func (s *Service) hasEndedHere(rec Record) bool {
+	for g := range s.cfg.Engine.Statuses() {
+		if g.Deleted && g.Group == rec.Group() {
+			return true
+		}
+	}
+	return false
+}
+
 // endedGroup is a group that was deleted, and has a replica here.
 type endedGroup struct {
 	since  time.Time // when this process saw it first
@@ -96,13 +106,22 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 			open = append(open, g.Group)
 		}
 	}
+	if len(open) == 0 {
+		return nil
+	}
+	// One commit tells which life the catalog is in: a holder of an earlier one may have marks that it has lost.
+	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+	reached, err := s.command(ctx, barrierCommand{open[0].Structure})
+	cancel()
+	if err != nil {
+		return s.sweepError(err, open[0].Structure)
+	}
 	for some := range slices.Chunk(open, perSweep) {
 		errs := make([]error, len(some))
 		ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 		s.atOnce(len(some), func(i int) {
-			var rec Record
-			rec, _, errs[i] = s.lookup(ctx, some[i].Structure)
-			st.ended[some[i]].marked = rec.Ends(some[i].Incarnation.Birth)
+			rec, index, err := s.lookup(ctx, some[i].Structure)
+			errs[i], st.ended[some[i]].marked = err, index+recoveryGap/2 > reached.Index && rec.Ends(some[i].Incarnation.Birth)
 		})
 		cancel()
 		for i, err := range errs {

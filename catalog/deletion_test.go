@@ -410,37 +410,3 @@ func TestList(t *testing.T) {
 		}
 	})
 }
-
-// TestManyDeletionsAtOnce: a program deletes structures faster than a sweep may commit. Their replicas do not
-// pile up, also on nodes without a replica of the catalog, and the catalog is not told again by each of them.
-func TestManyDeletionsAtOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 7, 1)
-		w.found(3)
-		const many = 300
-		each := func(f func(id.Structure) error) {
-			var all sync.WaitGroup
-			for i := range uint64(many) {
-				all.Go(func() {
-					if err := f(rig.Structure(100 + i)); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			all.Wait()
-		}
-		svc := w.on(0).svc
-		each(func(s id.Structure) error {
-			_, err := svc.Create(t.Context(), s, raftgroup.Options{}, func() []id.Node {
-				return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[5].ID, w.c.Nodes[6].ID}
-			})
-			return err
-		})
-		w.c.Net.SetLatency(30 * time.Millisecond)
-		each(func(s id.Structure) error { return svc.DeleteStructure(t.Context(), s) })
-		w.c.Wait(2*patience, "the replicas to go", func() bool { // leaders stay for a patience
-			return !slices.ContainsFunc(w.c.Nodes, func(n *rig.Node) bool { return len(n.Host.Groups()) > 1 })
-		})
-	})
-}

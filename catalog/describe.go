@@ -135,6 +135,9 @@ func (st *sweepState) onCatalogLife(life id.Incarnation, groups iter.Seq[*raftgr
 	st.catalog = life
 	clear(st.described)
 	clear(st.refused)
+	for _, ended := range st.ended {
+		ended.marked = false
+	}
 	for g := range groups {
 		if life.Recovery > 0 && g.Group.Structure != ID {
 			st.unconfirmed[g.Group.Structure] = true

@@ -1,0 +1,87 @@
+package catalog_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// TestManyDeletionsAtOnce: a program deletes structures faster than a sweep may commit. Their replicas do not
+// pile up, also on nodes without a replica of the catalog, and the catalog is not told again by each of them.
+func TestManyDeletionsAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 7, 1)
+		w.found(3)
+		const many = 300
+		each := func(f func(id.Structure) error) {
+			var all sync.WaitGroup
+			for i := range uint64(many) {
+				all.Go(func() {
+					if err := f(rig.Structure(100 + i)); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			all.Wait()
+		}
+		svc := w.on(0).svc
+		each(func(s id.Structure) error {
+			_, err := svc.Create(t.Context(), s, raftgroup.Options{}, func() []id.Node {
+				return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[5].ID, w.c.Nodes[6].ID}
+			})
+			return err
+		})
+		w.c.Net.SetLatency(30 * time.Millisecond)
+		each(func(s id.Structure) error { return svc.DeleteStructure(t.Context(), s) })
+		w.c.Wait(2*patience, "the replicas to go", func() bool { // leaders stay for a patience
+			return !slices.ContainsFunc(w.c.Nodes, func(n *rig.Node) bool { return len(n.Host.Groups()) > 1 })
+		})
+	})
+}
+
+// TestMarkWithoutAQuorum: a node knows that the catalog has the mark of a deletion, and is cut off. The catalog may
+// be rebuilt meanwhile from a replica that lacks it: so the node keeps what it would tell that one by.
+func TestMarkWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		w.found(3)
+		rec := w.born(rig.Structure(80), raftgroup.Options{})
+		if err := w.on(0).svc.DeleteStructure(t.Context(), rec.Structure); err != nil {
+			t.Fatal(err)
+		}
+		w.c.Partition(w.c.Nodes[:1], w.c.Nodes[1:])
+		time.Sleep(10 * patience) // for nothing to happen
+		if len(w.c.Nodes[0].Host.Groups()) != 2 {
+			t.Fatal("the replica has gone")
+		}
+		w.c.Partition(w.c.Nodes)
+		w.gone(rec.Group())
+	})
+}
+
+// TestCreateBeforeTheMark: subscribers hear of a deletion before the catalog does, and may create the structure
+// anew at once.
+func TestCreateBeforeTheMark(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		w.found(3)
+		old := w.born(rig.Structure(80), raftgroup.Options{})
+		r := w.reader(0, old.Structure)
+		if err := w.on(1).Host.EndGroup(t.Context(), old.Structure, old.Incarnation.Birth); err != nil {
+			t.Fatal(err)
+		}
+		w.over(r)
+		if anew := w.born(old.Structure, raftgroup.Options{}); anew.Incarnation.Birth <= old.Incarnation.Birth {
+			t.Errorf("born as %s, after %s", anew.Incarnation, old.Incarnation)
+		}
+	})
+}
