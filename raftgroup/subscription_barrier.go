@@ -115,8 +115,26 @@ func (q *readRounds) serve() {
 
 // confirm asks until there is an answer, or nobody waits for one.
 func (q *readRounds) confirm(r *readRound) (uint64, error) {
+	for {
+		ctx, cancel := context.WithCancel(q.m.ctx)
+		q.asking(cancel)
+		index, err := q.confirmUntil(ctx, r)
+		cancel()
+		if !errors.Is(err, errAskAgain) {
+			return index, err
+		}
+		if q.m.ctx.Err() != nil {
+			return 0, q.m.why()
+		}
+	}
+}
+
+var errAskAgain = errors.New("there is another leader")
+
+// confirmUntil is confirm until ctx ends: errAskAgain.
+func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (uint64, error) {
 	for pause := firstReadRetry; ; pause = min(2*pause, lastReadRetry) {
-		index, err := q.m.sub.readIndex(q.m.ctx)
+		index, err := q.m.sub.readIndex(ctx)
 		switch {
 		case err == nil:
 			return index, nil
@@ -129,12 +147,10 @@ func (q *readRounds) confirm(r *readRound) (uint64, error) {
 		if !wanted {
 			return 0, err
 		}
-		again := time.NewTimer(pause)
 		select {
-		case <-again.C:
-		case <-q.m.ctx.Done():
-			again.Stop()
-			return 0, q.m.why()
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return 0, errAskAgain
 		}
 	}
 }
@@ -146,8 +162,8 @@ func (q *readRounds) asking(giveUp context.CancelFunc) {
 	q.giveUp = giveUp
 }
 
-// askAgain gives up the question that is under way, since there is another leader: the old one may be silent,
-// and all later reads wait for this one.
+// askAgain gives up the question that is under way, or the pause behind it, since there is another leader: the old
+// one may be silent, and all later reads wait for this one.
 func (q *readRounds) askAgain() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -189,7 +205,6 @@ func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
 	h := s.host
 	within, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout)
 	defer cancel()
-	s.machine.reads.asking(cancel)
 	index, err := inStep(within, g, g.readStep)
 	var nl *notLeader
 	if !errors.As(err, &nl) || nl.leader.IsZero() {

@@ -133,10 +133,10 @@ func (n silenceNet) Call(ctx context.Context, to id.Node, method uint16, request
 }
 
 // TestBarrierBehindASilentLeader: reads go on when writes do, and do not wait until the question
-// to the old leader has timed out.
+// to the old leader has timed out, or until the next one is due after many were refused.
 func TestBarrierBehindASilentLeader(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	play := func(t *testing.T, hangs bool) {
 		c := rig.New(t, 3, 1)
 		var silent atomic.Pointer[id.Node]
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Network = silenceNet{cfg.Network, &silent} }
@@ -147,7 +147,9 @@ func TestBarrierBehindASilentLeader(t *testing.T) {
 		}
 		leader := settled(t, c, s, ls)
 		other := ls[(slices.Index(c.Nodes, leader)+1)%3]
-		silent.Store(&leader.ID)
+		if hangs {
+			silent.Store(&leader.ID)
+		}
 		for _, n := range c.Nodes {
 			c.Net.Cut(leader.ID, n.ID)
 		}
@@ -160,5 +162,7 @@ func TestBarrierBehindASilentLeader(t *testing.T) {
 		if err := <-read; err != nil || time.Since(wrote) > 100*time.Millisecond {
 			t.Errorf("%s after the write: %v", time.Since(wrote), err)
 		}
-	})
+	}
+	synctest.Test(t, func(t *testing.T) { play(t, true) })
+	synctest.Test(t, func(t *testing.T) { play(t, false) })
 }
