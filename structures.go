@@ -49,10 +49,14 @@ func (n *node) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocatio
 	ctx, cancel := n.within(ctx)
 	defer cancel()
 	record, err := n.catalog.Load().Create(ctx, *s, opt, func() []id.Node { return n.place(*s, opt) })
-	if err == nil {
-		err = n.join(*s, record.Nodes()...)
+	if err != nil {
+		return n.explain(err)
 	}
-	return n.explain(err)
+	// It is created, also if this node has begun to go meanwhile, and takes no replica.
+	if err := n.join(*s, record.Nodes()...); !errors.Is(err, ErrLeaving) && !errors.Is(err, ErrClosed) {
+		return n.explain(err)
+	}
+	return nil
 }
 
 // AlterDataStructure implements CopyCat.

@@ -152,7 +152,11 @@ func (g *Group) alterStep(change OptionsChange, reply func(protoMessage, error))
 		return
 	}
 	g.commitRecord(grouplog.KindOptions, func(nonce [16]byte) protoMessage { return change.Encode(nonce) }, func(o grouplog.Outcome, err error) {
-		if err == nil && !o.OK {
+		switch {
+		case err != nil || o.OK:
+		case g.state.Deleted:
+			err = fmt.Errorf("group %s: %w: %w", g.key, errGone, ErrDeleted)
+		default:
 			err = fmt.Errorf("group %s: %w: they do not go with what was changed meanwhile", g.key, ErrInvalidOptions)
 		}
 		reply(&grouppb.AlterResponse{Options: g.state.Options.Encode()}, err)

@@ -287,3 +287,23 @@ func TestSubscribeAsItIsDeleted(t *testing.T) {
 		}
 	})
 }
+
+// TestAlterBehindADeletion: options that are committed just behind the end are not wrong for that.
+func TestAlterBehindADeletion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		h := c.Nodes[0].Host
+		c.Wait(time.Minute, "the lead", func() bool { return h.Groups()[0].IsLeader && h.Groups()[0].Applied > 0 })
+		c.Partition(c.Nodes[:1], c.Nodes[1:]) // until both are proposed
+		time.AfterFunc(200*time.Millisecond, func() { c.Partition(c.Nodes) })
+		if err := h.CommitDeleted(s); err != nil {
+			t.Fatal(err)
+		}
+		_, err := h.Alter(t.Context(), s, raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}})
+		if !errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, raftgroup.ErrInvalidOptions) {
+			t.Errorf("altered: %v", err)
+		}
+	})
+}

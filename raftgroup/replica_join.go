@@ -369,12 +369,21 @@ func (h *Host) requestGrant(n *joiner) error {
 			return err
 		}
 	}
+	h.mu.Lock()
+	waiting := slices.Clone(h.waiting[n.structure])
+	h.mu.Unlock()
 	resp, err := h.askToJoin(n.structure, n.nonce, &n.hint)
-	if err == nil {
-		n.progressed, n.askedAt = true, h.cfg.Clock.Now()
-		n.grant, err = decodeGrant(n.structure, resp)
+	if err != nil {
+		return err
 	}
-	return err
+	n.progressed, n.askedAt = true, h.cfg.Clock.Now()
+	if n.grant, err = decodeGrant(n.structure, resp); err != nil {
+		return err
+	}
+	for _, sub := range waiting {
+		sub.firstBirth.CompareAndSwap(0, n.grant.genesis.Group.Incarnation.Birth)
+	}
+	return nil
 }
 
 func (h *Host) askToJoin(s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {

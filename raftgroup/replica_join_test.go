@@ -357,7 +357,8 @@ func TestSubscribeToWhatWasCreatedAnew(t *testing.T) {
 }
 
 // TestJoinOfWhatWasCreatedAnew: while a node fetches the snapshot of a structure, that is
-// deleted, and created anew. A program that subscribes then gets the life that there is.
+// deleted, and created anew. A program that subscribes then gets the life that there is; one that has
+// subscribed before hears of the deletion, and changes nothing in the next life.
 func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -371,7 +372,9 @@ func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 			close(begun) // a second fetch would panic
 			return stream{io.MultiReader(io.LimitReader(in, 700<<10), gated{in, goOn}), in}, nil
 		})
-		f.join(t)
+		f.joiner.Start()
+		early := subscribe(t, f.joiner, raftgroup.SubscriptionConfig{Structure: f.structure, Join: true})
+		early.propose("for the old one", 1)
 		<-begun
 		holder := f.Nodes[0].Host
 		old := holder.Groups()[0].Group
@@ -396,6 +399,7 @@ func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 		close(goOn)
 		f.Wait(time.Minute, "what the new life has", func() bool { return there.count() == 10 && here.count() == 10 })
 		same(t, there, here)
+		early.ended(f.Cluster, raftgroup.ErrDeleted)
 		if groups := f.seeds(t); len(groups) > 0 {
 			t.Errorf("snapshot files under the local numbers %d", groups)
 		}

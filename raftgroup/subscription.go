@@ -85,6 +85,7 @@ type Subscription struct {
 	holdsState     atomic.Bool           // and had something
 	deliveredIndex atomic.Uint64         // index of the entry that delivery has come to
 	owed           atomic.Uint64         // index up to which entries with its own changes were settled
+	firstBirth     atomic.Uint64         // of the life that first answered a join for it; 0: none has
 	lastCommit     atomic.Uint64         // number of the last one before the structure's deletion; 0: there is none, or it is not known
 	drainAt        atomic.Uint64         // deliver up to here and close; stored +1, 0: not draining
 

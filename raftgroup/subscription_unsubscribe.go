@@ -154,7 +154,9 @@ func (s *Subscription) why() error {
 // checkLife is not nil if a group is of another life of the structure than the
 // one that the subscription began with.
 func (s *Subscription) checkLife(g id.Group) error {
-	switch {
+	switch first := s.firstBirth.Load(); {
+	case s.incarnation == id.Incarnation{} && first != 0 && first < g.Incarnation.Birth:
+		return ErrDeleted
 	case s.incarnation == id.Incarnation{} || s.incarnation == g.Incarnation:
 		return nil
 	case s.incarnation.Birth == g.Incarnation.Birth:
