@@ -235,6 +235,7 @@ func (g *Group) drainReady() {
 			return
 		}
 		rd := g.rn.Ready()
+		g.leader.routes.forgetFlows()
 		if rd.SoftState != nil {
 			g.onSoftState(rd.SoftState)
 		}

@@ -49,12 +49,35 @@ const (
 )
 
 // routes says which learners a leader sends to by way of whom.
-type routes map[id.Replica]*route
+type routes struct {
+	to    map[id.Replica]*route
+	heard map[id.Replica]time.Time // when each relay last answered anything
+	flows map[uint64]flow          // of the members that raft streams to, as of this Ready; empty: not looked at yet
+}
+
+// flow is how far raft has come with a member. Raft tells only of all members at once, sorted: for each of
+// 200 appends, that took longer than all else.
+type flow struct{ match, next uint64 }
+
+// flowOf tells how far raft has come with a member, if it streams to it.
+func (r *routes) flowOf(g *Group, member uint64) (f flow, streams bool) {
+	if len(r.flows) == 0 {
+		g.rn.WithProgress(func(p uint64, _ raft.ProgressType, pr tracker.Progress) {
+			if pr.State == tracker.StateReplicate { // as the leader's own is
+				put(&r.flows, p, flow{pr.Match, pr.Next})
+			}
+		})
+	}
+	f, streams = r.flows[member]
+	return f, streams
+}
+
+// forgetFlows is called when raft may have gone on.
+func (r *routes) forgetFlows() { clear(r.flows) }
 
 // route is the way to one learner, by way of a relay.
 type route struct {
 	via     id.Replica
-	heard   time.Time // when via last answered anything
 	moved   time.Time // when the learner last answered an append, or had nothing left to answer
 	relayed time.Time // when an append last went this way
 	last    bool      // the last append went this way
@@ -74,7 +97,7 @@ func (r *routes) tick(g *Group, centers map[id.Node]string) {
 			}
 		}
 	}
-	found := make(routes)
+	var found routes
 	for _, l := range g.state.Conf.GetLearners() {
 		to := id.Replica(l)
 		at, live := centers[g.state.Members[to]]
@@ -82,25 +105,26 @@ func (r *routes) tick(g *Group, centers map[id.Node]string) {
 		if !live || via == 0 || via == to {
 			continue
 		}
-		x := (*r)[to]
+		x := r.to[to]
 		if x == nil || x.via != via {
 			x = &route{via: via}
 		}
 		if x.pause > 0 && g.now.Sub(x.gap) > 2*maxRelayPause {
 			x.pause = 0
 		}
-		found[to] = x
+		put(&found.to, to, x)
+		put(&found.heard, via, r.heard[via])
 	}
 	*r = found
 }
 
 // viaRelay sends an append by way of a relay. False: it has to go directly.
-func (r routes) viaRelay(g *Group, m *raftpb.Message) bool {
-	x := r[id.Replica(m.GetTo())]
+func (r *routes) viaRelay(g *Group, m *raftpb.Message) bool {
+	x := r.to[id.Replica(m.GetTo())]
 	if x == nil {
 		return false
 	}
-	x.last = g.isLeader() && g.now.Sub(x.heard) < g.pauseTime()+g.election() && !x.paused(g) && x.send(g, m)
+	x.last = g.isLeader() && g.now.Sub(r.heard[x.via]) < g.pauseTime()+g.election() && !x.paused(g) && x.send(g, m)
 	if x.last {
 		x.relayed = g.now
 	}
@@ -114,35 +138,27 @@ func (x *route) send(g *Group, m *raftpb.Message) bool {
 	if n := len(m.GetEntries()); n > 0 {
 		last, lastTerm = m.GetEntries()[n-1].GetIndex(), m.GetEntries()[n-1].GetTerm()
 	}
-	able, hold, late := 0, time.Duration(0), false
-	_, behind := g.leader.backlogs[uint64(x.via)]
-	g.rn.WithProgress(func(p uint64, _ raft.ProgressType, pr tracker.Progress) {
-		switch {
-		case pr.State != tracker.StateReplicate:
-		case p == m.GetTo():
-			able++
-			switch {
-			case pr.Match >= m.GetIndex():
-				x.moved = g.now
-			case !x.last:
-				x.moved, x.fence = g.now, m.GetIndex()
-			default:
-				late = g.now.Sub(x.moved) >= g.election()
-			}
-			if pr.Match < x.fence {
-				hold = relayHold
-			}
-		case p == uint64(x.via) && pr.Next > last && !behind:
-			able++
-		}
-	})
-	if late { // what was relayed does not come
+	learner, streams := g.leader.routes.flowOf(g, m.GetTo())
+	switch {
+	case !streams:
+		return false
+	case learner.match >= m.GetIndex():
+		x.moved = g.now
+	case !x.last:
+		x.moved, x.fence = g.now, m.GetIndex()
+	case g.now.Sub(x.moved) >= g.election(): // what was relayed does not come
 		x.onGap(g, id.Replica(m.GetTo()))
 		return false
 	}
+	relay, streams := g.leader.routes.flowOf(g, uint64(x.via))
+	_, behind := g.leader.backlogs[uint64(x.via)]
 	node, known := g.nodeOf(x.via)
-	if able < 2 || !known {
+	if !streams || relay.next <= last || behind || !known {
 		return false
+	}
+	var hold time.Duration
+	if learner.match < x.fence {
+		hold = relayHold
 	}
 	payload := binary.AppendUvarint([]byte{wireRelay}, uint64(hold/time.Millisecond))
 	payload = binary.AppendUvarint(payload, uint64(len(m.GetEntries())))
@@ -159,20 +175,19 @@ func (x *route) send(g *Group, m *raftpb.Message) bool {
 }
 
 // onAnswer hears of a replica.
-func (r routes) onAnswer(g *Group, m *raftpb.Message) {
-	for to, x := range r {
-		if uint64(x.via) == m.GetFrom() {
-			x.heard = g.now
-		}
-		if uint64(to) == m.GetFrom() && m.GetType() == raftpb.MsgAppResp {
-			x.moved = g.now
-		}
+func (r *routes) onAnswer(g *Group, m *raftpb.Message) {
+	from := id.Replica(m.GetFrom())
+	if _, relays := r.heard[from]; relays {
+		r.heard[from] = g.now
+	}
+	if x := r.to[from]; x != nil && m.GetType() == raftpb.MsgAppResp {
+		x.moved = g.now
 	}
 }
 
 // onGap hears that a replica misses what comes before an append.
-func (r routes) onGap(g *Group, from id.Replica) {
-	if x := r[from]; x != nil && !x.relayed.IsZero() && g.now.Sub(x.relayed) <= relayedLately && !x.paused(g) {
+func (r *routes) onGap(g *Group, from id.Replica) {
+	if x := r.to[from]; x != nil && !x.relayed.IsZero() && g.now.Sub(x.relayed) <= relayedLately && !x.paused(g) {
 		x.onGap(g, from)
 	}
 }

@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -36,6 +37,16 @@ func (c *traffic) since(from id.Node) int {
 	return n
 }
 
+// countTraffic counts what comes to each node that starts.
+func countTraffic(c *rig.Cluster) map[id.Node]*traffic {
+	counts := make(map[id.Node]*traffic)
+	c.Wrap = func(n *rig.Node) rig.Handler {
+		counts[n.ID] = &traffic{Handler: n.Host, bytes: make(map[id.Node]int)}
+		return counts[n.ID]
+	}
+	return counts
+}
+
 // TestEntriesCrossOnce: the learner beside a voter gets the entries from that
 // voter, not from the leader far away; when the voter's node cannot reach it,
 // or is gone, it gets them from the leader again.
@@ -47,11 +58,7 @@ func TestEntriesCrossOnce(t *testing.T) {
 		c.Add("dc2")
 		c.Add("dc3")
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 24 * time.Hour }
-		counts := make(map[id.Node]*traffic)
-		c.Wrap = func(n *rig.Node) rig.Handler {
-			counts[n.ID] = &traffic{Handler: n.Host, bytes: make(map[id.Node]int)}
-			return counts[n.ID]
-		}
+		counts := countTraffic(c)
 		c.StartAll()
 		c.Net.KeepOrder() // messages that overtake one another are gaps
 		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
@@ -107,6 +114,43 @@ func TestEntriesCrossOnce(t *testing.T) {
 		send("without the neighbour")
 		if direct := counts[learner.ID].since(at.ID); direct < size*many {
 			t.Errorf("the learner got %d bytes from the leader, of %d", direct, size*many)
+		}
+	})
+}
+
+var relayLearners = flag.Int("relay.learners", 30, "learners of TestManyLearnersBehindRelays; with -cpuprofile it shows what the leader does for them")
+
+// TestManyLearnersBehindRelays: many learners share one relay, and none of them gets its entries from afar.
+func TestManyLearnersBehindRelays(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		for i := range *relayLearners {
+			c.Add(c.Nodes[i%3].DataCenter)
+		}
+		counts := countTraffic(c)
+		c.Net.KeepOrder()
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		leader := c.Nodes[0]
+		for _, n := range c.Nodes[3:] {
+			if err := n.Host.Join(s, leader.ID); err != nil {
+				t.Fatal(err)
+			}
+			c.Wait(time.Minute, "a learner more", func() bool { return holds(n, s) })
+		}
+		l := newLedger(t).subscribe(leader, s)
+		time.Sleep(time.Minute) // whatever pause a gap has brought is over
+		const size, many = 4000, 200
+		for i := range many {
+			if _, err := l.sub.ProposeAndWait(t.Context(), fmt.Appendf(nil, "%0*d", size, i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range c.Nodes[3:] {
+			c.Wait(time.Minute, "all of it", func() bool { return n.Host.Groups()[0].Commits == many })
+			if direct := counts[n.ID].since(leader.ID); n.DataCenter != leader.DataCenter && direct > size*many/4 {
+				t.Errorf("a learner in %s got %d bytes from the leader, of %d", n.DataCenter, direct, size*many)
+			}
 		}
 	})
 }

@@ -81,6 +81,7 @@ func (g *Group) send(m *raftpb.Message) {
 			put(&g.leader.backlogs, m.GetTo(), backlog{next: m.GetIndex() + 1, last: m.GetIndex() + uint64(len(m.GetEntries()))})
 		case m.GetType() == raftpb.MsgApp:
 			g.rn.ReportUnreachable(m.GetTo())
+			delete(g.leader.routes.flows, m.GetTo())
 		case m.GetType() == raftpb.MsgProp && !errors.Is(err, ErrBusy):
 			for _, sub := range g.subs {
 				sub.prop.Refused()
