@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -50,6 +51,10 @@ func (n *node) join(s id.Structure, holders ...id.Node) error {
 	return h.Join(s, hint)
 }
 
+// The pauses between two looks at the directory, which double: thousands of births may wait, and
+// each one that is done changes it.
+const holderPause, maxHolderPause = 10 * time.Millisecond, time.Second
+
 // watchHolder ends a wait as soon as the directory names a node that holds the
 // structure. The channel gives that node, or none once ctx has ended.
 func (n *node) watchHolder(ctx context.Context, cancel context.CancelFunc, s id.Structure) <-chan id.Node {
@@ -57,11 +62,16 @@ func (n *node) watchHolder(ctx context.Context, cancel context.CancelFunc, s id.
 	go func() {
 		defer close(found)
 		g := n.gossip.Load()
-		for {
+		for pause := holderPause; ; pause = min(2*pause, maxHolderPause) {
 			changed := g.Changed()
 			if holders := (directory{g}).Holders(s); len(holders) > 0 {
 				found <- holders[0]
 				cancel()
+				return
+			}
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
 				return
 			}
 			select {

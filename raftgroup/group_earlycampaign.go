@@ -146,7 +146,7 @@ func (h *Host) connect(nodes map[id.Node]bool) {
 func (h *Host) PeerRefused(node id.Node) {
 	h.refusals.refused(node, h.cfg.Clock.Now())
 	for _, g := range h.replicas() {
-		if st := g.status.Load(); !st.Quiet && !st.IsLeader { // those that are quiet look when they wake
+		if st := g.status.Load(); !st.Quiet && !st.IsLeader && st.concerns(node) { // those that are quiet look when they wake
 			g.call(g.suspectRefusedLeader)
 		}
 	}

@@ -114,6 +114,9 @@ func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, m
 func (h *Host) find(s id.Structure, birth uint64) (*Group, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if g := h.current[s]; g != nil && g.key.Incarnation.Birth == birth {
+		return g, true
+	}
 	var found *Group
 	for key, g := range h.groups {
 		if key.Structure == s && key.Incarnation.Birth == birth && (found == nil || found.key.Incarnation.Less(key.Incarnation)) {

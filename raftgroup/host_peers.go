@@ -29,7 +29,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.watch.heard(node, incarnation)
 	h.refusals.heard(node)
 	for _, g := range h.replicas() {
-		if !g.status.Load().Quiet {
+		if st := g.status.Load(); !st.Quiet && st.concerns(node) {
 			g.call(func() { g.leader.onPeerUp(g, node) })
 		}
 	}
@@ -51,7 +51,7 @@ func (h *Host) PeerDown(node id.Node) {
 				led[voter] = true
 			}
 		}
-		if !st.Quiet { // nothing of theirs was on its way
+		if !st.Quiet && st.concerns(node) { // of those that rest nothing was on its way
 			g.call(func() { g.onPeerDown(node) })
 		}
 	}
@@ -61,6 +61,19 @@ func (h *Host) PeerDown(node id.Node) {
 		delete(led, h.cfg.Node)
 		h.connect(led)
 	}
+}
+
+// concerns reports whether a group may have a member on a node. Each dial that fails is news of one: with
+// dozens of nodes down, to step all groups for each would fill a processor.
+func (st *GroupStatus) concerns(node id.Node) bool {
+	for _, members := range [...]map[id.Replica]id.Node{st.Voters, st.Learners} {
+		for _, n := range members {
+			if n == node {
+				return true
+			}
+		}
+	}
+	return st.Joint
 }
 
 // onPeerDown reacts to a broken connection.

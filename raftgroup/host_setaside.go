@@ -2,7 +2,6 @@ package raftgroup
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -36,9 +35,10 @@ func (h *Host) Aside() []Aside {
 // because it cannot be proven whole: it is kept, and not used any more.
 func (h *Host) SetAside() []id.Group {
 	var out []id.Group
+	seen := make(map[id.Group]bool)
 	for _, s := range h.log.Suspects() {
-		if key, ok := suspectKey(s); ok && !slices.Contains(out, key) {
-			out = append(out, key)
+		if key, ok := suspectKey(s); ok && !seen[key] {
+			out, seen[key] = append(out, key), true
 		}
 	}
 	return out

@@ -271,13 +271,21 @@ func CheckConf(cs *raftpb.ConfState) error {
 	if len(cs.GetVoters()) == 0 {
 		return errors.New("a membership without voters")
 	}
+	// Restore copies all members for each one, so that it is spared the learners, which may be hundreds.
+	voting := &raftpb.ConfState{Voters: cs.Voters, VotersOutgoing: cs.VotersOutgoing, LearnersNext: cs.LearnersNext, AutoLeave: cs.AutoLeave}
+	learners := slices.Sorted(slices.Values(cs.Learners))
+	for i, l := range learners {
+		if l == 0 || i > 0 && l == learners[i-1] || InConf(voting, l) {
+			return fmt.Errorf("membership %v: learner %d is none, or is listed twice", cs, l)
+		}
+	}
 	changer := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}
-	cfg, _, err := confchange.Restore(changer, cs)
+	cfg, _, err := confchange.Restore(changer, voting)
 	if err != nil {
 		return fmt.Errorf("membership %v: %w", cs, err)
 	}
 	restored := tracker.ProgressTracker{Config: cfg}
-	return cs.Equivalent(restored.ConfState())
+	return voting.Equivalent(restored.ConfState())
 }
 
 // decodeConfChange reads an entry of either of raft's two kinds of

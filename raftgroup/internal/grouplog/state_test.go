@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/confchange"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
@@ -401,4 +403,27 @@ func BenchmarkApplyConfChange(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// TestCheckConfAsRaft: any lists of members pass if raft restores them as they are, and only then.
+func TestCheckConfAsRaft(t *testing.T) {
+	t.Parallel()
+	seeds(t, 20, func(t *testing.T, rng *rand.Rand) {
+		some := func(most int) (list []uint64) {
+			for range rng.IntN(most + 1) {
+				list = append(list, rng.Uint64N(8))
+			}
+			return list
+		}
+		for range 500 {
+			cs := &raftpb.ConfState{Voters: append(some(1), 1), Learners: some(3), VotersOutgoing: some(2), LearnersNext: some(1), AutoLeave: new(rng.IntN(4) == 0)}
+			cfg, _, err := confchange.Restore(confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: 1}, cs)
+			if err == nil {
+				err = cs.Equivalent((&tracker.ProgressTracker{Config: cfg}).ConfState())
+			}
+			if got := CheckConf(cs); (got == nil) != (err == nil) {
+				t.Fatalf("%v: %v, raft says %v", cs, got, err)
+			}
+		}
+	})
 }
