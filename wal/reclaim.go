@@ -63,6 +63,9 @@ func (l *Log) reclaim(patient bool) (more bool, err error) {
 		return false, err
 	}
 	if dead {
+		if low {
+			defer l.checkSpace() // what is due next depends on it
+		}
 		return true, l.removeSegment(victim)
 	}
 	// Nothing new goes cold before the trash is out: a range in it that was
@@ -148,7 +151,7 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 	}
 	// States may be written anew for each segment that is emptied: they must not eat up the gain. Entries are once.
 	gains := dead >= 2*l.opts.SegmentSize+used/2+allStates*int64(len(l.order))
-	hot = l.mostlyFree(victim) || l.low && gains && l.hasRoomLocked(victim.liveBytes+states)
+	hot = l.mostlyFree(victim) || l.low && gains && l.hasRoomLocked(victim.liveBytes+allStates)
 	bound := l.hotBytesLocked()
 	if entries > roomyEntries {
 		bound = l.opts.HotBytes
@@ -158,10 +161,11 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 	return over || hot && (l.low || states*4 <= l.opts.SegmentSize), hot, over || l.low
 }
 
-// hasRoomLocked reports whether so many bytes can be carried, with room left for votes and compactions.
+// hasRoomLocked reports whether so many bytes can be carried, and a seal written behind them. To carry a part
+// would free nothing, and take the room of votes and compactions.
 func (l *Log) hasRoomLocked(n int64) bool {
 	newest := l.order[len(l.order)-1]
-	return l.free >= uint64(l.opts.SegmentSize) || n+l.opts.SegmentSize/16 <= newest.size-newest.end
+	return l.free >= uint64(l.opts.SegmentSize) || n+min(l.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
 }
 
 // stateSize is an upper bound of a group's state frame without entries.
