@@ -136,15 +136,16 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 // finishDeletions is finishDeletion for all groups here that have ended. The error is that of a catalog
 // which does not answer.
 func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
-	if err := s.findMarks(st, groups, now); err != nil {
-		return err
-	}
+	silent := s.findMarks(st, groups, now)
 	for _, g := range groups {
+		if silent != nil && !st.ended[g.Group].marked { // the others may give back the room that the catalog lacks
+			continue
+		}
 		if err := s.sweepError(s.finishDeletion(st, g, now), g.Group.Structure); err != nil {
 			return err
 		}
 	}
-	return nil
+	return silent
 }
 
 // finishDeletion marks the record of a group that has ended, and removes the replica when
@@ -173,7 +174,7 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus, now t
 		ended.marked = true
 	}
 	lasted := now.Sub(ended.since)
-	if g.IsLeader && lasted < s.cfg.Patience {
+	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && lasted < s.cfg.Patience {
 		return nil
 	}
 	if g.Subscriptions > 0 && lasted < consumerPatience*s.cfg.Patience {

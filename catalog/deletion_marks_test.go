@@ -85,3 +85,18 @@ func TestCreateBeforeTheMark(t *testing.T) {
 		}
 	})
 }
+
+// TestDeleteOnALoneNode: its leader has nobody to tell of the end, and does not stay for that. The process may
+// not live so long.
+func TestDeleteOnALoneNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 1)
+		w.found(1)
+		rec := w.born(rig.Structure(80), raftgroup.Options{})
+		if err := w.on(0).svc.DeleteStructure(t.Context(), rec.Structure); err != nil {
+			t.Fatal(err)
+		}
+		w.c.Wait(patience/2, "the replica to go", func() bool { return len(w.c.Nodes[0].Host.Groups()) == 1 })
+	})
+}
