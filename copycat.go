@@ -51,7 +51,8 @@
 //	proposeCh <- []byte("a change")
 //
 // To unsubscribe, close the propose channel, when nobody sends on it any more,
-// and go on receiving: what was sent is still delivered or reported, then the
+// and go on as before, applying commits and calling the SnapshotConsumer for a nil:
+// what was sent is still delivered or reported, then the
 // commit channel is closed, then the error channel. A subscription that nobody
 // reads to its end stays until Shutdown.
 //
@@ -199,7 +200,8 @@ type CopyCat interface {
 	// on it any more, and it is closed once. The commit channel closes when all that
 	// was sent is settled, for which it needs a quorum, and what is committed of it
 	// was received, or else with ErrUndelivered. So go on receiving, from both
-	// channels, until they are closed.
+	// channels, until they are closed, and go on applying and answering a nil: where a
+	// snapshot is due, this subscription may be the one to make it before it ends.
 	//
 	// After Shutdown (and Leave) nobody receives from the propose channel: what
 	// still fits into it is lost without a word, and then sending blocks for good.

@@ -36,9 +36,9 @@ const (
 type memberHealth struct {
 	silentSince time.Time // since when raft does not hear of it
 	goneSince   time.Time // since when gossip does not see its node either, or it has stopped
-	unseenSince time.Time // of a learner, whoever hears of it: since when gossip does not see its node
 	idleSince   time.Time // of a learner: since when nobody needs it
 	askedAt     time.Time // when its node was asked for it
+	unseen      bool      // of a learner, whoever hears of it: gossip does not see its node
 	absent      bool      // its node has it no more
 	stopped     bool      // its node says that it has stopped, or it hangs
 	reported    bool      // as lost
@@ -108,11 +108,13 @@ func (g *Group) catchUpTime() time.Duration {
 // on its node for as long, or hangs; and one whose node says that it is not there.
 func (b *rebalancer) detectLost(g *Group, v *planner.View) {
 	maps.DeleteFunc(b.members, func(r id.Replica, _ memberHealth) bool { _, member := v.Members[r]; return !member })
+	unseen := false
 	for _, r := range slices.Sorted(maps.Keys(v.Members)) {
 		node, m := v.Members[r], b.members[r]
 		live := slices.ContainsFunc(v.Nodes, func(n planner.Node) bool { return n.ID == node })
 		learner := slices.Contains(v.Conf.GetLearners(), uint64(r))
-		trackSince(&m.unseenSince, learner && !live, g.now)
+		m.unseen = learner && !live
+		unseen = unseen || m.unseen
 		trackSince(&m.silentSince, !v.Active[r], g.now)
 		lost := false
 		if v.Active[r] {
@@ -143,6 +145,7 @@ func (b *rebalancer) detectLost(g *Group, v *planner.View) {
 		}
 		b.note(r, m)
 	}
+	trackSince(&b.unseenSince, unseen, g.now) // of all: where subscribers come and go, one has always just gone
 }
 
 // reportLost tells once that a replica is lost.

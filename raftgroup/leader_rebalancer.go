@@ -47,6 +47,7 @@ type rebalancer struct {
 	placements         map[id.Node]*placementRequest
 	betterSince        time.Time // since when a better spread is possible; zero: it is not
 	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
+	unseenSince        time.Time // since when there has always been a learner whose node gossip does not see; zero: there is none
 	soleVoter          soleVoterProbe
 	repairing          bool      // a voter's grace period runs, or its replacement
 	jointSince         time.Time // since when a joint change is under way; zero: none is
@@ -243,7 +244,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 		mark(&v.Behind, !learner && long(m.since, silenceTime))
 		mark(&v.Unreachable, !learner && unheard)
 		mark(&v.Stuck, learner && (unheard || m.isStuck(g.now)))
-		mark(&v.UnseenLong, long(m.unseenSince, replaceAfter))
+		mark(&v.UnseenLong, m.unseen && long(b.unseenSince, replaceAfter))
 		mark(&v.Unneeded, !m.idleSince.IsZero() && g.now.Sub(m.idleSince)/idleFactor >= replaceAfter) // of which five may be more than a Duration holds
 		mark(&v.Misplaced, long(m.idleSince, misplacedTime))
 	}

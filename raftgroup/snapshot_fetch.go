@@ -274,6 +274,7 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 	if _, err := io.Copy(&pacedWriter{ctx, h, w}, in); err != nil {
 		return fmt.Errorf("group %s: serve snapshot %d: %w", g.key, ref.Index, err)
 	}
+	g.files.sent.Store(ref.Index)
 	return ctx.Err()
 }
 

@@ -23,6 +23,8 @@ type snapshotFiles struct {
 	letGo atomic.Bool // dropPrevious let go of a file, which is to be removed before the next one is made
 	lost  atomic.Bool // the replica cannot start without a file that no other one has, or a newer one
 
+	sent atomic.Uint64 // index of the last one that went to another node to its end
+
 	disk sync.Mutex // held while a file is begun or finished, or old ones are removed; never by a step
 
 	ended bool // nothing is removed any more; guarded by disk

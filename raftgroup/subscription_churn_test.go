@@ -2,6 +2,8 @@ package raftgroup_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +34,60 @@ func TestOnlyShortSubscriptions(t *testing.T) {
 			c.Wait(time.Minute, "a snapshot of nearly all", func() bool { return n.Host.Groups()[0].Snapshot.Commits > rounds*each-2*due })
 		})
 	}
+}
+
+// TestOnlyShortProcesses: the only subscriber is a job with a new node each time, which takes seconds to
+// catch up, proposes, unsubscribes, and is gone. Those that stay get its snapshot before that.
+func TestOnlyShortProcesses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		const due, rounds = 100, 3
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: due})
+		c.Net.SetLatency(20 * time.Millisecond)
+		for i := range rounds {
+			n, j := c.Add("dc1"), newJournal(t)
+			n.Start()
+			j.gate = make(chan struct{})
+			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			j.propose(fmt.Sprint("round", i), due)
+			close(j.sub.Propose())
+			time.Sleep(10 * time.Second)
+			close(j.gate)
+			<-j.done
+			n.Stop()
+			c.Wait(time.Minute, "its snapshot on a voter", func() bool { return c.Nodes[1].Host.Groups()[0].Snapshot.Commits == uint64(i+1)*due })
+		}
+	})
+}
+
+// TestGrowthBesideLearnersThatComeAndGo: there is always a learner whose node has just gone. The group waits
+// for such a one before it places another, but not for all of them in turn.
+func TestGrowthBesideLearnersThatComeAndGo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		for i := 0; len(group().Voters) < 3; i++ {
+			if i == 10 {
+				t.Fatalf("voters %v: %s", group().Voters, group().Waits)
+			}
+			n := c.Add("dc1")
+			n.Start()
+			if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
+				t.Fatal(err)
+			}
+			c.Wait(time.Minute, "a learner", func() bool { return slices.Contains(slices.Collect(maps.Values(group().Learners)), n.ID) })
+			n.Stop()
+			if i == 0 {
+				time.Sleep(time.Second) // until the leader has looked
+				c.Add("dc2").Start()
+				c.Add("dc3").Start()
+			}
+			time.Sleep(30 * time.Second) // half of ReplaceAfter
+		}
+	})
 }
 
 // TestManyLearnersLeaveAtOnce: a fleet of subscribers is stopped, and each has some seconds to leave.

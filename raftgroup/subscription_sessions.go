@@ -399,25 +399,6 @@ func (g *Group) checkDrained(sub *Subscription) {
 	sub.drained(owed)
 }
 
-// makerWait is how long a subscription that ends waits for the leader to name a maker: a look of the
-// leader's may come just too early for its next request.
-const makerWait = changeRetry + 2*dutyInterval
-
-// keepsAsMaker reports whether a subscription that would end is to stay, since a snapshot is due and nobody
-// was asked for it yet. Where all subscriptions are short, no request would ever be in time for one.
-func (g *Group) keepsAsMaker(sub *Subscription) bool {
-	if g.rn == nil || g.failure != nil || g.state.Deleted || sub.prop.Session == 0 || !g.state.SnapshotDue() {
-		return false
-	}
-	if r := g.state.Request; r != nil {
-		if _, live, _ := g.state.Sessions.Last(r.Session); live { // if it is this one, its delivery ends behind the request
-			return false
-		}
-	}
-	trackSince(&sub.keptSince, true, g.now)
-	return g.now.Sub(sub.keptSince) < makerWait
-}
-
 // settleStopped serves subscriptions of a replica that does not run. One that
 // stopped will not settle anything any more: what is not known to be committed
 // is reported, and a subscription that leaves is let go.
