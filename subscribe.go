@@ -69,15 +69,16 @@ func (n *node) watchHolder(ctx context.Context, cancel context.CancelFunc, s id.
 				cancel()
 				return
 			}
+			if ctx.Err() != nil { // that was the last look
+				return
+			}
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
-				return
 			}
 			select {
 			case <-changed:
 			case <-ctx.Done():
-				return
 			}
 		}
 	}()

@@ -124,7 +124,7 @@ type Subscription struct {
 	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool
-	keptSince        time.Time // see keepsAsMaker
+	kept             keptMaker
 	base             []byte
 	baseReady        bool
 	baseAt           time.Time

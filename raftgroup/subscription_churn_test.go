@@ -61,6 +61,28 @@ func TestOnlyShortProcesses(t *testing.T) {
 	})
 }
 
+// TestMakerThatNeverComes: the only subscription is unsubscribed, and not read any more. It is not waited for
+// for good, nor asked again and again.
+func TestMakerThatNeverComes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		const due = 100 // more than a commit channel holds
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: due})
+		j := newJournal(t)
+		j.gate = make(chan struct{})
+		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.propose("a", due)
+		close(j.sub.Propose())
+		c.Wait(time.Minute, "the end of its session", func() bool {
+			g := c.Nodes[0].Host.Groups()[0]
+			return g.Commits == due && g.Sessions == 0
+		})
+		close(j.gate)
+		ends(c, j)
+	})
+}
+
 // TestGrowthBesideLearnersThatComeAndGo: there is always a learner whose node has just gone. The group waits
 // for such a one before it places another, but not for all of them in turn.
 func TestGrowthBesideLearnersThatComeAndGo(t *testing.T) {

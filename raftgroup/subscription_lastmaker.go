@@ -1,8 +1,18 @@
 package raftgroup
 
+import "time"
+
 // makerWait is how long a subscription that ends waits for the leader to name a maker, and then for its
 // snapshot to be stored and fetched. A look of the leader's may come just too early for its next request.
 const makerWait = changeRetry + 2*dutyInterval
+
+// keptMaker is how far a subscription has come that stays for a snapshot. It stays for one request: in a busy
+// group the next one is due at once.
+type keptMaker struct {
+	since   time.Time // makerWait counts from here
+	request uint64    // index of the one that has named it; 0: none has
+	namedAt time.Time
+}
 
 // keepsAsMaker reports whether a subscription that would end is to stay for the sake of a snapshot. Where
 // all subscriptions are short, no request would ever be in time for one; and where their processes end with
@@ -15,17 +25,22 @@ func (g *Group) keepsAsMaker(sub *Subscription) bool {
 	if request != nil {
 		_, asked, _ = g.state.Sessions.Last(request.Session)
 	}
+	k := &sub.kept
+	if asked && request.Session == sub.prop.Session && k.request == 0 {
+		*k = keptMaker{since: g.now, request: request.Index, namedAt: g.now}
+	}
 	switch {
-	case asked && request.Session == sub.prop.Session:
-		if sub.deliveredIndex.Load() < request.Index { // it has to come there before it ends, and as that session
-			sub.keptSince = g.now
+	case asked && request.Index == k.request:
+		// Delivery has to come there as that session, and has the time that any maker has.
+		if sub.deliveredIndex.Load() < request.Index && g.now.Sub(k.namedAt) < g.host.cfg.SnapshotTimeout {
+			k.since = g.now
 		}
-	case g.isOnlyHolder(sub.prop.Session), !asked && g.state.SnapshotDue():
+	case g.isOnlyHolder(sub.prop.Session), k.request == 0 && !asked && g.state.SnapshotDue():
 	default:
 		return false
 	}
-	trackSince(&sub.keptSince, true, g.now)
-	return g.now.Sub(sub.keptSince) < makerWait
+	trackSince(&k.since, true, g.now)
+	return g.now.Sub(k.since) < makerWait
 }
 
 // isOnlyHolder reports whether the newest snapshot was made on this node, behind an index, and no other
