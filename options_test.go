@@ -160,3 +160,22 @@ func TestNoNodeForAStructure(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestHoldersBeginWithTheLeader: a node asks only so many holders for the leader, and the oldest nodes may all
+// have learners that know none.
+func TestHoldersBeginWithTheLeader(t *testing.T) {
+	t.Parallel()
+	older := start(t, testConfig(t, "dc1"))
+	newer := start(t, testConfig(t, "dc2", older.Status().GossipAddress))
+	s, err := newer.AllocateNewDataStructure(WithVoters(1), WithPinnedDataCenters("dc2"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := older.(*node).join(*s); err != nil {
+		t.Fatal(err)
+	}
+	waitStatus(t, older, "both holders, the leader first", func(Status) bool {
+		holders := directory{older.(*node).gossip.Load()}.Holders(*s)
+		return len(holders) == 2 && holders[0].String() == newer.Status().NodeID
+	})
+}

@@ -1,8 +1,10 @@
 package copycat
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -56,7 +58,22 @@ func (o outbound) Call(ctx context.Context, to id.Node, method uint16, request [
 }
 
 func (o outbound) Fetch(ctx context.Context, to id.Node, request []byte) (io.ReadCloser, error) {
-	return o.t.Fetch(ctx, to, request)
+	in, err := o.t.Fetch(ctx, to, request)
+	if err != nil {
+		return nil, err
+	}
+	return fetched{in}, nil
+}
+
+// fetched is a stream whose errors are the engine's.
+type fetched struct{ io.ReadCloser }
+
+func (f fetched) Read(b []byte) (int, error) {
+	n, err := f.ReadCloser.Read(b)
+	if errors.Is(err, transport.ErrBusy) {
+		err = fmt.Errorf("%w: %w", raftgroup.ErrBusy, err)
+	}
+	return n, err
 }
 
 // inbound is the node as the transport sees it. Nothing comes in before the
@@ -120,8 +137,18 @@ func (d directory) Nodes() []raftgroup.Node {
 }
 
 func (d directory) Holders(s id.Structure) []id.Node {
+	holders := d.g.Holders(s)
+	slices.SortStableFunc(holders, func(a, b gossip.Holding) int {
+		switch {
+		case a.Group.Incarnation == b.Group.Incarnation:
+			return cmp.Compare(b.Role, a.Role)
+		case a.Group.Incarnation.Less(b.Group.Incarnation):
+			return 1
+		}
+		return -1
+	})
 	var out []id.Node
-	for _, h := range d.g.Holders(s) {
+	for _, h := range holders {
 		if n, ok := d.g.Node(h.Node); ok && n.Alive && !slices.Contains(out, h.Node) {
 			out = append(out, h.Node)
 		}

@@ -332,3 +332,12 @@ func (h *Host) random(b []byte) error {
 	_, err := io.ReadFull(h.cfg.Random, b)
 	return err
 }
+
+// jitter is some part of a pause; all of it where there is no randomness.
+func (h *Host) jitter(pause time.Duration) time.Duration {
+	var b [1]byte
+	if h.random(b[:]) != nil {
+		return pause
+	}
+	return pause * time.Duration(1+int(b[0])) / 256
+}

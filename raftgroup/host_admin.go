@@ -101,7 +101,7 @@ func (h *Host) askAround(ctx context.Context, nodes []id.Node, except id.Node, m
 		if errors.As(err, &nl) {
 			nodes = append([]id.Node{nl.leader}, nodes...)
 		}
-		if errors.Is(err, errRefused) {
+		if errors.Is(err, errRefused) || errors.Is(err, ErrBusy) && (method == methodJoin || method == methodReady) { // the leader says so
 			break
 		}
 		// A group that is gone may have a successor of the same name elsewhere.

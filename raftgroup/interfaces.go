@@ -72,7 +72,8 @@ type Network interface {
 	Flush()
 	// Call asks another node's host (or this one's); see Host.HandleCall.
 	Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error)
-	// Fetch opens a stream that another node's host writes; see Host.HandleStream.
+	// Fetch opens a stream that another node's host writes; see Host.HandleStream. If that
+	// node serves too many, this or the first read is ErrBusy.
 	Fetch(ctx context.Context, to id.Node, request []byte) (io.ReadCloser, error)
 }
 
@@ -90,7 +91,8 @@ type Node struct {
 type Directory interface {
 	// Nodes returns the live nodes, this one included.
 	Nodes() []Node
-	// Holders returns the live nodes that host a replica of a structure.
+	// Holders returns the live nodes that host a replica of a structure: of each life the leader
+	// first, then the voters, since only so many are asked (maxAsked).
 	Holders(s id.Structure) []id.Node
 	// Publish tells the others which replicas this node hosts.
 	Publish(replicas []Hosted)

@@ -39,6 +39,10 @@ func (g *Group) joinStep(req *grouppb.JoinRequest, node id.Node, reply func(prot
 	}
 	var nonce [16]byte
 	copy(nonce[:], req.Nonce)
+	if !g.admitsJoiner(node, nonce) {
+		reply(nil, fmt.Errorf("group %s: %w: many nodes are getting a replica", g.key, ErrBusy))
+		return
+	}
 	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: node[:], Seed: g.snaps.held.Index}
 	g.awaitRecord(nonce, func() error { return g.proposeRecord(grouplog.KindReplicaIntent, intent) }, func(o grouplog.Outcome, err error) {
 		if err == nil && !o.OK {
@@ -57,6 +61,14 @@ func (g *Group) joinStep(req *grouppb.JoinRequest, node id.Node, reply func(prot
 		}
 		reply(resp, nil)
 	})
+}
+
+// admitsJoiner reports whether a node gets a ReplicaID now. One more than the log keeps open would take that of
+// another node, with the log behind its snapshot: in a herd, each would have the others begin anew. Nodes that
+// the leader has asked itself do not wait, since a vote may depend on them.
+func (g *Group) admitsJoiner(node id.Node, nonce [16]byte) bool {
+	active, renews := g.state.ActiveIntents(node, nonce, g.clock()-int64(2*grantRenewal))
+	return renews || active+len(g.recordWaiters) < grouplog.MaxIntents || g.leader.rebalancer.placements[node] != nil
 }
 
 // serveReady answers a replica that is there: see readyStep.

@@ -233,7 +233,11 @@ func (h *Host) join(s id.Structure, hint id.Node, w *joinState) {
 			return
 		}
 		h.cfg.Logger.Debug("not a member yet, will try again", "structure", s.String(), "error", err)
-		if h.sleep(h.ctx, pause) != nil {
+		wait := pause
+		if errors.Is(err, ErrBusy) { // a group takes one at a time: those who came together must not come again together
+			wait = h.jitter(pause)
+		}
+		if h.sleep(h.ctx, wait) != nil {
 			h.endJoin(s, nil)
 			return
 		}

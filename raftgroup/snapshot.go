@@ -23,6 +23,8 @@ const (
 	roomRetry     = 10 * fetchRetry // each attempt costs the log the files that it keeps for new segments
 	// maxMisses is how often an announced snapshot is looked for in vain: for a minute or more.
 	maxMisses = 30
+	// busyRetry is the pause after a holder was too busy to send a snapshot: each attempt asks all members.
+	busyRetry = 10 * time.Second
 	// logFirst is how long an announced snapshot waits after an append that was not the last one.
 	logFirst = 10 * time.Second
 	// catchUpLog times the size of the newest snapshot, or Config.CompactionBytes if that is more,
@@ -96,6 +98,8 @@ func (k *snapshotKeeper) fetchWanted(g *Group) {
 			g.host.warnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
 			g.noteError(err)
 			switch {
+			case errors.Is(err, ErrBusy): // somebody has it, and all of a large group want it
+				k.misses, k.nextFetch = 0, g.now.Add(busyRetry)
 			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
 				k.misses = 0 // that is up to this node: others may have it
 				if last && errors.Is(err, snapshot.ErrNoSpace) {

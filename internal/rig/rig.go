@@ -286,13 +286,20 @@ func (d directory) Nodes() []raftgroup.Node {
 func (d directory) Holders(s id.Structure) []id.Node {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	var out []id.Node
+	var leaders, voters, learners []id.Node
 	for _, n := range d.c.Nodes {
-		if d.c.live[n.ID] == n && d.c.side[n.ID] == d.c.side[d.n.ID] && slices.ContainsFunc(d.c.hosted[n.ID], func(h raftgroup.Hosted) bool { return h.Group.Structure == s }) {
-			out = append(out, n.ID)
+		hosted := d.c.hosted[n.ID]
+		switch i := slices.IndexFunc(hosted, func(h raftgroup.Hosted) bool { return h.Group.Structure == s }); {
+		case i < 0 || d.c.live[n.ID] != n || d.c.side[n.ID] != d.c.side[d.n.ID]:
+		case hosted[i].Leader:
+			leaders = append(leaders, n.ID)
+		case hosted[i].Voter:
+			voters = append(voters, n.ID)
+		default:
+			learners = append(learners, n.ID)
 		}
 	}
-	return out
+	return slices.Concat(leaders, voters, learners)
 }
 
 // Incarnations says which life of a structure each holder has.

@@ -158,6 +158,18 @@ func (s *State) RecentIntents(node id.Node, clock int64) (n int) {
 	return n
 }
 
+// ActiveIntents counts the ReplicaIDs that are not used yet and were asked for since a time of the log's
+// clock; has says whether a node has one under a nonce, however old.
+func (s *State) ActiveIntents(node id.Node, nonce [16]byte, since int64) (n int, has bool) {
+	for _, i := range s.Intents {
+		if i.clock >= since {
+			n++
+		}
+		has = has || i.Node == node && i.nonce == nonce
+	}
+	return n, has
+}
+
 func (s *State) recent(clock int64) bool { return s.Clock-clock < int64(seedTime) }
 
 // NeededFrom lowers an index, up to which the log is to be compacted, to what new

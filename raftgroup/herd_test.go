@@ -1,0 +1,105 @@
+package raftgroup_test
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// TestHerdJoins: more nodes subscribe at the same moment than a group keeps ReplicaIDs open for. They
+// take turns, and none has to begin anew.
+func TestHerdJoins(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const herd = 80
+		c := rig.New(t, 3+herd, 1)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.Logger = slog.New(slog.DiscardHandler) }
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		c.Wait(time.Minute, "a leader", func() bool { return group().IsLeader })
+		c.Net.SetLatency(30 * time.Millisecond)
+		began := time.Now()
+		for _, n := range c.Nodes[3:] {
+			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		}
+		c.Wait(10*time.Minute, "all of them", func() bool { return len(group().Learners) == herd })
+		if last, took := slices.Max(slices.Collect(maps.Keys(group().Learners))), time.Since(began); last != 3+herd || took > 30*time.Second {
+			t.Errorf("%d ReplicaIDs, and %s", last, took)
+		}
+	})
+}
+
+// TestHerdComesBackRemoved: the oldest nodes, more than one asks in a round, were away until their
+// learners were removed. None of them knows a leader, and all of them hold the structure, for all they know.
+func TestHerdComesBackRemoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const herd = 20
+		c := rig.New(t, herd+1, 1)
+		c.StartAll()
+		away, stays, s := c.Nodes[:herd], c.Nodes[herd], rig.Structure(9)
+		genesis := c.Genesis(s, 1, raftgroup.Options{Voters: 1, PinnedDataCenters: []string{stays.DataCenter}})
+		genesis.Members[1] = stays.ID
+		if err := stays.Host.Prepare(genesis); err != nil {
+			t.Fatal(err)
+		}
+		if err := stays.Host.StartPrepared(t.Context(), genesis.Token, id.Incarnation{Birth: 2}); err != nil {
+			t.Fatal(err)
+		}
+		learners := func(n int) {
+			t.Helper()
+			c.Wait(10*time.Minute, "so many learners", func() bool { return len(stays.Host.Groups()[0].Learners) == n })
+		}
+		for _, n := range away {
+			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true}).stops = true
+		}
+		learners(herd)
+		time.Sleep(time.Second) // until they know it
+		for _, n := range away {
+			n.Stop()
+		}
+		learners(0)
+		for _, n := range away {
+			n.Start()
+			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		}
+		learners(herd)
+	})
+}
+
+// TestBusyHolderHasNotLostItsSnapshot: the only node with a snapshot sends it to so many others that it refuses
+// one more, for minutes. That one does not give it up.
+func TestBusyHolderHasNotLostItsSnapshot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := found(t, 1)
+		f.join(t)
+		held := func(n *rig.Node) raftgroup.SnapshotRef { return n.Host.Groups()[0].Snapshot }
+		f.Wait(time.Minute, "a learner", func() bool { return len(f.Nodes[0].Host.Groups()[0].Learners) == 1 })
+		var busy atomic.Bool
+		busy.Store(true)
+		f.net.onFetch(func(ctx context.Context, to id.Node, req grouppb.FetchRequest) (io.ReadCloser, error) {
+			if busy.Load() {
+				return io.NopCloser(iotest.ErrReader(raftgroup.ErrBusy)), nil
+			}
+			return f.net.open(ctx, t, to, req)
+		})
+		before := held(f.Nodes[0])
+		f.first.propose("b", 150)
+		time.Sleep(3 * time.Minute)
+		busy.Store(false)
+		f.Wait(time.Minute, "the next snapshot there", func() bool { return held(f.Nodes[0]) != before && held(f.joiner) == held(f.Nodes[0]) })
+	})
+}
