@@ -147,3 +147,11 @@ func (h *Host) OfferBase(s id.Structure) {
 	g, _ := h.Group(s)
 	newSubscription(h, SubscriptionConfig{}.withDefaults()).offerBase(g, nil)
 }
+
+// AskToJoin asks this node, which leads, for a ReplicaID under a nonce.
+func (h *Host) AskToJoin(s id.Structure, nonce [16]byte) (uint64, error) {
+	var resp grouppb.JoinResponse
+	other := id.Node{0xff}
+	err := h.ask(h.ctx, h.cfg.Node, methodJoin, &grouppb.JoinRequest{Structure: s[:], Node: other[:], Nonce: nonce[:]}, &resp)
+	return resp.Replica, err
+}

@@ -2,6 +2,7 @@ package raftgroup_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"maps"
@@ -39,6 +40,42 @@ func TestHerdJoins(t *testing.T) {
 			t.Errorf("%d ReplicaIDs, and %s", last, took)
 		}
 	})
+}
+
+// TestJoinBesideAFullTable: all ReplicaIDs that a group keeps open are given out. One more node gets one
+// soon if one of the others has gone, and takes none of those that go on asking; if all do, after minutes.
+func TestJoinBesideAFullTable(t *testing.T) {
+	t.Parallel()
+	for _, gone := range []int{1, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f := found(t, 1)
+			const open = 64
+			ask := func(i int) uint64 { // as a joiner does whose snapshot never comes
+				replica, err := f.Nodes[0].Host.AskToJoin(f.structure, [16]byte{1, byte(i)})
+				if err != nil && !errors.Is(err, raftgroup.ErrBusy) {
+					t.Fatal(err)
+				}
+				return replica
+			}
+			var given []uint64
+			for i := range open {
+				given = append(given, ask(i))
+			}
+			for minute := 0; len(f.Nodes[0].Host.Groups()[0].Learners) == 0; minute++ {
+				if minute == 3 {
+					f.join(t)
+				}
+				if time.Sleep(time.Minute); minute > 9-6*gone {
+					t.Fatalf("with %d gone, no learner after %d minutes", gone, minute)
+				}
+				for i := range open - gone {
+					if now := ask(i); gone > 0 && now != given[i] {
+						t.Fatalf("joiner %d had ID %d, and has %d", i, given[i], now)
+					}
+				}
+			}
+		})
+	}
 }
 
 // TestHerdComesBackRemoved: the oldest nodes, more than one asks in a round, were away until their

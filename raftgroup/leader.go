@@ -61,6 +61,7 @@ type leaderDuties struct {
 	missingSessions  map[uint64]time.Time // sessions whose node is not seen, since when
 	snapshotOffers   map[uint64]time.Time // followers that are to take a snapshot, since when
 	offered          map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
+	admission        admission
 	origins          originTracker
 	routes           routes
 	backlogs         backlogs

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -63,12 +64,40 @@ func (g *Group) joinStep(req *grouppb.JoinRequest, node id.Node, reply func(prot
 	})
 }
 
-// admitsJoiner reports whether a node gets a ReplicaID now. One more than the log keeps open would take that of
-// another node, with the log behind its snapshot: in a herd, each would have the others begin anew. Nodes that
+// admission is what a leader remembers while all ReplicaIDs that the log keeps open are given out.
+type admission struct {
+	fullSince   time.Time
+	abandonedAt time.Time // those that nobody asks for any more
+}
+
+// maxAdmissionWait is after how long one more joiner is admitted all the same: the others may never be done.
+const maxAdmissionWait = 5 * grantRenewal
+
+// admitsJoiner reports whether a node gets a ReplicaID now. One more than the log keeps open would take the oldest
+// of another node, with the log behind its snapshot: in a herd, each would have the others begin anew. Nodes that
 // the leader has asked itself do not wait, since a vote may depend on them.
 func (g *Group) admitsJoiner(node id.Node, nonce [16]byte) bool {
-	active, renews := g.state.ActiveIntents(node, nonce, g.clock()-int64(2*grantRenewal))
-	return renews || active+len(g.recordWaiters) < grouplog.MaxIntents || g.leader.rebalancer.placements[node] != nil
+	a := &g.leader.admission
+	if g.state.HasIntent(node, nonce) {
+		return true
+	}
+	full := len(g.state.Intents)+len(g.recordWaiters) >= grouplog.MaxIntents
+	if trackSince(&a.fullSince, full, g.now); !full {
+		return true
+	}
+	if g.now.Sub(a.abandonedAt) >= changeRetry {
+		a.abandonedAt = g.now
+		for _, r := range g.state.IntentsBefore(g.clock() - int64(2*grantRenewal)) {
+			if err := g.proposeRecord(grouplog.KindIntentAbandon, &grouppb.IntentAbandon{Replica: uint64(r)}); err != nil {
+				g.log.Debug("unused ReplicaID not given up, will try again", "error", err)
+			}
+		}
+	}
+	if g.now.Sub(a.fullSince) >= maxAdmissionWait {
+		a.fullSince = g.now
+		return true
+	}
+	return g.leader.rebalancer.placements[node] != nil
 }
 
 // serveReady answers a replica that is there: see readyStep.

@@ -98,8 +98,6 @@ func (k *snapshotKeeper) fetchWanted(g *Group) {
 			g.host.warnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
 			g.noteError(err)
 			switch {
-			case errors.Is(err, ErrBusy): // somebody has it, and all of a large group want it
-				k.misses, k.nextFetch = 0, g.now.Add(busyRetry)
 			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
 				k.misses = 0 // that is up to this node: others may have it
 				if last && errors.Is(err, snapshot.ErrNoSpace) {
@@ -109,6 +107,8 @@ func (k *snapshotKeeper) fetchWanted(g *Group) {
 				g.leader.snapshotWanted = true // if nobody has it any more, members that lag need another one
 			case !errors.Is(err, errNothingCame):
 				k.misses = 0
+			case errors.Is(err, ErrBusy): // that node may have it, and all of a large group want it
+				k.nextFetch = g.now.Add(busyRetry)
 			case g.lead != raft.None:
 				k.misses++
 			}
@@ -118,32 +118,6 @@ func (k *snapshotKeeper) fetchWanted(g *Group) {
 			}
 		}
 	})
-}
-
-// makeRoom lets go of all but the newest snapshot if the next one, of so many bytes or a quarter more,
-// will find no room beside them.
-func (k *snapshotKeeper) makeRoom(g *Group, size int64) {
-	if !g.host.snaps.HasRoom(uint64(size + size/4)) {
-		k.dropPrevious(g)
-	}
-}
-
-// makeRoomAfter lets go of all but the newest snapshot if an error says that another one found no room: the next
-// attempt does. It is for others than the group's step.
-func (g *Group) makeRoomAfter(err error) {
-	if errors.Is(err, snapshot.ErrNoSpace) && g.self != 0 { // a joiner has no steps yet
-		g.call(func() { g.snaps.dropPrevious(g) })
-	}
-}
-
-// dropPrevious lets go of all but the newest snapshot: of the one before, which only those miss who are still
-// fetching it, and of files that no frame has come to name. Without the next one, the log would fill the disk
-// for good.
-func (k *snapshotKeeper) dropPrevious(g *Group) {
-	k.previous = SnapshotRef{}
-	g.files.setNamed(g.files.names()[0], k.previous) // held, also while the replica waits for that file
-	g.files.letGo.Store(true)
-	g.host.retainSnapshots(g)
 }
 
 // setWanted replaces what is wanted; its file stays, if it is here, until a frame names it.

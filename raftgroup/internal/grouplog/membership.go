@@ -158,16 +158,19 @@ func (s *State) RecentIntents(node id.Node, clock int64) (n int) {
 	return n
 }
 
-// ActiveIntents counts the ReplicaIDs that are not used yet and were asked for since a time of the log's
-// clock; has says whether a node has one under a nonce, however old.
-func (s *State) ActiveIntents(node id.Node, nonce [16]byte, since int64) (n int, has bool) {
+// HasIntent reports whether a node was given a ReplicaID under a nonce, and has not used it yet.
+func (s *State) HasIntent(node id.Node, nonce [16]byte) bool {
+	return slices.ContainsFunc(s.Intents, func(i Intent) bool { return i.Node == node && i.nonce == nonce })
+}
+
+// IntentsBefore lists the unused ReplicaIDs that were last asked for before a time of the log's clock.
+func (s *State) IntentsBefore(clock int64) (old []id.Replica) {
 	for _, i := range s.Intents {
-		if i.clock >= since {
-			n++
+		if i.clock < clock {
+			old = append(old, i.Replica)
 		}
-		has = has || i.Node == node && i.nonce == nonce
 	}
-	return n, has
+	return old
 }
 
 func (s *State) recent(clock int64) bool { return s.Clock-clock < int64(seedTime) }
