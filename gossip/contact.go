@@ -44,7 +44,8 @@ func (g *Gossip) Join(ctx context.Context) (id.Cluster, error) {
 		if len(addresses) == 0 {
 			return id.Cluster{}, fmt.Errorf("%w: %w", ErrNoCluster, last)
 		}
-		if err := g.refuseTwoClusters(ctx, addresses); err != nil {
+		addresses, err := g.refuseTwoClusters(ctx, addresses)
+		if err != nil {
 			return id.Cluster{}, err
 		}
 		cluster, err := g.joinAny(ctx, addresses)
@@ -175,7 +176,7 @@ func (g *Gossip) contactAll(ctx context.Context, peers []string, first bool) (id
 				continue
 			}
 			do(byName, resolveTimeout, func(ctx context.Context) (id.Cluster, error) {
-				addresses, err := lookUp(ctx, peer)
+				addresses, err := g.lookUpSome(ctx, peer)
 				for _, address := range addresses {
 					work.Go(func() { contact(byName, peer, address) })
 				}
@@ -196,6 +197,16 @@ func (g *Gossip) contactAll(ctx context.Context, peers []string, first bool) (id
 	return id.Cluster{}, errors.Join(faults...)
 }
 
+// lookUpSome is lookUp, but for others each time of a name that stands for very many.
+func (g *Gossip) lookUpSome(ctx context.Context, peer string) ([]netip.AddrPort, error) {
+	addresses, err := lookUp(ctx, peer)
+	for len(addresses) > maxPerName {
+		i := g.contacts.pick(len(addresses))
+		addresses = slices.Delete(addresses, i, i+1)
+	}
+	return addresses, err
+}
+
 // lookUp returns the addresses that host:port stands for.
 func lookUp(ctx context.Context, peer string) ([]netip.AddrPort, error) {
 	host, port, err := net.SplitHostPort(peer)
@@ -210,8 +221,8 @@ func lookUp(ctx context.Context, peer string) ([]netip.AddrPort, error) {
 	if err != nil {
 		return nil, fmt.Errorf("resolving %s: %w", peer, err)
 	}
-	addresses := make([]netip.AddrPort, 0, maxPerName)
-	for _, addr := range found[:min(len(found), maxPerName)] {
+	addresses := make([]netip.AddrPort, 0, len(found))
+	for _, addr := range found {
 		addresses = append(addresses, netip.AddrPortFrom(addr, uint16(n)))
 	}
 	return addresses, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -79,6 +80,33 @@ func TestNameOfSeveralNodes(t *testing.T) {
 		}
 		closeAll(t, first, second)
 	})
+}
+
+// A data center is down, and its nodes come first: in the list of peers, or among the addresses of a name.
+func TestManySilentPeersComeFirst(t *testing.T) {
+	t.Parallel()
+	var list []string
+	var addresses []netip.Addr
+	for n := 80; n >= 0; n-- { // only the last one runs
+		if n != 1 {
+			list, addresses = append(list, wireAddress(n)), append(addresses, netip.MustParseAddrPort(wireAddress(n)).Addr())
+		}
+	}
+	testNames.Store("many.test.", slices.Concat(addresses[:maxPerName], slices.Repeat(addresses[len(addresses)-1:], 4)))
+	for _, peers := range [][]string{list, {"many.test.:7946"}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWire()
+			first := findOn(t, w, 0)
+			first.Found(testCluster(1))
+			second := findOn(t, w, 1, peers...)
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			if _, err := second.Join(ctx); err != nil {
+				t.Errorf("with %d peers: %.100v", len(peers), err)
+			}
+			closeAll(t, first, second)
+		})
+	}
 }
 
 // A peer that keeps silent takes the time to find another one, which has a cluster

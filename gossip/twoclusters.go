@@ -16,13 +16,14 @@ const agreeLimit = 800 * time.Millisecond
 
 // refuseTwoClusters returns ErrWrongCluster if this node looks for a cluster, and its peers are
 // in two: whichever answered first would take it in. That happens where the first node has lost
-// its directory, and has founded a new cluster at its old address.
-func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) error {
+// its directory, and has founded a new cluster at its old address. Else it returns the peers, those
+// first that have answered: dozens that are silent would use up the time of a join.
+func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]string, error) {
 	if !g.cluster().IsZero() {
-		return nil
+		return peers, nil
 	}
 	if !g.enter() {
-		return fmt.Errorf("joining: %w", ErrClosed)
+		return nil, fmt.Errorf("joining: %w", ErrClosed)
 	}
 	ctx, cancel := context.WithTimeout(ctx, agreeLimit)
 	defer cancel()
@@ -30,10 +31,12 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) error {
 	var first id.Cluster
 	var who string
 	var two error
-	ask := func(address netip.AddrPort) {
+	answered := make(map[string]bool)
+	ask := func(peer string, address netip.AddrPort) {
 		p, err := g.scout(ctx, address.String()) // joining says what is wrong with this one
 		mu.Lock()
 		defer mu.Unlock()
+		answered[peer] = answered[peer] || err == nil && !p.cluster.IsZero()
 		switch {
 		case err != nil || p.cluster.IsZero() || p.cluster == first || two != nil:
 		case first.IsZero():
@@ -48,7 +51,7 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) error {
 		work.Go(func() {
 			addresses, _ := lookUp(ctx, peer) // as above
 			for _, a := range addresses {
-				work.Go(func() { ask(a) })
+				work.Go(func() { ask(peer, a) })
 			}
 		})
 	}
@@ -60,5 +63,13 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) error {
 	<-ctx.Done()
 	mu.Lock()
 	defer mu.Unlock()
-	return two
+	var ahead, behind []string
+	for _, peer := range peers {
+		if answered[peer] {
+			ahead = append(ahead, peer)
+		} else {
+			behind = append(behind, peer)
+		}
+	}
+	return append(ahead, behind...), two
 }
