@@ -55,7 +55,7 @@ func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints
 // askGroup asks the leader of a structure's group, wherever it is.
 func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, method uint16, req, resp protoMessage) error {
 	for pause := operatePause; ; pause = min(2*pause, maxOperatePause) {
-		nodes := slices.Concat([]id.Node{h.cfg.Node}, hints, h.dir.Holders(s))
+		nodes := slices.Concat([]id.Node{h.cfg.Node}, h.dir.Holders(s), hints) // which may be old, and more than are asked
 		if g, ok := h.Group(s); ok {
 			nodes = append([]id.Node{g.Status().LeaderNode}, nodes...)
 		}

@@ -288,6 +288,24 @@ func TestSubscribeAsItIsDeleted(t *testing.T) {
 	})
 }
 
+// TestDeleteWithOldHints: the catalog names more nodes that had a learner once than are asked in a round.
+func TestDeleteWithOldHints(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 2, 1)
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		var hints []id.Node
+		for i := range 20 {
+			hints = append(hints, id.Node{1, byte(i)})
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := c.Nodes[1].Host.EndGroup(ctx, s, birth(t, c.Nodes[0], s), hints...); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestAlterBehindADeletion: options that are committed just behind the end are not wrong for that.
 func TestAlterBehindADeletion(t *testing.T) {
 	t.Parallel()

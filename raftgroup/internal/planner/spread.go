@@ -195,7 +195,7 @@ func (v *View) addLearners(d *Decision) {
 	}
 	byRank := slices.Clone(v.usable)
 	slices.SortFunc(byRank, func(a, b placement.Node) int {
-		return cmp.Or(cmp.Compare(among(v.plan.Learners, b.ID), among(v.plan.Learners, a.ID)), cmp.Compare(v.rank[a.ID], v.rank[b.ID]))
+		return cmp.Or(cmp.Compare(v.GivenUp[a.ID], v.GivenUp[b.ID]), cmp.Compare(among(v.plan.Learners, b.ID), among(v.plan.Learners, a.ID)), cmp.Compare(v.rank[a.ID], v.rank[b.ID]))
 	})
 	for _, n := range byRank {
 		_, allowed := v.rank[n.ID]

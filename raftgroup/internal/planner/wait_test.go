@@ -173,3 +173,15 @@ func TestLearnerThatDoesNotHearTheLeader(t *testing.T) {
 		}
 	}
 }
+
+// TestPlacesBeyondThoseThatRefuse: the node that is first in line has refused again and again, and its rest is
+// over. With many such nodes one of them always is: so another one is asked.
+func TestPlacesBeyondThoseThatRefuse(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 3, 12, 1, grouplog.Options{Voters: 1, LearnersPerDataCenter: 1})
+	first := s.survey().Decide().Place
+	s.asked[first[0]] = oftenAsked
+	if next := s.survey().Decide().Place; len(next) != len(first) || slices.Contains(next, first[0]) {
+		t.Errorf("asks %v, and then %v", first, next)
+	}
+}
