@@ -67,7 +67,7 @@ func (g *Group) joinStep(req *grouppb.JoinRequest, node id.Node, reply func(prot
 // admission is what a leader remembers while all ReplicaIDs that the log keeps open are given out.
 type admission struct {
 	fullSince   time.Time
-	abandonedAt time.Time // those that nobody asks for any more
+	abandonedAt time.Time // one that nobody asks for any more
 }
 
 // maxAdmissionWait is after how long one more joiner is admitted all the same: the others may never be done.
@@ -85,12 +85,11 @@ func (g *Group) admitsJoiner(node id.Node, nonce [16]byte) bool {
 	if trackSince(&a.fullSince, full, g.now); !full {
 		return true
 	}
-	if g.now.Sub(a.abandonedAt) >= changeRetry {
+	// One at a time, and after two renewals that did not come: its node may only have had no leader.
+	if r, asked := g.state.StalestIntent(); r != 0 && g.clock()-asked >= int64(3*grantRenewal) && g.now.Sub(a.abandonedAt) >= changeRetry {
 		a.abandonedAt = g.now
-		for _, r := range g.state.IntentsBefore(g.clock() - int64(2*grantRenewal)) {
-			if err := g.proposeRecord(grouplog.KindIntentAbandon, &grouppb.IntentAbandon{Replica: uint64(r)}); err != nil {
-				g.log.Debug("unused ReplicaID not given up, will try again", "error", err)
-			}
+		if err := g.proposeRecord(grouplog.KindIntentAbandon, &grouppb.IntentAbandon{Replica: uint64(r)}); err != nil {
+			g.log.Debug("unused ReplicaID not given up, will try again", "error", err)
 		}
 	}
 	if g.now.Sub(a.fullSince) >= maxAdmissionWait {

@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -163,14 +164,14 @@ func (s *State) HasIntent(node id.Node, nonce [16]byte) bool {
 	return slices.ContainsFunc(s.Intents, func(i Intent) bool { return i.Node == node && i.nonce == nonce })
 }
 
-// IntentsBefore lists the unused ReplicaIDs that were last asked for before a time of the log's clock.
-func (s *State) IntentsBefore(clock int64) (old []id.Replica) {
-	for _, i := range s.Intents {
-		if i.clock < clock {
-			old = append(old, i.Replica)
-		}
+// StalestIntent is the unused ReplicaID that has not been asked for for longest, and when it was, by the
+// log's clock; 0: there is none.
+func (s *State) StalestIntent() (_ id.Replica, asked int64) {
+	if len(s.Intents) == 0 {
+		return 0, 0
 	}
-	return old
+	i := slices.MinFunc(s.Intents, func(a, b Intent) int { return cmp.Compare(a.clock, b.clock) })
+	return i.Replica, i.clock
 }
 
 func (s *State) recent(clock int64) bool { return s.Clock-clock < int64(seedTime) }
