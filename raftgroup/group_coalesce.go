@@ -16,12 +16,12 @@ import (
 //
 // What a heartbeat does besides is done by the next one at the latest, which goes
 // out when nothing was acknowledged for a tick: what was lost is sent anew, a
-// commit whose word was lost is told again. One that carries a read always goes.
+// commit whose word was lost is told again. One that carries a read always goes to a voter.
 //
 // Owned by the step.
 type heartbeatFilter struct {
 	followers []followerAck
-	sentTo    []uint64 // by the ticks of the last step that had any
+	sentTo    []uint64 // since the last step that had ticks began them; ordered
 }
 
 // followerAck is what a follower has acknowledged.
@@ -67,13 +67,11 @@ func (h *heartbeatFilter) isRepeated(m *raftpb.Message) bool {
 	if len(m.GetContext()) > 0 {
 		return false
 	}
-	if slices.Contains(h.sentTo, m.GetTo()) {
-		return true
+	i, sent := slices.BinarySearch(h.sentTo, m.GetTo())
+	if !sent {
+		h.sentTo = slices.Insert(h.sentTo, i, m.GetTo())
 	}
-	if len(h.sentTo) < maxFollowerAcks {
-		h.sentTo = append(h.sentTo, m.GetTo())
-	}
-	return false
+	return sent
 }
 
 // beginTicks is called before the heartbeats of a step's ticks go out.

@@ -175,11 +175,15 @@ func (g *Group) tickQuiet() {
 }
 
 // callOthers has a learner wake those who may rest while it does not: it asks for no votes, which
-// would. Without a leader that is all of them; its leader, if a late message has woken it alone.
+// would. Without a leader that is the voters, which wake the other learners; its leader, if a late message has woken it alone.
 func (g *Group) callOthers() {
 	switch lead := id.Replica(g.lead); {
 	case g.lead == raft.None:
-		g.tellMembers(&grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+		for _, r := range g.memberReplicas() {
+			if g.votes(uint64(r)) {
+				g.tellQuiet(r, g.state.Members[r], &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+			}
+		}
 	case g.diskFull || g.now.Sub(g.leaderContact.heardAt) < g.pauseTime()+g.election(): // with a full disk it does not listen
 		return
 	default:

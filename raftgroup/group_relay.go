@@ -44,8 +44,8 @@ const (
 	// relayedLately is for how long after the last relayed append a gap is
 	// thought to be the relay's.
 	relayedLately = 10 * time.Second
-	// maxRelayed bounds the appends that wait so, for one group.
-	maxRelayed = 1024
+	// maxRelayed bounds the appends that wait so, for one group; with many learners, maxRelayedEach for each.
+	maxRelayed, maxRelayedEach = 1024, maxInflight / 2
 )
 
 // routes says which learners a leader sends to by way of whom.
@@ -92,7 +92,7 @@ func (r *routes) tick(g *Group, centers map[id.Node]string) {
 	relays := make(map[string]id.Replica) // by data center
 	for _, list := range [][]uint64{g.state.Conf.GetVoters(), g.state.Conf.GetLearners()} {
 		for _, v := range list { // in ascending order
-			if at, live := centers[g.state.Members[id.Replica(v)]]; live && at != own && relays[at] == 0 {
+			if at, live := centers[g.state.Members[id.Replica(v)]]; live && at != own && relays[at] == 0 && !g.isUnwell(id.Replica(v)) {
 				relays[at] = id.Replica(v)
 			}
 		}
@@ -252,17 +252,23 @@ func decodeRelayed(frame Message, payload []byte, self id.Replica) (relayed, err
 // relay takes an append that is to be passed on. What does not fit is lost,
 // which raft makes good.
 func (g *Group) relay(x relayed) {
-	if g.rn == nil || g.failure != nil || len(g.relays) >= maxRelayed {
+	if g.rn == nil || g.failure != nil {
 		return
 	}
-	g.noteWard(id.Replica(x.append.GetTo()))
-	x.since = g.now
-	for i := range g.relays {
-		if earlier := &g.relays[i]; x.hold == 0 && earlier.append.GetTo() == x.append.GetTo() {
+	// Also if there is no room for this one: else there would be none until the hold is over.
+	for i := len(g.relays) - 1; i >= 0 && x.hold == 0; i-- {
+		if earlier := &g.relays[i]; earlier.append.GetTo() == x.append.GetTo() {
+			if earlier.hold == 0 { // and so are all before it
+				break
+			}
 			earlier.hold = 0
 		}
 	}
-	g.relays = append(g.relays, x)
+	if len(g.relays) < max(maxRelayed, maxRelayedEach*len(g.state.Conf.GetLearners())) {
+		g.noteWard(id.Replica(x.append.GetTo()))
+		x.since = g.now
+		g.relays = append(g.relays, x)
+	}
 }
 
 // flushRelayed passes on the appends whose entries are here, to each learner in

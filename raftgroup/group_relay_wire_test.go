@@ -162,6 +162,14 @@ func TestRelayHoldsOneLearnerOnly(t *testing.T) {
 	if got := passed(); !slices.Equal(got, []int{4, 4}) || g.relays != nil {
 		t.Fatalf("passed on to %v, not twice to 4; %d wait", got, len(g.relays))
 	}
+	for range maxRelayed {
+		give(4, 2*time.Second)
+		passed()
+	}
+	give(4, 0) // finds no room, and lets go of them all the same
+	if got := passed(); len(got) != maxRelayed {
+		t.Fatalf("%d of %d are passed on", len(got), maxRelayed)
+	}
 }
 
 // TestNearestHoldersFirst: of the holders far away, those with short round

@@ -35,7 +35,11 @@ const (
 func (g *Group) send(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		if !g.announcePause(m) && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
+		pauses := g.announcePause(m)
+		if len(m.Context) > 0 && !pauses && !g.votes(m.GetTo()) {
+			m.Context = nil // a learner confirms no read: it gets a heartbeat for each tick, and not for each of those
+		}
+		if !pauses && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
 			return
 		}
 		g.sentReads.sent(m)

@@ -228,16 +228,17 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 // it could not: it may be of a subscription that waits for one, or has ended.
 func (g *Group) maker(nodes []Node, attempt uint32) (uint64, bool) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
-	return chooseMaker(g.state.Sessions.Sorted(), nodes, g.host.cfg.Node, attempt, g.deliveryLag)
+	unwell := func(n id.Node) bool { r, _ := g.state.ReplicaOn(n); return g.isUnwell(r) }
+	return chooseMaker(g.state.Sessions.Sorted(), nodes, g.host.cfg.Node, attempt, g.deliveryLag, unwell)
 }
 
 // chooseMaker picks a live session: those on the leader's own node that keep up
-// with the log first, then those of other nodes, then the rest of its own; one
+// with the log first, then those of other nodes, then the rest of its own, then those of nodes that are unwell; one
 // further with each attempt. But each node has its turn before any has a second one: what keeps one
 // session from making a snapshot is often its node. lag tells how many entries the delivery
 // of a session on this node is behind, and no if it will not make anything: who is not
 // reading would keep everybody waiting.
-func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attempt uint32, lag func(session uint64) (entries uint64, ok bool)) (uint64, bool) {
+func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attempt uint32, lag func(session uint64) (entries uint64, ok bool), unwell func(id.Node) bool) (uint64, bool) {
 	type candidate struct {
 		session uint64
 		node    id.Node
@@ -257,6 +258,8 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 			if c.rank = 0; !ok || behind > makerLag {
 				c.rank = 2
 			}
+		} else if unwell(s.Node) {
+			c.rank = 3
 		}
 		live = append(live, c)
 	}

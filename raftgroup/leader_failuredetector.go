@@ -39,6 +39,7 @@ type memberHealth struct {
 	idleSince   time.Time // of a learner: since when nobody needs it
 	askedAt     time.Time // when its node was asked for it
 	unseen      bool      // of a learner, whoever hears of it: gossip does not see its node
+	unwell      bool      // see isUnwell; as of the last look, since the group may have rested from then on
 	absent      bool      // its node has it no more
 	stopped     bool      // its node says that it has stopped, or it hangs
 	reported    bool      // as lost
@@ -58,6 +59,10 @@ type memberHealth struct {
 func (m *memberHealth) isStuck(now time.Time) bool {
 	return !m.since.IsZero() && now.Sub(m.since) >= m.timeout
 }
+
+// isUnwell reports whether a leader has not heard of a member for a while, or that has come no further: it is
+// given no task that another one can do.
+func (g *Group) isUnwell(r id.Replica) bool { return g.leader.rebalancer.members[r].unwell }
 
 // note remembers how a member is.
 func (b *rebalancer) note(r id.Replica, m memberHealth) {
@@ -138,6 +143,8 @@ func (b *rebalancer) detectLost(g *Group, v *planner.View) {
 			trackSince(&m.goneSince, !live || m.stopped, g.now)
 			lost = m.absent || !m.goneSince.IsZero() && g.now.Sub(m.goneSince) >= g.host.cfg.ReplaceAfter
 		}
+		long := func(since time.Time) bool { return !since.IsZero() && g.now.Sub(since) >= silenceTime }
+		m.unwell = long(m.silentSince) || long(m.since)
 		if lost {
 			put(&v.Lost, r, true)
 			put(&v.Stopped, r, m.stopped)

@@ -4,8 +4,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
+
+func noneUnwell(id.Node) bool { return false }
 
 // TestChooseMaker asks who keeps up on the leader's node, then the others, and
 // last who does not read; never a process that is gone.
@@ -28,7 +31,7 @@ func TestChooseMaker(t *testing.T) {
 	}
 	var order []uint64
 	for attempt := range uint32(6) {
-		maker, ok := chooseMaker(sessions, nodes, self, attempt, lag)
+		maker, ok := chooseMaker(sessions, nodes, self, attempt, lag, noneUnwell)
 		if !ok {
 			t.Fatal("nobody")
 		}
@@ -37,7 +40,7 @@ func TestChooseMaker(t *testing.T) {
 	if want := []uint64{5, 2, 4, 7, 1, 5}; !slices.Equal(order, want) {
 		t.Errorf("asked %v, want %v", order, want)
 	}
-	if _, ok := chooseMaker(sessions[2:3], nodes, self, 0, lag); ok {
+	if _, ok := chooseMaker(sessions[2:3], nodes, self, 0, lag, noneUnwell); ok {
 		t.Error("a node that is gone is asked")
 	}
 }

@@ -109,6 +109,11 @@ func (g *Group) isMember() bool {
 	return g.state != nil && grouplog.InConf(g.state.Conf, uint64(g.self))
 }
 
+// votes reports whether a replica is a voter, or was before the change that is under way.
+func (g *Group) votes(r uint64) bool {
+	return slices.Contains(g.state.Conf.GetVoters(), r) || slices.Contains(g.state.Conf.GetVotersOutgoing(), r)
+}
+
 // describeState fills in what the applied state tells. Maps are shared where they are the same.
 func (g *Group) describeState(st *GroupStatus) {
 	st.Applied, st.Commits, st.Clock = g.state.Index, g.state.Commits, time.Unix(0, g.state.Clock)
