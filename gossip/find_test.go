@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -92,7 +91,7 @@ func TestManySilentPeersComeFirst(t *testing.T) {
 			list, addresses = append(list, wireAddress(n)), append(addresses, netip.MustParseAddrPort(wireAddress(n)).Addr())
 		}
 	}
-	testNames.Store("many.test.", slices.Concat(addresses[:maxPerName], slices.Repeat(addresses[len(addresses)-1:], 4)))
+	testNames.Store("many.test.", addresses[20:])
 	for _, peers := range [][]string{list, {"many.test.:7946"}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWire()

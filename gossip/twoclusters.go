@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,8 +17,8 @@ const agreeLimit = 800 * time.Millisecond
 
 // refuseTwoClusters returns ErrWrongCluster if this node looks for a cluster, and its peers are
 // in two: whichever answered first would take it in. That happens where the first node has lost
-// its directory, and has founded a new cluster at its old address. Else it returns the peers, those
-// first that have answered: dozens that are silent would use up the time of a join.
+// its directory, and has founded a new cluster at its old address. Else it returns the peers, behind the
+// addresses that have answered: dozens that are silent would use up the time of a join.
 func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]string, error) {
 	if !g.cluster().IsZero() {
 		return peers, nil
@@ -31,12 +32,14 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]strin
 	var first id.Cluster
 	var who string
 	var two error
-	answered := make(map[string]bool)
-	ask := func(peer string, address netip.AddrPort) {
+	var answered []string
+	ask := func(address netip.AddrPort) {
 		p, err := g.scout(ctx, address.String()) // joining says what is wrong with this one
 		mu.Lock()
 		defer mu.Unlock()
-		answered[peer] = answered[peer] || err == nil && !p.cluster.IsZero()
+		if err == nil && !p.cluster.IsZero() {
+			answered = append(answered, address.String())
+		}
 		switch {
 		case err != nil || p.cluster.IsZero() || p.cluster == first || two != nil:
 		case first.IsZero():
@@ -51,7 +54,7 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]strin
 		work.Go(func() {
 			addresses, _ := lookUp(ctx, peer) // as above
 			for _, a := range addresses {
-				work.Go(func() { ask(peer, a) })
+				work.Go(func() { ask(a) })
 			}
 		})
 	}
@@ -63,13 +66,6 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]strin
 	<-ctx.Done()
 	mu.Lock()
 	defer mu.Unlock()
-	var ahead, behind []string
-	for _, peer := range peers {
-		if answered[peer] {
-			ahead = append(ahead, peer)
-		} else {
-			behind = append(behind, peer)
-		}
-	}
-	return append(ahead, behind...), two
+	rest := slices.DeleteFunc(slices.Clone(peers), func(peer string) bool { return slices.Contains(answered, peer) })
+	return slices.Concat(answered, rest), two
 }
