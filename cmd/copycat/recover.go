@@ -114,17 +114,19 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	if err := stillWanted(ctx); err != nil {
 		return err
 	}
+	rebuilt := false
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
+		rebuilt = true
 		fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group, r.Case.Catalog), r.From, r.To)
 	})
-	if err != nil {
+	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
 	}
 	fmt.Fprintf(out, "recorded in %s. Start the node: other nodes get replicas again.\n", operator.RecordFile)
 	for _, e := range operator.NotIn(reports) {
 		fmt.Fprintf(out, "%s has replicas of %d structures that %s has none of: before you start nodes, see\n  copycat recover -structure all %s %s\n", e.Dir, e.Groups, dirs[0], e.Dir, strings.Join(without(dirs, e.Dir), " "))
 	}
-	return nil
+	return err
 }
 
 // askNone says that no node is to be asked, although some answer.
