@@ -52,9 +52,8 @@
 //
 // To unsubscribe, close the propose channel, when nobody sends on it any more,
 // and go on as before, applying commits and calling the SnapshotConsumer for a nil:
-// what was sent is still delivered or reported, then the
-// commit channel is closed, then the error channel. A subscription that nobody
-// reads to its end stays until Shutdown.
+// what was sent is still delivered or reported, then the commit channel is closed,
+// then the error channel. A subscription that nobody reads to its end stays until Shutdown.
 //
 // # What is promised
 //
@@ -216,8 +215,9 @@ type CopyCat interface {
 	// committed, or may not have been, and warnings. It is closed after the
 	// commit channel. When it is not read, the oldest warnings are dropped;
 	// errors about proposals are kept, and fill the propose channel's window;
-	// kept is also why the subscription ended (ErrDeleted, ErrRebuilt), and that
-	// not all was delivered (ErrUndelivered). Shutdown waits for no reader.
+	// kept is also why the subscription ended (ErrDeleted, ErrRebuilt,
+	// ErrReplicaStopped after a failed disk), and that not all was delivered
+	// (ErrUndelivered). Shutdown waits for no reader.
 	//
 	// When the structure is deleted, the error channel says ErrDeleted, and both
 	// close, the error channel last; what is sent until the commit channel closes is

@@ -122,8 +122,8 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.sub.Rea
 func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 
 // Unsubscribe ends the subscription: nothing can be proposed any more, and what was is
-// settled and applied, which it waits for; and for a snapshot, if one is due that no other
-// subscription makes. When ctx ends first it returns its error, and the
+// settled and applied, which it waits for; and for a snapshot, if one is due, or was just made
+// on this node. When ctx ends first it returns its error, and the
 // subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
 // and a panic its own, without waiting until all that is committed is applied.
 // Not from within Apply, which it would wait for.

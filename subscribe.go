@@ -55,7 +55,7 @@ func (n *node) join(s id.Structure, holders ...id.Node) error {
 // each one that is done changes it.
 const holderPause, maxHolderPause = 10 * time.Millisecond, time.Second
 
-// watchHolder ends a wait as soon as the directory names a node that holds the
+// watchHolder ends a wait within a second of when the directory names a node that holds the
 // structure. The channel gives that node, or none once ctx has ended.
 func (n *node) watchHolder(ctx context.Context, cancel context.CancelFunc, s id.Structure) <-chan id.Node {
 	found := make(chan id.Node, 1)

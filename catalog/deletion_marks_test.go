@@ -13,7 +13,7 @@ import (
 )
 
 // TestManyDeletionsAtOnce: a program deletes structures faster than a sweep may commit. Their replicas do not
-// pile up, also on nodes without a replica of the catalog, and the catalog is not told again by each of them.
+// pile up, also on nodes without a replica of the catalog.
 func TestManyDeletionsAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -37,7 +37,7 @@ func (g *Group) send(m *raftpb.Message) {
 	case raftpb.MsgHeartbeat:
 		pauses := g.announcePause(m)
 		if len(m.Context) > 0 && !pauses && !g.votes(m.GetTo()) {
-			m.Context = nil // a learner confirms no read: it gets a heartbeat for each tick, and not for each of those
+			m.Context = nil // a learner confirms no read, and gets one for each tick; but all that may tell it of a pause
 		}
 		if !pauses && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
 			return

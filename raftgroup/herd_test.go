@@ -135,7 +135,7 @@ func TestBusyHolderHasNotLostItsSnapshot(t *testing.T) {
 		})
 		before := held(f.Nodes[0])
 		f.first.propose("b", 150)
-		time.Sleep(3 * time.Minute)
+		time.Sleep(3 * time.Minute) // longer than it takes to give up what is lost
 		busy.Store(false)
 		f.Wait(time.Minute, "the next snapshot there", func() bool { return held(f.Nodes[0]) != before && held(f.joiner) == held(f.Nodes[0]) })
 	})

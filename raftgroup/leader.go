@@ -233,10 +233,10 @@ func (g *Group) maker(nodes []Node, attempt uint32) (uint64, bool) {
 }
 
 // chooseMaker picks a live session: those on the leader's own node that keep up
-// with the log first, then those of other nodes, then the rest of its own, then those of nodes that are unwell; one
-// further with each attempt. But each node has its turn before any has a second one: what keeps one
+// with the log first, then those of other nodes, then the rest of its own, then those of nodes that
+// are unwell; one further with each attempt. But each node has its turn before any has a second one: what keeps one
 // session from making a snapshot is often its node. lag tells how many entries the delivery
-// of a session on this node is behind, and no if it will not make anything: who is not
+// of a session on this node is behind, and no if it is about to end: who is not
 // reading would keep everybody waiting.
 func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attempt uint32, lag func(session uint64) (entries uint64, ok bool), unwell func(id.Node) bool) (uint64, bool) {
 	type candidate struct {

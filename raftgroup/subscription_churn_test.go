@@ -37,7 +37,7 @@ func TestOnlyShortSubscriptions(t *testing.T) {
 }
 
 // TestOnlyShortProcesses: the only subscriber is a job with a new node each time, which takes seconds to
-// catch up, proposes, unsubscribes, and is gone. Those that stay get its snapshot before that.
+// catch up and to make a snapshot, proposes, unsubscribes, and is gone. Those that stay get its snapshot before that.
 func TestOnlyShortProcesses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -49,10 +49,11 @@ func TestOnlyShortProcesses(t *testing.T) {
 			n, j := c.Add("dc1"), newJournal(t)
 			n.Start()
 			j.gate = make(chan struct{})
-			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			slow := func() ([]byte, error) { time.Sleep(5 * time.Second); return j.provide() }
+			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true, Provider: slow})
 			j.propose(fmt.Sprint("round", i), due)
 			close(j.sub.Propose())
-			time.Sleep(10 * time.Second)
+			time.Sleep(10 * time.Second) // its consumer is behind for so long
 			close(j.gate)
 			<-j.done
 			n.Stop()

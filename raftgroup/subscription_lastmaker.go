@@ -3,7 +3,7 @@ package raftgroup
 import "time"
 
 // makerWait is how long a subscription that ends waits for the leader to name a maker, and then for its
-// snapshot to be stored and fetched. A look of the leader's may come just too early for its next request.
+// snapshot to be fetched. A look of the leader's may come just too early for its next request.
 const makerWait = changeRetry + 2*dutyInterval
 
 // keptMaker is how far a subscription has come that stays for a snapshot. It stays for one request: in a busy
@@ -31,8 +31,8 @@ func (g *Group) keepsAsMaker(sub *Subscription) bool {
 	}
 	switch {
 	case asked && request.Index == k.request:
-		// Delivery has to come there as that session, and has the time that any maker has.
-		if sub.deliveredIndex.Load() < request.Index && g.now.Sub(k.namedAt) < g.host.cfg.SnapshotTimeout {
+		// Delivery has to come there as that session, and make it, in the time that any maker has.
+		if g.now.Sub(k.namedAt) < g.host.cfg.SnapshotTimeout {
 			k.since = g.now
 		}
 	case g.isOnlyHolder(sub.prop.Session), k.request == 0 && !asked && g.state.SnapshotDue():

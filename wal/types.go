@@ -41,7 +41,7 @@ type Options struct {
 	RoomyBytes int64
 	// Cold keeps what moves out of the segments. It stays the caller's to
 	// close. Nil: Badger in Dir/cold on the operating system's file system,
-	// opened when it is first needed, whatever FS is.
+	// opened when it is first needed, as for the sweep behind a start, whatever FS is.
 	Cold ColdStore
 	// NoSweep leaves in the cold store what an earlier life has not deleted, so that it is not opened for
 	// that: for a tool that writes a little and closes the log.
