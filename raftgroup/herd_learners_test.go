@@ -52,7 +52,7 @@ func (f *fleet) direct(l *ledger, many int, pause time.Duration) float64 {
 		if err := l.sub.Send(context.Background(), fmt.Appendf(nil, "%0*d", size, before+i)); err != nil {
 			f.T.Fatal(err)
 		}
-		time.Sleep(pause)
+		time.Sleep(pause) // the pace of the load
 	}
 	f.Wait(time.Minute, "all of it", func() bool { return last.Host.Groups()[0].Commits == uint64(before+many) })
 	return float64(f.counts[last.ID].since(f.leader.ID)) / float64(size*many)
@@ -87,7 +87,7 @@ func TestReadsOfLearnersSpareTheOthers(t *testing.T) {
 			}
 		}
 		read(1)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // until the reader's session has reached the other one
 		other.since(f.leader.ID)
 		const reads = 1000
 		if read(reads); other.since(f.leader.ID) > 5*reads {

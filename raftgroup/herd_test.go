@@ -65,7 +65,8 @@ func TestJoinBesideAFullTable(t *testing.T) {
 				if minute == 3 {
 					f.join(t)
 				}
-				if time.Sleep(time.Minute); minute > 9-6*gone {
+				time.Sleep(time.Minute) // between two renewals
+				if minute > 9-6*gone {
 					t.Fatalf("with %d gone, no learner after %d minutes", gone, minute)
 				}
 				for i := range open - gone {

@@ -49,7 +49,7 @@ func TestOnlyShortProcesses(t *testing.T) {
 			n, j := c.Add("dc1"), newJournal(t)
 			n.Start()
 			j.gate = make(chan struct{})
-			slow := func() ([]byte, error) { time.Sleep(5 * time.Second); return j.provide() }
+			slow := func() ([]byte, error) { time.Sleep(5 * time.Second); return j.provide() } // a large state
 			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true, Provider: slow})
 			j.propose(fmt.Sprint("round", i), due)
 			close(j.sub.Propose())
