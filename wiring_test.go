@@ -3,9 +3,11 @@ package copycat
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"testing"
+	"testing/iotest"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -54,5 +56,21 @@ func TestLastSeenHasNoName(t *testing.T) {
 	}
 	if seen, ok := n.lastSeen(id.Node{1}); ok {
 		t.Errorf("a stranger was seen at %q", seen)
+	}
+}
+
+// TestBusyStreamIsTheEnginesBusy: the engine must tell a holder that serves too many from one that has lost its
+// snapshot, and a stream's end must stay what readers compare with.
+func TestBusyStreamIsTheEnginesBusy(t *testing.T) {
+	t.Parallel()
+	read := func(end error) error {
+		_, err := fetched{io.NopCloser(iotest.ErrReader(end))}.Read(make([]byte, 1))
+		return err
+	}
+	if err := read(fmt.Errorf("fetch: %w", transport.ErrBusy)); !errors.Is(err, raftgroup.ErrBusy) {
+		t.Errorf("busy: %v", err)
+	}
+	if err := read(io.EOF); err != io.EOF {
+		t.Errorf("at the end: %v", err)
 	}
 }

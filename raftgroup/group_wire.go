@@ -37,7 +37,9 @@ func (g *Group) send(m *raftpb.Message) {
 	case raftpb.MsgHeartbeat:
 		pauses := g.announcePause(m)
 		if len(m.Context) > 0 && !pauses && !g.votes(m.GetTo()) {
-			m.Context = nil // a learner confirms no read, and gets one for each tick; but all that may tell it of a pause
+			// A learner confirms no read: without the context, it gets one heartbeat for each tick. While
+			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
+			m.Context = nil
 		}
 		if !pauses && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
 			return

@@ -87,7 +87,7 @@ func TestReadsOfLearnersSpareTheOthers(t *testing.T) {
 			}
 		}
 		read(1)
-		time.Sleep(time.Second) // until the reader's session has reached the other one
+		f.Wait(time.Minute, "the reader's session at the other one", func() bool { return f.learners[1].Host.Groups()[0].Sessions == 1 })
 		other.since(f.leader.ID)
 		const reads = 1000
 		if read(reads); other.since(f.leader.ID) > 5*reads {
@@ -133,7 +133,7 @@ func TestSilentLearnersMakeNoSnapshots(t *testing.T) {
 			f.Net.Cut(f.Nodes[1].ID, n.ID)
 		}
 		last.propose("a", 1)
-		time.Sleep(10 * time.Second) // until the leader has noticed
+		time.Sleep(10 * time.Second) // they are silent for twice as long as makes a member unwell
 		last.propose("b", due)
 		f.Wait(10*time.Second, "a snapshot", func() bool { return f.leader.Host.Groups()[0].Snapshot.Index > 0 })
 	})

@@ -104,7 +104,9 @@ func TestHerdComesBackRemoved(t *testing.T) {
 			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true}).stops = true
 		}
 		learners(herd)
-		time.Sleep(time.Second) // until they know it
+		c.Wait(time.Minute, "that they know it", func() bool {
+			return !slices.ContainsFunc(away, func(n *rig.Node) bool { return len(n.Host.Groups()[0].Learners) < herd })
+		})
 		for _, n := range away {
 			n.Stop()
 		}

@@ -104,7 +104,7 @@ func TestGrowthBesideLearnersThatComeAndGo(t *testing.T) {
 			c.Wait(time.Minute, "a learner", func() bool { return slices.Contains(slices.Collect(maps.Values(group().Learners)), n.ID) })
 			n.Stop()
 			if i == 0 {
-				time.Sleep(time.Second) // until the leader has looked
+				c.Wait(time.Minute, "that the leader misses it", func() bool { return len(group().Missing) > 0 })
 				c.Add("dc2").Start()
 				c.Add("dc3").Start()
 			}
