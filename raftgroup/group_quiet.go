@@ -132,7 +132,7 @@ func (d *leaderDuties) canRest(g *Group, nodes []Node) bool {
 		return false
 	}
 	if st.Request != nil || d.needsSnapshot(g) {
-		if _, ok := g.maker(nodes, 0); ok {
+		if _, ok := g.maker(nodes, makerTurn{}); ok {
 			return false
 		}
 	}

@@ -188,7 +188,7 @@ func (d *leaderDuties) needsSnapshot(g *Group) bool {
 // requestSnapshot names a maker when a snapshot is due, and the next one when
 // the one before had its time, or sooner if this node's could not store it.
 func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
-	attempt := uint32(0)
+	var turn makerTurn
 	if g.state.Deleted {
 		return
 	}
@@ -206,7 +206,7 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 		if live && g.now.Sub(d.requestSince) < timeout {
 			return
 		}
-		attempt = r.Attempt + 1
+		turn = makerTurn{attempt: r.Attempt + 1, before: r.Session}
 	} else if !d.needsSnapshot(g) || d.awaitsTransfers(g) {
 		return
 	}
@@ -214,31 +214,37 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	if g.now.Sub(d.requestedAt) < changeRetry || g.state.Index <= d.requestedBehind && g.lastIndex > d.requestedBehind {
 		return
 	}
-	maker, ok := g.maker(nodes, attempt)
+	maker, ok := g.maker(nodes, turn)
 	if !ok {
 		return // nobody has the state: detached replicas keep the log until somebody subscribes
 	}
 	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
-	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: attempt}); err != nil {
+	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt}); err != nil {
 		g.log.Debug("snapshot not requested, will try again", "error", err)
 	}
 }
 
+// makerTurn is how far the search for a maker of one snapshot has come.
+type makerTurn struct {
+	attempt uint32
+	before  uint64 // the session that was asked in vain in the attempt before; 0: none
+}
+
 // maker picks a session that is to make a snapshot. Without a replica on its node
 // it could not: it may be of a subscription that waits for one, or has ended.
-func (g *Group) maker(nodes []Node, attempt uint32) (uint64, bool) {
+func (g *Group) maker(nodes []Node, turn makerTurn) (uint64, bool) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
 	unwell := func(n id.Node) bool { r, _ := g.state.ReplicaOn(n); return g.isUnwell(r) }
-	return chooseMaker(g.state.Sessions.Sorted(), nodes, g.host.cfg.Node, attempt, g.deliveryLag, unwell)
+	return chooseMaker(g.state.Sessions.Sorted(), nodes, g.host.cfg.Node, turn, g.deliveryLag, unwell)
 }
 
 // chooseMaker picks a live session: those on the leader's own node that keep up
-// with the log first, then those of other nodes, then the rest of its own, then those of nodes that
-// are unwell; one further with each attempt. But each node has its turn before any has a second one: what keeps one
-// session from making a snapshot is often its node. lag tells how many entries the delivery
+// with the log first, then those of other nodes, then the rest of its own; one further with each attempt.
+// But each node has its turn before any has a second one: what keeps one session from making a snapshot
+// is often its node. Those of nodes that are unwell are asked only if there is no other one. lag tells how many entries the delivery
 // of a session on this node is behind, and no if it is about to end: who is not
 // reading would keep everybody waiting.
-func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attempt uint32, lag func(session uint64) (entries uint64, ok bool), unwell func(id.Node) bool) (uint64, bool) {
+func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, turn makerTurn, lag func(session uint64) (entries uint64, ok bool), unwell func(id.Node) bool) (uint64, bool) {
 	type candidate struct {
 		session uint64
 		node    id.Node
@@ -246,7 +252,7 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 		rank    int
 		lag     uint64
 	}
-	var live []candidate
+	var live, spare []candidate
 	for _, s := range sessions {
 		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node && n.Incarnation == s.Incarnation }) {
 			continue
@@ -259,9 +265,13 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 				c.rank = 2
 			}
 		} else if unwell(s.Node) {
-			c.rank = 3
+			spare = append(spare, c)
+			continue
 		}
 		live = append(live, c)
+	}
+	if len(live) == 0 || len(live) == 1 && live[0].session == turn.before {
+		live = append(live, spare...)
 	}
 	if len(live) == 0 {
 		return 0, false
@@ -275,7 +285,11 @@ func chooseMaker(sessions []*grouplog.Session, nodes []Node, self id.Node, attem
 		turns[c.node]++
 	}
 	slices.SortStableFunc(live, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
-	return live[int(attempt)%len(live)].session, true
+	i := int(turn.attempt) % len(live)
+	if live[i].session == turn.before { // the order has changed, perhaps for the very reason that it has failed
+		i = (i + 1) % len(live)
+	}
+	return live[i].session, true
 }
 
 // deliveryLag is chooseMaker's question about a session of this node.

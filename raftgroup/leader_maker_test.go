@@ -31,7 +31,7 @@ func TestChooseMaker(t *testing.T) {
 	}
 	var order []uint64
 	for attempt := range uint32(6) {
-		maker, ok := chooseMaker(sessions, nodes, self, attempt, lag, noneUnwell)
+		maker, ok := chooseMaker(sessions, nodes, self, makerTurn{attempt: attempt}, lag, noneUnwell)
 		if !ok {
 			t.Fatal("nobody")
 		}
@@ -40,7 +40,29 @@ func TestChooseMaker(t *testing.T) {
 	if want := []uint64{5, 2, 4, 7, 1, 5}; !slices.Equal(order, want) {
 		t.Errorf("asked %v, want %v", order, want)
 	}
-	if _, ok := chooseMaker(sessions[2:3], nodes, self, 0, lag, noneUnwell); ok {
+	if _, ok := chooseMaker(sessions[2:3], nodes, self, makerTurn{}, lag, noneUnwell); ok {
 		t.Error("a node that is gone is asked")
+	}
+}
+
+// TestMakerIsNotAskedTwice: what has kept the first maker from its snapshot also changes its place in the order.
+func TestMakerIsNotAskedTwice(t *testing.T) {
+	t.Parallel()
+	self, a, b := nodeN(1), nodeN(2), nodeN(3)
+	nodes := []Node{{ID: self}, {ID: a}, {ID: b}}
+	stalled := func(uint64) (uint64, bool) { return 100_000, true }
+	for name, c := range map[string]struct {
+		first, second id.Node
+		unwell        id.Node
+	}{
+		"its node has fallen silent":   {a, b, a},
+		"its consumer has stalled":     {self, b, id.Node{}},
+		"the only other one is unwell": {a, b, b},
+	} {
+		sessions := []*grouplog.Session{{ID: 1, Node: c.first}, {ID: 2, Node: c.second}}
+		maker, _ := chooseMaker(sessions, nodes, self, makerTurn{attempt: 1, before: 1}, stalled, func(n id.Node) bool { return n == c.unwell })
+		if maker != 2 {
+			t.Errorf("%s: session %d is asked again", name, maker)
+		}
 	}
 }

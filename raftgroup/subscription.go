@@ -115,6 +115,8 @@ type Subscription struct {
 	commitBytes channelBytes   // its too: what lies in commitCh
 	direct      directDelivery // which lends that, and its deliverer, to a step
 
+	failedMake atomic.Uint64 // index of the last request for a snapshot that it has failed at
+
 	// Owned by the group's step; while there is no group, guarded by mu.
 	prop             grouplog.Proposer
 	incarnation      id.Incarnation // of the group that it hung on first

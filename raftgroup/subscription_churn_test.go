@@ -1,6 +1,7 @@
 package raftgroup_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -131,5 +132,30 @@ func TestManyLearnersLeaveAtOnce(t *testing.T) {
 			n.SetLeaving(true)
 		}
 		c.Wait(2*time.Second, "none of them", func() bool { return learners() == 0 })
+	})
+}
+
+// TestMakerThatHasFailed: a subscription that ends is not kept for a snapshot which it has failed to make.
+func TestMakerThatHasFailed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		const due = 10
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: due})
+		j := newJournal(t)
+		failing := func() ([]byte, error) {
+			if j.count() > 0 {
+				return nil, errors.New("not today")
+			}
+			return j.provide()
+		}
+		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: failing})
+		j.propose("a", due)
+		close(j.sub.Propose())
+		c.Wait(5*time.Second, "the end of its session", func() bool {
+			g := c.Nodes[0].Host.Groups()[0]
+			return g.Commits == due && g.Sessions == 0
+		})
+		ends(c, j)
 	})
 }

@@ -1,10 +1,16 @@
 package raftgroup
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // makerWait is how long a subscription that ends waits for the leader to name a maker, and then for its
 // snapshot to be fetched. A look of the leader's may come just too early for its next request.
 const makerWait = changeRetry + 2*dutyInterval
+
+// neverMakes is Subscription.failedMake of a state machine that has failed.
+const neverMakes = math.MaxUint64
 
 // keptMaker is how far a subscription has come that stays for a snapshot. It stays for one request: in a busy
 // group the next one is due at once.
@@ -18,7 +24,7 @@ type keptMaker struct {
 // all subscriptions are short, no request would ever be in time for one; and where their processes end with
 // them, nobody could fetch what they have made.
 func (g *Group) keepsAsMaker(sub *Subscription) bool {
-	if g.rn == nil || g.failure != nil || g.state.Deleted || sub.prop.Session == 0 {
+	if g.rn == nil || g.failure != nil || g.state.Deleted || sub.prop.Session == 0 || sub.failedMake.Load() == neverMakes {
 		return false
 	}
 	request, asked := g.state.Request, false
@@ -30,6 +36,8 @@ func (g *Group) keepsAsMaker(sub *Subscription) bool {
 		*k = keptMaker{since: g.now, request: request.Index, namedAt: g.now}
 	}
 	switch {
+	case k.request != 0 && k.request == sub.failedMake.Load():
+		return false
 	case asked && request.Index == k.request:
 		// Delivery has to come there as that session, and make it, in the time that any maker has.
 		if g.now.Sub(k.namedAt) < g.host.cfg.SnapshotTimeout {

@@ -171,6 +171,7 @@ func (m *machine) startWatch() {
 // fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
 func (m *machine) fail(err error, stack []byte) {
 	m.broken = err
+	m.sub.failedMake.Store(neverMakes)
 	m.applyWaiters.end(err)
 	m.sub.errs.end(fmt.Errorf("%w\n%s", err, stack))
 	m.sub.seal()
@@ -197,6 +198,7 @@ func (m *machine) capture(r *rendezvous) {
 	if err != nil {
 		m.writing.Store(false)
 		if m.broken == nil {
+			s.failedMake.Store(r.state.Index)
 			s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
 		}
 		return
@@ -204,6 +206,7 @@ func (m *machine) capture(r *rendezvous) {
 	m.writer.Go(func() {
 		defer m.writing.Store(false)
 		if err := m.write(r, write); err != nil && s.host.ctx.Err() == nil {
+			s.failedMake.Store(r.state.Index)
 			s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
 		}
 	})

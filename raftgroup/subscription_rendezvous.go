@@ -117,6 +117,7 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 	returned = true
 	if err != nil {
 		s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
+		s.failedMake.Store(r.state.Index)
 		return s.loadNewest(r)
 	}
 	g := s.group.Load()
@@ -137,6 +138,7 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 		// Nothing is lost: the log is still there, and the consumer's state is
 		// the one that it has just shown us.
 		s.report(fmt.Errorf("group %s: store snapshot of commit %d: %w", g.key, r.state.Commits, err))
+		s.failedMake.Store(r.state.Index)
 		g.makeRoomAfter(err)
 		g.call(func() { g.leader.failedRequest = r.state.Index })
 		return data, nil
