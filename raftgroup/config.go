@@ -58,8 +58,9 @@ type Config struct {
 	// it, appends of leaders elsewhere are dropped, and sent again. A node that comes back
 	// gets what it lacks as fast as the network is. Default 256 MiB.
 	MaxUnwritten int64
-	// SessionTimeout is how long a node must be gone before the sessions of
-	// its subscriptions are expired. Default 60 s: longer than a restart.
+	// SessionTimeout is how long a node must be gone before the sessions of its subscriptions
+	// are expired; a minute at most once it has no replica, or is back with a new process.
+	// Default ReplaceAfter, but a minute at least: longer than a restart.
 	SessionTimeout time.Duration
 	// SnapshotTimeout is how long a maker has before the next one is asked;
 	// it doubles with each attempt. Default 30 s.
@@ -97,13 +98,13 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.CompactionTail, 1024)
 	setDefault(&c.CompactionBytes, 128<<20)
 	setDefault(&c.MaxUnwritten, 256<<20)
-	setDefault(&c.SessionTimeout, time.Minute)
 	setDefault(&c.SnapshotTimeout, 30*time.Second)
 	setDefault(&c.SlowClockThreshold, 512)
 	setDefault(&c.SlowClockPause, 3)
 	setDefault(&c.CallTimeout, 5*time.Second)
 	setDefault(&c.QuietAfter, 3*time.Second)
 	setDefault(&c.ReplaceAfter, time.Minute)
+	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))
 	setDefault(&c.SnapshotBandwidth, 64<<20)
 	return c
 }

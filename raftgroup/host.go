@@ -89,12 +89,13 @@ type Host struct {
 
 	// Ticks.
 	tickMu       sync.Mutex
-	ticking      []*Group     // those that are awake, in no order
-	scratch      []*Group     // of Tick
-	tickingCount atomic.Int32 // the number of ticking
-	tickedAt     time.Time    // Tick's
-	askedStopped time.Time    // Tick's: when it was last asked for replicas that have stopped
-	logFailed    bool         // Tick's: the log's failure was told to all replicas
+	ticking      []*Group      // those that are awake, in no order
+	scratch      []*Group      // of Tick
+	tickingCount atomic.Int32  // the number of ticking
+	thaws        atomic.Uint32 // how often no tick came for frozenTime
+	tickedAt     time.Time     // Tick's
+	askedStopped time.Time     // Tick's: when it was last asked for replicas that have stopped
+	logFailed    bool          // Tick's: the log's failure was told to all replicas
 }
 
 // NewHost opens the replicas that the log store holds. Nothing runs before
@@ -242,11 +243,18 @@ func (h *Host) Tick() {
 	}
 }
 
+// frozenTime is how long no tick must have come for the process to count as having stood still. What
+// gossip knew before that is old, and nobody had a chance to be heard meanwhile.
+const frozenTime = silenceTime
+
 // missedTicks is how many ticks were due since the last one and did not come, as on a node that is
 // short of processors; as far as that matters to a pause.
 func (h *Host) missedTicks() uint8 {
 	now := h.cfg.Clock.Now()
 	due := now.Sub(h.tickedAt) / h.cfg.TickInterval
+	if !h.tickedAt.IsZero() && now.Sub(h.tickedAt)-h.cfg.TickInterval >= frozenTime {
+		h.thaws.Add(1)
+	}
 	h.tickedAt = now
 	return uint8(min(max(due-1, 0), maxPause))
 }

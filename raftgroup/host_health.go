@@ -295,6 +295,9 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 	g := h.replica(t.key)
 	if g == nil {
 		why := h.whyOffline(t.key, aside)
+		if why == "" && h.awaits(t.key.Structure) { // the replica was removed while its node was away
+			return id.Node{}, noReplicaYet
+		}
 		if g = h.replica(t.key); g == nil {
 			return t.askHolder(h, why)
 		}

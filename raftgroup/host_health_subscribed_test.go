@@ -1,11 +1,16 @@
 package raftgroup_test
 
 import (
+	"context"
+	"errors"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -116,6 +121,70 @@ func TestUnhealthyWithAStateMachineThatPanicked(t *testing.T) {
 		newLedger(t).subscribe(c.Nodes[2], s)
 		if why := lacks(t, c.Nodes[2], time.Minute); why != "" {
 			t.Errorf("with a better one: %s", why)
+		}
+	})
+}
+
+// TestUnhealthyAfterALongRestart: ReplaceAfter allows for a restart of minutes. The program has its minute to
+// subscribe behind it.
+func TestUnhealthyAfterALongRestart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 93)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 3 * time.Minute }
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		n := c.Nodes[2]
+		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j.propose("x", 1)
+		c.Wait(time.Minute, "a commit", func() bool { return j.count() == 1 })
+		n.Stop()
+		time.Sleep(170 * time.Second) // the restart
+		n.Start()
+		if why := lacks(t, n, 50*time.Second); !strings.Contains(why, "has not subscribed again") {
+			t.Errorf("within the minute: %q", why)
+		}
+		if why := lacks(t, n, 20*time.Second); why != "" {
+			t.Errorf("behind it: %s", why)
+		}
+	})
+}
+
+// noStreams is a node from which no snapshot can be fetched while off is set.
+type noStreams struct {
+	rig.Handler
+	off *atomic.Bool
+}
+
+func (n noStreams) HandleStream(ctx context.Context, from id.Node, request []byte, w io.Writer) error {
+	if n.off.Load() {
+		return errors.New("not now")
+	}
+	return n.Handler.HandleStream(ctx, from, request, w)
+}
+
+// TestUnhealthyWhileJoiningAgain: a node comes back after its replica was removed, and its subscription needs a new one.
+func TestUnhealthyWhileJoiningAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 4, 94)
+		var off atomic.Bool
+		c.Wrap = func(n *rig.Node) rig.Handler { return noStreams{n.Host, &off} }
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 10})
+		n, group := c.Nodes[3], func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}).propose("x", 20)
+		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		c.Wait(time.Minute, "commits", func() bool { return j.count() == 20 && group().Snapshot.Index > 0 })
+		n.Stop()
+		c.Wait(5*time.Minute, "its removal", func() bool { return len(group().Learners) == 0 })
+		off.Store(true)
+		n.Start()
+		j = subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		if why := lacks(t, n, 20*time.Second); !strings.Contains(why, "waits here for a replica") {
+			t.Errorf("without a replica: %q", why)
+		}
+		off.Store(false)
+		if why := lacks(t, n, 5*time.Minute); why != "" || j.count() != 20 {
+			t.Errorf("with %d changes: %q", j.count(), why)
 		}
 	})
 }

@@ -41,6 +41,7 @@ const (
 type leaderDuties struct {
 	leading          bool
 	lookedAt         time.Time
+	thaws            uint32 // Host.thaws at that look
 	snapshotWanted   bool
 	requestedAt      time.Time
 	requestedBehind  uint64 // the end of the log then
@@ -58,7 +59,7 @@ type leaderDuties struct {
 	recentAt         time.Time
 	earlierIndex     uint64 // applied at least an election time-out before that; 0: not known
 	rebalancer       rebalancer
-	missingSessions  map[uint64]time.Time // sessions whose node is not seen, since when
+	missingSessions  map[uint64]missingSession
 	snapshotOffers   map[uint64]time.Time // followers that are to take a snapshot, since when
 	offered          map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
 	admission        admission
@@ -84,10 +85,14 @@ func (d *leaderDuties) onRole(g *Group, leading bool) {
 func (d *leaderDuties) tick(g *Group) {
 	g.confirmEnd()
 	g.sendBacklogs()
-	if !g.isLeader() || g.now.Sub(d.lookedAt) < dutyInterval {
+	if !g.isLeader() || g.now.Sub(d.lookedAt) < dutyInterval || !g.leadsNow() { // raft would forward what a deposed one proposes
 		return
 	}
 	d.lookedAt = g.now
+	if thaws := g.host.thaws.Load(); thaws != d.thaws {
+		d.thaws, d.missingSessions = thaws, nil
+		d.rebalancer.restartWaits(g.now)
+	}
 	g.statusDirty = g.statusDirty || !maps.Equal(g.status.Load().Match, g.progress()) // which changes also when nothing new is committed
 	if g.now.Sub(d.recentAt) >= g.election() {
 		d.earlierIndex, d.recentIndex, d.recentAt = d.recentIndex, g.state.Index, g.now
@@ -299,41 +304,6 @@ func (g *Group) deliveryLag(session uint64) (entries uint64, ok bool) {
 		return 0, false
 	}
 	return g.state.Index - min(g.state.Index, sub.deliveredIndex.Load()), true
-}
-
-// isMissing reports whether gossip does not see the process that has a session, or
-// sees a newer one of its node.
-func isMissing(s *grouplog.Session, nodes []Node) bool {
-	return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node && n.Incarnation <= s.Incarnation })
-}
-
-// expireSessions ends the sessions of processes that have been missing for longer than
-// a restart takes.
-func (d *leaderDuties) expireSessions(g *Group, nodes []Node) {
-	for _, s := range g.state.Sessions.Sorted() {
-		if !isMissing(s, nodes) {
-			delete(d.missingSessions, s.ID)
-			continue
-		}
-		since, ok := d.missingSessions[s.ID]
-		if !ok {
-			put(&d.missingSessions, s.ID, g.now)
-			continue
-		}
-		if g.now.Sub(since) < g.host.cfg.SessionTimeout {
-			continue
-		}
-		put(&d.missingSessions, s.ID, g.now) // if it is void, start over
-		g.log.Info("expiring session of a node that is gone", "session", s.ID, "node", s.Node.String(), "last", s.Last)
-		if err := g.proposeRecord(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last}); err != nil {
-			g.log.Debug("session not expired, will try again", "error", err)
-		}
-	}
-	for s := range d.missingSessions {
-		if g.state.Sessions.Live[s] == nil {
-			delete(d.missingSessions, s)
-		}
-	}
 }
 
 // changePending reports whether a membership change is under way. Raft takes one

@@ -73,6 +73,22 @@ func (b *rebalancer) note(r id.Replica, m memberHealth) {
 	put(&b.members, r, m)
 }
 
+// restartWaits has the waits for others begin anew, as a new leader's do.
+func (b *rebalancer) restartWaits(now time.Time) {
+	restart := func(all ...*time.Time) {
+		for _, since := range all {
+			if !since.IsZero() {
+				*since = now
+			}
+		}
+	}
+	restart(&b.noSpareSince, &b.unseenSince, &b.betterSince)
+	for r, m := range b.members {
+		restart(&m.silentSince, &m.goneSince, &m.idleSince, &m.since)
+		b.members[r] = m
+	}
+}
+
 // trackProgress notes since when a member comes no further: one that lacks something committed, or a
 // learner that does not follow (raft forgets now and then, for a moment, that one does). A voter
 // that gets a snapshot may take hours; the leader itself waits for its disk alone.
