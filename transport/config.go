@@ -32,7 +32,7 @@ type Message struct {
 	// as an ordinary one.
 	Urgent bool
 	// Patient messages leave most of the queue to the others: they are refused when
-	// they hold an eighth of it.
+	// they hold an eighth of it; and all but one when those for all nodes hold four times QueueBytes.
 	Patient bool
 }
 
@@ -132,7 +132,8 @@ type Config struct {
 	// are forgotten that had no connection for ten idle time-outs. Default 4096.
 	MaxPeers int
 	// MaxHandshakes bounds the inbound connections that have not said who they
-	// are: of the host that has the most, the oldest is cut. Default 128.
+	// are: of the host that has the most, the oldest is cut. One host has 128 at most.
+	// Default 1,024: all members of a group dial its new leader at once.
 	MaxHandshakes int
 
 	// DialTimeout is how long a dial may find nobody. Default 5 s.
@@ -182,7 +183,7 @@ func (c Config) withDefaults() Config {
 	setInt(&c.MaxCalls, 512)
 	setInt(&c.MaxFetches, 64)
 	setInt(&c.MaxPeers, 4096)
-	setInt(&c.MaxHandshakes, 128)
+	setInt(&c.MaxHandshakes, 1024)
 	setTime(&c.DialTimeout, 5*time.Second)
 	setTime(&c.HandshakeTimeout, 10*time.Second)
 	setTime(&c.PingInterval, time.Second)

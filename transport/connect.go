@@ -16,8 +16,12 @@ import (
 	"github.com/copycat-replication/copycat/id"
 )
 
-// readBuffer is large enough that small frames share a read.
-const readBuffer = 64 << 10
+const (
+	// readBuffer is large enough that small frames share a read.
+	readBuffer = 64 << 10
+	// receiptBuffer is that of a connection on which messages go out: only pongs and receipts come back.
+	receiptBuffer = 512
+)
 
 // conn is a connection whose handshake is done.
 type conn struct {
@@ -34,9 +38,9 @@ type conn struct {
 	receipts    *receipts     // told of each read; may be nil. With readTimeout only
 }
 
-func newConn(raw, secured net.Conn, maxFrame int) *conn {
+func newConn(raw, secured net.Conn, maxFrame, buffer int) *conn {
 	c := &conn{Conn: secured, raw: raw}
-	c.r = bufio.NewReaderSize((*incoming)(c), readBuffer)
+	c.r = bufio.NewReaderSize((*incoming)(c), buffer)
 	c.frames = frameReader{r: c.r, max: maxFrame + frameSlack}
 	return c
 }
@@ -174,7 +178,11 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 		stop()
 		return nil, err
 	}
-	c := newConn(raw, secured, t.cfg.MaxFrame)
+	buffer := readBuffer
+	if use == purposeMessages || use == purposeUrgent {
+		buffer = receiptBuffer
+	}
+	c := newConn(raw, secured, t.cfg.MaxFrame, buffer)
 	c.remote, err = me.dialHandshake(c, p.node, use, t.cfg.IdleTimeout)
 	if !stop() && err == nil {
 		err = ctx.Err() // the connection is being closed
@@ -279,7 +287,7 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	if me.binding, err = tlsBinding(secured); err != nil {
 		return nil, remoteNode{}, err
 	}
-	c := newConn(raw, secured, t.cfg.MaxFrame)
+	c := newConn(raw, secured, t.cfg.MaxFrame, readBuffer)
 	c.remote, err = me.acceptHandshake(c, t.admit)
 	if err != nil {
 		return nil, c.remote, err

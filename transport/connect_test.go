@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync/atomic"
@@ -208,6 +209,26 @@ func TestDistrustEnds(t *testing.T) {
 		}
 		if m := await(t, hb.messages, "message"); number(m) != 4 {
 			t.Fatal(m)
+		}
+	})
+}
+
+// Hundreds of nodes that dial at once, and are far away, all get through.
+func TestHerdOfHandshakes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := newMemNetwork()
+		c := memCluster(t, network)
+		a := c.start(c.config(1, newRecorder()))
+		first := rawDial(t, a, network.Host("first"))
+		synctest.Wait()
+		for i := range 500 {
+			rawDial(t, a, network.Host(fmt.Sprint("host", i)))
+			synctest.Wait() // it is accepted
+		}
+		me := identity{cluster: clusterID(1), node: nodeID(9), incarnation: 1}
+		if _, err := me.dialHandshake(first, nodeID(1), purposeMessages, time.Minute); err != nil {
+			t.Error(err)
 		}
 	})
 }

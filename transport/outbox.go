@@ -27,7 +27,7 @@ type outbox struct {
 }
 
 func (o *outbox) init(p *peer, use purpose, limit int) {
-	o.peer, o.purpose, o.queue.limit = p, use, limit
+	o.peer, o.purpose, o.queue = p, use, sendQueue{limit: limit, all: &p.t.patientBytes}
 	o.wake = make(chan struct{}, 1)
 }
 

@@ -1,20 +1,40 @@
 package transport
 
-import "github.com/copycat-replication/copycat/id"
+import (
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/id"
+)
 
 // sendQueue holds the messages that wait in an outbox. It is not safe for
 // concurrent use.
 type sendQueue struct {
 	limit   int
 	list    []Message
-	bytes   int // accepted and not packed, as far as the packer has settled
-	patient int // those of them that are of patient messages
+	bytes   int           // accepted and not packed, as far as the packer has settled
+	patient int           // those of them that are of patient messages
+	all     *atomic.Int64 // patient, summed up over the queues to all nodes
 }
 
+// patientQueues is how many queues' limits the patient messages to all nodes may take together. Each of
+// hundreds of followers that catch up at once would else hold its share, for as long as they share the link.
+const patientQueues = 4
+
 // hasRoom tells whether a message would be taken. One always fits. A patient one may overdraw
-// their share: small ones would else keep a large one out.
+// their share: small ones would else keep a large one out. One to each node is taken whatever waits for others.
 func (q *sendQueue) hasRoom(size int, patient bool) bool {
-	return (q.bytes == 0 || q.bytes+size <= q.limit) && (!patient || q.patient < q.limit/8)
+	if patient && q.patient > 0 && (q.patient >= q.limit/8 || q.all.Load() >= patientQueues*int64(q.limit)) {
+		return false
+	}
+	return q.bytes == 0 || q.bytes+size <= q.limit
+}
+
+// addPatient counts the bytes of patient messages that come, or go.
+func (q *sendQueue) addPatient(n int) {
+	if n != 0 {
+		q.patient += n
+		q.all.Add(int64(n))
+	}
 }
 
 // push takes m, unless that is too much.
@@ -25,7 +45,7 @@ func (q *sendQueue) push(m Message) bool {
 	}
 	q.bytes += size
 	if m.Patient {
-		q.patient += size
+		q.addPatient(size)
 	}
 	q.list = append(q.list, m)
 	return true
@@ -34,7 +54,8 @@ func (q *sendQueue) push(m Message) bool {
 // clear drops everything and returns how many messages that were.
 func (q *sendQueue) clear() int {
 	n := len(q.list)
-	*q = sendQueue{limit: q.limit}
+	q.addPatient(-q.patient)
+	q.list, q.bytes = nil, 0
 	return n
 }
 
@@ -102,7 +123,8 @@ func (p *packer) take(q *sendQueue) bool {
 
 // settle gives back the room of what was packed.
 func (p *packer) settle(q *sendQueue) {
-	q.bytes, q.patient = q.bytes-p.packedBytes, q.patient-p.packedPatient
+	q.bytes -= p.packedBytes
+	q.addPatient(-p.packedPatient)
 	p.packedBytes, p.packedPatient = 0, 0
 }
 

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -167,7 +168,7 @@ func TestQueueBounds(t *testing.T) {
 // TestPatientMessagesGetTheirShare: also where others keep more than that in the queue, again and again.
 func TestPatientMessagesGetTheirShare(t *testing.T) {
 	t.Parallel()
-	q, p := sendQueue{limit: 8 << 10}, packer{piece: 8 << 10}
+	q, p := sendQueue{limit: 8 << 10, all: new(atomic.Int64)}, packer{piece: 8 << 10}
 	patient, other := Message{Payload: make([]byte, 1<<10), Patient: true}, Message{Payload: make([]byte, 4<<10)}
 	for round := range 3 {
 		if !q.push(other) || !q.push(patient) || q.push(patient) {
@@ -182,7 +183,7 @@ func TestPatientMessagesGetTheirShare(t *testing.T) {
 // TestLargePatientMessageGetsItsTurn: small ones never leave all of their share free.
 func TestLargePatientMessageGetsItsTurn(t *testing.T) {
 	t.Parallel()
-	q := sendQueue{limit: 8 << 10}
+	q := sendQueue{limit: 8 << 10, all: new(atomic.Int64)}
 	if !q.push(Message{Payload: make([]byte, 100), Patient: true}) || !q.push(Message{Payload: make([]byte, 1<<10), Patient: true}) {
 		t.Errorf("%d messages of %d bytes wait", len(q.list), q.bytes)
 	}
@@ -191,7 +192,7 @@ func TestLargePatientMessageGetsItsTurn(t *testing.T) {
 // TestPatientMessagesLeaveRoom: those that can wait take an eighth of the queue, and one always fits.
 func TestPatientMessagesLeaveRoom(t *testing.T) {
 	t.Parallel()
-	q := sendQueue{limit: 8 << 10}
+	q := sendQueue{limit: 8 << 10, all: new(atomic.Int64)}
 	patient, other := Message{Payload: make([]byte, 1<<10), Patient: true}, Message{Payload: make([]byte, 6<<10)}
 	if !q.push(patient) || q.push(patient) || !q.push(other) || q.push(other) {
 		t.Errorf("%d messages of %d bytes wait", len(q.list), q.bytes)
@@ -200,5 +201,37 @@ func TestPatientMessagesLeaveRoom(t *testing.T) {
 	patient.Payload = other.Payload
 	if !q.push(patient) {
 		t.Error("a large one does not fit into an empty queue")
+	}
+}
+
+// TestPatientMessagesToManyNodes: what waits for all of them is bounded, each gets something, and the room comes back.
+func TestPatientMessagesToManyNodes(t *testing.T) {
+	t.Parallel()
+	const limit, size = 1 << 20, 1 << 10
+	var all atomic.Int64
+	queues := make([]sendQueue, 200)
+	for i := range queues {
+		q := &queues[i]
+		*q = sendQueue{limit: limit, all: &all}
+		for q.push(Message{Payload: make([]byte, size), Patient: true}) {
+		}
+		if len(q.list) == 0 || !q.push(Message{Payload: make([]byte, size)}) {
+			t.Fatalf("node %d: %d messages", i, len(q.list))
+		}
+	}
+	if most := patientQueues*limit + len(queues)*2*size; all.Load() > int64(most) {
+		t.Errorf("%d bytes wait, want %d at most", all.Load(), most)
+	}
+	for i := range queues {
+		if q, p := &queues[i], (packer{piece: limit}); i%2 == 0 {
+			q.clear()
+		} else {
+			for p.take(q) {
+				p.pack(nil)
+			}
+		}
+	}
+	if all.Load() != 0 {
+		t.Errorf("%d bytes are counted, and none waits", all.Load())
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,9 +30,10 @@ type Transport struct {
 	// peers is replaced as a whole, so that Send finds its peer without a lock.
 	peers atomic.Pointer[map[id.Node]*peer]
 
-	callQuota, fetchQuota *quota // handlers at work
-	callBytes             *quota // one for each byte of the requests at work
-	fetchConns            *quota // inbound connections for fetches
+	callQuota, fetchQuota *quota       // handlers at work
+	callBytes             *quota       // one for each byte of the requests at work
+	fetchConns            *quota       // inbound connections for fetches
+	patientBytes          atomic.Int64 // of patient messages in all queues
 	counters              counters
 
 	queuedMu sync.Mutex // taken after an outbox's mu
@@ -45,7 +45,7 @@ type Transport struct {
 	mu       sync.Mutex
 	closed   bool
 	conns    map[net.Conn]struct{}
-	halfOpen []net.Conn // inbound, handshake not finished; oldest first
+	halfOpen halfOpen
 }
 
 // New listens and returns a transport that is at work: the handler may be
@@ -144,12 +144,7 @@ func (t *Transport) track(c net.Conn, halfOpen bool) error {
 	}
 	t.conns[c] = struct{}{}
 	if halfOpen {
-		t.halfOpen = append(t.halfOpen, c)
-		if len(t.halfOpen) > t.cfg.MaxHandshakes {
-			i := victim(t.halfOpen)
-			cut = t.halfOpen[i]
-			t.halfOpen = slices.Delete(t.halfOpen, i, i+1)
-		}
+		cut = t.halfOpen.add(c, t.cfg.MaxHandshakes)
 	}
 	t.mu.Unlock()
 	if cut != nil {
@@ -157,25 +152,6 @@ func (t *Transport) track(c net.Conn, halfOpen bool) error {
 		t.warnings.warn("half-open", "too many unfinished handshakes, one is cut", "remote", cut.RemoteAddr())
 	}
 	return nil
-}
-
-// victim picks the connection that is cut when there are too many whose
-// handshake is not finished: the oldest one, since an honest handshake takes a
-// round trip or two, of the host that has the most, so that who opens many cuts
-// off nobody but himself.
-func victim(halfOpen []net.Conn) int {
-	first, count := make(map[string]int), make(map[string]int)
-	most := ""
-	for i, c := range halfOpen {
-		host := hostPart(c.RemoteAddr())
-		if count[host]++; count[host] == 1 {
-			first[host] = i
-		}
-		if most == "" || count[host] > count[most] {
-			most = host
-		}
-	}
-	return first[most]
 }
 
 // hostPart is an address without the port.
@@ -190,9 +166,7 @@ func hostPart(a net.Addr) string {
 func (t *Transport) handshakeOver(c net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if i := slices.Index(t.halfOpen, c); i >= 0 { // or it was cut
-		t.halfOpen = slices.Delete(t.halfOpen, i, i+1)
-	}
+	t.halfOpen.remove(c)
 }
 
 // release closes c and forgets it.
