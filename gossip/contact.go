@@ -40,7 +40,7 @@ func (g *Gossip) Join(ctx context.Context) (id.Cluster, error) {
 	defer context.AfterFunc(g.ctx, cancel)()
 	var last error = errNothingGiven
 	for {
-		addresses := g.contacts.candidates(maxRemembered + len(g.config.Peers))
+		addresses := g.contacts.candidates(g.contacts.most())
 		if len(addresses) == 0 {
 			return id.Cluster{}, fmt.Errorf("%w: %w", ErrNoCluster, last)
 		}
@@ -333,7 +333,7 @@ func (g *Gossip) nextContacts() (limit int, open bool) {
 		case <-g.ctx.Done():
 			return 0, false
 		case <-g.contacts.kick:
-			return maxRemembered, true
+			return g.contacts.most(), true
 		case <-hurry:
 			// Once a round: conflicts go on until the old address is given up.
 			hurry = nil

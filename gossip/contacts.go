@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"errors"
+	"hash/maphash"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -31,7 +32,8 @@ type contacts struct {
 	dirty  chan struct{}     // capacity 1: addresses to remember may have changed
 	former chan *net.TCPAddr // capacity 1: where members hold this node to be, if not where it is
 	hurry  chan struct{}     // capacity 1: other nodes have moved
-	alive  atomic.Int64      // live members, self not counted
+	salt   maphash.Seed
+	alive  atomic.Int64 // live members, self not counted
 
 	// joining, of capacity 1, is full while a contact joins: one at a time, so
 	// that two clusters that answer at the same moment are not mixed. It is no
@@ -51,7 +53,7 @@ type contacts struct {
 }
 
 func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.Time) {
-	c.peers = peers
+	c.peers, c.salt = peers, maphash.MakeSeed()
 	c.kick, c.dirty, c.former, c.hurry = make(chan struct{}, 1), make(chan struct{}, 1), make(chan *net.TCPAddr, 1), make(chan struct{}, 1)
 	c.joining = make(chan struct{}, 1)
 	c.random = random
@@ -206,15 +208,35 @@ func (c *contacts) firstRefusal(who, why string, now time.Time) bool {
 	return true
 }
 
-// addresses returns what to remember: live members first, then the latest lost.
+// addresses returns what to remember. If that is too much, the names of live members, their IP addresses
+// and the latest lost take turns: each kind is what leads to the others after another fault. Which
+// of the live ones stay differs from node to node.
 func (c *contacts) addresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := append(slices.Sorted(maps.Keys(c.live)), c.lostLocked()...)
-	all = all[:min(len(all), maxRemembered)]
+	var names, ips, all []string
+	bySalt := func(a, b string) int { return cmp.Compare(maphash.String(c.salt, a), maphash.String(c.salt, b)) }
+	for _, place := range slices.SortedFunc(maps.Keys(c.live), bySalt) {
+		if _, err := netip.ParseAddrPort(place); err == nil {
+			ips = append(ips, place)
+		} else {
+			names = append(names, place)
+		}
+	}
+	kinds := [][]string{names, ips, c.lostLocked()}
+	for i := range maxRemembered {
+		for _, kind := range kinds {
+			if i < len(kind) && len(all) < maxRemembered {
+				all = append(all, kind[i])
+			}
+		}
+	}
 	slices.Sort(all)
 	return all
 }
+
+// most is a limit for candidates that leaves nobody out.
+func (c *contacts) most() int { return maxRemembered + len(c.peers) }
 
 // lostLocked returns where lost members were, the latest first.
 func (c *contacts) lostLocked() []string {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -122,5 +123,22 @@ func TestRefusalsInTheLogAreBounded(t *testing.T) {
 	}
 	if len(c.quarrels) > maxKnownQuarrels {
 		t.Errorf("%d refusals are remembered", len(c.quarrels))
+	}
+}
+
+// In a large cluster each kind of address has its share of what is remembered.
+func TestLargeClusterRemembersNames(t *testing.T) {
+	t.Parallel()
+	c := testContacts([]string{"10.9.9.9:1"}, []string{"10.8.8.8:1"})
+	for n := range 500 {
+		c.live[testAddress(n).String()], c.live[fmt.Sprintf("node-%d:7000", n)] = 1, 1
+	}
+	got := c.addresses()
+	names := len(slices.DeleteFunc(slices.Clone(got), func(a string) bool { return !strings.HasPrefix(a, "node-") }))
+	if len(got) != maxRemembered || names < maxRemembered/3 || names > maxRemembered/2 || !slices.Contains(got, "10.8.8.8:1") {
+		t.Errorf("%d names among %v", names, got)
+	}
+	if after := testContacts(c.peers, got); after.candidates(after.most())[0] != c.peers[0] {
+		t.Error("after a restart the given peer does not come first")
 	}
 }
