@@ -175,6 +175,9 @@ func (n *node) findLog() error {
 	return fmt.Errorf("this node was in a cluster, and there is no log in %s: bring it back, or remove %s too, to go on without the replicas that were here", logs, snapshots)
 }
 
+// engineCalls is how many calls about other groups a node serves at least, however many wait for the catalog.
+const engineCalls = 128
+
 // listen opens the two ports. A port that was chosen freely once is kept, so
 // that a restarted node is where the others look for it. own is this node's address.
 func (n *node) listen(self identity, own string) error {
@@ -184,6 +187,7 @@ func (n *node) listen(self identity, own string) error {
 			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
+			MaxCalls: catalog.MaxServed + engineCalls,
 		})
 		return err
 	})

@@ -32,8 +32,7 @@ type Config struct {
 	// Patience is how long a prepared replica is left to its creator, counted
 	// from when this process first saw it. Default 10 s.
 	Patience time.Duration
-	// MaxRequests bounds what this node asks at the same time, and what it
-	// answers for others at the same time. Default 1,024.
+	// MaxRequests bounds what this node asks at the same time. Default 1,024.
 	MaxRequests int
 	// MaxPrepared bounds the replicas that others may have prepared here and
 	// whose births are not decided. Default 4,096.
@@ -154,7 +153,7 @@ func build(cfg Config) (*Service, error) {
 	s := &Service{
 		cfg: cfg, log: cfg.Logger.With("service", "catalog"), tasks: cfg.Tasks,
 		slots: semaphore{free: cfg.MaxRequests}, births: semaphore{free: maxBirths},
-		served: make(chan struct{}, cfg.MaxRequests), more: make(chan struct{}, 1),
+		served: make(chan struct{}, MaxServed), more: make(chan struct{}, 1),
 		machine: NewMachine(), waiting: make(map[Nonce]*waiter), active: make(map[raftgroup.Token]struct{}),
 	}
 	if s.tasks == nil {
