@@ -82,8 +82,14 @@ type coldFailure struct{ error }
 
 // coldRefusal is what is known of a store that does not open.
 type coldRefusal struct {
-	err            error // of the last attempt
-	since, retryAt time.Time
+	err                error // of the last attempt
+	since, at, retryAt time.Time
+	lasted             time.Duration // until that attempt
+}
+
+// isFinal reports whether the disk has had its time, if an attempt fails now.
+func (f *coldRefusal) isFinal() bool {
+	return f.err != nil && f.lasted+waited(time.Since(f.at)) >= diskPatience
 }
 
 // note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
@@ -91,8 +97,10 @@ type coldRefusal struct {
 func (f *coldRefusal) note(err error, now time.Time) {
 	if f.err == nil {
 		f.since = now
+	} else {
+		f.lasted += waited(now.Sub(f.at))
 	}
-	f.err, f.retryAt = err, now.Add(max(now.Sub(f.since), time.Second))
+	f.err, f.at, f.retryAt = err, now, now.Add(max(now.Sub(f.since), time.Second))
 }
 
 // coldStore returns the store for reading; the caller calls release.
@@ -135,7 +143,7 @@ func (l *Log) openColdLocked() error {
 	case err == nil:
 	case isErrno(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
-	case isErrno(err, syscall.EIO) && (c.refusal.err == nil || time.Since(c.refusal.since) < diskPatience):
+	case isErrno(err, syscall.EIO) && !c.refusal.isFinal():
 		l.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
 	default:
 		aside, aerr := setColdAside(dir)

@@ -183,3 +183,29 @@ func TestBadSectorInAnEmptyLog(t *testing.T) {
 		r.open()
 	})
 }
+
+// TestOpenOnAMachineThatIsPaused: the machine stands still for an hour while its disk is switched over, which
+// refuses a read before that and one behind it.
+func TestOpenOnAMachineThatIsPaused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, _, check := closedLog(t)
+		reads := 0
+		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+			if op != vfs.OpRead || path.Base(name) == formatName {
+				return nil
+			}
+			if reads++; reads == 2 {
+				time.Sleep(time.Hour) // the pause
+			}
+			if reads <= 5 {
+				return syscall.EIO
+			}
+			return nil
+		})
+		if err := r.startAndStop(); err != nil {
+			t.Error(err)
+		}
+		check()
+	})
+}
