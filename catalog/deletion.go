@@ -87,8 +87,9 @@ func (s *Service) hasEndedHere(rec Record) bool {
 
 // endedGroup is a group that was deleted, and has a replica here.
 type endedGroup struct {
-	since  time.Time // when this process saw it first
-	marked bool      // the catalog knows of the deletion
+	seen   time.Time     // by the last sweep
+	lasted time.Duration // since this process saw it first, without the time that it stood still: its consumers did too
+	marked bool          // the catalog knows of the deletion
 }
 
 // marksPerSweep bounds the questions of findMarks.
@@ -100,9 +101,11 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 	var open []id.Group
 	for _, g := range groups {
 		if st.ended[g.Group] == nil {
-			st.ended[g.Group] = &endedGroup{since: now}
+			st.ended[g.Group] = &endedGroup{seen: now}
 		}
-		if !st.ended[g.Group].marked && len(open) < marksPerSweep {
+		ended := st.ended[g.Group]
+		ended.seen, ended.lasted = now, ended.lasted+min(now.Sub(ended.seen), 2*s.cfg.Patience)
+		if !ended.marked && len(open) < marksPerSweep {
 			open = append(open, g.Group)
 		}
 	}
@@ -141,7 +144,7 @@ func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatu
 		if silent != nil && !st.ended[g.Group].marked { // the others may give back the room that the catalog lacks
 			continue
 		}
-		if err := s.sweepError(s.finishDeletion(st, g, now), g.Group.Structure); err != nil {
+		if err := s.sweepError(s.finishDeletion(st, g), g.Group.Structure); err != nil {
 			return err
 		}
 	}
@@ -150,12 +153,12 @@ func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatu
 
 // finishDeletion marks the record of a group that has ended, and removes the replica when
 // nobody needs it here any more.
-func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus, now time.Time) error {
+func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) error {
 	ended := st.ended[g.Group]
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
 	if !ended.marked {
-		if ended.since.Equal(now) { // who has deleted it is about to tell the catalog
+		if ended.lasted == 0 { // who has deleted it is about to tell the catalog
 			return nil
 		}
 		if st.budget--; st.budget < 0 {
@@ -173,11 +176,10 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus, now t
 		}
 		ended.marked = true
 	}
-	lasted := now.Sub(ended.since)
-	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && lasted < s.cfg.Patience {
+	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && ended.lasted < s.cfg.Patience {
 		return nil
 	}
-	if g.Subscriptions > 0 && lasted < consumerPatience*s.cfg.Patience {
+	if g.Subscriptions > 0 && ended.lasted < consumerPatience*s.cfg.Patience {
 		return nil
 	}
 	return s.removeEnded(ctx, g.Group)
