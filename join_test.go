@@ -117,6 +117,32 @@ func TestBootstrapJoins(t *testing.T) {
 	}
 }
 
+// stallOnce is a log that takes its time for the first line with some text.
+type stallOnce struct {
+	text  string
+	lasts time.Duration
+	once  sync.Once
+}
+
+func (s *stallOnce) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(s.text)) {
+		s.once.Do(func() { time.Sleep(s.lasts) }) // stands for a process that is frozen
+	}
+	return len(line), nil
+}
+
+// TestBootstrapAfterAFreeze: a node that stood still for all of JoinTimeout has not asked anybody.
+func TestBootstrapAfterAFreeze(t *testing.T) {
+	t.Parallel()
+	first := start(t, testConfig(t, ""))
+	cfg := testConfig(t, "", first.Status().GossipAddress)
+	cfg.Bootstrap, cfg.JoinTimeout = true, 3*time.Second
+	cfg.Logger = slog.New(slog.NewTextHandler(&stallOnce{text: "looking for the cluster", lasts: cfg.JoinTimeout + 2*joinOverrun}, nil))
+	if a, b := first.Status().ClusterID, start(t, cfg).Status().ClusterID; a != b {
+		t.Fatalf("clusters %s and %s", a, b)
+	}
+}
+
 // TestComeBack has the nodes of a cluster come back one by one, without peers
 // or with peers that are not there, the first node included: each returns at
 // once, and they find each other again in the same cluster.

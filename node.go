@@ -264,10 +264,11 @@ func (n *node) enterCluster(self identity) (err error) {
 
 // joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.
 func (n *node) joinCluster() error {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.JoinTimeout)
-	defer cancel()
-	n.log.Info("looking for the cluster", "peers", n.cfg.PeersToContact, "within", n.cfg.JoinTimeout)
-	cluster, err := n.gossip.Load().Join(ctx)
+	began := time.Now()
+	cluster, err := n.askPeers()
+	if errors.Is(err, gossip.ErrNoCluster) && n.cfg.Bootstrap && time.Since(began) > n.cfg.JoinTimeout+joinOverrun {
+		cluster, err = n.askPeers() // this process may have stood still: a second cluster cannot be taken back
+	}
 	switch {
 	case err == nil:
 		return n.dir.change(func(i *identity) { i.cluster = cluster })
@@ -281,6 +282,16 @@ func (n *node) joinCluster() error {
 		err = fmt.Errorf("%w (one node has to start the cluster: without PeersToContact, or with Bootstrap)", err)
 	}
 	return fmt.Errorf("peers %s, within %s: %w", strings.Join(n.cfg.PeersToContact, " "), n.cfg.JoinTimeout, err)
+}
+
+// joinOverrun is by how much a busy machine may be late for JoinTimeout.
+const joinOverrun = time.Second
+
+func (n *node) askPeers() (id.Cluster, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.JoinTimeout)
+	defer cancel()
+	n.log.Info("looking for the cluster", "peers", n.cfg.PeersToContact, "within", n.cfg.JoinTimeout)
+	return n.gossip.Load().Join(ctx)
 }
 
 // foundCluster makes a cluster of this node. That it did so is durable before
