@@ -386,15 +386,21 @@ type Record struct {
 // one frame in its log, after which the group's only member is this replica, in
 // a new incarnation. It takes the directory's lock (vfs.ErrLocked if a node runs
 // on it) and does not check whether it is wise: Case.Check does. Each is recorded
-// in RecordFile before done hears of it. One that is refused (ErrRefused) is left as it is; any
-// other error ends it, and what was rebuilt before that stays so.
+// in RecordFile before done hears of it. One that is refused is left as it is: the error is ErrRefused
+// only if nothing else has failed. Any other error ends it, and what was rebuilt before that stays so.
 func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(Record)) (err error) {
 	node, err := openStopped(dir, RecordFile)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.close()) }()
 	var refused []error
+	defer func() {
+		if err = errors.Join(err, node.close()); err == nil {
+			err = errors.Join(refused...)
+		} else if len(refused) > 0 {
+			err = fmt.Errorf("%w\n%v", err, errors.Join(refused...))
+		}
+	}()
 	for _, c := range cases {
 		r, err := rebuildOne(node.log, c, reason, now)
 		if errors.Is(err, ErrRefused) {
@@ -409,7 +415,7 @@ func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(R
 		}
 		done(r)
 	}
-	return errors.Join(append(refused, node.sync())...)
+	return node.sync()
 }
 
 func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error) {
