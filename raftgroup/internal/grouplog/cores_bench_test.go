@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -117,4 +118,21 @@ func BenchmarkStateClone(b *testing.B) {
 	for b.Loop() {
 		cutState(b, s)
 	}
+}
+
+// BenchmarkCopyPayloads copies out a full batch, as each subscription does under load.
+func BenchmarkCopyPayloads(b *testing.B) {
+	const count, size = 1536, 128
+	batch, err := DecodeBatch(EncodeBatch(nil, 1, 1, 0, benchItems(count, size)))
+	if err != nil {
+		b.Fatal(err)
+	}
+	heap := make([]byte, 64<<20) // so that garbage is collected as seldom as in a node
+	var out [][]byte
+	b.ReportAllocs()
+	b.SetBytes(count * size)
+	for b.Loop() {
+		out = CopyPayloads(out[:0], &batch, 1)
+	}
+	runtime.KeepAlive(heap)
 }

@@ -249,8 +249,8 @@ func CheckEntry(data []byte) error {
 
 // slab is how many payload bytes share one allocation: few allocations for
 // small payloads, and a consumer that keeps one payload keeps at most that
-// much alive.
-const slab = 16 << 10
+// much alive. Of this size, Go's allocator takes four from the heap at a time; of 16 KiB, one.
+const slab = 14 << 10
 
 // CopyPayloads copies out the payloads that count and appends them to out, since the
 // log's bytes are shared and the consumer's slices are its own. Voids are left out.
