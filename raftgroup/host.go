@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -93,9 +94,9 @@ type Host struct {
 	scratch      []*Group      // of Tick
 	tickingCount atomic.Int32  // the number of ticking
 	thaws        atomic.Uint32 // how often no tick came for frozenTime
-	tickedAt     time.Time     // Tick's
-	askedStopped time.Time     // Tick's: when it was last asked for replicas that have stopped
-	logFailed    bool          // Tick's: the log's failure was told to all replicas
+	tickedAt     atomic.Pointer[time.Time]
+	askedStopped time.Time // Tick's: when it was last asked for replicas that have stopped
+	logFailed    bool      // Tick's: the log's failure was told to all replicas
 }
 
 // NewHost opens the replicas that the log store holds. Nothing runs before
@@ -247,15 +248,21 @@ func (h *Host) Tick() {
 // gossip knew before that is old, and nobody had a chance to be heard meanwhile.
 const frozenTime = silenceTime
 
+// isFrozen reports whether the process has stood still, and had no tick since.
+func (h *Host) isFrozen(now time.Time) bool {
+	last := h.tickedAt.Load()
+	return last != nil && now.Sub(*last)-h.cfg.TickInterval >= frozenTime
+}
+
 // missedTicks is how many ticks were due since the last one and did not come, as on a node that is
 // short of processors; as far as that matters to a pause.
 func (h *Host) missedTicks() uint8 {
 	now := h.cfg.Clock.Now()
-	due := now.Sub(h.tickedAt) / h.cfg.TickInterval
-	if !h.tickedAt.IsZero() && now.Sub(h.tickedAt)-h.cfg.TickInterval >= frozenTime {
+	due := now.Sub(*cmp.Or(h.tickedAt.Load(), new(time.Time))) / h.cfg.TickInterval
+	if h.isFrozen(now) {
 		h.thaws.Add(1)
 	}
-	h.tickedAt = now
+	h.tickedAt.Store(&now) // behind that: see leaderDuties.tick
 	return uint8(min(max(due-1, 0), maxPause))
 }
 

@@ -88,6 +88,9 @@ func (d *leaderDuties) tick(g *Group) {
 	if !g.isLeader() || g.now.Sub(d.lookedAt) < dutyInterval || !g.leadsNow() { // raft would forward what a deposed one proposes
 		return
 	}
+	if g.host.isFrozen(g.now) {
+		return // this tick is from before that, and the thaw is not counted yet
+	}
 	d.lookedAt = g.now
 	if thaws := g.host.thaws.Load(); thaws != d.thaws {
 		d.thaws, d.missingSessions = thaws, nil

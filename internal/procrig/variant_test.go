@@ -38,10 +38,10 @@ var (
 		{File: "transport/record.go", Old: "versionMinor = 1", New: "versionMinor = 2"},
 		{File: "raftgroup/config.go", Old: "import (", New: `import (
 	"os"`},
-		{File: "raftgroup/config.go", Old: "setDefault(&c.SessionTimeout, time.Minute)", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
+		{File: "raftgroup/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
 		c.SessionTimeout = d
 	}
-	setDefault(&c.SessionTimeout, time.Minute)`},
+	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))`},
 		{File: "internal/vfs/os.go", Old: "	if err := f.sync(); err != nil {", New: `	err := f.sync()
 	if name := os.Getenv("` + failSyncVariable + `"); name != "" {
 		if _, there := os.Stat(name); there == nil {
