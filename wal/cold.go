@@ -82,9 +82,9 @@ type coldFailure struct{ error }
 
 // coldRefusal is what is known of a store that does not open.
 type coldRefusal struct {
-	err                error // of the last attempt
-	since, at, retryAt time.Time
-	lasted             time.Duration // until that attempt
+	err         error // of the last attempt
+	at, retryAt time.Time
+	lasted      time.Duration // until that attempt
 }
 
 // isFinal reports whether the disk has had its time, if an attempt fails now.
@@ -93,14 +93,12 @@ func (f *coldRefusal) isFinal() bool {
 }
 
 // note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
-// comes when the trouble has lasted twice as long.
+// comes after twice the pause.
 func (f *coldRefusal) note(err error, now time.Time) {
-	if f.err == nil {
-		f.since = now
-	} else {
+	if f.err != nil {
 		f.lasted += waited(now.Sub(f.at))
 	}
-	f.err, f.at, f.retryAt = err, now, now.Add(max(now.Sub(f.since), time.Second))
+	f.err, f.at, f.retryAt = err, now, now.Add(max(2*f.retryAt.Sub(f.at), time.Second))
 }
 
 // coldStore returns the store for reading; the caller calls release.

@@ -30,7 +30,7 @@ func putAside(t *testing.T, name string) (restore func()) {
 // age has the cold store's failures to open lie further back.
 func (r *rig) age(d time.Duration) {
 	f := &r.log.cold.refusal
-	f.since, f.at, f.retryAt = f.since.Add(-d), f.at.Add(-d), f.retryAt.Add(-d)
+	f.at, f.retryAt = f.at.Add(-d), f.retryAt.Add(-d)
 }
 
 // TestColdStoreThatTheDiskRefuses: an I/O error says nothing about what is stored. The store is set aside
@@ -51,11 +51,11 @@ func TestColdStoreThatTheDiskRefuses(t *testing.T) {
 			}
 			open()
 			isAside := func() bool { _, err := os.Stat(dir + ".damaged.1"); return err == nil }
-			for i := range 2 { // the process may have stood still in between
+			for range 2 { // the process may have stood still in between
 				if _, err := r.log.Entries(g, 1, 41, math.MaxUint64); err == nil || isAside() {
 					t.Fatalf("set aside: %t, read: %v", isAside(), err)
 				}
-				r.age(time.Hour * time.Duration(1+i))
+				r.age(time.Hour)
 			}
 			if passes {
 				restore()
