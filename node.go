@@ -187,7 +187,7 @@ func (n *node) listen(self identity, own string) error {
 			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
-			MaxCalls: catalog.MaxServed + engineCalls,
+			MaxCalls: 2 * (catalog.MaxServed + engineCalls), // one node gets half
 		})
 		return err
 	})

@@ -80,8 +80,8 @@ func (s *Service) HandleCall(ctx context.Context, from id.Node, method uint16, r
 }
 
 // MaxServed bounds what a node answers for others at the same time. The network has to take more calls
-// than that: without a quorum each command waits for seconds, and calls about other groups must get by.
-const MaxServed = 384
+// than that, also of one node: without a quorum each command waits for seconds, and calls about other groups must get by.
+const MaxServed = 1024
 
 func (s *Service) serve(ctx context.Context, from id.Node, method uint16, request []byte) (protoMessage, error) {
 	select {
