@@ -85,7 +85,8 @@ type Config struct {
 	// second, those that it receives, and, while changes are written, those that
 	// it makes, so that they leave room for changes. The consumer that makes a snapshot
 	// waits until it is stored: 16 s for 1 GB at the default of 64 MiB, which
-	// is half of a link of 1 Gbit/s.
+	// is half of a link of 1 Gbit/s. At least 256 KiB. Give all nodes the same: a leader
+	// goes by its own, and asks a slower maker again while that is still at work.
 	SnapshotBandwidth int64
 
 	// A snapshot of a structure is due after that many commits, or that many
@@ -99,7 +100,8 @@ type Config struct {
 	MaxProposalBytes int
 	// WindowBytes bounds the proposals of one subscription that wait for their
 	// fate; above it the propose channel blocks. It covers bandwidth times
-	// delay: 32 MiB at 100 ms is 320 MB/s. Default 32 MiB.
+	// delay: 32 MiB at 100 ms is 320 MB/s. More than 64 MiB helps only on the leader's node:
+	// no more is on its way to another one. Default 32 MiB.
 	WindowBytes int64
 	// ProposalTimeout gives up proposals that are not committed after that
 	// long: they are voided, so that it becomes known that they never will be,
@@ -197,7 +199,7 @@ func (c *Config) validate() error {
 	check(c.CopyCatPort == 0 || c.CopyCatPort != c.GossipPort, "CopyCatPort and GossipPort are both %d", c.CopyCatPort)
 	check(c.JoinTimeout > 0, "JoinTimeout %s is not positive", c.JoinTimeout)
 	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)
-	check(c.SnapshotBandwidth > 0, "SnapshotBandwidth %d is not positive", c.SnapshotBandwidth)
+	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
 	check(c.ProposalTimeout >= 0, "ProposalTimeout %s is negative", c.ProposalTimeout)
 	check(c.MaxProposalBytes > 0 && c.MaxProposalBytes <= maxProposalCeiling, "MaxProposalBytes %d is not between 1 and %d", c.MaxProposalBytes, maxProposalCeiling)
 	check(c.WindowBytes > 0, "WindowBytes %d is not positive", c.WindowBytes)
@@ -244,3 +246,7 @@ func isPlace(name string) bool {
 }
 
 func validPort(p int) bool { return p >= 0 && p <= 65535 }
+
+// minSnapshotBandwidth gives each of the 64 streams that a node serves a piece every 8 s. After 15 s
+// without one, its reader would give up.
+const minSnapshotBandwidth = 256 << 10

@@ -26,7 +26,7 @@ func TestConfigFaults(t *testing.T) {
 	cfg := &Config{
 		Hostname: "127.0.0.1:11983", BindAddress: "nowhere", CopyCatPort: -1, GossipPort: 65536,
 		CopyCatDataDir: t.TempDir(), JoinTimeout: -time.Second, ProposalTimeout: -time.Second,
-		ReplaceAfter: -time.Second, SnapshotBandwidth: -1, MaxProposalBytes: maxProposalCeiling + 1, WindowBytes: -1, DataCenter: strings.Repeat("x", 65), Rack: "rack 1\n",
+		ReplaceAfter: -time.Second, SnapshotBandwidth: 64, MaxProposalBytes: maxProposalCeiling + 1, WindowBytes: -1, DataCenter: strings.Repeat("x", 65), Rack: "rack 1\n",
 		Profile: 99, ClusterKey: []byte("short"), OtherClusterKeys: [][]byte{nil},
 		PeersToContact: []string{"no-port", "h:1  :2", "h:0", "h:port", "h:65536", "1.2.3.4:5", "[::1]:5"},
 		TLS:            &tls.Config{}, Logger: slog.New(slog.DiscardHandler),
@@ -177,7 +177,7 @@ func TestConfigAtItsBounds(t *testing.T) {
 			c.SnapshotEntries, c.SnapshotBytes, c.MaxProposalBytes = math.MaxUint64, math.MaxUint64, maxProposalCeiling
 		},
 		"smallest": func(c *Config) {
-			c.ReplaceAfter, c.SnapshotBandwidth, c.WindowBytes = 1, 1, 1
+			c.ReplaceAfter, c.SnapshotBandwidth, c.WindowBytes = 1, minSnapshotBandwidth, 1
 			c.SnapshotEntries, c.SnapshotBytes, c.MaxProposalBytes = 1, 1, 1
 		},
 	} {
