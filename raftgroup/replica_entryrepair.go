@@ -29,8 +29,8 @@ const (
 	maxRepairPause = 10 * time.Second
 	// repairBatch is how much is asked for at once: rot rarely comes alone.
 	repairBatch = 256 << 10
-	// maxRepaired bounds what a replica keeps in memory instead of on disk.
-	maxRepaired = 16 << 20
+	// maxRepaired bounds what a replica keeps in memory instead of on disk. The largest entry, of 32 MiB, fits.
+	maxRepaired = 48 << 20
 )
 
 // repairedEntries holds a replica's entries that its log store cannot read any more.

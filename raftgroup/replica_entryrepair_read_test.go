@@ -46,3 +46,12 @@ func TestReadThatFailsDuringARepair(t *testing.T) {
 		t.Errorf("repairs of %v, busy: %t", wanted, m.busy)
 	}
 }
+
+// TestLargestEntryCanBeRepaired: its copy from another replica finds room, also beside those of its neighbours.
+func TestLargestEntryCanBeRepaired(t *testing.T) {
+	t.Parallel()
+	var m repairedEntries
+	if err := m.put([]*raftpb.Entry{{Index: new(uint64(1)), Data: make([]byte, repairBatch)}, {Index: new(uint64(2)), Data: make([]byte, 32<<20+64)}}, 1); err != nil {
+		t.Error(err)
+	}
+}
