@@ -72,7 +72,7 @@ type Config struct {
 	QuietAfter time.Duration
 	// ReplaceAfter is how long neither raft nor gossip may have heard of a
 	// replica, by its leader's clock, before it is replaced. Default one minute:
-	// longer than a restart. A move for a better spread waits as long.
+	// longer than a restart. A move for a better spread waits as long, five minutes at most.
 	ReplaceAfter time.Duration
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a second,
 	// those that it receives, and, while its log is being written, those that it makes, so

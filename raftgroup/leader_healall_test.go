@@ -81,6 +81,19 @@ func TestMovedElsewhere(t *testing.T) {
 	}
 }
 
+// TestFewerVotersWithoutReplacements: a ReplaceAfter of a day does not put off what the operator wishes for.
+func TestFewerVotersWithoutReplacements(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 24 * time.Hour }
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		awaitLeader(c, s)
+		alter(t, c.Nodes[0], raftgroup.OptionVoters, raftgroup.Options{Voters: 1})
+		c.Wait(15*time.Minute, "one voter", func() bool { _, st, ok := leadNode(c, s); return ok && len(st.Voters) == 1 })
+	})
+}
+
 func alter(t *testing.T, n *rig.Node, field raftgroup.Option, to raftgroup.Options) {
 	t.Helper()
 	if _, err := n.Host.Alter(t.Context(), rig.Structure(9), raftgroup.OptionsChange{Options: to, Fields: []raftgroup.Option{field}}, n.ID); err != nil {

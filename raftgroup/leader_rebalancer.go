@@ -24,6 +24,9 @@ const (
 	// leadElsewhereTime is for how long the lead could have been where an option wishes for it,
 	// before it is handed over: a lead that swings is worse than one that stays.
 	leadElsewhereTime = 30 * time.Second
+	// maxMoveWait bounds how long a better spread must have been possible, where ReplaceAfter is hours for
+	// maintenance. Meanwhile the group does not rest, and wishes for its lead and for fewer voters wait.
+	maxMoveWait = 5 * time.Minute
 	// transferRetry is the pause before leadership is handed over again.
 	transferRetry = 5 * time.Second
 	// spareTimeout is how long nobody must have been there for a leaving voter's place
@@ -210,7 +213,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 	v := &planner.View{
 		Structure: st.Group.Structure, Self: g.self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: make([]planner.Node, len(nodes)),
 		Active: map[id.Replica]bool{g.self: true}, CaughtUp: map[id.Replica]bool{g.self: true}, // the others mostly stay nil
-		MayMove:           !b.betterSince.IsZero() && g.now.Sub(b.betterSince) >= g.host.cfg.ReplaceAfter,
+		MayMove:           !b.betterSince.IsZero() && g.now.Sub(b.betterSince) >= min(g.host.cfg.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.now.Sub(b.noSpareSince) >= min(g.host.cfg.ReplaceAfter, spareTimeout),
 	}
