@@ -155,3 +155,20 @@ func (h *Host) AskToJoin(s id.Structure, nonce [16]byte) (uint64, error) {
 	err := h.ask(h.ctx, h.cfg.Node, methodJoin, &grouppb.JoinRequest{Structure: s[:], Node: other[:], Nonce: nonce[:]}, &resp)
 	return resp.Replica, err
 }
+
+// WaitingResponses tells how many messages of a structure's replica wait for its disk.
+func (h *Host) WaitingResponses(s id.Structure) int {
+	g, _ := h.Group(s)
+	count := make(chan int)
+	g.call(func() {
+		n := 0
+		for _, a := range g.appends {
+			n += len(a.responses)
+		}
+		count <- n
+	})
+	return <-count
+}
+
+// Unwritten is what counts against Config.MaxUnwritten.
+func (h *Host) Unwritten() int64 { return h.unwritten.Load() }

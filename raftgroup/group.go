@@ -118,7 +118,8 @@ func (g *Group) run(now time.Time) {
 	m.mu.Lock()
 	events, ticks := m.events, int(m.ticks)
 	m.events, m.spare = m.spare[:0], nil
-	m.ticks, m.bytes, m.due, m.hinted = 0, 0, false, false
+	m.ticks, m.due, m.hinted = 0, false, false
+	g.countMail(-m.bytes)
 	m.mu.Unlock()
 
 	g.now = now

@@ -20,8 +20,17 @@ type pendingAppend struct {
 	install   *grouplog.State // the state of the snapshot that the append installs
 	adopt     *grouplog.State // the state of the snapshot that the append adopts
 	ref       SnapshotRef
-	size      int64 // of the entries
+	size      int64 // of the entries, and of what is kept for them
+	idleSteps int   // in which raft had something to say behind it, and nothing to write
 }
+
+const (
+	// appendOverhead and entryOverhead are what waits in memory beside the entries' data, roughly.
+	appendOverhead = 1 << 10
+	entryOverhead  = 128
+	// maxIdleSteps bounds pendingAppend.idleSteps for appends of the leader: see isRepeat.
+	maxIdleSteps = 16
+)
 
 // append queues entries, hard state and snapshot for the log store: see submitAppends.
 func (g *Group) append(m *raftpb.Message) {
@@ -45,8 +54,9 @@ func (g *Group) append(m *raftpb.Message) {
 		return
 	}
 	a := &pendingAppend{updates: [1]wal.Update{{Group: g.localID, Entries: m.GetEntries()}}, responses: m.GetResponses()}
+	a.size = appendOverhead
 	for _, e := range m.GetEntries() {
-		a.size += int64(len(e.GetData()))
+		a.size += int64(len(e.GetData())) + entryOverhead
 	}
 	if m.GetSnapshot() != nil {
 		if err := g.installUpdate(a, m.GetSnapshot()); err != nil {
@@ -136,11 +146,28 @@ func (g *Group) countUnwritten(size int64) {
 	g.host.unwritten.Add(size)
 }
 
-// hasRoom reports whether an append from a leader elsewhere may wait for the disk here. The
-// disk may be slower than the network for long: so a group with nothing under way always
-// gets its turn.
+// hasRoom reports whether an append from a leader elsewhere, or a batch of a subscription here, may wait
+// for the disk here. The disk may be slower than the network for long: so a group with nothing under way
+// gets its turn, unless thousands do at once.
 func (g *Group) hasRoom() bool {
-	return g.host.unwritten.Load() <= g.host.cfg.MaxUnwritten || g.unwritten.Load() == 0
+	limit, waiting := g.host.cfg.MaxUnwritten, g.host.unwritten.Load()
+	return waiting <= limit || g.unwritten.Load() == 0 && waiting <= 4*limit
+}
+
+// hasRoomForForwarded is hasRoom for a batch of another node. Followers commit without their leader's disk,
+// so that no window bounds these. They are dropped later than own ones wait, since that costs a rewind.
+func (g *Group) hasRoomForForwarded() bool {
+	return g.host.unwritten.Load() <= 2*g.host.cfg.MaxUnwritten || g.hasRoom()
+}
+
+// isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for
+// the disk already. A leader sends one with each heartbeat, for as long as a disk may hang.
+func (g *Group) isRepeat(m *raftpb.Message) bool {
+	n := len(g.appends)
+	if n == 0 || g.appends[n-1].idleSteps < maxIdleSteps || m.GetTerm() != g.term() {
+		return false
+	}
+	return m.GetIndex() > g.lastIndex || m.GetIndex()+uint64(len(m.GetEntries())) <= g.lastIndex
 }
 
 // resumeAppends hands in again what a full disk refused, in order, once every answer
@@ -158,6 +185,7 @@ func (g *Group) resumeAppends() {
 func (g *Group) respondWhenDurable(responses []*raftpb.Message) {
 	if n := len(g.appends); n > 0 {
 		g.appends[n-1].responses = append(g.appends[n-1].responses, responses...)
+		g.appends[n-1].idleSteps++
 		return
 	}
 	g.respond(responses)

@@ -128,3 +128,70 @@ func (h *refusalHandler) Handle(_ context.Context, r slog.Record) error {
 
 func (h *refusalHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
 func (h *refusalHandler) WithGroup(string) slog.Handler      { return h }
+
+// TestLeaderWhoseDiskHangs: its followers commit without it, and their subscriptions go on proposing. What
+// waits for its disk is bounded for all groups together, and everything arrives in the end.
+func TestLeaderWhoseDiskHangs(t *testing.T) {
+	t.Parallel()
+	for proposer := range 2 { // the leader's node, and another one
+		synctest.Test(t, func(t *testing.T) {
+			const groups, changes, size, limit = 4, 16, 256 << 10, 2 << 20
+			c := rig.New(t, 3, 1)
+			c.Net.KeepOrder()
+			c.Tune = func(cfg *raftgroup.Config) { cfg.MaxUnwritten = limit }
+			log := withFaultyLog(c, c.Nodes[0])
+			var journals []*journal
+			for i := range groups {
+				s := c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+				j := subscribe(t, c.Nodes[proposer], raftgroup.SubscriptionConfig{Structure: s})
+				j.propose("first", 1)
+				c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
+				journals = append(journals, j)
+			}
+			var waiting atomic.Int64
+			log.hold(func(u wal.Update) bool {
+				for _, e := range u.Entries {
+					waiting.Add(int64(len(e.GetData())))
+				}
+				return true
+			})
+			for range changes {
+				for _, j := range journals {
+					j.sub.Propose() <- bytes.Repeat([]byte("x"), size)
+				}
+				time.Sleep(time.Second) // the followers keep up
+			}
+			if n := waiting.Load(); n < limit || n > 3*limit {
+				t.Errorf("proposer %d: %d bytes wait for the disk", proposer, n)
+			}
+			log.release()
+			for _, j := range journals {
+				c.Wait(time.Minute, "all changes", func() bool { return j.count() == 1+changes })
+			}
+		})
+	}
+}
+
+// TestFollowerWhoseDiskHangs: its leader asks with each heartbeat how far it is. The answers do not pile up.
+func TestFollowerWhoseDiskHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		slow := c.Nodes[2]
+		log := withFaultyLog(c, slow)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.propose("a", 1)
+		c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
+		log.hold(func(wal.Update) bool { return true })
+		j.propose("b", 1)
+		time.Sleep(time.Minute) // some hundred heartbeats
+		if n := slow.Host.WaitingResponses(s); n == 0 || n > 64 {
+			t.Errorf("%d answers wait", n)
+		}
+		j.propose("c", 1)
+		log.release()
+		c.Wait(time.Minute, "all changes", func() bool { return slow.Host.Groups()[0].Commits == 3 })
+		c.Wait(time.Minute, "that nothing is counted", func() bool { return slow.Host.Unwritten() == 0 })
+	})
+}

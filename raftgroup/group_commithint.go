@@ -77,11 +77,15 @@ const maxHintedVoters = 9
 
 // noteProposals notes that a follower has passed a user's proposals on.
 func (h *commitHints) noteProposals(m *raftpb.Message) {
-	kind, _, err := grouplog.EntryKind(m.GetEntries()[0].GetData())
-	if err != nil || kind != grouplog.KindBatch {
-		return
+	if isBatch(m) {
+		h.of(m.GetFrom()).idle = 0
 	}
-	h.of(m.GetFrom()).idle = 0
+}
+
+// isBatch reports whether a proposal, which is valid, is of changes.
+func isBatch(m *raftpb.Message) bool {
+	kind, _, err := grouplog.EntryKind(m.GetEntries()[0].GetData())
+	return err == nil && kind == grouplog.KindBatch
 }
 
 // tick looks who still waits for commits.

@@ -58,7 +58,7 @@ func (g *Group) post(e event) bool {
 		m.mu.Unlock()
 		return false
 	}
-	m.bytes += e.size
+	g.countMail(e.size)
 	m.events = append(m.events, e)
 	if e.hint != nil {
 		m.hinted = true // if it commits nothing yet, the log's answer brings a step
@@ -72,6 +72,15 @@ func (g *Group) post(e event) bool {
 		g.host.enqueue(g)
 	}
 	return true
+}
+
+// countMail counts bytes that come into the mailbox, or leave it; the caller holds its lock. Most
+// are on their way to the disk, and with thousands of groups in line they may lie here for seconds.
+func (g *Group) countMail(size int) {
+	if size != 0 {
+		g.mailbox.bytes += size
+		g.host.unwritten.Add(int64(size))
+	}
 }
 
 // wantsStep reports whether what lies in the mailbox must not wait.

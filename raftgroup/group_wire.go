@@ -188,6 +188,9 @@ func (g *Group) receive(from id.Node, m Message) error {
 			g.refuse(from, rm)
 			return ErrBusy
 		}
+		if rm.GetType() == raftpb.MsgProp && !g.hasRoomForForwarded() && isBatch(rm) {
+			return ErrBusy
+		}
 		if !g.post(event{message: rm, from: from, size: len(payload) + eventOverhead, urgent: urgent(rm)}) {
 			return ErrBusy
 		}
@@ -277,6 +280,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		g.onSnapshotOffer(m, from)
 		return
 	case raftpb.MsgApp:
+		if g.isRepeat(m) {
+			return
+		}
 		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}

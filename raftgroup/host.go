@@ -50,7 +50,7 @@ type Host struct {
 	placements        tokenBucket // replicas that leaders here have others get
 	inbound, outbound pacer       // of snapshots
 	snapshotWrites    writePacer
-	unwritten         atomic.Int64 // bytes of the entries that wait for the log store, of all groups
+	unwritten         atomic.Int64 // bytes that wait for the log store or in mailboxes, of all groups
 
 	logProbe atomic.Pointer[logProbe] // to which the log owes an answer; nil: it owes none
 

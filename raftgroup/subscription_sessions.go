@@ -256,6 +256,9 @@ func (g *Group) propose() {
 				// forwards meanwhile would be an entry for each few proposals.
 				break
 			}
+			if g.isLeader() && !g.hasRoom() {
+				return // also what is proposed again: each time-out would add a window to what waits
+			}
 			n, err := g.proposeNext(&sub.prop)
 			if err != nil {
 				g.leader.refusedAt = g.now
@@ -438,6 +441,7 @@ func (g *Group) retire() {
 	m := &g.mailbox
 	m.mu.Lock()
 	m.closed = true
+	g.countMail(-m.bytes)
 	late := m.events
 	m.events = nil
 	m.mu.Unlock()
