@@ -217,6 +217,7 @@ func (h *Host) Resume() {
 // are quiet, and publishes what changed. One call at a time.
 func (h *Host) Tick() {
 	h.nodes.Store(nil)
+	h.snapshotWrites.asked.Store(0)
 	h.mu.Lock()
 	h.unpublishedTicks++
 	publish := h.publishDue && h.unpublishedTicks > len(h.replicasLocked())/publishShare
