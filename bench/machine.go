@@ -34,13 +34,7 @@ func (m machine) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
-func (m machine) Restore(r io.Reader) error {
-	state, err := io.ReadAll(r)
-	if err != nil {
-		return err
-	}
-	return m.consumer.Restore(state)
-}
+func (m machine) Restore(r io.Reader) error { return m.consumer.RestoreFrom(r) }
 
 // subscribeMachine is subscribe with a state machine.
 func (c *cluster) subscribeMachine(sub *subscriber, node, structure int) error {

@@ -192,6 +192,7 @@ func (n *benchNode) subscribe(r *nodeRequest) error {
 		return err
 	}
 	n.load, n.index = load.New(r.Plan), r.Index
+	n.load.Unwatched()
 	n.ids, n.subs = []*copycat.ID{id}, make([]*subscriber, r.Plan.Seats())
 	return n.cluster.subscribe(r.Index, 0)
 }

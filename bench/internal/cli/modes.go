@@ -237,6 +237,7 @@ func (m *measurement) recovery(ctx context.Context) error {
 	}
 	opened := again.Age()
 	err = again.Run(ctx, sys, load.Hooks{Start: m.window.start, Progress: m.window.progress, End: m.window.end})
+	m.window.peak = measure.PeakMemory() // the window may end long before the first commit
 	if err := m.close(sys, err); err != nil {
 		return err
 	}

@@ -76,7 +76,7 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	Choice(f, &o.plan.Proposers, "proposers", "`where` the proposers are: leader, follower (one for each structure) or all (one on each node)", load.AtLeader, load.AtFollower, load.AtAll)
 	f.IntVar(&o.plan.Subscribers, "subscribers", 0, "`number` of subscribers of each structure, number i on node i modulo -nodes; 0: one on each node;\nthe others only look on, and with fewer the other nodes' replicas have none")
 	f.Float64Var(&o.plan.Seconds, "seconds", 10, "`length` of the measured window")
-	f.Float64Var(&o.plan.Warmup, "warmup", 2, "`seconds` of load before it")
+	f.Float64Var(&o.plan.Warmup, "warmup", 5, "`seconds` of load before it")
 	Choice(f, &o.mode, "measure", modeUsage, modeLoad, modeIdle, modeFailover, modeRecovery)
 	f.Int64Var(&o.fill, "fill", 256<<20, "`bytes` of payloads that are proposed before a recovery")
 	f.Int64Var(&o.plan.State, "state", 0, "`bytes` of a consumer's snapshot; 0: a few")

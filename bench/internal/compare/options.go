@@ -63,7 +63,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
 	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds; with fewer than five say so where you show the figures")
 	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: 5, or what the scenario needs; most cases of backpressure have their own")
-	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 2, or what the scenario needs")
+	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 5, or what the scenario needs")
 	f.StringVar(&o.match, "match", "", "only cases whose name contains this `text`, or one of several with | between them; a document then has those alone")
 	f.Float64Var(&o.most, "most", 0, "only cases of up to this `number` of structures, subscribers or proposals, where that is what differs; 0: all")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "`directory` for the nodes' files: on the disk that you care about")
@@ -131,7 +131,7 @@ func (o *options) lengths(s *scenario) (seconds, warmup float64) {
 	if o.quick {
 		return first(o.seconds, s.quick, 1), o.warmup
 	}
-	return first(o.seconds, s.seconds, 5), first(o.warmup, s.warmup, 2)
+	return first(o.seconds, s.seconds, 5), first(o.warmup, s.warmup, 5)
 }
 
 const (

@@ -45,8 +45,9 @@ type variant struct {
 }
 
 var (
-	twoDetached  = variant{"copycat, two detached", copycat, []string{"-subscribers", "1"}}
-	stateMachine = variant{"copycat, state machine", copycat, []string{"-api", "machine"}}
+	twoDetached   = variant{"copycat, two detached", copycat, []string{"-subscribers", "1"}}
+	stateMachine  = variant{"copycat, state machine", copycat, []string{"-api", "machine"}}
+	etcdUnwatched = variant{"etcd, no watchers", "etcd", []string{"-watch=false"}}
 )
 
 func scenarios() []scenario {
@@ -70,11 +71,11 @@ func outstanding(n int) []string { return []string{"-outstanding", strconv.Itoa(
 
 func lan(*options) []preset {
 	return []preset{
-		{name: "1 structure, 128 B, 1 outstanding", flags: outstanding(1), variants: []variant{stateMachine, twoDetached}},
-		{name: "128 B, 256 outstanding", flags: outstanding(256), variants: []variant{stateMachine, twoDetached}},
-		{name: "128 B, 4,096 outstanding", flags: outstanding(4096), variants: []variant{stateMachine, twoDetached}},
+		{name: "1 structure, 128 B, 1 outstanding", flags: outstanding(1), variants: []variant{stateMachine, twoDetached, etcdUnwatched}},
+		{name: "128 B, 256 outstanding", flags: outstanding(256), variants: []variant{stateMachine, twoDetached, etcdUnwatched}},
+		{name: "128 B, 4,096 outstanding", flags: outstanding(4096), variants: []variant{stateMachine, twoDetached, etcdUnwatched}},
 		{name: "1 KiB, 1,024 outstanding", flags: append(outstanding(1024), "-payload", "1024"), variants: []variant{stateMachine, twoDetached}},
-		{name: "64 structures, 128 B, 4,096 outstanding in total", flags: append(outstanding(4096), "-structures", "64"), variants: []variant{stateMachine, dragonboatPebble}},
+		{name: "64 structures, 128 B, 4,096 outstanding in total", flags: append(outstanding(4096), "-structures", "64"), variants: []variant{stateMachine, dragonboatPebble, etcdUnwatched}},
 		{name: "proposers on a follower, 128 B, 256 outstanding", flags: append(outstanding(256), "-proposers", "follower"), variants: []variant{stateMachine}},
 	}
 }
@@ -132,6 +133,7 @@ func groups(*options) (out []preset) {
 	for _, n := range []int{1, 8, 64, 256, 1000, 10000} {
 		p := preset{name: fmt.Sprintf("%d structures", n), flags: append(outstanding(max(4096, n)), "-structures", strconv.Itoa(n)), x: float64(n)}
 		p.contend(n, copycat, "etcd")
+		p.variants = append(p.variants, etcdUnwatched)
 		out = append(out, p)
 	}
 	return out
@@ -147,6 +149,7 @@ func rate(*options) (out []preset) {
 			flags: append(outstanding(16384), "-rate", evenRate, "-structures", strconv.Itoa(n)), x: float64(n),
 		}
 		p.contend(n)
+		p.variants = append(p.variants, etcdUnwatched)
 		out = append(out, p)
 	}
 	return out

@@ -1,11 +1,12 @@
 package load
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +23,7 @@ type Consumer struct {
 	node      int // whose proposals it receives; -1 at a seat that only looks on
 	structure int
 	base      uint64          // number of the lane of node 0
-	last      []uint64        // by node: last number applied
+	last      []atomic.Uint64 // by node: last number applied
 	passed    map[uint64]bool // headers of the numbers that were passed over, of a system without order
 	// own is nil while nothing is proposed here. It is set when the load
 	// begins; a snapshot may come before that.
@@ -39,6 +40,11 @@ type Consumer struct {
 	settle  sync.Mutex // for Settled
 	broken  uint64     // numbers that were repeated, out of order or foreign
 	missing uint64     // numbers that were passed over, and did not come later; those of failed proposals may be
+
+	skipped uint64 // numbers that came in a snapshot, behind others that were applied
+
+	resuming bool  // the load continues another one, and nothing new was applied here yet
+	resumed  int64 // when that was
 
 	failed atomic.Uint64
 }
@@ -72,7 +78,7 @@ func newConsumer(l *Load, seat, structure int) *Consumer {
 	}
 	return &Consumer{
 		load: l, seat: seat, node: node, structure: structure,
-		base: laneTag(l.plan, 0, structure) >> sequenceBits, last: make([]uint64, l.plan.Nodes),
+		base: laneTag(l.plan, 0, structure) >> sequenceBits, last: make([]atomic.Uint64, l.plan.Nodes),
 	}
 }
 
@@ -96,7 +102,8 @@ func (c *Consumer) Applied(payload []byte) {
 		c.breach(node, seq)
 		return
 	}
-	switch last := c.last[node]; {
+	last := c.last[node].Load()
+	switch {
 	case seq == last+1:
 	case seq > last:
 		c.missing += seq - last - 1
@@ -109,7 +116,10 @@ func (c *Consumer) Applied(payload []byte) {
 	default:
 		c.breach(node, seq)
 	}
-	c.last[node] = max(c.last[node], seq)
+	c.last[node].Store(max(last, seq))
+	if c.resuming && seq > c.load.sentBefore[laneTag(c.load.plan, int(node), c.structure)] {
+		c.resuming, c.resumed = false, c.load.now()
+	}
 	if int(node) == c.node && !c.settled {
 		c.record(seq)
 	}
@@ -142,7 +152,7 @@ func (c *Consumer) breach(node, seq uint64) {
 	c.broken++
 	var last uint64
 	if node < uint64(len(c.last)) {
-		last = c.last[node]
+		last = c.last[node].Load()
 	}
 	c.load.note(fmt.Errorf("%w: structure %d at seat %d applied number %d of node %d after %d", errOrder, c.structure, c.seat, seq, node, last))
 }
@@ -203,14 +213,15 @@ func (c *Consumer) Failed(payload []byte, err error) {
 // Snapshot serializes the state, for systems that ask for it. Before anything
 // was applied it is small: what a structure begins with may be bounded.
 func (c *Consumer) Snapshot() []byte {
+	var head []byte
 	size := int64(8 * len(c.last))
-	if slices.Max(c.last) > 0 {
-		size = max(size, c.load.plan.State)
+	for n := range c.last {
+		last := c.last[n].Load()
+		if head = binary.LittleEndian.AppendUint64(head, last); last > 0 {
+			size = max(size, c.load.plan.State)
+		}
 	}
-	b := make([]byte, 0, size)
-	for _, n := range c.last {
-		b = binary.LittleEndian.AppendUint64(b, n)
-	}
+	b := append(make([]byte, 0, size), head...)
 	for len(b) < cap(b) {
 		b = append(b, c.load.template[:min(len(c.load.template), cap(b)-len(b))]...)
 	}
@@ -224,13 +235,26 @@ func (c *Consumer) Restore(b []byte) error {
 		return fmt.Errorf("snapshot of structure %d has %d bytes, not those of %d nodes and %d of state", c.structure, len(b), len(c.last), c.load.plan.State)
 	}
 	for n := range c.last {
-		from := c.last[n]
-		c.last[n] = binary.LittleEndian.Uint64(b[8*n:])
+		last := binary.LittleEndian.Uint64(b[8*n:])
+		from := c.last[n].Swap(last)
+		if from > 0 && last > from {
+			c.skipped += last - from
+		}
 		if n == c.node && c.own.Load() != nil {
-			for seq := max(from+1, c.own.Load().first); seq <= c.last[n]; seq++ {
+			for seq := max(from+1, c.own.Load().first); seq <= last; seq++ {
 				c.record(seq)
 			}
 		}
 	}
 	return nil
+}
+
+// RestoreFrom is Restore for systems that hand out a stream. It holds the state once.
+func (c *Consumer) RestoreFrom(r io.Reader) error {
+	var b bytes.Buffer
+	b.Grow(int(c.load.plan.State) + 8*len(c.last) + bytes.MinRead)
+	if _, err := b.ReadFrom(r); err != nil {
+		return err
+	}
+	return c.Restore(b.Bytes())
 }

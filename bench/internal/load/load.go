@@ -154,6 +154,8 @@ type Load struct {
 	template  []byte // random bytes that payloads are cut from
 
 	unordered  bool
+	unwatched  bool   // see Unwatched
+	behind     uint64 // changes that subscribers lacked at the end
 	nodesReady func()
 	sentBefore map[uint64]uint64 // by lane's tag: the last number of an earlier load
 	limit      uint64            // of what each lane sends; 0: none
@@ -243,6 +245,9 @@ func (l *Load) Continue(earlier *Load) {
 	for _, ln := range earlier.lanes {
 		l.sentBefore[ln.tag] = ln.sent.Load()
 	}
+	for _, c := range l.consumers {
+		c.resuming = true
+	}
 }
 
 // Warn counts something that the system complained about, beside proposals
@@ -295,7 +300,7 @@ func (l *Load) Run(ctx context.Context, sys System, hooks Hooks) error {
 	if l.left = l.unfinished(); l.left > 0 {
 		l.note(fmt.Errorf("%w: %d of them, %v after the last was due", errUnfinished, l.left, drainTime))
 	}
-	return nil
+	return l.catchUp(ctx)
 }
 
 // errUnfinished says that a system leaves its proposers without an answer.

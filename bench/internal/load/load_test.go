@@ -398,8 +398,8 @@ func TestRestoreSettles(t *testing.T) {
 	if err := c.Restore(other.Snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if ln.done.Load() != 6 || c.applied != 6 || c.last[1] != 6 || c.broken != 0 {
-		t.Errorf("done %d, applied %d, last %v, broken %d", ln.done.Load(), c.applied, c.last, c.broken)
+	if ln.done.Load() != 6 || c.applied != 6 || c.last[1].Load() != 6 || c.broken != 0 {
+		t.Errorf("done %d, applied %d, last %v, broken %d", ln.done.Load(), c.applied, c.last[1].Load(), c.broken)
 	}
 	if err := c.Restore([]byte("short")); err == nil {
 		t.Error("a snapshot of 5 bytes was loaded")

@@ -15,7 +15,7 @@ type Outcome struct {
 	PerSecond []uint64                // operations in each second
 	Latency   *hdrhistogram.Histogram // in nanoseconds
 	Slowest   time.Duration           // exact, where the histogram is not
-	First     time.Duration           // from New until the first own proposal was applied somewhere
+	First     time.Duration           // from New until the first own proposal was applied somewhere; after Continue, everywhere
 	Silence   time.Duration           // the longest time that some proposer had nothing applied
 
 	Failed     uint64 // proposals that the system gave up
@@ -32,8 +32,11 @@ func (o *Outcome) Errors() uint64 { return o.Failed + o.Broken + o.Unfinished }
 // have no locks.
 func (l *Load) Outcome() Outcome {
 	l.proposing.Wait()
-	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Latency: newHistogram(len(l.lanes))}
+	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Broken: l.behind, Latency: newHistogram(len(l.lanes))}
+	var skipped uint64
+	var resumed int64
 	for _, c := range l.consumers {
+		skipped, resumed = skipped+c.skipped, max(resumed, c.resumed)
 		if !l.isGone(c.node) {
 			o.Failed += c.failed.Load()
 		}
@@ -60,6 +63,11 @@ func (l *Load) Outcome() Outcome {
 		for i, n := range c.slices {
 			o.PerSecond[i] += n
 		}
+	}
+	o.First = max(o.First, time.Duration(resumed))
+	if skipped > 0 {
+		o.Warnings++
+		l.note(fmt.Errorf("subscribers that lagged got %d changes as a part of a snapshot, which is less work", skipped))
 	}
 	if taken := float64(o.Ops) / l.plan.Seconds; l.plan.Overload > 1 && taken > 0.99*o.Offered {
 		o.Warnings++

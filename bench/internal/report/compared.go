@@ -189,11 +189,23 @@ func verdicts(c *Case) (lines []string) {
 	for _, m := range judged(c.kind()) {
 		if k := bestPeer(c, m); k != nil {
 			r := k.Ratio[m.Key]
-			lines = append(lines, fmt.Sprintf("Best peer by %s: %s. %s has %s times its figure%s: %s.",
-				m.Name, k.Name, c.Contenders[0].Name, digits(r.Median), spread(k, r), standing(k, m)))
+			lines = append(lines, fmt.Sprintf("%s by %s: %s. %s has %s times its figure%s: %s.",
+				field(c), m.Name, k.Name, c.Contenders[0].Name, digits(r.Median), spread(k, r), standing(k, m)))
 		}
 	}
 	return lines
+}
+
+// field says of how many a peer is the best one.
+func field(c *Case) string {
+	peers := make(map[string]bool)
+	for _, k := range c.Contenders {
+		peers[family(k.Name)] = true
+	}
+	if len(peers) <= 2 { // with the first contender
+		return "The only peer measured,"
+	}
+	return "Best peer"
 }
 
 // bestPeer is the one with the best median; a variant of the first contender is no peer.

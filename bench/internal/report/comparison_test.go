@@ -186,6 +186,9 @@ func TestVerdict(t *testing.T) {
 		if lines := verdicts(&k); len(lines) != 1 || !strings.Contains(lines[0], c.says) || !strings.HasPrefix(lines[0], "Best peer by op/s: peer.") {
 			t.Errorf("%v: %q", c.peer, lines)
 		}
+		if k.Contenders = []Contender{k.Contenders[0], k.Contenders[3]}; !strings.HasPrefix(verdicts(&k)[0], "The only peer measured,") {
+			t.Errorf("%v: %q", c.peer, verdicts(&k))
+		}
 	}
 }
 

@@ -29,11 +29,7 @@ func (m *machine) SaveSnapshot(prepared any, to io.Writer, _ statemachine.ISnaps
 }
 
 func (m *machine) RecoverFromSnapshot(from io.Reader, _ []statemachine.SnapshotFile, _ <-chan struct{}) error {
-	data, err := io.ReadAll(from)
-	if err != nil {
-		return err
-	}
-	return m.consumer.Restore(data)
+	return m.consumer.RestoreFrom(from)
 }
 
 func (m *machine) Close() error { return nil }

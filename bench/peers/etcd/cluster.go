@@ -100,6 +100,10 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 			}
 		}
 	}
+	if !s.watch {
+		l.Unwatched()
+		return c, nil
+	}
 	return c, c.watchAll(ctx)
 }
 

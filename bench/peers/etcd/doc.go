@@ -17,7 +17,9 @@
 // proposer in that range. It is settled when Put returns, by which time the
 // proposer's own member has applied it. All members apply; on each there is one
 // watcher over all ranges, which hands the events to the consumers, and which a
-// program would need to keep a data structure of its own.
+// program would need to keep a data structure of its own. One that reads from
+// etcd's store needs none: -watch=false. That is faster, and much faster under load: a
+// watcher that has fallen behind gets 10,000 revisions a second, read anew under the store's lock.
 //
 // etcd has no asynchronous Put: as many goroutines as are outstanding call it,
 // and their order is not kept. The harness checks that nothing is lost and

@@ -18,6 +18,7 @@ func command() *cli.Command {
 		Subscribers: true,
 		Flags: func(f *flag.FlagSet) {
 			f.Uint64Var(&s.snapshot, "snapshot-entries", 10_000, "SnapshotCount, in `entries`: etcd's default")
+			f.BoolVar(&s.watch, "watch", true, "hand every change to a watcher on each member; without that, nothing is checked")
 			f.StringVar(&s.retention, "retention", "", "`how long` old values of a key are kept, such as 1m (AutoCompactionRetention); empty: for ever")
 		},
 		Settings: s.String,
@@ -28,10 +29,15 @@ func command() *cli.Command {
 type settings struct {
 	snapshot  uint64
 	retention string
+	watch     bool
 }
 
 func (s *settings) String() string {
-	text := fmt.Sprintf("embedded, in-process client, a range of keys for a structure, watchers, SnapshotCount %d", s.snapshot)
+	watchers := "watchers"
+	if !s.watch {
+		watchers = "no watchers"
+	}
+	text := fmt.Sprintf("embedded, in-process client, a range of keys for a structure, %s, SnapshotCount %d", watchers, s.snapshot)
 	if s.retention != "" {
 		text += ", old values compacted after " + s.retention
 	}

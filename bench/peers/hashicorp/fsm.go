@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 
 	"github.com/hashicorp/raft"
@@ -35,14 +36,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return state(m.consumer.Snapshot()), nil }
 
 func (m *machine) Restore(from io.ReadCloser) error {
-	data, err := io.ReadAll(from)
-	if cerr := from.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return err
-	}
-	return m.consumer.Restore(data)
+	return errors.Join(m.consumer.RestoreFrom(from), from.Close())
 }
 
 type state []byte
