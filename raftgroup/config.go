@@ -55,9 +55,9 @@ type Config struct {
 	CompactionTail  uint64
 	CompactionBytes uint64
 	// MaxUnwritten bounds the bytes of entries that wait for the disk, of all groups: above
-	// it, appends of leaders elsewhere are dropped, and sent again, and leaders here hold proposals
-	// back. A node that comes back gets what it lacks as fast as the network is. Forwarded proposals
-	// may take it to twice as much, and groups that have nothing there to four times. Default 256 MiB.
+	// it, appends of leaders elsewhere are dropped, and sent again; those of groups that have nothing there
+	// above four times as much. A node that comes back gets what it lacks as fast as the network is.
+	// Above twice as much, leaders here take one batch at a time. Default 256 MiB.
 	MaxUnwritten int64
 	// SessionTimeout is how long a node must be gone before the sessions of its subscriptions
 	// are expired; a minute at most once it has no replica, or is back with a new process.

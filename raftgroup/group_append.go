@@ -146,25 +146,24 @@ func (g *Group) countUnwritten(size int64) {
 	g.host.unwritten.Add(size)
 }
 
-// hasRoom reports whether an append from a leader elsewhere, or a batch of a subscription here, may wait
-// for the disk here. The disk may be slower than the network for long: so a group with nothing under way
-// gets its turn, unless thousands do at once.
+// hasRoom reports whether an append from a leader elsewhere may wait for the disk here. The disk may be
+// slower than the network for long: so a group with nothing under way gets its turn, unless thousands do at once.
 func (g *Group) hasRoom() bool {
 	limit, waiting := g.host.cfg.MaxUnwritten, g.host.unwritten.Load()
 	return waiting <= limit || g.unwritten.Load() == 0 && waiting <= 4*limit
 }
 
-// hasRoomForForwarded is hasRoom for a batch of another node. Followers commit without their leader's disk,
-// so that no window bounds these. They are dropped later than own ones wait, since that costs a rewind.
-func (g *Group) hasRoomForForwarded() bool {
-	return g.host.unwritten.Load() <= 2*g.host.cfg.MaxUnwritten || g.hasRoom()
+// hasRoomToLead is hasRoom for a batch of changes at a leader. Followers commit without its disk, so that no window
+// bounds them. With nothing under way it always takes one: by that it finds out that its disk hangs.
+func (g *Group) hasRoomToLead() bool {
+	return g.host.unwritten.Load() <= 2*g.host.cfg.MaxUnwritten || g.unwritten.Load() == 0
 }
 
 // isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for
 // the disk already. A leader sends one with each heartbeat, for as long as a disk may hang.
 func (g *Group) isRepeat(m *raftpb.Message) bool {
 	n := len(g.appends)
-	if n == 0 || g.appends[n-1].idleSteps < maxIdleSteps || m.GetTerm() != g.term() {
+	if m.GetType() != raftpb.MsgApp || n == 0 || g.appends[n-1].idleSteps < maxIdleSteps || m.GetTerm() != g.term() {
 		return false
 	}
 	return m.GetIndex() > g.lastIndex || m.GetIndex()+uint64(len(m.GetEntries())) <= g.lastIndex
@@ -183,7 +182,7 @@ func (g *Group) resumeAppends() {
 
 // respondWhenDurable is respond, once all appends so far are durable.
 func (g *Group) respondWhenDurable(responses []*raftpb.Message) {
-	if n := len(g.appends); n > 0 {
+	if n := len(g.appends); n > 0 && len(responses) > 0 {
 		g.appends[n-1].responses = append(g.appends[n-1].responses, responses...)
 		g.appends[n-1].idleSteps++
 		return

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -161,7 +162,7 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 				}
 				time.Sleep(time.Second) // the followers keep up
 			}
-			if n := waiting.Load(); n < limit || n > 3*limit {
+			if n := waiting.Load(); n < limit || n > 5*limit {
 				t.Errorf("proposer %d: %d bytes wait for the disk", proposer, n)
 			}
 			log.release()
@@ -193,5 +194,33 @@ func TestFollowerWhoseDiskHangs(t *testing.T) {
 		log.release()
 		c.Wait(time.Minute, "all changes", func() bool { return slow.Host.Groups()[0].Commits == 3 })
 		c.Wait(time.Minute, "that nothing is counted", func() bool { return slow.Host.Unwritten() == 0 })
+	})
+}
+
+// TestOwnChangesBesideForwardedOnes: a follower proposes more than its leader's disk takes, for as long as it
+// likes. The subscription on the leader's node has its turn.
+func TestOwnChangesBesideForwardedOnes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		c.Net.KeepOrder()
+		c.Tune = func(cfg *raftgroup.Config) {
+			if cfg.Node == c.Nodes[0].ID {
+				cfg.Log, cfg.MaxUnwritten = &pacedLog{LogStore: cfg.Log, rate: 256 << 10}, 256<<10
+			}
+		}
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		own, other := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		for i := range 100 {
+			other.sub.Propose() <- bytes.Repeat([]byte("x"), 64<<10)
+			if i == 30 {
+				own.sub.Propose() <- []byte("own")
+			}
+			time.Sleep(100 * time.Millisecond) // 640 KiB a second
+		}
+		if !slices.Contains(other.all(), "own") {
+			t.Errorf("it is not among %d changes", other.count())
+		}
+		c.Wait(5*time.Minute, "all changes", func() bool { return own.count() == 101 })
 	})
 }

@@ -188,7 +188,7 @@ func (g *Group) receive(from id.Node, m Message) error {
 			g.refuse(from, rm)
 			return ErrBusy
 		}
-		if rm.GetType() == raftpb.MsgProp && !g.hasRoomForForwarded() && isBatch(rm) {
+		if rm.GetType() == raftpb.MsgProp && !g.hasRoomToLead() && isBatch(rm) {
 			return ErrBusy
 		}
 		if !g.post(event{message: rm, from: from, size: len(payload) + eventOverhead, urgent: urgent(rm)}) {
@@ -264,7 +264,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	if g.earlyCampaign.isLastWord(m, g.now) { // of a leader that was given up before, or by that waking
 		return
 	}
-	if g.isAhead(m) {
+	if g.isAhead(m) || g.isRepeat(m) {
 		g.drainReady() // appends of this very step may have made the log longer, or shorter
 		if g.failure != nil || g.diskFull {
 			return

@@ -50,6 +50,7 @@ type Host struct {
 	placements        tokenBucket // replicas that leaders here have others get
 	inbound, outbound pacer       // of snapshots
 	snapshotWrites    writePacer
+	makes             makes
 	unwritten         atomic.Int64 // bytes that wait for the log store or in mailboxes, of all groups
 
 	logProbe atomic.Pointer[logProbe] // to which the log owes an answer; nil: it owes none
@@ -217,7 +218,6 @@ func (h *Host) Resume() {
 // are quiet, and publishes what changed. One call at a time.
 func (h *Host) Tick() {
 	h.nodes.Store(nil)
-	h.snapshotWrites.asked.Store(0)
 	h.mu.Lock()
 	h.unpublishedTicks++
 	publish := h.publishDue && h.unpublishedTicks > len(h.replicasLocked())/publishShare

@@ -121,8 +121,6 @@ const (
 type writePacer struct {
 	pacer
 	appends atomic.Uint64 // handed to the log so far
-	making  atomic.Int32  // snapshots that are being written
-	asked   atomic.Int32  // those that leaders here have asked for since the last tick
 
 	mu    sync.Mutex
 	seen  uint64 // of appends

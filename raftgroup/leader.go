@@ -44,9 +44,8 @@ type leaderDuties struct {
 	thaws            uint32 // Host.thaws at that look
 	snapshotWanted   bool
 	requestedAt      time.Time
-	inLineSince      time.Time // see waitsInLine
-	requestedBehind  uint64    // the end of the log then
-	requestIndex     uint64    // index of the request that waits for its maker
+	requestedBehind  uint64 // the end of the log then
+	requestIndex     uint64 // index of the request that waits for its maker
 	requestSince     time.Time
 	failedRequest    uint64    // index of the last one whose maker, on this node, could not store it
 	changeIndex      uint64    // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
@@ -217,7 +216,6 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 		}
 		turn = makerTurn{attempt: r.Attempt + 1, before: r.Session}
 	} else if !d.needsSnapshot(g) || d.awaitsTransfers(g) {
-		d.inLineSince = time.Time{}
 		return
 	}
 	// The followers commit a request without this leader's disk, and each one costs a snapshot.
@@ -228,30 +226,14 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	if !ok {
 		return // nobody has the state: detached replicas keep the log until somebody subscribes
 	}
-	if turn.attempt == 0 && !d.snapshotWanted && d.waitsInLine(g) {
+	if turn.attempt == 0 && !d.snapshotWanted && g.waitsInLine() {
 		return
 	}
-	g.host.snapshotWrites.asked.Add(1)
-	d.requestedAt, d.requestedBehind, d.snapshotWanted, d.inLineSince = g.now, g.lastIndex, false, time.Time{}
+	g.host.makes.ask(g.now)
+	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
 	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt}); err != nil {
 		g.log.Debug("snapshot not requested, will try again", "error", err)
 	}
-}
-
-const (
-	// maxMakes is how many snapshots a node makes side by side before its leaders wait with more.
-	maxMakes = 16
-	// maxLineTime bounds that wait, since those that are being made may hang: the log grows meanwhile.
-	maxLineTime = 2 * time.Minute
-)
-
-// waitsInLine reports whether a snapshot that is due is put off for others of this node, where most are made
-// of the groups that it leads. Structures with the same load are due at the same time. All would share
-// Config.SnapshotBandwidth, and hold their bytes and their consumers until the last one is done.
-func (d *leaderDuties) waitsInLine(g *Group) bool {
-	w := &g.host.snapshotWrites
-	trackSince(&d.inLineSince, true, g.now)
-	return w.making.Load()+w.asked.Load() >= maxMakes && g.now.Sub(d.inLineSince) < maxLineTime
 }
 
 // makerTurn is how far the search for a maker of one snapshot has come.

@@ -22,6 +22,9 @@ const (
 	standTime = time.Minute
 	// hangTimeout is how long a node's log may answer nothing before its disk is taken to hang.
 	hangTimeout = 10 * time.Minute
+	// ownHangTimeout is how long a leader's own disk may hang at most, however long a restart may take: its
+	// group stands still once too much waits for that.
+	ownHangTimeout = time.Minute
 	// arrivalTimeout is how long a voter may be behind and come no further although its disk
 	// does not hang. Over a connection that carries 256 KiB in ten seconds, the largest change is
 	// there within 65 minutes, also behind 64 MiB for other groups.
@@ -102,7 +105,7 @@ func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress,
 		if pr.IsLearner {
 			m.timeout = g.catchUpTime()
 		} else if r == g.self {
-			m.timeout = g.host.cfg.ReplaceAfter
+			m.timeout = min(g.host.cfg.ReplaceAfter, ownHangTimeout)
 		}
 	}
 	if !pr.IsLearner && !m.since.IsZero() && pr.State == tracker.StateSnapshot {

@@ -372,8 +372,8 @@ func (g *Group) reportFailure(to id.Replica) {
 // that stands at the make. It runs on the consumer's goroutine, and waits now and
 // then if it is to be paced.
 func (h *Host) writeSnapshot(g *Group, s *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) (SnapshotRef, error) {
-	h.snapshotWrites.making.Add(1)
-	defer h.snapshotWrites.making.Add(-1)
+	h.makes.begin(h.cfg.Clock.Now())
+	defer func() { h.makes.end(h.cfg.Clock.Now()) }()
 	if g.files.letGo.Swap(false) {
 		h.removeOldSnapshots(g) // the job for it may come too late
 	}

@@ -106,7 +106,7 @@ func TestNoSnapshotBehindTheRemoval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &Host{snaps: store}
+	h := &Host{snaps: store, cfg: Config{Clock: fixedClock{}}}
 	g := &Group{localID: 1}
 	state := grouplog.NewState(id.Group{}, nil, Options{})
 	write := func(w io.Writer) error { _, err := w.Write([]byte("state")); return err }

@@ -256,8 +256,8 @@ func (g *Group) propose() {
 				// forwards meanwhile would be an entry for each few proposals.
 				break
 			}
-			if g.isLeader() && !g.hasRoom() {
-				return // also what is proposed again: each time-out would add a window to what waits
+			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Unsent() < sub.prop.Unsettled() {
+				break // one batch at a time: else each time-out would add a whole window to what waits
 			}
 			n, err := g.proposeNext(&sub.prop)
 			if err != nil {

@@ -1,0 +1,69 @@
+package raftgroup
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// maxMakes is how many snapshots a node makes side by side before its leaders put others off.
+	maxMakes = 16
+	// maxLineTime is for how long they do so while none ends: all may hang.
+	maxLineTime = 2 * time.Minute
+	// askTime is how long those that were asked for count before they are begun: they may be made elsewhere.
+	askTime = 2 * time.Second
+)
+
+// makes counts the snapshots that are being made on a node, or about to be. Structures with the same load
+// are due at the same time. All would share Config.SnapshotBandwidth, and hold their bytes and their
+// consumers until the last one is done.
+type makes struct {
+	mu      sync.Mutex
+	writing int
+	movedAt time.Time // when one last ended, or the last one that there is room for began
+	asked   int       // by leaders here since askedAt, and not begun
+	askedAt time.Time
+}
+
+// waitsInLine reports whether a leader puts off a snapshot that is due. Most are made on the leader's node.
+func (g *Group) waitsInLine() bool {
+	return g.host.makes.isFull(g.now) && g.mayKeepLog(g.state.Announced.Ref.Index)
+}
+
+func (m *makes) isFull(now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := 0
+	if now.Sub(m.movedAt) < maxLineTime {
+		n += m.writing
+	}
+	if now.Sub(m.askedAt) < askTime {
+		n += m.asked
+	}
+	return n >= maxMakes
+}
+
+func (m *makes) ask(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.asked == 0 || now.Sub(m.askedAt) >= askTime {
+		m.asked, m.askedAt = 0, now
+	}
+	m.asked++
+}
+
+func (m *makes) begin(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.asked = max(m.asked-1, 0)
+	if m.writing++; m.writing <= maxMakes {
+		m.movedAt = now
+	}
+}
+
+func (m *makes) end(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.writing--
+	m.movedAt = now
+}
