@@ -70,6 +70,7 @@ type Group struct {
 	hardState *raftpb.HardState // newest, perhaps not submitted
 
 	appends     []*pendingAppend // not durable yet, oldest first
+	synced      bool             // one has become durable since propose has looked
 	unanswered  int              // so many of the first appends are with the log store, which answers each
 	onLogAnswer func(error)      // postLogAnswer, made once
 	tail        tail             // of the log, in bytes

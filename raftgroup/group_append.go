@@ -118,7 +118,7 @@ func (g *Group) onAppended(err error) {
 	}
 	room, a := g.appends, g.appends[0]
 	g.countUnwritten(-a.size)
-	g.appends[0] = nil
+	g.appends[0], g.synced = nil, true
 	if g.appends = g.appends[1:]; len(g.appends) == 0 {
 		g.appends = room[:0] // or each append would make room anew
 	}

@@ -248,16 +248,20 @@ func (g *Group) propose() {
 	if g.lead == raft.None || g.diskFull || g.failure != nil || g.now.Sub(g.leader.refusedAt) < g.host.cfg.TickInterval {
 		return
 	}
+	synced := g.synced
+	g.synced = false
 	for i, sub := range g.subs {
 		for sub.prop.Unsent() > 0 && g.state.BaseSet {
-			if len(g.appends) >= maxAppendsInFlight && !sub.prop.Fills(maxBatchBytes) {
+			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
+			turn := synced && !sub.prop.Sending()
+			if len(g.appends) >= maxAppendsInFlight && !turn && !sub.prop.Fills(maxBatchBytes) {
 				// The next batch collects while the disk works. A follower's does
 				// too: as much as it appends is under way already, and what it
 				// forwards meanwhile would be an entry for each few proposals.
 				break
 			}
-			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Unsent() < sub.prop.Unsettled() {
-				break // one batch at a time: else each time-out would add a whole window to what waits
+			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Sending() {
+				break // one batch at a time
 			}
 			n, err := g.proposeNext(&sub.prop)
 			if err != nil {

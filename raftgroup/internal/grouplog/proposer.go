@@ -127,6 +127,9 @@ func (p *Proposer) String() string {
 // Unsent tells how many proposals wait to be sent in this attempt.
 func (p *Proposer) Unsent() int { return len(p.window) - p.sent }
 
+// Sending reports whether any that were sent in this attempt are still open.
+func (p *Proposer) Sending() bool { return p.sent > 0 }
+
 // Fills reports whether a full batch waits.
 func (p *Proposer) Fills(maxBytes int) bool {
 	if p.Unsent() >= maxBatchCount {

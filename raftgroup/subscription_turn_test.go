@@ -1,0 +1,70 @@
+package raftgroup_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// distantLog takes as much as it is given, and answers each write some time later.
+type distantLog struct {
+	raftgroup.LogStore
+	mu   sync.Mutex
+	last chan struct{} // closed when the write before has been handed on
+}
+
+func (l *distantLog) Submit(updates []wal.Update, done func(error)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before, handed := l.last, make(chan struct{})
+	l.last = handed
+	time.AfterFunc(20*time.Millisecond, func() {
+		if before != nil {
+			<-before
+		}
+		l.LogStore.Submit(updates, done)
+		close(handed)
+	})
+}
+
+// TestSmallChangeOnABusyDisk: what another node proposes keeps several appends on their way to this node's disk,
+// which keeps up, but takes longer for a sync. A change of this node does not wait for a lull.
+func TestSmallChangeOnABusyDisk(t *testing.T) {
+	t.Parallel()
+	for name, slow := range map[string]int{"of the leader": 0, "of a follower": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := rig.New(t, 3, 1)
+				c.Net.KeepOrder()
+				c.Tune = func(cfg *raftgroup.Config) {
+					if cfg.Node == c.Nodes[slow].ID {
+						cfg.Log = &distantLog{LogStore: cfg.Log}
+					}
+				}
+				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+				own, other := subscribe(t, c.Nodes[slow], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+				own.propose("first", 1)
+				other.propose("first", 1)
+				c.Wait(time.Minute, "both", func() bool { return own.count() == 2 })
+				for i := range 500 {
+					other.sub.Propose() <- []byte("x")
+					if i == 100 {
+						own.sub.Propose() <- []byte("own")
+					}
+					time.Sleep(2 * time.Millisecond) // the other node's pace
+				}
+				if !slices.Contains(other.all(), "own") {
+					t.Errorf("it is not among %d changes", other.count())
+				}
+				c.Wait(time.Minute, "all changes", func() bool { return own.count() == 503 })
+			})
+		})
+	}
+}
