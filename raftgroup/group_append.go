@@ -159,6 +159,16 @@ func (g *Group) hasRoomToLead() bool {
 	return g.host.unwritten.Load() <= 2*g.host.cfg.MaxUnwritten || g.unwritten.Load() == 0
 }
 
+// takesForwarded reports whether a leader takes a batch of another node now. Without room it takes one behind the
+// other, as it does of each subscription here.
+func (g *Group) takesForwarded() bool {
+	if !g.hasRoomToLead() && g.state.Index <= g.leader.forwardedBehind {
+		return false
+	}
+	g.leader.forwardedBehind = g.lastIndex
+	return true
+}
+
 // isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for
 // the disk already. A leader sends one with each heartbeat, for as long as a disk may hang.
 func (g *Group) isRepeat(m *raftpb.Message) bool {

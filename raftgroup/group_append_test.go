@@ -162,7 +162,8 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 				}
 				time.Sleep(time.Second) // the followers keep up
 			}
-			if n := waiting.Load(); n < limit || n > 5*limit {
+			time.Sleep(40 * time.Second) // some time-outs of the proposers, and less than the leader waits for its disk
+			if n := waiting.Load(); n < limit || n > 3*limit {
 				t.Errorf("proposer %d: %d bytes wait for the disk", proposer, n)
 			}
 			log.release()

@@ -188,9 +188,6 @@ func (g *Group) receive(from id.Node, m Message) error {
 			g.refuse(from, rm)
 			return ErrBusy
 		}
-		if rm.GetType() == raftpb.MsgProp && !g.hasRoomToLead() && isBatch(rm) {
-			return ErrBusy
-		}
 		if !g.post(event{message: rm, from: from, size: len(payload) + eventOverhead, urgent: urgent(rm)}) {
 			return ErrBusy
 		}
@@ -302,6 +299,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	case raftpb.MsgProp:
 		if g.isLeader() {
+			if isBatch(m) && !g.takesForwarded() {
+				return
+			}
 			g.hints.noteProposals(m)
 			for _, e := range m.GetEntries() {
 				grouplog.StampClock(e.GetData(), g.clock())

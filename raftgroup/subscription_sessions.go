@@ -333,8 +333,11 @@ func (g *Group) expireProposals() {
 
 // tickSessions drives everything of sessions that waits for time to pass.
 func (g *Group) tickSessions() {
+	queued := g.isLeader() && !g.hasRoomToLead() // what a leader has taken is not lost, and copies would make the queue longer
 	for _, sub := range g.subs {
-		sub.prop.Tick(g.now)
+		if !queued {
+			sub.prop.Tick(g.now)
+		}
 		g.openSession(sub)
 		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && g.now.Sub(sub.baseAt) >= openRetry+baseTime(sub.base) {
 			sub.baseAt = g.now
