@@ -157,10 +157,11 @@ func (h *Host) paceSnapshotWrite(n int) error {
 
 // pacedSnapshotWriter writes a snapshot as fast as one may be made here.
 type pacedSnapshotWriter struct {
-	h     *Host
-	to    io.Writer
-	paced bool
-	err   error // the first one, for good
+	h       *Host
+	to      io.Writer
+	paced   bool
+	unnoted int   // bytes since makes has last heard of it
+	err     error // the first one, for good
 }
 
 // Write implements io.Writer.
@@ -173,6 +174,10 @@ func (w *pacedSnapshotWriter) Write(p []byte) (n int, err error) {
 		if w.err == nil {
 			var wrote int
 			wrote, w.err = w.to.Write(piece)
+			if w.unnoted += wrote; w.unnoted >= writePiece { // a state machine may write a few bytes at a time
+				w.h.makes.moved(w, w.h.cfg.Clock.Now())
+				w.unnoted = 0
+			}
 			n += wrote
 		}
 	}

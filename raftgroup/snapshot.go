@@ -372,8 +372,9 @@ func (g *Group) reportFailure(to id.Replica) {
 // that stands at the make. It runs on the consumer's goroutine, and waits now and
 // then if it is to be paced.
 func (h *Host) writeSnapshot(g *Group, s *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) (SnapshotRef, error) {
-	h.makes.begin(h.cfg.Clock.Now())
-	defer func() { h.makes.end(h.cfg.Clock.Now()) }()
+	to := &pacedSnapshotWriter{h: h, paced: paced}
+	h.makes.begin(to, h.cfg.Clock.Now())
+	defer h.makes.end(to)
 	if g.files.letGo.Swap(false) {
 		h.removeOldSnapshots(g) // the job for it may come too late
 	}
@@ -393,7 +394,7 @@ func (h *Host) writeSnapshot(g *Group, s *grouplog.State, maker uint64, write fu
 		return SnapshotRef{}, err
 	}
 	defer w.Abort() // which does nothing after a commit; also if write panics, or ends its goroutine
-	to := &pacedSnapshotWriter{h: h, to: w, paced: paced}
+	to.to = w
 	if err := write(to); err != nil {
 		return SnapshotRef{}, err
 	}

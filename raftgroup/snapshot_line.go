@@ -8,8 +8,8 @@ import (
 const (
 	// maxMakes is how many snapshots a node makes side by side before its leaders put others off.
 	maxMakes = 16
-	// maxLineTime is for how long they do so while none ends: all may hang.
-	maxLineTime = 2 * time.Minute
+	// makeStall is for how long one counts of which nothing is written: it may hang.
+	makeStall = 2 * time.Minute
 	// askTime is how long those that were asked for count before they are begun: they may be made elsewhere.
 	askTime = 2 * time.Second
 )
@@ -19,9 +19,8 @@ const (
 // consumers until the last one is done.
 type makes struct {
 	mu      sync.Mutex
-	writing int
-	movedAt time.Time // when one last ended, or the last one that there is room for began
-	asked   int       // by leaders here since askedAt, and not begun
+	writing map[*pacedSnapshotWriter]time.Time // and when each has last written
+	asked   int                                // by leaders here since askedAt, and not begun
 	askedAt time.Time
 }
 
@@ -34,8 +33,10 @@ func (m *makes) isFull(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := 0
-	if now.Sub(m.movedAt) < maxLineTime {
-		n += m.writing
+	for _, at := range m.writing {
+		if now.Sub(at) < makeStall {
+			n++
+		}
 	}
 	if now.Sub(m.askedAt) < askTime {
 		n += m.asked
@@ -52,18 +53,23 @@ func (m *makes) ask(now time.Time) {
 	m.asked++
 }
 
-func (m *makes) begin(now time.Time) {
+func (m *makes) begin(w *pacedSnapshotWriter, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.asked = max(m.asked-1, 0)
-	if m.writing++; m.writing <= maxMakes {
-		m.movedAt = now
+	put(&m.writing, w, now)
+}
+
+func (m *makes) moved(w *pacedSnapshotWriter, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, begun := m.writing[w]; begun { // or else a writer was kept beyond its time
+		m.writing[w] = now
 	}
 }
 
-func (m *makes) end(now time.Time) {
+func (m *makes) end(w *pacedSnapshotWriter) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.writing--
-	m.movedAt = now
+	delete(m.writing, w)
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// stuckWriter is a state machine whose snapshots are not written before release is closed.
+const mostMakes = 16
+
+// stuckWriter is a state machine whose snapshots, if they are among the first ones, are not written before release is closed.
 type stuckWriter struct {
 	applied, captured *atomic.Int32
 	release           chan struct{}
@@ -24,7 +26,9 @@ func (m stuckWriter) Capture() (func(io.Writer) error, error) {
 	if m.applied.Load() == 0 {
 		return func(io.Writer) error { return nil }, nil // of the base
 	}
-	m.captured.Add(1)
+	if m.captured.Add(1) > mostMakes {
+		return func(io.Writer) error { return nil }, nil
+	}
 	return func(io.Writer) error { <-m.release; return nil }, nil
 }
 
@@ -33,7 +37,7 @@ func (m stuckWriter) Capture() (func(io.Writer) error, error) {
 func TestManySnapshotsAreDueAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const groups, most = 50, 16
+		const groups = 50
 		c := rig.New(t, 1, 1)
 		var captured atomic.Int32
 		release := make(chan struct{})
@@ -49,8 +53,8 @@ func TestManySnapshotsAreDueAtOnce(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute) // nothing more is to happen
-		if n := captured.Load(); n != most {
-			t.Errorf("%d snapshots are made at once, want %d", n, most)
+		if n := captured.Load(); n != mostMakes {
+			t.Errorf("%d snapshots are made at once, want %d", n, mostMakes)
 		}
 		c.Wait(90*time.Second, "the others", func() bool { return captured.Load() == groups })
 	})
