@@ -34,7 +34,7 @@ failover  a third into the window the node that leads structure 0 is ended; how
           long the other nodes' proposers then have nothing applied. Implies
           -proposers all
 recovery  -fill bytes are proposed and all nodes closed; how long they take from
-          the start to the first new commit`
+          the start until each has applied a new commit`
 
 // measurement is one run in a directory of its own.
 type measurement struct {

@@ -39,7 +39,7 @@ terminal, progress to stderr; with -plots also plots (SVG), with -doc also table
 into a document, between the lines <!-- results:NAME --> and <!-- end -->.
 
 For example, from the root of the source tree:
-  go run ./bench compare                    the rows of the lan scenario, five rounds: 35 minutes
+  go run ./bench compare                    the rows of the lan scenario, five rounds: 50 minutes
   go run ./bench compare -scenario lan -match 4,096 -systems copycat,dragonboat -rounds 3 -seconds 2
   go run ./bench compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1
   go run ./bench compare -scenario all,soak -quick    whether everything works here: ten minutes

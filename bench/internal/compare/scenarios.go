@@ -197,8 +197,9 @@ func recovery(o *options) []preset {
 	return []preset{
 		{
 			name: fmt.Sprintf("a log of %d MB, no snapshot", o.logBytes>>20), flags: append(common[:len(common):len(common)], "-fill", log), kind: "recovery",
-			only: []string{"etcd", "nats"},
+			only: []string{"nats"},
 			variants: []variant{
+				etcdUnwatched, // watchers would take hours for a million revisions; so its time is that of the proposer's node
 				{copycat, copycat, []string{"-snapshot-entries", never, "-snapshot-bytes", never + "000"}},
 				{"hashicorp", "hashicorp", []string{"-snapshot-entries", never}},
 				{"dragonboat", "dragonboat", []string{"-snapshot-entries", never}},
