@@ -34,7 +34,7 @@ func TestSkippedBySnapshot(t *testing.T) {
 	if err := behind.Restore(ahead.Snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if o := l.Outcome(); behind.skipped != 7 || o.Warnings != 1 || o.Errors() != 0 {
-		t.Errorf("%d skipped: %+v", behind.skipped, o)
+	if o := l.Outcome(); o.Skipped != 7 || o.Errors() != 0 {
+		t.Errorf("%+v", o)
 	}
 }

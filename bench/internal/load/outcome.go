@@ -7,8 +7,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Outcome is what a run brought. All counts but Failed, Broken, Warnings and
-// Unfinished are of the window of measuring.
+// Outcome is what a run brought. All counts but Failed, Broken, Warnings,
+// Unfinished and Skipped are of the window of measuring.
 type Outcome struct {
 	Ops       uint64
 	Offered   float64                 // proposals that were due in a second, with Plan.Overload
@@ -22,6 +22,7 @@ type Outcome struct {
 	Broken     uint64 // commits that were missing, repeated or out of order at some node
 	Warnings   uint64 // other complaints of the system
 	Unfinished uint64 // proposals that never came back
+	Skipped    uint64 // commits that subscribers which lagged got as a part of a snapshot
 	FirstError error
 }
 
@@ -33,10 +34,9 @@ func (o *Outcome) Errors() uint64 { return o.Failed + o.Broken + o.Unfinished }
 func (l *Load) Outcome() Outcome {
 	l.proposing.Wait()
 	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Broken: l.behind, Latency: newHistogram(len(l.lanes))}
-	var skipped uint64
 	var resumed int64
 	for _, c := range l.consumers {
-		skipped, resumed = skipped+c.skipped, max(resumed, c.resumed)
+		o.Skipped, resumed = o.Skipped+c.skipped, max(resumed, c.resumed)
 		if !l.isGone(c.node) {
 			o.Failed += c.failed.Load()
 		}
@@ -65,10 +65,6 @@ func (l *Load) Outcome() Outcome {
 		}
 	}
 	o.First = max(o.First, time.Duration(resumed))
-	if skipped > 0 {
-		o.Warnings++
-		l.note(fmt.Errorf("subscribers that lagged got %d changes as a part of a snapshot, which is less work", skipped))
-	}
 	if taken := float64(o.Ops) / l.plan.Seconds; l.plan.Overload > 1 && taken > 0.99*o.Offered {
 		o.Warnings++
 		l.note(fmt.Errorf("no overload: all %.0f proposals a second were taken, since the warm-up was slower", o.Offered))

@@ -275,6 +275,9 @@ func Line(r *Result) string {
 		}
 	}
 	line := "    " + strings.Join(parts, ", ")
+	if r.Errors.Skipped > 0 {
+		line += fmt.Sprintf(", %d changes skipped by snapshots", r.Errors.Skipped)
+	}
 	if r.Errors.Any() {
 		line += fmt.Sprintf(", ERRORS: %s: %s", errorsOf([]Result{*r}), r.Errors.First)
 	}

@@ -124,6 +124,7 @@ type Errors struct {
 	Broken     uint64 `json:"order_broken"`
 	Unfinished uint64 `json:"unfinished"`
 	Warnings   uint64 `json:"warnings"`
+	Skipped    uint64 `json:"skipped,omitempty"` // commits that came as a part of a snapshot: no fault, but less work
 	First      string `json:"first,omitempty"`
 }
 
@@ -141,7 +142,7 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 	r.PayloadBytes = o.Ops * uint64(r.Plan.Payload)
 	r.DiskBytes, r.CallBytes, r.SentBytes = used.DiskWritten, used.CallWritten, used.Sent
 	r.Silence = o.Silence.Seconds() * 1000
-	r.Errors = Errors{Failed: o.Failed, Broken: o.Broken, Unfinished: o.Unfinished, Warnings: o.Warnings}
+	r.Errors = Errors{Failed: o.Failed, Broken: o.Broken, Unfinished: o.Unfinished, Warnings: o.Warnings, Skipped: o.Skipped}
 	if o.FirstError != nil {
 		r.Errors.First = o.FirstError.Error()
 	}

@@ -45,8 +45,11 @@ func Table(w io.Writer, results []Result) error {
 		return fmt.Errorf("write table: %w", err)
 	}
 	for _, r := range results {
+		if r.Errors.Skipped > 0 {
+			fmt.Fprintf(&b, "run %d: subscribers that lagged got %d changes as a part of a snapshot\n", r.Run, r.Errors.Skipped)
+		}
 		if r.Errors.First != "" {
-			fmt.Fprintf(&b, "run %d: %d failed, %d out of order, %d unfinished, %d warnings; the first: %s\n",
+			fmt.Fprintf(&b, "run %d: %d failed, %d missing or out of order, %d unfinished, %d warnings; the first: %s\n",
 				r.Run, r.Errors.Failed, r.Errors.Broken, r.Errors.Unfinished, r.Errors.Warnings, r.Errors.First)
 		}
 	}
