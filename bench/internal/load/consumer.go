@@ -78,7 +78,7 @@ func newConsumer(l *Load, seat, structure int) *Consumer {
 	}
 	return &Consumer{
 		load: l, seat: seat, node: node, structure: structure,
-		base: laneTag(l.plan, 0, structure) >> sequenceBits, last: make([]atomic.Uint64, l.plan.Nodes),
+		base: laneTag(l.plan, 0, structure) >> sequenceBits, last: make([]atomic.Uint64, l.plan.Nodes, max(l.plan.Nodes, 8)), // a cache line of its own
 	}
 }
 
