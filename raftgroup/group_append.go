@@ -159,14 +159,15 @@ func (g *Group) hasRoomToLead() bool {
 	return g.host.unwritten.Load() <= 2*g.host.cfg.MaxUnwritten || g.unwritten.Load() == 0
 }
 
-// takesForwarded reports whether a leader takes a batch of another node now. Without room it takes one behind the
-// other, as it does of each subscription here.
-func (g *Group) takesForwarded() bool {
-	if !g.hasRoomToLead() && g.state.Index <= g.leader.forwardedBehind {
-		return false
+// takesForwarded reports whether a leader takes a proposal of another node now. Without room it takes one batch
+// of each session at a time, as of each subscription here: the one that follows what it has applied.
+func (g *Group) takesForwarded(m *raftpb.Message) bool {
+	if g.hasRoomToLead() || !isBatch(m) {
+		return true
 	}
-	g.leader.forwardedBehind = g.lastIndex
-	return true
+	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
+	last, _, _ := g.state.Sessions.Last(b.Session)
+	return err == nil && b.First <= last+1
 }
 
 // isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for

@@ -199,7 +199,7 @@ func TestFollowerWhoseDiskHangs(t *testing.T) {
 }
 
 // TestOwnChangesBesideForwardedOnes: a follower proposes more than its leader's disk takes, for as long as it
-// likes. The subscription on the leader's node has its turn.
+// likes. The subscriptions on the leader's node and on the third one have their turns.
 func TestOwnChangesBesideForwardedOnes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -212,16 +212,18 @@ func TestOwnChangesBesideForwardedOnes(t *testing.T) {
 		}
 		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
 		own, other := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		third := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
 		for i := range 100 {
 			other.sub.Propose() <- bytes.Repeat([]byte("x"), 64<<10)
 			if i == 30 {
 				own.sub.Propose() <- []byte("own")
+				third.sub.Propose() <- []byte("third")
 			}
 			time.Sleep(100 * time.Millisecond) // 640 KiB a second
 		}
-		if !slices.Contains(other.all(), "own") {
-			t.Errorf("it is not among %d changes", other.count())
+		if all := other.all(); !slices.Contains(all, "own") || !slices.Contains(all, "third") {
+			t.Errorf("they are not both among %d changes", other.count())
 		}
-		c.Wait(5*time.Minute, "all changes", func() bool { return own.count() == 101 })
+		c.Wait(5*time.Minute, "all changes", func() bool { return own.count() == 102 })
 	})
 }

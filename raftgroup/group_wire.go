@@ -299,7 +299,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	case raftpb.MsgProp:
 		if g.isLeader() {
-			if isBatch(m) && !g.takesForwarded() {
+			if !g.takesForwarded(m) {
 				return
 			}
 			g.hints.noteProposals(m)

@@ -45,7 +45,6 @@ type leaderDuties struct {
 	snapshotWanted   bool
 	requestedAt      time.Time
 	requestedBehind  uint64 // the end of the log then
-	forwardedBehind  uint64 // the end of the log when it last took a batch of another node
 	requestIndex     uint64 // index of the request that waits for its maker
 	requestSince     time.Time
 	failedRequest    uint64    // index of the last one whose maker, on this node, could not store it
