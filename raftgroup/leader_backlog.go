@@ -3,9 +3,9 @@ package raftgroup
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -28,7 +28,6 @@ type backlogs map[uint64]backlog
 type backlog struct {
 	next, last uint64
 	refused    bool
-	unwritten  time.Time // since when next was looked for on the disk in vain
 
 	// Of the append from next on, when it found no room last; 0: it is not known.
 	size    int
@@ -78,11 +77,6 @@ func (g *Group) sendBacklog(to uint64) {
 		}
 		if x.size = 0; errors.Is(err, ErrBusy) {
 			x.size, x.patient = proto.Size(m), g.isPatient(m)
-		}
-		unwritten := errors.Is(err, errNotWritten)
-		trackSince(&x.unwritten, unwritten, g.now)
-		// A disk that takes as long as an election may hang. Raft has the entries in memory.
-		if errors.Is(err, ErrBusy) || unwritten && g.now.Sub(x.unwritten) < g.election() {
 			put(&g.leader.backlogs, to, x)
 			return
 		}
@@ -94,24 +88,25 @@ func (g *Group) sendBacklog(to uint64) {
 	}
 }
 
-// errNotWritten says that entries are on their way to the leader's own disk.
-var errNotWritten = errors.New("not on the disk yet")
-
 // readAppend makes the first append of what waits for a follower. A leader's disk has
-// a beginning of raft's log: see isWritingItsVote.
+// a beginning of raft's log, and the rest is of its own term: see isWritingItsVote.
 func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 	written, err := g.store.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	if written < x.next {
-		return nil, errNotWritten
+	term := g.term()
+	if x.next-1 <= written {
+		if term, err = g.store.Term(x.next - 1); err != nil {
+			return nil, err
+		}
 	}
-	term, err := g.store.Term(x.next - 1)
-	if err != nil {
-		return nil, err
+	var entries []*raftpb.Entry
+	if x.next <= written {
+		entries, err = g.store.Entries(x.next, min(x.last, written)+1, maxMessageBytes)
+	} else {
+		entries, err = g.unwrittenEntries(x.next, x.last) // under steady load the newest ones always are
 	}
-	entries, err := g.store.Entries(x.next, min(x.last, written)+1, maxMessageBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -120,6 +115,26 @@ func (g *Group) readAppend(to uint64, x backlog) (*raftpb.Message, error) {
 		Type: raftpb.MsgApp.Enum(), To: new(to), From: new(uint64(g.self)), Term: new(st.GetTerm()),
 		LogTerm: new(term), Index: new(x.next - 1), Commit: new(st.GetCommit()), Entries: entries,
 	}, nil
+}
+
+// unwrittenEntries returns entries of a leader that are on their way to its disk, as many as fit into a message.
+func (g *Group) unwrittenEntries(first, last uint64) (entries []*raftpb.Entry, err error) {
+	size := 0
+	for _, a := range g.appends {
+		for _, e := range a.updates[0].Entries {
+			if e.GetIndex() != first+uint64(len(entries)) || e.GetIndex() > last {
+				continue
+			}
+			if size += proto.Size(e); size > maxMessageBytes && len(entries) > 0 {
+				return entries, nil
+			}
+			entries = append(entries, e)
+		}
+	}
+	if len(entries) == 0 {
+		return nil, fmt.Errorf("group %s: entry %d: %w", g.key, first, raft.ErrUnavailable)
+	}
+	return entries, nil
 }
 
 // refuse tells a leader that its append was dropped, since too much waits for the disk here. It runs

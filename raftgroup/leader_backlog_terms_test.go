@@ -64,7 +64,7 @@ func TestBacklogWaitsForTheDisk(t *testing.T) {
 	})
 }
 
-// TestBacklogOfALeaderWhoseDiskHangs: what waits is read from the disk. The followers get it all the same.
+// TestBacklogOfALeaderWhoseDiskHangs: what waits has not come there. The followers get it all the same.
 func TestBacklogOfALeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

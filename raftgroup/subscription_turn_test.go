@@ -3,10 +3,12 @@ package raftgroup_test
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -67,4 +69,46 @@ func TestSmallChangeOnABusyDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// busyOnce is a network that has no room for one append to a node, when it is told so.
+type busyOnce struct {
+	raftgroup.Network
+	to   id.Node
+	busy *atomic.Bool
+}
+
+func (n busyOnce) Send(to id.Node, m raftgroup.Message) error {
+	if to == n.to && !m.Urgent && n.busy.CompareAndSwap(true, false) {
+		return raftgroup.ErrBusy
+	}
+	return n.Network.Send(to, m)
+}
+
+// TestBacklogEndsUnderLoad: the leader's newest entries are never on its disk yet. A follower for which there was no
+// room once gets them as soon as the other one again.
+func TestBacklogEndsUnderLoad(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		c.Net.KeepOrder()
+		var busy atomic.Bool
+		c.Tune = func(cfg *raftgroup.Config) {
+			if cfg.Node == c.Nodes[0].ID {
+				cfg.Log, cfg.Network = &distantLog{LogStore: cfg.Log}, busyOnce{cfg.Network, c.Nodes[2].ID, &busy}
+			}
+		}
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		proposer, other := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		proposer.propose("first", 1)
+		c.Wait(time.Minute, "a change", func() bool { return other.count() == 1 })
+		for i := range 500 {
+			proposer.sub.Propose() <- []byte("x")
+			busy.CompareAndSwap(false, i == 10)
+			time.Sleep(2 * time.Millisecond) // the proposer's pace
+			if behind := i - other.count(); i > 250 && behind > 7 {
+				t.Fatalf("%d changes behind, of which the leader's disk holds up ten", behind)
+			}
+		}
+	})
 }
