@@ -160,14 +160,14 @@ func (g *Group) hasRoomToLead() bool {
 }
 
 // takesForwarded reports whether a leader takes a proposal of another node now. Without room it takes one batch
-// of each session at a time, as of each subscription here: the one that follows what it has applied.
+// of each session at a time: the one that follows what it has applied. The next one comes with its proposer's time-out.
 func (g *Group) takesForwarded(m *raftpb.Message) bool {
 	if g.hasRoomToLead() || !isBatch(m) {
 		return true
 	}
 	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
 	last, _, _ := g.state.Sessions.Last(b.Session)
-	return err == nil && b.First <= last+1
+	return err == nil && b.First <= last+1 && last+1 < b.First+uint64(b.Count)
 }
 
 // isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for
