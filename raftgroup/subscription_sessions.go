@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -231,55 +230,6 @@ func (g *Group) reconcileAll() {
 	}
 }
 
-// takeInboxes moves what subscriptions propose into their windows.
-func (g *Group) takeInboxes() {
-	for _, sub := range g.subs {
-		sub.takeInbox(g.now)
-		if g.state.Deleted {
-			sub.prop.Abandon(sub.settle)
-		}
-		g.checkDrained(sub)
-	}
-}
-
-// propose sends what waits, batch by batch. When raft takes no more, it has a tick's time to work
-// off what it has: it may hold maxUncommitted.
-func (g *Group) propose() {
-	if g.lead == raft.None || g.diskFull || g.failure != nil || g.now.Sub(g.leader.refusedAt) < g.host.cfg.TickInterval {
-		return
-	}
-	synced := g.synced
-	g.synced = false
-	for i, sub := range g.subs {
-		for sub.prop.Unsent() > 0 && g.state.BaseSet {
-			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
-			turn := synced && !sub.prop.Sending()
-			if len(g.appends) >= maxAppendsInFlight && !turn && !sub.prop.Fills(maxBatchBytes) {
-				// The next batch collects while the disk works. A follower's does
-				// too: as much as it appends is under way already, and what it
-				// forwards meanwhile would be an entry for each few proposals.
-				break
-			}
-			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Sending() {
-				break // one batch at a time
-			}
-			n, err := g.proposeNext(&sub.prop)
-			if err != nil {
-				g.leader.refusedAt = g.now
-				g.subs = slices.Concat(g.subs[i+1:], g.subs[:i+1]) // the others come first next time
-				return
-			}
-			if n == 0 {
-				break
-			}
-			sub.prop.Accepted(n, g.now)
-			if g.isLeader() && len(g.appends) < maxAppendsInFlight {
-				break // let it out to the disk before the next is packed
-			}
-		}
-	}
-}
-
 // proposeAgain has all proposed once more of which nothing was heard: it may be lost.
 func (g *Group) proposeAgain() {
 	g.leader.refusedAt = time.Time{}
@@ -294,34 +244,6 @@ func (g *Group) proposeAgain() {
 // closeOrphanSessions ends its session.
 func (g *Group) forgetAbandonedOpens() {
 	maps.DeleteFunc(g.byNonce, func(_ [16]byte, sub *Subscription) bool { return sub == nil })
-}
-
-// batchBuffers are the buffers in which leaders lay out large batches: raft copies
-// what is proposed to its leader, so that they are free again at once.
-var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// minPooledBatch is the size from which a batch is laid out in such a buffer.
-const minPooledBatch = 16 << 10
-
-// proposeNext proposes the next batch of a proposer, of n proposals.
-func (g *Group) proposeNext(p *grouplog.Proposer) (n int, err error) {
-	if !p.Fills(minPooledBatch) || !g.leadsNow() { // what is forwarded is kept by raft until it is sent
-		data, n := p.Next(nil, maxBatchBytes)
-		if n == 0 {
-			return 0, nil
-		}
-		return n, g.proposeData(data)
-	}
-	box := batchBuffers.Get().(*[]byte)
-	data, n := p.Next(*box, maxBatchBytes)
-	if n > 0 {
-		err = g.proposeData(data)
-		if cap(data) <= 2*maxBatchBytes {
-			*box = data[:0]
-		}
-	}
-	batchBuffers.Put(box)
-	return n, err
 }
 
 // expireProposals gives up what is past its deadline, whether the replica can propose or not.
