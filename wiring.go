@@ -47,8 +47,8 @@ func (o outbound) Send(to id.Node, m raftgroup.Message) error {
 	return err
 }
 
-func (o outbound) HasRoom(to id.Node, size int, patient bool) bool {
-	return o.t.HasRoom(to, size, patient)
+func (o outbound) HasRoom(to id.Node, group id.Group, size int, patient bool) bool {
+	return o.t.HasRoom(to, group, size, patient)
 }
 
 func (o outbound) Flush() { o.t.Flush() }

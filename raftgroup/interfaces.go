@@ -64,9 +64,9 @@ type Network interface {
 	// back until Flush. An error means that the message is lost; nil promises
 	// nothing. ErrBusy: too much waits for that node, so that there will be room.
 	Send(to id.Node, m Message) error
-	// HasRoom tells whether Send would take an ordinary message of so many bytes now, and not answer
+	// HasRoom tells whether Send would take a group's ordinary message of so many bytes now, and not answer
 	// ErrBusy. It never blocks, and may be wrong by saying yes.
-	HasRoom(to id.Node, size int, patient bool) bool
+	HasRoom(to id.Node, group id.Group, size int, patient bool) bool
 	// Flush lets out what Send holds back. It never blocks. A worker calls it
 	// when it has stepped some groups, or has none left to step.
 	Flush()

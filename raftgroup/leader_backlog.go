@@ -65,7 +65,7 @@ func (g *Group) sendBacklog(to uint64) {
 	}
 	node, known := g.nodeOf(id.Replica(to))
 	// Behind a thin link, hundreds of groups would else read the log with each tick, on the workers of all others.
-	if known && x.size > 0 && !g.host.net.HasRoom(node, x.size, x.patient) {
+	if known && x.size > 0 && !g.host.net.HasRoom(node, g.key, x.size, x.patient) {
 		return
 	}
 	delete(g.leader.backlogs, to)

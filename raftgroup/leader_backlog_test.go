@@ -50,7 +50,7 @@ func (l *slowLine) isFullLocked(size int, patient bool) bool {
 	return l.waiting > 0 && l.waiting+size > l.limit || patient && l.patient >= l.limit/8
 }
 
-func (n slowLineNet) HasRoom(to id.Node, size int, patient bool) bool {
+func (n slowLineNet) HasRoom(to id.Node, _ id.Group, size int, patient bool) bool {
 	n.line.mu.Lock()
 	defer n.line.mu.Unlock()
 	if to != n.line.to || !n.line.isFullLocked(size, patient) {

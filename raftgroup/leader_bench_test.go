@@ -20,13 +20,13 @@ import (
 // alone is the world of a node that has no other: nobody to send to.
 type alone struct{}
 
-func (alone) Now() time.Time                  { return time.Now() }
-func (alone) Send(id.Node, Message) error     { return nil }
-func (alone) HasRoom(id.Node, int, bool) bool { return true }
-func (alone) Flush()                          {}
-func (alone) Nodes() []Node                   { return []Node{{ID: nodeN(1), Incarnation: 1}} }
-func (alone) Holders(id.Structure) []id.Node  { return nil }
-func (alone) Publish([]Hosted)                {}
+func (alone) Now() time.Time                            { return time.Now() }
+func (alone) Send(id.Node, Message) error               { return nil }
+func (alone) HasRoom(id.Node, id.Group, int, bool) bool { return true }
+func (alone) Flush()                                    {}
+func (alone) Nodes() []Node                             { return []Node{{ID: nodeN(1), Incarnation: 1}} }
+func (alone) Holders(id.Structure) []id.Node            { return nil }
+func (alone) Publish([]Hosted)                          {}
 
 func (alone) Call(context.Context, id.Node, uint16, []byte) ([]byte, error) {
 	return nil, errors.ErrUnsupported

@@ -61,10 +61,10 @@ func (n *roundNode) Send(to id.Node, m Message) error {
 	return nil
 }
 
-func (*roundNode) HasRoom(id.Node, int, bool) bool { return true }
-func (*roundNode) Flush()                          {}
-func (*roundNode) Holders(id.Structure) []id.Node  { return nil }
-func (*roundNode) Publish([]Hosted)                {}
+func (*roundNode) HasRoom(id.Node, id.Group, int, bool) bool { return true }
+func (*roundNode) Flush()                                    {}
+func (*roundNode) Holders(id.Structure) []id.Node            { return nil }
+func (*roundNode) Publish([]Hosted)                          {}
 
 func (n *roundNode) Nodes() (all []Node) {
 	for _, o := range n.nodes {

@@ -340,7 +340,7 @@ func (s *stage) Now() time.Time { return s.now }
 
 func (n *stageNode) Flush() {}
 
-func (n *stageNode) HasRoom(id.Node, int, bool) bool { return true }
+func (n *stageNode) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 
 func (n *stageNode) Send(to id.Node, m Message) error {
 	for _, o := range n.s.nodes {

@@ -141,7 +141,7 @@ func TestQueueFullAndStall(t *testing.T) {
 		sent := 0
 		for {
 			synctest.Wait() // for the writer, which makes room
-			room := a.HasRoom(nodeID(2), 64<<10, false)
+			room := a.HasRoom(nodeID(2), id.Group{}, 64<<10, false)
 			err := a.Send(nodeID(2), numbered(1, 0, 64<<10))
 			if room == errors.Is(err, ErrQueueFull) {
 				t.Fatalf("room: %t, and Send says %v", room, err)

@@ -11,41 +11,56 @@ import (
 type sendQueue struct {
 	limit   int
 	list    []Message
-	bytes   int           // accepted and not packed, as far as the packer has settled
-	patient int           // those of them that are of patient messages
-	all     *atomic.Int64 // patient, summed up over the queues to all nodes
+	bytes   int              // accepted and not packed, as far as the packer has settled
+	patient int              // those of them that are of patient messages
+	byGroup map[id.Group]int // patient, of the groups that have some
+	all     *atomic.Int64    // patient, summed up over the queues to all nodes
 }
 
 // patientQueues is how many queues' limits the patient messages to all nodes may take together. Each of
 // hundreds of followers that catch up at once would else hold its share, for as long as they share the link.
 const patientQueues = 4
 
-// hasRoom tells whether a message would be taken. One always fits. A patient one may overdraw
-// their share: small ones would else keep a large one out. One to each node is taken whatever waits for others.
-func (q *sendQueue) hasRoom(size int, patient bool) bool {
-	if patient && q.patient > 0 && (q.patient >= q.limit/8 || q.all.Load() >= patientQueues*int64(q.limit)) {
-		return false
-	}
-	return q.bytes == 0 || q.bytes+size <= q.limit
+// hasRoom tells whether a message would be taken. One always fits.
+func (q *sendQueue) hasRoom(group id.Group, size int, patient bool) bool {
+	return (!patient || q.hasPatientRoom(group)) && (q.bytes == 0 || q.bytes+size <= q.limit)
 }
 
-// addPatient counts the bytes of patient messages that come, or go.
-func (q *sendQueue) addPatient(n int) {
-	if n != 0 {
-		q.patient += n
-		q.all.Add(int64(n))
+// hasPatientRoom tells whether a group's patient message is within their share. It may overdraw that: small
+// ones would else keep a large one out. One to each node is taken whatever waits for others. A group that is
+// behind for good fills the share again as soon as there is room, so one that has less than its part of it may double it.
+func (q *sendQueue) hasPatientRoom(group id.Group) bool {
+	share := q.limit / 8
+	switch {
+	case q.patient == 0:
+		return true
+	case q.patient >= 2*share || q.all.Load() >= patientQueues*int64(q.limit):
+		return false
+	}
+	return q.patient < share || q.byGroup[group]*len(q.byGroup) < share
+}
+
+// addPatient counts the bytes of a group's patient messages that come, or go.
+func (q *sendQueue) addPatient(group id.Group, n int) {
+	q.patient += n
+	q.all.Add(int64(n))
+	if q.byGroup == nil {
+		q.byGroup = make(map[id.Group]int)
+	}
+	if q.byGroup[group] += n; q.byGroup[group] == 0 {
+		delete(q.byGroup, group)
 	}
 }
 
 // push takes m, unless that is too much.
 func (q *sendQueue) push(m Message) bool {
 	size := messageSize(&m)
-	if !q.hasRoom(size, m.Patient) {
+	if !q.hasRoom(m.Group, size, m.Patient) {
 		return false
 	}
 	q.bytes += size
 	if m.Patient {
-		q.addPatient(size)
+		q.addPatient(m.Group, size)
 	}
 	q.list = append(q.list, m)
 	return true
@@ -54,7 +69,9 @@ func (q *sendQueue) push(m Message) bool {
 // clear drops everything and returns how many messages that were.
 func (q *sendQueue) clear() int {
 	n := len(q.list)
-	q.addPatient(-q.patient)
+	for group, size := range q.byGroup {
+		q.addPatient(group, -size)
+	}
 	q.list, q.bytes = nil, 0
 	return n
 }
@@ -74,11 +91,17 @@ type packer struct {
 	blocked map[id.Group]struct{}
 	// What was packed since the queue was last told.
 	packedBytes   int
-	packedPatient int
+	packedPatient []groupBytes
 	packed        int // messages, since they were last counted
 
 	compress bool
 	scratch  []byte
+}
+
+// groupBytes is the size of a group's message.
+type groupBytes struct {
+	group id.Group
+	size  int
 }
 
 // fifo is a queue that is refilled by swapping slices, so that both are reused.
@@ -124,8 +147,10 @@ func (p *packer) take(q *sendQueue) bool {
 // settle gives back the room of what was packed.
 func (p *packer) settle(q *sendQueue) {
 	q.bytes -= p.packedBytes
-	q.addPatient(-p.packedPatient)
-	p.packedBytes, p.packedPatient = 0, 0
+	for _, m := range p.packedPatient {
+		q.addPatient(m.group, -m.size)
+	}
+	p.packedBytes, p.packedPatient = 0, p.packedPatient[:0]
 }
 
 // loaded reports whether there is something to pack.
@@ -230,6 +255,6 @@ func (p *packer) count(m *Message) {
 	p.packed++
 	p.packedBytes += size
 	if m.Patient {
-		p.packedPatient += size
+		p.packedPatient = append(p.packedPatient, groupBytes{m.Group, size})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/copycat-replication/copycat/id"
 	"pgregory.net/rapid"
 )
 
@@ -233,5 +234,35 @@ func TestPatientMessagesToManyNodes(t *testing.T) {
 	}
 	if all.Load() != 0 {
 		t.Errorf("%d bytes are counted, and none waits", all.Load())
+	}
+}
+
+// TestPatientGroupsTakeTurns: one group is behind for good, and is always the first to find room.
+func TestPatientGroupsTakeTurns(t *testing.T) {
+	t.Parallel()
+	const limit, size = 1 << 20, 4 << 10
+	q, p := sendQueue{limit: limit, all: new(atomic.Int64)}, packer{piece: 2 * size}
+	var taken [2]int
+	for range 1000 {
+		for i := range taken {
+			for q.push(Message{Group: id.Group{Structure: id.Structure{byte(i)}}, Payload: make([]byte, size), Patient: true}) {
+				taken[i]++
+			}
+		}
+		if q.patient > limit/4+2*size {
+			t.Fatalf("%d bytes wait", q.patient)
+		}
+		p.take(&q)
+		p.pack(nil)
+		p.settle(&q)
+	}
+	if taken[1] < taken[0]*3/4 {
+		t.Errorf("the groups got %v messages through", taken)
+	}
+	for p.take(&q) {
+		p.pack(nil)
+	}
+	if len(q.byGroup) > 0 {
+		t.Errorf("nothing waits, and there is %v", q.byGroup)
 	}
 }

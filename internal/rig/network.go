@@ -135,7 +135,7 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 }
 
 // HasRoom is true: there are no queues.
-func (e endpoint) HasRoom(id.Node, int, bool) bool { return true }
+func (e endpoint) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 
 // Flush has nothing to do: Send holds nothing back.
 func (e endpoint) Flush() {}

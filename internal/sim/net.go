@@ -84,7 +84,7 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 func (e endpoint) Flush() {}
 
 // HasRoom leaves it to Send, where chance decides.
-func (e endpoint) HasRoom(id.Node, int, bool) bool { return true }
+func (e endpoint) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 
 // Call asks another node. What it does there is that node's own task: it goes
 // on when the caller is gone, waits while the node is paused, and its answer
