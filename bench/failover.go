@@ -71,6 +71,7 @@ func (o *failoverOptions) measure(ctx context.Context, args []string, stdout, st
 		return err
 	}
 	var results []report.Result
+	var failed []error
 	for run := 1; run <= o.runs; run++ {
 		fmt.Fprintf(stderr, "run %d of %d\n", run, o.runs)
 		r, err := o.once(ctx, stderr)
@@ -80,15 +81,19 @@ func (o *failoverOptions) measure(ctx context.Context, args []string, stdout, st
 		r.Settings, r.Measure = "a process for each node, SIGKILL of the leader's; processor time and memory are of the proposer's alone", "failover"
 		name(r, "bench failover", args, run, o.runs)
 		results = append(results, *r)
+		if r.Errors.Any() {
+			failed = append(failed, fmt.Errorf("run %d: %w", run, errBadRun))
+		}
 		if err := report.Append(o.json, r); err != nil {
 			return err
 		}
 	}
-	if err := report.Table(stdout, results); err != nil || o.doc == "" {
-		return err
+	failed = append(failed, report.Table(stdout, results))
+	if o.doc != "" {
+		c := failoverComparison(results)
+		failed = append(failed, report.Rewrite(o.doc, failoverPart, func(w io.Writer) error { return report.Markdown(w, c) }))
 	}
-	c := failoverComparison(results)
-	return report.Rewrite(o.doc, failoverPart, func(w io.Writer) error { return report.Markdown(w, c) })
+	return errors.Join(failed...)
 }
 
 // name says what a result of a node's own process is of.
@@ -147,13 +152,13 @@ func (o *failoverOptions) once(ctx context.Context, stderr io.Writer) (_ *report
 	if err := cli.Pause(ctx, o.plan.Warmup+o.plan.Seconds/3); err != nil {
 		return nil, fmt.Errorf("load before the kill: %w", err)
 	}
-	if _, err := leader.leads(); err != nil {
+	if err := leader.leads(); err != nil {
 		return nil, err
 	}
 	if err := leader.kill(); err != nil {
 		return nil, err
 	}
-	a, err := proposer.ask(&nodeRequest{Do: "result"})
+	a, _, err := c.without(func(n *process) bool { return n == leader }).finish(ctx, proposer)
 	if err != nil {
 		return nil, err
 	}

@@ -46,19 +46,17 @@ type (
 		Error     string
 		Structure string
 		Status    nodeStatus
-		Result    report.Result
+		Result    report.Result // after a stop, only its Errors
 		// LeaderCenter is the data center of the structure's leader at the end of
 		// a load; empty: there was none.
 		LeaderCenter string
-		Broken       uint64
-		First        string
 	}
 	nodeStatus struct {
 		Gossip       string // address
 		Alive        int
 		Role, Leader string
 		Voters       []string
-		Commits      uint64
+		Handed       uint64 // changes that the subscriber has
 	}
 )
 
@@ -143,10 +141,7 @@ func (n *benchNode) do(r *nodeRequest, a *nodeAnswer) error {
 	case "stop":
 		n.stop()
 		if n.load != nil {
-			o := n.load.Outcome()
-			if a.Broken = o.Broken; o.FirstError != nil {
-				a.First = o.FirstError.Error()
-			}
+			a.Result.Errors = report.ErrorsOf(n.load.Outcome())
 		}
 		return nil
 	}
@@ -202,7 +197,8 @@ func (n *benchNode) status() nodeStatus {
 	s := nodeStatus{Gossip: st.GossipAddress, Alive: alive(&st)}
 	if len(n.ids) > 0 {
 		x, _ := n.nodes[0].DataStructureStatus(n.ids[0])
-		s.Role, s.Leader, s.Voters, s.Commits = x.Role, x.Leader, x.Voters, x.Commits
+		s.Role, s.Leader, s.Voters = x.Role, x.Leader, x.Voters
+		s.Handed = n.load.Consumer(n.index, 0).Handed()
 	}
 	return s
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/load"
+	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 // process is a node in a process of its own, as the harness sees it.
@@ -36,6 +37,7 @@ type processes struct {
 var (
 	errNodeGone = errors.New("node's process has ended")
 	errNoLeader = errors.New("no node leads the structure")
+	errBadRun   = errors.New("proposals have failed, were lost or came out of order")
 )
 
 // spare is how long a run may take beyond its window and warm-up. After that its
@@ -130,11 +132,71 @@ func (c *processes) await(ctx context.Context, what string, cond func(*nodeStatu
 		if err := cli.Pause(late, look.Seconds()); err != nil {
 			said := make([]string, len(all))
 			for i, s := range all {
-				said[i] = fmt.Sprintf("%s sees %d of %d nodes, leader %q, %d voters", c.nodes[i].name, s.Alive, len(all), s.Leader, len(s.Voters))
+				said[i] = fmt.Sprintf("%s sees %d of %d nodes, leader %q, %d voters, %d changes", c.nodes[i].name, s.Alive, len(all), s.Leader, len(s.Voters), s.Handed)
 			}
 			return fmt.Errorf("waited for %s: %w; %s", what, err, strings.Join(said, "; "))
 		}
 	}
+}
+
+// without is the cluster less some of its nodes.
+func (c *processes) without(gone func(*process) bool) *processes {
+	return &processes{nodes: slices.DeleteFunc(slices.Clone(c.nodes), gone), stderr: c.stderr}
+}
+
+// finish waits until the proposers' loads are over and every node's subscriber has all changes, and then stops
+// all nodes: none before, since a quorum is needed until then. It returns the result of the proposer that was
+// longest without commits, with what went wrong at any node, and that proposer.
+func (c *processes) finish(ctx context.Context, proposers ...*process) (longest *nodeAnswer, of *process, err error) {
+	for _, n := range proposers {
+		if _, err := n.ask(&nodeRequest{Do: "await"}); err != nil {
+			return nil, nil, err
+		}
+	}
+	if err := c.catchUp(ctx); err != nil {
+		return nil, nil, err
+	}
+	var errs report.Errors
+	for _, n := range c.nodes {
+		do := "stop"
+		if slices.Contains(proposers, n) {
+			do = "result"
+		}
+		a, err := n.ask(&nodeRequest{Do: do})
+		if err != nil {
+			return nil, nil, err
+		}
+		errs.Merge(a.Result.Errors)
+		if do == "result" && (longest == nil || a.Result.Silence > longest.Result.Silence) {
+			longest, of = a, n
+		}
+	}
+	longest.Result.Errors = errs
+	return longest, of, nil
+}
+
+// catchUp waits until all subscribers have what any has, and says how long that took: a follower
+// that is left behind costs the others nothing.
+func (c *processes) catchUp(ctx context.Context) error {
+	began := time.Now()
+	most, err := c.most(func(s *nodeStatus) uint64 { return s.Handed })
+	if err != nil {
+		return err
+	}
+	if err := c.await(ctx, fmt.Sprintf("all subscribers to have %d changes", most), func(s *nodeStatus) bool { return s.Handed >= most }); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.stderr, "all subscribers had all changes %.1f s after the load\n", time.Since(began).Seconds())
+	return nil
+}
+
+// most is the greatest figure of any node.
+func (c *processes) most(figure func(*nodeStatus) uint64) (n uint64, err error) {
+	all, err := c.statuses()
+	for i := range all {
+		n = max(n, figure(&all[i]))
+	}
+	return n, err
 }
 
 // awaitAll waits until all nodes see all.
@@ -177,16 +239,13 @@ func (c *processes) subscribe(ctx context.Context, plan load.Plan, center string
 	}
 }
 
-// leads returns a node's status, and an error if it leads the structure no more.
-func (n *process) leads() (*nodeStatus, error) {
+// leads returns an error if a node leads the structure no more.
+func (n *process) leads() error {
 	a, err := n.ask(&nodeRequest{Do: "status"})
-	if err != nil {
-		return nil, err
+	if err == nil && a.Status.Role != "leader" {
+		err = fmt.Errorf("%w that led it before the load; try again", errNoLeader)
 	}
-	if a.Status.Role != "leader" {
-		return nil, fmt.Errorf("%w that led it before the load; try again", errNoLeader)
-	}
-	return &a.Status, nil
+	return err
 }
 
 // kill ends the leader's process with SIGKILL.

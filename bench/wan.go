@@ -26,7 +26,7 @@ Without -rtt it runs a list of cases:
 
   matrix      round trips of 30, 70 and 100 ms; 1 and 1,000 outstanding proposals
   elsewhere   the same with the proposer 30 ms away from the leader, which stays where it is
-  lossy       as matrix, with 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s
+  lossy       as matrix, with 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s; as root only
   bandwidth   100 ms and 500 Mbit/s everywhere, one node for each data center: how
               much of what a plain TCP connection gets through becomes commits
   killed      round trips of 30, 70 and 100 ms; SIGKILL of the leader's process while a
@@ -34,7 +34,7 @@ Without -rtt it runs a list of cases:
               nothing applied
   killed-far  the same with round trips of 300 ms
   cut-off     round trips of 30, 70 and 100 ms; the leader's whole data center is cut
-              off for a third of the window, and comes back
+              off for a third of the window, or until the others go on, and comes back
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside its peers: compare -scenario distance.
@@ -99,10 +99,11 @@ type wanOptions struct {
 // processor, memory and disk is that of the proposing node's process.
 type wanResult struct {
 	report.Result
-	Case    string `json:"case"`
-	Leader  string `json:"leader_center"` // at the end of the window, and where the proposer is
-	Place   string `json:"proposer_center"`
-	Nearest int64  `json:"nearest_rtt_us"` // from the proposer's data center to another
+	Series  time.Time `json:"series"` // when the command began that made this run
+	Case    string    `json:"case"`
+	Leader  string    `json:"leader_center"` // at the end of the window, and where the proposer is
+	Place   string    `json:"proposer_center"`
+	Nearest int64     `json:"nearest_rtt_us"` // from the proposer's data center to another
 	// Stream is what a plain TCP connection got through, in payload bytes per
 	// second, before the nodes were started; Share is the committed bytes' part of it.
 	Stream float64 `json:"stream_bytes_per_second,omitempty"`
@@ -133,8 +134,8 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	cli.Choice(f, &own.fault, "fault", "with -rtt: `what` befalls the leader: killed (its process) or cut-off (its data center); empty: nothing", noFault, killed, cutOff)
 	f.BoolVar(&own.stream, "stream", false, "with -rtt: measure a plain TCP connection too, where there are namespaces")
 	cli.Choice(f, &o.place, "proposer", "`where` the proposer is: next to the leader, in the first data center; or 1, 2 or 3 for a data center, to which the\nlead then moves; cases with a fault have theirs", "leader", "1", "2", "3")
-	f.Float64Var(&o.seconds, "seconds", 20, "`length` of the measured window; with a fault 12 at most")
-	f.Float64Var(&o.warmup, "warmup", 5, "`seconds` of load before it")
+	f.Float64Var(&o.seconds, "seconds", 20, "`length` of the measured window; with a fault it is always 12")
+	f.Float64Var(&o.warmup, "warmup", 5, "`seconds` of load before it; with a fault always 2")
 	f.BoolVar(&o.words, "words", false, "payloads of words, which can be compressed; otherwise they are random")
 	f.IntVar(&o.runs, "runs", 1, "`number` of runs of each case, each on new nodes; 0: none, write the table (-doc) of what was measured (-json)")
 	cli.Choice(f, &o.mode, "mode", "`way` of emulation: namespaces or proxies; empty: namespaces if they can be had", wan.Auto, wan.Namespaces, wan.Proxies)
@@ -202,7 +203,7 @@ func (o *wanOptions) plan(c wanCase) load.Plan {
 		Proposers: load.AtLeader, Seconds: o.seconds, Warmup: o.warmup, Words: o.words,
 	}
 	if c.fault != noFault {
-		p.Seconds, p.Warmup = min(p.Seconds, faultSeconds), min(p.Warmup, faultWarmup)
+		p.Seconds, p.Warmup = faultSeconds, faultWarmup
 	}
 	return p
 }
@@ -229,6 +230,7 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 	defer wan.YieldToRelay()()
 	var results []wanResult
 	var failed []error
+	series := time.Now().UTC()
 	for run := 1; run <= o.runs; run++ {
 		for _, c := range o.cases {
 			fmt.Fprintf(stderr, "run %d of %d: %s, %d outstanding\n", run, o.runs, c.name, c.outstanding)
@@ -236,12 +238,18 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 			if ctx.Err() != nil {
 				return fmt.Errorf("interrupted: %w", context.Cause(ctx))
 			}
+			if errors.Is(err, errLossless) && o.only == "" && c.name != ownCase {
+				fmt.Fprintf(stderr, "left out: %v\n", err)
+				continue
+			}
 			if err == nil {
+				r.Series = series
+				r.Errors.Tell(stderr, run)
 				name(&r.Result, "bench wan", args, run, o.runs)
 				results = append(results, *r)
 				err = errors.Join(report.Append(o.json, r), r.Network.Write(stderr))
 				if r.Errors.Any() {
-					err = errors.Join(err, fmt.Errorf("%d failed, %d out of order, %d unfinished: %s", r.Errors.Failed, r.Errors.Broken, r.Errors.Unfinished, r.Errors.First))
+					err = errors.Join(err, errBadRun)
 				}
 			}
 			if err != nil {
@@ -275,8 +283,7 @@ func wanTable(w io.Writer, results []wanResult) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%d\t%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.0f\t%s\t%s\t%d\t\n",
 			r.Case, r.Network.Mode, r.Place, r.Leader, r.Plan.Outstanding, r.Plan.Payload, r.OpsPerSecond, r.OpsPerSecond*float64(r.Plan.Payload)/1e6,
-			r.Latency.P50/1e3, r.Latency.P99/1e3, r.Latency.P999/1e3, float64(r.Nearest)/1e3, share, silence,
-			r.Errors.Failed+r.Errors.Broken+r.Errors.Unfinished)
+			r.Latency.P50/1e3, r.Latency.P99/1e3, r.Latency.P999/1e3, float64(r.Nearest)/1e3, share, silence, r.Errors.Count())
 	}
 	if err := t.Flush(); err != nil {
 		return err

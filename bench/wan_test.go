@@ -95,3 +95,14 @@ func TestWANInterrupted(t *testing.T) {
 		t.Errorf("exit code %d, says %s", code, &progress)
 	}
 }
+
+// TestWANLossNeedsNamespaces: behind proxies a case with losses would have none.
+func TestWANLossNeedsNamespaces(t *testing.T) {
+	t.Parallel()
+	needEmulation(t, wan.Proxies)
+	var out, progress bytes.Buffer
+	code := runWAN(t.Context(), []string{"-case", "lossy", "-mode", "proxies", "-dir", t.TempDir()}, &out, &progress)
+	if code != 1 || !strings.Contains(progress.String(), errLossless.Error()) || out.Len() > 0 {
+		t.Errorf("exit code %d, says %s%s", code, &out, &progress)
+	}
+}

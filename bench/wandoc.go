@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
 // wanPart is the name of the part of a document that "bench wan -doc" writes.
@@ -25,7 +26,8 @@ func wanRows(results []wanResult) (rows []*wanRow) {
 		r := &results[i]
 		at := slices.IndexFunc(rows, func(row *wanRow) bool {
 			f := row.first
-			return f.Case == r.Case && f.Plan == r.Plan && f.Network.Mode == r.Network.Mode && f.Nearest == r.Nearest && (f.Place == f.Leader) == (r.Place == r.Leader)
+			return f.Case == r.Case && (f.Case != ownCase || f.Command == r.Command) &&
+				f.Plan == r.Plan && f.Network.Mode == r.Network.Mode && f.Nearest == r.Nearest && (f.Place == f.Leader) == (r.Place == r.Leader)
 		})
 		if at < 0 {
 			at = len(rows)
@@ -80,14 +82,18 @@ func (w *wanRow) cells() []string {
 	errs := uint64(0)
 	for i := range w.runs {
 		r := &w.runs[i]
-		errs += r.Errors.Failed + r.Errors.Broken + r.Errors.Unfinished
+		errs += r.Errors.Count()
 		refused += r.Network.Overrun + r.Network.Refused + r.Network.Strange
 		for _, l := range r.Network.Links {
 			lost, overflowed = lost+l.Traffic.Lost, overflowed+l.Traffic.Overflowed
 		}
 	}
 	late := w.of(figure(" ms", 2), func(r *wanResult) float64 { return r.Network.LateP99.Seconds() * 1e3 })
-	return append(out, nearest, stream, silence, elections, back, late, fmt.Sprintf("%d, %d, %d", lost, overflowed, refused), fmt.Sprint(errs))
+	dropped := fmt.Sprintf("%d, %d, %d", lost, overflowed, refused)
+	if f.Network.Mode == wan.Proxies { // which see no packets
+		late, dropped = "-", "-"
+	}
+	return append(out, nearest, stream, silence, elections, back, late, dropped, fmt.Sprint(errs))
 }
 
 var wanHead = []string{
@@ -143,15 +149,17 @@ func (o *wanOptions) document(results []wanResult) error {
 	return report.Rewrite(o.doc, wanPart, func(w io.Writer) error { return wanMarkdown(w, results) })
 }
 
-// newest leaves out what was measured of a case before its last first run. Cases of
+// newest leaves out what was measured of a case before the last command that did. Cases of
 // one's own have all the same name, and stay.
 func newest(all []wanResult) (out []wanResult) {
 	for _, r := range all {
 		if r.Network == nil {
 			continue // of another command
 		}
-		if r.Run == 1 && r.Case != ownCase {
-			out = slices.DeleteFunc(out, func(old wanResult) bool { return old.Case == r.Case && old.Plan.Outstanding == r.Plan.Outstanding })
+		if r.Case != ownCase {
+			out = slices.DeleteFunc(out, func(old wanResult) bool {
+				return old.Case == r.Case && old.Plan.Outstanding == r.Plan.Outstanding && !old.Series.Equal(r.Series)
+			})
 		}
 		out = append(out, r)
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -22,7 +21,7 @@ const (
 )
 
 const (
-	// faultSeconds and faultWarmup bound a measurement with a fault: the lead goes
+	// faultSeconds and faultWarmup are those of a measurement with a fault: the lead goes
 	// to where most proposals come from after ten seconds, and is to be where the
 	// fault strikes, a third into the window.
 	faultSeconds = 12
@@ -37,9 +36,6 @@ const (
 	measuredExcess     = 1.02
 	maxStretch         = 5
 )
-
-// errNoProgress says that nothing was committed while the leader was cut off.
-var errNoProgress = errors.New("no commit without the leader's data center")
 
 // election is the shortest election time-out over the longest round trip.
 func (c *wanCase) election() time.Duration {
@@ -68,44 +64,26 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	if err := cli.Pause(ctx, r.plan.Warmup+r.plan.Seconds/3); err != nil {
 		return err
 	}
-	before, err := leader.leads()
+	err := leader.leads()
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(r.stderr, "%s is %s\n", leader.name, r.fault)
-	stopped := proposers // or about to
+	live := r.nodes
 	if r.fault == killed {
-		err, stopped = leader.kill(), append(stopped, leader)
+		err, live = leader.kill(), live.without(func(n *process) bool { return n == leader })
 	} else {
-		err = r.cutOff(ctx, leader, before.Commits)
+		err = r.cutOff(ctx, leader.center)
 	}
 	if err != nil {
 		return err
 	}
-	for _, n := range proposers {
-		if _, err := n.ask(&nodeRequest{Do: "await"}); err != nil {
-			return err
-		}
+	longest, place, err := live.finish(ctx, proposers...)
+	if err != nil {
+		return err
 	}
-	// Only now may they stop: what is left of the voters is needed until all
-	// loads are over.
-	var longest *report.Result
-	var place *process
-	var unwell error
-	for _, n := range proposers {
-		a, err := n.ask(&nodeRequest{Do: "result"})
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(r.stderr, "%s had nothing applied for %.0f ms\n", n.name, a.Result.Silence)
-		if a.Result.Errors.Any() {
-			unwell = errors.Join(unwell, fmt.Errorf("node %s: %+v", n.name, a.Result.Errors))
-		}
-		if longest == nil || a.Result.Silence > longest.Silence {
-			longest, place = &a.Result, n
-		}
-	}
-	if err := r.take(longest); err != nil {
+	fmt.Fprintf(r.stderr, "%s had nothing applied for %.0f ms\n", place.name, longest.Result.Silence)
+	if err := r.take(&longest.Result); err != nil {
 		return err
 	}
 	w := r.result
@@ -113,54 +91,34 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	w.Place, w.Leader = centerName(place.center), centerName(leader.center)
 	w.Nearest = slices.Min(r.rtt[:]).Microseconds()
 	w.Election = float64(r.election().Milliseconds())
-	return errors.Join(unwell, r.stopAllBut(stopped...))
+	return nil
 }
 
-// cutOff cuts the leader's data center off for a third of the window, and waits until
-// it has caught up. before is how many changes were committed until then.
-func (r *wanRun) cutOff(ctx context.Context, leader *process, before uint64) error {
-	var rest []int
-	for i := range r.rtt {
-		if i != leader.center {
-			rest = append(rest, i)
-		}
-	}
-	r.net.Partition([]int{leader.center}, rest)
+// cutOff cuts a data center off for a third of the window, and then until the others have new
+// changes: it is not its return that is to end their wait. Then it waits until it has caught up.
+func (r *wanRun) cutOff(ctx context.Context, center int) error {
+	inside := r.nodes.without(func(n *process) bool { return n.center != center })
+	outside := r.nodes.without(func(n *process) bool { return n.center == center })
+	r.net.Partition([]int{center}, []int{(center + 1) % len(r.rtt), (center + 2) % len(r.rtt)})
 	if err := cli.Pause(ctx, r.plan.Seconds/3); err != nil {
 		return err
 	}
-	var reached uint64 // by those that were not cut off
-	for _, n := range r.nodes.nodes {
-		if n.center == leader.center {
-			continue
-		}
-		a, err := n.ask(&nodeRequest{Do: "status"})
-		if err != nil {
-			return err
-		}
-		reached = max(reached, a.Status.Commits)
+	// What the old leader had on its way has arrived by now, so that more takes a new one.
+	reached, err := outside.most(func(s *nodeStatus) uint64 { return s.Handed })
+	if err != nil {
+		return err
 	}
-	if reached <= before {
-		return fmt.Errorf("%w in %.1f s: those that are left have committed %d changes, as many as before; try more -seconds", errNoProgress, r.plan.Seconds/3, reached)
+	if err := outside.await(ctx, "commits without "+centerName(center), func(s *nodeStatus) bool { return s.Handed > reached }); err != nil {
+		return err
 	}
 	r.net.Heal()
 	healed := time.Now()
-	for {
-		a, err := leader.ask(&nodeRequest{Do: "status"})
-		switch {
-		case err != nil:
-			return err
-		case a.Status.Commits >= reached:
-			r.result.Back = time.Since(healed).Seconds() * 1e3
-			fmt.Fprintf(r.stderr, "%s has caught up %.0f ms after it was back\n", leader.name, r.result.Back)
-			return nil
-		case time.Since(healed) > askTimeout:
-			return fmt.Errorf("%w: %s has %d changes of %d since it is back", context.DeadlineExceeded, leader.name, a.Status.Commits, reached)
-		}
-		if err := cli.Pause(ctx, look.Seconds()); err != nil {
-			return err
-		}
+	if err := inside.await(ctx, centerName(center)+" to catch up", func(s *nodeStatus) bool { return s.Handed > reached }); err != nil {
+		return err
 	}
+	r.result.Back = time.Since(healed).Seconds() * 1e3
+	fmt.Fprintf(r.stderr, "%s has caught up %.0f ms after it was back\n", centerName(center), r.result.Back)
+	return nil
 }
 
 // faultMedians says, for each case with a fault, how long commits stopped in the

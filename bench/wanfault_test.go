@@ -22,7 +22,7 @@ func TestWANFaults(t *testing.T) {
 			needEmulation(t, wan.Namespaces)
 			file := filepath.Join(t.TempDir(), "wan.jsonl")
 			var out, progress bytes.Buffer
-			args := []string{"-rtt", "10ms,14ms,20ms", "-nodes", "1", "-seconds", "9", "-warmup", "0.5", "-outstanding", "16", "-fault", string(f), "-dir", t.TempDir(), "-json", file}
+			args := []string{"-rtt", "10ms,14ms,20ms", "-nodes", "1", "-outstanding", "16", "-fault", string(f), "-dir", t.TempDir(), "-json", file}
 			if code := runWAN(t.Context(), args, &out, &progress); code != 0 {
 				t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 			}

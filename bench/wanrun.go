@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
@@ -16,6 +15,9 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
+
+// errLossless says that a case with losses would be measured without them.
+var errLossless = errors.New("proxies lose no packets of TCP: this case needs namespaces, and so root")
 
 // wanRun is one run of a case.
 type wanRun struct {
@@ -46,6 +48,9 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.net.Close()) }()
+	if c.link.Loss > 0 && r.net.Mode() == wan.Proxies {
+		return nil, errLossless
+	}
 	if r.before, err = r.net.Report(10); err != nil {
 		return nil, err
 	}
@@ -70,7 +75,7 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 		return nil, err
 	}
 	if c.fault == noFault {
-		err = r.load(leader)
+		err = r.load(ctx, leader)
 	} else {
 		err = r.loadAndBreak(ctx, leader)
 	}
@@ -123,7 +128,7 @@ func (r *wanRun) start(ctx context.Context, dir string) error {
 }
 
 // load puts the load on, and fills the result.
-func (r *wanRun) load(proposer *process) error {
+func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	switch {
 	case r.o.place != "leader":
 		proposer = r.nodes.nodes[int(r.o.place[0]-'1')*r.perCenter]
@@ -135,7 +140,7 @@ func (r *wanRun) load(proposer *process) error {
 	if _, err := proposer.ask(&nodeRequest{Do: "load"}); err != nil {
 		return err
 	}
-	a, err := proposer.ask(&nodeRequest{Do: "result"})
+	a, _, err := r.nodes.finish(ctx, proposer)
 	if err != nil {
 		return err
 	}
@@ -148,7 +153,7 @@ func (r *wanRun) load(proposer *process) error {
 	if w.Stream > 0 {
 		w.Share = w.OpsPerSecond * float64(w.Plan.Payload) / w.Stream
 	}
-	return r.stopAllBut(proposer)
+	return nil
 }
 
 // take fills in what was measured, and what the links were like before and meanwhile.
@@ -162,24 +167,6 @@ func (r *wanRun) take(measured *report.Result) error {
 		l.Wanted, l.Measured, l.Worst, l.Probes, l.Answers = b.Wanted, b.Measured, b.Worst, b.Probes, b.Answers
 	}
 	r.result.Result, r.result.Network = *measured, after
-	return nil
-}
-
-// stopAllBut stops the nodes that only looked on, and takes in what they saw go
-// wrong. The results of the proposers have theirs.
-func (r *wanRun) stopAllBut(these ...*process) error {
-	for _, n := range r.nodes.nodes {
-		if slices.Contains(these, n) {
-			continue
-		}
-		a, err := n.ask(&nodeRequest{Do: "stop"})
-		if err != nil {
-			return err
-		}
-		if r.result.Errors.Broken += a.Broken; r.result.Errors.First == "" {
-			r.result.Errors.First = a.First
-		}
-	}
 	return nil
 }
 

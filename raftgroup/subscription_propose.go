@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3"
 
@@ -29,7 +30,8 @@ func (g *Group) propose() {
 	synced := g.synced
 	g.synced = false
 	for i, sub := range g.subs {
-		for sub.prop.Unsent() > 0 && g.state.BaseSet {
+		sub.prop.Horizon = g.horizon()
+		for sub.prop.Unsent() > 0 && g.state.BaseSet && !sub.prop.Congested(g.now) {
 			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
 			turn := synced && !sub.prop.Sending()
 			if len(g.appends) >= maxAppendsInFlight && !turn && !sub.prop.Fills(maxBatchBytes) {
@@ -57,6 +59,12 @@ func (g *Group) propose() {
 		}
 	}
 }
+
+// horizon is how long a commit may take under any load: two round trips, for a proposer that is not
+// the leader, and a queue that keeps disks and links at work. All that is ahead in the log is waited for by
+// read barriers, changes of options and members, and the hand-over of the lead, which raft gives up
+// after an election time-out.
+func (g *Group) horizon() time.Duration { return 2*g.raftClock.maxRTT + g.baseElection()/4 }
 
 // batchBuffers are the buffers in which leaders lay out large batches: raft copies
 // what is proposed to its leader, so that they are free again at once.

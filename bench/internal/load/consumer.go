@@ -35,7 +35,7 @@ type Consumer struct {
 	slowest int64
 	at      int64      // when the last of its own was applied
 	began   int64      // when the first was
-	gap     int64      // the longest time without one, in the window
+	gap     int64      // the longest time without one that began in the window
 	settled bool       // by Settled, not by Applied
 	settle  sync.Mutex // for Settled
 	broken  uint64     // numbers that were repeated, out of order or foreign
@@ -178,7 +178,9 @@ func (c *Consumer) record(seq uint64) {
 		c.applied++
 		c.slices[(now-c.load.start)/int64(time.Second)]++
 	}
-	c.gap = max(c.gap, min(now, c.load.end)-max(c.at, c.load.start)) // what lies outside of the window is negative
+	if c.at < c.load.end { // to cut it off there would make a long outage look short
+		c.gap = max(c.gap, now-max(c.at, c.load.start))
+	}
 	if c.began == 0 {
 		c.began = now
 	}
@@ -193,8 +195,16 @@ func (c *Consumer) record(seq uint64) {
 
 func (c *Consumer) tag() uint64 { return laneTag(c.load.plan, c.node, c.structure) }
 
-// silence is the longest time in the window without an own proposal that was
-// applied, up to the window's end.
+// Handed is the number of changes that the consumer has, of all nodes. It may be called from any goroutine.
+func (c *Consumer) Handed() (n uint64) {
+	for i := range c.last {
+		n += c.last[i].Load()
+	}
+	return n
+}
+
+// silence is the longest time without an own proposal that was applied; where none
+// came any more, up to the window's end.
 func (c *Consumer) silence() time.Duration {
 	return time.Duration(max(c.gap, c.load.end-max(c.at, c.load.start)))
 }

@@ -345,8 +345,8 @@ func TestLostProposal(t *testing.T) {
 	})
 }
 
-// TestStallOverTheEnd: what comes back only after the window does not end a
-// silence in it. A failover that took longer than the window had none once.
+// TestStallOverTheEnd: a silence that outlasts the window counts whole. Else no
+// failover would ever take longer than what is left of the window.
 func TestStallOverTheEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -358,8 +358,8 @@ func TestStallOverTheEnd(t *testing.T) {
 			}
 			return slowly(n, payload)
 		})
-		if o.Silence < 1900*time.Millisecond || o.Silence > 2*time.Second {
-			t.Errorf("nothing was applied for %v, want almost all of two seconds", o.Silence)
+		if o.Silence < 10*time.Second || o.Silence > 11*time.Second {
+			t.Errorf("nothing was applied for %v, want ten seconds", o.Silence)
 		}
 	})
 }

@@ -1,7 +1,10 @@
 package report
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"io"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -53,8 +56,8 @@ type Result struct {
 	DiskPerByte  float64 `json:"disk_bytes_per_payload_byte"`
 	SentBytes    uint64  `json:"sent_bytes"` // over TCP, by all nodes
 	SentPerByte  float64 `json:"sent_bytes_per_payload_byte"`
-	// Silence is the longest time in the window in which some proposer had
-	// nothing applied.
+	// Silence is the longest time in which some proposer had nothing applied, of
+	// those that began in the window: one that outlasts it counts to its end.
 	Silence float64 `json:"silence_ms"`
 
 	Errors Errors `json:"errors"`
@@ -128,8 +131,39 @@ type Errors struct {
 	First      string `json:"first,omitempty"`
 }
 
-// Any tells whether the run's figures are to be trusted.
-func (e Errors) Any() bool { return e.Failed+e.Broken+e.Unfinished > 0 }
+// ErrorsOf takes them from what a load brought.
+func ErrorsOf(o load.Outcome) Errors {
+	e := Errors{Failed: o.Failed, Broken: o.Broken, Unfinished: o.Unfinished, Warnings: o.Warnings, Skipped: o.Skipped}
+	if o.FirstError != nil {
+		e.First = o.FirstError.Error()
+	}
+	return e
+}
+
+// Count is the number of things that must not happen.
+func (e Errors) Count() uint64 { return e.Failed + e.Broken + e.Unfinished }
+
+// Any tells whether the run's figures are not to be trusted.
+func (e Errors) Any() bool { return e.Count() > 0 }
+
+// Merge adds those of another process of the same run.
+func (e *Errors) Merge(o Errors) {
+	*e = Errors{
+		Failed: e.Failed + o.Failed, Broken: e.Broken + o.Broken, Unfinished: e.Unfinished + o.Unfinished,
+		Warnings: e.Warnings + o.Warnings, Skipped: e.Skipped + o.Skipped, First: cmp.Or(e.First, o.First),
+	}
+}
+
+// Tell writes what there is to say of a run's errors: nothing, if all went well.
+func (e Errors) Tell(w io.Writer, run int) {
+	if e.Skipped > 0 {
+		fmt.Fprintf(w, "run %d: subscribers that lagged got %d changes as a part of a snapshot\n", run, e.Skipped)
+	}
+	if e.First != "" {
+		fmt.Fprintf(w, "run %d: %d failed, %d missing or out of order, %d unfinished, %d warnings; the first: %s\n",
+			run, e.Failed, e.Broken, e.Unfinished, e.Warnings, e.First)
+	}
+}
 
 // Add puts what was done and what it cost into the result.
 func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, peak uint64) {
@@ -142,10 +176,7 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 	r.PayloadBytes = o.Ops * uint64(r.Plan.Payload)
 	r.DiskBytes, r.CallBytes, r.SentBytes = used.DiskWritten, used.CallWritten, used.Sent
 	r.Silence = o.Silence.Seconds() * 1000
-	r.Errors = Errors{Failed: o.Failed, Broken: o.Broken, Unfinished: o.Unfinished, Warnings: o.Warnings, Skipped: o.Skipped}
-	if o.FirstError != nil {
-		r.Errors.First = o.FirstError.Error()
-	}
+	r.Errors = ErrorsOf(o)
 	if o.Ops == 0 {
 		return
 	}

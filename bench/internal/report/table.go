@@ -45,13 +45,7 @@ func Table(w io.Writer, results []Result) error {
 		return fmt.Errorf("write table: %w", err)
 	}
 	for _, r := range results {
-		if r.Errors.Skipped > 0 {
-			fmt.Fprintf(&b, "run %d: subscribers that lagged got %d changes as a part of a snapshot\n", r.Run, r.Errors.Skipped)
-		}
-		if r.Errors.First != "" {
-			fmt.Fprintf(&b, "run %d: %d failed, %d missing or out of order, %d unfinished, %d warnings; the first: %s\n",
-				r.Run, r.Errors.Failed, r.Errors.Broken, r.Errors.Unfinished, r.Errors.Warnings, r.Errors.First)
-		}
+		r.Errors.Tell(&b, r.Run)
 	}
 	fmt.Fprintln(&b, "CPU is of one process (all replicas and proposers in it, and the harness) and of the kernel's threads.")
 	fmt.Fprintln(&b, "\"others\" is the number of cores that all else on the machine used meanwhile: near 0, or the figures are low.")
@@ -87,7 +81,7 @@ func plural(n int, what string) string {
 func errorsOf(results []Result) string {
 	var errors, warnings uint64
 	for _, r := range results {
-		errors += r.Errors.Failed + r.Errors.Broken + r.Errors.Unfinished
+		errors += r.Errors.Count()
 		warnings += r.Errors.Warnings
 	}
 	if warnings > 0 {

@@ -21,6 +21,9 @@ type Proposer struct {
 	sent     int
 	everSent int    // window[:everSent] were proposed in some attempt, at first with their payloads
 	attempt  uint32 // counts rewinds
+	flow     flow
+	// Horizon is how long commits may take before less is sent: see [Proposer.Congested]. 0: for ever.
+	Horizon time.Duration
 
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
 	retryAfter   time.Duration // doubles with each time-out without progress
@@ -130,6 +133,12 @@ func (p *Proposer) Unsent() int { return len(p.window) - p.sent }
 // Sending reports whether any that were sent in this attempt are still open.
 func (p *Proposer) Sending() bool { return p.sent > 0 }
 
+// Congested reports whether as much is under way as the group has lately shown to commit within
+// the Horizon. That is never so without open proposals, whose settlement ends it.
+func (p *Proposer) Congested(now time.Time) bool {
+	return p.Horizon > 0 && p.flow.isFull(now, p.Horizon)
+}
+
 // Fills reports whether a full batch waits.
 func (p *Proposer) Fills(maxBytes int) bool {
 	if p.Unsent() >= maxBatchCount {
@@ -169,6 +178,9 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 	if p.sent == 0 {
 		p.progress = now
 	}
+	for i := range n {
+		p.flow.flight += p.window[p.sent+i].Cost()
+	}
 	p.sent += n
 	p.everSent = max(p.everSent, p.sent)
 }
@@ -184,6 +196,7 @@ func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Set
 		// Numbers that counted in entries which this proposer did not see.
 		p.Reconcile(from-1, now, settle)
 	}
+	flight := p.flow.flight
 	// Behind the place of an earlier replica, entries come again whose numbers
 	// are settled.
 	for i := uint64(max(from, p.settled+1)) - b.First; i < uint64(b.Count); i++ {
@@ -192,6 +205,9 @@ func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Set
 			f = FateVoided
 		}
 		p.pop(f, settle)
+	}
+	if p.Horizon > 0 {
+		p.flow.credit(flight-p.flow.flight, now, p.Horizon)
 	}
 	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
 }
@@ -206,6 +222,9 @@ func (p *Proposer) pop(f Fate, settle func(Settlement)) {
 	w := p.window[0]
 	p.window[0] = pending{}
 	p.window = p.window[1:]
+	if p.sent > 0 {
+		p.flow.flight -= w.Cost()
+	}
 	p.sent, p.everSent = max(p.sent-1, 0), max(p.everSent-1, 0)
 	if settle != nil {
 		settle(Settlement{Proposal: w.Proposal, Fate: f, Session: p.Session, Number: p.settled})
@@ -226,7 +245,7 @@ func (p *Proposer) Rewind() bool {
 	if p.sent == 0 {
 		return false
 	}
-	p.sent = 0
+	p.sent, p.flow.flight = 0, 0
 	p.attempt++
 	return true
 }
@@ -291,6 +310,7 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
+	p.flow.flight = 0
 	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
 }
 

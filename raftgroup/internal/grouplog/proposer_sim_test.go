@@ -275,7 +275,11 @@ func (c *simClient) restart() {
 // check looks at what the proposer promises about itself.
 func (c *simClient) check() {
 	p := &c.prop
-	if p.sent < 0 || p.sent > p.everSent || p.everSent > len(p.window) {
+	var flight int64
+	for i := range p.window[:p.sent] {
+		flight += p.window[i].Cost()
+	}
+	if flight != p.flow.flight || p.sent < 0 || p.sent > p.everSent || p.everSent > len(p.window) {
 		c.w.t.Fatalf("sent %d, ever sent %d, window %d", p.sent, p.everSent, len(p.window))
 	}
 	if p.Session != 0 {

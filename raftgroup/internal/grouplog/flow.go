@@ -1,0 +1,33 @@
+package grouplog
+
+import "time"
+
+// minFlight is what a proposer may always have under way, in bytes. Each one that is never
+// short of proposals keeps so much in the queues, beyond the horizon.
+const minFlight = 1 << 20
+
+// flow is a proposer's congestion control: it has under way what was settled within the last
+// horizon, and minFlight more. So commits take little longer than the horizon however slow the disks
+// and links are, and what they cannot carry waits in the window, where it is in nobody's way. Where commits are
+// faster, the bound doubles with each of them; and proposers that compete come to equal shares. The rule is
+// that of FAST TCP (Wei, Jin, Low and Hegde, 2006, section III-B), with the horizon for its base round trip.
+type flow struct {
+	flight  int64     // cost of what was sent in this attempt, and is not settled
+	settled float64   // cost of what was settled, fading: at a steady rate, that of one horizon
+	at      time.Time // as of when
+}
+
+// isFull reports whether no more is to be sent now.
+func (f *flow) isFull(now time.Time, horizon time.Duration) bool {
+	return f.flight >= minFlight && float64(f.flight-minFlight) >= f.recent(now, horizon)
+}
+
+// recent is what was settled lately.
+func (f *flow) recent(now time.Time, horizon time.Duration) float64 {
+	return f.settled * min(max(1-float64(now.Sub(f.at))/float64(horizon), 0), 1)
+}
+
+// credit notes that proposals of some cost were settled.
+func (f *flow) credit(cost int64, now time.Time, horizon time.Duration) {
+	f.settled, f.at = f.recent(now, horizon)+float64(cost), now
+}
