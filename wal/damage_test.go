@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -441,4 +443,31 @@ func TestMissingSegment(t *testing.T) {
 	if got := r.describe(b); !strings.Contains(got, `"b"`) {
 		t.Fatalf("group b: %s", got)
 	}
+}
+
+// TestDamageBesideATrickle: one group writes a little without a pause, and another one rests. Damage in an
+// old batch of the first does not cost the second, although no segment has ended since.
+func TestDamageBesideATrickle(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(o *Options) { o.SegmentSize = 8 << 20 })
+		busy, quiet := r.group(), r.group()
+		r.must(Update{Group: quiet, Entries: entries(quiet, 1, 1, 1, 10)})
+		r.must(Update{Group: busy, Entries: entries(busy, 1, 1, 1, 10)})
+		seg, second := r.lastSegment(), r.log.writer.active.end
+		r.log.Start()
+		for i, began := uint64(2), time.Now(); time.Since(began) < busySeal+time.Second; i++ {
+			time.Sleep(idleSeal / 2) // the writer's pace
+			r.await(Update{Group: busy, Entries: entries(busy, i, i, 1, 10)})
+		}
+		d := r.branch(vfs.LoseAll)
+		d.overwrite(seg, second, bytes.Repeat([]byte{0xAA}, 100))
+		d.open()
+		if aside := d.log.Suspects(); len(aside) != 1 || aside[0].Group != busy {
+			t.Errorf("set aside: %+v; want group %d alone", aside, busy)
+		}
+		if err := d.log.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 }

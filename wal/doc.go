@@ -102,7 +102,7 @@
 //     a torn tail that nobody was told about, and is dropped as a whole batch.
 //     With a batch behind it, it is damage.
 //   - Damage in the very last batch cannot be told from a tear. Therefore the
-//     log seals: it writes an empty batch when it is idle, at Close, and before
+//     log seals: it writes an empty batch when it is idle or has not been for ten seconds, at Close, and before
 //     it removes a segment. A seal may stand in the same page as the small batches before it:
 //     if the disk answers that whole page with zeros, and without an error, they pass for a tear.
 //

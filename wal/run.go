@@ -9,6 +9,10 @@ import (
 // idleSeal is how long nothing is written before the committer seals.
 const idleSeal = 50 * time.Millisecond
 
+// busySeal is after how long it seals where there is no such pause. A trickle takes hours to fill a
+// segment, and damage in that would leave all groups that rest without a proof: see sealLocked.
+const busySeal = 10 * time.Second
+
 // spaceEvery is how often the committer looks at the free space at least, while
 // it writes. Others who write 2 GB/s take a fifth of the default reserve in it.
 const spaceEvery = 20 * time.Millisecond
@@ -95,7 +99,13 @@ func (l *Log) commitLoop() {
 	r := &l.run
 	idle := time.NewTimer(idleSeal)
 	defer idle.Stop()
-	var looked time.Time
+	var looked, unsealedSince time.Time
+	seal := func() {
+		unsealedSince = time.Time{}
+		if err := l.Seal(); err != nil {
+			l.logger.Warn("wal: seal", "error", err)
+		}
+	}
 	for {
 		select {
 		case <-r.done:
@@ -114,12 +124,15 @@ func (l *Log) commitLoop() {
 				if n == 0 {
 					break
 				}
+				if unsealedSince.IsZero() {
+					unsealedSince = now
+				} else if now.Sub(unsealedSince) >= busySeal {
+					seal()
+				}
 			}
 			idle.Reset(idleSeal)
 		case <-idle.C:
-			if err := l.Seal(); err != nil {
-				l.logger.Warn("wal: seal", "error", err)
-			}
+			seal()
 		}
 	}
 }

@@ -19,8 +19,8 @@ type Options struct {
 	// CacheBytes bounds the cache of recent entries, over all groups; 16,384 updates fill
 	// it, too. Default 32 MiB.
 	CacheBytes int64
-	// GroupQuota is how many bytes one group may have in a batch while others
-	// wait (one update always fits). Default 400 KiB.
+	// GroupQuota is how many bytes one group may have in a batch, and so for each sync: others
+	// wait for no more (one update always fits). Default 400 KiB.
 	GroupQuota int64
 	// ReserveBytes is the free space below which entries are refused
 	// (ErrDiskFull). It must hold the segments that votes, commits and
