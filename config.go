@@ -121,7 +121,8 @@ type Config struct {
 	// ClusterKey). It serves both sides: it needs a certificate, RootCAs to check
 	// that of the node connected to (for its Hostname, unless ServerName is set), and
 	// ClientCAs with ClientAuth to check that of the node that connects. It is
-	// cloned. All nodes of a cluster have it, or none.
+	// cloned. All nodes of a cluster have it, or none. Certificates are checked when a connection
+	// is made, which may be months ago: see docs/operations.md for how to renew them.
 	TLS *tls.Config
 
 	// Logger takes what an operator should know. Default: nothing is logged.
@@ -211,11 +212,16 @@ func (c *Config) validate() error {
 	check(isPlace(c.Rack), "Rack %q: %s", c.Rack, placeRule)
 	check(c.Profile <= Local, "Profile %d is not known", c.Profile)
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %q is not an IP address", c.BindAddress)
-	check(c.TLS == nil || len(c.TLS.Certificates) > 0 || c.TLS.GetCertificate != nil || c.TLS.GetConfigForClient != nil,
-		"TLS has no certificate: it serves both sides, and other nodes connect to this one")
-	check(c.TLS == nil || len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil || c.TLS.GetConfigForClient != nil ||
-		c.TLS.ClientAuth != tls.RequireAnyClientCert && c.TLS.ClientAuth != tls.RequireAndVerifyClientCert,
-		"TLS asks other nodes for certificates, and has none to show them: GetCertificate is for who accepts connections, set GetClientCertificate too")
+	if t := c.TLS; t != nil {
+		check(len(t.Certificates) > 0 || t.GetCertificate != nil || t.GetConfigForClient != nil,
+			"TLS has no certificate: it serves both sides, and other nodes connect to this one")
+		demands := t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert
+		check(!demands || len(t.Certificates) > 0 || t.GetClientCertificate != nil,
+			"TLS asks other nodes for certificates, and has none to show them: GetCertificate and GetConfigForClient are for who accepts connections, set GetClientCertificate too")
+		checksItself := t.GetConfigForClient != nil || t.VerifyConnection != nil || demands && t.VerifyPeerCertificate != nil
+		check(t.ClientCAs == nil || t.ClientAuth == tls.RequireAndVerifyClientCert || checksItself,
+			"TLS has ClientCAs, and would let a node in that none of them has signed: set ClientAuth to tls.RequireAndVerifyClientCert")
+	}
 	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
 	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
 	for i, key := range c.OtherClusterKeys {

@@ -2,6 +2,7 @@ package copycat
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"math"
@@ -58,21 +59,34 @@ func TestConfigFaults(t *testing.T) {
 	}
 }
 
-// TestTLSHasNothingToShow: GetCertificate is for the side that accepts a connection. Nodes that all ask for
-// certificates would refuse each other, and say so nowhere but in their logs.
-func TestTLSHasNothingToShow(t *testing.T) {
+// TestTLSThatCannotBeMeant: nodes that all ask for certificates and show none would refuse each other, and
+// say so nowhere but in their logs. Authorities that are never asked would let everybody in.
+func TestTLSThatCannotBeMeant(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "")
-	cfg.TLS = &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("never asked") },
-		ClientAuth:     tls.RequireAndVerifyClientCert,
-	}
-	cc, err := NewCopyCat(cfg)
-	if err == nil {
-		cc.Shutdown()
-	}
-	if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "GetClientCertificate") {
-		t.Errorf("got %v, want ErrConfig that names GetClientCertificate", err)
+	own, pool := []tls.Certificate{{}}, x509.NewCertPool()
+	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("never asked") }
+	reload := func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.New("never asked") }
+	for i, c := range []struct {
+		tls  *tls.Config
+		says string // empty: it is in order
+	}{
+		{&tls.Config{GetCertificate: get, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
+		{&tls.Config{GetConfigForClient: reload, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
+		{&tls.Config{Certificates: own, ClientCAs: pool}, "set ClientAuth"},
+		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven}, "set ClientAuth"},
+		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}, ""},
+		{&tls.Config{Certificates: own, ClientCAs: pool, GetConfigForClient: reload}, ""},
+		{&tls.Config{Certificates: own}, ""},
+	} {
+		cfg := testConfig(t, "")
+		cfg.TLS = c.tls
+		cc, err := NewCopyCat(cfg)
+		if err == nil {
+			cc.Shutdown()
+		}
+		if c.says == "" && err != nil || c.says != "" && (!errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), c.says)) {
+			t.Errorf("case %d: got %v, want %q", i, err, c.says)
+		}
 	}
 }
 

@@ -2,10 +2,13 @@ package copycat
 
 import (
 	"bufio"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
@@ -56,7 +59,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 	}
 	health := n.wal.Health()
 	log, net, nodes := n.wal.Stats(), n.transport.Stats(), n.gossip.Load().Stats()
-	return []metric{
+	all := []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
 		{name: "gossip_health", help: "0 is well; more: this node is slow to answer others.", value: float64(nodes.Health)},
@@ -85,12 +88,32 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "received_messages_total", help: "Messages received from other nodes.", value: float64(net.MessagesReceived)},
 		{name: "received_bytes_total", help: "Bytes of them.", value: float64(net.BytesReceived)},
 		{name: "dropped_messages_total", help: "Messages lost at a full queue or a broken connection, which raft sends again.", value: float64(net.MessagesDropped + net.QueueFull)},
-		{name: "refused_connections_total", help: "Connections whose handshake failed: strangers, wrong keys, other versions.", value: float64(net.Refused)},
+		{name: "refused_connections_total", help: "Connections whose handshake failed: strangers, wrong keys or certificates, other versions.", value: float64(net.Refused)},
 
 		{name: "structure_commits_total", help: "Changes committed, of a structure with a subscription here.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
 		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
 		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
 	}
+	if end := certificatesEnd(n.cfg.TLS); !end.IsZero() {
+		all = append(all, metric{name: "certificate_expiry_timestamp_seconds", help: "When the first of TLS.Certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(end.Unix())})
+	}
+	return all
+}
+
+// certificatesEnd is when the first of a node's certificates, or of their chains, expires. Zero: none is known.
+func certificatesEnd(cfg *tls.Config) (end time.Time) {
+	if cfg == nil {
+		return end
+	}
+	for _, chain := range cfg.Certificates {
+		for _, der := range chain.Certificate {
+			// One that cannot be read fails the first handshake, which says so.
+			if c, err := x509.ParseCertificate(der); err == nil && (end.IsZero() || c.NotAfter.Before(end)) {
+				end = c.NotAfter
+			}
+		}
+	}
+	return end
 }
 
 func one(is bool) float64 {

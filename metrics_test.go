@@ -1,11 +1,16 @@
 package copycat
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // sample is a line of the text format: a name, perhaps a label, and a value.
@@ -56,7 +61,8 @@ func TestWriteMetrics(t *testing.T) {
 	got := samples(t, cc)
 	for name, want := range map[string]string{
 		"copycat_nodes_alive": "1", "copycat_replicas": "2", "copycat_replicas_leading": "2", "copycat_replicas_without_quorum": "0", "copycat_disk_full": "0",
-		"copycat_structure_commits_total" + sampleID: "7", "copycat_structure_has_leader" + sampleID: "1",
+		"copycat_certificate_expiry_timestamp_seconds": "",
+		"copycat_structure_commits_total" + sampleID:   "7", "copycat_structure_has_leader" + sampleID: "1",
 	} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %s", name, got[name], want)
@@ -70,6 +76,29 @@ func TestWriteMetrics(t *testing.T) {
 	}
 	cc.Shutdown()
 	samples(t, cc) // still works
+}
+
+// TestCertificateExpiry: connections that stand hide that a certificate has expired, until one of them breaks.
+func TestCertificateExpiry(t *testing.T) {
+	t.Parallel()
+	public, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chain := tls.Certificate{PrivateKey: private}
+	for _, end := range []int64{2_000_000_000, 1_900_000_000} {
+		template := &x509.Certificate{NotAfter: time.Unix(end, 0)}
+		der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+		if err != nil {
+			t.Fatal(err)
+		}
+		chain.Certificate = append(chain.Certificate, der)
+	}
+	cfg := testConfig(t, "")
+	cfg.TLS = &tls.Config{Certificates: []tls.Certificate{chain}}
+	if got := samples(t, start(t, cfg))["copycat_certificate_expiry_timestamp_seconds"]; got != "1900000000" {
+		t.Errorf("got %q, want the end of the one that expires first", got)
+	}
 }
 
 type broken struct{}

@@ -146,7 +146,7 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	// What a leader misses is said first: a node that is silent takes long to ask.
 	well := slices.DeleteFunc(due, func(t *healthTarget) bool { return t.lacks != "" })
 	answeredAt := h.cfg.Clock.Now()
-	unwritable := h.askWritable(ctx, well)
+	unwritable, silent := h.askWritable(ctx, well)
 	for _, t := range well {
 		if i := slices.IndexFunc(unwritable, t.hasVoterOn); i >= 0 {
 			t.lacks = fmt.Sprintf("node %s cannot write, or has not said that it can", unwritable[i])
@@ -155,6 +155,13 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 	// Leaders say whether the other voters are enough; and all of them again, if their word has got old.
 	if ctx.Err() == nil && (len(unwritable) > 0 || h.cfg.Clock.Now().Sub(answeredAt) >= lastHealthPause) {
 		h.askLeaders(ctx, well, unwritable)
+	}
+	for _, node := range unwritable {
+		for _, t := range well {
+			if err := silent[node]; err != nil && t.lacks != "" && t.hasVoterOn(node) {
+				t.lacks += fmt.Sprintf(" (%v)", err) // a certificate that has expired looks like a disk that hangs
+			}
+		}
 	}
 }
 
@@ -188,8 +195,8 @@ func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable 
 
 // askWritable lists the nodes of some groups' voters that gossip does not see, that say that their logs take no
 // entries, or say nothing: to look at a disk that hangs may hang, too. One that is too old to know the question
-// is not listed.
-func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node) {
+// is not listed. silent has why calls have failed.
+func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node, silent map[id.Node]error) {
 	voters := make(map[id.Node]bool)
 	for _, t := range some {
 		for _, n := range t.voters {
@@ -217,8 +224,11 @@ func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritabl
 			h.cfg.Logger.Debug("the voters on a node do not count", "node", nodes[i].String(), "error", err)
 			unwritable = append(unwritable, nodes[i])
 		}
+		if errors.As(err, new(callError)) {
+			put(&silent, nodes[i], err)
+		}
 	}
-	return unwritable
+	return unwritable, silent
 }
 
 // forEach runs f(0) to f(n-1) side by side, and waits for them: they have to end with ctx.

@@ -221,7 +221,7 @@ func TestUnhealthyBesideAVoterOutOfReach(t *testing.T) {
 		defer c.StopAll()
 		awaitQuiet(c)
 		c.Net.Cut(c.Nodes[1].ID, c.Nodes[2].ID)
-		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) {
+		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) || !strings.Contains(why, "unreachable") {
 			t.Errorf("it lacks %q", why)
 		}
 	})
