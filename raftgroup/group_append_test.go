@@ -69,13 +69,13 @@ func TestSlowDiskTakesNoMoreThanItsShareOfMemory(t *testing.T) {
 	})
 }
 
-// TestFullLogIsNotAskedAgainAndAgain: five subscriptions fill their windows while the disk hangs, and raft
+// TestFullLogIsNotAskedAgainAndAgain: twenty subscriptions propose a large change each while the disk hangs, and raft
 // takes no more than 128 MiB that is not applied. The leader asks it once a tick, not for each subscription
 // in each step, and does not warn of it.
 func TestFullLogIsNotAskedAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const subscriptions, changes, size, seconds = 5, 27, 1 << 20, 5
+		const subscriptions, changes, size, seconds = 20, 1, 7 << 20, 5
 		c := rig.New(t, 1, 1)
 		var log *faultyLog
 		refusals := &refusalHandler{}

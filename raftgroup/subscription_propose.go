@@ -31,7 +31,11 @@ func (g *Group) propose() {
 	g.synced = false
 	for i, sub := range g.subs {
 		sub.prop.Horizon = g.horizon()
-		for sub.prop.Unsent() > 0 && g.state.BaseSet && !sub.prop.Congested(g.now) {
+		for sub.prop.Unsent() > 0 && g.state.BaseSet {
+			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
+			if !ok {
+				break
+			}
 			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
 			turn := synced && !sub.prop.Sending()
 			if len(g.appends) >= maxAppendsInFlight && !turn && !sub.prop.Fills(maxBatchBytes) {
@@ -43,7 +47,7 @@ func (g *Group) propose() {
 			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Sending() {
 				break // one batch at a time
 			}
-			n, err := g.proposeNext(&sub.prop)
+			n, err := g.proposeNext(&sub.prop, size)
 			if err != nil {
 				g.leader.refusedAt = g.now
 				g.subs = slices.Concat(g.subs[i+1:], g.subs[:i+1]) // the others come first next time
@@ -74,16 +78,16 @@ var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 const minPooledBatch = 16 << 10
 
 // proposeNext proposes the next batch of a proposer, of n proposals.
-func (g *Group) proposeNext(p *grouplog.Proposer) (n int, err error) {
+func (g *Group) proposeNext(p *grouplog.Proposer, maxBytes int) (n int, err error) {
 	if !p.Fills(minPooledBatch) || !g.leadsNow() { // what is forwarded is kept by raft until it is sent
-		data, n := p.Next(nil, maxBatchBytes)
+		data, n := p.Next(nil, maxBytes)
 		if n == 0 {
 			return 0, nil
 		}
 		return n, g.proposeData(data)
 	}
 	box := batchBuffers.Get().(*[]byte)
-	data, n := p.Next(*box, maxBatchBytes)
+	data, n := p.Next(*box, maxBytes)
 	if n > 0 {
 		err = g.proposeData(data)
 		if cap(data) <= 2*maxBatchBytes {

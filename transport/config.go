@@ -32,7 +32,7 @@ type Message struct {
 	// as an ordinary one.
 	Urgent bool
 	// Patient messages leave most of the queue to the others: they are refused when
-	// they hold an eighth of it, or a quarter if their group has less than its part of that eighth;
+	// they hold a sixteenth of it, or an eighth if their group has less than its part of that sixteenth;
 	// and all but one when those for all nodes hold four times QueueBytes.
 	Patient bool
 }

@@ -30,7 +30,7 @@ func (q *sendQueue) hasRoom(group id.Group, size int, patient bool) bool {
 // ones would else keep a large one out. One to each node is taken whatever waits for others. A group that is
 // behind for good fills the share again as soon as there is room, so one that has less than its part of it may double it.
 func (q *sendQueue) hasPatientRoom(group id.Group) bool {
-	share := q.limit / 8
+	share := q.limit / 16
 	switch {
 	case q.patient == 0:
 		return true

@@ -249,7 +249,7 @@ func TestPatientGroupsTakeTurns(t *testing.T) {
 				taken[i]++
 			}
 		}
-		if q.patient > limit/4+2*size {
+		if q.patient > limit/8+2*size {
 			t.Fatalf("%d bytes wait", q.patient)
 		}
 		p.take(&q)

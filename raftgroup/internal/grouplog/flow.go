@@ -6,6 +6,11 @@ import "time"
 // short of proposals keeps so much in the queues, beyond the horizon.
 const minFlight = 1 << 20
 
+// probeInterval is after how long a proposer that is held back sends one small proposal all the same. Behind a
+// loss that is a gap, which says so sooner than a time-out. Behind a long queue of others' making it is
+// progress, without which all would be sent again.
+const probeInterval = minRetryAfter / 2
+
 // flow is a proposer's congestion control: it has under way what was settled within the last
 // horizon, and minFlight more. So commits take little longer than the horizon however slow the disks
 // and links are, and what they cannot carry waits in the window, where it is in nobody's way. Where commits are
@@ -15,11 +20,14 @@ type flow struct {
 	flight  int64     // cost of what was sent in this attempt, and is not settled
 	settled float64   // cost of what was settled, fading: at a steady rate, that of one horizon
 	at      time.Time // as of when
+	sentAt  time.Time // of the last batch
 }
 
-// isFull reports whether no more is to be sent now.
-func (f *flow) isFull(now time.Time, horizon time.Duration) bool {
-	return f.flight >= minFlight && float64(f.flight-minFlight) >= f.recent(now, horizon)
+// isFull reports whether a proposal of some cost is not to be sent now. One always may. Half of the next
+// one has to fit: two large ones are then under way where that gains something, and not on a slow path.
+func (f *flow) isFull(next int64, now time.Time, horizon time.Duration) bool {
+	over := f.flight + next/2 - minFlight
+	return f.flight > 0 && over >= 0 && float64(over) >= f.recent(now, horizon)
 }
 
 // recent is what was settled lately.

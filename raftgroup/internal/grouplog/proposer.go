@@ -22,7 +22,7 @@ type Proposer struct {
 	everSent int    // window[:everSent] were proposed in some attempt, at first with their payloads
 	attempt  uint32 // counts rewinds
 	flow     flow
-	// Horizon is how long commits may take before less is sent: see [Proposer.Congested]. 0: for ever.
+	// Horizon is how long commits may take before less is sent: see [Proposer.Allowance]. 0: for ever.
 	Horizon time.Duration
 
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
@@ -133,10 +133,15 @@ func (p *Proposer) Unsent() int { return len(p.window) - p.sent }
 // Sending reports whether any that were sent in this attempt are still open.
 func (p *Proposer) Sending() bool { return p.sent > 0 }
 
-// Congested reports whether as much is under way as the group has lately shown to commit within
-// the Horizon. That is never so without open proposals, whose settlement ends it.
-func (p *Proposer) Congested(now time.Time) bool {
-	return p.Horizon > 0 && p.flow.isFull(now, p.Horizon)
+// Allowance tells, while proposals wait to be sent, how large the next batch may be now, up to maxBytes;
+// 0 is one proposal. False: as much is under way as the group has lately shown to commit within the
+// Horizon. That is never so without open proposals, whose settlement ends it.
+func (p *Proposer) Allowance(now time.Time, maxBytes int) (bytes int, ok bool) {
+	next := p.window[p.sent].Cost()
+	if p.Horizon == 0 || !p.flow.isFull(next, now, p.Horizon) {
+		return maxBytes, true
+	}
+	return 0, next <= int64(maxBytes) && now.Sub(p.flow.sentAt) >= probeInterval
 }
 
 // Fills reports whether a full batch waits.
@@ -181,6 +186,7 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 	for i := range n {
 		p.flow.flight += p.window[p.sent+i].Cost()
 	}
+	p.flow.sentAt = now
 	p.sent += n
 	p.everSent = max(p.everSent, p.sent)
 }
