@@ -136,7 +136,7 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	for proposer := range 2 { // the leader's node, and another one
 		synctest.Test(t, func(t *testing.T) {
-			const groups, changes, size, limit = 4, 16, 256 << 10, 2 << 20
+			const groups, changes, size, limit = 8, 16, 128 << 10, 2 << 20
 			c := rig.New(t, 3, 1)
 			c.Net.KeepOrder()
 			c.Tune = func(cfg *raftgroup.Config) { cfg.MaxUnwritten = limit }
