@@ -30,6 +30,12 @@ func (f *flow) isFull(next int64, now time.Time, horizon time.Duration) bool {
 	return f.flight > 0 && over >= 0 && float64(over) >= f.recent(now, horizon)
 }
 
+// mayProbe reports whether one that is full may send a small proposal. Those take minFlight more at most:
+// there are paths that carry less than one in a second.
+func (f *flow) mayProbe(next int64, now time.Time, horizon time.Duration) bool {
+	return now.Sub(f.sentAt) >= probeInterval && float64(f.flight+next-2*minFlight) <= f.recent(now, horizon)
+}
+
 // recent is what was settled lately.
 func (f *flow) recent(now time.Time, horizon time.Duration) float64 {
 	return f.settled * min(max(1-float64(now.Sub(f.at))/float64(horizon), 0), 1)

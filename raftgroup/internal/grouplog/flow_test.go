@@ -49,15 +49,16 @@ func TestFlowFillsThePath(t *testing.T) {
 	}
 }
 
-// TestHeldBackProposerProbes: while nothing comes back, one small proposal goes out each second, and no large one.
+// TestHeldBackProposerProbes: while nothing comes back, one small proposal goes out each second, up to a bound,
+// and no large one.
 func TestHeldBackProposerProbes(t *testing.T) {
 	t.Parallel()
 	const maxBytes = 64 << 10
-	for size, want := range map[int]int{1 << 10: 3, 2 * maxBytes: 0} {
-		p := proposerWith(2*minFlight/size, size)
+	for size, want := range map[int]int{1 << 10: 30, maxBytes - ProposalOverhead: minFlight / maxBytes, 2 * maxBytes: 0} {
+		p := proposerWith(3*minFlight/size, size)
 		p.Horizon = time.Second
 		var probes int
-		for now := t0; now.Sub(t0) <= 3*probeInterval; now = now.Add(probeInterval / 10) {
+		for now := t0; now.Sub(t0) <= 30*probeInterval; now = now.Add(probeInterval / 10) {
 			for bytes, ok := p.Allowance(now, maxBytes); ok; bytes, ok = p.Allowance(now, maxBytes) {
 				if b := sendOne(t, p, bytes, now); now.After(t0) {
 					probes += int(b.Count)

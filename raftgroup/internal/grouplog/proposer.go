@@ -141,7 +141,7 @@ func (p *Proposer) Allowance(now time.Time, maxBytes int) (bytes int, ok bool) {
 	if p.Horizon == 0 || !p.flow.isFull(next, now, p.Horizon) {
 		return maxBytes, true
 	}
-	return 0, next <= int64(maxBytes) && now.Sub(p.flow.sentAt) >= probeInterval
+	return 0, next <= int64(maxBytes) && p.flow.mayProbe(next, now, p.Horizon)
 }
 
 // Fills reports whether a full batch waits.
