@@ -218,7 +218,7 @@ func (c *Config) validate() error {
 		demands := t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert
 		check(!demands || len(t.Certificates) > 0 || t.GetClientCertificate != nil,
 			"TLS asks other nodes for certificates, and has none to show them: GetCertificate and GetConfigForClient are for who accepts connections, set GetClientCertificate too")
-		checksItself := t.GetConfigForClient != nil || t.VerifyConnection != nil || demands && t.VerifyPeerCertificate != nil
+		checksItself := t.GetConfigForClient != nil || t.ClientAuth != tls.NoClientCert && (t.VerifyConnection != nil || t.VerifyPeerCertificate != nil)
 		check(t.ClientCAs == nil || t.ClientAuth == tls.RequireAndVerifyClientCert || checksItself,
 			"TLS has ClientCAs, and would let a node in that none of them has signed: set ClientAuth to tls.RequireAndVerifyClientCert")
 	}

@@ -66,6 +66,7 @@ func TestTLSThatCannotBeMeant(t *testing.T) {
 	own, pool := []tls.Certificate{{}}, x509.NewCertPool()
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("never asked") }
 	reload := func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.New("never asked") }
+	verify := func(tls.ConnectionState) error { return errors.New("never asked") }
 	for i, c := range []struct {
 		tls  *tls.Config
 		says string // empty: it is in order
@@ -76,6 +77,8 @@ func TestTLSThatCannotBeMeant(t *testing.T) {
 		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven}, "set ClientAuth"},
 		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}, ""},
 		{&tls.Config{Certificates: own, ClientCAs: pool, GetConfigForClient: reload}, ""},
+		{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify}, "set ClientAuth"},
+		{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify, ClientAuth: tls.RequestClientCert}, ""},
 		{&tls.Config{Certificates: own}, ""},
 	} {
 		cfg := testConfig(t, "")
