@@ -157,8 +157,9 @@ func newest(all []wanResult) (out []wanResult) {
 			continue // of another command
 		}
 		if r.Case != ownCase {
+			anew := r.Series.IsZero() && r.Run == 1 // older files tell it by that
 			out = slices.DeleteFunc(out, func(old wanResult) bool {
-				return old.Case == r.Case && old.Plan.Outstanding == r.Plan.Outstanding && !old.Series.Equal(r.Series)
+				return old.Case == r.Case && old.Plan.Outstanding == r.Plan.Outstanding && (anew || !old.Series.Equal(r.Series))
 			})
 		}
 		out = append(out, r)
