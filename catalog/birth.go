@@ -99,6 +99,7 @@ type birth struct {
 	options   raftgroup.Options
 	anew      bool             // also if it was deleted
 	silent    map[id.Node]bool // did not answer a prepare in this birth
+	insisted  bool             // the silent ones were asked again
 	reached   uint64           // an index that the catalog is known to have reached
 	misled    bool             // by a lookup: the holder is behind
 }
@@ -133,7 +134,7 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		return Record{}, false, &DeletedError{Structure: b.structure, Incarnation: rec.Incarnation}
 	}
 	b.reached = max(b.reached, index)
-	members := b.firstMembers(pick())
+	members := b.chooseMembers(pick())
 	if len(members) == 0 {
 		clear(b.silent) // perhaps they answer now
 		if pins := b.options.PinnedDataCenters; len(pins) > 0 {
@@ -216,12 +217,28 @@ func (s *Service) forgetToken(t raftgroup.Token) {
 	s.mu.Unlock()
 }
 
+// chooseMembers leaves the silent nodes out. Where that means a single voter instead of three, whose commits are on one
+// disk until the group has grown, they are asked once more: a call may be lost, or a disk stall.
+func (b *birth) chooseMembers(picked []id.Node) map[id.Replica]id.Node {
+	members, all := b.firstMembers(picked, b.silent), b.firstMembers(picked, nil)
+	if len(members) != 1 || len(all) == 1 {
+		return members
+	}
+	if b.insisted {
+		b.s.log.Warn("a structure begins with a single voter: too few nodes prepare a replica", "structure", b.structure.String())
+		return members
+	}
+	b.insisted = true
+	clear(b.silent)
+	return all
+}
+
 // firstMembers makes one or three replicas of the nodes that were picked:
 // an even number of voters is no safer than one fewer, and more come later.
-func (b *birth) firstMembers(picked []id.Node) map[id.Replica]id.Node {
+func (b *birth) firstMembers(picked []id.Node, without map[id.Node]bool) map[id.Replica]id.Node {
 	var nodes []id.Node
 	for _, n := range picked {
-		if !n.IsZero() && !b.silent[n] && !slices.Contains(nodes, n) {
+		if !n.IsZero() && !without[n] && !slices.Contains(nodes, n) {
 			nodes = append(nodes, n)
 		}
 	}

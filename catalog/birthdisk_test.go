@@ -108,3 +108,28 @@ func TestBirthsWithoutNodesKeepNoneOut(t *testing.T) {
 		w.born(rig.Structure(99), raftgroup.Options{})
 	})
 }
+
+// TestBirthBesideADiskThatStalls: one of three nodes is late once. To go on without it would mean a single voter,
+// and commits on one disk.
+func TestBirthBesideADiskThatStalls(t *testing.T) {
+	t.Parallel()
+	for stall, voters := range map[time.Duration]int{4 * time.Second: 3, 20 * time.Second: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 3, 1)
+			w.found(3)
+			works := make(chan struct{})
+			w.c.Nodes[2].FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
+				if op == vfs.OpSync {
+					<-works
+				}
+				return nil
+			})
+			time.AfterFunc(stall, func() { close(works) })
+			rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, w.pick(0))
+			if err != nil || len(rec.Members) != voters {
+				t.Errorf("with a stall of %s: %d voters, %v; want %d", stall, len(rec.Members), err, voters)
+			}
+			<-works
+		})
+	}
+}

@@ -348,7 +348,7 @@ func TestFirstMembers(t *testing.T) {
 		{append([]id.Node{{}}, n(4, 5, 6, 7)...), n(5, 6, 7), 3, nodeID(4)},
 	} {
 		b := &birth{options: raftgroup.Options{Voters: c.voters}, silent: map[id.Node]bool{c.silent: true}}
-		got := b.firstMembers(c.picked)
+		got := b.firstMembers(c.picked, b.silent)
 		if len(got) > 0 && checkFirstMembers(got) != nil {
 			t.Errorf("%v: not valid", got)
 		}
