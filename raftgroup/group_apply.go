@@ -63,6 +63,7 @@ func (g *Group) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
 			g.snaps.onAnnounced(g, o.Announce, o.Node)
+			g.leader.onAnnounced(g)
 		}
 	case grouplog.KindReplicaIntent, grouplog.KindIntentAbandon:
 		g.resolveRecord(o)

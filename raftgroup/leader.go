@@ -47,13 +47,15 @@ type leaderDuties struct {
 	requestedBehind  uint64 // the end of the log then
 	requestIndex     uint64 // index of the request that waits for its maker
 	requestSince     time.Time
-	failedRequest    uint64    // index of the last one whose maker, on this node, could not store it
-	changeIndex      uint64    // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
-	confirmPending   bool      // the end of a joint change is to be written by a majority: see confirmEnd
-	changeProposedAt time.Time // a membership change was proposed then, and nothing was heard of it
-	transferredAt    time.Time // when it last began to hand over the lead
-	refusedAt        time.Time // when raft last took no more proposals
-	clockBase        int64     // the log's clock as of clockBaseAt: see Group.clock
+	requestWaited    time.Duration // for the requests before that one, since the last announcement
+	lateMake         time.Duration // how long a snapshot has taken that came after its time-out
+	failedRequest    uint64        // index of the last one whose maker, on this node, could not store it
+	changeIndex      uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
+	confirmPending   bool          // the end of a joint change is to be written by a majority: see confirmEnd
+	changeProposedAt time.Time     // a membership change was proposed then, and nothing was heard of it
+	transferredAt    time.Time     // when it last began to hand over the lead
+	refusedAt        time.Time     // when raft last took no more proposals
+	clockBase        int64         // the log's clock as of clockBaseAt: see Group.clock
 	clockBaseAt      time.Time
 	recentIndex      uint64 // applied as of recentAt
 	recentAt         time.Time
@@ -202,11 +204,14 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	}
 	if r := g.state.Request; r != nil {
 		_, live, _ := g.state.Sessions.Last(r.Session)
-		timeout := g.host.cfg.SnapshotTimeout<<min(r.Attempt, maxBackoff) + g.host.snapshotWrites.duration(g.snaps.held.Size)
+		timeout := g.host.cfg.SnapshotTimeout<<min(r.Attempt, maxBackoff) + max(g.host.snapshotWrites.duration(g.snaps.held.Size), 2*d.lateMake)
 		if d.failedRequest == r.Index {
 			timeout = changeRetry << min(r.Attempt, maxBackoff) // the log grows meanwhile, and may take the room that is left
 		}
 		if d.requestIndex != r.Index {
+			if d.requestWaited += g.now.Sub(d.requestSince); r.Attempt == 0 || d.requestSince.IsZero() {
+				d.requestWaited = 0
+			}
 			d.requestIndex, d.requestSince = r.Index, g.now
 		}
 		// By this leader's own clock: the log's may stand still for long, after
@@ -233,6 +238,20 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
 	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt}); err != nil {
 		g.log.Debug("snapshot not requested, will try again", "error", err)
+	}
+}
+
+// onAnnounced learns how long snapshots take. One that comes when the next was asked for already shows a maker that is slow,
+// and not stuck: without more time for it, each would be made several times, or one after the other for ever.
+func (d *leaderDuties) onAnnounced(g *Group) {
+	if d.requestSince.IsZero() {
+		return // this replica has not waited for it
+	}
+	took := d.requestWaited + g.now.Sub(d.requestSince)
+	if g.state.Request == nil {
+		d.lateMake, d.requestWaited, d.requestSince = min(d.lateMake, took), 0, time.Time{}
+	} else {
+		d.lateMake, d.requestWaited, d.requestSince = took, 0, g.now
 	}
 }
 
