@@ -12,10 +12,6 @@ const maxBase = 32 << 20
 // baseRetry is the pause after a provider that failed to bring the base.
 const baseRetry = time.Second
 
-// baseTime is how long a base may take over a slow link, at 1 MiB a second, before it is taken
-// for lost: what is proposed behind another copy waits for that too.
-func baseTime(base []byte) time.Duration { return time.Duration(len(base)) * time.Second >> 20 }
-
 // awaitBegin waits until delivery may begin, and brings the base if asked to.
 // Nothing is delivered before a provider that was called for the base has
 // returned.

@@ -119,3 +119,17 @@ func TestFloodsShare(t *testing.T) {
 		}
 	})
 }
+
+// TestLargeChangeOnSlowDisks: it takes longer than small ones may before they are taken for lost, and is in the log once.
+func TestLargeChangeOnSlowDisks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size = 3 * floodDisk
+		c, s := flooded(t)
+		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, MaxProposal: size})
+		j.sub.Propose() <- make([]byte, size)
+		c.Wait(time.Minute, "the large change", func() bool { return j.count() == 1 })
+		j.propose("small", 1)
+		c.Wait(time.Second, "a small one, with no copy of the other before it", func() bool { return j.count() == 2 })
+	})
+}

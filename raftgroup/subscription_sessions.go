@@ -261,7 +261,7 @@ func (g *Group) tickSessions() {
 			sub.prop.Tick(g.now)
 		}
 		g.openSession(sub)
-		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && g.now.Sub(sub.baseAt) >= openRetry+baseTime(sub.base) {
+		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && g.now.Sub(sub.baseAt) >= openRetry+grouplog.TransferTime(len(sub.base)) {
 			sub.baseAt = g.now
 			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
 				g.noteError(err)

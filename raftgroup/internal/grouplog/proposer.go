@@ -90,6 +90,10 @@ const (
 	firstRetryAfter = 50 * time.Millisecond
 )
 
+// TransferTime is how long so many bytes may take over a slow link or disk, at 1 MiB a second, before they are
+// taken for lost: what is proposed behind another copy waits for that too.
+func TransferTime(bytes int) time.Duration { return time.Duration(bytes>>10) * time.Second >> 10 }
+
 // Add takes a proposal into the window. A deadline of zero is none.
 func (p *Proposer) Add(what Proposal, deadline time.Time) {
 	if len(p.window) == cap(p.window) {
@@ -271,7 +275,7 @@ func (p *Proposer) Tick(now time.Time) {
 	if wait := min(max(2*p.refusedWait, firstRetryAfter), minRetryAfter); p.refused && idle >= wait {
 		p.refusedWait = wait
 		p.Rewind()
-	} else if idle >= max(p.retryAfter, minRetryAfter) {
+	} else if idle >= max(p.retryAfter, minRetryAfter)+TransferTime(p.window[0].size()) {
 		p.retryAfter = min(2*max(p.retryAfter, minRetryAfter), 16*minRetryAfter)
 		p.Rewind()
 	} else if p.voidDue && idle >= minRetryAfter {
