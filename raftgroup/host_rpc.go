@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -150,11 +151,16 @@ func (e callError) Unwrap() error { return e.error }
 
 // ask calls a method of another host and opens the envelope of its answer.
 func (h *Host) ask(ctx context.Context, node id.Node, method uint16, request, response protoMessage) error {
+	return h.askWithin(ctx, h.cfg.CallTimeout, node, method, request, response)
+}
+
+// askWithin is ask with a time-out of one's own.
+func (h *Host) askWithin(ctx context.Context, timeout time.Duration, node id.Node, method uint16, request, response protoMessage) error {
 	body := make([]byte, request.Size())
 	if _, err := request.MarshalToSizedBuffer(body); err != nil {
 		return err
 	}
-	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout)
+	ctx, cancel := h.tasks.Within(ctx, timeout)
 	defer cancel()
 	data, err := h.net.Call(ctx, node, method, body)
 	if err != nil {

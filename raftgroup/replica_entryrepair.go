@@ -29,8 +29,10 @@ const (
 	maxRepairPause = 10 * time.Second
 	// repairBatch is how much is asked for at once: rot rarely comes alone.
 	repairBatch = 256 << 10
-	// maxRepaired bounds what a replica keeps in memory instead of on disk. The largest entry, of 32 MiB, fits.
-	maxRepaired = 48 << 20
+	// largestEntry is that of the largest change or base that a node may be configured for.
+	largestEntry = 32 << 20
+	// maxRepaired bounds what a replica keeps in memory instead of on disk.
+	maxRepaired = largestEntry * 3 / 2
 )
 
 // repairedEntries holds a replica's entries that its log store cannot read any more.
@@ -139,7 +141,7 @@ func (h *Host) awaitNewerSnapshot(g *Group, gone SnapshotRef) {
 		nodes := h.sources(g.key.Structure, id.Node{}, nil)
 		answers := 0
 		for _, node := range nodes {
-			resp, err := h.askEntries(h.ctx, node, g, 0)
+			resp, err := h.askEntries(h.ctx, h.cfg.CallTimeout, node, g, 0)
 			if ref, rerr := decodeTold(resp.Snapshot, resp.Term); err == nil && rerr == nil {
 				answers++
 				if ref.Index > newest.Index {
@@ -229,8 +231,17 @@ func (h *Host) fetchEntries(g *Group, index uint64) ([]*raftpb.Entry, toldSnapsh
 	}
 	var newer toldSnapshot
 	errs := []error{fmt.Errorf("group %s: entry %d: no replica reached that has it", g.key, index)}
-	for _, node := range h.otherMembers(g) {
-		resp, err := h.askEntries(h.ctx, node, g, index)
+	// Who is late is asked once more when the others were. An entry comes whole, and behind the answer that was given up.
+	nodes := h.otherMembers(g)
+	for i, all := 0, len(nodes); i < len(nodes); i++ {
+		node, timeout := nodes[i], h.cfg.CallTimeout
+		if i >= all {
+			timeout += 2 * grouplog.TransferTime(largestEntry)
+		}
+		resp, err := h.askEntries(h.ctx, timeout, node, g, index)
+		if i < all && errors.Is(err, context.DeadlineExceeded) {
+			nodes = append(nodes, node)
+		}
 		if err == nil && len(resp.Entries) > 0 {
 			var entries []*raftpb.Entry
 			if entries, err = decodeEntries(resp.Entries, index, term); err == nil && entries[0].GetTerm() != term {
@@ -257,11 +268,11 @@ func (h *Host) otherMembers(g *Group) []id.Node {
 }
 
 // askEntries asks a node for committed entries from first on, and its newest snapshot; 0: for that alone.
-func (h *Host) askEntries(ctx context.Context, node id.Node, g *Group, first uint64) (resp grouppb.EntriesResponse, err error) {
+func (h *Host) askEntries(ctx context.Context, timeout time.Duration, node id.Node, g *Group, first uint64) (resp grouppb.EntriesResponse, err error) {
 	req := grouppb.EntriesRequest{
 		Structure: g.key.Structure[:], Birth: g.key.Incarnation.Birth, Recovery: g.key.Incarnation.Recovery, First: first, MaxBytes: repairBatch,
 	}
-	err = h.ask(ctx, node, methodEntries, &req, &resp)
+	err = h.askWithin(ctx, timeout, node, methodEntries, &req, &resp)
 	return resp, err
 }
 

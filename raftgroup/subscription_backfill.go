@@ -79,7 +79,7 @@ func (h *Host) fetchRange(g *Group, first, end, term uint64) ([]*raftpb.Entry, e
 		bytes, least := 0, term
 		for next := first; next < end && ctx.Err() == nil; next = first + uint64(len(got)) {
 			var entries []*raftpb.Entry
-			resp, err := h.askEntries(ctx, node, g, next)
+			resp, err := h.askEntries(ctx, h.cfg.CallTimeout, node, g, next)
 			if err == nil {
 				entries, err = decodeEntries(resp.Entries, next, least)
 			}
