@@ -495,8 +495,7 @@ func TestRottenEntryOverAThinLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRotten(t, raftgroup.Options{})
 		r.first.sub.Propose() <- make([]byte, 8<<20)
-		r.Wait(time.Minute, "the large change", func() bool { return r.first.count() == 1 })
-		r.propose(1)
+		r.Wait(time.Minute, "the large change", func() bool { return r.victim.Host.Groups()[0].Commits == 1 })
 		r.rot()
 		r.victim.Stop()
 		rots := r.Tune
