@@ -30,7 +30,7 @@ func TestDecideReachesTheWish(t *testing.T) {
 		s.runOut()
 		ends[s.judge(born, start)]++
 	}
-	for _, end := range []string{"as wished", "too few nodes", "nobody for a lost one", "nobody for a leaving one", "nobody for a misplaced one", "one is away"} {
+	for _, end := range []string{"as wished", "too few nodes", "too few data centers", "nobody for a lost one", "nobody for a leaving one", "nobody for a misplaced one", "one is away"} {
 		if ends[end] < 20 {
 			t.Errorf("only %d scenes end with %s: the test says little", ends[end], end)
 		}
@@ -206,10 +206,15 @@ func (s *scene) judge(born, leavers int) string {
 		s.fail("%d voters of %d, and it says %q", voters, want, waits)
 	case voters < want:
 		return "too few nodes"
-	case waits != "":
-		s.fail("all is as wished, and it says %q", waits)
 	case couldLead && !leads && len(away) == 0:
 		s.fail("no voter in %s, where a node is free", s.opt.PreferredDataCenter)
+	case len(away) == 0 && (s.opt.PreferredDataCenter != "" && !leads || placement.SpreadOf(s.voterNodes(), s.places()).DataCenters < min(int(s.opt.DataCenters), voters)):
+		if !strings.Contains(waits, "data center") {
+			s.fail("a data center is wished for in vain, and it says %q", waits)
+		}
+		return "too few data centers"
+	case waits != "":
+		s.fail("all is as wished, and it says %q", waits)
 	}
 	return "as wished"
 }

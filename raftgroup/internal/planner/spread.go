@@ -142,7 +142,7 @@ func (v *View) improveSpread(d *Decision) bool {
 
 // bestMove finds the move of one voter, towards the plan, that gains most.
 func (v *View) bestMove(now []id.Node) (old id.Replica, to id.Node) {
-	best := now
+	best, inferior := now, placement.Better(now, v.plan.Voters, v.usable)
 	for _, r := range v.Voters {
 		if slices.Contains(v.plan.Voters, v.Members[r]) {
 			continue
@@ -153,7 +153,7 @@ func (v *View) bestMove(now []id.Node) (old id.Replica, to id.Node) {
 			}
 			then := slices.Clone(now)
 			then[slices.Index(then, v.Members[r])] = n
-			closer := cmp.Compare(v.distance(best), v.distance(then))
+			closer := cmp.Compare(v.distance(best, inferior), v.distance(then, inferior))
 			if closer > 0 || closer == 0 && placement.Better(best, then, v.usable) {
 				best, old, to = then, r, n
 			}
@@ -163,19 +163,33 @@ func (v *View) bestMove(now []id.Node) (old id.Replica, to id.Node) {
 }
 
 // distance says how far voters are from the data centers that the options wish for. Most counts
-// that one is where the leader should be. Then, where they are in too many, it is the number of
-// those that are in others than the plan's.
-func (v *View) distance(voters []id.Node) (n int) {
+// that one is where the leader should be. Then, where they are in too many, or in some that allow for less spread
+// than the plan's (inferior), it is the number of those that are in others than the plan's.
+func (v *View) distance(voters []id.Node, inferior bool) (n int) {
 	there := func(n id.Node) bool { return v.where[n].DataCenter == v.Options.PreferredDataCenter }
 	if v.Options.PreferredDataCenter != "" && !slices.ContainsFunc(voters, there) {
 		n = len(voters)
 	}
-	if wish := int(v.Options.DataCenters); wish > 0 && placement.SpreadOf(voters, v.usable).DataCenters > wish {
+	if wish := int(v.Options.DataCenters); wish > 0 && (inferior || placement.SpreadOf(voters, v.usable).DataCenters > wish) {
 		for _, node := range voters {
 			n += 1 - v.confined(node)
 		}
 	}
 	return n
+}
+
+// unmetWish says, for people, which data centers the options wish for in vain, of voters that have no better place.
+func (v *View) unmetWish() string {
+	now := v.nodesOf(v.Voters)
+	spread, want := placement.SpreadOf(now, v.usable), v.Options.PreferredDataCenter
+	switch {
+	case spread.Replicas < len(now): // where one is, is not known at present
+	case spread.DataCenters < min(int(v.Options.DataCenters), len(now)):
+		return fmt.Sprintf("voters in %d of %d data centers wished: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
+	case want != "" && !slices.ContainsFunc(now, func(n id.Node) bool { return v.where[n].DataCenter == want }):
+		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica", want)
+	}
+	return ""
 }
 
 // addLearners asks for the learners that the options wish for in each data center.

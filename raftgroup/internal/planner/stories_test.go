@@ -179,3 +179,44 @@ func TestDecideStories(t *testing.T) {
 		})
 	}
 }
+
+// TestSpreadWithinTheWishedDataCenters: three of five voters are in one of three data centers, as many as are wished, and
+// a fourth comes. Where the plan then is better, no single move is: it makes four data centers, or gains nothing.
+func TestSpreadWithinTheWishedDataCenters(t *testing.T) {
+	t.Parallel()
+	moved := 0
+	for seed := range uint64(50) {
+		s := newScene(t, seed, 7, 5, grouplog.Options{Voters: 5, DataCenters: 3})
+		for i, center := range []string{"a", "a", "a", "b", "c", "d", "d"} {
+			s.nodes[i].DataCenter, s.nodes[i].Rack = center, fmt.Sprint(i)
+		}
+		born := s.standing()
+		s.runOut()
+		v := s.survey()
+		v.Decide()
+		if spread := placement.SpreadOf(s.voterNodes(), s.places()); spread.DataCenters != 3 || placement.Better(s.voterNodes(), v.plan.Voters, s.places()) {
+			s.fail("it rests with %s, and the plan has %s", spread, placement.SpreadOf(v.plan.Voters, s.places()))
+		}
+		if s.standing() != born {
+			moved++
+		}
+	}
+	if moved == 0 {
+		t.Error("no voter has moved: the test says nothing")
+	}
+}
+
+// TestWishForDataCentersThatAreNotThere: it is said, and the group may rest.
+func TestWishForDataCentersThatAreNotThere(t *testing.T) {
+	t.Parallel()
+	for says, opt := range map[string]grouplog.Options{
+		"voters in 3 of 5 data centers wished":    {Voters: 5, DataCenters: 5},
+		"no voter in data center atlantis, where": {Voters: 5, PreferredDataCenter: "atlantis"},
+	} {
+		s := newScene(t, 1, 5, 5, opt)
+		s.runOut()
+		if d := s.survey().Decide(); !strings.Contains(d.Waits, says) || !d.Settled() {
+			t.Errorf("it waits %q, want %q; settled: %t", d.Waits, says, d.Settled())
+		}
+	}
+}

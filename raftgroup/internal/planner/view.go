@@ -114,6 +114,9 @@ func (v *View) Decide() Decision {
 	v.leadAsWished(&d)
 	v.addLearners(&d)
 	v.removeLearners(&d)
+	if d.Waits == "" && !d.Better {
+		d.Waits = v.unmetWish() // not before: it keeps no learner
+	}
 	d.Pending = d.Pending || v.hasAvoided()
 	return d
 }
