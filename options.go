@@ -27,7 +27,7 @@ const maxDataCenters = 9
 // It sets the number of voters too (to n or n+1), also in AlterDataStructure,
 // unless WithVoters is given beside it.
 // With voters in only two data centers, losing the one that has the majority
-// stops writes.
+// stops writes. While there are nodes in fewer than n, Waits in the leader's status says so.
 func WithDataCenterReplicas(n int) AllocationOption {
 	return func(a *allocation) error {
 		if n < 1 || n > maxDataCenters {
@@ -71,7 +71,7 @@ const maxLearners = 16
 
 // WithPinnedDataCenters allows replicas in these data centers only, 32 at most.
 // None: in all. A subscription elsewhere still gets a replica on its own node, which has
-// no vote.
+// no vote; a node that only creates the structure gets none.
 func WithPinnedDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {

@@ -171,11 +171,44 @@ func TestHoldersBeginWithTheLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := older.(*node).join(*s); err != nil {
+	if err := older.(*node).joinCreated(*s, raftgroup.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	waitStatus(t, older, "both holders, the leader first", func(Status) bool {
 		holders := directory{older.(*node).gossip.Load()}.Holders(*s)
 		return len(holders) == 2 && holders[0].String() == newer.Status().NodeID
 	})
+}
+
+// TestCreatorOutsideThePins: who only creates a structure does not get its data where that is not to be.
+func TestCreatorOutsideThePins(t *testing.T) {
+	t.Parallel()
+	inside := start(t, testConfig(t, "eu"))
+	outside := start(t, testConfig(t, "us", inside.Status().GossipAddress))
+	waitStatus(t, outside, "both nodes", func(s Status) bool { return len(s.Nodes) == 2 })
+	allocated, err := outside.AllocateNewDataStructure(WithPinnedDataCenters("eu"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	created, _ := outside.NewDataStructureID()
+	if err := outside.CreateDataStructure(t.Context(), created, WithPinnedDataCenters("eu")); err != nil {
+		t.Fatal(err)
+	}
+	// A replica of the next one comes here, and would come behind theirs.
+	free, err := outside.AllocateNewDataStructure(WithVoters(1), WithPreferredDataCenter("eu"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	waitStatus(t, outside, "a replica of the one without pins", func(s Status) bool {
+		st, ok := structure(s, free.String())
+		return ok && st.Leader != ""
+	})
+	for _, s := range []*ID{allocated, created} {
+		if st, here := structure(outside.Status(), s.String()); here {
+			t.Errorf("it has a replica: %+v", st)
+		}
+	}
+	l := newList(t, outside, created.String()) // a subscription gets one
+	l.propose <- []byte("x")
+	l.waitFor(1)
 }

@@ -53,7 +53,7 @@ func (n *node) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocatio
 		return n.explain(err)
 	}
 	// It is created, also if this node has begun to go meanwhile, and takes no replica.
-	if err := n.join(*s, record.Nodes()...); !errors.Is(err, ErrLeaving) && !errors.Is(err, ErrClosed) {
+	if err := n.joinCreated(*s, opt, record.Nodes()...); !errors.Is(err, ErrLeaving) && !errors.Is(err, ErrClosed) {
 		return n.explain(err)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -28,20 +29,20 @@ func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
 		holder := <-found
 		switch {
 		case err == nil:
-			return nil, n.join(s, record.Nodes()...)
+			return nil, n.joinCreated(s, opt, record.Nodes()...)
 		case holder.IsZero() || errors.Is(err, ErrDeleted):
 			return nil, err
 		}
-		return nil, n.join(s, holder)
+		return nil, n.joinCreated(s, opt, holder)
 	})
 	return n.explain(err)
 }
 
-// join has a replica of a structure come here, if there is none. holders are nodes
-// that may have one.
-func (n *node) join(s id.Structure, holders ...id.Node) error {
-	h := n.host.Load()
-	if _, here := h.Group(s); here {
+// joinCreated has a replica of a new structure come here, if there is none, since a subscription is likely to
+// follow; but not against the pins of its options. holders are nodes that may have one.
+func (n *node) joinCreated(s id.Structure, opt raftgroup.Options, holders ...id.Node) error {
+	h, pins := n.host.Load(), opt.PinnedDataCenters
+	if _, here := h.Group(s); here || len(pins) > 0 && !slices.Contains(pins, n.cfg.DataCenter) {
 		return nil
 	}
 	var hint id.Node
