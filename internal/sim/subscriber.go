@@ -26,6 +26,7 @@ type subscriber struct {
 	due     bool             // a nil came, and its consume has not succeeded
 	leaving bool
 	short   bool // it was told that not all of its own was delivered to it
+	deleted bool // and that its structure was deleted
 }
 
 func (n *node) subscribe(group int) error {
@@ -130,7 +131,7 @@ func (sub *subscriber) look() {
 		if ended {
 			sub.errors()
 			switch {
-			case known && s.watch.died(sub.of):
+			case known && (s.watch.died(sub.of) || sub.deleted && sub.short): // the group ends before the catalog says so
 				// What it had not been handed when the replica went is lost
 				// for it, but stands in the order.
 				sub.journal.Close(history.ShutDown)
@@ -172,6 +173,7 @@ func (sub *subscriber) errors() {
 			return
 		}
 		sub.short = sub.short || errors.Is(err, raftgroup.ErrUndelivered)
+		sub.deleted = sub.deleted || errors.Is(err, raftgroup.ErrDeleted)
 		var pe *raftgroup.ProposalError
 		if !errors.As(err, &pe) {
 			continue
