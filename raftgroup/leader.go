@@ -251,7 +251,9 @@ func (d *leaderDuties) onAnnounced(g *Group) {
 	if g.state.Request == nil {
 		d.lateMake, d.requestWaited, d.requestSince = min(d.lateMake, took), 0, time.Time{}
 	} else {
-		d.lateMake, d.requestWaited, d.requestSince = took, 0, g.now
+		// A stall of hours looks the same, and is not to be waited for again. Who is slow is late again.
+		d.lateMake = min(took, 2*d.lateMake+g.host.cfg.SnapshotTimeout<<maxBackoff)
+		d.requestWaited, d.requestSince = 0, g.now
 	}
 }
 
