@@ -114,7 +114,10 @@ func (v *View) improveSpread(d *Decision) bool {
 			return false // it may be back soon
 		}
 	}
-	old, node := v.bestMove(now)
+	old, node := v.bestMove(now, false)
+	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) { // it takes other data centers, and the first move gains nothing
+		old, node = v.bestMove(now, true)
+	}
 	if old == 0 {
 		return false
 	}
@@ -141,8 +144,8 @@ func (v *View) improveSpread(d *Decision) bool {
 }
 
 // bestMove finds the move of one voter, towards the plan, that gains most.
-func (v *View) bestMove(now []id.Node) (old id.Replica, to id.Node) {
-	best, inferior := now, placement.Better(now, v.plan.Voters, v.usable)
+func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Node) {
+	best := now
 	for _, r := range v.Voters {
 		if slices.Contains(v.plan.Voters, v.Members[r]) {
 			continue
