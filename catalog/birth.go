@@ -229,7 +229,6 @@ func (b *birth) chooseMembers(picked []id.Node) map[id.Replica]id.Node {
 		return members
 	}
 	b.insisted = true
-	clear(b.silent)
 	return all
 }
 

@@ -236,6 +236,9 @@ func (h *Host) fetchEntries(g *Group, index uint64) ([]*raftpb.Entry, toldSnapsh
 	for i, all := 0, len(nodes); i < len(nodes); i++ {
 		node, timeout := nodes[i], h.cfg.CallTimeout
 		if i >= all {
+			if newer.Index >= index {
+				break // there is a way on without the entry
+			}
 			timeout += 2 * grouplog.TransferTime(largestEntry)
 		}
 		resp, err := h.askEntries(h.ctx, timeout, node, g, index)
