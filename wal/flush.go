@@ -17,6 +17,7 @@ type writer struct {
 	active   *segment // nil: none could be made yet
 	seq      uint64   // of the last batch written
 	chain    uint32
+	tooLate  bool // Close has written for long enough
 	unsealed bool // the last batch is not a seal
 
 	load load
@@ -86,7 +87,11 @@ func (l *Log) flushLocked() (int, error) {
 	l.mu.RLock()
 	err := l.failure
 	l.mu.RUnlock()
-	if err == nil {
+	switch {
+	case err != nil:
+	case w.tooLate:
+		err = ErrClosed
+	default:
 		err = l.flushTaken()
 	}
 	for i := range w.taken {

@@ -334,8 +334,13 @@ func (l *Log) fail(op string, err error) error {
 	return failure
 }
 
+// closeTime is for how long Close writes what is queued. Behind a slow disk that may be minutes' worth, for which
+// the node would be neither up nor free to start again. Nobody was told that any of it is durable.
+const closeTime = 5 * time.Second
+
 // Close stops and waits for what Start started, writes what is queued, seals,
-// and gives the directory up. It returns what went wrong; the log is closed in
+// and gives the directory up. What is still queued after five seconds is answered with ErrClosed.
+// It returns what went wrong; the log is closed in
 // every case. On a full disk the cold store is not (ErrDiskFull): its files stay
 // locked until the process ends. Reads that are under way finish. A second Close
 // does nothing.
@@ -345,9 +350,12 @@ func (l *Log) Close() error {
 	}
 	l.run.stop()
 	var errs []error
-	for {
+	for began := time.Now(); ; {
+		l.flushMu.Lock()
+		l.writer.tooLate = time.Since(began) >= closeTime
+		l.flushMu.Unlock()
 		n, err := l.Flush()
-		if err != nil && !errors.Is(err, ErrDiskFull) {
+		if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) {
 			errs = append(errs, err)
 		}
 		if n == 0 {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"go.uber.org/goleak"
@@ -456,4 +457,41 @@ func TestNothingFollowsARemoval(t *testing.T) {
 	if s, d, n := r.log.Suspects(), r.log.Damages(), len(r.log.Groups()); len(s)+len(d) > 0 || n != 1 {
 		t.Fatalf("suspects %+v, damages %v, %d groups", s, d, n)
 	}
+}
+
+// TestCloseWithALongQueue: the disk would take a minute for what waits. Close does not wait for that, all are
+// answered, and what was said to be durable is.
+func TestCloseWithALongQueue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const updates = 60
+		r := newRig(t, func(o *Options) { o.SegmentSize, o.GroupQuota = 1<<20, 1 })
+		g := r.group()
+		r.must(Update{Group: g, Entries: entries(g, 1, 1, 1, 10)})
+		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
+			if op == vfs.OpSync {
+				time.Sleep(time.Second) // the disk's pace
+			}
+			return nil
+		})
+		durable, refused := uint64(1), uint64(0)
+		for i := uint64(2); i <= updates; i++ {
+			r.log.Submit([]Update{{Group: g, Entries: entries(g, i, i, 1, 10)}}, func(err error) {
+				if err == nil {
+					durable = i
+				} else if errors.Is(err, ErrClosed) {
+					refused++
+				}
+			})
+		}
+		r.log.Start()
+		time.Sleep(time.Second / 2) // the committer is at it
+		began := time.Now()
+		r.reopen()
+		if took := time.Since(began); took > 3*closeTime || durable < 3 || durable+refused != updates {
+			t.Errorf("it took %s; durable up to %d, and %d refused, of %d", took, durable, refused, updates)
+		}
+		r.fs.SetFault(nil)
+		r.check(g, 1, durable, 1, 10)
+	})
 }

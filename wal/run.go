@@ -121,7 +121,7 @@ func (l *Log) commitLoop() {
 				if err != nil && !errors.Is(err, ErrDiskFull) {
 					l.logger.Debug("wal: flush", "error", err)
 				}
-				if n == 0 {
+				if n == 0 || !r.sleep(0) { // Close sees to the rest
 					break
 				}
 				if unsealedSince.IsZero() {
