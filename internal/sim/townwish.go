@@ -172,8 +172,8 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 		return fmt.Sprintf("%d voters, and should have %d", len(voters), target), ""
 	case len(voters) > target && len(voters) > int(g.Options.Voters):
 		spread = fmt.Sprintf("%d voters, and should have %d", len(voters), target)
-	case len(plan.Voters) == len(voters) && placement.Better(voters, plan.Voters, nodes):
-		spread = fmt.Sprintf("its voters could be spread further: %s, not %s", placement.SpreadOf(plan.Voters, nodes), placement.SpreadOf(voters, nodes))
+	case len(plan.Voters) >= len(voters) && placement.Better(voters, plan.Voters[:len(voters)], nodes):
+		spread = fmt.Sprintf("its voters could be spread further: %s, not %s", placement.SpreadOf(plan.Voters[:len(voters)], nodes), placement.SpreadOf(voters, nodes))
 	}
 	if spread == "" {
 		spread = t.judgeLearners(g, nodes, allowed, voters)

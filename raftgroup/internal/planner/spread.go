@@ -115,7 +115,7 @@ func (v *View) improveSpread(d *Decision) bool {
 		}
 	}
 	old, node := v.bestMove(now, false)
-	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) { // it takes other data centers, and the first move gains nothing
+	if old == 0 && placement.Better(now, v.planned(), v.usable) { // it takes other data centers, and the first move gains nothing
 		old, node = v.bestMove(now, true)
 	}
 	if old == 0 {
@@ -143,14 +143,17 @@ func (v *View) improveSpread(d *Decision) bool {
 	return true
 }
 
+// planned are the plan's nodes for as many voters as there are: with fewer nodes than wished voters it has all of them.
+func (v *View) planned() []id.Node { return v.plan.Voters[:min(len(v.Voters), len(v.plan.Voters))] }
+
 // bestMove finds the move of one voter, towards the plan, that gains most.
 func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Node) {
-	best := now
+	best, plan := now, v.planned()
 	for _, r := range v.Voters {
-		if slices.Contains(v.plan.Voters, v.Members[r]) {
+		if slices.Contains(plan, v.Members[r]) {
 			continue
 		}
-		for _, n := range v.plan.Voters {
+		for _, n := range plan {
 			if slices.Contains(now, n) {
 				continue
 			}

@@ -220,3 +220,24 @@ func TestWishForDataCentersThatAreNotThere(t *testing.T) {
 		}
 	}
 }
+
+// TestSpreadWithFewerNodesThanWishedVoters: five are wished, as by the catalog, and the fourth node is the first in its data
+// center. It makes no odd number, but a better three. So with the second of two, where the leader is to be.
+func TestSpreadWithFewerNodesThanWishedVoters(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(20) {
+		s := newScene(t, seed, 4, 3, grouplog.Options{Voters: 5})
+		for i, center := range []string{"a", "a", "b", "c"} {
+			s.nodes[i].DataCenter = center
+		}
+		s.runOut()
+		if spread := placement.SpreadOf(s.voterNodes(), s.places()); spread.DataCenters != 3 {
+			s.fail("it rests with %s", spread)
+		}
+		s = newScene(t, seed, 2, 1, grouplog.Options{PreferredDataCenter: "dc1"})
+		s.runOut()
+		if at := s.voterNodes(); !slices.Equal(at, []id.Node{s.nodes[1].ID}) {
+			s.fail("the voters are on %v", at)
+		}
+	}
+}
