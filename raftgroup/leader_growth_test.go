@@ -3,6 +3,7 @@ package raftgroup_test
 import (
 	"flag"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -196,6 +197,26 @@ func TestGrowthUnderLoad(t *testing.T) {
 		}
 		if v, l := voters(c, s); v != 3 {
 			t.Errorf("%d voters and %d learners", v, l)
+		}
+	})
+}
+
+// TestFewerVotersAmidAMove: a wish for fewer voters may be a mistake, and waits. That a move has waited is not its time.
+func TestFewerVotersAmidAMove(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 4, 1)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{PreferredDataCenter: "dc4"})
+		c.Net.Cut(c.Nodes[3].ID, c.Nodes[0].ID) // it gets no replica
+		status := func() raftgroup.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
+		c.Wait(2*time.Minute, "the move to begin", func() bool { return strings.Contains(status().Waits, "better off") })
+		one := raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionVoters}, Options: raftgroup.Options{Voters: 1}}
+		if _, err := c.Nodes[0].Host.Alter(t.Context(), s, one); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * time.Second) // half of ReplaceAfter
+		if n := len(status().Voters); n != 3 {
+			t.Errorf("%d voters", n)
 		}
 	})
 }

@@ -53,6 +53,7 @@ type rebalancer struct {
 	unseenSince        time.Time // since when there has always been a learner whose node gossip does not see; zero: there is none
 	soleVoter          soleVoterProbe
 	repairing          bool      // a voter's grace period runs, or its replacement
+	wished             uint32    // voters, at the last look
 	jointSince         time.Time // since when a joint change is under way; zero: none is
 	leadElsewhereSince time.Time // since when the lead could be where an option wishes for it, and is not; zero: it is not so
 	settledAt          time.Time // when all members were last found active, and where they should be
@@ -92,6 +93,10 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	if g.pause > 0 && g.now.Sub(b.settledAt) < settledInterval {
 		return
 	}
+	if g.state.Options.Voters < b.wished {
+		b.betterSince = time.Time{} // a move that has waited is no reason to lower the voters sooner
+	}
+	b.wished = g.state.Options.Voters
 	v := b.view(g, nodes)
 	b.detectLost(g, v)
 	d := v.Decide()
