@@ -153,6 +153,9 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		// Who the members are is part of what was prepared, so leaving one out
 		// takes a new token. This one was never proposed by anyone, and only
 		// its maker would: it is safe to discard without asking.
+		for _, n := range members {
+			delete(b.silent, n) // one that was asked again may have answered
+		}
 		for n, err := range silent {
 			b.silent[n] = true
 			s.log.Warn("node does not prepare a replica", "structure", b.structure.String(), "peer", n.String(), "error", err)

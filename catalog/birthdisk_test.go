@@ -133,3 +133,25 @@ func TestBirthBesideADiskThatStalls(t *testing.T) {
 		})
 	}
 }
+
+// TestBirthBesideOneLateAndOneDead: who was late once and has answered since is not left out.
+func TestBirthBesideOneLateAndOneDead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		w.found(3)
+		late, dead := w.c.Nodes[2], id.Node{0xdd}
+		works := make(chan struct{})
+		late.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
+			if op == vfs.OpSync {
+				<-works
+			}
+			return nil
+		})
+		time.AfterFunc(4*time.Second, func() { close(works) })
+		pick := func() []id.Node { return []id.Node{w.c.Nodes[0].ID, late.ID, dead, w.c.Nodes[1].ID} }
+		if rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, pick); err != nil || len(rec.Members) != 3 {
+			t.Errorf("%d voters, %v", len(rec.Members), err)
+		}
+	})
+}
