@@ -148,7 +148,6 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 	most := opt
 	most.Voters, most.LearnersPerDataCenter = len(nodes)|1, 0
 	allowed := placement.Choose(g.Group.Structure, nodes, most).Voters
-	plan := placement.Choose(g.Group.Structure, nodes, opt)
 	var voters, bad []id.Node
 	for _, r := range replicas(g.Voters) {
 		v := g.Voters[id.Replica(r)]
@@ -163,6 +162,8 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 	}
 	spare := len(slices.DeleteFunc(slices.Clone(allowed), func(n id.Node) bool { return slices.Contains(voters, n) }))
 	target := placement.VoterTarget(len(allowed), int(g.Options.Voters))
+	opt.Voters = target
+	plan := placement.Choose(g.Group.Structure, nodes, opt)
 	switch {
 	case len(bad) > spare: // nobody can take their place
 		return "", ""
@@ -172,8 +173,8 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 		return fmt.Sprintf("%d voters, and should have %d", len(voters), target), ""
 	case len(voters) > target && len(voters) > int(g.Options.Voters):
 		spread = fmt.Sprintf("%d voters, and should have %d", len(voters), target)
-	case len(plan.Voters) >= len(voters) && placement.Better(voters, plan.Voters[:len(voters)], nodes):
-		spread = fmt.Sprintf("its voters could be spread further: %s, not %s", placement.SpreadOf(plan.Voters[:len(voters)], nodes), placement.SpreadOf(voters, nodes))
+	case len(plan.Voters) == len(voters) && placement.Better(voters, plan.Voters, nodes):
+		spread = fmt.Sprintf("its voters could be spread further: %s, not %s", placement.SpreadOf(plan.Voters, nodes), placement.SpreadOf(voters, nodes))
 	}
 	if spread == "" {
 		spread = t.judgeLearners(g, nodes, allowed, voters)

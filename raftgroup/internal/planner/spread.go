@@ -109,13 +109,16 @@ func among(nodes []id.Node, n id.Node) int {
 // than the options wish for, and with one where the leader should be, when all are well.
 func (v *View) improveSpread(d *Decision) bool {
 	now := v.nodesOf(v.Voters)
+	if len(now) == 1 && wishedVoters(v.Options) > 1 {
+		return false // of two nodes: a move removes the old replica, and the learner's copy is the only other one
+	}
 	for _, n := range now {
 		if _, well := v.rank[n]; !well {
 			return false // it may be back soon
 		}
 	}
 	old, node := v.bestMove(now, false)
-	if old == 0 && placement.Better(now, v.planned(), v.usable) { // it takes other data centers, and the first move gains nothing
+	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) { // it takes other data centers, and the first move gains nothing
 		old, node = v.bestMove(now, true)
 	}
 	if old == 0 {
@@ -143,17 +146,14 @@ func (v *View) improveSpread(d *Decision) bool {
 	return true
 }
 
-// planned are the plan's nodes for as many voters as there are: with fewer nodes than wished voters it has all of them.
-func (v *View) planned() []id.Node { return v.plan.Voters[:min(len(v.Voters), len(v.plan.Voters))] }
-
 // bestMove finds the move of one voter, towards the plan, that gains most.
 func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Node) {
-	best, plan := now, v.planned()
+	best := now
 	for _, r := range v.Voters {
-		if slices.Contains(plan, v.Members[r]) {
+		if slices.Contains(v.plan.Voters, v.Members[r]) {
 			continue
 		}
-		for _, n := range plan {
+		for _, n := range v.plan.Voters {
 			if slices.Contains(now, n) {
 				continue
 			}

@@ -222,7 +222,8 @@ func TestWishForDataCentersThatAreNotThere(t *testing.T) {
 }
 
 // TestSpreadWithFewerNodesThanWishedVoters: five are wished, as by the catalog, and the fourth node is the first in its data
-// center. It makes no odd number, but a better three. So with the second of two, where the leader is to be.
+// center. It makes no odd number, but a better three. Not so where one data center is wished; and the
+// voter of two nodes stays, beside its only copy.
 func TestSpreadWithFewerNodesThanWishedVoters(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
@@ -234,10 +235,15 @@ func TestSpreadWithFewerNodesThanWishedVoters(t *testing.T) {
 		if spread := placement.SpreadOf(s.voterNodes(), s.places()); spread.DataCenters != 3 {
 			s.fail("it rests with %s", spread)
 		}
-		s = newScene(t, seed, 2, 1, grouplog.Options{PreferredDataCenter: "dc1"})
-		s.runOut()
-		if at := s.voterNodes(); !slices.Equal(at, []id.Node{s.nodes[1].ID}) {
-			s.fail("the voters are on %v", at)
+		confined := newScene(t, seed, 4, 3, grouplog.Options{Voters: 5, DataCenters: 1})
+		for i, center := range []string{"a", "a", "a", "b"} {
+			confined.nodes[i].DataCenter = center
+		}
+		for _, s := range []*scene{confined, newScene(t, seed, 2, 1, grouplog.Options{PreferredDataCenter: "dc1"})} {
+			born := s.standing()
+			if s.runOut(); s.standing() != born {
+				s.fail("a voter has moved")
+			}
 		}
 	}
 }

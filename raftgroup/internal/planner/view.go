@@ -147,10 +147,18 @@ func (v *View) derive() {
 		v.Voters = append(v.Voters, id.Replica(r))
 	}
 	slices.Sort(v.Voters)
+	planned := v.usable
 	// Moves go towards the plan, and would wait for ever for a node on which no voter is to be had.
 	inVain := func(n placement.Node) bool { return v.takesNone(n.ID) && !slices.Contains(v.nodesOf(v.Voters), n.ID) }
 	if len(v.Stuck)+len(v.Stopped) > 0 && slices.ContainsFunc(v.usable, inVain) {
-		v.plan = placement.Choose(v.Structure, slices.DeleteFunc(slices.Clone(v.usable), inVain), v.Options.Placement())
+		planned = slices.DeleteFunc(slices.Clone(v.usable), inVain)
+		v.plan = placement.Choose(v.Structure, planned, v.Options.Placement())
+	}
+	// With fewer nodes than wished voters the plan has them all, which does not say where the voters that there can be belong.
+	if n := max(len(v.Voters), placement.VoterTarget(len(v.plan.Voters), wishedVoters(v.Options))); n < len(v.plan.Voters) {
+		fewer := v.Options.Placement()
+		fewer.Voters = n
+		v.plan = placement.Choose(v.Structure, planned, fewer)
 	}
 	for _, r := range v.Voters {
 		if v.urgency(r) == voterStays {
