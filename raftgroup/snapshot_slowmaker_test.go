@@ -52,7 +52,7 @@ func TestMakerThatStalledOnce(t *testing.T) {
 			switch {
 			case c.Nodes[0].Host.Groups()[0].Commits == 0: // the base
 			case stalled.CompareAndSwap(false, true):
-				time.Sleep(time.Hour)
+				time.Sleep(time.Hour) // the stall, in virtual time
 			case fails.Load():
 				return nil, errors.New("the test says no")
 			}
