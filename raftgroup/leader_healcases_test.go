@@ -207,16 +207,7 @@ func TestTargetThatRefuses(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWard(t, 48, 5, 3)
 				w.Nodes[bad].Stop()
-				tune := w.Tune
-				w.Tune = func(cfg *raftgroup.Config) {
-					tune(cfg)
-					if cfg.Node == w.Nodes[bad].ID {
-						disk := &faultyLog{Log: w.Nodes[bad].Log}
-						disk.refuse(errors.New("the disk is gone"))
-						cfg.Log = disk
-					}
-				}
-				w.Nodes[bad].Start()
+				startRefusing(w.Cluster, w.Nodes[bad])
 				leader, _, _ := leadNode(w.Cluster, w.s)
 				at := slices.Index(w.Nodes, leader)
 				w.write(leader)
@@ -229,6 +220,42 @@ func TestTargetThatRefuses(t *testing.T) {
 			})
 		})
 	}
+}
+
+// startRefusing starts a node that can make no replica.
+func startRefusing(c *rig.Cluster, n *rig.Node) {
+	tune := c.Tune
+	c.Tune = func(cfg *raftgroup.Config) {
+		if tune != nil {
+			tune(cfg)
+		}
+		if cfg.Node == n.ID {
+			disk := &faultyLog{Log: n.Log}
+			disk.refuse(errors.New("the disk is gone"))
+			cfg.Log = disk
+		}
+	}
+	n.Start()
+}
+
+// TestSpreadBesideANodeThatRefuses: five voters are wished, and the fifth node is asked in vain, once in
+// each ReplaceAfter. The three that there can be spread over the data centers all the same.
+func TestSpreadBesideANodeThatRefuses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 0, 1)
+		for _, dc := range []string{"a", "a", "b"} {
+			c.Add(dc).Start()
+		}
+		startRefusing(c, c.Add("b"))
+		third := c.Add("c")
+		third.Start()
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{Voters: 5})
+		c.Wait(5*time.Minute, "a voter in the third data center", func() bool {
+			nodes, _ := voterNodes(c, s)
+			return slices.Contains(nodes, third)
+		})
+	})
 }
 
 // TestBetterSpread has three voters in one data center, and then nodes in two

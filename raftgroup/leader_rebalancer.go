@@ -108,7 +108,9 @@ func (b *rebalancer) rebalance(g *Group, nodes []Node) {
 	}
 	inGrace := func(r id.Replica) bool { return !v.Lost[r] && !b.members[r].goneSince.IsZero() }
 	b.repairing = v.Replaces() && !d.Settled() || slices.ContainsFunc(v.Voters, inGrace)
-	trackSince(&b.betterSince, d.Better, g.now)
+	if !d.Grows { // else nobody has looked; and a node that refuses is asked again before the wait is over
+		trackSince(&b.betterSince, d.Better, g.now)
+	}
 	trackSince(&b.noSpareSince, d.NoSpare, g.now)
 	b.soleVoter.want(g, d.Sole)
 	trackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.now)

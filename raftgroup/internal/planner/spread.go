@@ -118,8 +118,11 @@ func (v *View) improveSpread(d *Decision) bool {
 		}
 	}
 	old, node := v.bestMove(now, false)
-	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) { // it takes other data centers, and the first move gains nothing
+	needed := []id.Node{node}
+	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) {
+		// It takes other data centers, and the first move gains nothing. Were a later one refused, the voters would go back.
 		old, node = v.bestMove(now, true)
+		needed = slices.DeleteFunc(slices.Clone(v.plan.Voters), func(n id.Node) bool { return slices.Contains(now, n) })
 	}
 	if old == 0 {
 		return false
@@ -130,14 +133,13 @@ func (v *View) improveSpread(d *Decision) bool {
 	}
 	what := fmt.Sprintf("the voter on node %s is better off on node %s", v.Members[old], node)
 	d.Waits = what
-	l := v.learnerOn(node)
-	if l == 0 {
-		d.Place = append(d.Place, node)
+	if !v.haveCaughtUp(d, needed) {
 		return true
 	}
+	l := v.learnerOn(node)
 	next := append(slices.DeleteFunc(slices.Clone(v.Voters), func(r id.Replica) bool { return r == old }), l)
 	switch {
-	case !v.CaughtUp[l] || !v.isSafe(next, false):
+	case !v.isSafe(next, false):
 	case old == v.Self && len(v.Voters) > 1:
 		d.Transfer, d.Why = v.successor(v.good), what
 	case !v.waitsForWrite(d, what, next):
@@ -146,7 +148,21 @@ func (v *View) improveSpread(d *Decision) bool {
 	return true
 }
 
-// bestMove finds the move of one voter, towards the plan, that gains most.
+// haveCaughtUp reports whether each of the nodes has a learner that has caught up, and asks for those that are missing.
+func (v *View) haveCaughtUp(d *Decision, nodes []id.Node) bool {
+	all := true
+	for _, n := range nodes {
+		l := v.learnerOn(n)
+		if l == 0 {
+			d.Place = append(d.Place, n)
+		}
+		all = all && v.CaughtUp[l]
+	}
+	return all
+}
+
+// bestMove finds the move of one voter, towards the plan, that gains most. None gives a data center more
+// voters than it has, or has in the plan: its loss is to cost no more on the way than at either end.
 func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Node) {
 	best := now
 	for _, r := range v.Voters {
@@ -159,6 +175,9 @@ func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Nod
 			}
 			then := slices.Clone(now)
 			then[slices.Index(then, v.Members[r])] = n
+			if v.beside(n, then) > max(v.beside(n, now), v.beside(n, v.plan.Voters)) {
+				continue
+			}
 			closer := cmp.Compare(v.distance(best, inferior), v.distance(then, inferior))
 			if closer > 0 || closer == 0 && placement.Better(best, then, v.usable) {
 				best, old, to = then, r, n
@@ -166,6 +185,16 @@ func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Nod
 		}
 	}
 	return old, to
+}
+
+// beside counts the nodes that are in the data center of one.
+func (v *View) beside(one id.Node, nodes []id.Node) (count int) {
+	for _, n := range nodes {
+		if v.where[n].DataCenter == v.where[one].DataCenter {
+			count++
+		}
+	}
+	return count
 }
 
 // distance says how far voters are from the data centers that the options wish for. Most counts

@@ -247,3 +247,47 @@ func TestSpreadWithFewerNodesThanWishedVoters(t *testing.T) {
 		}
 	}
 }
+
+// TestNoMovesTowardsANodeThatRefuses: one data center is wished, and another one has more racks than that of the voters,
+// but one of its nodes refuses. Each time that is asked again, the plan is there; and whenever it rests, here.
+func TestNoMovesTowardsANodeThatRefuses(t *testing.T) {
+	t.Parallel()
+	asked := 0
+	for seed := range uint64(30) {
+		s := newScene(t, seed, 6, 3, grouplog.Options{DataCenters: 1})
+		for i := range 3 {
+			s.nodes[i].DataCenter, s.nodes[i].Rack = "a", "one"
+			s.nodes[3+i].DataCenter, s.nodes[3+i].Rack = "c", fmt.Sprint(i)
+		}
+		refuses := s.nodes[3+seed%3].ID
+		s.deny[refuses] = true
+		born := s.standing()
+		if s.runOut(); s.standing() != born {
+			s.fail("a voter has moved")
+		}
+		asked += s.asked[refuses]
+	}
+	if asked == 0 {
+		t.Error("the node was never asked: the test says nothing")
+	}
+}
+
+// TestMovesGiveNoDataCenterTheMajority: five voters in four data centers are to be in three. Neither before nor
+// afterwards does the loss of one stop them, nor may it on the way.
+func TestMovesGiveNoDataCenterTheMajority(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(100) {
+		s := newScene(t, seed, 8, 5, grouplog.Options{Voters: 5, DataCenters: 3})
+		for i, center := range []string{"a", "a", "b", "c", "d", "a", "e", "e"} {
+			s.nodes[i].DataCenter, s.nodes[i].Rack = center, fmt.Sprint(i)
+		}
+		for clear(s.slow); s.step(); clear(s.slow) {
+			if spread := placement.SpreadOf(s.voterNodes(), s.places()); spread.PairsInDataCenter > 2 { // three in one are three pairs
+				s.fail("one data center has the majority")
+			}
+		}
+		if spread := placement.SpreadOf(s.voterNodes(), s.places()); spread.DataCenters != 3 {
+			s.fail("it rests with %s", spread)
+		}
+	}
+}
