@@ -48,7 +48,7 @@ func (n *node) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocatio
 	}
 	ctx, cancel := n.within(ctx)
 	defer cancel()
-	record, err := n.catalog.Load().Create(ctx, *s, opt, func() []id.Node { return n.place(*s, opt) })
+	record, err := n.catalog.Load().Create(ctx, *s, opt, n.picker(*s, opt))
 	if err != nil {
 		return n.explain(err)
 	}

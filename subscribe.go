@@ -24,7 +24,7 @@ func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.JoinTimeout)
 		defer cancel()
 		found := n.watchHolder(ctx, cancel, s)
-		record, err := n.catalog.Load().Birth(ctx, s, opt, func() []id.Node { return n.place(s, opt) })
+		record, err := n.catalog.Load().Birth(ctx, s, opt, n.picker(s, opt))
 		cancel()
 		holder := <-found
 		switch {

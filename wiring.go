@@ -193,19 +193,20 @@ func (d directory) Publish(replicas []raftgroup.Hosted) {
 	d.g.Publish(out)
 }
 
-// place picks the first voters of a new structure, and behind them who may take the place of one
-// that does not answer.
-func (n *node) place(s id.Structure, opt raftgroup.Options) []id.Node {
-	nodes := directory{n.gossip.Load()}.Nodes()
-	candidates := make([]placement.Node, 0, len(nodes))
-	for _, o := range nodes {
-		if o.Leaving {
-			continue
+// picker picks the first voters of a new structure, and behind them the other nodes that may have one.
+func (n *node) picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
+	return func(without []id.Node) []id.Node {
+		nodes := directory{n.gossip.Load()}.Nodes()
+		candidates := make([]placement.Node, 0, len(nodes))
+		for _, o := range nodes {
+			if o.Leaving || slices.Contains(without, o.ID) {
+				continue
+			}
+			candidates = append(candidates, placement.Node{ID: o.ID, DataCenter: o.DataCenter, Rack: o.Rack, Capacity: o.Capacity})
 		}
-		candidates = append(candidates, placement.Node{ID: o.ID, DataCenter: o.DataCenter, Rack: o.Rack, Capacity: o.Capacity})
+		plan, others := placement.Rank(s, candidates, opt.Placement())
+		return append(plan.Voters, others...)
 	}
-	plan, others := placement.Rank(s, candidates, opt.Placement())
-	return append(plan.Voters, others...)
 }
 
 func nodeNames(members map[id.Replica]id.Node) []string {

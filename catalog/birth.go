@@ -22,9 +22,13 @@ const (
 	maxBirthPause = 2 * time.Second
 )
 
+// Picker tells, best first, which nodes should hold the first replicas of a structure, if some cannot: the best
+// stand-in for one of those is often in its data center. It must not keep or change them.
+type Picker func(without []id.Node) []id.Node
+
 // Birth returns the record of a structure, and has the structure born if there
-// never was one: what was deleted stays so (a *DeletedError). pick tells, best first, which nodes should hold
-// its first replicas; it is asked anew for each attempt, and nodes that do not
+// never was one: what was deleted stays so (a *DeletedError). pick
+// is asked anew for each attempt, and nodes that do not
 // answer are left out. Voters begin as one or three; the group's leader brings
 // them to what options wish for.
 //
@@ -34,7 +38,7 @@ const (
 // ErrNoNodes, either with the context's error, and what is left behind is
 // settled by the nodes' sweepers. After Close it is ErrClosed.
 // The record may come from a lookup, and is then as old as a hint may be.
-func (s *Service) Birth(ctx context.Context, structure id.Structure, options raftgroup.Options, pick func() []id.Node) (Record, error) {
+func (s *Service) Birth(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
 	rec, _, err := s.birth(ctx, structure, options, false, pick)
 	return rec, err
 }
@@ -43,7 +47,7 @@ func (s *Service) Birth(ctx context.Context, structure id.Structure, options raf
 // record) if somebody else's birth was first; what was deleted is created anew,
 // as another incarnation. Either way nobody who subscribes here after it gets
 // what was deleted.
-func (s *Service) Create(ctx context.Context, structure id.Structure, options raftgroup.Options, pick func() []id.Node) (Record, error) {
+func (s *Service) Create(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
 	rec, created, err := s.birth(ctx, structure, options, true, pick)
 	if err != nil {
 		return Record{}, err
@@ -59,13 +63,13 @@ func (s *Service) Create(ctx context.Context, structure id.Structure, options ra
 // nothing that could: the next one may do better.
 var errNextAttempt = errors.New("attempt failed")
 
-func (s *Service) birth(ctx context.Context, structure id.Structure, options raftgroup.Options, anew bool, pick func() []id.Node) (rec Record, created bool, err error) {
+func (s *Service) birth(ctx context.Context, structure id.Structure, options raftgroup.Options, anew bool, pick Picker) (rec Record, created bool, err error) {
 	if structure.IsZero() || structure == ID || pick == nil {
 		return Record{}, false, fmt.Errorf("%w: birth of structure %s", ErrInvalid, structure)
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	b := &birth{s: s, structure: structure, options: options, anew: anew, silent: make(map[id.Node]bool)}
+	b := &birth{s: s, structure: structure, options: options, anew: anew}
 	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
 		// A turn is for one attempt: births that wait for nodes must not keep the others out.
 		if s.births.acquire(ctx, s.tasks) != nil {
@@ -97,17 +101,17 @@ type birth struct {
 	s         *Service
 	structure id.Structure
 	options   raftgroup.Options
-	anew      bool             // also if it was deleted
-	silent    map[id.Node]bool // did not answer a prepare in this birth
-	insisted  bool             // the silent ones were asked again
-	reached   uint64           // an index that the catalog is known to have reached
-	misled    bool             // by a lookup: the holder is behind
+	anew      bool      // also if it was deleted
+	silent    []id.Node // did not answer a prepare in this birth
+	insisted  bool      // the silent ones were asked again
+	reached   uint64    // an index that the catalog is known to have reached
+	misled    bool      // by a lookup: the holder is behind
 }
 
 // attempt tries once, under one token. The token is made after the catalog is
 // known to have reached b.reached, so that this is a valid basis. pick is asked after
 // the lookup: a node that has just started sees the others by then.
-func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, bool, error) {
+func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) {
 	s := b.s
 	rec, index, err := s.lookup(ctx, b.structure)
 	if err == nil && (b.misled || rec.Lives() && b.anew || rec.Deleted != 0 && !b.anew) {
@@ -134,9 +138,9 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		return Record{}, false, &DeletedError{Structure: b.structure, Incarnation: rec.Incarnation}
 	}
 	b.reached = max(b.reached, index)
-	members := b.chooseMembers(pick())
+	members := b.chooseMembers(pick)
 	if len(members) == 0 {
-		clear(b.silent) // perhaps they answer now
+		b.silent = nil // perhaps they answer now
 		if pins := b.options.PinnedDataCenters; len(pins) > 0 {
 			return Record{}, false, fmt.Errorf("%w: %w: it is pinned to %s", errNextAttempt, ErrNoNodes, strings.Join(pins, ", "))
 		}
@@ -153,11 +157,8 @@ func (b *birth) attempt(ctx context.Context, pick func() []id.Node) (Record, boo
 		// Who the members are is part of what was prepared, so leaving one out
 		// takes a new token. This one was never proposed by anyone, and only
 		// its maker would: it is safe to discard without asking.
-		for _, n := range members {
-			delete(b.silent, n) // one that was asked again may have answered
-		}
 		for n, err := range silent {
-			b.silent[n] = true
+			b.silent = append(b.silent, n)
 			s.log.Warn("node does not prepare a replica", "structure", b.structure.String(), "peer", n.String(), "error", err)
 		}
 		s.discardAll(genesis)
@@ -222,25 +223,29 @@ func (s *Service) forgetToken(t raftgroup.Token) {
 
 // chooseMembers leaves the silent nodes out. Where that means a single voter instead of three, whose commits are on one
 // disk until the group has grown, they are asked once more: a call may be lost, or a disk stall.
-func (b *birth) chooseMembers(picked []id.Node) map[id.Replica]id.Node {
-	members, all := b.firstMembers(picked, b.silent), b.firstMembers(picked, nil)
-	if len(members) != 1 || len(all) == 1 {
+func (b *birth) chooseMembers(pick Picker) map[id.Replica]id.Node {
+	members := b.firstMembers(pick, b.silent)
+	if len(members) != 1 || len(b.silent) == 0 {
+		return members
+	}
+	all := b.firstMembers(pick, nil)
+	if len(all) <= 1 {
 		return members
 	}
 	if b.insisted {
 		b.s.log.Warn("a structure begins with a single voter: too few nodes prepare a replica", "structure", b.structure.String())
 		return members
 	}
-	b.insisted = true
+	b.insisted, b.silent = true, nil
 	return all
 }
 
 // firstMembers makes one or three replicas of the nodes that were picked:
 // an even number of voters is no safer than one fewer, and more come later.
-func (b *birth) firstMembers(picked []id.Node, without map[id.Node]bool) map[id.Replica]id.Node {
+func (b *birth) firstMembers(pick Picker, without []id.Node) map[id.Replica]id.Node {
 	var nodes []id.Node
-	for _, n := range picked {
-		if !n.IsZero() && !without[n] && !slices.Contains(nodes, n) {
+	for _, n := range pick(without) {
+		if !n.IsZero() && !slices.Contains(without, n) && !slices.Contains(nodes, n) {
 			nodes = append(nodes, n)
 		}
 	}

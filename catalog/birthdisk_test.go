@@ -3,6 +3,7 @@ package catalog_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -25,7 +26,7 @@ func TestNoBirthOnAFullDisk(t *testing.T) {
 		full := w.c.Nodes[1]
 		full.FS.SetCapacity(full.FS.Used())
 		s := rig.Structure(9)
-		rec, err := w.on(0).svc.Create(t.Context(), s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{full.ID, w.c.Nodes[0].ID} })
+		rec, err := w.on(0).svc.Create(t.Context(), s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{full.ID, w.c.Nodes[0].ID} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +56,7 @@ func TestBirthBesideADiskThatHangs(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		began := time.Now()
-		_, err := w.on(2).svc.Create(ctx, rig.Structure(9), raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[2].ID, w.c.Nodes[0].ID} })
+		_, err := w.on(2).svc.Create(ctx, rig.Structure(9), raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[2].ID, w.c.Nodes[0].ID} })
 		if took := time.Since(began); took > time.Minute {
 			t.Errorf("took %v: %v", took, err)
 		}
@@ -73,9 +74,9 @@ func TestNodesArePickedAfterTheLookup(t *testing.T) {
 		late := false // at a node that has no replica of the catalog
 		for i := range w.c.Nodes {
 			began, pick := time.Now(), w.pick(i)
-			if _, err := w.on(i).svc.Create(t.Context(), rig.Structure(uint64(10+i)), raftgroup.Options{}, func() []id.Node {
+			if _, err := w.on(i).svc.Create(t.Context(), rig.Structure(uint64(10+i)), raftgroup.Options{}, func([]id.Node) []id.Node {
 				late = late || time.Since(began) >= 50*time.Millisecond
-				return pick()
+				return pick(nil)
 			}); err != nil {
 				t.Fatal(err)
 			}
@@ -99,7 +100,7 @@ func TestBirthsWithoutNodesKeepNoneOut(t *testing.T) {
 		defer cancel()
 		for i := range uint64(300) {
 			waiting.Go(func() {
-				if _, err := w.on(0).svc.Create(ctx, rig.Structure(100+i), raftgroup.Options{}, func() []id.Node { return nil }); !errors.Is(err, catalog.ErrNoNodes) {
+				if _, err := w.on(0).svc.Create(ctx, rig.Structure(100+i), raftgroup.Options{}, func([]id.Node) []id.Node { return nil }); !errors.Is(err, catalog.ErrNoNodes) {
 					t.Errorf("without nodes: %v", err)
 				}
 			})
@@ -134,24 +135,34 @@ func TestBirthBesideADiskThatStalls(t *testing.T) {
 	}
 }
 
-// TestBirthBesideOneLateAndOneDead: who was late once and has answered since is not left out.
+// TestBirthBesideOneLateAndOneDead: who was late once is not left out, wherever it ranks. The picker hears who is.
 func TestBirthBesideOneLateAndOneDead(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 3, 1)
-		w.found(3)
-		late, dead := w.c.Nodes[2], id.Node{0xdd}
-		works := make(chan struct{})
-		late.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
-				<-works
+	for _, rank := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 3, 1)
+			w.found(3)
+			late, dead := w.c.Nodes[2], id.Node{0xdd}
+			works := make(chan struct{})
+			late.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
+				if op == vfs.OpSync {
+					<-works
+				}
+				return nil
+			})
+			time.AfterFunc(4*time.Second, func() { close(works) })
+			var left []id.Node
+			pick := func(without []id.Node) []id.Node {
+				left = slices.Clone(without)
+				return slices.Insert([]id.Node{w.c.Nodes[0].ID, dead, w.c.Nodes[1].ID}, rank, late.ID)
 			}
-			return nil
+			if rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, pick); err != nil || len(rec.Members) != 3 {
+				t.Errorf("the late one at %d: %d voters, %v", rank, len(rec.Members), err)
+			}
+			if !slices.Equal(left, []id.Node{dead}) {
+				t.Errorf("the late one at %d: picked without %v", rank, left)
+			}
+			<-works
 		})
-		time.AfterFunc(4*time.Second, func() { close(works) })
-		pick := func() []id.Node { return []id.Node{w.c.Nodes[0].ID, late.ID, dead, w.c.Nodes[1].ID} }
-		if rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, pick); err != nil || len(rec.Members) != 3 {
-			t.Errorf("%d voters, %v", len(rec.Members), err)
-		}
-	})
+	}
 }

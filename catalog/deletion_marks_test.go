@@ -33,7 +33,7 @@ func TestManyDeletionsAtOnce(t *testing.T) {
 		}
 		svc := w.on(0).svc
 		each(func(s id.Structure) error {
-			_, err := svc.Create(t.Context(), s, raftgroup.Options{}, func() []id.Node {
+			_, err := svc.Create(t.Context(), s, raftgroup.Options{}, func([]id.Node) []id.Node {
 				return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[5].ID, w.c.Nodes[6].ID}
 			})
 			return err

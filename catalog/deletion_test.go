@@ -250,7 +250,7 @@ func TestDeleteDuringPartition(t *testing.T) {
 			if err := w.on(here).svc.DeleteStructure(ctx, s); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			pick := func() []id.Node {
+			pick := func([]id.Node) []id.Node {
 				return slices.DeleteFunc(w.all(), func(n id.Node) bool { return n == w.c.Nodes[away].ID })
 			}
 			next, err := w.on(here).svc.Create(ctx, s, raftgroup.Options{}, pick)

@@ -72,7 +72,7 @@ func testNothingLeft(t *testing.T, cutOff bool) {
 	if _, err := w.on(0).svc.Confirm(ctx, s); !errors.Is(err, catalog.ErrDeleted) {
 		t.Fatalf("the catalog says %v", err)
 	}
-	next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} })
+	next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -252,7 +252,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 				}
 			}
 		}
-		pick := func() []id.Node { return []id.Node{s.cfg.Node} }
+		pick := func([]id.Node) []id.Node { return []id.Node{s.cfg.Node} }
 		var born uint64
 		for _, h := range holders {
 			born = mustCommit(t, h, create(5, 1, 0)).Index
@@ -311,7 +311,7 @@ func TestCreatedAnewByWhoIsBehind(t *testing.T) {
 		engines[0].set(func() { engines[0].deaf = true })
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		rec, err := behind.Create(ctx, structure(5), raftgroup.Options{}, func() []id.Node { return []id.Node{behind.cfg.Node} })
+		rec, err := behind.Create(ctx, structure(5), raftgroup.Options{}, func([]id.Node) []id.Node { return []id.Node{behind.cfg.Node} })
 		if err != nil || rec.Follows != again.Index {
 			t.Errorf("created as %+v, %v", rec, err)
 		}

@@ -35,7 +35,7 @@ func testSecondRecovery(t *testing.T, tags [2]byte) {
 	s := rig.Structure(5)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	rec, err := w.on(3).svc.Create(ctx, s, raftgroup.Options{PinnedDataCenters: []string{"dc1", "dc2", "dc3"}}, func() []id.Node {
+	rec, err := w.on(3).svc.Create(ctx, s, raftgroup.Options{PinnedDataCenters: []string{"dc1", "dc2", "dc3"}}, func([]id.Node) []id.Node {
 		return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[1].ID, w.c.Nodes[2].ID}
 	})
 	if err != nil {
@@ -233,7 +233,7 @@ func TestReplicaBesideAnotherLife(t *testing.T) {
 		w, s := birthThatIsLost(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} })
+		next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -260,14 +260,14 @@ func TestCreateOfWhatTheCatalogHasLost(t *testing.T) {
 		w.c.Wait(time.Minute, "gossip to name it", func() bool { return len(w.directories[w.c.Nodes[0].ID].Holders(s)) > 0 })
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
 			t.Fatalf("created: %+v, %v", rec, err)
 		}
 		if err := w.on(0).svc.DeleteStructure(ctx, s); !errors.Is(err, catalog.ErrCatalogUnavailable) {
 			t.Errorf("deleted: %v", err)
 		}
 		w.c.Net.Cut(w.c.Nodes[0].ID, w.c.Nodes[3].ID) // gossip goes on naming it
-		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func() []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
 			t.Fatalf("created while its holder does not answer: %+v, %v", rec, err)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-func alone(n uint64) func() []id.Node { return func() []id.Node { return []id.Node{nodeID(n)} } }
+func alone(n uint64) Picker { return func([]id.Node) []id.Node { return []id.Node{nodeID(n)} } }
 
 // run gives f a service on node 1 that holds the catalog, alone.
 func run(t *testing.T, f func(t *testing.T, s *Service, e *fakeEngine)) {
@@ -191,7 +191,7 @@ func TestCloseEndsRequests(t *testing.T) {
 			errs <- err
 		}()
 		go func() {
-			_, err := s.Birth(context.Background(), structure(2), raftgroup.Options{}, func() []id.Node { return nil })
+			_, err := s.Birth(context.Background(), structure(2), raftgroup.Options{}, func([]id.Node) []id.Node { return nil })
 			errs <- err
 		}()
 		go func() { errs <- s.Delete(context.Background(), structure(1), 1) }()
@@ -347,8 +347,8 @@ func TestFirstMembers(t *testing.T) {
 		{n(4, 5, 6), n(5), 3, nodeID(4)},
 		{append([]id.Node{{}}, n(4, 5, 6, 7)...), n(5, 6, 7), 3, nodeID(4)},
 	} {
-		b := &birth{options: raftgroup.Options{Voters: c.voters}, silent: map[id.Node]bool{c.silent: true}}
-		got := b.firstMembers(c.picked, b.silent)
+		b := &birth{options: raftgroup.Options{Voters: c.voters}}
+		got := b.firstMembers(func([]id.Node) []id.Node { return c.picked }, []id.Node{c.silent})
 		if len(got) > 0 && checkFirstMembers(got) != nil {
 			t.Errorf("%v: not valid", got)
 		}
@@ -373,7 +373,7 @@ func TestAskedElsewhere(t *testing.T) {
 		a := newService(t, holder, net, 1, nil)
 		b := newService(t, empty, net, 2, nil)
 		c := newService(t, asker, net, 3, fakeDirectory{nodeID(3), nodeID(2), nodeID(7), nodeID(1)})
-		three := func() []id.Node { return []id.Node{nodeID(3), nodeID(2), nodeID(1)} }
+		three := func([]id.Node) []id.Node { return []id.Node{nodeID(3), nodeID(2), nodeID(1)} }
 		rec, err := c.Create(t.Context(), structure(1), raftgroup.Options{}, three)
 		if err != nil || len(rec.Members) != 3 {
 			t.Fatalf("%+v, %v", rec, err)

@@ -241,7 +241,7 @@ func (tl *teller) begin(sc *script, limit time.Duration) (catalog.Record, error)
 	return rec, err
 }
 
-func (tl *teller) pick() []id.Node {
+func (tl *teller) pick([]id.Node) []id.Node {
 	return []id.Node{tl.node("creator").ID, tl.node("second").ID, tl.node("third").ID}
 }
 

@@ -151,9 +151,9 @@ func (w *world) all() []id.Node {
 }
 
 // pick is a placement: every seed, and every node, prefers other nodes.
-func (w *world) pick(i int) func() []id.Node {
+func (w *world) pick(i int) catalog.Picker {
 	rng := rand.New(rand.NewPCG(w.c.Seed, uint64(i)))
-	return func() []id.Node {
+	return func([]id.Node) []id.Node {
 		nodes := w.all()
 		rng.Shuffle(len(nodes), func(a, b int) { nodes[a], nodes[b] = nodes[b], nodes[a] })
 		return nodes

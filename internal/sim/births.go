@@ -220,15 +220,15 @@ func (n *node) obtain(st *structure) error {
 }
 
 // birthOf says how a structure is to be born.
-func (n *node) birthOf(st *structure) (raftgroup.Options, func() []id.Node) {
+func (n *node) birthOf(st *structure) (raftgroup.Options, catalog.Picker) {
 	if n.s.town != nil {
-		return st.options, func() []id.Node { return n.s.town.place(n, st) }
+		return st.options, func(without []id.Node) []id.Node { return n.s.town.place(n, st, without) }
 	}
 	return raftgroup.Options{Voters: 3, SnapshotEntries: n.s.snapshotEntries()}, n.pick
 }
 
 // pick is a placement on which no two nodes agree.
-func (n *node) pick() []id.Node {
+func (n *node) pick([]id.Node) []id.Node {
 	var out []id.Node
 	for _, i := range n.s.rng.Perm(len(n.s.nodes)) {
 		if o := n.s.nodes[i]; o.up {

@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -295,8 +296,9 @@ func (t *town) lookNowAndThen(n *node, life uint64) {
 }
 
 // place picks the nodes of a birth, as the root package does.
-func (t *town) place(n *node, st *structure) []id.Node {
-	plan, others := placement.Rank(st.id, usable(gossip{n}.Nodes()), st.options.Placement())
+func (t *town) place(n *node, st *structure, without []id.Node) []id.Node {
+	nodes := slices.DeleteFunc(usable(gossip{n}.Nodes()), func(o placement.Node) bool { return slices.Contains(without, o.ID) })
+	plan, others := placement.Rank(st.id, nodes, st.options.Placement())
 	return append(plan.Voters, others...)
 }
 
