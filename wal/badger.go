@@ -27,8 +27,9 @@ const (
 )
 
 type badgerCold struct {
-	db  *badger.DB
-	dir string
+	db   *badger.DB
+	dir  string
+	gate *compactionGate
 }
 
 // openBadger opens the cold store that is kept in a Badger database in dir,
@@ -42,7 +43,21 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
 	}
-	o := badger.DefaultOptions(dir).
+	c := &badgerCold{dir: dir, gate: &compactionGate{fs: vfs.OS{}, dir: dir, logger: logger, holds: make(chan error)}}
+	err := contained("open", func() (err error) {
+		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
+			c.db, err = badger.Open(badgerOptions(dir).WithLogger(badgerLogger{logger, c.gate}))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("badger in %s: %w", dir, err)
+	}
+	return c, nil
+}
+
+func badgerOptions(dir string) badger.Options {
+	return badger.DefaultOptions(dir).
 		WithSyncWrites(true).
 		WithMemTableSize(coldMemtable).
 		WithNumMemtables(2).
@@ -58,19 +73,7 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 		WithNumVersionsToKeep(1).
 		WithDetectConflicts(false).
 		WithMetricsEnabled(false).
-		WithCompactL0OnClose(false).
-		WithLogger(badgerLogger{logger})
-	c := &badgerCold{dir: dir}
-	err := contained("open", func() (err error) {
-		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
-			c.db, err = badger.Open(o)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("badger in %s: %w", dir, err)
-	}
-	return c, nil
+		WithCompactL0OnClose(false)
 }
 
 func coldKey(k ColdKey, piece uint16) []byte {
@@ -311,14 +314,28 @@ func (c *badgerCold) Sync() error {
 	return syncNames(vfs.OS{}, c.dir)
 }
 
-func (c *badgerCold) Close() error { return contained("close", c.db.Close) }
+// Close does not wait with a compaction that is held back. Badger closes behind that then, if the
+// process lives so long; else it finds everything at the next start, as after a crash.
+func (c *badgerCold) Close() error {
+	closed := make(chan error, 1)
+	go func() { closed <- contained("close", c.db.Close) }()
+	select {
+	case err := <-closed:
+		return err
+	case err := <-c.gate.holds:
+		return fmt.Errorf("badger: not closed yet, a compaction waits: %w", err)
+	}
+}
 
-// badgerLogger passes on what matters.
-type badgerLogger struct{ l *slog.Logger }
+// badgerLogger passes on what matters, and leads compactions through the gate.
+type badgerLogger struct {
+	l    *slog.Logger
+	gate *compactionGate
+}
 
 func (b badgerLogger) Errorf(f string, a ...any)   { b.l.Error(text(f, a)) }
 func (b badgerLogger) Warningf(f string, a ...any) { b.l.Warn(text(f, a)) }
 func (b badgerLogger) Infof(f string, a ...any)    { b.l.Debug(text(f, a)) }
-func (b badgerLogger) Debugf(f string, a ...any)   {}
+func (b badgerLogger) Debugf(f string, _ ...any)   { b.gate.pass(f) }
 
 func text(f string, a []any) string { return "badger: " + strings.TrimSpace(fmt.Sprintf(f, a...)) }

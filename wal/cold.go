@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -134,7 +133,7 @@ func (l *Log) openColdLocked() error {
 	}
 	dir := path.Join(l.dir, coldDirectoryName)
 	if err := roomForCold(dir); err != nil {
-		return fmt.Errorf("%w: no descriptors for the cold store: %w", ErrDiskFull, err)
+		return err
 	}
 	s, err := openBadger(dir, l.logger)
 	switch {
@@ -172,13 +171,7 @@ func (l *Log) retryCold() {
 // setColdAside renames the directory of a store that does not open, and says as what.
 // It does nothing where no file can be written there: then that may be why.
 func setColdAside(dir string) (string, error) {
-	probe := path.Join(dir, "PROBE")
-	f, err := vfs.OS{}.Create(probe)
-	if err != nil {
-		return "", err
-	}
-	_, err = f.WriteAt(make([]byte, 4096), 0)
-	if err = errors.Join(err, f.Sync(), f.Close(), vfs.OS{}.Remove(probe)); err != nil {
+	if err := probeDirectory(vfs.OS{}, dir); err != nil {
 		return "", err
 	}
 	for i := 1; ; i++ {
@@ -193,6 +186,17 @@ func setColdAside(dir string) (string, error) {
 	}
 }
 
+// probeDirectory checks that a new file can be written there. Of two calls at once, one may not find it to remove.
+func probeDirectory(fsys vfs.FS, dir string) error {
+	probe := path.Join(dir, "PROBE")
+	f, err := fsys.Create(probe)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(make([]byte, 4096), 0)
+	return errors.Join(err, f.Sync(), f.Close(), fsys.Remove(probe))
+}
+
 // coldWriter returns the store for writing, unless a write to it has failed:
 // what it holds since then is unknown.
 func (l *Log) coldWriter() (store ColdStore, release func(), err error) {
@@ -200,8 +204,8 @@ func (l *Log) coldWriter() (store ColdStore, release func(), err error) {
 		return nil, nil, f.error
 	}
 	if l.opts.Cold == nil { // Badger that gets no file for its next memtable does not even read any more
-		if err := takeDescriptors(spareDescriptors); err != nil {
-			return nil, nil, fmt.Errorf("%w: no descriptors for the cold store: %w", ErrDiskFull, err)
+		if err := spareForCold(0); err != nil {
+			return nil, nil, err
 		}
 	}
 	return l.coldStore()
@@ -248,27 +252,23 @@ func isErrno(err error, causes ...syscall.Errno) bool {
 	return err != nil && slices.ContainsFunc(causes, func(e syscall.Errno) bool { return strings.Contains(err.Error(), e.Error()) })
 }
 
-// roomForCold takes as many descriptors as Badger will, for a moment: with too few it
+// roomForCold checks that there are as many descriptors as Badger takes when it opens: with too few it
 // ends the process.
 func roomForCold(dir string) error {
 	names, err := vfs.OS{}.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return fmt.Errorf("%w: the cold store is not listed: %w", ErrDiskFull, err)
 	}
-	return takeDescriptors(len(names) + spareDescriptors)
+	return spareForCold(len(names))
 }
 
 // spareDescriptors is more than Badger opens for a write, and the compactions that follow it.
 const spareDescriptors = 16
 
-// takeDescriptors checks that the process may open so many more files.
-func takeDescriptors(n int) error {
-	for range n {
-		f, err := os.Open(os.DevNull)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
+// spareForCold checks that the process may open so many more files, and spareDescriptors.
+func spareForCold(n int) error {
+	if err := vfs.CanOpen(n + spareDescriptors); err != nil {
+		return fmt.Errorf("%w: no descriptors for the cold store: %w", ErrDiskFull, err)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -107,5 +108,16 @@ func withDescriptors(t *testing.T, left int, f func()) {
 	}
 	for _, f := range taken[left:] {
 		_ = f.Close()
+	}
+}
+
+// TestDescriptorsAreCounted: not parallel, likewise.
+func TestDescriptorsAreCounted(t *testing.T) {
+	for _, left := range []int{0, 1, spareDescriptors - 1, spareDescriptors} {
+		withDescriptors(t, left, func() {
+			if err := spareForCold(0); errors.Is(err, syscall.EMFILE) != (left < spareDescriptors) {
+				t.Errorf("with %d left: %v", left, err)
+			}
+		})
 	}
 }

@@ -166,7 +166,7 @@ func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
 	if live > maxColdCompacted || store.tableBytes() <= 2*live+coldMemtable {
 		return false, nil
 	}
-	if l.coldRoom(keep+live) != nil || takeDescriptors(spareDescriptors+int(live/tableBytes)) != nil {
+	if l.coldRoom(keep+live) != nil || spareForCold(int(live/tableBytes)) != nil {
 		return false, nil
 	}
 	return store.holdsAtMost(live) // and not what a manifest has given up meanwhile, too

@@ -109,7 +109,7 @@ func takeKernelIO() *kernelIO {
 	}
 	k, err := newKernelIO()
 	if err != nil {
-		all.refused = true
+		all.refused = !errors.Is(err, unix.EMFILE) && !errors.Is(err, unix.ENFILE) // these end, and cost little to meet again
 		return nil
 	}
 	all.made++

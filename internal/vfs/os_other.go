@@ -33,3 +33,6 @@ func lockFile(*os.File) error { return errors.ErrUnsupported }
 func freeBytes(string) (uint64, error) { return 0, errors.ErrUnsupported }
 
 func unlockFile(*os.File) error { return nil }
+
+// CanOpen checks that the process may open so many more files: no limit is known here.
+func CanOpen(int) error { return nil }

@@ -36,3 +36,25 @@ func syncDir(dir string) error {
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
+
+// CanOpen checks that the process may open n more files. It holds two descriptors at most: were it to
+// take all that it counts, others would find none just when they are few.
+func CanOpen(n int) error {
+	fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return os.NewSyscallError("open", err)
+	}
+	defer unix.Close(fd)
+	for free := fd; n > 1; n-- {
+		switch free, err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, free+1); {
+		case errors.Is(err, unix.EINVAL): // the last one was the highest that there may be
+			return unix.EMFILE
+		case err != nil:
+			return os.NewSyscallError("fcntl", err)
+		}
+		if err := unix.Close(free); err != nil {
+			return os.NewSyscallError("close", err)
+		}
+	}
+	return nil
+}

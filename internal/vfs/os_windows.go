@@ -69,3 +69,6 @@ func freeBytes(dir string) (uint64, error) {
 
 // unlockFile does nothing: a process that is started has no handle of this one.
 func unlockFile(*os.File) error { return nil }
+
+// CanOpen checks that the process may open so many more files: no limit is known here.
+func CanOpen(int) error { return nil }

@@ -1,0 +1,65 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
+)
+
+const (
+	// beforeTable is in what a compaction logs just before it makes a table's file. TestCompactionWithoutDescriptors
+	// fails with a Badger that words it otherwise.
+	beforeTable = "LOG Compact. Added"
+	// gatePause is after how long a compaction that waits looks again: room comes without a word.
+	gatePause = 100 * time.Millisecond
+)
+
+// compactionGate holds Badger's compactions back while the next table could not be made.
+//
+// They run in Badger's own goroutines, whenever it sees fit. One that gets no file for a table takes that for
+// success, and removes the tables that it has read: the records are gone (v4.9.6, subcompact in levels.go, which
+// defers Done(err) while err is nil). One that gets a file and no room for it ends the process. The logger is the
+// only code of ours that they call.
+type compactionGate struct {
+	fs     vfs.FS
+	dir    string
+	logger *slog.Logger
+	holds  chan error // gets why a compaction waits, again and again, for whoever listens
+}
+
+// pass returns when a table can be made, if format says that one is next.
+func (g *compactionGate) pass(format string) {
+	if !strings.Contains(format, beforeTable) {
+		return
+	}
+	err := g.roomForTable()
+	if err == nil {
+		return
+	}
+	g.logger.Warn("wal: a compaction of the cold store waits", "dir", g.dir, "error", err)
+	for ; err != nil; err = g.roomForTable() {
+		select {
+		case g.holds <- err:
+		case <-time.After(gatePause):
+		}
+	}
+}
+
+// roomForTable leaves half of Badger's margin to compactions that follow the last write.
+func (g *compactionGate) roomForTable() error {
+	if free, err := g.fs.Free(g.dir); err == nil && free < coldMargin/2 {
+		return fmt.Errorf("%w: %d bytes are free, less than %d", ErrDiskFull, free, coldMargin/2)
+	}
+	if err := spareForCold(0); err != nil {
+		return err
+	}
+	// Bytes may be free, and no inode. Of a disk that fails otherwise, the writes to the store tell.
+	if err := probeDirectory(g.fs, g.dir); errors.Is(err, vfs.ErrNoSpace) {
+		return fmt.Errorf("%w: %w", ErrDiskFull, err)
+	}
+	return nil
+}
