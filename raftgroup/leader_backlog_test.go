@@ -62,7 +62,10 @@ func (n slowLineNet) HasRoom(to id.Node, _ id.Group, size int, patient bool) boo
 
 func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	l := n.line
-	if to != l.to || m.Urgent {
+	l.mu.Lock()
+	other := to != l.to // a test may set it while nodes run
+	l.mu.Unlock()
+	if other || m.Urgent {
 		return n.Network.Send(to, m)
 	}
 	size := len(m.Payload)
