@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"math"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -24,6 +26,8 @@ const (
 	coldBatch    = 1 << 20
 	coldMemtable = 16 << 20
 	coldKeySize  = 18 // group 8, index 8, piece 2, big endian
+	// closePause is after how long Close looks whether Badger lacks something: it takes less to write a memtable.
+	closePause = time.Second
 )
 
 type badgerCold struct {
@@ -43,7 +47,11 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
 	}
-	c := &badgerCold{dir: dir, gate: &compactionGate{fs: vfs.OS{}, dir: dir, logger: logger, holds: make(chan error)}}
+	// Badger would say so too; but to the checks before, files that come and go are damage.
+	if vfs.IsLocked(dir) {
+		return nil, fmt.Errorf("badger in %s is open still: %w", dir, syscall.EAGAIN)
+	}
+	c := &badgerCold{dir: dir, gate: &compactionGate{fs: vfs.OS{}, dir: dir, logger: logger}}
 	err := contained("open", func() (err error) {
 		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
 			c.db, err = badger.Open(badgerOptions(dir).WithLogger(badgerLogger{logger, c.gate}))
@@ -314,16 +322,20 @@ func (c *badgerCold) Sync() error {
 	return syncNames(vfs.OS{}, c.dir)
 }
 
-// Close does not wait with a compaction that is held back. Badger closes behind that then, if the
-// process lives so long; else it finds everything at the next start, as after a crash.
+// Close does not wait for room or descriptors, as Badger's flush and compactions do. That closes when they are
+// back then, if the process lives so long; else it finds everything at the next start, as after a crash.
 func (c *badgerCold) Close() error {
 	closed := make(chan error, 1)
 	go func() { closed <- contained("close", c.db.Close) }()
-	select {
-	case err := <-closed:
-		return err
-	case err := <-c.gate.holds:
-		return fmt.Errorf("badger: not closed yet, a compaction waits: %w", err)
+	for {
+		select {
+		case err := <-closed:
+			return err
+		case <-time.After(closePause):
+			if err := c.gate.roomForTable(); err != nil {
+				return fmt.Errorf("badger: not closed yet: %w", err)
+			}
+		}
 	}
 }
 
@@ -336,6 +348,6 @@ type badgerLogger struct {
 func (b badgerLogger) Errorf(f string, a ...any)   { b.l.Error(text(f, a)) }
 func (b badgerLogger) Warningf(f string, a ...any) { b.l.Warn(text(f, a)) }
 func (b badgerLogger) Infof(f string, a ...any)    { b.l.Debug(text(f, a)) }
-func (b badgerLogger) Debugf(f string, _ ...any)   { b.gate.pass(f) }
+func (b badgerLogger) Debugf(f string, a ...any)   { b.gate.pass(f, a) }
 
 func text(f string, a []any) string { return "badger: " + strings.TrimSpace(fmt.Sprintf(f, a...)) }

@@ -28,12 +28,12 @@ type compactionGate struct {
 	fs     vfs.FS
 	dir    string
 	logger *slog.Logger
-	holds  chan error // gets why a compaction waits, again and again, for whoever listens
 }
 
-// pass returns when a table can be made, if format says that one is next.
-func (g *compactionGate) pass(format string) {
-	if !strings.Contains(format, beforeTable) {
+// pass returns when a table can be made, if a line of the log says that one is next. None is made of no
+// keys: that compaction only gives room back.
+func (g *compactionGate) pass(format string, args []any) {
+	if !strings.Contains(format, beforeTable) || len(args) > 1 && args[1] == uint64(0) {
 		return
 	}
 	err := g.roomForTable()
@@ -42,10 +42,7 @@ func (g *compactionGate) pass(format string) {
 	}
 	g.logger.Warn("wal: a compaction of the cold store waits", "dir", g.dir, "error", err)
 	for ; err != nil; err = g.roomForTable() {
-		select {
-		case g.holds <- err:
-		case <-time.After(gatePause):
-		}
+		time.Sleep(gatePause)
 	}
 }
 

@@ -128,8 +128,11 @@ func TestCloseBesideACompactionThatWaits(t *testing.T) {
 	})
 	var again ColdStore
 	eventually(t, "the store opens again", func() bool {
-		again, _ = openBadger(c.dir, nil) // locked until then
-		return again != nil
+		var err error
+		if again, err = openBadger(c.dir, nil); err != nil && !isErrno(err, syscall.EAGAIN) {
+			t.Fatal(err) // for which the log would set it aside
+		}
+		return err == nil
 	})
 	checkDueRecords(t, again)
 }
@@ -143,18 +146,20 @@ func TestCompactionWaitsForTheDisk(t *testing.T) {
 	for _, c := range []struct {
 		what  string
 		cause func(*vfs.Mem)
+		keys  uint64
 		waits bool
 	}{
-		{"few bytes", func(m *vfs.Mem) { m.SetCapacity(coldMargin / 4) }, true},
-		{"no inode", creates(vfs.ErrNoSpace), true},
-		{"an I/O error", creates(syscall.EIO), false},
+		{"few bytes", func(m *vfs.Mem) { m.SetCapacity(coldMargin / 4) }, 1, true},
+		{"few bytes, and nothing to write", func(m *vfs.Mem) { m.SetCapacity(coldMargin / 4) }, 0, false},
+		{"no inode", creates(vfs.ErrNoSpace), 1, true},
+		{"an I/O error", creates(syscall.EIO), 1, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			disk := vfs.NewMem()
 			c.cause(disk)
 			time.AfterFunc(time.Minute, func() { disk.SetFault(nil); disk.SetCapacity(coldMargin) })
 			began := time.Now()
-			(&compactionGate{fs: disk, dir: "/", logger: slog.New(slog.DiscardHandler)}).pass(beforeTable)
+			(&compactionGate{fs: disk, dir: "/", logger: slog.New(slog.DiscardHandler)}).pass(beforeTable, []any{0, c.keys})
 			if took := time.Since(began); took >= time.Minute != c.waits {
 				t.Errorf("with %s it waits for %s", c.what, took)
 			}

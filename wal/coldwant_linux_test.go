@@ -17,9 +17,20 @@ func TestColdStoreInUse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// As amid a compaction: the manifest that was read names a table that is gone.
+	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	if err != nil || len(tables) == 0 {
+		t.Fatalf("tables: %v, %v", tables, err)
+	}
+	if err := os.Rename(tables[0], tables[0]+".away"); err != nil {
+		t.Fatal(err)
+	}
 	open()
 	_, err = r.log.Entries(g, 1, 41, math.MaxUint64)
 	t.Logf("while it is in use: %v", err)
+	if err := os.Rename(tables[0]+".away", tables[0]); err != nil {
+		t.Error(err)
+	}
 	if err := other.Close(); err != nil {
 		t.Logf("close of the other: %v", err)
 	}

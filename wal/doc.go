@@ -148,7 +148,7 @@
 // back what another replica still has. Panics of Badger, and pages that its memory maps do
 // not get, are errors, as far as they meet in our goroutines; what it reads in its own while
 // it opens is verified before. In what its compactions read, rot in a block's structure
-// (not in an entry) still ends the process. They wait while they could not make a file (compactionGate).
+// (not in an entry) still ends the process, or loses the records behind it. They wait while they could not make a file (compactionGate).
 //
 // A record that has rotten in a segment must not keep that one, and all behind it,
 // from being freed: a lost record moves in its place, which has its term and a wrong

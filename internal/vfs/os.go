@@ -264,3 +264,16 @@ func ignoringEINTR(call func() error) error {
 		}
 	}
 }
+
+// IsLocked reports whether somebody is known to hold the lock of a file or directory of the operating system's.
+func IsLocked(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	if err = lockFile(f); err == nil {
+		err = unlockFile(f) // a child that is being started would keep it
+	}
+	return errors.Is(err, ErrLocked)
+}
