@@ -20,7 +20,7 @@
 //
 // A 503 to a PUT or DELETE says which of two things happened: the change was
 // not made, or its outcome is not known and it may still be made. A 503 to a GET
-// says that this node's copy is of no use at present.
+// says that this node's copy is of no use at present: after a start, for example, until it is filled.
 //
 // Where to read: map.go is the data structure and all that it has to do with
 // CopyCat; http.go the interface; node.go one node with its ports; demo.go the

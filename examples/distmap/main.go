@@ -52,7 +52,7 @@ func parse(args []string, stderr io.Writer) (options, slog.Level, error) {
 	c := copycat.DefaultConfig()
 	o := options{config: c}
 	var peers, profile string
-	level := slog.LevelError
+	level := slog.LevelWarn
 	f := flag.NewFlagSet("distmap", flag.ContinueOnError)
 	f.SetOutput(stderr)
 	f.StringVar(&o.node, "node", "", "`name` of this node; without it, three nodes run in this process as a demonstration")
@@ -68,7 +68,7 @@ func parse(args []string, stderr io.Writer) (options, slog.Level, error) {
 	f.StringVar(&o.http, "http", "127.0.0.1:0", "`address` of the HTTP interface")
 	f.DurationVar(&o.timeout, "timeout", 5*time.Second, "how long a PUT or DELETE waits for its commit")
 	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; goes with the map when it is created; 0: CopyCat's default")
-	f.TextVar(&level, "log", level, "`level` of the log: debug, info, warn or error")
+	f.TextVar(&level, "log", level, "`level` of the log: debug, info, warn or error; the demonstration, which stops nodes on purpose, has error")
 	if err := f.Parse(args); err != nil {
 		return o, level, err
 	}
@@ -77,12 +77,15 @@ func parse(args []string, stderr io.Writer) (options, slog.Level, error) {
 	}
 	if o.node == "" {
 		var err error
+		asked := slog.LevelError
 		f.Visit(func(f *flag.Flag) {
-			if f.Name != "log" {
+			if f.Name == "log" {
+				asked = level
+			} else {
 				err = fmt.Errorf("-%s needs -node", f.Name)
 			}
 		})
-		return o, level, err
+		return o, asked, err
 	}
 	c.PeersToContact = strings.FieldsFunc(peers, func(r rune) bool { return r == ' ' || r == ',' })
 	if c.CopyCatDataDir == "" {

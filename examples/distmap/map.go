@@ -18,9 +18,11 @@ import (
 var (
 	// ErrNotMade says that a change was not made, and will not be.
 	ErrNotMade = errors.New("the change was not made")
-	// ErrStale says that this copy has missed changes, and is of no use: the subscription
-	// has ended, or a snapshot could not be loaded, which a later one mends.
+	// ErrStale says that this copy has missed changes, and is of no use: it is not filled yet, the
+	// subscription has ended, the disk has failed, or a snapshot could not be loaded, which a later one mends.
 	ErrStale = errors.New("this copy has missed changes")
+
+	errNotFilled = fmt.Errorf("%w: it is being filled, which takes a majority of the map's voters", ErrStale)
 )
 
 // Map is one node's copy of the distributed hashmap. Changes go to CopyCat and
@@ -36,6 +38,7 @@ type Map struct {
 
 	closing chan struct{}  // closed: no more changes are taken
 	served  chan struct{}  // closed: the subscription has ended
+	loaded  chan struct{}  // cap 1: a snapshot was loaded
 	senders sync.WaitGroup // who may be sending on propose
 
 	// mu guards what follows. It is held neither while sending to CopyCat nor
@@ -43,6 +46,7 @@ type Map struct {
 	mu      sync.RWMutex
 	data    map[string]string // written by the serving goroutine alone
 	stale   error             // why data is of no use
+	filled  bool              // a change of its own has come back: it has all that was committed before it subscribed
 	loads   int               // snapshots loaded
 	applies int               // changes applied
 	changed chan struct{}     // closed and replaced whenever data has changed
@@ -51,7 +55,7 @@ type Map struct {
 	closed  bool
 }
 
-// Subscribe makes this node's copy of the map with that ID.
+// Subscribe makes this node's copy of the map with that ID. It is empty at first, and takes no reads until it is filled.
 func Subscribe(cc copycat.CopyCat, id string, log *slog.Logger) (*Map, error) {
 	m := newMap(log)
 	var err error
@@ -66,7 +70,7 @@ func Subscribe(cc copycat.CopyCat, id string, log *slog.Logger) (*Map, error) {
 func newMap(log *slog.Logger) *Map {
 	m := &Map{
 		writer: make([]byte, 16), log: log,
-		closing: make(chan struct{}), served: make(chan struct{}),
+		closing: make(chan struct{}), served: make(chan struct{}), loaded: make(chan struct{}, 1),
 		data: make(map[string]string), changed: make(chan struct{}), waiting: make(map[uint64]chan<- error),
 	}
 	rand.Read(m.writer) // never fails
@@ -78,14 +82,22 @@ func (m *Map) Get(key string) (value string, ok bool, err error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	value, ok = m.data[key]
-	return value, ok, m.stale
+	return value, ok, m.unreadableLocked()
 }
 
 // All returns a copy of the whole map.
 func (m *Map) All() (map[string]string, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return maps.Clone(m.data), m.stale
+	return maps.Clone(m.data), m.unreadableLocked()
+}
+
+// unreadableLocked says why this copy answers no read. One that is being filled would deny keys that were put long ago.
+func (m *Map) unreadableLocked() error {
+	if m.stale == nil && !m.filled {
+		return errNotFilled
+	}
+	return m.stale
 }
 
 // Received returns how many snapshots this copy has loaded, and how many
@@ -101,6 +113,7 @@ func (m *Map) Received() (snapshots, changes int) {
 //
 // If it has not come back when ctx ends, the error is ErrNotMade if CopyCat has
 // not even taken it, and copycat.ErrOutcomeUnknown otherwise: it may be made yet.
+// Give ctx a deadline: a change that comes to this node as a part of a snapshot never comes back.
 func (m *Map) Put(ctx context.Context, key, value string) error {
 	return m.change(ctx, &mappb.Operation{Key: key, Value: value})
 }
@@ -130,6 +143,25 @@ func (m *Map) change(ctx context.Context, op *mappb.Operation) error {
 		return err
 	default:
 		return fmt.Errorf("%w: its commit has not come back: %w", copycat.ErrOutcomeUnknown, ctx.Err())
+	}
+}
+
+// fill proposes a barrier, until a change of its own has come back, or the subscription ends.
+func (m *Map) fill() {
+	for {
+		op := &mappb.Operation{Barrier: true}
+		done, err := m.register(op)
+		if err != nil || m.send(context.Background(), op) != nil {
+			return
+		}
+		select {
+		case err := <-done:
+			if err == nil {
+				return
+			}
+		case <-m.loaded: // the barrier may have been in that snapshot
+			m.forget(op.Request)
+		}
 	}
 }
 
@@ -176,6 +208,9 @@ func (m *Map) send(ctx context.Context, op *mappb.Operation) error {
 // serve is the one goroutine that receives from CopyCat. The error channel is
 // closed after the commit channel; so both are read to their end.
 func (m *Map) serve() {
+	var filling sync.WaitGroup
+	filling.Go(m.fill)
+	defer filling.Wait()
 	commits, errs := m.commits, m.errs
 	for commits != nil || errs != nil {
 		select {
@@ -209,12 +244,15 @@ func (m *Map) apply(commit []byte) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if op.Delete {
+	switch {
+	case op.Barrier:
+	case op.Delete:
 		delete(m.data, op.Key)
-	} else {
+	default:
 		m.data[op.Key] = op.Value
 	}
 	m.applies++
+	m.filled = m.filled || bytes.Equal(op.Writer, m.writer)
 	m.announceLocked()
 	m.settleLocked(op, nil)
 }
@@ -243,6 +281,10 @@ func (m *Map) reload() {
 	}
 	m.loads++
 	m.announceLocked()
+	select {
+	case m.loaded <- struct{}{}:
+	default:
+	}
 }
 
 // snapshot is the SnapshotProvider. CopyCat calls it before anything is
@@ -263,6 +305,11 @@ func (m *Map) fail(err error) {
 	op := &mappb.Operation{}
 	if !errors.As(err, &rejected) || op.Unmarshal(rejected.Proposal) != nil {
 		m.log.Warn("subscription", "error", err)
+		if errors.Is(err, copycat.ErrStorageFailed) { // the other nodes go on without this one
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.stale = fmt.Errorf("%w: %w", ErrStale, err)
+		}
 		return
 	}
 	if !errors.Is(err, copycat.ErrOutcomeUnknown) {
@@ -308,7 +355,7 @@ func (m *Map) end() {
 func (m *Map) WaitFor(ctx context.Context, condition func(map[string]string) bool) error {
 	for {
 		m.mu.RLock()
-		ok, changed := m.stale == nil && condition(m.data), m.changed
+		ok, changed := m.unreadableLocked() == nil && condition(m.data), m.changed
 		m.mu.RUnlock()
 		if ok {
 			return nil

@@ -40,8 +40,18 @@ func (f *fake) end() {
 	close(f.errs)
 }
 
-// onFake runs a test with a Map on a fake, in virtual time.
+// onFake runs a test with a Map that is filled, on a fake, in virtual time.
 func onFake(t *testing.T, test func(t *testing.T, f *fake, m *Map)) {
+	t.Helper()
+	justSubscribed(t, func(t *testing.T, f *fake, m *Map) {
+		f.commits <- <-f.propose
+		synctest.Wait()
+		test(t, f, m)
+	})
+}
+
+// justSubscribed is onFake before the Map's barrier is taken.
+func justSubscribed(t *testing.T, test func(t *testing.T, f *fake, m *Map)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -215,6 +225,38 @@ func TestReloadFails(t *testing.T) {
 		f.snapshot = func() ([]byte, error) { return []byte{}, nil }
 		f.commits <- nil
 		wantAll(t, m, map[string]string{})
+		f.end()
+	})
+}
+
+// TestNoReadsUntilFilled: a copy does not deny keys that it has not come to yet. Its first barrier is not committed,
+// and the second one comes in a snapshot.
+func TestNoReadsUntilFilled(t *testing.T) {
+	justSubscribed(t, func(t *testing.T, f *fake, m *Map) {
+		f.errs <- &copycat.ProposalError{Proposal: <-f.propose, Err: copycat.ErrNeverCommitted}
+		<-f.propose
+		f.snapshot = func() ([]byte, error) { return []byte{}, nil }
+		f.commits <- nil
+		f.commits <- encode(t, &mappb.Operation{Barrier: true, Writer: []byte("another")})
+		f.commits <- encode(t, &mappb.Operation{Key: "old", Value: "1"})
+		barrier := <-f.propose
+		if _, _, err := m.Get("old"); !errors.Is(err, ErrStale) {
+			t.Errorf("before its barrier: %v", err)
+		}
+		f.commits <- barrier
+		wantAll(t, m, map[string]string{"old": "1"})
+		f.end()
+	})
+}
+
+// TestNoReadsAfterTheDiskHasFailed: nothing arrives any more, long before the subscription ends.
+func TestNoReadsAfterTheDiskHasFailed(t *testing.T) {
+	onFake(t, func(t *testing.T, f *fake, m *Map) {
+		f.errs <- fmt.Errorf("%w: %w", copycat.ErrReplicaStopped, copycat.ErrStorageFailed)
+		synctest.Wait()
+		if _, err := m.All(); !errors.Is(err, ErrStale) {
+			t.Errorf("error is %v", err)
+		}
 		f.end()
 	})
 }

@@ -64,6 +64,9 @@ func runNode(ctx context.Context, o options, out io.Writer, log *slog.Logger) (e
 			return stopHTTP(server, failed)
 		case <-m.Ended():
 		}
+		if err := cc.Status().Storage; errors.Is(err, copycat.ErrStorageFailed) { // which only a restart mends
+			return errors.Join(err, stopHTTP(server, failed))
+		}
 		// The map was rebuilt (copycat.ErrRebuilt), and this copy may have what it has lost:
 		// begin anew, with an empty one. If the map was deleted this fails, and the node ends.
 		next, err := Subscribe(cc, mapID, log)
