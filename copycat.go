@@ -207,7 +207,8 @@ type CopyCat interface {
 	// So stop sending before, or when the commit channel closes.
 	//
 	// The commit channel hands out all changes in their order; the slices belong to the
-	// receiver. A nil is no change: see SnapshotConsumer. Not reading it delays this
+	// receiver, who copies what is to stay for long: small ones share allocations of up to 14 KiB.
+	// A nil is no change: see SnapshotConsumer. Not reading it delays this
 	// subscription alone, and gives a warning (ErrSlowConsumer) on the error channel after a
 	// while; 64 changes of together 4 MiB wait in it, or one that is larger.
 	//

@@ -32,7 +32,8 @@ type StateMachine interface {
 	// what the database has must be discarded.
 	//
 	// The bytes of the changes belong to the state machine, which may keep and change them;
-	// the slice that holds them does not, and is used again. The results, if there are any,
+	// the slice that holds them does not, and is used again. Small changes share allocations of up to 14 KiB,
+	// which one that is kept keeps: copy what is to stay for long. The results, if there are any,
 	// answer the changes one by one: each goes to the Propose that waits for it here. Nil
 	// means none, and so does what is missing at the end.
 	//

@@ -23,9 +23,11 @@ type hashmap struct {
 	commitCh  <-chan []byte            // all changes, everybody's, in their order
 	errorCh   <-chan error             // what went wrong
 	consume   copycat.SnapshotConsumer // to be called for each nil on commitCh
+	ended     chan struct{}            // closed with the subscription's channels
 
-	mu   sync.RWMutex
-	data map[string]string
+	mu     sync.RWMutex
+	data   map[string]string
+	missed error // why data lacks a snapshot
 }
 
 // operation is one change; CopyCat does not look into its bytes.
@@ -35,7 +37,7 @@ type operation struct {
 }
 
 func subscribe(cc copycat.CopyCat) (*hashmap, error) {
-	m := &hashmap{data: make(map[string]string)}
+	m := &hashmap{data: make(map[string]string), ended: make(chan struct{})}
 	var err error
 	m.proposeCh, m.commitCh, m.errorCh, m.consume, err =
 		cc.SubscribeToDataStructureWithStringID("01CFR5R4JJE9KNRAJFFEAQ2SAJ", m.snapshot)
@@ -51,8 +53,17 @@ func (m *hashmap) put(key, value string) error {
 	if err != nil {
 		return err
 	}
-	m.proposeCh <- change // belongs to CopyCat now; blocks while too much is under way
-	return nil
+	select {
+	case <-m.ended:
+		return copycat.ErrClosed
+	default:
+	}
+	select {
+	case m.proposeCh <- change: // belongs to CopyCat now; blocks while too much is under way
+		return nil
+	case <-m.ended:
+		return copycat.ErrClosed
+	}
 }
 
 func (m *hashmap) get(key string) string {
@@ -62,6 +73,7 @@ func (m *hashmap) get(key string) string {
 }
 
 func (m *hashmap) serve() {
+	defer close(m.ended)
 	commits, errs := m.commitCh, m.errorCh
 	for commits != nil || errs != nil {
 		select {
@@ -104,8 +116,8 @@ func (m *hashmap) load() {
 	if err == nil && len(snapshot) > 0 {
 		err = json.Unmarshal(snapshot, &data)
 	}
-	if err != nil {
-		report(err) // this copy has missed something: see examples/distmap
+	if m.missed = err; err != nil {
+		report(err)
 		return
 	}
 	m.mu.Lock()
@@ -114,6 +126,9 @@ func (m *hashmap) load() {
 }
 
 func (m *hashmap) snapshot() ([]byte, error) {
+	if m.missed != nil {
+		return nil, m.missed // or a wrong copy would become everybody's snapshot
+	}
 	return json.Marshal(m.data)
 }
 
@@ -178,6 +193,23 @@ func TestReadmeCode(t *testing.T) {
 		<-tick.C
 	}
 	close(m.proposeCh)
+	<-m.ended
+	if err := m.put("too", "late"); !errors.Is(err, copycat.ErrClosed) {
+		t.Errorf("put after the end: %v", err)
+	}
+}
+
+// TestReadmeMapPassesNoWrongCopyOn: one that could not load a snapshot makes none, until it has loaded another.
+func TestReadmeMapPassesNoWrongCopyOn(t *testing.T) {
+	t.Parallel()
+	m := &hashmap{}
+	for _, snapshot := range []string{"of a newer program", "{}"} {
+		m.consume = func() ([]byte, error) { return []byte(snapshot), nil }
+		m.load()
+		if _, err := m.snapshot(); (err == nil) != (snapshot == "{}") {
+			t.Errorf("after %q: %v", snapshot, err)
+		}
+	}
 }
 
 func TestReadmeBlocks(t *testing.T) {

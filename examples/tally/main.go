@@ -52,7 +52,7 @@ func (t *tally) Restore(from io.Reader) error {
 
 // vote votes, and returns how many have voted for the same.
 func vote(ctx context.Context, cc copycat.CopyCat, what string) (any, error) {
-	id, err := copycat.ParseID("01CFR5R4JJE9KNRAJFFEAQ2SAJ") // which tally: all programs have to agree on it
+	id, err := copycat.ParseID("01KDDW3F8TQ6ZC0V7RNB5HXM2E") // which tally: all programs have to agree on it
 	if err != nil {
 		return nil, err
 	}
