@@ -13,6 +13,9 @@ import (
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
+// forgetTimeout is for each request to the node, which waits for half of it at most. The operator has all the time in between.
+const forgetTimeout = time.Minute
+
 // forget has a structure deleted of which no replica is left.
 func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
 	which := flags.String("structure", "", "ID of the structure")
@@ -34,9 +37,9 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 	if s == catalog.ID {
 		return errors.New("the catalog is rebuilt, and not forgotten: copycat recover -structure catalog")
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // what the node waits for takes half of it at most
+	asking, cancel := context.WithTimeout(ctx, forgetTimeout)
 	defer cancel()
-	held, err := nodestatus.AskHoldings(ctx, dirs[0], s.String())
+	held, err := nodestatus.AskHoldings(asking, dirs[0], s.String())
 	if err != nil {
 		return err
 	}
@@ -68,7 +71,9 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 			return err
 		}
 	}
-	if err := nodestatus.Forget(ctx, dirs[0], s.String(), rec.Birth); err != nil {
+	forgetting, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
+	if err := nodestatus.Forget(forgetting, dirs[0], s.String(), rec.Birth); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "deleted %s@%s: the ID is free for CreateDataStructure\n", s, life)
