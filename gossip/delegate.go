@@ -117,6 +117,7 @@ func (d delegate) NotifyLeave(n *memberlist.Node)  { d.event(n, false) }
 
 func (d delegate) event(n *memberlist.Node, alive bool) {
 	if n.Name == d.g.name {
+		d.g.advertised.Store(new(slices.Clone(n.Meta)))
 		return
 	}
 	node, m, err := identify(n)

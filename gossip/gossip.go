@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -54,8 +55,9 @@ type Gossip struct {
 	lists   uint64 // how many there have been; guarded by staying
 	staying chan struct{}
 
-	says   atomic.Pointer[statement]
-	saying sync.Mutex // orders changes of says, and is held over nothing else
+	says       atomic.Pointer[statement]
+	saying     sync.Mutex             // orders changes of says, and is held over nothing else
+	advertised atomic.Pointer[[]byte] // the metadata that memberlist has taken for this node
 
 	// mu guards what follows. Nothing is called under it but the directory.
 	mu        sync.RWMutex
@@ -127,14 +129,24 @@ func (g *Gossip) enterCluster(cluster id.Cluster) error {
 	return nil
 }
 
+// advertiseAttempts is many for a race of a microsecond, which a flood of suspicions wins some times in a row.
+const advertiseAttempts = 20
+
 // advertise has memberlist spread a changed identity. It waits at most timeout
-// for a packet to take it; the word goes out later anyway.
+// for a packet to take it; the word goes out later anyway. But memberlist drops an update
+// that its refutation of a suspicion overtakes, so that is made again.
 func (g *Gossip) advertise(timeout time.Duration) {
 	g.staying <- struct{}{}
 	defer func() { <-g.staying }()
-	if err := g.list.Load().UpdateNode(timeout); err != nil {
-		g.log.Debug("advertising the changed identity", "error", err)
+	for range advertiseAttempts {
+		if err := g.list.Load().UpdateNode(timeout); err != nil {
+			g.log.Debug("advertising the changed identity", "error", err)
+		}
+		if bytes.Equal(*g.advertised.Load(), g.says.Load().meta) || g.ctx.Err() != nil || g.hasLeft() {
+			return
+		}
 	}
+	g.log.Warn("memberlist does not take the changed identity")
 }
 
 // Found says that this node is a member of the cluster: because it starts it
@@ -406,7 +418,7 @@ func (g *Gossip) Leave(ctx context.Context) error {
 // Close stops without leaving, as a restart does: the others notice by
 // themselves. When it returns, all goroutines of this package have ended and
 // the port is free; a probe or two of memberlist's own may take until its probe
-// interval is over, and touch nothing any more. Every call returns then, also
+// interval is over, and its timers of suspicions longer; they touch and log nothing any more. Every call returns then, also
 // of those that come second.
 func (g *Gossip) Close() error {
 	g.mu.Lock()
@@ -425,6 +437,7 @@ func (g *Gossip) Close() error {
 	err = errors.Join(err, g.list.Load().Shutdown())
 	<-g.staying
 	g.owned.Wait()
+	g.adapter.closed.Store(true)
 	close(g.done)
 	if err != nil {
 		return fmt.Errorf("closing gossip: %w", err)

@@ -30,8 +30,10 @@ const (
 type logAdapter struct {
 	logger *slog.Logger
 	// quiet takes everything down to debug: for scouts, whose failures the
-	// caller reports itself, and once closed, when errors are expected.
+	// caller reports itself, and while closing, when errors are expected.
 	quiet atomic.Bool
+	// closed drops everything: the program may have closed its log, and memberlist's timers go on.
+	closed atomic.Bool
 
 	mu      sync.Mutex
 	began   time.Time      // of what lines counts
@@ -43,6 +45,9 @@ func (a *logAdapter) stdLogger() *log.Logger { return log.New(a, "", 0) }
 
 // Write takes one line, as package log writes them.
 func (a *logAdapter) Write(line []byte) (int, error) {
+	if a.closed.Load() {
+		return len(line), nil
+	}
 	text := string(bytes.TrimSpace(line[:min(len(line), maxLogLine)]))
 	level := slog.LevelInfo
 	if rest, ok := strings.CutPrefix(text, "["); ok {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 )
 
 // A node moves when its process starts again at another address, or when its host name
@@ -74,7 +72,7 @@ func (g *Gossip) moveTo(address netip.AddrPort) {
 	if g.ctx.Err() != nil || g.hasLeft() {
 		return
 	}
-	list, err := memberlist.Create(g.memberlistConfig(address, g.lists+1))
+	list, err := g.newMemberlist(address, g.lists+1)
 	if err != nil {
 		g.log.Error("gossip cannot move to another address", "address", address.String(), "error", err)
 		return
@@ -160,7 +158,7 @@ func (g *Gossip) isHere(address *net.TCPAddr) bool {
 // one would not be believed.
 func (g *Gossip) farewell(ctx context.Context, former *net.TCPAddr, member netip.AddrPort) error {
 	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
-	m, err := g.newScout(&dialOnly{lent: lent{g.network, former}, ctx: ctx}, d)
+	m, err := g.newScout(&dialOnly{lent: lent{NodeAwareTransport: g.network, at: former}, ctx: ctx}, d)
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ type peer struct {
 func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 	fail := func(err error) (peer, error) { return peer{}, fmt.Errorf("contacting %s: %w", address, err) }
 	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
-	dials := &dialOnly{lent: lent{g.network, net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
+	dials := &dialOnly{lent: lent{NodeAwareTransport: g.network, at: net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
 	m, err := g.newScout(dials, d)
 	if err != nil {
 		return fail(err)
@@ -144,7 +144,13 @@ var errScouting = errors.New("only scouting")
 type lent struct {
 	memberlist.NodeAwareTransport
 	at *net.TCPAddr // to be advertised
+	// made is closed when the memberlist is. That listens before it has entered itself in its own list; and if it
+	// refutes what a peer says of it just then, it stays dead there, and panics at its next update.
+	made chan struct{}
 }
+
+func (t *lent) PacketCh() <-chan *memberlist.Packet { <-t.made; return t.NodeAwareTransport.PacketCh() }
+func (t *lent) StreamCh() <-chan net.Conn           { <-t.made; return t.NodeAwareTransport.StreamCh() }
 
 func (t *lent) FinalAdvertiseAddr(string, int) (net.IP, int, error) { return t.at.IP, t.at.Port, nil }
 func (t *lent) Shutdown() error                                     { return nil }

@@ -46,7 +46,7 @@ func Start(config Config) (*Gossip, error) {
 		g.cancel()
 		return nil, errors.Join(err, g.network.Shutdown())
 	}
-	list, err := memberlist.Create(g.memberlistConfig(g.address(), 0))
+	list, err := g.newMemberlist(g.address(), 0)
 	if err != nil {
 		g.cancel()
 		return nil, errors.Join(fmt.Errorf("starting gossip: %w", err), g.network.Shutdown())
@@ -135,14 +135,16 @@ func (g *Gossip) bind() error {
 	return nil
 }
 
-// memberlistConfig is for the node's memberlist of that number, at that address.
-func (g *Gossip) memberlistConfig(address netip.AddrPort, list uint64) *memberlist.Config {
+// newMemberlist makes the node's memberlist of that number, at that address.
+func (g *Gossip) newMemberlist(address netip.AddrPort, list uint64) (*memberlist.Memberlist, error) {
+	made := make(chan struct{})
+	defer close(made)
 	c := g.config.Profile.memberlist()
 	c.Name = g.name
 	c.Keyring = g.keys
-	c.Transport = &lent{g.network, net.TCPAddrFromAddrPort(address)}
+	c.Transport = &lent{g.network, net.TCPAddrFromAddrPort(address), made}
 	c.Logger = g.adapter.stdLogger()
 	d := delegate{g, list}
 	c.Delegate, c.Alive, c.Merge, c.Events, c.Conflict = d, d, d, d, d
-	return c
+	return memberlist.Create(c)
 }
