@@ -66,25 +66,25 @@ func (m *machine) provide() (_ []byte, err error) {
 	if err = errors.Join(err, base.err); err != nil {
 		return nil, fmt.Errorf("%w: Capture: %w", ErrStateMachine, err)
 	}
-	return base.Bytes(), nil
+	return base.taken.Bytes(), nil
 }
 
 // baseBuffer takes no more than a base may have, and keeps that in mind, since who
 // writes may ignore an error.
 type baseBuffer struct {
-	bytes.Buffer
-	err error
+	taken bytes.Buffer // not embedded: its ReadFrom and WriteString know no bound
+	err   error
 }
 
 // Write implements io.Writer.
 func (b *baseBuffer) Write(p []byte) (int, error) {
-	if b.err == nil && b.Len()+len(p) > maxBase {
+	if b.err == nil && b.taken.Len()+len(p) > maxBase {
 		b.err = fmt.Errorf("%w: more than %d bytes", ErrBaseTooLarge, maxBase)
 	}
 	if b.err != nil {
 		return 0, b.err
 	}
-	return b.Buffer.Write(p)
+	return b.taken.Write(p)
 }
 
 // deliverReady has the user's state machine take what delivery has come to. False: the

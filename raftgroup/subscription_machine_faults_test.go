@@ -183,7 +183,7 @@ func TestCutShortSnapshots(t *testing.T) {
 			_, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: &actor{capture: func() (func(io.Writer) error, error) {
 				return func(w io.Writer) error {
 					for range 33 {
-						_, _ = w.Write(make([]byte, 1<<20))
+						_, _ = io.Copy(w, io.LimitReader(bytes.NewReader(make([]byte, 1<<20)), 1<<20)) // by ReadFrom, if w has it
 					}
 					return nil
 				}, nil
