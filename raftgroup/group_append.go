@@ -28,7 +28,7 @@ const (
 	// appendOverhead and entryOverhead are what waits in memory beside the entries' data, roughly.
 	appendOverhead = 1 << 10
 	entryOverhead  = 128
-	// maxIdleSteps bounds pendingAppend.idleSteps for appends of the leader: see isRepeat.
+	// maxIdleSteps bounds pendingAppend.idleSteps: see isRepeat.
 	maxIdleSteps = 16
 )
 
@@ -170,14 +170,24 @@ func (g *Group) takesForwarded(m *raftpb.Message) bool {
 	return err == nil && b.First <= last+1 && last+1 < b.First+uint64(b.Count)
 }
 
-// isRepeat reports whether an append adds nothing to the log, while many answers to such ones wait for
-// the disk already. A leader sends one with each heartbeat, for as long as a disk may hang.
+// isRepeat reports whether a message adds nothing to the log but an answer that waits for the disk, while many
+// such ones wait already. They come again and again, for as long as a disk may hang: an append with each
+// heartbeat, a question for votes where there is no leader, and what a leader of an older term sends.
 func (g *Group) isRepeat(m *raftpb.Message) bool {
 	n := len(g.appends)
-	if m.GetType() != raftpb.MsgApp || n == 0 || g.appends[n-1].idleSteps < maxIdleSteps || m.GetTerm() != g.term() {
+	if n == 0 || g.appends[n-1].idleSteps < maxIdleSteps {
 		return false
 	}
-	return m.GetIndex() > g.lastIndex || m.GetIndex()+uint64(len(m.GetEntries())) <= g.lastIndex
+	switch m.GetType() {
+	case raftpb.MsgPreVote:
+		return true
+	case raftpb.MsgHeartbeat:
+		return m.GetTerm() < g.term()
+	case raftpb.MsgApp:
+		addsNothing := m.GetIndex() > g.lastIndex || m.GetIndex()+uint64(len(m.GetEntries())) <= g.lastIndex
+		return m.GetTerm() < g.term() || m.GetTerm() == g.term() && addsNothing
+	}
+	return false
 }
 
 // resumeAppends hands in again what a full disk refused, in order, once every answer

@@ -174,6 +174,31 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 	}
 }
 
+// TestHungDiskWithoutALeader: the leader dies too. The third voter asks for a vote for as long as that lasts.
+func TestHungDiskWithoutALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		slow := c.Nodes[2]
+		log := withFaultyLog(c, slow)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.propose("a", 1)
+		c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
+		log.hold(func(wal.Update) bool { return true })
+		j.propose("b", 1)
+		c.Wait(time.Minute, "another", func() bool { return j.count() == 2 })
+		c.Nodes[0].Crash(1)
+		time.Sleep(10 * time.Minute) // some hundred elections
+		if n := slow.Host.WaitingResponses(s); n == 0 || n > 64 {
+			t.Errorf("%d answers wait", n)
+		}
+		log.release()
+		c.Wait(time.Minute, "all changes", func() bool { return slow.Host.Groups()[0].Commits == 2 })
+		awaitLeader(c, s)
+	})
+}
+
 // TestFollowerWhoseDiskHangs: its leader asks with each heartbeat how far it is. The answers do not pile up.
 func TestFollowerWhoseDiskHangs(t *testing.T) {
 	t.Parallel()

@@ -40,6 +40,7 @@ func (g *Group) onConfChange(o *grouplog.Outcome) {
 	g.statusDirty, g.leader.changeProposedAt = true, time.Time{}
 	g.noteMembers(o)
 	if g.isLeader() && o.Conf.AsV2().LeaveJoint() {
+		g.confirmAgainIfAlone()
 		g.leader.confirmPending = true
 		g.confirmEnd()
 	}

@@ -45,6 +45,19 @@ func (g *Group) confirmWith(q *leadConfirmation) {
 	g.rn.ReadIndex(q.nonce[:])
 }
 
+// confirmAgainIfAlone asks raft again when this leader has become the only voter. Raft looks at the questions that
+// wait only when a member answers, and those that were asked may be none any more. Either answer to a question is new enough.
+func (g *Group) confirmAgainIfAlone() {
+	if voters := g.state.Conf.GetVoters(); len(voters) != 1 || voters[0] != uint64(g.self) {
+		return
+	}
+	for _, q := range g.confirmations {
+		if q.index == 0 {
+			g.rn.ReadIndex(q.nonce[:])
+		}
+	}
+}
+
 // onReadStates hears for which questions a majority has confirmed that this replica leads, and
 // that the commit has moved.
 func (g *Group) onReadStates(rd *raft.Ready) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
@@ -117,6 +118,27 @@ func TestEchoOfReadsNobodyAskedFor(t *testing.T) {
 	s.settle()
 	leader = s.leader()
 	s.forge(leader, echo(1, 1), echo(3, 2), echo(1, 2))
+}
+
+// TestAnswerToAnOlderTerm: a follower answers what its leader sent in an earlier term, while that has not found out yet
+// how far the follower is. The leader does not begin with the first entry of its log.
+func TestAnswerToAnOlderTerm(t *testing.T) {
+	t.Parallel()
+	s := hostileStage(t, 3)
+	leader := s.nodes[0]
+	g := s.replicaOf(leader)
+	var before, after tracker.Progress
+	if err := s.inStep(leader, func(g *Group) {
+		g.rn.ApplyConfChange(&raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: u64(9)}) // one that has never answered
+		before = g.rn.Status().Progress[9]
+		g.onMessage(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: u64(9), To: u64(1), Term: u64(g.term()), Index: u64(0)}, nodeN(9))
+		after = g.rn.Status().Progress[9]
+	}); err != nil || g.failure != nil {
+		t.Fatal(err, g.failure)
+	}
+	if before.State != tracker.StateProbe || after.State != tracker.StateProbe {
+		t.Errorf("from %s to %s", &before, &after)
+	}
 }
 
 // TestHeartbeatBehindACutLog: a leader that is none cuts off what it has sent

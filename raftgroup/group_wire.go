@@ -263,7 +263,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	if g.isAhead(m) || g.isRepeat(m) {
 		g.drainReady() // appends of this very step may have made the log longer, or shorter
-		if g.failure != nil || g.diskFull {
+		if g.failure != nil || g.diskFull || g.isRepeat(m) {
 			return
 		}
 	}
@@ -277,9 +277,6 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		g.onSnapshotOffer(m, from)
 		return
 	case raftpb.MsgApp:
-		if g.isRepeat(m) {
-			return
-		}
 		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}
@@ -310,9 +307,12 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 			m.From = new(uint64(g.self)) // raft passes it on, and whoever gets it sees that it comes from here
 		}
 	case raftpb.MsgAppResp:
-		if m.GetReject() {
+		switch {
+		case m.GetReject():
 			g.leader.routes.onGap(g, id.Replica(m.GetFrom()))
-		} else if g.isLeader() {
+		case m.GetIndex() == 0 && m.GetTerm() == g.term():
+			return // it answers a message of an older term; raft would take it for "my log is empty", and send all
+		case g.isLeader():
 			g.heartbeats.noteAck(m.GetFrom(), m.GetIndex())
 		}
 	}

@@ -166,3 +166,27 @@ func TestBarrierBehindASilentLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { play(t, true) })
 	synctest.Test(t, func(t *testing.T) { play(t, false) })
 }
+
+// TestBarrierAsTheLeaderBecomesTheOnlyVoter: those whose answers a barrier waits for are removed, and raft hears them no more.
+func TestBarrierAsTheLeaderBecomesTheOnlyVoter(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		c.Net.SetLatency(30 * time.Millisecond)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		leader, _ := awaitLeader(c, s)
+		one := raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionVoters, raftgroup.OptionPinnedDataCenters},
+			Options: raftgroup.Options{Voters: 1, PinnedDataCenters: []string{leader.DataCenter}}}
+		if _, err := leader.Host.Alter(t.Context(), s, one); err != nil {
+			t.Fatal(err)
+		}
+		l := newLedger(t).subscribe(leader, s)
+		for st := leader.Host.Groups()[0]; len(st.Voters) > 1 || st.Joint; st = leader.Host.Groups()[0] {
+			began := time.Now()
+			if err := l.sub.ReadBarrier(t.Context()); err != nil || time.Since(began) > time.Second {
+				t.Fatalf("after %s: %v", time.Since(began), err)
+			}
+			time.Sleep(time.Millisecond) // or virtual time would stand still, once barriers take none
+		}
+	})
+}
