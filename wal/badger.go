@@ -44,6 +44,12 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
+	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger})
+}
+
+// openBehind opens the store that a gate is for.
+func openBehind(gate *compactionGate) (ColdStore, error) {
+	dir := gate.dir
 	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
 	}
@@ -51,10 +57,10 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	if vfs.IsLocked(dir) {
 		return nil, fmt.Errorf("badger in %s is open still: %w", dir, syscall.EAGAIN)
 	}
-	c := &badgerCold{dir: dir, gate: &compactionGate{fs: vfs.OS{}, dir: dir, logger: logger}}
+	c := &badgerCold{dir: dir, gate: gate}
 	err := contained("open", func() (err error) {
 		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
-			c.db, err = badger.Open(badgerOptions(dir).WithLogger(badgerLogger{logger, c.gate}))
+			c.db, err = badger.Open(badgerOptions(dir).WithLogger(badgerLogger{gate.logger, gate}))
 		}
 		return err
 	})

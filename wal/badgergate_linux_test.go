@@ -68,32 +68,33 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
+// lateDisk says how much is free when a channel is closed.
+type lateDisk struct {
+	vfs.OS
+	until chan struct{}
+}
+
+func (d lateDisk) Free(dir string) (uint64, error) { <-d.until; return d.OS.Free(dir) }
+
 // compactWithoutDescriptors opens a store, and calls f when its compaction has found that the process has none left.
 func compactWithoutDescriptors(t *testing.T, f func(*badgerCold)) *badgerCold {
-	for {
-		warned, told := context.WithTimeout(t.Context(), time.Minute)
-		defer told()
-		store, err := openBadger(compactionDue(t), slog.New(onWarning{slog.DiscardHandler, told}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, early := store.(*badgerCold), false
-		withDescriptors(t, 0, func() {
-			if early = c.db.Levels()[0].NumTables == 0; !early {
-				<-warned.Done()
-				f(c)
-			}
-		})
-		if errors.Is(warned.Err(), context.DeadlineExceeded) {
-			t.Error("the compaction has not waited")
-		}
-		if !early {
-			return c
-		}
-		if err := c.Close(); err != nil {
-			t.Fatal(err)
-		}
+	warned, told := context.WithTimeout(t.Context(), time.Minute)
+	defer told()
+	disk := lateDisk{until: make(chan struct{})}
+	store, err := openBehind(&compactionGate{fs: disk, dir: compactionDue(t), logger: slog.New(onWarning{slog.DiscardHandler, told})})
+	if err != nil {
+		t.Fatal(err)
 	}
+	c := store.(*badgerCold)
+	withDescriptors(t, 0, func() {
+		close(disk.until)
+		<-warned.Done()
+		f(c)
+	})
+	if errors.Is(warned.Err(), context.DeadlineExceeded) {
+		t.Error("the compaction has not waited")
+	}
+	return c
 }
 
 func checkDueRecords(t *testing.T, store ColdStore) {
