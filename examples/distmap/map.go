@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/examples/distmap/mappb"
@@ -46,6 +48,7 @@ type Map struct {
 	mu      sync.RWMutex
 	data    map[string]string // written by the serving goroutine alone
 	stale   error             // why data is of no use
+	frozen  error             // why nothing will be added to it
 	filled  bool              // a change of its own has come back: it has all that was committed before it subscribed
 	loads   int               // snapshots loaded
 	applies int               // changes applied
@@ -94,10 +97,10 @@ func (m *Map) All() (map[string]string, error) {
 
 // unreadableLocked says why this copy answers no read. One that is being filled would deny keys that were put long ago.
 func (m *Map) unreadableLocked() error {
-	if m.stale == nil && !m.filled {
-		return errNotFilled
+	if err := cmp.Or(m.frozen, m.stale); err != nil || m.filled {
+		return err
 	}
-	return m.stale
+	return errNotFilled
 }
 
 // Received returns how many snapshots this copy has loaded, and how many
@@ -161,6 +164,12 @@ func (m *Map) fill() {
 			}
 		case <-m.loaded: // the barrier may have been in that snapshot
 			m.forget(op.Request)
+			continue
+		}
+		select {
+		case <-time.After(time.Second): // a replica that has stopped refuses each one at once
+		case <-m.closing:
+		case <-m.served:
 		}
 	}
 }
@@ -308,7 +317,7 @@ func (m *Map) fail(err error) {
 		if errors.Is(err, copycat.ErrStorageFailed) { // the other nodes go on without this one
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.stale = fmt.Errorf("%w: %w", ErrStale, err)
+			m.frozen = fmt.Errorf("%w: %w", ErrStale, err)
 		}
 		return
 	}

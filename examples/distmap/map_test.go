@@ -234,7 +234,10 @@ func TestReloadFails(t *testing.T) {
 func TestNoReadsUntilFilled(t *testing.T) {
 	justSubscribed(t, func(t *testing.T, f *fake, m *Map) {
 		f.errs <- &copycat.ProposalError{Proposal: <-f.propose, Err: copycat.ErrNeverCommitted}
-		<-f.propose
+		refused := time.Now()
+		if <-f.propose; time.Since(refused) == 0 {
+			t.Error("it proposes again without a pause")
+		}
 		f.snapshot = func() ([]byte, error) { return []byte{}, nil }
 		f.commits <- nil
 		f.commits <- encode(t, &mappb.Operation{Barrier: true, Writer: []byte("another")})
@@ -253,6 +256,8 @@ func TestNoReadsUntilFilled(t *testing.T) {
 func TestNoReadsAfterTheDiskHasFailed(t *testing.T) {
 	onFake(t, func(t *testing.T, f *fake, m *Map) {
 		f.errs <- fmt.Errorf("%w: %w", copycat.ErrReplicaStopped, copycat.ErrStorageFailed)
+		f.snapshot = func() ([]byte, error) { return []byte{}, nil }
+		f.commits <- nil // was on its way
 		synctest.Wait()
 		if _, err := m.All(); !errors.Is(err, ErrStale) {
 			t.Errorf("error is %v", err)
