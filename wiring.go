@@ -199,13 +199,12 @@ func (n *node) picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
 		nodes := directory{n.gossip.Load()}.Nodes()
 		candidates := make([]placement.Node, 0, len(nodes))
 		for _, o := range nodes {
-			if o.Leaving || slices.Contains(without, o.ID) {
+			if o.Leaving {
 				continue
 			}
 			candidates = append(candidates, placement.Node{ID: o.ID, DataCenter: o.DataCenter, Rack: o.Rack, Capacity: o.Capacity})
 		}
-		plan, others := placement.Rank(s, candidates, opt.Placement())
-		return append(plan.Voters, others...)
+		return placement.Candidates(s, candidates, opt.Placement(), without)
 	}
 }
 

@@ -105,6 +105,31 @@ func Rank(structure id.Structure, nodes []Node, opt Options) (Plan, []id.Node) {
 	return plan, order
 }
 
+// Candidates returns the nodes for the first voters of a structure, best first: those of the plan, and behind
+// them all where the options allow a replica, some a second time. The silent ones are left out, and the next
+// node of its data center takes the place of each; but where two are silent, all may be, and the rest come last.
+func Candidates(structure id.Structure, nodes []Node, opt Options, silent []id.Node) []id.Node {
+	silentIn := make(map[string]int)
+	for _, n := range nodes {
+		if slices.Contains(silent, n.ID) {
+			silentIn[n.DataCenter]++
+		}
+	}
+	var hopeful, doubtful []Node
+	for _, n := range nodes {
+		switch {
+		case slices.Contains(silent, n.ID):
+		case silentIn[n.DataCenter] < 2:
+			hopeful = append(hopeful, n)
+		default:
+			doubtful = append(doubtful, n)
+		}
+	}
+	plan, others := Rank(structure, hopeful, opt)
+	_, last := Rank(structure, doubtful, opt)
+	return slices.Concat(plan.Voters, others, last)
+}
+
 func newChooser(structure id.Structure, nodes []Node, opt Options) *chooser {
 	c := &chooser{}
 	nodes = distinct(nodes)

@@ -3,7 +3,6 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -297,9 +296,7 @@ func (t *town) lookNowAndThen(n *node, life uint64) {
 
 // place picks the nodes of a birth, as the root package does.
 func (t *town) place(n *node, st *structure, without []id.Node) []id.Node {
-	nodes := slices.DeleteFunc(usable(gossip{n}.Nodes()), func(o placement.Node) bool { return slices.Contains(without, o.ID) })
-	plan, others := placement.Rank(st.id, nodes, st.options.Placement())
-	return append(plan.Voters, others...)
+	return placement.Candidates(st.id, usable(gossip{n}.Nodes()), st.options.Placement(), without)
 }
 
 func usable(nodes []raftgroup.Node) (out []placement.Node) {

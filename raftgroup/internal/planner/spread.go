@@ -122,7 +122,9 @@ func (v *View) improveSpread(d *Decision) bool {
 	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) {
 		// It takes other data centers, and the first move gains nothing. Were a later one refused, the voters would go back.
 		old, node = v.bestMove(now, true)
-		needed = slices.DeleteFunc(slices.Clone(v.plan.Voters), func(n id.Node) bool { return slices.Contains(now, n) })
+		needed = slices.DeleteFunc(slices.Clone(v.plan.Voters), func(n id.Node) bool {
+			return n != node && (slices.Contains(now, n) || v.beside(n, v.plan.Voters) <= v.beside(n, now))
+		})
 	}
 	if old == 0 {
 		return false
