@@ -29,14 +29,23 @@ func (g *Gossip) followName() {
 // newAddress returns where this node can be reached, if that is no longer where it says.
 // A name server is believed only as far as that is true: it may be wrong, or name now
 // one and now another address of the same machine. IPv4 stays IPv4, and IPv6 stays IPv6:
-// other nodes may not reach the other kind.
+// other nodes may not reach the other kind. Nor do they reach loopback, which always answers here, and
+// is what a resolver says of the machine's own name while that has no address.
 func (g *Gossip) newAddress() (netip.AddrPort, bool) {
 	ctx, cancel := context.WithTimeout(g.ctx, resolveTimeout)
 	defer cancel()
 	now := g.address()
 	named, err := lookUp(ctx, net.JoinHostPort(g.config.AdvertiseHost, strconv.Itoa(int(now.Port()))))
-	if err != nil || slices.Contains(named, now) || g.whoIsAt(now.String()).self {
+	if err != nil || slices.Contains(named, now) {
 		return netip.AddrPort{}, false
+	}
+	outside := slices.DeleteFunc(slices.Clone(named), func(a netip.AddrPort) bool { return a.Addr().IsLoopback() })
+	leavesLoopback := now.Addr().IsLoopback() && len(outside) > 0
+	if !leavesLoopback && g.whoIsAt(now.String()).self {
+		return netip.AddrPort{}, false
+	}
+	if leavesLoopback || !now.Addr().IsLoopback() {
+		named = outside
 	}
 	for _, address := range named {
 		if address.Addr().Is4() == now.Addr().Is4() && g.whoIsAt(address.String()).self {

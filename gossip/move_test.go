@@ -79,6 +79,34 @@ func TestMovesToTheSameKindOfAddress(t *testing.T) {
 	})
 }
 
+// A machine that has lost its address for a while hears from its resolver that its name is on loopback, where it
+// always answers. It does not move there; and if it has started there, it does not stay.
+func TestLoopbackIsNoPlaceToStay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, 2, LAN)
+		const name = "myself.test."
+		loopback := netip.MustParseAddrPort("127.0.0.2:7946")
+		w.names = map[int]string{1: name}
+		lead := func(to netip.AddrPort) { testNames.Store(name, []netip.Addr{to.Addr()}) }
+		lead(netip.MustParseAddrPort(wireAddress(1)))
+		w.start(0)
+		w.start(1)
+		w.until(time.Minute, "all know all", func() bool { return w.agree(everyone) })
+		g := w.nodes[1]
+		w.wire.move(1, 11)
+		w.wire.forward(loopback.String(), 11)
+		lead(loopback)
+		time.Sleep(time.Minute) // several looks at the name
+		if g.address() == loopback {
+			t.Error("it has moved to loopback")
+		}
+		g.moveTo(loopback)
+		lead(netip.MustParseAddrPort(wireAddress(11)))
+		w.until(time.Minute, "it has left loopback", func() bool { return g.address().String() == wireAddress(11) })
+	})
+}
+
 // A node that comes back at another address says so at once, also if it remembers many
 // nodes that are gone.
 func TestRestartElsewhereWithManyDead(t *testing.T) {

@@ -72,10 +72,15 @@ func (p Profile) memberlist() *memberlist.Config {
 	}
 	c.DeadNodeReclaimTime = p.timing().reclaim
 	c.Label = label
+	c.UDPBufferSize = maxSentPacket
 	// IDs are random: compressing them costs CPU and saves nothing.
 	c.EnableCompression = false
 	return c
 }
+
+// maxSentPacket leaves room for all headers in 1,280 bytes, the least MTU of IPv6. With memberlist's 1,400, full
+// packets are fragments in tunnels and overlay networks, which often drop those.
+const maxSentPacket = 1200
 
 // label marks our packets and streams, so that another program's memberlist
 // that is pointed at our port is refused at once.

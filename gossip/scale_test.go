@@ -14,7 +14,7 @@ import (
 // as memberlist chooses them: three random nodes per round, 1,400 bytes each.
 // It is not parallel, since it measures memory.
 func TestScale(t *testing.T) {
-	const nodes, structures, copies, packet = 20, 10_000, 3, 1400
+	const nodes, structures, copies, packet = 20, 10_000, 3, maxSentPacket
 	random := rand.New(rand.NewPCG(1, 2))
 	lists := make([][]Replica, nodes)
 	for s := range structures {

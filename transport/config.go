@@ -103,7 +103,7 @@ type Config struct {
 	// Resolve tells where a node is. It must not block; it is called often.
 	Resolve func(id.Node) (address string, ok bool)
 	// LastSeen tells, like Resolve, an address without a name in it. A node is dialed there
-	// while its name cannot be looked up. Nil: it is not.
+	// while its name cannot be looked up, or does not lead to it. Nil: it is not.
 	LastSeen func(id.Node) (address string, ok bool)
 	Handler  Handler
 	// Logger takes what an operator should know; nil discards it.

@@ -129,7 +129,6 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 		return nil, fmt.Errorf("dial node %s: %w", p.node, context.Cause(ctx)) // says nothing about the peer
 	}
 	p.unreachable(err)
-	p.nameless.Store(false) // the name may know better
 	if !errors.Is(err, ErrNotReady) {
 		t.warnings.warn("dial "+p.node.String(), "cannot connect", "node", p.node, "for", use, "error", err)
 	}
@@ -148,7 +147,12 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 	if me.cluster.IsZero() {
 		return nil, fmt.Errorf("%w: this node", ErrNotReady)
 	}
-	raw, address, err := t.reach(ctx, p)
+	raw, address, nameless, err := t.reach(ctx, p)
+	defer func() {
+		if err != nil { // the next one goes the other way: a name may be stale for an hour, and what was seen last, too
+			p.nameless.Store(!nameless && t.cfg.LastSeen != nil)
+		}
+	}()
 	if err != nil {
 		return nil, err
 	}
@@ -208,16 +212,16 @@ const (
 var errMoved = errors.New("the node has moved meanwhile")
 
 // reach dials the peer where it is, and elsewhere when it moves meanwhile. It
-// returns the address, too, with the name that TLS is to check.
-func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error) {
+// returns the address, too, with the name that TLS is to check; and whether it has dialed without that name.
+func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, nameless bool, _ error) {
 	for moves := 0; ; moves++ {
 		incarnation := p.newest()
 		address, ok := t.cfg.Resolve(p.node)
 		if !ok {
-			return nil, "", fmt.Errorf("%w: %s", ErrUnknownNode, p.node)
+			return nil, "", true, fmt.Errorf("%w: %s", ErrUnknownNode, p.node)
 		}
 		locate := t.cfg.Resolve
-		if p.nameless.Load() {
+		if nameless = p.nameless.Load(); nameless {
 			locate = t.cfg.LastSeen
 		}
 		target, ok := locate(p.node)
@@ -233,7 +237,7 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		follower.Wait()
 		switch {
 		case err == nil:
-			return raw, address, nil
+			return raw, address, nameless, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
 			continue
 		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
@@ -243,7 +247,7 @@ func (t *Transport) reach(ctx context.Context, p *peer) (net.Conn, string, error
 		case errors.Is(err, syscall.ECONNREFUSED):
 			err = fmt.Errorf("%w: %w", ErrRefused, err)
 		}
-		return nil, "", fmt.Errorf("%s: %w", target, err)
+		return nil, "", nameless, fmt.Errorf("%s: %w", target, err)
 	}
 }
 

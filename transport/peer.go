@@ -20,7 +20,7 @@ type peer struct {
 	rtt  atomic.Int64 // nanoseconds, smoothed; zero: never measured
 	used atomic.Int64 // when it was last looked up to be used, or lost a connection; Unix nanoseconds
 
-	nameless atomic.Bool // its name could not be looked up: it is dialed at Config.LastSeen until that fails
+	nameless atomic.Bool // its name could not be looked up, or did not lead to it: it is dialed at Config.LastSeen until that fails
 
 	mu             sync.Mutex         // taken after that of an outbox
 	dialBackoff    backoff            // of dials to it

@@ -136,3 +136,25 @@ func TestDialWithoutANameServer(t *testing.T) {
 		}
 	})
 }
+
+// While a peer's name leads to where it was, it is dialed where it was seen last. Several dials at once find that out together.
+func TestDialWithAStaleName(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := memCluster(t, newMemNetwork())
+		ca := c.config(1, newRecorder())
+		ca.Resolve, ca.LastSeen = func(id.Node) (string, bool) { return "host3:1", true }, c.resolve
+		a := c.start(ca)
+		c.start(c.config(2, newRecorder()))
+		if err := a.Send(nodeID(2), numbered(1, 1, 8)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := a.Call(t.Context(), nodeID(2), 1, nil); err == nil {
+			t.Fatal("somebody answers at the old address")
+		}
+		time.Sleep(a.cfg.BackoffMax) // virtual time
+		if _, err := a.Call(t.Context(), nodeID(2), 1, nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
