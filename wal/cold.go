@@ -140,7 +140,7 @@ func (l *Log) openColdLocked() error {
 	case err == nil:
 	case isErrno(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
-	case isErrno(err, syscall.EIO) && !c.refusal.isFinal():
+	case !isColdDamage(err, c.refusal.isFinal()):
 		l.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
 	default:
 		aside, aerr := setColdAside(dir)
@@ -155,6 +155,15 @@ func (l *Log) openColdLocked() error {
 	}
 	c.store, c.own = s, true
 	return nil
+}
+
+// isColdDamage reports whether it is the store's own fault that it does not open. An I/O error is when it has lasted.
+// Permissions, and a server or a file system that does not serve, never are: an empty store would mend nothing.
+func isColdDamage(err error, lasted bool) bool {
+	if isErrno(err, syscall.EIO) {
+		return lasted
+	}
+	return !isErrno(err, syscall.EACCES, syscall.EPERM, syscall.ENOLCK, syscall.ENODEV, syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN)
 }
 
 // retryCold tries to open a store that did not: nobody may ask for it for days, and the next refusal

@@ -132,3 +132,16 @@ func TestDescriptorsAreCounted(t *testing.T) {
 		})
 	}
 }
+
+// TestWhatIsDamageOfTheColdStore: Badger tells a cause by its text. As root, no test has a file that it may not open.
+func TestWhatIsDamageOfTheColdStore(t *testing.T) {
+	t.Parallel()
+	for cause, want := range map[error][2]bool{
+		syscall.ENOENT: {true, true}, syscall.EIO: {false, true}, syscall.EACCES: {}, syscall.ESTALE: {}, syscall.ENODEV: {},
+	} {
+		err := errors.New("while opening 000001.sst error: " + cause.Error())
+		if got := [2]bool{isColdDamage(err, false), isColdDamage(err, true)}; got != want {
+			t.Errorf("%v: at once and when it has lasted: %v", cause, got)
+		}
+	}
+}

@@ -25,11 +25,16 @@ func withFD(f *os.File, call func(fd int) error) error {
 
 func syncData(f *os.File) error { return withFD(f, unix.Fdatasync) }
 
+// isUnsupported reports whether the kernel or the file system lacks a call, or a seccomp profile forbids it.
+func isUnsupported(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EPERM)
+}
+
 // preallocate reports whether the file system has marked the blocks as not
 // written, and writes to them more cheaply once they are (see ahead).
 func preallocate(f *os.File, n int64) (unwritten bool, err error) {
 	err = withFD(f, func(fd int) error { return unix.Fallocate(fd, 0, 0, n) })
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
+	if isUnsupported(err) {
 		return false, preallocateZeros(f, n) // some network and overlay file systems
 	}
 	if err != nil {
@@ -60,6 +65,9 @@ func freeBytes(dir string) (uint64, error) {
 // available counts in f_frsize, as statfs does. f_bsize is the best size for a transfer,
 // which FUSE and virtiofs let differ: with Docker Desktop it is 256 times as much.
 func available(st *unix.Statfs_t) uint64 {
+	if st.Blocks == 0 && st.Bavail == 0 { // it does not tell: ramfs, FUSE without a handler
+		return 1 << 60
+	}
 	if st.Frsize > 0 {
 		return st.Bavail * uint64(st.Frsize)
 	}

@@ -38,6 +38,14 @@ func TestFreeWithLargeTransfers(t *testing.T) {
 	}
 }
 
+// A file system that tells no sizes, as ramfs and some of FUSE, is not full.
+func TestFreeWithoutSizes(t *testing.T) {
+	t.Parallel()
+	if none, full := available(&unix.Statfs_t{Bsize: 4096}), available(&unix.Statfs_t{Blocks: 1000, Bsize: 4096}); none < 1<<40 || full != 0 {
+		t.Errorf("%d bytes without sizes, %d of a full one", none, full)
+	}
+}
+
 // Where fallocate is not supported zeros are written, over nothing that is there.
 func TestPreallocateZeros(t *testing.T) {
 	t.Parallel()

@@ -23,7 +23,7 @@ func (f *osFile) dropCached(n int64) {
 
 func (f *osFile) syncRange(off, n int64, flags int) (done bool, err error) {
 	err = withFD(f.File, func(fd int) error { return unix.SyncFileRange(fd, off, n, flags) })
-	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.ESPIPE) || errors.Is(err, unix.EINVAL) {
+	if isUnsupported(err) || errors.Is(err, unix.ESPIPE) || errors.Is(err, unix.EINVAL) {
 		return false, nil
 	}
 	if err != nil {
