@@ -150,7 +150,8 @@ type CopyCat interface {
 	AlterDataStructure(ctx context.Context, id *ID, opts ...AllocationOption) error
 
 	// CreateDataStructure creates a data structure of a given ID: ErrExists if
-	// there is one. It is the only way back for an ID that was deleted: the new
+	// there is one, whose options may be others, since whoever subscribes first creates it with the
+	// defaults. It is the only way back for an ID that was deleted: the new
 	// structure is empty, and has nothing of the old one. It waits until ctx ends
 	// for the catalog (ErrCatalogUnavailable), and for nodes that the options allow
 	// (ErrNoNodes); then it may still be created, and ErrExists is what trying again
@@ -162,7 +163,8 @@ type CopyCat interface {
 	// committed before has been delivered. One that needs more than a minute for that
 	// is cut short, with ErrUndelivered; one on a node that is away at the time ends with
 	// what its node has. Replicas and files go on all nodes, also
-	// on those that are away at present, once they are back. Subscribing to the ID
+	// on those that are away at present, once they are back; but superseded replicas stay, and the
+	// log's files are not erased (docs/operations.md). Subscribing to the ID
 	// fails with ErrDeleted from then on, until CreateDataStructure.
 	// It needs a quorum of the structure and one of the catalog, and waits for both
 	// until ctx ends; then the structure may be deleted or not. Deleting what is

@@ -71,7 +71,8 @@ const maxLearners = 16
 
 // WithPinnedDataCenters allows replicas in these data centers only, 32 at most.
 // None: in all. A subscription elsewhere still gets a replica on its own node, which has
-// no vote; a node that only creates the structure gets none.
+// no vote; a node that only creates the structure gets none. A voter that is elsewhere already stays, and gets
+// all changes, until a node inside can take its place (see Waits in Status): with too few there, give WithVoters too.
 func WithPinnedDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
