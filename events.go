@@ -27,7 +27,8 @@ const (
 	// time-outs. As far as it can see, nothing is committed.
 	EventQuorumLost = raftgroup.EventQuorumLost
 	// EventQuorumRegained: there is a leader again (Event.Node). A replica that has taken the place of the
-	// one that lost it tells of EventLeaderChanged alone: so either one ends an alarm.
+	// one that lost it tells of EventLeaderChanged alone: so either one ends an alarm. Neither comes if the replica here
+	// stops or is removed meanwhile: look at DataStructureStatus before an alarm is raised again.
 	EventQuorumRegained = raftgroup.EventQuorumRegained
 )
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ type metric struct {
 // WriteMetrics implements CopyCat.
 func (n *node) WriteMetrics(w io.Writer) error {
 	groups := n.host.Load().Groups()
+	shown := subscribed(groups)
 	out := bufio.NewWriter(w) // whose first error Flush returns
 	for _, m := range n.metrics(groups) {
 		kind := "gauge"
@@ -36,28 +38,39 @@ func (n *node) WriteMetrics(w io.Writer) error {
 			fmt.Fprintf(out, "copycat_%s %.0f\n", m.name, m.value)
 			continue
 		}
-		for i := range groups {
-			if g := &groups[i]; g.Subscriptions > 0 && g.Group.Structure != catalog.ID {
-				fmt.Fprintf(out, "copycat_%s{structure=\"%s\"} %.0f\n", m.name, g.Group.Structure, m.structures(g))
-			}
+		for _, g := range shown {
+			fmt.Fprintf(out, "copycat_%s{structure=\"%s\"} %.0f\n", m.name, g.Group.Structure, m.structures(g))
 		}
 	}
 	return out.Flush()
 }
 
+// subscribed picks one replica of each structure that has a subscription here: the newest. An older one may
+// have a consumer that still reads.
+func subscribed(oldestFirst []raftgroup.GroupStatus) (shown []*raftgroup.GroupStatus) {
+	seen := map[id.Structure]bool{catalog.ID: true}
+	for i := range slices.Backward(oldestFirst) {
+		if g := &oldestFirst[i]; g.Subscriptions > 0 && !g.Deleted && !seen[g.Group.Structure] {
+			seen[g.Group.Structure], shown = true, append(shown, g)
+		}
+	}
+	return shown
+}
+
 // metrics reads all of a node's counters.
 func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
-	var leaders, leaderless, lost, stopped, quiet, lag float64
+	var leaders, leaderless, lost, stopped, awaiting, quiet, lag float64
 	for i := range groups {
 		g := &groups[i]
 		leaders += one(g.IsLeader)
 		leaderless += one(g.LeaderNode == id.Node{})
 		lost += one(g.QuorumLost)
 		stopped += one(g.Failed)
+		awaiting += one(g.Role == raftgroup.RoleAwaitingSnapshot)
 		quiet += one(g.Quiet)
 		lag += float64(g.Commit - min(g.Applied, g.Commit))
 	}
-	health := n.wal.Health()
+	health, troubles := n.wal.Health(), n.host.Load().Troubles()
 	log, net, nodes := n.wal.Stats(), n.transport.Stats(), n.gossip.Load().Stats()
 	all := []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
@@ -70,14 +83,21 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "replicas_without_leader", help: "Replicas that know no leader now: nothing is committed there.", value: leaderless},
 		{name: "replicas_without_quorum", help: "Replicas that have known no leader for several election time-outs.", value: lost},
 		{name: "replicas_stopped", help: "Replicas that have stopped for an error: see Status.", value: stopped},
+		{name: "replicas_awaiting_snapshot", help: "Replicas that cannot start before they have their snapshot again.", value: awaiting},
 		{name: "replicas_set_aside", help: "Replicas whose log is damaged on this node's disk.", value: float64(log.Suspects)},
 		{name: "entries_behind", help: "Log entries that are committed and not applied here, over all replicas.", value: lag},
+
+		{name: "structures_without_replica", help: "Structures whose subscriptions here wait for a replica: they get nothing.", value: float64(troubles.Waiting)},
+		{name: "state_machines_failed", help: "Structures whose state machine has ended its subscription, and to which nobody has subscribed since.", value: float64(troubles.Broken)},
+		{name: "slow_consumers_total", help: "How often a consumer or a state machine has taken nothing for long: its copy falls behind.", value: float64(troubles.SlowConsumers)},
 
 		{name: "disk_full", help: "1: this node takes no changes, since the disk is below its reserve, or no new file can be made for the log.", value: one(errors.Is(health, ErrDiskFull))},
 		{name: "storage_failed", help: "1: a write or a sync has failed, and this node writes no more until it is started again.", value: one(errors.Is(health, ErrStorageFailed))},
 		{name: "log_cold_failed", help: "1: old entries cannot move to the log's cold tier, so that the log may grow until the disk is full.", value: one(log.ColdFailed)},
 		{name: "log_lost_entries_total", help: "Entries that could not be read when they had to move; other replicas have to give them.", value: float64(log.Lost)},
 		{name: "log_bytes", help: "What the log's segments hold.", value: float64(log.SegmentBytes)},
+		{name: "log_cold_bytes", help: "Older entries, in the log's cold tier: no snapshot has made them needless.", value: float64(log.ColdBytes)},
+		{name: "log_wait_seconds", help: "For how long the log has not answered what an earlier scrape has asked: the disk hangs.", value: troubles.LogWait.Seconds()},
 		{name: "log_queued_bytes", help: "What waits for the disk.", value: float64(log.QueuedBytes)},
 		{name: "log_batches_total", help: "Batches written to the log, each with one sync.", value: float64(log.Batches)},
 		{name: "log_written_bytes_total", help: "Bytes written to the log.", value: float64(log.BytesWritten)},
@@ -90,7 +110,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "dropped_messages_total", help: "Messages lost at a full queue or a broken connection, which raft sends again.", value: float64(net.MessagesDropped + net.QueueFull)},
 		{name: "refused_connections_total", help: "Connections whose handshake failed: strangers, wrong keys or certificates, other versions.", value: float64(net.Refused)},
 
-		{name: "structure_commits_total", help: "Changes committed, of a structure with a subscription here.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
+		{name: "structure_commits", help: "Changes applied here, of a structure with a subscription. After a start it begins at the snapshot.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
 		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
 		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
 	}

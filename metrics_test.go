@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // sample is a line of the text format: a name, perhaps a label, and a value.
@@ -61,8 +64,9 @@ func TestWriteMetrics(t *testing.T) {
 	got := samples(t, cc)
 	for name, want := range map[string]string{
 		"copycat_nodes_alive": "1", "copycat_replicas": "2", "copycat_replicas_leading": "2", "copycat_replicas_without_quorum": "0", "copycat_disk_full": "0",
+		"copycat_structures_without_replica": "0", "copycat_state_machines_failed": "0", "copycat_slow_consumers_total": "0", "copycat_replicas_awaiting_snapshot": "0",
 		"copycat_certificate_expiry_timestamp_seconds": "",
-		"copycat_structure_commits_total" + sampleID:   "7", "copycat_structure_has_leader" + sampleID: "1",
+		"copycat_structure_commits" + sampleID:         "7", "copycat_structure_has_leader" + sampleID: "1",
 	} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %s", name, got[name], want)
@@ -76,6 +80,17 @@ func TestWriteMetrics(t *testing.T) {
 	}
 	cc.Shutdown()
 	samples(t, cc) // still works
+}
+
+// TestOneSeriesForEachStructure: Prometheus refuses a page that has one twice.
+func TestOneSeriesForEachStructure(t *testing.T) {
+	t.Parallel()
+	of := func(s byte, commits uint64, deleted bool) raftgroup.GroupStatus {
+		return raftgroup.GroupStatus{Group: id.Group{Structure: id.Structure{9, s}}, Subscriptions: 1, Commits: commits, Deleted: deleted}
+	}
+	if shown := subscribed([]raftgroup.GroupStatus{of(1, 10, false), of(2, 20, true), of(1, 30, false)}); len(shown) != 1 || shown[0].Commits != 30 {
+		t.Errorf("shown: %+v", shown)
+	}
 }
 
 // TestCertificateExpiry: connections that stand hide that a certificate has expired, until one of them breaks.

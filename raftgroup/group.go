@@ -306,6 +306,7 @@ func (g *Group) fail(err error) {
 		return
 	}
 	g.failure, g.lastError, g.statusDirty = err, err, true
+	g.quorumLost = false // it would not hear when that ends
 	g.log.Error("replica stopped", "error", err)
 	g.forgetAppends()
 	g.refuseWaiting()

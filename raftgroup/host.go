@@ -86,6 +86,8 @@ type Host struct {
 	joining  map[id.Structure]*joinState
 	broken   map[id.Structure]bool // a state machine here has failed, and nobody has subscribed since
 
+	slowConsumers atomic.Uint64 // warnings so far
+
 	publishDue       bool // hosted replicas are to be published
 	unpublishedTicks int  // ticks since they were
 

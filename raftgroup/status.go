@@ -211,3 +211,29 @@ func (h *Host) Statuses() iter.Seq[*GroupStatus] {
 		}
 	}
 }
+
+// Troubles is what ails a host beside its replicas.
+type Troubles struct {
+	// LogWait is for how long the log has not answered, as far as it was asked: each call of Troubles asks.
+	LogWait time.Duration
+	// Waiting counts the structures whose subscriptions have no replica here.
+	Waiting int
+	// Broken counts those whose state machine has failed, and to which nobody has subscribed since.
+	Broken int
+	// SlowConsumers counts the warnings ErrSlowConsumer so far.
+	SlowConsumers uint64
+}
+
+// Troubles tells them. It does not wait for the disk.
+func (h *Host) Troubles() Troubles {
+	asked := h.probeLog().at
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	t := Troubles{LogWait: h.cfg.Clock.Now().Sub(asked), Broken: len(h.broken), SlowConsumers: h.slowConsumers.Load()}
+	for _, subs := range h.waiting {
+		if slices.ContainsFunc(subs, func(s *Subscription) bool { return !s.cfg.Passive }) {
+			t.Waiting++
+		}
+	}
+	return t
+}

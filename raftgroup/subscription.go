@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -287,7 +288,12 @@ func (s *Subscription) notify() {
 }
 
 // report puts a warning on the error channel; it never blocks.
-func (s *Subscription) report(err error) { s.errs.warn(err) }
+func (s *Subscription) report(err error) {
+	if errors.Is(err, ErrSlowConsumer) {
+		s.host.slowConsumers.Add(1)
+	}
+	s.errs.warn(err)
+}
 
 // wantBase asks for the provider's base. Runs in the step.
 func (s *Subscription) wantBase() {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // status shows what a running node does.
@@ -120,15 +121,17 @@ type place struct {
 // printPlaces sums up, for each data center, the replicas of the structures that
 // have one on this node. Who leads a structure knows how far its others are behind.
 func printPlaces(out io.Writer, s nodestatus.Status) {
-	sums, led, unled := make(map[string]*place), 0, 0
+	sums, led, unled, idle := make(map[string]*place), 0, 0, 0
 	for _, n := range s.Nodes {
 		sums[n.DataCenter] = &place{}
 	}
 	for _, g := range s.Structures {
-		switch g.Leader {
-		case s.NodeID:
+		switch {
+		case g.Leader == s.NodeID:
 			led++
-		case "":
+		case !runs(g):
+			idle++
+		case g.Leader == "":
 			unled++
 		}
 		for _, m := range g.Members {
@@ -143,6 +146,9 @@ func printPlaces(out io.Writer, s nodestatus.Status) {
 	fmt.Fprintf(out, "\n%d structures have a replica here. This node leads %d: only of those it knows the lag.\n", len(s.Structures), led)
 	if unled > 0 {
 		fmt.Fprintf(out, "%d of them have NO LEADER: changes to them wait.\n", unled)
+	}
+	if idle > 0 {
+		fmt.Fprintf(out, "%d of the replicas here DO NOT RUN: they have stopped, or wait for a snapshot.\n", idle)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "DATA CENTER\tVOTERS\tLEARNERS\tLEADERS\tON DEAD NODES\tBEHIND\tWORST LAG")
@@ -190,10 +196,17 @@ func countVoters(g nodestatus.Structure) (voters, dead int) {
 	return voters, dead
 }
 
+// runs reports whether the replica on this node takes part in its group. Else it knows of no leader, whether or not there is one.
+func runs(g nodestatus.Structure) bool {
+	return g.Role != string(raftgroup.RoleStopped) && g.Role != string(raftgroup.RoleAwaitingSnapshot)
+}
+
 // unled says how bad it is that a structure has no leader, and what to do.
 func unled(g nodestatus.Structure) string {
 	voters, dead := countVoters(g)
 	switch {
+	case !runs(g):
+		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
 	case dead > 0 && 2*dead >= voters:
 		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are lost for good: copycat recover -h"
 	case g.QuorumLost:

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // TestWithoutALeader: a short election is no alarm; voters whose nodes are dead are to be started.
@@ -26,6 +27,20 @@ func TestWithoutALeader(t *testing.T) {
 	} {
 		if got := unled(nodestatus.Structure{Members: c.members, QuorumLost: c.long}); !strings.Contains(got, c.want) {
 			t.Errorf("%+v, long %t: %q, want %q", c.members, c.long, got, c.want)
+		}
+	}
+}
+
+// TestReplicaThatKnowsNothing: one that has stopped, or cannot start, knows no leader. Its structure may well have one.
+func TestReplicaThatKnowsNothing(t *testing.T) {
+	t.Parallel()
+	for _, role := range []raftgroup.Role{raftgroup.RoleStopped, raftgroup.RoleAwaitingSnapshot} {
+		var out strings.Builder
+		g := nodestatus.Structure{Role: string(role)}
+		printPlaces(&out, nodestatus.Status{NodeID: "N", Structures: []nodestatus.Structure{g}})
+		printStructure(&out, g, 3)
+		if text := out.String(); strings.Contains(text, "NO LEADER") || strings.Contains(text, "elected") || !strings.Contains(text, "DO NOT RUN") {
+			t.Errorf("%s:\n%s", role, text)
 		}
 	}
 }
