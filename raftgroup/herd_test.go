@@ -101,7 +101,9 @@ func TestHerdComesBackRemoved(t *testing.T) {
 			c.Wait(10*time.Minute, "so many learners", func() bool { return len(stays.Host.Groups()[0].Learners) == n })
 		}
 		for _, n := range away {
-			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true}).stops = true
+			j := newJournal(t)
+			j.stops = true
+			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
 		}
 		learners(herd)
 		c.Wait(time.Minute, "that they know it", func() bool {

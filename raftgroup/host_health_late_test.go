@@ -160,12 +160,14 @@ func TestHealthIsNotSecondsOld(t *testing.T) {
 		bornOn(t, c, late, 0, 3, 4)
 		awaitQuiet(c)
 		c.Nodes[4].Stop()
-		go func() {
+		var meanwhile sync.WaitGroup
+		defer meanwhile.Wait()
+		meanwhile.Go(func() {
 			time.Sleep(time.Second)
 			c.Nodes[1].Stop()
 			time.Sleep(6 * time.Second)
 			c.Nodes[4].Start()
-		}()
+		})
 		if why := lacks(t, c.Nodes[0], time.Minute); !strings.Contains(why, first.String()) {
 			t.Errorf("%q, and a node of %s has been away for a minute", why, first)
 		}

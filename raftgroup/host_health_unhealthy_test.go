@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -153,12 +154,14 @@ func TestHealthIsNotOld(t *testing.T) {
 		leader, others := leaderOf(c, first)
 		others = others[:2]
 		c.Nodes[3].Stop()
-		go func() {
+		var meanwhile sync.WaitGroup
+		defer meanwhile.Wait()
+		meanwhile.Go(func() {
 			time.Sleep(10 * time.Second)
 			c.Net.Cut(leader.ID, others[0].ID)
 			time.Sleep(10 * time.Second)
 			c.Nodes[3].Start()
-		}()
+		})
 		if why := lacks(t, others[1], 2*time.Minute); !strings.Contains(why, first.String()) {
 			t.Errorf("%q, and a voter of %s cannot be reached", why, first)
 		}

@@ -35,6 +35,13 @@ type slowLine struct {
 	streams  int // of snapshots, on the same link
 }
 
+// carried is how many bytes have crossed. More may be on their way.
+func (l *slowLine) carried() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sent
+}
+
 // takes is how long so many bytes take that share the link with so many others.
 func (l *slowLine) takes(size, others int) time.Duration {
 	return time.Duration(size*(1+others))*time.Second/time.Duration(l.rate) + time.Nanosecond
@@ -185,8 +192,8 @@ func TestSlowLinkCarriesEntriesOnce(t *testing.T) {
 		const lacks = 16 << 20
 		l := &slowLine{rate: 4 << 20, limit: 4 << 20}
 		took := l.catchUp(t, lacks)
-		if l.sent > lacks*5/4 { // until the first acknowledgement, raft repeats the first append now and then
-			t.Errorf("the link carried %d bytes for %d", l.sent, lacks)
+		if sent := l.carried(); sent > lacks*5/4 { // until the first acknowledgement, raft repeats the first append now and then
+			t.Errorf("the link carried %d bytes for %d", sent, lacks)
 		}
 		if ideal := lacks / time.Duration(l.rate) * time.Second; took > ideal*3/2 {
 			t.Errorf("it took %s", took)
@@ -202,8 +209,8 @@ func TestSlowDiskIsSentLittleInVain(t *testing.T) {
 		const lacks = 32 << 20
 		l := &slowLine{rate: 100 << 20, limit: 8 << 20, disk: 10 << 20}
 		took := l.catchUp(t, lacks)
-		if l.sent > lacks*3/2 {
-			t.Errorf("%d bytes were sent for %d", l.sent, lacks)
+		if sent := l.carried(); sent > lacks*3/2 {
+			t.Errorf("%d bytes were sent for %d", sent, lacks)
 		}
 		if ideal := lacks / time.Duration(l.disk) * time.Second; took > ideal*3/2 {
 			t.Errorf("it took %s", took)

@@ -25,7 +25,9 @@ func TestLeaderThatStoodStill(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Clock = &clock }
 		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
 		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
-		subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s, Join: true}).stops = true
+		j := newJournal(t)
+		j.stops = true
+		j.subscribe(c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(time.Minute, "a session", func() bool { return group().Sessions == 1 && group().IsLeader })
 		c.Partition(c.Nodes[:3])
 		c.Wait(time.Minute, "that the leader misses it", func() bool { return len(group().Missing) > 0 })
