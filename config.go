@@ -122,11 +122,13 @@ type Config struct {
 	// that of the node connected to (for its Hostname, unless ServerName is set), and
 	// ClientCAs with ClientAuth to check that of the node that connects. It is
 	// cloned. All nodes of a cluster have it, or none. Certificates are checked when a connection
-	// is made, which may be months ago: see docs/operations.md for how to renew them.
+	// is made, which may be months ago: see docs/operations.md for how to renew them. Its callbacks must
+	// return when their context ends: Shutdown waits for them.
 	TLS *tls.Config
 
 	// Logger takes what an operator should know. Default: nothing is logged.
-	// It is called from the goroutines that do the work: a handler that blocks holds the node up.
+	// It is called from the goroutines that do the work: a handler that blocks holds the node up, and one that
+	// calls the node or a subscription may wait for itself.
 	Logger *slog.Logger
 }
 

@@ -217,8 +217,8 @@ type CopyCat interface {
 	// The error channel hands out *ProposalError for proposals that were not
 	// committed, or may not have been, and warnings. It is closed after the
 	// commit channel. When it is not read, the oldest warnings are dropped;
-	// errors about proposals are kept, and fill the propose channel's window;
-	// kept is also why the subscription ended (ErrDeleted, ErrRebuilt,
+	// errors about proposals are kept, and fill the propose channel's window, so that
+	// the goroutine which reads them must not wait to propose them again. Kept is also why the subscription ended (ErrDeleted, ErrRebuilt,
 	// ErrReplicaStopped after a failed disk), and that not all was delivered
 	// (ErrUndelivered). Shutdown waits for no reader.
 	//

@@ -84,7 +84,7 @@ func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 
 // Propose proposes a change and waits until it is committed, and applied by the state
 // machine here. It returns what Apply has returned for it, or nil. The bytes belong to CopyCat
-// from then on: do not change them. It must not be called from within Apply.
+// from then on: do not change them. It must not be called from within a method of the state machine.
 //
 // An error is a *ProposalError. With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or
 // ErrProposalTooLarge the change is not committed and will not be. With ErrOutcomeUnknown it
@@ -112,14 +112,14 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error { return s
 // structure's leader, and from there one to a majority, unless this node has one of its
 // three voters. It writes nothing, but may wait for changes that are on their way to the
 // disks of a majority. Without a quorum it waits until ctx ends. Many at a time cost as
-// much as one. Not from within Apply. Errors, each wrapped: ctx's, ErrClosed, and what
+// much as one. Not from within the state machine. Errors, each wrapped: ctx's, ErrClosed, and what
 // has ended the subscription (ErrDeleted, ErrRebuilt, ErrStateMachine).
 func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.sub.ReadBarrier(ctx) }
 
 // Errors hands out *ProposalError for what was sent by Send and is not committed, or
 // may not have been, and warnings; it is closed after the subscription has ended. When it is not read,
 // the oldest warnings are dropped; errors about proposals are kept, and fill the window
-// of Send and Propose.
+// of Send and Propose. So do not propose from the goroutine that reads it: that may wait for itself.
 func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 
 // Unsubscribe ends the subscription: nothing can be proposed any more, and what was is
@@ -127,5 +127,5 @@ func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 // on this node. When ctx ends first it returns its error, and the
 // subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
 // and a panic its own, without waiting until all that is committed is applied.
-// Not from within Apply, which it would wait for.
+// Not from within the state machine, or the function that Capture returns: it would wait for itself.
 func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }

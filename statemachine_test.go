@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -136,3 +137,40 @@ func TestSubscribeRefusesNoStateMachine(t *testing.T) {
 		t.Errorf("got %v, want ErrMalformedID", err)
 	}
 }
+
+// TestCauseOfAContext: under an errgroup it is the error of another call, which must not pass for this one's. Who is
+// told "never committed" proposes again.
+func TestCauseOfAContext(t *testing.T) {
+	t.Parallel()
+	cc := start(t, testConfig(t, "dc1"))
+	structure, _ := cc.NewDataStructureID()
+	sibling, fail := context.WithCancelCause(t.Context())
+	m := &failing{fail: func() { fail(errors.Join(ErrProposalExpired, ErrExists)) }, goesOn: make(chan struct{})}
+	defer close(m.goesOn)
+	sub, err := cc.Subscribe(structure, m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, underWay := sub.Propose(sibling, []byte("x"))
+	other, _ := cc.NewDataStructureID()
+	for call, err := range map[string]error{
+		"Propose": underWay, "Send": sub.Send(sibling, []byte("y")), "ReadBarrier": sub.ReadBarrier(sibling), "Unsubscribe": sub.Unsubscribe(sibling),
+		"Create": cc.CreateDataStructure(sibling, other), "Alter": cc.AlterDataStructure(sibling, structure, WithVoters(1)),
+	} {
+		if err != nil && (errors.Is(err, ErrExists) || !errors.Is(err, context.Canceled)) {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
+	if !errors.Is(underWay, ErrOutcomeUnknown) {
+		t.Errorf("Propose: %v", underWay)
+	}
+}
+
+// failing is a state machine that calls fail when it gets a change, and waits.
+type failing struct {
+	counter
+	fail   func()
+	goesOn chan struct{}
+}
+
+func (f *failing) Apply(uint64, [][]byte) []any { f.fail(); <-f.goesOn; return nil }

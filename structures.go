@@ -170,10 +170,16 @@ func (n *node) named(s *ID) error {
 
 // within bounds a caller's context by the node's life, with ErrClosed as the cause.
 func (n *node) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(causeless{ctx})
 	stop := context.AfterFunc(n.ctx, func() { cancel(ErrClosed) })
 	return ctx, func() { stop(); cancel(nil) }
 }
+
+// causeless hides the cause of a caller's context, which is one of its values. Under an errgroup that is the
+// error of another call: wrapped, it would pass for this one's.
+type causeless struct{ context.Context }
+
+func (causeless) Value(any) any { return nil }
 
 // explain adds to an error what is behind it on this node: that it has ended, or that
 // it cannot write, so that its replica of the catalog stands still.

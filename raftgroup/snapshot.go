@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -395,11 +396,9 @@ func (h *Host) writeSnapshot(g *Group, s *grouplog.State, maker uint64, write fu
 	}
 	defer w.Abort() // which does nothing after a commit; also if write panics, or ends its goroutine
 	to.to = w
-	if err := write(to); err != nil {
+	err = write(to)
+	if err = cmp.Or(to.err, err); err != nil { // the writer's own, whatever write made of it
 		return SnapshotRef{}, err
-	}
-	if to.err != nil { // whatever write made of it
-		return SnapshotRef{}, to.err
 	}
 	return g.files.commit(w)
 }

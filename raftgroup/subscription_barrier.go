@@ -62,7 +62,7 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 	case <-r.done:
 		err = r.err
 	case <-ctx.Done():
-		err = s.explainLeaderless(context.Cause(ctx))
+		err = s.explainLeaderless(ctx.Err())
 	}
 	if err == nil {
 		err = s.machine.awaitIndex(ctx, r.index)
@@ -192,7 +192,7 @@ func (w *applyWaiters) awaitIndex(ctx context.Context, index uint64) error {
 		return err
 	case <-ctx.Done():
 		w.forgetRead(done)
-		return context.Cause(ctx)
+		return ctx.Err()
 	}
 }
 

@@ -205,14 +205,21 @@ func (m *machine) capture(r *rendezvous) {
 	}
 	m.writer.Go(func() {
 		defer m.writing.Store(false)
-		if err := m.write(r, write); err != nil && s.host.ctx.Err() == nil {
-			s.failedMake.Store(r.state.Index)
-			s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
-		}
+		err := errWriteEnded // unless it returns
+		defer func() {
+			if err != nil && s.host.ctx.Err() == nil {
+				s.failedMake.Store(r.state.Index)
+				s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
+			}
+		}()
+		err = m.write(r, write)
 	})
 }
 
-var errNoWriter = errors.New("it returned neither a function nor an error")
+var (
+	errNoWriter   = errors.New("it returned neither a function nor an error")
+	errWriteEnded = fmt.Errorf("%w: writing a snapshot: it ended its goroutine (runtime.Goexit)", ErrStateMachine)
+)
 
 // write stores a snapshot that was captured, and has it announced.
 func (m *machine) write(r *rendezvous, write func(io.Writer) error) (err error) {
@@ -226,7 +233,13 @@ func (m *machine) write(r *rendezvous, write func(io.Writer) error) (err error) 
 		return errors.Join(ErrUnknownGroup, write(noWriter{}))
 	}
 	called := false
-	ref, err := m.sub.host.writeSnapshot(g, r.state, r.maker, func(w io.Writer) error { called = true; return write(w) }, true)
+	ref, err := m.sub.host.writeSnapshot(g, r.state, r.maker, func(w io.Writer) error {
+		called = true
+		if err := write(w); err != nil {
+			return fmt.Errorf("%w: writing a snapshot: %w", ErrStateMachine, err)
+		}
+		return nil
+	}, true)
 	if !called {
 		_ = write(noWriter{})
 	}
@@ -304,12 +317,12 @@ func (m *machine) load(r *rendezvous) error {
 		return m.replaceState(bytes.NewReader(base))
 	}
 	r.rewind = at.state
+	defer m.sub.closeReader(at.reader)
 	from := &watchedReader{from: at.reader}
 	err = m.replaceState(from)
 	if err == nil && from.err == nil {
 		_, _ = io.Copy(io.Discard, from) // its end is where the whole file has been checked
 	}
-	m.sub.closeReader(at.reader)
 	if from.err == nil {
 		return err
 	}

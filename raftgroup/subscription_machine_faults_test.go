@@ -449,3 +449,30 @@ func TestProposedWhileItIsDeleted(t *testing.T) {
 		}
 	})
 }
+
+// TestWriteOfASnapshotFails: with an error of its own, or by ending its goroutine as t.Fatal does. Both are told.
+func TestWriteOfASnapshotFails(t *testing.T) {
+	t.Parallel()
+	for _, fail := range []func() error{func() error { return io.ErrShortWrite }, func() error { runtime.Goexit(); return nil }} {
+		synctest.Test(t, func(t *testing.T) {
+			applied := false
+			m := &actor{apply: func(uint64, [][]byte) []any { applied = true; return nil }}
+			m.capture = func() (func(io.Writer) error, error) {
+				if applied {
+					return func(io.Writer) error { return fail() }, nil
+				}
+				return func(io.Writer) error { return nil }, nil
+			}
+			_, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: m}, raftgroup.Options{SnapshotEntries: 50})
+			mustPropose(t, sub, 60)
+			select {
+			case err := <-sub.Errors():
+				if !errors.Is(err, raftgroup.ErrStateMachine) {
+					t.Errorf("got %v", err)
+				}
+			case <-time.After(time.Minute):
+				t.Error("nothing is told")
+			}
+		})
+	}
+}

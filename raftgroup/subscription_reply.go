@@ -190,8 +190,9 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 	case <-ctx.Done():
 		s.machine.forgetReply(r)
 		if !isClosed(r.done) { // what is known counts before the context does
-			// The error's bytes are its receiver's, and the change is still on its way.
-			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", ErrOutcomeUnknown, context.Cause(ctx))))
+			// The error's bytes are its receiver's, and the change is still on its way. The context's cause is
+			// not wrapped: under an errgroup it says what became of another change.
+			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())))
 		}
 	}
 	return r.result, r.err
@@ -205,7 +206,7 @@ func (s *Subscription) offer(ctx context.Context, p grouplog.Proposal) error {
 	if ctx.Err() != nil || !s.windowBytes.tryAcquire(p.Cost()) && !s.awaitRoom(ctx, p.Cost()) {
 		why := s.machine.why()
 		if ctx.Err() != nil {
-			why = s.explainLeaderless(context.Cause(ctx))
+			why = s.explainLeaderless(ctx.Err())
 		}
 		return s.proposalError(p.Payload, fmt.Errorf("%w: %w", ErrNeverCommitted, why))
 	}
@@ -245,6 +246,6 @@ func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	case <-s.commitsClosed:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, context.Cause(ctx))
+		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, ctx.Err())
 	}
 }

@@ -283,7 +283,9 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	secured := raw
 	if t.cfg.TLS != nil {
 		server := tls.Server(raw, t.cfg.TLS)
-		if err := server.HandshakeContext(t.ctx); err != nil {
+		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout) // for the user's callbacks, which no deadline reaches
+		defer cancel()
+		if err := server.HandshakeContext(ctx); err != nil {
 			return nil, remoteNode{}, fmt.Errorf("TLS: %w", err)
 		}
 		secured = server
