@@ -84,6 +84,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	}
 	if len(cases) == 0 {
 		fmt.Fprintln(out, "nothing to rebuild")
+		printElsewhere(out, reports)
 		return nil
 	}
 	if err := operator.CheckStopped(dirs[0]); err != nil {
@@ -123,10 +124,16 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 		return err
 	}
 	fmt.Fprintf(out, "recorded in %s. Start the node: other nodes get replicas again.\n", operator.RecordFile)
-	for _, e := range operator.NotIn(reports) {
-		fmt.Fprintf(out, "%s has replicas of %d structures that %s has none of: before you start nodes, see\n  copycat recover -structure all %s %s\n", e.Dir, e.Groups, dirs[0], e.Dir, strings.Join(without(dirs, e.Dir), " "))
-	}
+	printElsewhere(out, reports)
 	return err
+}
+
+// printElsewhere says which of the other directories have more structures. It names no command to paste: those may be copies.
+func printElsewhere(out io.Writer, reports []operator.Report) {
+	for _, e := range operator.NotIn(reports) {
+		fmt.Fprintf(out, "%s has replicas of %d structures that %s has none of. Before you start nodes, recover there too: first the\n"+
+			"  directory that its node starts on, not a copy of it; then all others as they are now, copied anew.\n", e.Dir, e.Groups, reports[0].Dir)
+	}
 }
 
 // askNone says that no node is to be asked, although some answer.
@@ -233,13 +240,9 @@ func (q *question) ask(ctx context.Context, cluster string, cases []operator.Cas
 	}
 	err = asking.Wait()
 	if err != nil && !errors.Is(err, nodestatus.ErrNotRunning) {
-		err = fmt.Errorf("%w (if the catalog has lost its majority too: rebuild it first, with -structure catalog, start that node, wait until copycat wait succeeds there, and ask again)", err)
+		err = fmt.Errorf("%w (if the catalog has lost its majority too: rebuild it first, with -structure catalog, start that node until copycat status shows that the catalog has a majority without it, and ask again)", err)
 	}
 	return err
-}
-
-func without(dirs []string, dir string) []string {
-	return slices.DeleteFunc(slices.Clone(dirs), func(d string) bool { return d == dir })
 }
 
 func printCase(out io.Writer, c operator.Case) {
