@@ -88,7 +88,7 @@ func (s *settings) String() string {
 	case besideSnapshot:
 		parts = append(parts, fmt.Sprintf("beside a structure with one snapshot of %d MB", s.besideBytes>>20))
 	case besideSnapshots:
-		parts = append(parts, fmt.Sprintf("beside a structure with snapshots of %d MB", s.besideBytes>>20))
+		parts = append(parts, fmt.Sprintf("beside a structure with snapshots of %.4g MB", float64(s.besideBytes)/(1<<20)))
 	}
 	if s.logLevel != "" {
 		parts = append(parts, "log "+s.logLevel)

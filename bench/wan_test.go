@@ -37,6 +37,9 @@ func TestWANSmoke(t *testing.T) {
 			if r.Ops == 0 || r.Errors.Any() || r.Latency.P50 < 10_000 || r.Network.Mode != mode || !strings.Contains(out.String(), string(mode)) {
 				t.Errorf("result %+v\n%s", r, &out)
 			}
+			if r.Network.Delivered == 0 || r.Network.LateMax == 0 { // no timer is exact
+				t.Errorf("it does not say how well the network held: %+v", r.Network)
+			}
 		})
 	}
 }

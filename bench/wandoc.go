@@ -83,6 +83,7 @@ func (w *wanRow) cells() []string {
 	for i := range w.runs {
 		r := &w.runs[i]
 		errs += r.Errors.Count()
+		lost += r.Network.Dropped
 		refused += r.Network.Overrun + r.Network.Refused + r.Network.Strange
 		for _, l := range r.Network.Links {
 			lost, overflowed = lost+l.Traffic.Lost, overflowed+l.Traffic.Overflowed
@@ -90,8 +91,8 @@ func (w *wanRow) cells() []string {
 	}
 	late := w.of(figure(" ms", 2), func(r *wanResult) float64 { return r.Network.LateP99.Seconds() * 1e3 })
 	dropped := fmt.Sprintf("%d, %d, %d", lost, overflowed, refused)
-	if f.Network.Mode == wan.Proxies { // which see no packets
-		late, dropped = "-", "-"
+	if f.Network.Mode == wan.Proxies { // which see no packets of a stream
+		dropped = fmt.Sprintf("%d datagrams, -, %d", lost, refused)
 	}
 	return append(out, nearest, stream, silence, elections, back, late, dropped, fmt.Sprint(errs))
 }

@@ -42,7 +42,7 @@ func TestWANDocument(t *testing.T) {
 	old.Run, old.Series, first.Run = 1, time.Unix(1, 0), 2 // the new first run has failed
 	mine, lossy, proxied := wanSample(ownCase, 1, 10), wanSample(ownCase, 1, 20), wanSample("elsewhere", 1, 31)
 	lossy.Command += " -loss 0.01"
-	proxied.Network.Mode = wan.Proxies
+	proxied.Network.Mode, proxied.Network.Dropped = wan.Proxies, 2
 	for _, r := range []wanResult{old, first, struck, wanSample("matrix", 1, 31), stream, wanSample("matrix", 1000, 36), wanSample("matrix", 1, 32), mine, lossy, proxied} {
 		if err := report.Append(file, r); err != nil {
 			t.Fatal(err)
@@ -63,7 +63,7 @@ func TestWANDocument(t *testing.T) {
 		"| killed | 16 | 128 B | 1 | 100 | - | - | - | - | 1.50 s | 1.50 | - | 0.10 ms | 0, 0, 0 | 1 |",
 		"| 30 ms | 80 % | - | - | - | 0.10 ms | 3, 4, 0 | 0 |",
 		"| own | 1 | 128 B | 1 | 100 | 10.0 ms |", "| own | 1 | 128 B | 1 | 100 | 20.0 ms |",
-		"| elsewhere | 1 | 128 B | 1 | 100 | 31.0 ms | 62.0 ms | 30 ms | - | - | - | - | - | - | 0 |",
+		"| elsewhere | 1 | 128 B | 1 | 100 | 31.0 ms | 62.0 ms | 30 ms | - | - | - | - | 0.10 ms | 2 datagrams, -, 0 | 0 |",
 	} {
 		if !strings.Contains(string(got), want) {
 			t.Errorf("%q is not in\n%s", want, got)

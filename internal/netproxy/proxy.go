@@ -38,6 +38,17 @@ type Config struct {
 	// Seed decides about loss, duplication and jitter, as far as the traffic
 	// itself repeats.
 	Seed uint64
+	// Delivered, if set, hears of each datagram and each piece of a stream how long after its time
+	// the proxy passes it on. A link that was cut, or a receiver that did not read, is not the proxy's
+	// delay. It is called from many goroutines.
+	Delivered func(late time.Duration)
+}
+
+// delivers notes that something goes on now, which could from some time on.
+func (p *Proxy) delivers(due time.Time) {
+	if p.cfg.Delivered != nil {
+		p.cfg.Delivered(time.Since(due))
+	}
 }
 
 // Stats counts what the proxy has done.

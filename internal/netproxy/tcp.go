@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -226,9 +227,14 @@ func (c *conn) put(queue chan<- chunk, x chunk) bool {
 
 // write hands a queue on to the other end, each chunk when it is due.
 func (c *conn) write(dst *net.TCPConn, queue <-chan chunk, l *line) {
+	var free time.Time // when the other end had taken what came before
 	for x := range queue {
+		wasCut, changed := l.look()
 		if !c.await(l, x.due) {
 			return
+		}
+		if _, now := l.look(); !wasCut && now == changed {
+			c.proxy.delivers(slices.MaxFunc([]time.Time{x.due, free}, time.Time.Compare))
 		}
 		switch x.end {
 		case finished:
@@ -247,6 +253,7 @@ func (c *conn) write(dst *net.TCPConn, queue <-chan chunk, l *line) {
 			return
 		}
 		c.proxy.bytes.Add(int64(len(x.data)))
+		free = time.Now()
 	}
 }
 

@@ -138,6 +138,7 @@ func (r *route) run() {
 			p.dropped.Add(1)
 			continue
 		}
+		p.delivers(d.due)
 		if _, err := r.out.WriteToUDPAddrPort(d.data, r.to); err != nil {
 			p.dropped.Add(1)
 			continue

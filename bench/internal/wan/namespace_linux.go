@@ -302,8 +302,7 @@ func (b *namespaces) reset() {
 	r := b.relay
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.late.Reset()
-	r.worst, r.overdue, r.strange, r.refused = 0, 0, 0, 0
+	r.late, r.strange, r.refused = newPunctuality(), 0, 0
 	r.counters = relayMark{at: time.Now(), cpu: r.cpu}
 	for _, row := range r.pipes {
 		for _, p := range row {
@@ -327,9 +326,7 @@ func (b *namespaces) report(to *Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	to.Realtime = r.realtime
-	to.LateP50, to.LateP99 = time.Duration(r.late.ValueAtQuantile(50)), time.Duration(r.late.ValueAtQuantile(99))
-	to.LateMax, to.Late = time.Duration(r.worst), r.overdue
-	to.Delivered = uint64(r.late.TotalCount())
+	r.late.report(to)
 	to.Strange, to.Refused = r.strange, r.refused
 	if took := time.Since(r.counters.at); took > 0 {
 		to.RelayCores = (r.cpu - r.counters.cpu).Seconds() / took.Seconds()

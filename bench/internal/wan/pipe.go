@@ -2,7 +2,6 @@ package wan
 
 import (
 	"math/rand/v2"
-	"time"
 )
 
 // fate is what becomes of a segment.
@@ -109,7 +108,3 @@ func (p *pipe) pop() packet {
 	}
 	return x
 }
-
-// lateness is what counts as a packet that came late: an error that shows in a
-// commit's latency.
-const lateness = time.Millisecond

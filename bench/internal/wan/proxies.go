@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"sync"
 	"syscall"
 	"time"
 
@@ -23,14 +24,18 @@ type proxies struct {
 	who    *netproxy.Processes
 	tie    *tie
 	chance [2]byte
+
+	mu     sync.Mutex
+	late   punctuality
+	before netproxy.Stats // at the last reset
 }
 
 func newProxies(n *Net) (_ backend, err error) {
 	if err := netproxy.Supported(); err != nil {
 		return nil, fmt.Errorf("proxies: %w", err)
 	}
-	b := &proxies{net: n, who: &netproxy.Processes{}, tie: newTie()}
-	b.proxy = netproxy.New(netproxy.Config{Owner: b.who.Owner, Seed: n.cfg.Seed})
+	b := &proxies{net: n, who: &netproxy.Processes{}, tie: newTie(), late: newPunctuality()}
+	b.proxy = netproxy.New(netproxy.Config{Owner: b.who.Owner, Seed: n.cfg.Seed, Delivered: b.note})
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, b.close())
@@ -159,12 +164,25 @@ func bounce(sockets [2]*net.UDPConn, fronts [2]netip.AddrPort, number byte, wait
 	return time.Since(sent), true, nil
 }
 
-func (b *proxies) reset() {}
+func (b *proxies) note(late time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.late.note(late)
+}
+
+func (b *proxies) reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.late, b.before = newPunctuality(), b.proxy.Stats()
+}
 
 func (b *proxies) report(to *Report) {
 	to.Congestion = machineCongestion()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.late.report(to)
 	s := b.proxy.Stats()
-	to.Delivered, to.Strange = uint64(s.Datagrams), uint64(s.Strangers)
+	to.Dropped, to.Strange = uint64(s.Dropped-b.before.Dropped), uint64(s.Strangers-b.before.Strangers)
 }
 
 func (b *proxies) close() error {

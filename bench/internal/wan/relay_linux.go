@@ -11,7 +11,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,9 +32,7 @@ type relay struct {
 	mu       sync.Mutex // held by the loop while it works, not while it waits
 	pipes    [][]*pipe
 	stop     bool
-	late     *hdrhistogram.Histogram // nanoseconds after the due time
-	worst    int64
-	overdue  uint64
+	late     punctuality
 	strange  uint64 // packets of no host, or of no known form
 	refused  uint64 // by a device
 	cpu      time.Duration
@@ -62,7 +59,7 @@ func newRelay(seed uint64, centers int, tuns, centerOf []int, addresses [][4]byt
 	r := &relay{
 		tuns: tuns, centre: centerOf, index: make(map[[4]byte]int),
 		epoll: -1, timer: -1, wake: -1, scratch: make([]byte, tunBytes), done: make(chan struct{}),
-		late: hdrhistogram.New(1000, int64(10*time.Second), 2),
+		late: newPunctuality(),
 	}
 	for i, a := range addresses {
 		r.index[a] = i
@@ -312,12 +309,7 @@ func (r *relay) deliver() {
 }
 
 func (r *relay) write(x packet) {
-	late := monotonic() - x.due
-	_ = r.late.RecordValue(min(max(late, 0), int64(10*time.Second))) // in range, so it cannot fail
-	r.worst = max(r.worst, late)
-	if late > int64(lateness) {
-		r.overdue++
-	}
+	r.late.note(time.Duration(monotonic() - x.due))
 	if _, err := quick(unix.SYS_WRITE, r.tuns[x.to], x.data); err != nil {
 		r.refused++
 	}

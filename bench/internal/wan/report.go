@@ -20,7 +20,7 @@ type Report struct {
 	MTU          int    `json:"mtu,omitempty"`
 	Realtime     bool   `json:"realtime_priority"`
 
-	// Delivered counts packets (with segments that stayed together as one),
+	// Delivered counts packets (with segments that stayed together as one; with proxies, datagrams and pieces of streams),
 	// Late those of them that came more than a millisecond after they were due.
 	Delivered uint64        `json:"delivered"`
 	Late      uint64        `json:"late"`
@@ -33,6 +33,8 @@ type Report struct {
 	Overrun uint64 `json:"overrun"`
 	Refused uint64 `json:"refused"`
 	Strange uint64 `json:"strange"`
+	// Dropped counts the datagrams that proxies did not pass on. They lose nothing of a stream, and count no Traffic.
+	Dropped uint64 `json:"dropped_datagrams,omitempty"`
 	// RelayCores is the processor time that the relay took.
 	RelayCores float64 `json:"relay_cores"`
 	Failure    string  `json:"failure,omitempty"`
@@ -127,16 +129,23 @@ func (n *Net) nth(center, i int) int {
 
 // Write shows the report to a person.
 func (r *Report) Write(w io.Writer) error {
-	fmt.Fprintf(w, "network: %s, %s, %d packets, late by %v (p50), %v (p99), %v (max), %d by more than %v, relay %.2f cores\n",
-		r.Mode, r.Congestion, r.Delivered, r.LateP50, r.LateP99, r.LateMax, r.Late, lateness, r.RelayCores)
+	more, columns := fmt.Sprintf("relay %.2f cores", r.RelayCores), "segments\tMB\tlost\toverflowed\tcut off\t"
+	if r.Mode == Proxies {
+		more, columns = fmt.Sprintf("%d datagrams dropped", r.Dropped), ""
+	}
+	fmt.Fprintf(w, "network: %s, %s, %d packets, late by %v (p50), %v (p99), %v (max), %d by more than %v, %s\n",
+		r.Mode, r.Congestion, r.Delivered, r.LateP50, r.LateP99, r.LateMax, r.Late, lateness, more)
 	if n := r.Overrun + r.Refused + r.Strange; n > 0 || r.Failure != "" {
 		fmt.Fprintf(w, "network: did not hold: %d overrun, %d refused, %d strange packets %s\n", r.Overrun, r.Refused, r.Strange, r.Failure)
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "link\tround trip\tmeasured\tworst\tsegments\tMB\tlost\toverflowed\tcut off\t")
+	fmt.Fprintln(t, "link\tround trip\tmeasured\tworst\t"+columns)
 	for _, l := range r.Links {
-		fmt.Fprintf(t, "%s\t%v\t%v\t%v\t%d\t%.1f\t%d\t%d\t%d\t\n", l.Names, l.Wanted, l.Measured.Round(10*time.Microsecond), l.Worst.Round(10*time.Microsecond),
-			l.Traffic.Segments, float64(l.Traffic.Bytes)/1e6, l.Traffic.Lost, l.Traffic.Overflowed, l.Traffic.CutOff)
+		fmt.Fprintf(t, "%s\t%v\t%v\t%v\t", l.Names, l.Wanted, l.Measured.Round(10*time.Microsecond), l.Worst.Round(10*time.Microsecond))
+		if columns != "" {
+			fmt.Fprintf(t, "%d\t%.1f\t%d\t%d\t%d\t", l.Traffic.Segments, float64(l.Traffic.Bytes)/1e6, l.Traffic.Lost, l.Traffic.Overflowed, l.Traffic.CutOff)
+		}
+		fmt.Fprintln(t)
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("write the network's report: %w", err)
