@@ -18,7 +18,7 @@ import (
 // round is three hosts on one thread, with all that a change takes but the system's
 // calls and the changes of goroutines: the steps, the messages, the logs in memory.
 type round struct {
-	b     *testing.B
+	b     testing.TB
 	now   time.Time
 	nodes []*roundNode
 	sent  []roundMessage
@@ -81,7 +81,7 @@ func (*roundNode) Fetch(context.Context, id.Node, []byte) (io.ReadCloser, error)
 	return nil, errors.ErrUnsupported
 }
 
-func newRound(b *testing.B) *round {
+func newRound(b testing.TB) *round {
 	r := &round{b: b, now: time.Unix(1e9, 0)}
 	for i := range 3 {
 		n := &roundNode{round: r, number: i + 1}
@@ -165,6 +165,79 @@ func (r *round) wait(f func() error) {
 	}
 }
 
+// found makes structures of three voters, each with a subscriber, and returns those at their leaders.
+func (r *round) found(structures int) (leaders []*Manual) {
+	leaders = make([]*Manual, structures)
+	var subs []*Manual
+	for i := range leaders {
+		g := Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: nodeN(1), 2: nodeN(2), 3: nodeN(3)}}
+		for _, n := range r.nodes {
+			r.wait(func() error { return n.host.Prepare(g) })
+		}
+		for _, n := range r.nodes {
+			r.wait(func() error { return n.host.StartPrepared(context.Background(), g.Token, id.Incarnation{Birth: 2}) })
+		}
+		for _, n := range r.nodes {
+			sub, err := n.host.SubscribeManually(SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
+			if err != nil {
+				r.b.Fatal(err)
+			}
+			subs = append(subs, sub)
+		}
+	}
+	poll := func() {
+		for _, s := range subs {
+			for ok := true; ok; {
+				var p []byte
+				if p, ok, _ = s.Poll(); ok && p == nil {
+					if _, err := s.Consume(); err != nil {
+						r.b.Fatal(err)
+					}
+				}
+			}
+		}
+	}
+	for range 60 {
+		r.tick()
+		poll()
+	}
+	for i := range leaders {
+		for k, n := range r.nodes {
+			if g := n.host.current[id.Structure{7, byte(i), byte(i >> 8)}]; g.isLeader() {
+				leaders[i] = subs[3*i+k]
+			}
+		}
+	}
+	return leaders
+}
+
+// TestAllocationsInABatch: in one of a thousand, a proposal takes less than one, on its leader and both followers together, until
+// it is delivered. Not parallel: allocations are the process's.
+func TestAllocationsInABatch(t *testing.T) {
+	const batch = 1024
+	r := newRound(t)
+	leader, payload := r.found(1)[0], make([]byte, 128)
+	allocations := testing.AllocsPerRun(20, func() {
+		for range batch {
+			if err := leader.Offer(payload); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, n := range r.nodes {
+			n.work()
+		}
+		r.settle()
+		for range batch {
+			if p, _, _ := leader.Poll(); p == nil {
+				t.Fatal("the batch has not come back")
+			}
+		}
+	}) / batch
+	if t.Logf("%.2f allocations for each proposal", allocations); allocations >= 1 {
+		t.Fail()
+	}
+}
+
 // BenchmarkRound is a change of 128 bytes in one of so many structures, each of
 // three voters with a subscriber, alone on its way through all of them. With few
 // structures a tick passes with every thousandth change; with 256 and more there is
@@ -174,47 +247,7 @@ func BenchmarkRound(b *testing.B) {
 		structures, changes := c[0], c[1]
 		b.Run(fmt.Sprint(structures), func(b *testing.B) {
 			r := newRound(b)
-			leaders := make([]*Manual, structures)
-			var subs []*Manual
-			for i := range leaders {
-				g := Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: nodeN(1), 2: nodeN(2), 3: nodeN(3)}}
-				for _, n := range r.nodes {
-					r.wait(func() error { return n.host.Prepare(g) })
-				}
-				for _, n := range r.nodes {
-					r.wait(func() error { return n.host.StartPrepared(context.Background(), g.Token, id.Incarnation{Birth: 2}) })
-				}
-				for _, n := range r.nodes {
-					sub, err := n.host.SubscribeManually(SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
-					if err != nil {
-						b.Fatal(err)
-					}
-					subs = append(subs, sub)
-				}
-			}
-			poll := func() {
-				for _, s := range subs {
-					for ok := true; ok; {
-						var p []byte
-						if p, ok, _ = s.Poll(); ok && p == nil {
-							if _, err := s.Consume(); err != nil {
-								b.Fatal(err)
-							}
-						}
-					}
-				}
-			}
-			for range 60 {
-				r.tick()
-				poll()
-			}
-			for i := range leaders {
-				for k, n := range r.nodes {
-					if g := n.host.current[id.Structure{7, byte(i), byte(i >> 8)}]; g.isLeader() {
-						leaders[i] = subs[3*i+k]
-					}
-				}
-			}
+			leaders := r.found(structures)
 			payload := make([]byte, 128)
 			r.steps, r.said = 0, 0
 			b.ReportAllocs()
