@@ -80,6 +80,7 @@ type Config struct {
 	// ReplaceAfter is how long a node must be gone, by gossip and by raft,
 	// before its replicas are replaced by others elsewhere. Longer than a restart
 	// takes. Default one minute.
+	// Give all nodes the same: a leader goes by its own.
 	ReplaceAfter time.Duration
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a
 	// second, those that it receives, and, while changes are written, those that

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -53,6 +54,9 @@ func (g *Group) send(m *raftpb.Message) {
 		if g.hints.isRedundant(m) {
 			return
 		}
+		if g.isLargeProbe(m) {
+			m.Entries = nil
+		}
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))
@@ -92,7 +96,34 @@ func (g *Group) send(m *raftpb.Message) {
 			for _, sub := range g.subs {
 				sub.prop.Refused()
 			}
+		case m.GetType() == raftpb.MsgProp:
+			g.onQueueFull(m)
 		}
+	}
+}
+
+// isLargeProbe reports whether an append with a large entry goes to a follower of which raft does not know how far
+// it is. Raft repeats that with each heartbeat until it is answered, and the copies fill the queue that all groups
+// share. One without entries finds out the same, but at the log's beginning: see onMessage.
+func (g *Group) isLargeProbe(m *raftpb.Message) (probes bool) {
+	if len(m.GetEntries()) == 0 || len(m.GetEntries()[0].GetData()) <= maxMessageBytes || m.GetIndex() == 0 {
+		return false
+	}
+	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
+		probes = probes || r == m.GetTo() && pr.State == tracker.StateProbe
+	})
+	return probes
+}
+
+// onQueueFull has a batch that found no room on the way to the leader sent again soon, if it is the next of its
+// session. Behind others, going back would send those twice; and the next batch shows the gap.
+func (g *Group) onQueueFull(m *raftpb.Message) {
+	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
+	if err != nil {
+		return // a record, which has its own time-out
+	}
+	if last, _, _ := g.state.Sessions.Last(b.Session); b.First <= last+1 && g.bySession[b.Session] != nil {
+		g.bySession[b.Session].prop.Refused()
 	}
 }
 

@@ -27,6 +27,8 @@ const (
 	// promoteLag is how many entries a learner may be behind to become a voter, however
 	// few there are: see hasCaughtUp.
 	promoteLag = 128
+	// promoteBytes bounds them in bytes: the largest change. Commits that need the new voter wait until it has all.
+	promoteBytes = 32 << 20
 	// makerLag is how many entries the delivery of a session may be behind for
 	// it to be asked for a snapshot before others are.
 	makerLag = 256
@@ -128,7 +130,7 @@ func (d *leaderDuties) hasCaughtUp(g *Group, r id.Replica, pr *tracker.Progress)
 	if since := d.rebalancer.members[r].since; !since.IsZero() && g.now.Sub(since) >= silenceTime {
 		return false
 	}
-	return hasLog(g, pr) || pr.State == tracker.StateReplicate && d.earlierIndex > 0 && pr.Match >= d.earlierIndex
+	return hasLog(g, pr) && pr.Match >= g.tail.begin(promoteBytes) || pr.State == tracker.StateReplicate && d.earlierIndex > 0 && pr.Match >= d.earlierIndex
 }
 
 // hasLog reports whether a member has the log but for the last entries.

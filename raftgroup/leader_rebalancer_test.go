@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/tracker"
+
 	"github.com/copycat-replication/copycat/id"
 )
 
@@ -52,5 +54,24 @@ func TestRestEndsTheWaits(t *testing.T) {
 	b.betterSince = g.now.Add(-time.Second)
 	if !b.canRest(g, nodes) || !b.betterSince.IsZero() || refuser.cooldowns == maxCooldowns {
 		t.Errorf("a better place since %v, %d cool-downs, waits %q", b.betterSince, refuser.cooldowns, b.waits)
+	}
+}
+
+// TestCaughtUpByBytes: a few entries are much, if each is as large as a change may be.
+func TestCaughtUpByBytes(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int]bool{1 << 10: true, 8 << 20: false} {
+		g := &Group{state: newTestState(), tail: tail{reach: 512 << 20}}
+		g.restoreActiveState()
+		for g.state.Index = 0; g.state.Index < 20; {
+			g.state.Index++
+			g.tail.add(g.state.Index, size)
+		}
+		caughtUp := func(match uint64) bool {
+			return g.leader.hasCaughtUp(g, 2, &tracker.Progress{State: tracker.StateReplicate, Match: match})
+		}
+		if caughtUp(5) != want || !caughtUp(19) {
+			t.Errorf("with entries of %d bytes: 15 behind %t, one behind %t", size, caughtUp(5), caughtUp(19))
+		}
 	}
 }

@@ -195,7 +195,7 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 	p.everSent = max(p.everSent, p.sent)
 }
 
-// Refused notes that the network did not take a batch, since the leader is out of reach.
+// Refused notes that the network did not take a batch, since the leader is out of reach, or the queue to it full.
 // Nothing is on its way then that would deserve more patience with each time-out: it is sent again
 // soon, and ever less soon up to the shortest time-out.
 func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, p.sent > 0 }

@@ -280,10 +280,12 @@ const maxLogBehind = 1 << 30
 // maker for that long.
 func (s *State) SnapshotDue() bool {
 	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes
-	if size := uint64(s.Announced.Ref.Size); size > s.Options.SnapshotBytes && bytes+entries*batchHeaderSize < min(size/2, maxLogBehind) {
+	commits := s.Commits - s.Announced.Ref.Commits
+	logged := bytes + 4*commits + entries*batchHeaderSize // with the length of each change: they may be empty
+	if size := uint64(s.Announced.Ref.Size); size > s.Options.SnapshotBytes && logged < min(size/2, maxLogBehind) {
 		return false
 	}
-	return s.Commits-s.Announced.Ref.Commits >= s.Options.SnapshotEntries || bytes >= s.Options.SnapshotBytes ||
+	return commits >= s.Options.SnapshotEntries || bytes >= s.Options.SnapshotBytes || logged-bytes >= max(s.Options.SnapshotBytes, maxLogBehind) ||
 		entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
 }
 

@@ -99,9 +99,22 @@ func TestSnapshotDueWithoutCommits(t *testing.T) {
 		t.Fatal("due again at once")
 	}
 	s.Options.SnapshotEntries = 1 << 63 // means: never, by commits
-	s.Index += 1 << 40
+	s.Index += 1 << 20
 	if s.SnapshotDue() {
 		t.Fatal("the bound has wrapped around")
+	}
+	if s.Index += 1 << 40; !s.SnapshotDue() {
+		t.Fatal("not due, however long the log is")
+	}
+}
+
+// Empty changes take room in the log, too.
+func TestSnapshotDueAfterEmptyChanges(t *testing.T) {
+	t.Parallel()
+	s := newTestState()
+	s.Announced.Ref.Size = 200 << 20
+	if s.Index, s.Commits = 10_000, 10_000*4096; !s.SnapshotDue() {
+		t.Error("not due behind 160 MB of log")
 	}
 }
 
