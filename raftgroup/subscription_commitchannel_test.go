@@ -54,7 +54,7 @@ func TestChannelBytes(t *testing.T) {
 func TestCommitChannelIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSubscription(nil, SubscriptionConfig{}.withDefaults())
+		s := newSubscription(&Host{}, SubscriptionConfig{}.withDefaults())
 		const n, size = 40, maxCommitBytes / 8
 		go func() {
 			for i := range n {
@@ -92,7 +92,7 @@ func TestCommitChannelIsBoundedInBytes(t *testing.T) {
 			t.Error("one too many")
 		}
 		// Empty commits and nils weigh nothing: the number bounds them.
-		s = newSubscription(nil, SubscriptionConfig{}.withDefaults())
+		s = newSubscription(&Host{}, SubscriptionConfig{}.withDefaults())
 		go func() {
 			for s.sendCommit(nil) {
 			}

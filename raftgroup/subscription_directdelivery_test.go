@@ -46,7 +46,7 @@ func TestDirectDeliveryKeepsTheOrder(t *testing.T) {
 			}
 		}
 		synctest.Test(t, func(t *testing.T) {
-			s := newSubscription(nil, SubscriptionConfig{}.withDefaults())
+			s := newSubscription(&Host{}, SubscriptionConfig{}.withDefaults())
 			if rng.IntN(2) == 0 {
 				s.commitCh = make(chan []byte, 2)
 				s.commitBytes = newChannelBytes(s.commitCh)

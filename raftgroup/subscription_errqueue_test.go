@@ -171,7 +171,7 @@ func TestAwaitReturnsAtOnceIfAllIsRead(t *testing.T) {
 func TestWhyItEndedIsKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSubscription(nil, SubscriptionConfig{}.withDefaults())
+		s := newSubscription(&Host{}, SubscriptionConfig{}.withDefaults())
 		go s.errs.run()
 		warn := func() {
 			for range errorBuffer + maxWarnings + 10 {
