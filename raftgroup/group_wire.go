@@ -123,7 +123,7 @@ func (g *Group) onQueueFull(m *raftpb.Message) {
 		return // a record, which has its own time-out
 	}
 	if last, _, _ := g.state.Sessions.Last(b.Session); b.First <= last+1 && g.bySession[b.Session] != nil {
-		g.bySession[b.Session].prop.Refused()
+		g.bySession[b.Session].prop.NoRoom()
 	}
 }
 

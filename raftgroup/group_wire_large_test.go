@@ -42,6 +42,26 @@ func TestLargeChangeMeetsAFullQueue(t *testing.T) {
 	})
 }
 
+// TestChangeWaitsInAFullQueue: it takes a minute to cross, and its copies after a time-out find no room. They
+// come ever more rarely all the same, or they would take each place that gets free.
+func TestChangeWaitsInAFullQueue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size = 120 << 10
+		l := &slowLine{rate: size / 60, limit: size * 3 / 2}
+		c, cfg := behindALine(t, l, 0)
+		j := subscribe(t, c.Nodes[1], cfg)
+		c.Wait(time.Minute, "its session", func() bool { return c.Nodes[1].Host.Groups()[0].Sessions == 1 })
+		j.sub.Propose() <- make([]byte, size)
+		c.Wait(2*time.Minute, "the change", func() bool { return j.count() == 1 })
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.refused > 6 {
+			t.Errorf("%d copies were refused", l.refused)
+		}
+	})
+}
+
 // TestLargeEntryIsNoProbe: a follower comes back, and lacks one large entry. Raft asks how far it is with each
 // heartbeat, until that has crossed the link.
 func TestLargeEntryIsNoProbe(t *testing.T) {

@@ -32,6 +32,7 @@ type slowLine struct {
 	sent     int       // bytes
 	messages int
 	asked    int // for room, in vain
+	refused  int // messages
 	streams  int // of snapshots, on the same link
 }
 
@@ -86,6 +87,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isFullLocked(size, m.Patient) {
+		l.refused++
 		return raftgroup.ErrBusy
 	}
 	l.waiting, l.patient = l.waiting+size, l.patient+patient

@@ -170,15 +170,15 @@ func (m *machine) startWatch() {
 
 // fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
 func (m *machine) fail(err error, stack []byte) {
+	h := m.sub.host
+	h.mu.Lock()
+	h.broken[m.sub.cfg.Structure] = true // first: who hears of it may subscribe again at once
+	h.mu.Unlock()
 	m.broken = err
 	m.sub.failedMake.Store(neverMakes)
 	m.applyWaiters.end(err)
 	m.sub.errs.end(fmt.Errorf("%w\n%s", err, stack))
 	m.sub.seal()
-	h := m.sub.host
-	h.mu.Lock()
-	h.broken[m.sub.cfg.Structure] = true
-	h.mu.Unlock()
 }
 
 // capture takes hold of the state and has it written beside what goes on. One that

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -33,7 +34,7 @@ func (g *Group) propose() {
 		sub.prop.Horizon = g.horizon()
 		for sub.prop.Unsent() > 0 && g.state.BaseSet {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
-			if !ok {
+			if !ok || !g.hasRoomToForward(sub.prop.NextSize()) {
 				break
 			}
 			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
@@ -62,6 +63,15 @@ func (g *Group) propose() {
 			}
 		}
 	}
+}
+
+// hasRoomToForward reports whether the queue to the leader takes a large change, which is not to be copied in vain.
+func (g *Group) hasRoomToForward(size int) bool {
+	if size <= maxBatchBytes || g.isLeader() {
+		return true
+	}
+	node, known := g.nodeOf(id.Replica(g.lead))
+	return !known || g.host.net.HasRoom(node, g.key, size, false)
 }
 
 // horizon is how long a commit may take under any load: two round trips, for a proposer that is not

@@ -195,10 +195,17 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 	p.everSent = max(p.everSent, p.sent)
 }
 
-// Refused notes that the network did not take a batch, since the leader is out of reach, or the queue to it full.
+// Refused notes that the network did not take a batch, since the leader is out of reach.
 // Nothing is on its way then that would deserve more patience with each time-out: it is sent again
 // soon, and ever less soon up to the shortest time-out.
 func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, p.sent > 0 }
+
+// NoRoom notes that the queue to the leader did not take the first batch that is not settled. It is sent
+// again soon, unless it was a copy after a time-out: the original may be what fills the queue.
+func (p *Proposer) NoRoom() { p.refused = p.refused || p.sent > 0 && p.retryAfter <= minRetryAfter }
+
+// NextSize is the size of the next proposal to be sent. There has to be one.
+func (p *Proposer) NextSize() int { return p.window[p.sent].size() }
 
 // Counted settles the numbers from..first+count-1 of an own batch that counted.
 func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Settlement)) {
