@@ -70,7 +70,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		quiet += one(g.Quiet)
 		lag += float64(g.Commit - min(g.Applied, g.Commit))
 	}
-	health, troubles := n.wal.Health(), n.host.Load().Troubles()
+	health, troubles := n.wal.LastHealth(), n.host.Load().Troubles()
 	log, net, nodes := n.wal.Stats(), n.transport.Stats(), n.gossip.Load().Stats()
 	all := []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},

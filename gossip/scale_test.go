@@ -11,7 +11,7 @@ import (
 
 // TestScale runs 20 directories with 10,000 structures of 3 replicas each, and
 // measures what one change and what the steady state cost. Packets are chosen
-// as memberlist chooses them: three random nodes per round, 1,400 bytes each.
+// as memberlist chooses them: three random nodes per round, 1,200 bytes each.
 // It is not parallel, since it measures memory.
 func TestScale(t *testing.T) {
 	const nodes, structures, copies, packet = 20, 10_000, 3, maxSentPacket

@@ -148,11 +148,12 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 		return nil, fmt.Errorf("%w: this node", ErrNotReady)
 	}
 	raw, address, nameless, err := t.reach(ctx, p)
-	defer func() {
-		if err != nil { // the next one goes the other way: a name may be stale for an hour, and what was seen last, too
+	defer func(caller context.Context) {
+		// The next one goes the other way: a name may be stale for an hour, and what was seen last, too.
+		if err != nil && caller.Err() == nil && !errors.Is(err, ErrNotReady) && !errors.Is(err, ErrBusy) {
 			p.nameless.Store(!nameless && t.cfg.LastSeen != nil)
 		}
-	}()
+	}(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -239,6 +240,9 @@ func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, n
 		case err == nil:
 			return raw, address, nameless, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
+			if p.newest() > incarnation {
+				p.nameless.Store(false) // where its last process was seen, it need not be
+			}
 			continue
 		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
 			p.nameless.Store(true)

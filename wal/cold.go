@@ -79,25 +79,28 @@ type coldTier struct {
 
 type coldFailure struct{ error }
 
+// maxOpenPause is how long it takes at most until a cause that somebody has mended is found gone.
+const maxOpenPause = 10 * time.Minute
+
 // coldRefusal is what is known of a store that does not open.
 type coldRefusal struct {
 	err         error // of the last attempt
 	at, retryAt time.Time
-	lasted      time.Duration // until that attempt
+	lasted      time.Duration // in I/O errors, until that attempt
 }
 
 // isFinal reports whether the disk has had its time, if an attempt fails now.
 func (f *coldRefusal) isFinal() bool {
-	return f.err != nil && f.lasted+waited(time.Since(f.at)) >= diskPatience
+	return isErrno(f.err, syscall.EIO) && f.lasted+waited(time.Since(f.at)) >= diskPatience
 }
 
 // note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
 // comes after twice the pause.
 func (f *coldRefusal) note(err error, now time.Time) {
-	if f.err != nil {
-		f.lasted += waited(now.Sub(f.at))
+	if f.lasted += waited(now.Sub(f.at)); !isErrno(f.err, syscall.EIO) {
+		f.lasted = 0
 	}
-	f.err, f.at, f.retryAt = err, now, now.Add(max(2*f.retryAt.Sub(f.at), time.Second))
+	f.err, f.at, f.retryAt = err, now, now.Add(min(max(2*f.retryAt.Sub(f.at), time.Second), maxOpenPause))
 }
 
 // coldStore returns the store for reading; the caller calls release.

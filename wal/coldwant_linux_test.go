@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // TestColdStoreInUse: somebody looks at the cold store with Badger's own tool while the log opens it.
@@ -143,5 +144,17 @@ func TestWhatIsDamageOfTheColdStore(t *testing.T) {
 		if got := [2]bool{isColdDamage(err, false), isColdDamage(err, true)}; got != want {
 			t.Errorf("%v: at once and when it has lasted: %v", cause, got)
 		}
+	}
+}
+
+// TestColdStoreDeniedForADay: it is tried soon enough still, and the first I/O error has not lasted a day.
+func TestColdStoreDeniedForADay(t *testing.T) {
+	t.Parallel()
+	var f coldRefusal
+	for at := time.Now().Add(-24 * time.Hour); at.Before(time.Now()); at = f.retryAt {
+		f.note(syscall.ESTALE, at)
+	}
+	if pause := f.retryAt.Sub(f.at); pause > maxOpenPause || f.isFinal() {
+		t.Errorf("the next attempt is after %s; final: %t", pause, f.isFinal())
 	}
 }

@@ -238,15 +238,21 @@ func (l *Log) Stats() Stats {
 // Health returns nil, or an error that is ErrDiskFull (soft), ErrFailed (for good) or
 // ErrClosed. It looks at the free space, which is a system call: who writes nothing,
 // perhaps since there is no room for what it waits for, hears of a full disk here alone.
-func (l *Log) Health() error {
+func (l *Log) Health() error { return l.health(true) }
+
+// LastHealth is Health as of the last look at the free space, which a log that was started takes every
+// minute, and as it writes. It asks no file system, which may hang.
+func (l *Log) LastHealth() error { return l.health(false) }
+
+func (l *Log) health(look bool) error {
 	l.mu.RLock()
-	err, starved := l.usableLocked(), l.starved
+	err, starved, low := l.usableLocked(), l.starved, l.low
 	l.mu.RUnlock()
 	switch {
 	case err != nil:
 	case starved.err != nil && time.Since(starved.at) < starvedTime:
 		err = starved.err
-	case l.checkSpace():
+	case look && l.checkSpace(), !look && low:
 		err = l.spaceError()
 	}
 	return err

@@ -131,7 +131,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 // printElsewhere says which of the other directories have more structures. It names no command to paste: those may be copies.
 func printElsewhere(out io.Writer, reports []operator.Report) {
 	for _, e := range operator.NotIn(reports) {
-		fmt.Fprintf(out, "%s has replicas of %d structures that %s has none of. Before you start nodes, recover there too: first the\n"+
+		fmt.Fprintf(out, "%s has replicas of %d structures that %s has none of. Unless you have, recover there too before you start nodes: first the\n"+
 			"  directory that its node starts on, not a copy of it; then all others as they are now, copied anew.\n", e.Dir, e.Groups, reports[0].Dir)
 	}
 }

@@ -227,15 +227,17 @@ func (c *conn) put(queue chan<- chunk, x chunk) bool {
 
 // write hands a queue on to the other end, each chunk when it is due.
 func (c *conn) write(dst *net.TCPConn, queue <-chan chunk, l *line) {
-	var free time.Time // when the other end had taken what came before
+	var free time.Time // when the link was last healed, or the other end had room again
 	for x := range queue {
 		wasCut, changed := l.look()
 		if !c.await(l, x.due) {
 			return
 		}
-		if _, now := l.look(); !wasCut && now == changed {
-			c.proxy.delivers(slices.MaxFunc([]time.Time{x.due, free}, time.Time.Compare))
+		began := time.Now()
+		if _, now := l.look(); wasCut || now != changed {
+			free = began
 		}
+		c.proxy.delivers(slices.MaxFunc([]time.Time{x.due, free}, time.Time.Compare))
 		switch x.end {
 		case finished:
 			_ = dst.CloseWrite()
@@ -253,7 +255,9 @@ func (c *conn) write(dst *net.TCPConn, queue <-chan chunk, l *line) {
 			return
 		}
 		c.proxy.bytes.Add(int64(len(x.data)))
-		free = time.Now()
+		if time.Since(began) > time.Millisecond { // it has waited for room
+			free = time.Now()
+		}
 	}
 }
 
