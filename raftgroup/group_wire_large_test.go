@@ -47,17 +47,18 @@ func TestLargeChangeMeetsAFullQueue(t *testing.T) {
 func TestChangeWaitsInAFullQueue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const size = 120 << 10
+		const size = 256 << 10
 		l := &slowLine{rate: size / 60, limit: size * 3 / 2}
 		c, cfg := behindALine(t, l, 0)
 		j := subscribe(t, c.Nodes[1], cfg)
 		c.Wait(time.Minute, "its session", func() bool { return c.Nodes[1].Host.Groups()[0].Sessions == 1 })
 		j.sub.Propose() <- make([]byte, size)
 		c.Wait(2*time.Minute, "the change", func() bool { return j.count() == 1 })
+		time.Sleep(2 * time.Minute) // the line runs empty
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.refused > 6 {
-			t.Errorf("%d copies were refused", l.refused)
+		if l.refused > 6 || l.sent > size*3/2 {
+			t.Errorf("%d copies were refused, and %d bytes carried for %d", l.refused, l.sent, size)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func (g *Group) propose() {
 		sub.prop.Horizon = g.horizon()
 		for sub.prop.Unsent() > 0 && g.state.BaseSet {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
-			if !ok || !g.hasRoomToForward(sub.prop.NextSize()) {
+			if !ok || !g.hasRoomToForward(&sub.prop) {
 				break
 			}
 			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
@@ -66,8 +66,10 @@ func (g *Group) propose() {
 }
 
 // hasRoomToForward reports whether the queue to the leader takes a large change, which is not to be copied in vain.
-func (g *Group) hasRoomToForward(size int) bool {
-	if size <= maxBatchBytes || g.isLeader() {
+// A copy after a time-out does not wait for room: it would get the place that its original leaves.
+func (g *Group) hasRoomToForward(p *grouplog.Proposer) bool {
+	size := p.NextSize()
+	if size <= maxBatchBytes || g.isLeader() || p.TimedOut() {
 		return true
 	}
 	node, known := g.nodeOf(id.Replica(g.lead))

@@ -234,7 +234,7 @@ func (g *Group) reconcileAll() {
 func (g *Group) proposeAgain() {
 	g.leader.refusedAt = time.Time{}
 	for _, sub := range g.subs {
-		sub.prop.Rewind()
+		sub.prop.Resend()
 		sub.baseAt, sub.askedAt = time.Time{}, time.Time{}
 	}
 	g.forgetAbandonedOpens() // which nobody repeats

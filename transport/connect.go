@@ -240,7 +240,7 @@ func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, n
 		case err == nil:
 			return raw, address, nameless, nil
 		case context.Cause(dialing) == errMoved && moves < maxMoves:
-			if p.newest() > incarnation {
+			if nameless && incarnation > 0 && p.newest() > incarnation {
 				p.nameless.Store(false) // where its last process was seen, it need not be
 			}
 			continue

@@ -95,12 +95,12 @@ func (me *identity) refusedBy(body []byte, target id.Node) error {
 	if r.code == 0 || int(r.code) >= len(refusalReasons) {
 		return fmt.Errorf("%w: node %s refuses with the unknown code %d", ErrPeerDown, r.node, r.code)
 	}
-	switch reason := refusalReasons[r.code]; reason {
-	case ErrWrongCluster:
+	switch reason := refusalReasons[r.code]; {
+	case reason == ErrWrongCluster:
 		return wrongCluster(me.cluster, r.cluster)
-	case ErrWrongNode:
+	case reason == ErrWrongNode, reason == ErrNotReady && r.node != target: // which it says before it looks who is meant
 		return wrongNode(target, r.node)
-	case ErrNewerVersion:
+	case reason == ErrNewerVersion:
 		return fmt.Errorf("%w: node %s reads none as new as %d.%d", reason, r.node, versionMajor, versionMinor)
 	default:
 		return fmt.Errorf("%w: says node %s", reason, r.node)

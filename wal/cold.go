@@ -79,8 +79,9 @@ type coldTier struct {
 
 type coldFailure struct{ error }
 
-// maxOpenPause is how long it takes at most until a cause that somebody has mended is found gone.
-const maxOpenPause = 10 * time.Minute
+// maxOpenPause is how long it takes at most until a cause that somebody has mended is found gone. An
+// attempt may leak, so they are few.
+const maxOpenPause = time.Hour
 
 // coldRefusal is what is known of a store that does not open.
 type coldRefusal struct {

@@ -202,7 +202,16 @@ func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, p.sent >
 
 // NoRoom notes that the queue to the leader did not take the first batch that is not settled. It is sent
 // again soon, unless it was a copy after a time-out: the original may be what fills the queue.
-func (p *Proposer) NoRoom() { p.refused = p.refused || p.sent > 0 && p.retryAfter <= minRetryAfter }
+func (p *Proposer) NoRoom() { p.refused = p.refused || p.sent > 0 && !p.TimedOut() }
+
+// TimedOut reports whether what is sent now is a copy of what may still be on its way.
+func (p *Proposer) TimedOut() bool { return p.retryAfter > minRetryAfter }
+
+// Resend is Rewind for another leader, or another connection: nothing is on its way there.
+func (p *Proposer) Resend() {
+	p.retryAfter = minRetryAfter
+	p.Rewind()
+}
 
 // NextSize is the size of the next proposal to be sent. There has to be one.
 func (p *Proposer) NextSize() int { return p.window[p.sent].size() }
