@@ -18,7 +18,7 @@ import (
 
 const allUsage = `bench all measures all that docs/performance.md shows, one part after the other,
 and writes it there: CopyCat beside its peers, and by itself while its leader's
-process is killed and across data centers. That takes some four hours on two
+process is killed and across data centers. That takes some five hours on two
 processors (one with -rounds 1), 70 GB of free disk and 10 GB of memory, and a machine
 that does nothing else.
 What fails is told at the end of its part, and does not keep the rest from being
@@ -39,9 +39,9 @@ var (
 		"compare -scenario lan -rounds %d -seconds 1.5 -warmup 5",
 		"compare -scenario memory -rounds %d -seconds 1.5 -warmup 5",
 		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds %d -seconds 1.5 -warmup 3",
-		"compare -scenario groups -systems copycat,etcd -rounds %d -seconds 3 -warmup 3",
+		"compare -scenario groups -systems copycat,etcd,dragonboat -rounds %d -seconds 3 -warmup 3",
 		"compare -scenario rate -systems copycat,etcd -rounds %d -seconds 6 -warmup 2",
-		"compare -scenario idle -systems copycat,etcd -rounds %d -seconds 5 -warmup 10",
+		"compare -scenario idle -systems copycat,etcd,dragonboat -match 1000 -rounds %d -seconds 5",
 		"compare -scenario subscribers -rounds %d -seconds 1.5 -warmup 3",
 		"failover -runs %d",
 		"compare -scenario failover -rounds %d",
