@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -174,19 +175,26 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 	}
 }
 
+// withHungFollower starts three voters. The disk of the last one takes one change, and hangs at the second.
+func withHungFollower(t *testing.T) (*rig.Cluster, id.Structure, *journal, *faultyLog) {
+	c := rig.New(t, 3, 1)
+	slow := c.Nodes[2]
+	log := withFaultyLog(c, slow)
+	s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+	j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+	j.propose("a", 1)
+	c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
+	log.hold(func(wal.Update) bool { return true })
+	j.propose("b", 1)
+	return c, s, j, log
+}
+
 // TestHungDiskWithoutALeader: the leader dies too. The third voter asks for a vote for as long as that lasts.
 func TestHungDiskWithoutALeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 1)
+		c, s, j, log := withHungFollower(t)
 		slow := c.Nodes[2]
-		log := withFaultyLog(c, slow)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		j.propose("a", 1)
-		c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
-		log.hold(func(wal.Update) bool { return true })
-		j.propose("b", 1)
 		c.Wait(time.Minute, "another", func() bool { return j.count() == 2 })
 		c.Nodes[0].Crash(1)
 		time.Sleep(10 * time.Minute) // some hundred elections
@@ -203,15 +211,8 @@ func TestHungDiskWithoutALeader(t *testing.T) {
 func TestFollowerWhoseDiskHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 1)
+		c, s, j, log := withHungFollower(t)
 		slow := c.Nodes[2]
-		log := withFaultyLog(c, slow)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		j.propose("a", 1)
-		c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
-		log.hold(func(wal.Update) bool { return true })
-		j.propose("b", 1)
 		time.Sleep(time.Minute) // some hundred heartbeats
 		if n := slow.Host.WaitingResponses(s); n == 0 || n > 64 {
 			t.Errorf("%d answers wait", n)
