@@ -115,15 +115,14 @@ func (g *Group) isLargeProbe(m *raftpb.Message) (probes bool) {
 	return probes
 }
 
-// onQueueFull has a batch that found no room on the way to the leader sent again soon, if it is the next of its
-// session. Behind others, going back would send those twice; and the next batch shows the gap.
+// onQueueFull has a batch that found no room on the way to the leader sent again.
 func (g *Group) onQueueFull(m *raftpb.Message) {
 	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
 	if err != nil {
 		return // a record, which has its own time-out
 	}
-	if last, _, _ := g.state.Sessions.Last(b.Session); b.First <= last+1 && g.bySession[b.Session] != nil {
-		g.bySession[b.Session].prop.NoRoom()
+	if sub := g.bySession[b.Session]; sub != nil {
+		sub.prop.NoRoom(b.First)
 	}
 }
 

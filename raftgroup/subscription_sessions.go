@@ -255,9 +255,10 @@ func (g *Group) expireProposals() {
 
 // tickSessions drives everything of sessions that waits for time to pass.
 func (g *Group) tickSessions() {
-	queued := g.isLeader() && !g.hasRoomToLead() // what a leader has taken is not lost, and copies would make the queue longer
+	// What a leader has taken is not lost, and copies would make the queue longer.
+	queued := g.isLeader() && (g.state.Index < g.lastIndex || !g.hasRoomToLead())
 	for _, sub := range g.subs {
-		if !queued {
+		if !queued || !sub.prop.Sending() {
 			sub.prop.Tick(g.now)
 		}
 		g.openSession(sub)

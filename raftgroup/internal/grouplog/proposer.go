@@ -26,8 +26,9 @@ type Proposer struct {
 	Horizon time.Duration
 
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
-	retryAfter   time.Duration // doubles with each time-out without progress
-	refused      bool          // the network did not take a batch of this attempt
+	patience     time.Duration // for a commit, by how long the last ones took: see timeout
+	timeouts     uint8         // since there was progress
+	refused      uint64        // the first number of this attempt that the network did not take; 0: it took all
 	refusedWait  time.Duration // how long it was waited after the last such attempt, since there was progress
 	nextDeadline time.Time     // no deadline in the window is before this; zero: there is none
 	scratch      []Item        // reused by Next
@@ -86,6 +87,9 @@ func (w *pending) size() int {
 
 const (
 	minRetryAfter = 2 * time.Second
+	// maxPatience bounds the first time-out where commits are slow, and maxRetryAfter those that follow.
+	maxPatience   = 4 * minRetryAfter
+	maxRetryAfter = 16 * minRetryAfter
 	// firstRetryAfter is for what the network has refused: mostly it is only not to dial for some milliseconds.
 	firstRetryAfter = 50 * time.Millisecond
 )
@@ -198,18 +202,36 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 // Refused notes that the network did not take a batch, since the leader is out of reach.
 // Nothing is on its way then that would deserve more patience with each time-out: it is sent again
 // soon, and ever less soon up to the shortest time-out.
-func (p *Proposer) Refused() { p.retryAfter, p.refused = minRetryAfter, p.sent > 0 }
+func (p *Proposer) Refused() {
+	p.timeouts = 0
+	p.NoRoom(p.settled + 1)
+}
 
-// NoRoom notes that the queue to the leader did not take the first batch that is not settled. It is sent
-// again soon, unless it was a copy after a time-out: the original may be what fills the queue.
-func (p *Proposer) NoRoom() { p.refused = p.refused || p.sent > 0 && !p.TimedOut() }
+// NoRoom notes that the queue to the leader did not take the batch that begins with a number. It is sent again
+// soon after those before it are settled: going back sooner would send them twice. Not so a copy after a
+// time-out: the original may be what fills the queue.
+func (p *Proposer) NoRoom(first uint64) {
+	if p.sent > 0 && !p.TimedOut() && (p.refused == 0 || first < p.refused) {
+		p.refused = first
+	}
+}
 
 // TimedOut reports whether what is sent now is a copy of what may still be on its way.
-func (p *Proposer) TimedOut() bool { return p.retryAfter > minRetryAfter }
+func (p *Proposer) TimedOut() bool { return p.timeouts > 0 }
+
+// timeout is how long there may be no progress. As in TCP (RFC 6298) it follows the time that commits take, and
+// doubles when it has passed: where they are slow since nodes have too much to do, copies would be more of that.
+func (p *Proposer) timeout() time.Duration {
+	d := max(p.patience, minRetryAfter)
+	for range p.timeouts {
+		d = min(2*d, maxRetryAfter)
+	}
+	return d
+}
 
 // Resend is Rewind for another leader, or another connection: nothing is on its way there.
 func (p *Proposer) Resend() {
-	p.retryAfter = minRetryAfter
+	p.patience, p.timeouts = 0, 0
 	p.Rewind()
 }
 
@@ -235,7 +257,11 @@ func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Set
 	if p.Horizon > 0 {
 		p.flow.credit(flight-p.flow.flight, now, p.Horizon)
 	}
-	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
+	patience := max(2*now.Sub(p.progress), p.patience/2)
+	if p.TimedOut() && b.Attempt != p.attempt { // it was only slow
+		patience = p.timeout()
+	}
+	p.progress, p.patience, p.timeouts, p.refusedWait = now, min(patience, maxPatience), 0, 0
 }
 
 // pop settles the first number of the window.
@@ -262,12 +288,13 @@ func (p *Proposer) Dropped(attempt uint32) bool {
 	if attempt != p.attempt {
 		return false
 	}
+	p.timeouts = 0 // what was sent before that is not on its way any more
 	return p.Rewind()
 }
 
 // Rewind goes back to the first unsettled number.
 func (p *Proposer) Rewind() bool {
-	p.voidDue, p.refused = false, false
+	p.voidDue, p.refused = false, 0
 	if p.sent == 0 {
 		return false
 	}
@@ -288,11 +315,13 @@ func (p *Proposer) Tick(now time.Time) {
 		return
 	}
 	idle := now.Sub(p.progress)
-	if wait := min(max(2*p.refusedWait, firstRetryAfter), minRetryAfter); p.refused && idle >= wait {
+	if wait := min(max(2*p.refusedWait, firstRetryAfter), minRetryAfter); p.refused != 0 && p.refused <= p.settled+1 && idle >= wait {
 		p.refusedWait = wait
 		p.Rewind()
-	} else if idle >= max(p.retryAfter, minRetryAfter)+TransferTime(p.window[0].size()) {
-		p.retryAfter = min(2*max(p.retryAfter, minRetryAfter), 16*minRetryAfter)
+	} else if timeout := p.timeout(); idle >= timeout+TransferTime(p.window[0].size()) {
+		if timeout < maxRetryAfter {
+			p.timeouts++
+		}
 		p.Rewind()
 	} else if p.voidDue && idle >= minRetryAfter {
 		p.Rewind()
@@ -336,8 +365,8 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
-	p.flow.flight = 0
-	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
+	p.flow.flight, p.refused = 0, 0
+	p.progress, p.timeouts, p.refusedWait = now, 0, 0
 }
 
 // Reconcile settles by what the session table says after the apply cursor
@@ -355,7 +384,7 @@ func (p *Proposer) Reconcile(last uint64, now time.Time, settle func(Settlement)
 	if last > p.settled {
 		p.settled = last
 	}
-	p.progress, p.retryAfter, p.refusedWait = now, minRetryAfter, 0
+	p.progress, p.timeouts, p.refusedWait = now, 0, 0
 	p.Rewind()
 }
 

@@ -35,6 +35,16 @@ func sendOne(t testing.TB, p *Proposer, maxBytes int, now time.Time) Batch {
 	return b
 }
 
+// awaitRewind lets time pass until the proposer goes back, and tells how much.
+func awaitRewind(p *Proposer, now *time.Time) time.Duration {
+	began := *now
+	for p.sent > 0 {
+		*now = now.Add(10 * time.Millisecond)
+		p.Tick(*now)
+	}
+	return now.Sub(began)
+}
+
 type fates map[Fate]int
 
 func (f fates) settle(s Settlement) { f[s.Fate]++ }
@@ -101,12 +111,7 @@ func TestTimeoutsBackOff(t *testing.T) {
 	var waits []time.Duration
 	for range 7 {
 		sendOne(t, p, 8, now)
-		sent := now
-		for p.sent > 0 {
-			now = now.Add(100 * time.Millisecond)
-			p.Tick(now)
-		}
-		waits = append(waits, now.Sub(sent))
+		waits = append(waits, awaitRewind(p, &now))
 	}
 	want := []time.Duration{2, 4, 8, 16, 32, 32, 32}
 	for i, w := range want {
@@ -116,8 +121,64 @@ func TestTimeoutsBackOff(t *testing.T) {
 	}
 	b := sendOne(t, p, 8, now)
 	p.Counted(&b, 1, now, nil)
-	if p.retryAfter != minRetryAfter {
+	if p.timeout() != minRetryAfter {
 		t.Fatal("progress did not restore the patience")
+	}
+}
+
+// Where commits are slow, one is sent twice, and not each. Where they are fast again, a loss is soon made up for.
+func TestTimeoutFollowsTheCommits(t *testing.T) {
+	t.Parallel()
+	p, now := proposerWith(0, 0), t0
+	for _, c := range []struct {
+		took   time.Duration
+		copies uint32
+	}{{3 * time.Second, 1}, {5 * time.Second, 0}, {9 * time.Second, 10}, {time.Millisecond, 0}} {
+		before := p.attempt
+		for range 10 {
+			p.Add(Proposal{Payload: []byte("a")}, time.Time{})
+			original := sendOne(t, p, 8, now)
+			for end := now.Add(c.took); now.Before(end); now = now.Add(time.Millisecond) {
+				if p.Tick(now); p.sent == 0 {
+					sendOne(t, p, 8, now)
+				}
+			}
+			p.Counted(&original, original.First, now, nil)
+		}
+		if copies := p.attempt - before; copies != c.copies {
+			t.Errorf("commits of %v: %d copies of ten, want %d", c.took, copies, c.copies)
+		}
+	}
+	if p.timeout() != minRetryAfter {
+		t.Errorf("the time-out stays at %v", p.timeout())
+	}
+}
+
+// A batch without room goes again when those before it are settled, and does not wait for a time-out.
+func TestNoRoomBehindOthers(t *testing.T) {
+	t.Parallel()
+	p, now := proposerWith(2, 8), t0
+	first := sendOne(t, p, 8, now)
+	p.NoRoom(sendOne(t, p, 8, now).First)
+	now = now.Add(time.Second)
+	if p.Tick(now); p.sent != 2 {
+		t.Fatal("the first one is sent twice")
+	}
+	p.Counted(&first, 1, now, nil)
+	if wait := awaitRewind(p, &now); wait != firstRetryAfter || p.TimedOut() {
+		t.Errorf("the second one goes after %v; as a copy: %v", wait, p.TimedOut())
+	}
+}
+
+// A gap in the newest attempt shows that no original is on its way any more.
+func TestGapEndsATimeout(t *testing.T) {
+	t.Parallel()
+	p, now := proposerWith(2, 8), t0
+	sendOne(t, p, 16, now)
+	awaitRewind(p, &now)
+	sendOne(t, p, 8, now)
+	if p.Dropped(sendOne(t, p, 8, now).Attempt); p.TimedOut() {
+		t.Error("what is sent next counts as a copy")
 	}
 }
 
@@ -133,12 +194,7 @@ func TestRefusalsBackOff(t *testing.T) {
 	for _, want := range []time.Duration{50, 100, 200, 400, 800, 1600, 2000, 2000} {
 		sendOne(t, p, 8, now)
 		p.Refused()
-		sent := now
-		for p.sent > 0 {
-			now = now.Add(10 * time.Millisecond)
-			p.Tick(now)
-		}
-		if wait := now.Sub(sent); wait != want*time.Millisecond {
+		if wait := awaitRewind(p, &now); wait != want*time.Millisecond {
 			t.Fatalf("waits %v, want %d ms", wait, want)
 		}
 	}
@@ -317,7 +373,7 @@ func TestReconcile(t *testing.T) {
 func TestVoidDoesNotWaitForALongRetry(t *testing.T) {
 	t.Parallel()
 	p := proposerWith(0, 0)
-	p.retryAfter = 16 * minRetryAfter
+	p.timeouts = 4
 	p.Add(Proposal{Payload: []byte("x")}, t0.Add(time.Second))
 	sendOne(t, p, 8, t0)
 	for now := t0; p.sent > 0; now = now.Add(100 * time.Millisecond) {
