@@ -38,7 +38,8 @@ type Config struct {
 	ElectionTicks  int
 	HeartbeatTicks int
 	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
-	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to ten.
+	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to twenty,
+	// or twice ElectionTicks.
 	// Default 512 and 3.
 	SlowClockThreshold int
 	SlowClockPause     int

@@ -15,6 +15,9 @@ import (
 // What tests from outside reach that no user can: things that only a fault or
 // another package sets off.
 
+// WireRaft is the first byte of a payload that holds a message of raft's.
+const WireRaft = wireRaft
+
 // IsVacant reports whether a node that leaves could go now.
 func (h *Host) IsVacant() bool { return h.isVacant() }
 

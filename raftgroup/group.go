@@ -187,7 +187,7 @@ func (g *Group) step(events []event, ticks int) {
 		for range g.raftTicks(ticks) {
 			g.rn.Tick()
 		}
-	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime()+g.election():
+	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.silenceLimit():
 		g.forgetLeader() // others may have this vote
 	}
 	if ticks > 0 {

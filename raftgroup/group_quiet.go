@@ -184,7 +184,7 @@ func (g *Group) callOthers() {
 				g.tellQuiet(r, g.state.Members[r], &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
 			}
 		}
-	case g.diskFull || g.now.Sub(g.leaderContact.heardAt) < g.pauseTime()+g.election(): // with a full disk it does not listen
+	case g.diskFull || g.now.Sub(g.leaderContact.heardAt) < g.silenceLimit(): // with a full disk it does not listen
 		return
 	default:
 		if node, ok := g.nodeOf(lead); ok {
@@ -271,7 +271,7 @@ func (g *Group) wakeUp(suspect id.Node) {
 		if d := g.host.watch.wake(g); suspect.IsZero() {
 			suspect = d
 		}
-		g.cutPause()
+		g.cutPause(suspect.IsZero())
 		if suspect.IsZero() && g.roleName() == RoleLearner {
 			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
 		}

@@ -124,7 +124,7 @@ func (r *routes) viaRelay(g *Group, m *raftpb.Message) bool {
 	if x == nil {
 		return false
 	}
-	x.last = g.isLeader() && g.now.Sub(r.heard[x.via]) < g.pauseTime()+g.election() && !x.paused(g) && x.send(g, m)
+	x.last = g.isLeader() && g.now.Sub(r.heard[x.via]) < g.silenceLimit() && !x.paused(g) && x.send(g, m)
 	if x.last {
 		x.relayed = g.now
 	}

@@ -17,13 +17,17 @@ import (
 // groups there are, and leaves out the ticks in between. Its followers may be on nodes with few
 // groups. So each heartbeat announces the pause behind it, in the field Index, which raft does not
 // use there; a leader makes no longer one than it has announced; and a follower leaves out ticks until
-// the next heartbeat is due. Most of its election time-out is still ahead of it then.
+// the next heartbeat but one is due, since one is left out behind an append (group_coalesce.go). Most of
+// its election time-out is still ahead of it then.
+//
+// So the heartbeats of a node's leaders do not grow in number with them, and busy groups have none. Else a node
+// with too much to do would get more: a follower that is behind is sent an append with each answer to one.
 //
 // To raft these are clocks that go slowly, on which only its progress depends.
 
-// maxPause bounds the pause, in ticks. A machine that falls silent is noticed one to three pauses later
-// than without them.
-const maxPause = 10
+// maxPause bounds the pause, in ticks: 9,216 groups reach it. A machine that falls silent is noticed up to
+// three pauses later than without them.
+const maxPause = 20
 
 // backlogPause is the longest one while appends wait for room, which ticks look for.
 const backlogPause = 3
@@ -36,7 +40,7 @@ type pauses struct {
 	words    []lastWord
 }
 
-// lastWord is when a leader has last heard of a member.
+// lastWord is when a leader has last heard of a member, or has left out a heartbeat since it had.
 type lastWord struct {
 	from uint64
 	at   time.Time
@@ -83,10 +87,10 @@ func (p *pauses) noteHeard(from uint64, voters []uint64, now time.Time) {
 func (g *Group) wantedPause() uint8 {
 	cfg, d := &g.host.cfg, &g.leader
 	crowd := int(g.host.tickingCount.Load()) / cfg.SlowClockThreshold
-	if crowd < 1 || g.now.Sub(d.pauses.quorumAt) >= g.pauseTime()+g.election() || g.isHandingOver() {
+	if crowd < 1 || g.now.Sub(d.pauses.quorumAt) >= g.silenceLimit() || g.isHandingOver() {
 		return 0
 	}
-	pause := min(cfg.SlowClockPause+crowd-1, maxPause, cfg.ElectionTicks)
+	pause := min(cfg.SlowClockPause+crowd-1, maxPause, 2*cfg.ElectionTicks)
 	if len(d.backlogs) > 0 {
 		pause = min(pause, backlogPause)
 	}
@@ -99,16 +103,15 @@ func (g *Group) isHandingOver() bool {
 
 func (g *Group) pauseTime() time.Duration { return time.Duration(g.pause) * g.host.cfg.TickInterval }
 
-// announcePause writes the pause into a heartbeat of this leader, and reports whether that must
-// go out for its sake.
+// silenceLimit is how long a leader and a follower may not hear of one another before either takes the other for gone.
+func (g *Group) silenceLimit() time.Duration { return 2*g.pauseTime() + g.election() }
+
+// announcePause writes the pause into a heartbeat of this leader, and reports whether there is one.
 func (g *Group) announcePause(m *raftpb.Message) bool {
 	if !g.isLeader() {
 		return false // deposed in this step: the pause is its successor's to choose
 	}
 	if p := &g.leader.pauses; !p.chosenAt.Equal(g.now) {
-		if g.pause > 0 {
-			g.heartbeats.tick() // none is redundant: all followers are to hear if the pauses end
-		}
 		g.pause, p.chosenAt = g.wantedPause(), g.now
 	}
 	if g.pause > 0 {
@@ -118,10 +121,14 @@ func (g *Group) announcePause(m *raftpb.Message) bool {
 }
 
 // cutPause has a leader that wakes send its next heartbeat at once: for its followers the pause is long over.
-// They have agreed to rest, so that does not count as their silence.
-func (g *Group) cutPause() {
+// They have agreed to rest, so that does not count as their silence. If no node is in doubt the pauses go on
+// without an answer: when thousands wake at once, answers are late.
+func (g *Group) cutPause(noDoubt bool) {
 	if !g.isLeader() {
 		return
+	}
+	if noDoubt {
+		g.leader.pauses.quorumAt = g.now
 	}
 	g.pause = min(g.pause, 1) // and not 0, which they have not been told
 	for i := range g.leader.pauses.words {
@@ -136,6 +143,9 @@ func (g *Group) notePause(m *raftpb.Message) {
 	}
 	if m.GetFrom() == g.lead {
 		g.pause, g.leaderContact.heardAt = uint8(min(m.GetIndex(), maxPause)), g.now
+		if g.pause > 0 {
+			g.acked.at = time.Time{} // it may be lost, and the leader is about to ask
+		}
 	}
 }
 
@@ -148,7 +158,7 @@ func (g *Group) ticksToSkip() uint8 {
 		return 0
 	case g.isLeader():
 		pause = min(pause, g.wantedPause())
-	case g.now.Sub(g.leaderContact.heardAt) >= g.pauseTime():
+	case g.now.Sub(g.leaderContact.heardAt) >= 2*g.pauseTime():
 		return 0
 	}
 	if ticks := int(pause) / g.host.cfg.HeartbeatTicks; ticks > max(g.raftClock.factor, 1) {

@@ -2,12 +2,17 @@ package raftgroup_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 )
 
 // TestSlowClocks has groups' clocks go as slowly as among thousands of others, under a
@@ -17,8 +22,10 @@ func TestSlowClocks(t *testing.T) {
 	t.Parallel()
 	t.Run("silent", func(t *testing.T) { slowClocks(t, 3, false, 4*time.Second) })
 	t.Run("deaf", func(t *testing.T) { slowClocks(t, 3, true, 8*time.Second) })
-	t.Run("silent, slowest", func(t *testing.T) { slowClocks(t, 10, false, 7*time.Second) })
-	t.Run("deaf, slowest", func(t *testing.T) { slowClocks(t, 10, true, 11*time.Second) })
+	t.Run("silent, slower", func(t *testing.T) { slowClocks(t, 10, false, 7*time.Second) })
+	t.Run("deaf, slower", func(t *testing.T) { slowClocks(t, 10, true, 11*time.Second) })
+	t.Run("silent, slowest", func(t *testing.T) { slowClocks(t, 20, false, 7*time.Second) })
+	t.Run("deaf, slowest", func(t *testing.T) { slowClocks(t, 20, true, 11*time.Second) })
 }
 
 func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
@@ -141,6 +148,81 @@ func TestPauseOnAStarvedNode(t *testing.T) {
 		time.Sleep(time.Minute)
 		if st := c.Nodes[0].Host.Groups()[0]; !st.IsLeader || st.Term != 1 {
 			t.Errorf("the first leader is a %s in term %d", st.Role, st.Term)
+		}
+	})
+}
+
+// census counts raft's messages by their types.
+type census struct {
+	mu   sync.Mutex
+	sent map[raftpb.MessageType]int
+}
+
+// take returns what was counted, and begins anew.
+func (c *census) take() map[raftpb.MessageType]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	sent := c.sent
+	c.sent = make(map[raftpb.MessageType]int)
+	return sent
+}
+
+type countedNet struct {
+	raftgroup.Network
+	*census
+}
+
+func (n countedNet) Send(to id.Node, m raftgroup.Message) error {
+	if b := m.Bytes(); b[0] == raftgroup.WireRaft {
+		rm, err := raftcodec.Decode(b[1:])
+		if err != nil {
+			return err
+		}
+		n.mu.Lock()
+		n.sent[rm.GetType()]++
+		n.mu.Unlock()
+	}
+	return n.Network.Send(to, m)
+}
+
+// TestBusyGroupAmongThousands: a change takes half a second, as on nodes with too much to do. It costs no
+// heartbeat, and one acknowledgement from each follower. One that restarts is told of the pause: it
+// does not ask for votes whenever two changes are further apart than its election time-out.
+func TestBusyGroupAmongThousands(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, messages := rig.New(t, 3, 11), &census{}
+		messages.take()
+		for _, n := range c.Nodes {
+			n.DataCenter = "a" // others would be told of commits by hints, which are not acknowledged
+		}
+		c.Tune = func(cfg *raftgroup.Config) {
+			slowest(cfg)
+			cfg.SlowClockPause, cfg.Network = 20, countedNet{cfg.Network, messages}
+		}
+		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		leader, _ := awaitLeader(c, s)
+		j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+		c.Net.KeepOrder()
+		c.Net.SetLatency(250 * time.Millisecond)
+		changes := func(n int, apart time.Duration) map[raftpb.MessageType]int {
+			messages.take()
+			for range n {
+				j.propose("a", 1)
+				time.Sleep(apart) // virtual
+			}
+			return messages.take()
+		}
+		changes(10, time.Second)
+		if sent := changes(30, time.Second); sent[raftpb.MsgHeartbeat] > 0 || sent[raftpb.MsgAppResp] != 2*30 {
+			t.Errorf("for 30 changes: %v", sent)
+		}
+		follower := but(c, leader)[0]
+		follower.Stop()
+		follower.Start()
+		changes(10, 500*time.Millisecond)
+		if sent := changes(30, 1900*time.Millisecond); sent[raftpb.MsgPreVote] > 0 {
+			t.Errorf("after a restart: %v", sent)
 		}
 	})
 }

@@ -37,7 +37,7 @@ func leaderAndFollower() (leader, follower *Group) {
 		now := time.Unix(1e9, 0)
 		return &Group{
 			host: &Host{cfg: Config{}.withDefaults()}, rn: &raft.RawNode{}, role: role, lead: 2, now: now,
-			leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
+			activeState: &activeState{}, leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
 		}
 	}
 	return replica(raft.StateLeader), replica(raft.StateFollower)
@@ -48,7 +48,8 @@ func heartbeatAmong(awake int32, leader, follower *Group) {
 	leader.host.tickingCount.Store(awake)
 	leader.now = leader.now.Add(time.Millisecond) // another step
 	m := &raftpb.Message{From: new(uint64(2)), To: new(uint64(1))}
-	if leader.announcePause(m) || !leader.heartbeats.isRedundant(m) {
+	if leader.announcePause(m); !leader.heartbeats.isRedundant(m) {
+		leader.heartbeats.notePause(1, uint8(m.GetIndex()))
 		follower.notePause(m)
 	}
 }
@@ -60,7 +61,7 @@ func TestPauseFollowsTheLeadersNode(t *testing.T) {
 	for i, c := range []struct {
 		awake int32
 		skip  uint8
-	}{{1, 0}, {511, 0}, {512, 2}, {1024, 3}, {4096, 9}, {1 << 20, 9}, {1, 0}} {
+	}{{1, 0}, {511, 0}, {512, 2}, {1024, 3}, {4096, 9}, {1 << 20, 19}, {1, 0}} {
 		before := leader.ticksToSkip()
 		if leader.host.tickingCount.Store(c.awake); leader.ticksToSkip() > before {
 			t.Errorf("%d awake: a pause that was not announced", c.awake)
@@ -76,11 +77,11 @@ func TestPauseFollowsTheLeadersNode(t *testing.T) {
 func TestWhatEndsAPause(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(leader, follower *Group) *Group{
-		"the heartbeat is due":       func(_, g *Group) *Group { g.now = g.now.Add(g.pauseTime()); return g },
-		"the disk is full":           func(_, g *Group) *Group { g.diskFull = true; return g },
-		"the leader wakes":           func(g, _ *Group) *Group { g.cutPause(); return g },
-		"the leader hears nobody":    func(g, _ *Group) *Group { g.now = g.now.Add(g.pauseTime() + g.election()); return g },
-		"heartbeats are rare anyway": func(g, _ *Group) *Group { g.raftClock.factor = 3; return g },
+		"the second heartbeat is due": func(_, g *Group) *Group { g.now = g.now.Add(2 * g.pauseTime()); return g },
+		"the disk is full":            func(_, g *Group) *Group { g.diskFull = true; return g },
+		"the leader wakes":            func(g, _ *Group) *Group { g.cutPause(true); return g },
+		"the leader hears nobody":     func(g, _ *Group) *Group { g.now = g.now.Add(g.silenceLimit()); return g },
+		"heartbeats are rare anyway":  func(g, _ *Group) *Group { g.raftClock.factor = 3; return g },
 	} {
 		leader, follower := leaderAndFollower()
 		heartbeatAmong(512, leader, follower)
@@ -122,7 +123,7 @@ func TestRestIsNoSilence(t *testing.T) {
 	if leader.isActive(1, known) {
 		t.Error("active after an hour without a word")
 	}
-	if leader.cutPause(); !leader.isActive(1, known) {
+	if leader.cutPause(false); !leader.isActive(1, known) {
 		t.Error("not active after an hour of rest")
 	}
 }

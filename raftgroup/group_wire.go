@@ -42,9 +42,14 @@ func (g *Group) send(m *raftpb.Message) {
 			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
 			m.Context = nil
 		}
-		if !pauses && g.heartbeats.isRedundant(m) || g.heartbeats.isRepeated(m) {
+		if g.heartbeats.isRedundant(m) {
+			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
 			return
 		}
+		if g.heartbeats.isRepeated(m) {
+			return
+		}
+		g.heartbeats.notePause(m.GetTo(), uint8(m.GetIndex()))
 		g.sentReads.sent(m)
 	case raftpb.MsgHeartbeatResp:
 		if string(m.GetContext()) == hintEcho {
@@ -66,7 +71,7 @@ func (g *Group) send(m *raftpb.Message) {
 	}
 	to := id.Replica(m.GetTo())
 	node, ok := g.nodeOf(to)
-	if !ok || g.acked.repeated(m, g.now, g.host.cfg.TickInterval) {
+	if !ok || g.acked.repeated(m, g.now, max(g.host.cfg.TickInterval, g.pauseTime())) {
 		return
 	}
 	if m.GetType() == raftpb.MsgSnap {
@@ -281,6 +286,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	case m.GetFrom() == g.lead:
 		g.leaderContact.heardAt = g.now
 	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
+		g.heartbeats.notePause(m.GetFrom(), untold)
 	case g.isLeader():
 		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
 		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)

@@ -92,14 +92,15 @@ type Host struct {
 	unpublishedTicks int  // ticks since they were
 
 	// Ticks.
-	tickMu       sync.Mutex
-	ticking      []*Group      // those that are awake, in no order
-	scratch      []*Group      // of Tick
-	tickingCount atomic.Int32  // the number of ticking
-	thaws        atomic.Uint32 // how often no tick came for frozenTime
-	tickedAt     atomic.Pointer[time.Time]
-	askedStopped time.Time // Tick's: when it was last asked for replicas that have stopped
-	logFailed    bool      // Tick's: the log's failure was told to all replicas
+	tickMu         sync.Mutex
+	ticking        []*Group      // those that are awake, in no order
+	tickingChanged bool          // since the last Tick
+	ticked         []*Group      // Tick's: a copy of ticking
+	tickingCount   atomic.Int32  // the number of ticking
+	thaws          atomic.Uint32 // how often no tick came for frozenTime
+	tickedAt       atomic.Pointer[time.Time]
+	askedStopped   time.Time // Tick's: when it was last asked for replicas that have stopped
+	logFailed      bool      // Tick's: the log's failure was told to all replicas
 }
 
 // NewHost opens the replicas that the log store holds. Nothing runs before
@@ -235,13 +236,15 @@ func (h *Host) Tick() {
 		h.probe(node)
 	}
 	h.tickMu.Lock()
-	h.scratch = append(h.scratch[:0], h.ticking...)
+	if h.tickingChanged { // while garbage is collected, to copy a pointer costs as much as its tick
+		clear(h.ticked)
+		h.ticked, h.tickingChanged = append(h.ticked[:0], h.ticking...), false
+	}
 	h.tickMu.Unlock()
 	missed := h.missedTicks()
-	for _, g := range h.scratch {
+	for _, g := range h.ticked {
 		g.tick(missed)
 	}
-	clear(h.scratch)
 	if publish {
 		h.dir.Publish(h.hosted())
 	}

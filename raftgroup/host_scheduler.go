@@ -67,7 +67,7 @@ func (h *Host) startTicking(g *Group) {
 	defer h.tickMu.Unlock()
 	if g.tickIndex < 0 {
 		g.tickIndex = len(h.ticking)
-		h.ticking = append(h.ticking, g)
+		h.ticking, h.tickingChanged = append(h.ticking, g), true
 		h.tickingCount.Store(int32(len(h.ticking)))
 	}
 }
@@ -83,7 +83,7 @@ func (h *Host) stopTicking(g *Group) {
 	moved := h.ticking[last]
 	h.ticking[g.tickIndex], moved.tickIndex = moved, g.tickIndex
 	h.ticking[last] = nil
-	h.ticking = h.ticking[:last]
+	h.ticking, h.tickingChanged = h.ticking[:last], true
 	h.tickingCount.Store(int32(last))
 	g.tickIndex = -1
 }

@@ -97,7 +97,7 @@ func (n *node) start() error {
 		// Short enough that groups rest between two proposals.
 		QuietAfter: []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[n.s.seed%3],
 		// In some runs, its clock is as slow as among hundreds, or on every other node among thousands.
-		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2], SlowClockPause: []int{3, 10}[n.number%2],
+		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2], SlowClockPause: []int{3, 10, 20}[n.number%3],
 	}
 	if n.s.town != nil {
 		n.s.town.configure(n, &cfg)
