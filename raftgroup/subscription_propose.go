@@ -69,7 +69,7 @@ func (g *Group) propose() {
 // A copy after a time-out does not wait for room: it would get the place that its original leaves.
 func (g *Group) hasRoomToForward(p *grouplog.Proposer) bool {
 	size := p.NextSize()
-	if size <= maxBatchBytes || g.isLeader() || p.TimedOut() {
+	if size <= maxBatchBytes || g.isLeader() || p.NextIsCopy() {
 		return true
 	}
 	node, known := g.nodeOf(id.Replica(g.lead))

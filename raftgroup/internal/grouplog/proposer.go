@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -26,8 +27,10 @@ type Proposer struct {
 	Horizon time.Duration
 
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
-	patience     time.Duration // for a commit, by how long the last ones took: see timeout
+	patience     time.Duration // for a commit, by how long the slow ones took: see timeout
+	slowAt       time.Time     // when the last of those counted
 	timeouts     uint8         // since there was progress
+	overdue      uint64        // the numbers up to this one had left before a time-out, and may still be on their way
 	refused      uint64        // the first number of this attempt that the network did not take; 0: it took all
 	refusedWait  time.Duration // how long it was waited after the last such attempt, since there was progress
 	nextDeadline time.Time     // no deadline in the window is before this; zero: there is none
@@ -90,6 +93,8 @@ const (
 	// maxPatience bounds the first time-out where commits are slow, and maxRetryAfter those that follow.
 	maxPatience   = 4 * minRetryAfter
 	maxRetryAfter = 16 * minRetryAfter
+	// slowFor is how long commits count as slow after one that was: longer than one of them may take.
+	slowFor = 2 * maxPatience
 	// firstRetryAfter is for what the network has refused: mostly it is only not to dial for some milliseconds.
 	firstRetryAfter = 50 * time.Millisecond
 )
@@ -203,7 +208,7 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 // Nothing is on its way then that would deserve more patience with each time-out: it is sent again
 // soon, and ever less soon up to the shortest time-out.
 func (p *Proposer) Refused() {
-	p.timeouts = 0
+	p.timeouts, p.overdue = 0, 0
 	p.NoRoom(p.settled + 1)
 }
 
@@ -211,18 +216,21 @@ func (p *Proposer) Refused() {
 // soon after those before it are settled: going back sooner would send them twice. Not so a copy after a
 // time-out: the original may be what fills the queue.
 func (p *Proposer) NoRoom(first uint64) {
-	if p.sent > 0 && !p.TimedOut() && (p.refused == 0 || first < p.refused) {
+	if p.sent > 0 && first > p.overdue && (p.refused == 0 || first < p.refused) {
 		p.refused = first
 	}
 }
 
-// TimedOut reports whether what is sent now is a copy of what may still be on its way.
-func (p *Proposer) TimedOut() bool { return p.timeouts > 0 }
+// NextIsCopy reports whether the next proposal to be sent is a copy of what may still be on its way.
+func (p *Proposer) NextIsCopy() bool { return p.settled+uint64(p.sent) < p.overdue }
 
 // timeout is how long there may be no progress. As in TCP (RFC 6298) it follows the time that commits take, and
 // doubles when it has passed: where they are slow since nodes have too much to do, copies would be more of that.
 func (p *Proposer) timeout() time.Duration {
-	d := max(p.patience, minRetryAfter)
+	d := minRetryAfter
+	if p.progress.Sub(p.slowAt) < slowFor {
+		d = max(d, p.patience)
+	}
 	for range p.timeouts {
 		d = min(2*d, maxRetryAfter)
 	}
@@ -231,7 +239,7 @@ func (p *Proposer) timeout() time.Duration {
 
 // Resend is Rewind for another leader, or another connection: nothing is on its way there.
 func (p *Proposer) Resend() {
-	p.patience, p.timeouts = 0, 0
+	p.patience, p.timeouts, p.overdue = 0, 0, 0
 	p.Rewind()
 }
 
@@ -257,11 +265,14 @@ func (p *Proposer) Counted(b *Batch, from uint64, now time.Time, settle func(Set
 	if p.Horizon > 0 {
 		p.flow.credit(flight-p.flow.flight, now, p.Horizon)
 	}
-	patience := max(2*now.Sub(p.progress), p.patience/2)
-	if p.TimedOut() && b.Attempt != p.attempt { // it was only slow
+	patience := 2 * (now.Sub(p.progress) - TransferTime(len(b.Body)))
+	if p.timeouts > 0 && b.Attempt != p.attempt { // it was not lost
 		patience = p.timeout()
 	}
-	p.progress, p.patience, p.timeouts, p.refusedWait = now, min(patience, maxPatience), 0, 0
+	p.progress, p.timeouts, p.refusedWait = now, 0, 0
+	if patience > minRetryAfter {
+		p.patience, p.slowAt = min(max(patience, p.timeout()), maxPatience), now
+	}
 }
 
 // pop settles the first number of the window.
@@ -278,6 +289,9 @@ func (p *Proposer) pop(f Fate, settle func(Settlement)) {
 		p.flow.flight -= w.Cost()
 	}
 	p.sent, p.everSent = max(p.sent-1, 0), max(p.everSent-1, 0)
+	if p.sent == 0 {
+		p.refused = 0
+	}
 	if settle != nil {
 		settle(Settlement{Proposal: w.Proposal, Fate: f, Session: p.Session, Number: p.settled})
 	}
@@ -288,7 +302,7 @@ func (p *Proposer) Dropped(attempt uint32) bool {
 	if attempt != p.attempt {
 		return false
 	}
-	p.timeouts = 0 // what was sent before that is not on its way any more
+	p.timeouts, p.overdue = 0, 0 // what was sent before that is not on its way any more
 	return p.Rewind()
 }
 
@@ -322,6 +336,7 @@ func (p *Proposer) Tick(now time.Time) {
 		if timeout < maxRetryAfter {
 			p.timeouts++
 		}
+		p.overdue = max(p.overdue, cmp.Or(p.refused, p.settled+uint64(p.sent)+1)-1)
 		p.Rewind()
 	} else if p.voidDue && idle >= minRetryAfter {
 		p.Rewind()
@@ -365,7 +380,7 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
-	p.flow.flight, p.refused = 0, 0
+	p.flow.flight, p.refused, p.overdue = 0, 0, 0
 	p.progress, p.timeouts, p.refusedWait = now, 0, 0
 }
 

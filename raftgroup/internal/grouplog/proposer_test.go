@@ -133,17 +133,22 @@ func TestTimeoutFollowsTheCommits(t *testing.T) {
 	for _, c := range []struct {
 		took   time.Duration
 		copies uint32
-	}{{3 * time.Second, 1}, {5 * time.Second, 0}, {9 * time.Second, 10}, {time.Millisecond, 0}} {
+	}{{3 * time.Second, 1}, {5 * time.Second, 0}, {9 * time.Second, 10}, {900 * time.Millisecond, 0}, {900 * time.Millisecond, 0}} {
 		before := p.attempt
 		for range 10 {
-			p.Add(Proposal{Payload: []byte("a")}, time.Time{})
-			original := sendOne(t, p, 8, now)
+			var burst [3]Batch
+			for i := range burst {
+				p.Add(Proposal{Payload: []byte("a")}, time.Time{})
+				burst[i] = sendOne(t, p, 8, now)
+			}
 			for end := now.Add(c.took); now.Before(end); now = now.Add(time.Millisecond) {
 				if p.Tick(now); p.sent == 0 {
 					sendOne(t, p, 8, now)
 				}
 			}
-			p.Counted(&original, original.First, now, nil)
+			for _, b := range burst {
+				p.Counted(&b, b.First, now, nil)
+			}
 		}
 		if copies := p.attempt - before; copies != c.copies {
 			t.Errorf("commits of %v: %d copies of ten, want %d", c.took, copies, c.copies)
@@ -154,7 +159,7 @@ func TestTimeoutFollowsTheCommits(t *testing.T) {
 	}
 }
 
-// A batch without room goes again when those before it are settled, and does not wait for a time-out.
+// A batch without room goes again when those before it are settled, and has no time-out of its own.
 func TestNoRoomBehindOthers(t *testing.T) {
 	t.Parallel()
 	p, now := proposerWith(2, 8), t0
@@ -164,9 +169,12 @@ func TestNoRoomBehindOthers(t *testing.T) {
 	if p.Tick(now); p.sent != 2 {
 		t.Fatal("the first one is sent twice")
 	}
+	awaitRewind(p, &now) // as it is after a time-out; the second one is no copy then
+	p.NoRoom(sendOne(t, p, 8, now).First)
+	p.NoRoom(sendOne(t, p, 8, now).First)
 	p.Counted(&first, 1, now, nil)
-	if wait := awaitRewind(p, &now); wait != firstRetryAfter || p.TimedOut() {
-		t.Errorf("the second one goes after %v; as a copy: %v", wait, p.TimedOut())
+	if wait := awaitRewind(p, &now); wait != firstRetryAfter || p.NextIsCopy() {
+		t.Errorf("the second one goes after %v; as a copy: %v", wait, p.NextIsCopy())
 	}
 }
 
@@ -177,7 +185,7 @@ func TestGapEndsATimeout(t *testing.T) {
 	sendOne(t, p, 16, now)
 	awaitRewind(p, &now)
 	sendOne(t, p, 8, now)
-	if p.Dropped(sendOne(t, p, 8, now).Attempt); p.TimedOut() {
+	if p.Dropped(sendOne(t, p, 8, now).Attempt); p.NextIsCopy() {
 		t.Error("what is sent next counts as a copy")
 	}
 }
