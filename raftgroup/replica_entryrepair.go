@@ -181,6 +181,9 @@ func (h *Host) repairEntry(g *Group, index uint64) error {
 	}()
 	for damaged() {
 		entries, newer, err := h.mendEntries(g, next, first)
+		if st := g.Status(); st.Failed && st.Snapshot.Index > newer.Index { // it has stopped over what a follower lacks
+			newer = toldSnapshot{st.Snapshot, max(st.Term, st.Snapshot.Term)}
+		}
 		switch {
 		case err == nil:
 			next += uint64(len(entries))
@@ -310,8 +313,8 @@ func (h *Host) serveEntries(request []byte) (protoMessage, error) {
 	if req.First == 0 || req.First > applied {
 		return resp, nil
 	}
-	entries, err := h.log.Entries(g.localID, req.First, applied+1, min(req.MaxBytes, repairBatch))
-	if errors.Is(err, wal.ErrCompacted) {
+	entries, err := g.store.ReadEntries(req.First, applied+1, min(req.MaxBytes, repairBatch))
+	if errors.Is(err, wal.ErrCompacted) || errors.Is(err, wal.ErrDamage) { // the snapshot may do
 		return resp, nil
 	}
 	if err != nil {
@@ -335,7 +338,12 @@ func (h *Host) resumeReplica(g *Group, behind toldSnapshot) error {
 		for _, sub := range g.subs {
 			sub.notify()
 		}
-		reply((g.failure != nil || g.awaitingSnapshot) && !g.retired, nil)
+		runs := g.failure == nil && !g.awaitingSnapshot
+		if runs && behind.Index <= g.state.Index && behind.Index > g.snaps.wanted.Index { // it had given that one up
+			g.wakeUp(id.Node{})
+			g.snaps.onAnnounced(g, behind.SnapshotRef, g.snaps.wantedBy)
+		}
+		reply(!runs && !g.retired, nil)
 	})
 	if errors.Is(err, ErrClosed) || err == nil && !stopped {
 		// One that runs fetches what is announced by itself, and cursors follow.

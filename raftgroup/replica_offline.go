@@ -304,7 +304,9 @@ func (h *Host) reopen(g *Group, behind toldSnapshot) (*Group, error) {
 		if hard == nil {
 			hard = &raftpb.HardState{}
 		}
-		meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(behind.SnapshotRef)
+		if behind.Index > meta.Snapshot.GetIndex() { // the log may begin behind one that it has got meanwhile
+			meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(behind.SnapshotRef)
+		}
 		u.Compact = &wal.Mark{Index: behind.Index, Term: behind.Term}
 		u.HardState = &raftpb.HardState{
 			Term: new(max(hard.GetTerm(), behind.toldIn)), Vote: new(hard.GetVote()), Commit: new(max(hard.GetCommit(), behind.Index)),

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // A subscription whose replica is taken away by healing gets another one, whose
@@ -71,36 +73,43 @@ func (d *deliverer) crossGap() step {
 // fetchRange asks the other replicas for the committed entries from first up to but
 // without end: all of them, or none. The entry before first is of a term.
 func (h *Host) fetchRange(g *Group, first, end, term uint64) ([]*raftpb.Entry, error) {
-	ctx, cancel := h.tasks.Within(h.ctx, h.cfg.CallTimeout)
-	defer cancel()
 	errs := []error{fmt.Errorf("group %s: no replica reached that has the entries from %d on", g.key, first)}
 	for _, node := range h.otherMembers(g) {
-		var got []*raftpb.Entry
-		bytes, least := 0, term
-		for next := first; next < end && ctx.Err() == nil; next = first + uint64(len(got)) {
-			var entries []*raftpb.Entry
-			resp, err := h.askEntries(ctx, h.cfg.CallTimeout, node, g, next)
-			if err == nil {
-				entries, err = decodeEntries(resp.Entries, next, least)
-			}
-			if err == nil && len(entries) == 0 {
-				err = fmt.Errorf("group %s: entry %d is not there", g.key, next)
-			}
-			if err != nil {
-				errs = append(errs, fmt.Errorf("from node %s: %w", node, err))
-				break
-			}
-			for _, e := range entries {
-				bytes, least = bytes+len(e.GetData()), e.GetTerm()
-			}
-			got = append(got, entries...)
-			if bytes > maxBackfill {
-				return nil, fmt.Errorf("group %s: more than %d bytes between entries %d and %d", g.key, maxBackfill, first, end)
-			}
+		got, err := h.fetchRangeFrom(node, g, first, end, term)
+		if err == nil || errors.Is(err, errLargeGap) {
+			return got, err
 		}
-		if n := end - first; uint64(len(got)) >= n {
-			return got[:n], nil
-		}
+		errs = append(errs, fmt.Errorf("from node %s: %w", node, err))
 	}
 	return nil, errors.Join(errs...)
+}
+
+// errLargeGap says that a backfill would be more than maxBackfill.
+var errLargeGap = errors.New("too many bytes are missing")
+
+// fetchRangeFrom is fetchRange from one node, which has the time of one call for it.
+func (h *Host) fetchRangeFrom(node id.Node, g *Group, first, end, term uint64) (got []*raftpb.Entry, err error) {
+	ctx, cancel := h.tasks.Within(h.ctx, h.cfg.CallTimeout)
+	defer cancel()
+	for next, bytes := first, 0; next < end; next = first + uint64(len(got)) {
+		resp, err := h.askEntries(ctx, h.cfg.CallTimeout, node, g, next)
+		if err != nil {
+			return nil, err
+		}
+		entries, err := decodeEntries(resp.Entries, next, term)
+		if err != nil {
+			return nil, err
+		}
+		if len(entries) == 0 {
+			return nil, fmt.Errorf("group %s: entry %d is not there", g.key, next)
+		}
+		for _, e := range entries {
+			bytes, term = bytes+len(e.GetData()), e.GetTerm()
+		}
+		if bytes > maxBackfill {
+			return nil, fmt.Errorf("group %s: entries %d to %d: %w", g.key, first, end, errLargeGap)
+		}
+		got = append(got, entries...)
+	}
+	return got[:end-first], nil
 }

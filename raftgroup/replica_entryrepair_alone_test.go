@@ -1,0 +1,94 @@
+package raftgroup_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// rotOnly makes a log of which one entry cannot be read, once that is stored in the result.
+func rotOnly(cfg *raftgroup.Config) *atomic.Uint64 {
+	index := new(atomic.Uint64)
+	cfg.Log = rottenLog{cfg.Log, index, index, new(atomic.Int64)}
+	return index
+}
+
+// TestOwnSnapshotMendsALeader: the only other voter that is up lacks an entry which has rotted at the leader.
+// Nobody can give that back, but the leader's own snapshot is behind it.
+func TestOwnSnapshotMendsALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, rot := rig.New(t, 3, 1), make(map[id.Node]*atomic.Uint64)
+		c.Tune = func(cfg *raftgroup.Config) { rot[cfg.Node] = rotOnly(cfg) }
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 20})
+		leader, _ := awaitLeader(c, s)
+		j, others := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}), but(c, leader)
+		others[0].Stop()
+		for n := range 30 {
+			j.propose("a", 1)
+			c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
+		}
+		c.Wait(time.Minute, "a snapshot", func() bool { return leader.Host.Groups()[0].Snapshot.Index > 0 })
+		rot[leader.ID].Store(10)
+		others[1].Stop()
+		others[0].Start()
+		j.propose("b", 1)
+		c.Wait(time.Minute, "another change", func() bool { return j.count() == 31 })
+	})
+}
+
+// TestTwoRottenLogsMendEachOther: both have lost an entry, and nobody else is there.
+func TestTwoRottenLogsMendEachOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, rot := rig.New(t, 2, 1), make(map[id.Node]*atomic.Uint64)
+		c.Tune = func(cfg *raftgroup.Config) { rot[cfg.Node] = rotOnly(cfg) }
+		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, raftgroup.Options{})}
+		j := subscribe(t, c.Nodes[0], cfg)
+		for n := range 20 {
+			j.propose("a", 1)
+			c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
+		}
+		rot[c.Nodes[0].ID].Store(13)
+		rot[c.Nodes[1].ID].Store(10)
+		late := subscribe(t, c.Nodes[1], cfg)
+		c.Wait(time.Minute, "all changes at a new subscription", func() bool { return late.count() == 20 })
+	})
+}
+
+// TestRepairAsksForASnapshotThatWasGivenUp: for minutes a replica cannot fetch the announced snapshot. Later it
+// cannot read the log before that, and the others have compacted theirs.
+func TestRepairAsksForASnapshotThatWasGivenUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRotten(t, raftgroup.Options{SnapshotEntries: 100})
+		r.victim.Stop()
+		net, tune := &faultyNet{}, r.Tune
+		r.Tune = func(cfg *raftgroup.Config) {
+			tune(cfg)
+			net.Network, cfg.Network = cfg.Network, net
+		}
+		var mended atomic.Bool
+		net.onFetch(func(ctx context.Context, to id.Node, req grouppb.FetchRequest) (io.ReadCloser, error) {
+			if !mended.Load() {
+				return nil, errors.New("the test says that there is no descriptor")
+			}
+			return net.open(ctx, t, to, req)
+		})
+		r.victim.Start()
+		r.propose(150)
+		time.Sleep(5 * time.Minute) // virtual
+		mended.Store(true)
+		r.rot()
+		r.whole(subscribe(t, r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)}))
+	})
+}
