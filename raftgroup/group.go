@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -129,7 +130,8 @@ func (g *Group) run(now time.Time) {
 
 	worked := g.lead != raft.None && len(g.relays) == 0 && (len(events) > 0 || ticks == 0)
 	skipTicks := g.ticksToSkip()
-	pausing := skipTicks > 0 && g.isLeader() // its next tick must not wait: the heartbeat is due then
+	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
+	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.subs, func(s *Subscription) bool { return s.prop.Unsettled() > 0 }))
 	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
 	if g.quietness.quiet {
 		g.releaseActiveState()

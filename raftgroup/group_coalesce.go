@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -17,8 +16,7 @@ import (
 //
 // What a heartbeat does besides is done by the next one at the latest, which goes
 // out when nothing was acknowledged for a tick: what was lost is sent anew, a
-// commit whose word was lost is told again. One that carries a read always goes to a voter, and
-// one that announces another pause (group_slowclock.go) to anybody.
+// commit whose word was lost is told again. One that carries a read always goes to a voter.
 //
 // Owned by the step.
 type heartbeatFilter struct {
@@ -31,46 +29,36 @@ type followerAck struct {
 	replica uint64
 	index   uint64 // newest that it has acknowledged
 	fresh   bool   // since the last tick
-	pause   uint8  // that it was told of last, or untold
 }
-
-// untold is the pause of a follower that may not know it.
-const untold = math.MaxUint8
 
 // maxFollowerAcks bounds the followers that are remembered: those beyond get all heartbeats.
 const maxFollowerAcks = 64
 
-// follower finds one that is remembered, or returns nil.
-func (h *heartbeatFilter) follower(replica uint64) *followerAck {
-	for i := range h.followers {
-		if f := &h.followers[i]; f.replica == replica {
-			return f
-		}
-	}
-	return nil
-}
-
 // noteAck notes an acknowledgement that raft is about to get.
 func (h *heartbeatFilter) noteAck(by, index uint64) {
-	if f := h.follower(by); f != nil {
-		f.fresh = f.fresh || index > f.index
-		f.index = max(f.index, index)
-	} else if len(h.followers) < maxFollowerAcks {
-		h.followers = append(h.followers, followerAck{replica: by, index: index, pause: untold})
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == by {
+			f.fresh = f.fresh || index > f.index
+			f.index = max(f.index, index)
+			return
+		}
 	}
-}
-
-// notePause notes what a follower knows of its leader's pause.
-func (h *heartbeatFilter) notePause(replica uint64, pause uint8) {
-	if f := h.follower(replica); f != nil {
-		f.pause = pause
+	if len(h.followers) < maxFollowerAcks {
+		h.followers = append(h.followers, followerAck{replica: by, index: index})
 	}
 }
 
 // isRedundant reports whether a heartbeat can be left out.
 func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
-	f := h.follower(m.GetTo())
-	return f != nil && f.fresh && uint64(f.pause) == m.GetIndex() && len(m.GetContext()) == 0
+	if len(m.GetContext()) > 0 {
+		return false
+	}
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == m.GetTo() {
+			return f.fresh
+		}
+	}
+	return false
 }
 
 // isRepeated reports whether a follower has had a heartbeat from the ticks of this step, and notes that
@@ -108,7 +96,11 @@ type lastAck struct {
 // follower that teaches the leader nothing. If the first one was lost, or the
 // leader probes, it asks again after the next heartbeat, and is answered.
 func (l *lastAck) repeated(m *raftpb.Message, now time.Time, interval time.Duration) bool {
-	if m.GetType() != raftpb.MsgAppResp || m.GetReject() {
+	if m.GetType() != raftpb.MsgAppResp {
+		return false
+	}
+	if m.GetReject() {
+		l.at = time.Time{} // the leader will ask how far this replica is
 		return false
 	}
 	ack := lastAck{to: m.GetTo(), term: m.GetTerm(), index: m.GetIndex(), at: now}

@@ -25,7 +25,8 @@ func TestRepeatedAcks(t *testing.T) {
 	}{
 		{ack(1, 1, 7, false), 0, false},
 		{ack(1, 1, 7, false), 0, true},
-		{ack(1, 1, 7, true), 0, false}, // a rejection is no acknowledgement
+		{ack(1, 1, 7, true), 0, false},  // a rejection is no acknowledgement
+		{ack(1, 1, 7, false), 0, false}, // and is followed by a probe
 		{ack(1, 1, 7, false), tick - 1, true},
 		{ack(1, 1, 7, false), tick, false}, // the first one may have been lost
 		{ack(1, 1, 7, false), 2*tick - 1, true},

@@ -22,8 +22,6 @@ func TestNeedlessHeartbeats(t *testing.T) {
 		if b.isRedundant(to(2)) != two || b.isRedundant(to(3)) != three || b.isRedundant(read) {
 			t.Fatalf("%s: left out for 2: %v, for 3: %v, with a read: %v; want %v, %v, false", when, b.isRedundant(to(2)), b.isRedundant(to(3)), b.isRedundant(read), two, three)
 		}
-		b.notePause(2, 0)
-		b.notePause(3, 0)
 		b.tick()
 	}
 	expect("nothing was acknowledged", false, false)
@@ -35,8 +33,6 @@ func TestNeedlessHeartbeats(t *testing.T) {
 	b.noteAck(2, 8)
 	expect("a repetition", false, false)
 	b.noteAck(3, 5)
-	b.noteAck(3, 6)
-	expect("it has not been told that there is no pause", false, false)
 	b.noteAck(2, 9)
 	b.noteAck(3, 9)
 	expect("both have", true, true)

@@ -271,7 +271,7 @@ func (g *Group) wakeUp(suspect id.Node) {
 		if d := g.host.watch.wake(g); suspect.IsZero() {
 			suspect = d
 		}
-		g.cutPause(suspect.IsZero())
+		g.pauseAfterRest(suspect.IsZero())
 		if suspect.IsZero() && g.roleName() == RoleLearner {
 			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
 		}
@@ -330,6 +330,7 @@ func (g *Group) onQuiet(from id.Replica, node id.Node, m *grouppb.Quiet) {
 		}
 	case grouppb.Quiet_WAKE:
 		g.wakeUp(id.Node{})
+		g.cutPause()
 	case grouppb.Quiet_NOT_LEADING:
 		if q.quiet && g.lead == uint64(from) && m.Term == g.term() {
 			g.wakeUp(node)

@@ -146,7 +146,7 @@ func (x *route) send(g *Group, m *raftpb.Message) bool {
 		x.moved = g.now
 	case !x.last:
 		x.moved, x.fence = g.now, m.GetIndex()
-	case g.now.Sub(x.moved) >= g.election(): // what was relayed does not come
+	case g.now.Sub(x.moved) >= g.silenceLimit(): // what was relayed does not come
 		x.onGap(g, id.Replica(m.GetTo()))
 		return false
 	}

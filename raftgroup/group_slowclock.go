@@ -16,9 +16,9 @@ import (
 // five steps and four messages. So a leader there pauses between its heartbeats, the longer the more
 // groups there are, and leaves out the ticks in between. Its followers may be on nodes with few
 // groups. So each heartbeat announces the pause behind it, in the field Index, which raft does not
-// use there; a leader makes no longer one than it has announced; and a follower leaves out ticks until
-// the next heartbeat but one is due, since one is left out behind an append (group_coalesce.go). Most of
-// its election time-out is still ahead of it then.
+// use there, and each append repeats it in RejectHint. A leader makes no longer pause than it has announced. A
+// follower leaves out ticks until the next heartbeat but one is due, since one is left out behind an append
+// (group_coalesce.go). Most of its election time-out is still ahead of it then.
 //
 // So the heartbeats of a node's leaders do not grow in number with them, and busy groups have none. Else a node
 // with too much to do would get more: a follower that is behind is sent an append with each answer to one.
@@ -26,7 +26,7 @@ import (
 // To raft these are clocks that go slowly, on which only its progress depends.
 
 // maxPause bounds the pause, in ticks: 9,216 groups reach it. A machine that falls silent is noticed up to
-// three pauses later than without them.
+// two pauses later than without them.
 const maxPause = 20
 
 // backlogPause is the longest one while appends wait for room, which ticks look for.
@@ -38,6 +38,7 @@ type pauses struct {
 	quorumAt time.Time // when it had last heard a majority
 	heard    uint64    // since then: a bit for each voter, by its place among them
 	words    []lastWord
+	cut      bool // the next heartbeats go out at once, and to all
 }
 
 // lastWord is when a leader has last heard of a member, or has left out a heartbeat since it had.
@@ -83,14 +84,15 @@ func (p *pauses) noteHeard(from uint64, voters []uint64, now time.Time) {
 
 // wantedPause is the pause that this leader would like to make; 0: none. It makes one as long
 // as it hears a majority, even late: a node that is too busy to answer would else get more to do. It makes
-// none where raft counts ticks to give something up: the lead, or handing it over.
+// none where raft counts ticks to give something up: the lead, or handing it over. Nor does the
+// catalog's group, which all others wait for. A pause grows by no more than a follower would bear that has not heard of it.
 func (g *Group) wantedPause() uint8 {
 	cfg, d := &g.host.cfg, &g.leader
 	crowd := int(g.host.tickingCount.Load()) / cfg.SlowClockThreshold
-	if crowd < 1 || g.now.Sub(d.pauses.quorumAt) >= g.silenceLimit() || g.isHandingOver() {
+	if crowd < 1 || g.now.Sub(d.pauses.quorumAt) >= g.silenceLimit() || g.isHandingOver() || g.onlyFollowed() {
 		return 0
 	}
-	pause := min(cfg.SlowClockPause+crowd-1, maxPause, 2*cfg.ElectionTicks)
+	pause := min(cfg.SlowClockPause+crowd-1, maxPause, 2*cfg.ElectionTicks, 2*int(g.pause)+cfg.ElectionTicks/2)
 	if len(d.backlogs) > 0 {
 		pause = min(pause, backlogPause)
 	}
@@ -112,7 +114,11 @@ func (g *Group) announcePause(m *raftpb.Message) bool {
 		return false // deposed in this step: the pause is its successor's to choose
 	}
 	if p := &g.leader.pauses; !p.chosenAt.Equal(g.now) {
-		g.pause, p.chosenAt = g.wantedPause(), g.now
+		pause := g.wantedPause()
+		if pause != g.pause || p.cut {
+			g.heartbeats.tick() // none is redundant
+		}
+		g.pause, p.chosenAt, p.cut = pause, g.now, false
 	}
 	if g.pause > 0 {
 		m.Index = new(uint64(g.pause))
@@ -120,33 +126,48 @@ func (g *Group) announcePause(m *raftpb.Message) bool {
 	return g.pause > 0
 }
 
-// cutPause has a leader that wakes send its next heartbeat at once: for its followers the pause is long over.
-// They have agreed to rest, so that does not count as their silence. If no node is in doubt the pauses go on
-// without an answer: when thousands wake at once, answers are late.
-func (g *Group) cutPause(noDoubt bool) {
-	if !g.isLeader() {
-		return
-	}
-	if noDoubt {
-		g.leader.pauses.quorumAt = g.now
-	}
-	g.pause = min(g.pause, 1) // and not 0, which they have not been told
-	for i := range g.leader.pauses.words {
-		g.leader.pauses.words[i].at = g.now
+// repeatPause writes the pause into an append: a follower that gets many gets no heartbeats.
+func (g *Group) repeatPause(m *raftpb.Message) {
+	if g.pause > 0 && g.isLeader() {
+		m.RejectHint = new(uint64(g.pause))
 	}
 }
 
-// notePause takes the pause from a heartbeat that raft has had.
+// cutPause has a leader send heartbeats with the next tick, since a member may be waiting for one.
+func (g *Group) cutPause() { g.leader.pauses.cut = g.pause > 0 && g.isLeader() }
+
+// pauseAfterRest is for a leader that wakes: for its followers the pause is long over. They have agreed to rest,
+// so that does not count as their silence. If no node is in doubt the pauses go on without an answer: when
+// thousands wake at once, answers are late.
+func (g *Group) pauseAfterRest(noDoubt bool) {
+	g.cutPause()
+	p := &g.leader.pauses
+	if noDoubt {
+		p.quorumAt = g.now
+	}
+	for i := range p.words {
+		p.words[i].at = g.now
+	}
+}
+
+// notePause takes the pause from a heartbeat or an append that raft has had.
 func (g *Group) notePause(m *raftpb.Message) {
-	if m.GetFrom() != g.lead && m.GetIndex() > 0 {
+	beat, pause := m.GetType() == raftpb.MsgHeartbeat, m.GetIndex()
+	if !beat {
+		pause = m.GetRejectHint()
+	}
+	if m.GetFrom() != g.lead && pause > 0 {
 		g.drainReady() // it may be the first word of a leader
 	}
-	if m.GetFrom() == g.lead {
-		g.pause, g.leaderContact.heardAt = uint8(min(m.GetIndex(), maxPause)), g.now
-		if g.pause > 0 {
-			g.acked.at = time.Time{} // it may be lost, and the leader is about to ask
-		}
+	if m.GetFrom() != g.lead {
+		return
 	}
+	if !beat {
+		pause = max(pause, uint64(g.pause)) // heartbeats overtake appends
+	} else if pause > 0 {
+		g.acked.at = time.Time{} // it may be lost, and the leader is about to ask
+	}
+	g.pause, g.leaderContact.heardAt = uint8(min(pause, maxPause)), g.now
 }
 
 // ticksToSkip is how many ticks are left out behind each that counts, as of now. Where long round
@@ -157,9 +178,13 @@ func (g *Group) ticksToSkip() uint8 {
 	case pause == 0 || g.failure != nil || g.diskFull || g.lead == raft.None:
 		return 0
 	case g.isLeader():
+		if g.leader.pauses.cut || slices.ContainsFunc(g.confirmations, func(q *leadConfirmation) bool { return q.check != nil }) {
+			return 0 // a check of the voters ends by a tick
+		}
 		pause = min(pause, g.wantedPause())
-	case g.now.Sub(g.leaderContact.heardAt) >= 2*g.pauseTime():
-		return 0
+	default:
+		left := 2*g.pauseTime() - g.now.Sub(g.leaderContact.heardAt)
+		pause = uint8(min(max(left/g.host.cfg.TickInterval, 0), time.Duration(pause)))
 	}
 	if ticks := int(pause) / g.host.cfg.HeartbeatTicks; ticks > max(g.raftClock.factor, 1) {
 		return uint8(ticks - 1)

@@ -226,3 +226,20 @@ func TestBusyGroupAmongThousands(t *testing.T) {
 		}
 	})
 }
+
+// TestPauseEndsForWhoComesBack: a follower that restarts does not wait for the end of its leader's pause.
+func TestPauseEndsForWhoComesBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 11)
+		c.Tune = func(cfg *raftgroup.Config) { slowest(cfg); cfg.SlowClockPause = 20 }
+		leader, _ := awaitLeader(c, c.Born(rig.Structure(7), 3, raftgroup.Options{}))
+		follower := but(c, leader)[0]
+		for range 3 {
+			time.Sleep(10500 * time.Millisecond) // virtual: to another moment of a pause
+			follower.Stop()
+			follower.Start()
+			c.Wait(300*time.Millisecond, "its leader's word", func() bool { return follower.Host.Groups()[0].Leader != 0 })
+		}
+	})
+}

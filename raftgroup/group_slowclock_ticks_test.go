@@ -47,9 +47,8 @@ func leaderAndFollower() (leader, follower *Group) {
 func heartbeatAmong(awake int32, leader, follower *Group) {
 	leader.host.tickingCount.Store(awake)
 	leader.now = leader.now.Add(time.Millisecond) // another step
-	m := &raftpb.Message{From: new(uint64(2)), To: new(uint64(1))}
+	m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1))}
 	if leader.announcePause(m); !leader.heartbeats.isRedundant(m) {
-		leader.heartbeats.notePause(1, uint8(m.GetIndex()))
 		follower.notePause(m)
 	}
 }
@@ -61,7 +60,7 @@ func TestPauseFollowsTheLeadersNode(t *testing.T) {
 	for i, c := range []struct {
 		awake int32
 		skip  uint8
-	}{{1, 0}, {511, 0}, {512, 2}, {1024, 3}, {4096, 9}, {1 << 20, 19}, {1, 0}} {
+	}{{1, 0}, {511, 0}, {512, 2}, {1024, 3}, {4096, 9}, {1 << 20, 19}, {1, 0}, {1 << 20, 4}, {1 << 20, 14}, {1 << 20, 19}, {1, 0}} {
 		before := leader.ticksToSkip()
 		if leader.host.tickingCount.Store(c.awake); leader.ticksToSkip() > before {
 			t.Errorf("%d awake: a pause that was not announced", c.awake)
@@ -74,12 +73,37 @@ func TestPauseFollowsTheLeadersNode(t *testing.T) {
 	}
 }
 
+// A follower that has missed the heartbeat learns the pause from an append. One that was overtaken does not shorten it.
+func TestAppendsRepeatThePause(t *testing.T) {
+	t.Parallel()
+	leader, follower := leaderAndFollower()
+	for _, c := range []struct{ sent, known uint8 }{{15, 15}, {5, 15}, {20, 20}} {
+		m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: u64(2), Index: u64(7)}
+		leader.pause = c.sent
+		leader.repeatPause(m)
+		if follower.notePause(m); follower.pause != c.known {
+			t.Errorf("after an append with %d the pause is %d, want %d", c.sent, follower.pause, c.known)
+		}
+	}
+}
+
+// A silent leader is noticed when the second heartbeat is due, and not up to a pause later.
+func TestLastPauseIsShorter(t *testing.T) {
+	t.Parallel()
+	_, follower := leaderAndFollower()
+	follower.pause, follower.leaderContact.heardAt = 20, follower.now.Add(-3500*time.Millisecond)
+	if n := follower.ticksToSkip(); n != 4 {
+		t.Errorf("%d ticks are left out, half a second before it is due", n)
+	}
+}
+
 func TestWhatEndsAPause(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(leader, follower *Group) *Group{
 		"the second heartbeat is due": func(_, g *Group) *Group { g.now = g.now.Add(2 * g.pauseTime()); return g },
 		"the disk is full":            func(_, g *Group) *Group { g.diskFull = true; return g },
-		"the leader wakes":            func(g, _ *Group) *Group { g.cutPause(true); return g },
+		"the leader wakes":            func(g, _ *Group) *Group { g.pauseAfterRest(true); return g },
+		"voters are checked":          func(g, _ *Group) *Group { g.confirmations = []*leadConfirmation{{check: &voterCheck{}}}; return g },
 		"the leader hears nobody":     func(g, _ *Group) *Group { g.now = g.now.Add(g.silenceLimit()); return g },
 		"heartbeats are rare anyway":  func(g, _ *Group) *Group { g.raftClock.factor = 3; return g },
 	} {
@@ -123,7 +147,7 @@ func TestRestIsNoSilence(t *testing.T) {
 	if leader.isActive(1, known) {
 		t.Error("active after an hour without a word")
 	}
-	if leader.cutPause(false); !leader.isActive(1, known) {
+	if leader.pauseAfterRest(false); !leader.isActive(1, known) {
 		t.Error("not active after an hour of rest")
 	}
 }

@@ -42,14 +42,13 @@ func (g *Group) send(m *raftpb.Message) {
 			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
 			m.Context = nil
 		}
-		if g.heartbeats.isRedundant(m) {
+		if g.heartbeats.isRedundant(m) && (!pauses || g.votes(m.GetTo())) { // appends to a learner may wait for one: see route.send
 			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
 			return
 		}
 		if g.heartbeats.isRepeated(m) {
 			return
 		}
-		g.heartbeats.notePause(m.GetTo(), uint8(m.GetIndex()))
 		g.sentReads.sent(m)
 	case raftpb.MsgHeartbeatResp:
 		if string(m.GetContext()) == hintEcho {
@@ -62,6 +61,7 @@ func (g *Group) send(m *raftpb.Message) {
 		if g.isLargeProbe(m) {
 			m.Entries = nil
 		}
+		g.repeatPause(m)
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))
@@ -286,7 +286,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	case m.GetFrom() == g.lead:
 		g.leaderContact.heardAt = g.now
 	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
-		g.heartbeats.notePause(m.GetFrom(), untold)
+		g.cutPause()
 	case g.isLeader():
 		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
 		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)
@@ -358,7 +358,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
 		g.sendBacklog(m.GetFrom())
 	}
-	if m.GetType() == raftpb.MsgHeartbeat {
+	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
 		g.notePause(m)
 	}
 	if len(g.confirmations) > 0 {

@@ -343,7 +343,7 @@ func (d *leaderDuties) changePending(now time.Time) bool {
 }
 
 // onPeerUp hears of a node's new process: a snapshot that its replica was
-// busy with is not being received any more, and it knows of no pause.
+// busy with is not being received any more, and it waits for a heartbeat.
 func (d *leaderDuties) onPeerUp(g *Group, node id.Node) {
 	if !g.isLeader() {
 		return
@@ -352,7 +352,7 @@ func (d *leaderDuties) onPeerUp(g *Group, node id.Node) {
 	if !ok {
 		return
 	}
-	g.heartbeats.notePause(uint64(r), untold)
+	g.cutPause()
 	g.rn.WithProgress(func(rid uint64, _ raft.ProgressType, pr tracker.Progress) {
 		ok = ok && (rid != uint64(r) || pr.State == tracker.StateSnapshot)
 	})

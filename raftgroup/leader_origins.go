@@ -18,7 +18,7 @@ const (
 	originPercent = 60
 	// originLooks is for how many of the leader's looks after its group in a row
 	// that must have been so, counting only those before which something was
-	// proposed: 10 s of activity, however long the pauses in it.
+	// proposed: 10 s of activity, however long the pauses in it; up to 40 s where clocks are slow.
 	originLooks = 20
 	// originDecay is the part of the weight of earlier proposals that one look takes
 	// away: half is left after some 13 looks.

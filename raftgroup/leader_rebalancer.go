@@ -16,7 +16,7 @@ import (
 const (
 	// settledInterval is the pause between two looks at a membership with nothing to be done, where
 	// clocks are slow: a look takes as long as a commit does. A death, a leave or new options are noticed
-	// that much later at most. After silenceTime, a voter that was one entry behind would seem to stand still.
+	// that much later at most. It is less than silenceTime, by which a look judges them.
 	settledInterval = silenceTime / 2
 	// silenceTime is how long a replica on a live node is silent before that node
 	// is asked whether it has it: longer than an election.
@@ -230,11 +230,12 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 	commit := g.rn.BasicStatus().GetCommit()
 	g.rn.WithProgress(func(rid uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(rid)
-		if g.isActive(r, &pr) {
+		active := g.isActive(r, &pr)
+		b.trackProgress(g, r, &pr, (active || r == g.self) && hasLog(g, &pr), commit) // first: the last look may be seconds ago
+		if active {
 			v.Active[r] = true
 			v.CaughtUp[r] = v.CaughtUp[r] || g.leader.hasCaughtUp(g, r, &pr)
 		}
-		b.trackProgress(g, r, &pr, v.Active[r] && hasLog(g, &pr), commit)
 		if b.soleVoter.isAnswered(g, r, pr.Match) {
 			put(&v.HasWritten, r, true)
 		}
