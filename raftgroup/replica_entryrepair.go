@@ -60,6 +60,13 @@ func (m *repairedEntries) get(index uint64) *raftpb.Entry {
 	return nil
 }
 
+// fetched returns an entry if it was fetched again.
+func (m *repairedEntries) fetched(index uint64) *raftpb.Entry {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.entries[index]
+}
+
 // finish ends a repair. A read that has failed meanwhile gets another one, if the replica is still in use: it
 // may have stopped the replica just after this repair has found it running.
 func (m *repairedEntries) finish(inUse bool) {
@@ -97,6 +104,11 @@ func (m *repairedEntries) put(entries []*raftpb.Entry, first uint64) error {
 
 // ReadEntries reads the log; what is damaged in it comes from what was fetched again.
 func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	return s.readAround(lo, hi, maxBytes, s.repaired.get)
+}
+
+// readAround reads the log up to where it is damaged. If the first entry is, it asks for that elsewhere.
+func (s *groupStorage) readAround(lo, hi, maxBytes uint64, elsewhere func(index uint64) *raftpb.Entry) ([]*raftpb.Entry, error) {
 	entries, err := s.log.Entries(s.group, lo, hi, maxBytes)
 	if err == nil {
 		return entries, nil
@@ -106,9 +118,9 @@ func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 		return entries, err
 	}
 	if damage.Index > lo {
-		return s.ReadEntries(lo, damage.Index, maxBytes)
+		return s.readAround(lo, damage.Index, maxBytes, elsewhere)
 	}
-	if e := s.repaired.get(lo); e != nil {
+	if e := elsewhere(lo); e != nil {
 		return []*raftpb.Entry{e}, nil
 	}
 	return nil, err
@@ -313,7 +325,8 @@ func (h *Host) serveEntries(request []byte) (protoMessage, error) {
 	if req.First == 0 || req.First > applied {
 		return resp, nil
 	}
-	entries, err := g.store.ReadEntries(req.First, applied+1, min(req.MaxBytes, repairBatch))
+	// No repair begins for another one's sake: two that lack the same entry would ask each other for ever.
+	entries, err := g.store.readAround(req.First, applied+1, min(req.MaxBytes, repairBatch), g.store.repaired.fetched)
 	if errors.Is(err, wal.ErrCompacted) || errors.Is(err, wal.ErrDamage) { // the snapshot may do
 		return resp, nil
 	}
@@ -339,7 +352,7 @@ func (h *Host) resumeReplica(g *Group, behind toldSnapshot) error {
 			sub.notify()
 		}
 		runs := g.failure == nil && !g.awaitingSnapshot
-		if runs && behind.Index <= g.state.Index && behind.Index > g.snaps.wanted.Index { // it had given that one up
+		if runs && behind.Index <= g.state.Index && behind.Index > max(g.snaps.wanted.Index, g.snaps.held.Index) { // it had given that one up
 			g.wakeUp(id.Node{})
 			g.snaps.onAnnounced(g, behind.SnapshotRef, g.snaps.wantedBy)
 		}

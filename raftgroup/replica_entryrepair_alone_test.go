@@ -22,6 +22,14 @@ func rotOnly(cfg *raftgroup.Config) *atomic.Uint64 {
 	return index
 }
 
+// proposeSingly makes so many changes, each with an entry of its own.
+func proposeSingly(c *rig.Cluster, j *journal, changes int) {
+	for n := range changes {
+		j.propose("a", 1)
+		c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
+	}
+}
+
 // TestOwnSnapshotMendsALeader: the only other voter that is up lacks an entry which has rotted at the leader.
 // Nobody can give that back, but the leader's own snapshot is behind it.
 func TestOwnSnapshotMendsALeader(t *testing.T) {
@@ -33,10 +41,7 @@ func TestOwnSnapshotMendsALeader(t *testing.T) {
 		leader, _ := awaitLeader(c, s)
 		j, others := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}), but(c, leader)
 		others[0].Stop()
-		for n := range 30 {
-			j.propose("a", 1)
-			c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
-		}
+		proposeSingly(c, j, 30)
 		c.Wait(time.Minute, "a snapshot", func() bool { return leader.Host.Groups()[0].Snapshot.Index > 0 })
 		rot[leader.ID].Store(10)
 		others[1].Stop()
@@ -54,10 +59,7 @@ func TestTwoRottenLogsMendEachOther(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { rot[cfg.Node] = rotOnly(cfg) }
 		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, raftgroup.Options{})}
 		j := subscribe(t, c.Nodes[0], cfg)
-		for n := range 20 {
-			j.propose("a", 1)
-			c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
-		}
+		proposeSingly(c, j, 20)
 		rot[c.Nodes[0].ID].Store(13)
 		rot[c.Nodes[1].ID].Store(10)
 		late := subscribe(t, c.Nodes[1], cfg)
@@ -90,5 +92,31 @@ func TestRepairAsksForASnapshotThatWasGivenUp(t *testing.T) {
 		mended.Store(true)
 		r.rot()
 		r.whole(subscribe(t, r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)}))
+	})
+}
+
+// TestNoRepairForAnothersSake: an entry is rotten everywhere. If who is asked for it began to look for it too,
+// they would keep each other at that.
+func TestNoRepairForAnothersSake(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, rot := rig.New(t, 2, 1), make(map[id.Node]*atomic.Uint64)
+		var calls atomic.Int64 // of the first node
+		c.Tune = func(cfg *raftgroup.Config) {
+			if rot[cfg.Node] = rotOnly(cfg); cfg.Node == c.Nodes[0].ID {
+				cfg.Network = &faultyNet{Network: cfg.Network, answer: func(_ uint16, data []byte) ([]byte, error) { calls.Add(1); return data, nil }}
+			}
+		}
+		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, raftgroup.Options{})}
+		proposeSingly(c, subscribe(t, c.Nodes[0], cfg), 20)
+		for _, index := range rot {
+			index.Store(10)
+		}
+		calls.Store(0)
+		late := subscribe(t, c.Nodes[1], cfg)
+		time.Sleep(time.Minute) // virtual
+		if len(late.errors()) == 0 || calls.Load() > 0 {
+			t.Errorf("%d errors at the subscription, %d calls of the other node", len(late.errors()), calls.Load())
+		}
 	})
 }

@@ -304,6 +304,11 @@ func (h *Host) reopen(g *Group, behind toldSnapshot) (*Group, error) {
 		if hard == nil {
 			hard = &raftpb.HardState{}
 		}
+		durable, _, err := decodeReplica(st.Meta)
+		if err != nil {
+			return nil, fmt.Errorf("group %s: start again: %w", g.key, err)
+		}
+		meta.Previous, meta.Snapshot = durable.Previous, durable.Snapshot
 		if behind.Index > meta.Snapshot.GetIndex() { // the log may begin behind one that it has got meanwhile
 			meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(behind.SnapshotRef)
 		}
