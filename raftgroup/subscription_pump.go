@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -155,6 +156,9 @@ func (s *Subscription) refuseOn() {
 				return
 			}
 			s.refuse(p, fmt.Errorf("%w: %w", ErrNeverCommitted, s.why()), s.commitsClosed)
+			// Who sends again at each error would keep the processor for 10 ms: goroutines that wake each other share
+			// a time slice. Thousands of those put their own end off for a minute.
+			runtime.Gosched()
 		case <-s.commitsClosed:
 		}
 	}

@@ -90,7 +90,8 @@ func (ln *lane) propose(sys System) {
 	defer timer.Stop()
 	for seq := ln.first; ln.await(seq); seq++ {
 		now, ok := ln.due(seq, timer)
-		if !ok || now >= ln.load.end || (ln.load.limit > 0 && seq-ln.first >= ln.load.limit) {
+		// Proposers end with their node: each refusal would make room for the next, at the others' cost.
+		if !ok || now >= ln.load.end || ln.load.isGone(ln.node) || (ln.load.limit > 0 && seq-ln.first >= ln.load.limit) {
 			return
 		}
 		payload := cut.next()
