@@ -65,7 +65,7 @@
 //     group_commithint.go. Calls between hosts: host_rpc.go.
 //   - Proposing: subscription.go, subscription_pump.go, subscription_semaphore.go,
 //     subscription_propose.go, subscription_sessions.go, subscription_orphansessions.go,
-//     subscription_errqueue.go, subscription_unsubscribe.go, subscription_lastmaker.go.
+//     subscription_retry.go, subscription_errqueue.go, subscription_unsubscribe.go, subscription_lastmaker.go.
 //   - Delivery: subscription_delivery.go, subscription_commitchannel.go,
 //     subscription_directdelivery.go, subscription_backfill.go, subscription_base.go,
 //     subscription_rendezvous.go. With a state machine: subscription_machine.go,

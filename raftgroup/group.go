@@ -52,6 +52,7 @@ type Group struct {
 	newestSnapshot atomic.Pointer[SnapshotRef] // newest snapshot held
 	status         atomic.Pointer[GroupStatus]
 	unwritten      atomic.Int64 // bytes of the entries in appends
+	first          atomic.Bool  // it is the catalog's: births wait for its commits, and give up after seconds
 
 	files snapshotFiles
 

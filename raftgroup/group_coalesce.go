@@ -26,9 +26,10 @@ type heartbeatFilter struct {
 
 // followerAck is what a follower has acknowledged.
 type followerAck struct {
-	replica uint64
-	index   uint64 // newest that it has acknowledged
-	fresh   bool   // since the last tick
+	replica  uint64
+	index    uint64 // newest that it has acknowledged
+	fresh    bool   // since the last tick
+	appended bool   // it was sent an append since then
 }
 
 // maxFollowerAcks bounds the followers that are remembered: those beyond get all heartbeats.
@@ -48,14 +49,24 @@ func (h *heartbeatFilter) noteAck(by, index uint64) {
 	}
 }
 
-// isRedundant reports whether a heartbeat can be left out.
+// noteAppend notes an append that is sent.
+func (h *heartbeatFilter) noteAppend(to uint64) {
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == to {
+			f.appended = true
+		}
+	}
+}
+
+// isRedundant reports whether a heartbeat can be left out. Where it would announce a pause (group_slowclock.go),
+// an acknowledgement may be late by seconds, and does not show that the follower has heard of its leader lately.
 func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
 	if len(m.GetContext()) > 0 {
 		return false
 	}
 	for i := range h.followers {
 		if f := &h.followers[i]; f.replica == m.GetTo() {
-			return f.fresh
+			return f.fresh && (f.appended || m.GetIndex() == 0)
 		}
 	}
 	return false
@@ -80,7 +91,7 @@ func (h *heartbeatFilter) beginTicks() { h.sentTo = h.sentTo[:0] }
 // tick ends a step with a tick, whose heartbeats are out.
 func (h *heartbeatFilter) tick() {
 	for i := range h.followers {
-		h.followers[i].fresh = false
+		h.followers[i].fresh, h.followers[i].appended = false, false
 	}
 }
 

@@ -35,6 +35,11 @@ func TestNeedlessHeartbeats(t *testing.T) {
 	b.noteAck(3, 5)
 	b.noteAck(2, 9)
 	b.noteAck(3, 9)
+	pausing := to(2)
+	pausing.Index = u64(20)
+	if b.isRedundant(pausing) {
+		t.Error("left out before a pause, although the last append is from before the last one")
+	}
 	expect("both have", true, true)
 	for r := range uint64(2 * maxFollowerAcks) {
 		b.noteAck(100+r, 1)

@@ -178,8 +178,11 @@ func (g *Group) ticksToSkip() uint8 {
 	case pause == 0 || g.failure != nil || g.diskFull || g.lead == raft.None:
 		return 0
 	case g.isLeader():
-		if g.leader.pauses.cut || slices.ContainsFunc(g.confirmations, func(q *leadConfirmation) bool { return q.check != nil }) {
-			return 0 // a check of the voters ends by a tick
+		if g.leader.pauses.cut {
+			return 0
+		}
+		if slices.ContainsFunc(g.confirmations, func(q *leadConfirmation) bool { return q.check != nil && !g.now.After(q.check.until) }) {
+			pause = min(pause, maxPause/2) // a check of the voters ends by a tick, and its caller does not wait for long
 		}
 		pause = min(pause, g.wantedPause())
 	default:

@@ -97,13 +97,25 @@ func TestLastPauseIsShorter(t *testing.T) {
 	}
 }
 
+// A check of the voters has to end while its caller waits, but must not make raft's clock run at full speed.
+func TestPauseDuringACheck(t *testing.T) {
+	t.Parallel()
+	leader, follower := leaderAndFollower()
+	for range 3 {
+		heartbeatAmong(1<<20, leader, follower)
+	}
+	leader.confirmations = []*leadConfirmation{{check: &voterCheck{until: leader.now}}}
+	if n := leader.ticksToSkip(); n != 9 {
+		t.Errorf("%d ticks are left out", n)
+	}
+}
+
 func TestWhatEndsAPause(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(leader, follower *Group) *Group{
 		"the second heartbeat is due": func(_, g *Group) *Group { g.now = g.now.Add(2 * g.pauseTime()); return g },
 		"the disk is full":            func(_, g *Group) *Group { g.diskFull = true; return g },
 		"the leader wakes":            func(g, _ *Group) *Group { g.pauseAfterRest(true); return g },
-		"voters are checked":          func(g, _ *Group) *Group { g.confirmations = []*leadConfirmation{{check: &voterCheck{}}}; return g },
 		"the leader hears nobody":     func(g, _ *Group) *Group { g.now = g.now.Add(g.silenceLimit()); return g },
 		"heartbeats are rare anyway":  func(g, _ *Group) *Group { g.raftClock.factor = 3; return g },
 	} {

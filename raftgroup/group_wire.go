@@ -62,6 +62,7 @@ func (g *Group) send(m *raftpb.Message) {
 			m.Entries = nil
 		}
 		g.repeatPause(m)
+		g.heartbeats.noteAppend(m.GetTo())
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))

@@ -1,30 +1,40 @@
 package raftgroup
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // readyQueue is the line of groups that have work. A group stands in it once
 // at most, so it is bounded by their number.
 type readyQueue struct {
-	mu     sync.Mutex
-	wake   *sync.Cond
-	groups []*Group
-	head   int // of groups: those before it were taken
-	closed bool
+	mu        sync.Mutex
+	wake      *sync.Cond
+	groups    []*Group
+	head      int      // of groups: those before it were taken
+	first     []*Group // who goes before the others: see Group.first
+	tookFirst bool     // the last that was taken is of those
+	closed    bool
 
 	last  uint64 // local ID of the group that was taken last
 	mixed bool   // the one before was another
 }
 
+// put adds a group at the end, or before all that are not first.
 func (q *readyQueue) put(g *Group) {
 	q.mu.Lock()
+	defer q.wake.Signal()
+	defer q.mu.Unlock()
+	if g.first.Load() {
+		q.first = append(q.first, g)
+		return
+	}
 	if len(q.groups) == cap(q.groups) && q.head > len(q.groups)/2 {
 		n := copy(q.groups, q.groups[q.head:])
 		clear(q.groups[n:])
 		q.groups, q.head = q.groups[:n], 0
 	}
 	q.groups = append(q.groups, g)
-	q.mu.Unlock()
-	q.wake.Signal()
 }
 
 // take takes the first; without one it waits, or returns nil. It returns nil
@@ -32,12 +42,18 @@ func (q *readyQueue) put(g *Group) {
 func (q *readyQueue) take(wait bool) *Group {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.head == len(q.groups) && wait && !q.closed {
+	for q.isEmpty() && wait && !q.closed {
 		q.wake.Wait()
 	}
-	if q.head == len(q.groups) || q.closed {
+	if q.isEmpty() || q.closed {
 		return nil
 	}
+	if len(q.first) > 0 && (!q.tookFirst || q.head == len(q.groups)) { // every other one at most
+		g := q.first[0]
+		q.first, q.tookFirst = slices.Delete(q.first, 0, 1), true
+		return g
+	}
+	q.tookFirst = false
 	g := q.groups[q.head]
 	q.groups[q.head] = nil
 	q.last, q.mixed = g.localID, g.localID != q.last
@@ -46,6 +62,8 @@ func (q *readyQueue) take(wait bool) *Group {
 	}
 	return g
 }
+
+func (q *readyQueue) isEmpty() bool { return q.head == len(q.groups) && len(q.first) == 0 }
 
 // isMixed reports whether several groups are taking turns.
 func (q *readyQueue) isMixed() bool {

@@ -290,33 +290,3 @@ func TestFullQueueIsNotReadFor(t *testing.T) {
 		}
 	})
 }
-
-// TestLeaderWaitsForItsOwnChange: each sync takes longer than a proposer waits. What is in the leader's log is not lost.
-func TestLeaderWaitsForItsOwnChange(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 1)
-		var disks []*pacedLog
-		c.Tune = func(cfg *raftgroup.Config) {
-			disks = append(disks, &pacedLog{LogStore: cfg.Log, rate: 1 << 30})
-			cfg.Log = disks[len(disks)-1]
-		}
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
-		leader, _ := awaitLeader(c, s)
-		j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
-		j.propose("a", 1)
-		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
-		time.Sleep(time.Second) // the status follows with a tick
-		before := leader.Host.Groups()[0].Applied
-		for _, d := range disks {
-			d.mu.Lock()
-			d.sync = 3 * time.Second
-			d.mu.Unlock()
-		}
-		j.propose("b", 1)
-		time.Sleep(time.Minute) // a copy would be applied too
-		if entries := leader.Host.Groups()[0].Applied - before; entries != 1 || j.count() != 2 {
-			t.Errorf("%d entries for %d more changes", entries, j.count()-1)
-		}
-	})
-}

@@ -76,6 +76,7 @@ func (g *Group) publishStatus(ticked bool) {
 		return
 	}
 	g.statusDirty, g.shownAt = false, position
+	g.first.Store(g.onlyFollowed())
 	st := &GroupStatus{
 		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.failure != nil,
 		Subscriptions: len(g.subs), DiskFull: g.diskFull, Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,

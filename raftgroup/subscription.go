@@ -123,14 +123,14 @@ type Subscription struct {
 	incarnation      id.Incarnation // of the group that it hung on first
 	nonce            [16]byte       // of the SessionOpen under way
 	abandonedSession uint64         // the last session that was given up, to be closed before another one opens; 0: none
-	askedAt          time.Time
-	refused          bool // the structure had no room for its session
+	opening          retry          // of the SessionOpen
+	refused          bool           // the structure had no room for its session
 	started          bool
 	finished         bool
 	kept             keptMaker
 	base             []byte
 	baseReady        bool
-	baseAt           time.Time
+	basing           retry // of the base
 }
 
 // newSubscription makes a subscription that nobody serves yet.

@@ -103,7 +103,7 @@ func (s *Subscription) offerBase(g *Group, data []byte) bool {
 			s.wantBase()
 			return
 		}
-		s.base, s.baseReady, s.baseAt = data, true, time.Time{}
+		s.base, s.baseReady, s.basing = data, true, retry{}
 		if g.rn != nil { // else it waits for its snapshot, and then a tick does it
 			g.tickSessions()
 		}

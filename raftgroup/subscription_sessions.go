@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// openRetry is how long a subscription waits for its SessionOpen to be applied
+// openRetry is how long a subscription waits at first for its SessionOpen to be applied
 // before it proposes it again, under the same nonce: a second copy that makes
 // it opens a session that nobody knows, and is closed again.
 const openRetry = 2 * time.Second
@@ -84,7 +84,7 @@ func (g *Group) resumeSubscription(sub *Subscription) {
 // openSession asks the group for a session, again and again until it has one. One that was given up has to
 // be closed before: a batch of it that is still on its way would else be committed behind newer ones.
 func (g *Group) openSession(sub *Subscription) {
-	if g.rn == nil || g.failure != nil || g.isClosing(sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || (!sub.askedAt.IsZero() && g.now.Sub(sub.askedAt) < openRetry) {
+	if g.rn == nil || g.failure != nil || g.isClosing(sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
 		return
 	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
@@ -105,7 +105,7 @@ func (g *Group) openSession(sub *Subscription) {
 	}
 	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: sub.nonce[:], Node: g.host.cfg.Node[:], Incarnation: g.host.cfg.Incarnation})
 	if err == nil {
-		sub.askedAt = g.now
+		sub.opening.tried(g.now)
 	} else if !errors.Is(err, raft.ErrProposalDropped) {
 		g.noteError(err)
 	}
@@ -133,7 +133,7 @@ func (g *Group) onSessionOpen(o *grouplog.Outcome) {
 		delete(g.byNonce, o.Nonce)
 		sub.nonce = [16]byte{}
 		sub.report(fmt.Errorf("group %s: %w", g.key, ErrTooManySessions))
-		sub.refused, sub.askedAt = true, g.now // and ask again later
+		sub.refused, sub.opening = true, retry{at: g.now, tries: 1} // and ask again later
 		return
 	}
 	g.sessionOpened(sub, o.Session)
@@ -142,7 +142,7 @@ func (g *Group) onSessionOpen(o *grouplog.Outcome) {
 // sessionOpened gives a subscription the session that it has asked for.
 func (g *Group) sessionOpened(sub *Subscription, session uint64) {
 	delete(g.byNonce, sub.nonce)
-	sub.nonce, sub.askedAt, sub.refused = [16]byte{}, time.Time{}, false
+	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
 	sub.prop.Opened(session, g.now)
 	sub.session.Store(session)
 	g.bySession[session] = sub
@@ -190,7 +190,7 @@ func (g *Group) onSessionEnd(session uint64) {
 	lost := sub.prop.InFlight()
 	sub.prop.Ended(last, known, g.now, sub.settle)
 	sub.session.Store(0)
-	sub.askedAt = time.Time{}
+	sub.opening = retry{}
 	if !sub.finished {
 		g.log.Warn("session ended by the group", "session", session, "in_flight", lost)
 		sub.report(fmt.Errorf("group %s: session %d: %w", g.key, session, ErrSessionEnded))
@@ -235,7 +235,10 @@ func (g *Group) proposeAgain() {
 	g.leader.refusedAt = time.Time{}
 	for _, sub := range g.subs {
 		sub.prop.Resend()
-		sub.baseAt, sub.askedAt = time.Time{}, time.Time{}
+		sub.basing, sub.opening = retry{}, retry{}
+	}
+	for i := range g.closing {
+		g.closing[i].retry = retry{}
 	}
 	g.forgetAbandonedOpens() // which nobody repeats
 }
@@ -262,8 +265,8 @@ func (g *Group) tickSessions() {
 			sub.prop.Tick(g.now)
 		}
 		g.openSession(sub)
-		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && g.now.Sub(sub.baseAt) >= openRetry+grouplog.TransferTime(len(sub.base)) {
-			sub.baseAt = g.now
+		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now, openRetry+grouplog.TransferTime(len(sub.base))) {
+			sub.basing.tried(g.now)
 			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
 				g.noteError(err)
 			}
@@ -279,7 +282,7 @@ func (g *Group) tickSessions() {
 // closingSession is a session of this node that nobody uses any more.
 type closingSession struct {
 	session uint64
-	tried   time.Time
+	retry
 }
 
 // closeSession has a session closed in the log, now or when that is possible.
@@ -301,10 +304,10 @@ func (g *Group) retryClosing() {
 	})
 	for i := range g.closing {
 		c := &g.closing[i]
-		if g.lead == raft.None || g.now.Sub(c.tried) < openRetry || c.session > g.state.Index {
+		if g.lead == raft.None || !c.isDue(g.now, openRetry) || c.session > g.state.Index {
 			continue
 		}
-		c.tried = g.now
+		c.tried(g.now)
 		if err := g.proposeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: c.session}); err != nil {
 			g.log.Debug("session not closed, will try again", "session", c.session, "error", err)
 		}
