@@ -62,7 +62,6 @@ func (g *Group) send(m *raftpb.Message) {
 			m.Entries = nil
 		}
 		g.repeatPause(m)
-		g.heartbeats.noteAppend(m.GetTo())
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))
@@ -125,7 +124,8 @@ func (g *Group) isLargeProbe(m *raftpb.Message) (probes bool) {
 func (g *Group) onQueueFull(m *raftpb.Message) {
 	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
 	if err != nil {
-		return // a record, which has its own time-out
+		g.onRecordDropped()
+		return
 	}
 	if sub := g.bySession[b.Session]; sub != nil {
 		sub.prop.NoRoom(b.First)
@@ -138,9 +138,13 @@ func (g *Group) transmit(node id.Node, m *raftpb.Message) error {
 	if err != nil {
 		return err
 	}
-	return g.host.net.Send(node, Message{
+	err = g.host.net.Send(node, Message{
 		Group: g.key, From: g.self, To: id.Replica(m.GetTo()), Payload: payload, Parts: parts, Urgent: urgent(m), Patient: g.isPatient(m),
 	})
+	if err == nil && m.GetType() == raftpb.MsgApp {
+		g.heartbeats.noteAppend(m.GetTo())
+	}
+	return err
 }
 
 // tell sends another replica what is no message of raft's. It may be lost.

@@ -377,6 +377,10 @@ func (h *Host) resumeReplica(g *Group, behind toldSnapshot) error {
 		return fmt.Errorf("group %s: start again: %w", g.key, err)
 	}
 	_, err = inStep(h.ctx, g, func(reply func(struct{}, error)) {
+		if g.unanswered > 0 { // it may name a newer snapshot than the record that reopen finds
+			reply(struct{}{}, fmt.Errorf("group %s: start again: %w: a write is under way", g.key, ErrBusy))
+			return
+		}
 		if !h.takeOffline(g, true) {
 			reply(struct{}{}, fmt.Errorf("group %s: %w", g.key, ErrClosed))
 			return

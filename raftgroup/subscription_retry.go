@@ -19,3 +19,17 @@ func (r *retry) isDue(now time.Time, first time.Duration) bool {
 
 // tried notes that the record was proposed.
 func (r *retry) tried(now time.Time) { r.at, r.tries = now, min(r.tries+1, maxRetryDoublings+1) }
+
+// dropped notes that it has not left this node, so that there is nothing to be patient with.
+func (r *retry) dropped() { r.tries = min(r.tries, 1) }
+
+// onRecordDropped hears that the queue to the leader had no room for a record, which may be of any subscription.
+func (g *Group) onRecordDropped() {
+	for _, sub := range g.subs {
+		sub.opening.dropped()
+		sub.basing.dropped()
+	}
+	for i := range g.closing {
+		g.closing[i].dropped()
+	}
+}

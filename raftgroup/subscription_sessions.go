@@ -265,9 +265,10 @@ func (g *Group) tickSessions() {
 			sub.prop.Tick(g.now)
 		}
 		g.openSession(sub)
-		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now, openRetry+grouplog.TransferTime(len(sub.base))) {
+		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
 			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
+				sub.basing.dropped()
 				g.noteError(err)
 			}
 		}
@@ -309,6 +310,7 @@ func (g *Group) retryClosing() {
 		}
 		c.tried(g.now)
 		if err := g.proposeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: c.session}); err != nil {
+			c.dropped()
 			g.log.Debug("session not closed, will try again", "session", c.session, "error", err)
 		}
 	}
