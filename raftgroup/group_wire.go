@@ -80,6 +80,7 @@ func (g *Group) send(m *raftpb.Message) {
 			// seeded, so it needs the log; if that is gone, only a newer snapshot helps.
 			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
 			g.leader.snapshotWanted = true
+			g.leader.rebalancer.noteUnserved(to)
 			return
 		}
 		g.leader.noteOffer(m)

@@ -48,11 +48,12 @@ type memberHealth struct {
 	reported    bool      // as lost
 
 	// Where it has got to, if it has not caught up: since when it comes no further, and how long it may.
-	match   uint64
-	since   time.Time
-	timeout time.Duration
-	learner bool // it was one then
-	hangs   bool // its node says that it does nothing more; of one that has not caught up
+	match    uint64
+	since    time.Time
+	timeout  time.Duration
+	learner  bool // it was one then
+	hangs    bool // its node says that it does nothing more; of one that has not caught up
+	unserved bool // the log that it needs is gone here, and the snapshot does not list it
 }
 
 // isStuck reports whether a member that has not caught up has come no further for long. A learner may be
@@ -101,7 +102,7 @@ func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress,
 	case pr.Match >= commit && (follows || !pr.IsLearner):
 		m.forgetProgress()
 	case m.since.IsZero() || m.match != pr.Match || m.learner != pr.IsLearner:
-		m.match, m.since, m.timeout, m.learner, m.hangs = pr.Match, g.now, arrivalTimeout, pr.IsLearner, false
+		m.match, m.since, m.timeout, m.learner, m.hangs, m.unserved = pr.Match, g.now, arrivalTimeout, pr.IsLearner, false, false
 		if pr.IsLearner {
 			m.timeout = g.catchUpTime()
 		} else if r == g.self {
@@ -115,7 +116,14 @@ func (b *rebalancer) trackProgress(g *Group, r id.Replica, pr *tracker.Progress,
 }
 
 func (m *memberHealth) forgetProgress() {
-	m.match, m.since, m.timeout, m.learner, m.hangs = 0, time.Time{}, 0, false, false
+	m.match, m.since, m.timeout, m.learner, m.hangs, m.unserved = 0, time.Time{}, 0, false, false, false
+}
+
+// noteUnserved notes that there is nothing to send to a member, until a newer snapshot is made.
+func (b *rebalancer) noteUnserved(r id.Replica) {
+	m := b.members[r]
+	m.unserved = !m.since.IsZero()
+	b.note(r, m)
 }
 
 // catchUpTime is how long a learner may come no further.

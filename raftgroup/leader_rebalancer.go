@@ -255,6 +255,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 		mark(&v.Behind, !learner && long(m.since, silenceTime))
 		mark(&v.Unreachable, !learner && unheard)
 		mark(&v.Stuck, learner && (unheard || m.isStuck(g.now)))
+		mark(&v.Unserved, learner && m.unserved && m.isStuck(g.now))
 		mark(&v.UnseenLong, m.unseen && long(b.unseenSince, replaceAfter))
 		mark(&v.Unneeded, !m.idleSince.IsZero() && g.now.Sub(m.idleSince)/idleFactor >= replaceAfter) // of which five may be more than a Duration holds
 		mark(&v.Misplaced, long(m.idleSince, misplacedTime))

@@ -278,6 +278,8 @@ func (v *View) removeLearners(d *Decision) {
 		switch {
 		case v.Lost[r]:
 			why = "it is gone"
+		case v.Unserved[r]:
+			why = "it has to begin anew, behind the snapshot"
 		case live && n.Leaving:
 			why = "its node leaves"
 		case live && !allowed && !v.Avoided[n.ID]:

@@ -41,6 +41,7 @@ type View struct {
 	Unreachable       map[id.Replica]bool // voters not heard of for as long as a dead one is given
 	Behind            map[id.Replica]bool // voters that lack something committed, and have not come a step further for a while
 	Stuck             map[id.Replica]bool // learners of which no voter is made for now: on live nodes, and not heard of for as long as a dead voter is given, or not a step further for long
+	Unserved          map[id.Replica]bool // stuck learners for which the leader has neither the log nor a snapshot; nobody may be there to make one
 	UnseenLong        map[id.Replica]bool // learners whose nodes gossip does not see, whoever else hears of them, once there have been such for as long
 	CaughtUp          map[id.Replica]bool // active, and the log is there but for the last entries
 	InUse             map[id.Node]bool    // somebody subscribes there
