@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +93,7 @@ type endedGroup struct {
 	marked bool          // the catalog knows of the deletion
 }
 
-// marksPerSweep bounds the questions of findMarks.
+// marksPerSweep bounds the questions of a sweep that may find the mark of a deletion.
 const marksPerSweep = 32 * perSweep
 
 // findMarks notes which groups have ended, and of which the catalog knows that already. It mostly does,
@@ -136,33 +137,41 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 	return nil
 }
 
-// finishDeletions is finishDeletion for all groups here that have ended. The error is that of a catalog
-// which does not answer.
+// finishDeletions is finishDeletion for all groups here that have ended, and removes the replicas that
+// may go. The error is that of a catalog which does not answer.
 func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
 	silent := s.findMarks(st, groups, now)
+	var done []id.Group
 	for _, g := range groups {
 		if silent != nil && !st.ended[g.Group].marked { // the others may give back the room that the catalog lacks
 			continue
 		}
-		if err := s.sweepError(s.finishDeletion(st, g), g.Group.Structure); err != nil {
-			return err
+		mayGo, err := s.finishDeletion(st, g)
+		if mayGo {
+			done = append(done, g.Group)
 		}
+		silent = cmp.Or(silent, s.sweepError(err, g.Group.Structure))
 	}
-	return silent
+	remove := func(g id.Group) (bool, error) {
+		ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+		defer cancel()
+		return true, s.removeEnded(ctx, g)
+	}
+	return cmp.Or(checkAll(s, slices.Chunk(done, perSweep), remove, structureOf), silent)
 }
 
-// finishDeletion marks the record of a group that has ended, and removes the replica when
-// nobody needs it here any more.
-func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) error {
+// finishDeletion marks the record of a group that has ended, and reports whether nobody needs
+// the replica here any more.
+func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool, error) {
 	ended := st.ended[g.Group]
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
 	if !ended.marked {
 		if ended.lasted == 0 { // who has deleted it is about to tell the catalog
-			return nil
+			return false, nil
 		}
 		if st.budget--; st.budget < 0 {
-			return nil
+			return false, nil
 		}
 		err := s.Delete(ctx, g.Group.Structure, g.Group.Incarnation.Birth)
 		if errors.Is(err, ErrUnknown) {
@@ -172,39 +181,39 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) error
 			}
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
 		ended.marked = true
 	}
 	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && ended.lasted < s.cfg.Patience {
-		return nil
+		return false, nil
 	}
 	if g.Subscriptions > 0 && ended.lasted < consumerPatience*s.cfg.Patience {
-		return nil
+		return false, nil
 	}
-	return s.removeEnded(ctx, g.Group)
+	return true, nil
 }
 
 // checkLeaderless asks the catalog about a replica that nobody leads.
-func (s *Service) checkLeaderless(g id.Group) error {
+func (s *Service) checkLeaderless(g id.Group) (deleted bool, err error) {
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
 	rec, _, err := s.lookup(ctx, g.Structure)
 	switch born := rec.Incarnation.Birth; {
 	case err != nil:
-		return err
+		return false, err
 	case rec.Lives() && isLater(rec.Incarnation, g.Incarnation):
-		return s.yieldToRecord(ctx, g, rec)
+		return false, s.yieldToRecord(ctx, g, rec)
 	case rec.Ends(g.Incarnation.Birth):
-		return s.removeEnded(ctx, g)
+		return true, s.removeEnded(ctx, g)
 	case born > g.Incarnation.Birth:
 		// The catalog was rebuilt in between, and may have lost that this one
 		// lives: that another one was born is no proof of its deletion.
 		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, raftgroup.ErrOtherLife, born)
 		s.cfg.Engine.Warn(g, err)
-		return err
+		return false, err
 	}
-	return nil
+	return false, nil
 }
 
 func (s *Service) removeEnded(ctx context.Context, g id.Group) error {
@@ -216,12 +225,12 @@ func (s *Service) removeEnded(ctx context.Context, g id.Group) error {
 }
 
 // checkAwaited asks the catalog about a structure that is waited for.
-func (s *Service) checkAwaited(w id.Structure) error {
+func (s *Service) checkAwaited(w id.Structure) (deleted bool, err error) {
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
 	rec, _, err := s.lookup(ctx, w)
 	if err != nil || rec.Deleted == 0 {
-		return err
+		return false, err
 	}
 	// A holder that is behind may not know of a life after the deletion.
 	s.cfg.Engine.GiveUp(w, func() bool {
@@ -232,7 +241,8 @@ func (s *Service) checkAwaited(w id.Structure) error {
 			return false
 		}
 		s.log.Info("not waiting any more for a structure that was deleted", "structure", w.String())
+		deleted = true
 		return true
 	})
-	return err
+	return deleted, err
 }

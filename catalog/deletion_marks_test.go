@@ -10,16 +10,30 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/wal"
 )
 
-// TestManyDeletionsAtOnce: a program deletes structures faster than a sweep may commit. Their replicas do not
-// pile up, also on nodes without a replica of the catalog.
+// lateLog is a log on a disk where a removal takes 50 ms, however many it writes at once.
+type lateLog struct{ raftgroup.LogStore }
+
+func (l lateLog) Submit(updates []wal.Update, done func(error)) {
+	if !slices.ContainsFunc(updates, func(u wal.Update) bool { return u.Remove }) {
+		l.LogStore.Submit(updates, done)
+		return
+	}
+	time.AfterFunc(50*time.Millisecond, func() { l.LogStore.Submit(updates, done) })
+}
+
+// TestManyDeletionsAtOnce: a program deletes structures faster than a sweep may commit, or than a disk syncs. Their replicas do not
+// pile up, also on nodes without a replica of the catalog, and on one that was away and has to ask about each.
 func TestManyDeletionsAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 7, 1)
+		tune := w.c.Tune
+		w.c.Tune = func(cfg *raftgroup.Config) { tune(cfg); cfg.Log = lateLog{cfg.Log} }
 		w.found(3)
-		const many = 300
+		const many, perSweep = 300, 32
 		each := func(f func(id.Structure) error) {
 			var all sync.WaitGroup
 			for i := range uint64(many) {
@@ -39,10 +53,18 @@ func TestManyDeletionsAtOnce(t *testing.T) {
 			return err
 		})
 		w.c.Net.SetLatency(30 * time.Millisecond)
+		there, away := w.c.Nodes[:6], w.c.Nodes[6]
+		for _, n := range there {
+			w.c.Net.Cut(n.ID, away.ID)
+			w.c.Net.Cut(away.ID, n.ID)
+		}
 		each(func(s id.Structure) error { return svc.DeleteStructure(t.Context(), s) })
-		w.c.Wait(2*patience, "the replicas to go", func() bool { // leaders stay for a patience
-			return !slices.ContainsFunc(w.c.Nodes, func(n *rig.Node) bool { return len(n.Host.Groups()) > 1 })
-		})
+		has := func(n *rig.Node) bool { return len(n.Host.Groups()) > 1 }
+		w.c.Wait(2*patience, "the replicas to go", func() bool { return !slices.ContainsFunc(there, has) }) // leaders stay for a patience
+		time.Sleep(2 * patience) // virtual: the other node has noticed that nobody leads them
+		w.c.Net.Heal()
+		w.c.Wait(time.Minute, "the first to go that was away", func() bool { return len(away.Host.Groups()) < many })
+		w.c.Wait(2*time.Second, "the others", func() bool { return len(away.Host.Groups()) <= perSweep }) // they were asked about in vain
 	})
 }
 

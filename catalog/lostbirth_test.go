@@ -195,11 +195,11 @@ func TestBirthInTheLostTailIsKept(t *testing.T) {
 			t.Fatal(res.Outcome)
 		}
 		lost := id.Group{Structure: structure(5), Incarnation: id.Incarnation{Birth: 100}}
-		if err := s.checkLeaderless(lost); err == nil || len(e.removed) > 0 {
+		if _, err := s.checkLeaderless(lost); err == nil || len(e.removed) > 0 {
 			t.Errorf("born at %d, and again at %d: %v, removed %v", lost.Incarnation.Birth, res.Index, err, e.removed)
 		}
 		ended := id.Group{Structure: structure(5), Incarnation: id.Incarnation{Birth: res.Index - 1}}
-		if err := s.checkLeaderless(ended); err != nil || !slices.Equal(e.removed, []id.Group{ended}) {
+		if _, err := s.checkLeaderless(ended); err != nil || !slices.Equal(e.removed, []id.Group{ended}) {
 			t.Errorf("what was deleted before: %v, removed %v", err, e.removed)
 		}
 	})
@@ -223,7 +223,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 		engines[0].set(func() { engines[0].deaf = true })
 		d.set(Incarnation, behind.cfg.Node, fresh.cfg.Node)
 		for range 2 { // whichever is asked first
-			if err := s.checkAwaited(structure(5)); err != nil {
+			if _, err := s.checkAwaited(structure(5)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -231,7 +231,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 			t.Error("given up what was created anew")
 		}
 		mustCommit(t, fresh, deleteCommand{structure(5), again.Index})
-		if err := s.checkAwaited(structure(5)); err != nil || len(e.givenUp) != 1 {
+		if _, err := s.checkAwaited(structure(5)); err != nil || len(e.givenUp) != 1 {
 			t.Errorf("what is deleted: %v, given up %v", err, e.givenUp)
 		}
 	})

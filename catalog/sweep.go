@@ -27,7 +27,7 @@ const (
 	// are led here: an operator may have given up one that was merely cut off, and
 	// nobody tells its leader.
 	doubtEvery = 60
-	// perSweep bounds what a sweep asks, and what it tells: a node that has lost the
+	// perSweep bounds what a sweep asks in vain, and what it tells: a node that has lost the
 	// leaders of thousands of groups does not ask about all at once.
 	perSweep = 32
 )
@@ -227,23 +227,41 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 		return err
 	}
 	aside = slices.DeleteFunc(aside, func(g id.Group) bool { return led[g] }) // it has another replica here, which does well
-	for g := range due(st.alone, append(alone, aside...), now, s.cfg.Patience) {
-		if err := s.sweepError(s.checkLeaderless(g), g.Structure); err != nil {
-			return err
-		}
+	leaderless := due(st.alone, append(alone, aside...), now, s.cfg.Patience)
+	if err := checkAll(s, leaderless, s.checkLeaderless, structureOf); err != nil {
+		return err
 	}
-	for w := range due(st.waiting, waiting, now, s.cfg.Patience) {
-		if err := s.sweepError(s.checkAwaited(w), w); err != nil {
-			return err
-		}
+	awaited := due(st.waiting, waiting, now, s.cfg.Patience)
+	if err := checkAll(s, awaited, s.checkAwaited, func(w id.Structure) id.Structure { return w }); err != nil {
+		return err
 	}
 	return s.describeAll(st, groups, catalog)
 }
 
-// due yields which of all to ask about now, perSweep at most: those that have been
+func structureOf(g id.Group) id.Structure { return g.Structure }
+
+// checkAll checks a chunk at the same time, so that they share syncs, and the next one if any was deleted: such
+// questions are not asked again. The error is that of a catalog which does not answer.
+func checkAll[K any](s *Service, chunks iter.Seq[[]K], check func(K) (deleted bool, err error), about func(K) id.Structure) error {
+	for some := range chunks {
+		deleted, errs := make([]bool, len(some)), make([]error, len(some))
+		s.atOnce(len(some), func(i int) { deleted[i], errs[i] = check(some[i]) })
+		for i, err := range errs {
+			if err := s.sweepError(err, about(some[i])); err != nil {
+				return err
+			}
+		}
+		if !slices.Contains(deleted, true) {
+			break
+		}
+	}
+	return nil
+}
+
+// due yields which of all to ask about now, perSweep at a time and marksPerSweep at most: those that have been
 // among them for the patience, and of these the ones that have waited longest. at says
 // when the turn of each comes, and forgets what is not among all any more.
-func due[K comparable](at map[K]time.Time, all []K, now time.Time, patience time.Duration) iter.Seq[K] {
+func due[K comparable](at map[K]time.Time, all []K, now time.Time, patience time.Duration) iter.Seq[[]K] {
 	present := make(map[K]bool, len(all))
 	var turn []K
 	for _, k := range all {
@@ -256,10 +274,12 @@ func due[K comparable](at map[K]time.Time, all []K, now time.Time, patience time
 	}
 	maps.DeleteFunc(at, func(k K, _ time.Time) bool { return !present[k] })
 	slices.SortStableFunc(turn, func(a, b K) int { return at[a].Compare(at[b]) })
-	return func(yield func(K) bool) {
-		for _, k := range turn[:min(len(turn), perSweep)] {
-			at[k] = now.Add(askEvery * patience)
-			if !yield(k) {
+	return func(yield func([]K) bool) {
+		for some := range slices.Chunk(turn[:min(len(turn), marksPerSweep)], perSweep) {
+			for _, k := range some {
+				at[k] = now.Add(askEvery * patience)
+			}
+			if !yield(some) {
 				return
 			}
 		}
