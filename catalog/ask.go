@@ -199,7 +199,7 @@ func (s *Service) holders() []id.Node {
 	}
 	s.mu.Lock()
 	s.turn++
-	first := s.turn % len(others)
+	first := int(s.turn % uint(len(others)))
 	s.mu.Unlock()
 	return append(append(out, others[first:]...), others[:first]...)
 }

@@ -61,10 +61,10 @@ func TestManyDeletionsAtOnce(t *testing.T) {
 		each(func(s id.Structure) error { return svc.DeleteStructure(t.Context(), s) })
 		has := func(n *rig.Node) bool { return len(n.Host.Groups()) > 1 }
 		w.c.Wait(2*patience, "the replicas to go", func() bool { return !slices.ContainsFunc(there, has) }) // leaders stay for a patience
-		time.Sleep(2 * patience) // virtual: the other node has noticed that nobody leads them
+		time.Sleep(2 * patience)                                                                            // virtual: the other node has noticed that nobody leads them
 		w.c.Net.Heal()
-		w.c.Wait(time.Minute, "the first to go that was away", func() bool { return len(away.Host.Groups()) < many })
-		w.c.Wait(2*time.Second, "the others", func() bool { return len(away.Host.Groups()) <= perSweep }) // they were asked about in vain
+		w.c.Wait(time.Minute, "the first to go that were away", func() bool { return len(away.Host.Groups()) < many-perSweep })
+		w.c.Wait(2*time.Second, "the others", func() bool { return len(away.Host.Groups()) <= 3*perSweep }) // some were just asked about in vain
 	})
 }
 

@@ -101,7 +101,7 @@ type Service struct {
 	waiting   map[Nonce]*waiter            // one for each command under way
 	outbox    []outgoing                   // those of them that the subscription has not taken yet
 	active    map[raftgroup.Token]struct{} // births of this process that are under way
-	turn      int                          // next holder to ask
+	turn      uint                         // next holder to ask
 }
 
 // waiter is a request that waits for its command.

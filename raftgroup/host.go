@@ -88,8 +88,8 @@ type Host struct {
 
 	slowConsumers atomic.Uint64 // warnings so far
 
-	publishDue       bool // hosted replicas are to be published
-	unpublishedTicks int  // ticks since they were
+	publishDue       bool  // hosted replicas are to be published
+	unpublishedTicks int64 // ticks since they were
 
 	// Ticks.
 	tickMu         sync.Mutex
@@ -223,7 +223,7 @@ func (h *Host) Tick() {
 	h.nodes.Store(nil)
 	h.mu.Lock()
 	h.unpublishedTicks++
-	publish := h.publishDue && h.unpublishedTicks > len(h.replicasLocked())/publishShare
+	publish := h.publishDue && h.unpublishedTicks > int64(len(h.replicasLocked())/publishShare)
 	if publish {
 		h.publishDue, h.unpublishedTicks = false, 0
 	}

@@ -41,7 +41,7 @@ type nodeWatch struct {
 	wakeQueue []pendingWake  // in line to be woken
 	queued    map[*Group]bool
 
-	ticks     int
+	ticks     int64
 	lastSeen  []Node       // the nodes, as of the last look
 	version   uint64       // how often they were others than before
 	changedAt time.Time    // when they were last
@@ -56,7 +56,7 @@ type watchedPeer struct {
 	silent      int    // pings since it was last heard
 	maxSilent   int    // as many silent ones are too many; 0: to be set
 	incarnation uint64 // of its process; 0: not heard yet
-	heardAt     int    // tick
+	heardAt     int64  // tick
 }
 
 // quietGroup is one quiet group. What an audit says of it stands here: with ten
@@ -344,7 +344,7 @@ func (w *nodeWatch) allWoken() bool {
 }
 
 // tick numbers the ticks.
-func (w *nodeWatch) tick() int {
+func (w *nodeWatch) tick() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.ticks
@@ -361,7 +361,7 @@ func (w *nodeWatch) suspectGroup(g *Group) {
 
 // restsAndHeard reports whether a group rests that is led here, and whom of the nodes that
 // it relies on has not been heard since a tick: until all have, it may be about to be woken.
-func (w *nodeWatch) restsAndHeard(g *Group, since int) (rests bool, unheard id.Node) {
+func (w *nodeWatch) restsAndHeard(g *Group, since int64) (rests bool, unheard id.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := g.quietGroup
