@@ -137,8 +137,9 @@ type CopyCat interface {
 	// returns its ID. It waits up to Config.JoinTimeout for the catalog
 	// (ErrCatalogUnavailable), and for nodes that the options allow (ErrNoNodes).
 	// If an ID comes with an error, the structure may exist all the same, or may
-	// yet: try again with CreateDataStructure and that ID, until it returns nil or
-	// ErrExists. Other errors: ErrInvalidOptions, ErrLeaving, ErrClosed.
+	// yet: after one of these two, try again with CreateDataStructure, that ID and a new
+	// context each time, until it returns nil or ErrExists. Other errors, which
+	// would only come again: ErrInvalidOptions, ErrLeaving, ErrClosed.
 	AllocateNewDataStructure(opts ...AllocationOption) (*ID, error)
 
 	// AlterDataStructure changes options of a data structure; those that are not

@@ -93,6 +93,10 @@ func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 // ErrNoResult stands alone: the change is committed, but Apply was not called
 // for it here, or has not returned: this node got the change as a part of a snapshot, or the
 // subscription has ended.
+//
+// To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
+// that wraps nothing else. Other errors come again, and at once: pause before the next
+// attempt after ErrReplicaStopped, and make none after the rest.
 func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
 	return s.sub.ProposeAndWait(ctx, change)
 }
@@ -101,7 +105,8 @@ func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, 
 // everywhere, or the error channel has a *ProposalError. It blocks while more than
 // Config.WindowBytes wait for their fate. Changes that one goroutine sends are committed in
 // that order. The bytes belong to CopyCat from then on. An error is a *ProposalError with
-// ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed.
+// ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
+// it would only come again.
 func (s *Subscription) Send(ctx context.Context, change []byte) error { return s.sub.Send(ctx, change) }
 
 // ReadBarrier waits until the state machine here has applied all that was committed

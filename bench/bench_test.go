@@ -74,7 +74,7 @@ func TestBeside(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the short form is TestSmoke alone")
 	}
-	for _, what := range []string{besideStuck, besideSnapshot, besideSnapshots} {
+	for _, what := range []string{besideBoth, besideSnapshots} {
 		r := smoke.Run(t.Context(), t, command(), "-beside", what, "-beside-bytes", "1000000", "-snapshot-entries", "100", "-seconds", smoke.Window, "-warmup", "0.2", "-subscribers", "5")
 		if r.Ops == 0 || r.Errors.Any() || r.Errors.Warnings > 0 {
 			t.Errorf("%v: %d operations, errors %+v", what, r.Ops, r.Errors)

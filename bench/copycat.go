@@ -40,7 +40,7 @@ type cluster struct {
 	subs  []*subscriber // structure*seats + seat
 	done  chan struct{} // closed: the system closes
 
-	neighbour *neighbour // nil: none
+	neighbours []*neighbour
 }
 
 // subscriber is one node's subscription to one structure.
@@ -77,10 +77,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	if err := c.awaitVoters(ctx, s.detached); err != nil {
 		return nil, err
 	}
-	if s.beside != "" {
-		c.neighbour, err = s.startNeighbour(c)
-	}
-	return c, err
+	return c, s.startNeighbours(c)
 }
 
 // structureID is the same in each run on a directory: the ID of structure n.
@@ -370,8 +367,8 @@ func (c *cluster) Close() error {
 			sub.serving.Wait()
 		}
 	}
-	if c.neighbour != nil {
-		c.neighbour.working.Wait()
+	for _, n := range c.neighbours {
+		n.working.Wait()
 	}
 	return nil
 }

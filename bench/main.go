@@ -48,7 +48,7 @@ func command() *cli.Command {
 			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
 			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, or machine (a StateMachine that CopyCat calls)", apiChannels, apiMachine)
 			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
-			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB) or snapshots (again and again,\nfor which it is sent 50 MB a second); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots)
+			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB), snapshots (again and again,\nfor which it is sent 50 MB a second) or both (stuck, and snapshot in another one); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots, besideBoth)
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
 		},
@@ -87,6 +87,8 @@ func (s *settings) String() string {
 		parts = append(parts, "beside a structure with a consumer that does not read")
 	case besideSnapshot:
 		parts = append(parts, fmt.Sprintf("beside a structure with one snapshot of %d MB", s.besideBytes>>20))
+	case besideBoth:
+		parts = append(parts, fmt.Sprintf("beside a structure with a consumer that does not read, and one with a snapshot of %d MB", s.besideBytes>>20))
 	case besideSnapshots:
 		parts = append(parts, fmt.Sprintf("beside a structure with snapshots of %.4g MB", float64(s.besideBytes)/(1<<20)))
 	}

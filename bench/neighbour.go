@@ -17,10 +17,11 @@ const (
 	besideStuck     = "stuck"
 	besideSnapshot  = "snapshot"
 	besideSnapshots = "snapshots"
+	besideBoth      = "both" // one that is stuck, and one with a snapshot
 )
 
 const (
-	neighbourStructure = 99_999_999
+	neighbourStructure = 99_999_990
 	// lightEvery is the pause between two proposals to a structure that needs
 	// no more snapshots: 1,000 a second, behind which a stuck consumer lags without end.
 	lightEvery   = time.Millisecond
@@ -39,10 +40,22 @@ type neighbour struct {
 	wanted  atomic.Int64 // snapshots that are still to be made: until then much is proposed
 }
 
-// startNeighbour subscribes all nodes to it, and has the first one propose.
-func (s *settings) startNeighbour(c *cluster) (*neighbour, error) {
-	n := &neighbour{}
+// startNeighbours starts those that -beside asks for.
+func (s *settings) startNeighbours(c *cluster) error {
 	switch s.beside {
+	case "":
+		return nil
+	case besideBoth:
+		return errors.Join(s.startNeighbour(c, besideStuck), s.startNeighbour(c, besideSnapshot))
+	}
+	return s.startNeighbour(c, s.beside)
+}
+
+// startNeighbour subscribes all nodes to one, and has the first of them propose.
+func (s *settings) startNeighbour(c *cluster, trouble string) error {
+	n := &neighbour{}
+	c.neighbours = append(c.neighbours, n)
+	switch trouble {
 	case besideSnapshot:
 		n.wanted.Store(1)
 	case besideSnapshots:
@@ -51,23 +64,23 @@ func (s *settings) startNeighbour(c *cluster) (*neighbour, error) {
 	if n.wanted.Load() > 0 {
 		n.state = bytes.Repeat([]byte("state..."), int(s.besideBytes/8))
 	}
-	id, err := structureID(neighbourStructure)
+	id, err := structureID(neighbourStructure + len(c.neighbours))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for i, node := range c.nodes {
 		propose, commits, errs, consume, err := node.SubscribeToDataStructure(id, n.provide)
 		if err != nil {
-			return n, fmt.Errorf("neighbour: node %d: %w", i, err)
+			return fmt.Errorf("neighbour: node %d: %w", i, err)
 		}
-		stuck := s.beside == besideStuck && i == len(c.nodes)-1
+		stuck := trouble == besideStuck && i == len(c.nodes)-1
 		n.working.Go(func() { n.apply(c, commits, consume, stuck) })
 		n.working.Go(func() { n.listen(c, errs, stuck) })
 		if i == 0 {
 			n.working.Go(func() { n.propose(c, propose) })
 		}
 	}
-	return n, nil
+	return nil
 }
 
 // provide is the structure's state. Before its first commit there is none: a

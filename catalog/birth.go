@@ -71,6 +71,10 @@ func (s *Service) birth(ctx context.Context, structure id.Structure, options raf
 	defer cancel()
 	b := &birth{s: s, structure: structure, options: options, anew: anew}
 	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
+		if ctx.Err() != nil { // an attempt would leave prepared replicas, as fast as its caller tries again
+			err = s.unavailable(ctx, cmp.Or(err, ctx.Err()))
+			break
+		}
 		// A turn is for one attempt: births that wait for nodes must not keep the others out.
 		if s.births.acquire(ctx, s.tasks) != nil {
 			err = s.unavailable(ctx, cmp.Or(err, ErrBusy))

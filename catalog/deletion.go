@@ -205,7 +205,8 @@ func (s *Service) checkLeaderless(g id.Group) (deleted bool, err error) {
 	case rec.Lives() && isLater(rec.Incarnation, g.Incarnation):
 		return false, s.yieldToRecord(ctx, g, rec)
 	case rec.Ends(g.Incarnation.Birth):
-		return true, s.removeEnded(ctx, g)
+		err := s.removeEnded(ctx, g)
+		return err == nil, err
 	case born > g.Incarnation.Birth:
 		// The catalog was rebuilt in between, and may have lost that this one
 		// lives: that another one was born is no proof of its deletion.

@@ -33,6 +33,21 @@ func run(t *testing.T, f func(t *testing.T, s *Service, e *fakeEngine)) {
 	})
 }
 
+// A program that tries again with a context that has ended does so at full speed: that must not prepare anything.
+func TestCreateTooLate(t *testing.T) {
+	run(t, func(t *testing.T, s *Service, _ *fakeEngine) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		pick := func(without []id.Node) []id.Node {
+			t.Error("nodes are chosen for it")
+			return alone(1)(without)
+		}
+		if _, err := s.Create(ctx, structure(1), raftgroup.Options{}, pick); !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+	})
+}
+
 func TestCreateLookupDelete(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, _ *fakeEngine) {
 		ctx := t.Context()

@@ -265,6 +265,9 @@ func due[K comparable](at map[K]time.Time, all []K, now time.Time, patience time
 	present := make(map[K]bool, len(all))
 	var turn []K
 	for _, k := range all {
+		if present[k] { // a replica, and a copy that was set aside
+			continue
+		}
 		present[k] = true
 		if when, ok := at[k]; !ok {
 			at[k] = now.Add(patience)

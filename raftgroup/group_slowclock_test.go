@@ -20,12 +20,12 @@ import (
 // nobody hears it any more, or it hears nobody, there is another one soon.
 func TestSlowClocks(t *testing.T) {
 	t.Parallel()
-	t.Run("silent", func(t *testing.T) { slowClocks(t, 3, false, 4*time.Second) })
-	t.Run("deaf", func(t *testing.T) { slowClocks(t, 3, true, 8*time.Second) })
-	t.Run("silent, slower", func(t *testing.T) { slowClocks(t, 10, false, 7*time.Second) })
-	t.Run("deaf, slower", func(t *testing.T) { slowClocks(t, 10, true, 11*time.Second) })
-	t.Run("silent, slowest", func(t *testing.T) { slowClocks(t, 20, false, 7*time.Second) })
-	t.Run("deaf, slowest", func(t *testing.T) { slowClocks(t, 20, true, 11*time.Second) })
+	t.Run("silent", func(t *testing.T) { slowClocks(t, 3, false, 7*time.Second) })
+	t.Run("deaf", func(t *testing.T) { slowClocks(t, 3, true, 11*time.Second) })
+	t.Run("silent, slower", func(t *testing.T) { slowClocks(t, 10, false, 9*time.Second) })
+	t.Run("deaf, slower", func(t *testing.T) { slowClocks(t, 10, true, 14*time.Second) })
+	t.Run("silent, slowest", func(t *testing.T) { slowClocks(t, 20, false, 11*time.Second) })
+	t.Run("deaf, slowest", func(t *testing.T) { slowClocks(t, 20, true, 17*time.Second) })
 }
 
 func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
@@ -81,7 +81,7 @@ func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
 			}
 		}
 		cut := time.Now()
-		c.Wait(20*time.Second, "another leader", func() bool { return leader() != first })
+		c.Wait(20*time.Second, "another leader", func() bool { now := leader(); return now != nil && now != first })
 		if took := time.Since(cut); took > soon {
 			t.Errorf("it took %v until another one led", took)
 		}

@@ -75,12 +75,13 @@ func (g *Group) send(m *raftpb.Message) {
 		return
 	}
 	if m.GetType() == raftpb.MsgSnap {
-		if !grouplog.InConf(m.GetSnapshot().GetMetadata().GetConfState(), m.GetTo()) {
+		listed := grouplog.InConf(m.GetSnapshot().GetMetadata().GetConfState(), m.GetTo())
+		g.leader.rebalancer.noteUnserved(to, !listed)
+		if !listed {
 			// Raft would ignore it silently on the other side. This member was
 			// seeded, so it needs the log; if that is gone, only a newer snapshot helps.
 			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
 			g.leader.snapshotWanted = true
-			g.leader.rebalancer.noteUnserved(to)
 			return
 		}
 		g.leader.noteOffer(m)

@@ -79,7 +79,9 @@ func reported(t *testing.T, j *journal, proposals int) {
 		var p *raftgroup.ProposalError
 		switch {
 		case errors.As(err, &p) && (errors.Is(err, raftgroup.ErrNeverCommitted) || errors.Is(err, raftgroup.ErrOutcomeUnknown)):
-			lost++
+			if lost++; !errors.Is(err, raftgroup.ErrGroupFailed) {
+				t.Errorf("it looks as if to propose again would help: %v", err)
+			}
 		case errors.Is(err, raftgroup.ErrGroupFailed):
 			why++
 		default:

@@ -119,10 +119,10 @@ func (m *memberHealth) forgetProgress() {
 	m.match, m.since, m.timeout, m.learner, m.hangs, m.unserved = 0, time.Time{}, 0, false, false, false
 }
 
-// noteUnserved notes that there is nothing to send to a member, until a newer snapshot is made.
-func (b *rebalancer) noteUnserved(r id.Replica) {
+// noteUnserved notes whether there is nothing to send to a member, until a newer snapshot is made.
+func (b *rebalancer) noteUnserved(r id.Replica, so bool) {
 	m := b.members[r]
-	m.unserved = !m.since.IsZero()
+	m.unserved = so && !m.since.IsZero()
 	b.note(r, m)
 }
 

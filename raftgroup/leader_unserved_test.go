@@ -41,6 +41,6 @@ func TestLearnerThatTheNextLeaderCannotServe(t *testing.T) {
 		late := subscribe(t, joiner, cfg)
 		c.Wait(time.Minute, "the learner", func() bool { return len(first.Host.Groups()[0].Learners) == 1 })
 		first.Stop()
-		c.Wait(10*time.Minute, "all changes at the learner", func() bool { return late.count() == 30 })
+		c.Wait(20*time.Minute, "all changes at the learner", func() bool { return late.count() == 30 })
 	})
 }

@@ -28,6 +28,7 @@ func proposeSingly(c *rig.Cluster, j *journal, changes int) {
 		j.propose("a", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() > n })
 	}
+	synctest.Wait() // no read is under way when an entry rots
 }
 
 // TestOwnSnapshotMendsALeader: the only other voter that is up lacks an entry which has rotted at the leader.

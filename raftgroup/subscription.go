@@ -253,6 +253,8 @@ func (s *Subscription) settle(f grouplog.Settlement) {
 		err = fmt.Errorf("%w: %w", err, s.why())
 	case g != nil && !s.isGone() && g.state != nil && g.state.Deleted: // once it is gone, this is not the step
 		err = fmt.Errorf("%w: %w", err, ErrDeleted)
+	case g != nil && !s.isGone() && g.failure != nil: // to propose it again at once would be in vain
+		err = fmt.Errorf("%w: %w", err, g.failure)
 	}
 	s.reportUncommitted(f.Proposal, err)
 }

@@ -232,10 +232,10 @@ func backpressure(o *options) []preset {
 	const threeSnapshots = 130
 	return []preset{
 		{name: "128 B, 16,384 outstanding: what it can carry", flags: outstanding(16384), only: []string{copycat}, seconds: long / 4},
-		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", "2"), only: []string{copycat}, seconds: long},
-		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: long},
-		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: long},
-		{name: "the same beside one large snapshot in flight", flags: beside("snapshot", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},
+		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", "2", "-sample", "5"), only: []string{copycat}, seconds: long},
+		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: inFlight},
+		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: inFlight},
+		{name: "the same beside that, and one with a large snapshot in flight", flags: beside("both", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},
 		{name: "the same beside a structure that writes 50 MB a second", flags: beside("snapshots", "-beside-bytes", "1024"), only: []string{copycat}, seconds: long / 4},
 		{name: "the same beside a structure that writes 50 MB a second, with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: threeSnapshots},
 	}

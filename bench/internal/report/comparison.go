@@ -62,12 +62,12 @@ func (c *Case) kind() string {
 				return c.Measure
 			case r.Emulation != nil:
 				return apart
+			case r.Plan.Overload > 0:
+				return overload
 			case len(r.Samples) > 0:
 				return overTime
 			case r.Plan.Rate > 0:
 				return fixedRate
-			case r.Plan.Overload > 0:
-				return overload
 			}
 		}
 	}

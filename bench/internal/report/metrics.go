@@ -46,8 +46,8 @@ var (
 	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
 	late      = Metric{"late_p99_us", "relay late, p99 (worst run)", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
 	dropped   = Metric{"dropped", "dropped by it (worst run)", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
-	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), size, 0}
-	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), size, -1}
+	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), sampledSize, 0}
+	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), sampledSize, -1}
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), size, 0}
 	disk2     = Metric{"disk_most_2nd_half", "disk, 2nd half", ofSamples(secondHalf, sampleDisk), size, -1}
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
@@ -60,6 +60,14 @@ func secondHalf(all []Sample) []Sample { return all[len(all)/2:] }
 
 func sampleMemory(s Sample) float64 { return float64(s.Memory) }
 func sampleDisk(s Sample) float64   { return float64(s.Disk) }
+
+// sampledSize shows bytes; none, where no samples were taken.
+func sampledSize(bytes float64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return size(bytes)
+}
 
 // ofSamples is the most of something in some of the samples.
 func ofSamples(which func([]Sample) []Sample, f func(Sample) float64) func(*Result) float64 {
@@ -117,7 +125,7 @@ func Metrics(measure string) []Metric {
 	case overTime:
 		return []Metric{memory1, memory2, disk1, disk2, given, p50, p99, cpu, others}
 	case overload:
-		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss}
+		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss, memory1, memory2}
 	case apart:
 		return []Metric{rate, p50, p99, p999, sent, others, roundTrip, late, dropped}
 	case idleApart:
