@@ -120,3 +120,19 @@ func TestWhatIsUnhealthy(t *testing.T) {
 		}
 	})
 }
+
+// TestWhatIsUnhealthyWhereElectionsAreSlow: the leader waits for a silent voter as long as a call allows, and still names it.
+func TestWhatIsUnhealthyWhereElectionsAreSlow(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 72)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ElectionTicks = 50 }
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		awaitLeader(c, s)
+		leader, others := leaderOf(c, s)
+		c.Net.Cut(leader.ID, others[0].ID)
+		if why := lacks(t, others[1], 4*time.Second); !strings.Contains(why, others[0].ID.String()+" does not answer its leader") {
+			t.Errorf("with a link that is cut: %q", why)
+		}
+	})
+}

@@ -137,7 +137,10 @@ func (h *Host) serveHealth(ctx context.Context, request []byte) (protoMessage, e
 // health says how groups do that are led here. One that rests is not woken: all its members have
 // agreed that they hold the same, and it is enough that their nodes still answer, and can write.
 func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.HealthResponse {
-	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout/2) // so that the answer comes in time
+	// So that the answer comes in time. A step waits for voters as long as this does for nodes, and then has to say who is missing.
+	steps, done := h.tasks.Within(ctx, h.cfg.CallTimeout*3/4)
+	defer done()
+	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout/2)
 	defer cancel()
 	resp := &grouppb.HealthResponse{Groups: make([]*grouppb.HealthResponse_Group, len(req.Groups))}
 	asked := make([]*promise[*grouppb.HealthResponse_Group], len(req.Groups))
@@ -186,7 +189,7 @@ func (h *Host) health(ctx context.Context, req *grouppb.HealthRequest) *grouppb.
 	}
 	for i, a := range asked {
 		if a != nil {
-			resp.Groups[i] = h.diagnosis(a.await(ctx, h.tasks))
+			resp.Groups[i] = h.diagnosis(a.await(steps, h.tasks))
 		}
 	}
 	return resp
