@@ -298,6 +298,7 @@ type CopyCat interface {
 	// but not for a SnapshotProvider that blocks, nor for the rest of a snapshot that is being
 	// loaded: that SnapshotConsumer returns ErrClosed. The goroutine of a consumer may
 	// call it, and a provider. Calling it again does nothing, but waits for a call that is
-	// under way. The other nodes take the node for crashed, until it is back.
+	// under way. The other nodes take the node for crashed, until it is back. One goroutine
+	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
 	Shutdown()
 }

@@ -6,17 +6,14 @@ import (
 	"io"
 	"os"
 	"testing"
-	"time"
 
-	"go.uber.org/goleak"
+	"github.com/copycat-replication/copycat/internal/leaks"
 )
 
 // holdDirEnv makes this binary a second process that holds a data directory:
 // it starts a node on it, says so, and ends with its standard input.
 const holdDirEnv = "COPYCAT_TEST_HOLD_DIR"
 
-// TestMain looks for goroutines that outlive the tests. memberlist's own last
-// probes end by themselves within some probe intervals: it waits for them.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(holdDirEnv); dir != "" {
 		os.Exit(holdDir(dir))
@@ -31,18 +28,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
-	code := m.Run()
-	if code == 0 {
-		err := goleak.Find()
-		for deadline := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(deadline); {
-			err = goleak.Find()
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
-		}
-	}
-	os.Exit(code)
+	os.Exit(leaks.Run(m))
 }
 
 func holdDir(dir string) int {

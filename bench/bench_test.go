@@ -9,18 +9,17 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
+	"github.com/copycat-replication/copycat/internal/leaks"
 )
 
 func TestMain(m *testing.M) {
 	if os.Getenv(nodeVariable) != "" {
 		os.Exit(runNode(os.Stdin, os.Stdout))
 	}
-	goleak.VerifyTestMain(m)
+	os.Exit(leaks.Run(m))
 }
 
 var long = flag.Bool("long", false, "measure a failover, too")

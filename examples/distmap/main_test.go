@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/copycat-replication/copycat/internal/leaks"
 )
 
 // childVariable has the test binary be the program itself: a node in a process
@@ -21,5 +21,5 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	goleak.VerifyTestMain(m)
+	os.Exit(leaks.Run(m))
 }
