@@ -2,12 +2,28 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
 )
+
+// watcher is a terminal at which somebody waits for a text.
+type watcher struct {
+	printed strings.Builder
+	text    string
+	seen    func()
+}
+
+func (w *watcher) Write(p []byte) (int, error) {
+	if w.printed.Write(p); w.seen != nil && strings.Contains(w.printed.String(), w.text) {
+		w.seen()
+		w.seen = nil
+	}
+	return len(p), nil
+}
 
 // TestWait goes through a restart of one of three nodes, as docs/operations.md has it.
 func TestWait(t *testing.T) {
@@ -18,6 +34,9 @@ func TestWait(t *testing.T) {
 		var out bytes.Buffer
 		code = run(t.Context(), append(append([]string{"wait"}, args...), dir), strings.NewReader(""), &out, &out)
 		return code, out.String()
+	}
+	watch := func(ctx context.Context, dir string, out *watcher) (code int) {
+		return run(ctx, []string{"wait", "-timeout", "2m", dir}, strings.NewReader(""), out, out)
 	}
 	for _, c := range cfgs {
 		if code, printed := wait(c.CopyCatDataDir); code != 0 || !strings.HasSuffix(printed, "healthy\n") {
@@ -30,18 +49,13 @@ func TestWait(t *testing.T) {
 	})
 	away := nodes[2].Status().NodeID
 	nodes[2].Shutdown()
-	code, printed := wait(cfgs[0].CopyCatDataDir, "-timeout", "3s") // it says after half of that what is missing
-	if code != 1 || !strings.Contains(printed, id.String()) || !strings.HasSuffix(printed, "not healthy after 3s\n") {
-		t.Errorf("%d: %s", code, printed)
-	}
-	// The leader names a silent voter after an election time-out, for which half of 3 s leaves a busy machine too little room.
-	if code, printed = wait(cfgs[0].CopyCatDataDir, "-timeout", "6s"); code != 1 || !strings.Contains(printed, away) {
-		t.Errorf("%d: %s", code, printed)
-	}
-	t.Logf("as it was printed:\n%s", printed) // for docs/operations.md; shown with -v
-	type result struct {
-		code    int
-		printed string
+	for _, text := range []string{id.String(), away} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		out := &watcher{text: text, seen: interrupt}
+		if code := watch(ctx, cfgs[0].CopyCatDataDir, out); code != 1 || out.seen != nil {
+			t.Errorf("%d, and no word of %s: %s", code, text, &out.printed)
+		}
+		interrupt()
 	}
 	alone := config(t, "oslo")
 	lone := start(t, alone)
@@ -58,18 +72,18 @@ func TestWait(t *testing.T) {
 			t.Errorf("%s of a node that has the peers of another cluster: %d: %s", command, code, &out)
 		}
 	}
-	back := make(chan result, 1)
-	go func() {
-		code, printed := wait(cfgs[2].CopyCatDataDir, "-timeout", "5s")
-		back <- result{code, printed}
-	}()
+	missed, ended := make(chan struct{}), make(chan int, 1)
+	out := &watcher{text: "the program has not subscribed again", seen: func() { close(missed) }}
+	go func() { ended <- watch(t.Context(), cfgs[2].CopyCatDataDir, out) }() // before the node runs
 	again := start(t, cfgs[2])
-	if r := <-back; r.code != 1 || !strings.Contains(r.printed, "the program has not subscribed again") {
-		t.Errorf("%d: %s", r.code, r.printed)
+	select {
+	case <-missed:
+	case code := <-ended:
+		t.Fatalf("it has not waited for the program: %d: %s", code, &out.printed)
 	}
 	subscribe(t, again, id)
-	if code, printed := wait(cfgs[2].CopyCatDataDir); code != 0 {
-		t.Errorf("%d: %s", code, printed)
+	if code := <-ended; code != 0 {
+		t.Errorf("%d: %s", code, &out.printed)
 	}
 	if code, printed := wait(t.TempDir(), "-timeout", "1ms"); code != 1 || !strings.Contains(printed, "not healthy after 1ms") {
 		t.Errorf("%d: %s", code, printed)
