@@ -84,7 +84,7 @@ var (
 	// ErrInvalidOptions: an option of a structure is out of bounds, or options
 	// contradict one another; the text says which.
 	ErrInvalidOptions = raftgroup.ErrInvalidOptions
-	// ErrReplicaStopped: this node's replica stopped; the cause is wrapped.
+	// ErrReplicaStopped: this node's replica stopped; the cause is wrapped. A *ProposalError wraps it, too.
 	ErrReplicaStopped = raftgroup.ErrGroupFailed
 	// ErrLeaving: the node is leaving the cluster, or has.
 	ErrLeaving = raftgroup.ErrLeaving

@@ -95,8 +95,9 @@ func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 // subscription has ended.
 //
 // To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
-// that wraps nothing else. Other errors come again, and at once: pause before the next
-// attempt after ErrReplicaStopped, and make none after the rest.
+// that wraps nothing else, or only the error of ctx: then with a new one. Other refusals come again,
+// and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
+// ErrStorageFailed, which takes a restart; make none after the rest.
 func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
 	return s.sub.ProposeAndWait(ctx, change)
 }
@@ -106,7 +107,7 @@ func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, 
 // Config.WindowBytes wait for their fate. Changes that one goroutine sends are committed in
 // that order. The bytes belong to CopyCat from then on. An error is a *ProposalError with
 // ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
-// it would only come again.
+// with the same ctx it would only come again.
 func (s *Subscription) Send(ctx context.Context, change []byte) error { return s.sub.Send(ctx, change) }
 
 // ReadBarrier waits until the state machine here has applied all that was committed

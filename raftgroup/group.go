@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -307,6 +308,9 @@ func (g *Group) noteError(err error) { g.lastError, g.statusDirty = err, true }
 func (g *Group) fail(err error) {
 	if g.failure != nil {
 		return
+	}
+	if !errors.Is(err, ErrGroupFailed) {
+		err = fmt.Errorf("%w: %w", ErrGroupFailed, err)
 	}
 	g.failure, g.lastError, g.statusDirty = err, err, true
 	g.quorumLost = false // it would not hear when that ends

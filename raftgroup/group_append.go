@@ -236,7 +236,7 @@ func (g *Group) respond(responses []*raftpb.Message) {
 // what was written is unknown: this replica must not vote or acknowledge any more.
 func (g *Group) onAppendFailed(err error) {
 	if !errors.Is(err, wal.ErrDiskFull) {
-		g.fail(fmt.Errorf("%w: %w", ErrGroupFailed, err))
+		g.fail(err)
 		return
 	}
 	g.noteError(err)
