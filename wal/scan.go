@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"io/fs"
@@ -103,15 +104,23 @@ func (r *recovery) isThere(number uint64) bool {
 // from that says the segment was durable beyond mark, or -1.
 func (r *recovery) findBatch(sc *scan, from, mark int64) int64 {
 	ahead := scan{recovery: r, seg: sc.seg, size: sc.size, unread: sc.unread} // sc's frames are still needed
+	magic := le.AppendUint32(nil, batchMagic)
 	for off := from; off+batchHeaderSize <= sc.size; {
-		for b := ahead.bytes(off, r.window()); len(b) >= batchHeaderSize; b = b[batchAlign:] {
-			if le.Uint32(b) == batchMagic {
+		for b := ahead.bytes(off, r.window()); len(b) >= batchHeaderSize; {
+			// Each start looks through the unwritten rest of a segment: leap to where the next header may be.
+			leap := len(b) - batchHeaderSize
+			switch i := bytes.Index(b, magic); {
+			case i == 0:
 				h, ok := parseBatchHeader(b, off, sc.seg.seed)
 				if ok && int64(h.mark) > mark && (h.seq > r.seq || mark == 0) {
 					return off
 				}
+				leap = 0
+			case i > 0:
+				leap = min(leap, i)
 			}
-			off += batchAlign
+			leap = max(leap-leap%batchAlign, batchAlign)
+			b, off = b[leap:], off+int64(leap)
 		}
 	}
 	return -1
