@@ -175,3 +175,12 @@ func (h *Host) WaitingResponses(s id.Structure) int {
 
 // Unwritten is what counts against Config.MaxUnwritten.
 func (h *Host) Unwritten() int64 { return h.unwritten.Load() }
+
+// Backfill asks the other replicas of a structure for some entries behind the one at an index.
+func (h *Host) Backfill(s id.Structure, behind, entries uint64) ([]*raftpb.Entry, error) {
+	g, ok := h.Group(s)
+	if !ok {
+		return nil, ErrUnknownGroup
+	}
+	return h.fetchRange(g, behind+1, behind+1+entries, 0)
+}
