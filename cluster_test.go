@@ -72,9 +72,9 @@ func TestThreeNodes(t *testing.T) {
 		l.waitFor(1500)
 	}
 	sameLists(t, lists...)
-	waitStatus(t, nodes[0], "three voters", func(s Status) bool {
+	waitStatus(t, nodes[0], "three voters, alive", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && len(st.Voters) == 3
+		return ok && len(st.Voters) == 3 && alive(s) == 3
 	})
 	id, err := ParseID(sampleID)
 	if err != nil {

@@ -51,6 +51,8 @@ func TestNoCluster(t *testing.T) {
 	mustBeClosed(t, cfg.CopyCatDataDir)
 	refused(t, cfg, ErrNoCluster) // having tried does not make it a member
 	cfg.Bootstrap = true
+	start(t, cfg).Shutdown()
+	cfg.JoinTimeout = time.Minute // it bounds a birth, too
 	cc := works(t, cfg)
 	if st := cc.Status(); st.ClusterID == "" || len(st.Nodes) != 1 {
 		t.Errorf("status %+v", st)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -267,6 +268,9 @@ func TestTranscript(t *testing.T) {
 	}
 	sub.await(t, "line-19")
 	settled(t, nodes)
+	await(t, nodes[0], "no node is taken for dead", func(s copycat.Status) bool {
+		return calm(3, 2)(s) && !slices.ContainsFunc(s.Nodes, func(n copycat.NodeStatus) bool { return !n.Alive })
+	})
 	tr := &transcript{t: t, names: map[string]string{
 		cfgs[0].CopyCatDataDir: "/var/lib/berlin", cfgs[1].CopyCatDataDir: "/var/lib/lisbon", cfgs[2].CopyCatDataDir: "/var/lib/paris",
 	}}
