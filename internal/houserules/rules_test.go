@@ -26,6 +26,7 @@ var allowed = map[string][]string{
 	"internal/rig":                 {"id", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/history":             {},
 	"internal/history/register":    {"internal/history"},
+	"internal/leaks":               {},
 	"internal/mutation":            {"internal/overlay"},
 	"internal/netproxy":            {},
 	"internal/overlay":             {},
