@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
 	"os"
-	"path/filepath"
 	"runtime"
 	"testing"
 
@@ -243,24 +243,69 @@ func TestNewerVersions(t *testing.T) {
 	}
 }
 
-// TestGolden keeps the format as it is: a file of version 1.0 reads for ever.
+// goldenFiles hold the same snapshot in each version, the newest last.
+var goldenFiles = []string{"testdata/v1.0.snap", "testdata/v2.0.snap"}
+
+// TestGolden keeps the format as it is.
 func TestGolden(t *testing.T) {
 	t.Parallel()
-	m := newMem(t)
-	s := openStore(t, m)
-	head, user := testHead(4711), testBytes(1000)
-	ref := makeSnap(t, s, 1, head, user)
-	golden := filepath.Join("testdata", "v1.0.snap")
+	s := openStore(t, newMem(t))
+	written := rawFile(t, s, 1, makeSnap(t, s, 1, testHead(4711), testBytes(1000)))
+	golden := goldenFiles[len(goldenFiles)-1]
 	if os.Getenv("UPDATE_GOLDEN") != "" {
-		must(t, os.WriteFile(golden, rawFile(t, s, 1, ref), 0o644))
+		must(t, os.WriteFile(golden, written, 0o644))
 	}
 	want, err := os.ReadFile(golden)
 	must(t, err)
-	if !bytes.Equal(want, rawFile(t, s, 1, ref)) {
-		t.Error("what is written is not what version 1.0 wrote: a new version?")
+	if !bytes.Equal(want, written) {
+		t.Errorf("what is written is not %s: a new version?", golden)
 	}
-	putFile(t, m, s.snapPath(1, ref), want)
-	wantSnap(t, s, 1, ref, head, user)
+}
+
+// A file of any version that was ever written is received, read and served as it is.
+func TestEveryVersionReads(t *testing.T) {
+	t.Parallel()
+	for _, name := range goldenFiles {
+		file, err := os.ReadFile(name)
+		must(t, err)
+		end, err := decodeTrailer(file[len(file)-trailerLen:], int64(len(file)))
+		must(t, err)
+		s, head := openStore(t, newMem(t)), testHead(4711)
+		ref := refOf(head, end.size, end.sum)
+		r, err := s.Receive(1, ref)
+		must(t, err)
+		_, err = r.Write(file)
+		must(t, errors.Join(err, r.Commit()))
+		wantSnap(t, s, 1, ref, head, testBytes(1000))
+		raw, err := s.Raw(1, ref, 0)
+		must(t, err)
+		served, err := io.ReadAll(raw)
+		must(t, errors.Join(err, raw.Close()))
+		if !bytes.Equal(served, file) {
+			t.Errorf("%s is served as another file", name)
+		}
+	}
+}
+
+// Damage that leaves a chunk's CRC as it is does not pass the checksum of the whole.
+func TestDamageThatPassesTheCRC(t *testing.T) {
+	t.Parallel()
+	m := newMem(t)
+	s := openStore(t, m)
+	user := testBytes(2*maxChunk + 99)
+	ref := makeSnap(t, s, 1, testHead(1), user)
+	whole := rawFile(t, s, 1, ref)
+	first := headerLen + headFixed + len(testHead(1).State) + crcLen + chunkHeader
+	for chunk := range 3 {
+		damaged := bytes.Clone(whole)
+		at := damaged[first+chunk*(chunkHeader+maxChunk):]
+		// To add the CRC's own polynomial, with its 33 bits, changes no remainder.
+		binary.LittleEndian.PutUint64(at, binary.LittleEndian.Uint64(at)^(crc32.Castagnoli<<1|1))
+		putFile(t, m, s.snapPath(1, ref), damaged)
+		if _, got, err := readSnap(s, 1, ref); !isDamage(err) || len(got) != len(user) {
+			t.Errorf("chunk %d: %d of %d bytes passed their CRCs, and then: %v", chunk, len(got), len(user), err)
+		}
+	}
 }
 
 // An unreadable sector is an I/O error, with its cause, and not damage: the file

@@ -21,13 +21,13 @@
 // # Identity
 //
 // A Ref names a snapshot: its place in the log (index, term, number of
-// commits), the session that made it, and size and SHA-256 of the file. The
-// SHA-256 covers everything but the trailer, and the trailer holds nothing that
+// commits), the session that made it, and size and checksum of the file. The
+// checksum covers everything but the trailer, and the trailer holds nothing that
 // does not follow from the rest, so two files with equal Refs are equal byte
 // for byte. That is why a transfer that was cut resumes by offset, from any
 // holder.
 //
-// # The file, version 1.0
+// # The file, version 2.0
 //
 // Integers are little-endian. CRCs are CRC-32C (Castagnoli).
 //
@@ -56,7 +56,8 @@
 //	         8  number of chunks
 //	         8  user's bytes
 //	         8  size of the whole file
-//	        32  SHA-256 of everything before the trailer
+//	        32  checksum: SHA-256 of everything before the trailer, with the XXH64
+//	            of each chunk's bytes (8 bytes) in their place
 //	         4  CRC of the 64 bytes before
 //
 // Each CRC starts from the one before it in the hierarchy, so that a chunk of
@@ -64,9 +65,12 @@
 // header's first 20 bytes stay as they are in every later version: without
 // them a reader could not tell a newer version from damage.
 //
+// Version 1 is read, served and received too. It differs in its checksum alone, which
+// takes the chunks' bytes as they are.
+//
 // # Names
 //
-//	<group, 16 hex>/<N, 16 hex>-<index, 16 hex>-<SHA-256, 64 hex>.snap   complete
+//	<group, 16 hex>/<N, 16 hex>-<index, 16 hex>-<checksum, 64 hex>.snap   complete
 //	<group>/<the same>.part     being received, or waiting for the transfer to go on
 //	<group>/make-<number>.tmp   being written
 //	<group>/<number>-<name>.bad set aside

@@ -11,7 +11,7 @@ import (
 
 // Version of the files that this package writes.
 const (
-	majorVersion = 1
+	majorVersion = 2
 	minorVersion = 0
 )
 
@@ -57,7 +57,7 @@ type Head struct {
 type Ref struct {
 	Index, Term, Commits, Maker uint64
 	Size                        int64    // of the whole file
-	Checksum                    [32]byte // SHA-256 of the whole file up to the trailer
+	Checksum                    [32]byte // of the whole file up to the trailer
 }
 
 // String prints what tells snapshots apart for a human.
@@ -154,7 +154,7 @@ func decodeHead(hdr header, b []byte) (Head, error) {
 	if state > rest || state > MaxState {
 		return Head{}, fmt.Errorf("state of %d bytes in a head with room for %d", state, rest)
 	}
-	if state < rest && hdr.major == majorVersion && hdr.minor <= minorVersion {
+	if state < rest && hdr.minor <= minorVersion {
 		return Head{}, fmt.Errorf("%d bytes after the state", rest-state)
 	}
 	h.State = bytes.Clone(body[headFixed : headFixed+state])

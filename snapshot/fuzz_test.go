@@ -11,11 +11,11 @@ import (
 // FuzzOpen: whatever a file holds, opening, verifying and reading it agree,
 // allocate little, and never panic; serving and receiving it agree with them.
 func FuzzOpen(f *testing.F) {
-	golden, err := os.ReadFile("testdata/v1.0.snap")
-	if err != nil {
-		f.Fatal(err)
+	for _, name := range goldenFiles {
+		golden, err := os.ReadFile(name)
+		must(f, err)
+		f.Add(golden)
 	}
-	f.Add(golden)
 	small, seed := appendHead(nil, testHead(3))
 	chunk := append(make([]byte, chunkHeader), "user"...)
 	putChunkHeader(chunk, seed, 0, chunk[chunkHeader:])

@@ -1,11 +1,9 @@
 package snapshot
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash"
 )
 
 // stream checks a file piece by piece, from its first byte to its last. It is
@@ -19,7 +17,7 @@ type stream struct {
 	size int64
 
 	pos  int64 // where the next piece begins
-	good int64 // end of the last part that checked; the hash stands here
+	good int64 // end of the last part that checked; the digest stands here
 	need int   // bytes of the next piece
 	// step checks the next piece; nil: nothing can follow.
 	step func(s *stream, piece []byte) ([]byte, error)
@@ -30,7 +28,7 @@ type stream struct {
 	chunkHdr  [chunkHeader]byte
 	chunks    uint64
 	userBytes uint64
-	hash      hash.Hash
+	digest    digest // from the header on
 	sum       [32]byte
 	headDone  bool // head is filled
 	done      bool
@@ -38,7 +36,7 @@ type stream struct {
 
 // newStream begins the check of a file of the given size.
 func newStream(path string, size int64) (*stream, error) {
-	s := &stream{path: path, size: size, need: headerLen, step: (*stream).onHeader, hash: sha256.New()}
+	s := &stream{path: path, size: size, need: headerLen, step: (*stream).onHeader}
 	if size < minFileLen {
 		return nil, s.damage("%d bytes are too few for a snapshot", size)
 	}
@@ -66,13 +64,9 @@ func (s *stream) next(piece []byte) (user []byte, err error) {
 	return s.step(s, piece)
 }
 
-// endPart hashes the pieces of a part that checked, the last of which is not
-// counted yet.
-func (s *stream) endPart(pieces ...[]byte) {
-	for _, p := range pieces {
-		s.hash.Write(p) // a hash never fails
-	}
-	s.pos += int64(len(pieces[len(pieces)-1]))
+// endPart counts the last piece of a part that checked.
+func (s *stream) endPart(piece []byte) {
+	s.pos += int64(len(piece))
 	s.good = s.pos
 }
 
@@ -95,7 +89,8 @@ func (s *stream) onHeader(b []byte) ([]byte, error) {
 	if headerLen+hdr.headLen+crcLen > s.room() {
 		return nil, s.damage("head of %d bytes in a file of %d", hdr.headLen, s.size)
 	}
-	s.hdr = hdr
+	s.hdr, s.digest = hdr, newDigest(hdr.major)
+	s.digest.addHead(b)
 	s.endPart(b)
 	s.need, s.step = int(hdr.headLen)+crcLen, (*stream).onHead
 	return nil, nil
@@ -108,6 +103,7 @@ func (s *stream) onHead(b []byte) ([]byte, error) {
 	}
 	s.head, s.headDone = head, true
 	s.seed = binary.LittleEndian.Uint32(b[len(b)-crcLen:])
+	s.digest.addHead(b)
 	s.endPart(b)
 	return nil, s.afterPart()
 }
@@ -116,7 +112,7 @@ func (s *stream) onHead(b []byte) ([]byte, error) {
 func (s *stream) afterPart() error {
 	switch room := s.room(); {
 	case room == 0:
-		s.hash.Sum(s.sum[:0])
+		s.sum = s.digest.sum()
 		s.need, s.step = trailerLen, (*stream).onTrailer
 	case room <= chunkHeader:
 		s.need, s.step = 0, nil
@@ -144,7 +140,8 @@ func (s *stream) onChunk(b []byte) ([]byte, error) {
 	}
 	s.chunks++
 	s.userBytes += uint64(len(b))
-	s.endPart(s.chunkHdr[:], b)
+	s.digest.addChunk(s.chunkHdr[:], b)
+	s.endPart(b)
 	return b, s.afterPart()
 }
 
@@ -157,10 +154,9 @@ func (s *stream) onTrailer(b []byte) ([]byte, error) {
 	case t.chunks != s.chunks || t.userBytes != s.userBytes:
 		return nil, s.damage("%d chunks with %d bytes, the trailer says %d with %d", s.chunks, s.userBytes, t.chunks, t.userBytes)
 	case t.sum != s.sum:
-		return nil, s.damage("SHA-256 is %x…, the trailer says %x…", s.sum[:8], t.sum[:8])
+		return nil, s.damage("checksum is %x…, the trailer says %x…", s.sum[:8], t.sum[:8])
 	}
-	s.pos += trailerLen
-	s.good = s.pos // the trailer is not hashed
+	s.endPart(b)
 	s.need, s.step, s.done = 0, nil, true
 	return nil, nil
 }

@@ -1,10 +1,8 @@
 package snapshot
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"path"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -26,7 +24,7 @@ type Writer struct {
 	seed   uint32
 	chunks uint64
 	user   uint64
-	hash   hash.Hash
+	digest digest
 	buf    []byte // a chunk header and up to maxChunk bytes
 	err    error  // for good
 }
@@ -50,7 +48,7 @@ func (s *Store) create(group uint64, head Head) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{store: s, group: group, path: temp, hash: sha256.New()}
+	w := &Writer{store: s, group: group, path: temp, digest: newDigest(majorVersion)}
 	if err := vfs.MkdirAllSync(s.fs, s.groupDir(group)); err != nil {
 		s.unclaim(temp)
 		return nil, err
@@ -62,6 +60,7 @@ func (s *Store) create(group uint64, head Head) (*Writer, error) {
 	b, seed := appendHead(nil, head)
 	w.head, w.seed = head, seed
 	w.head.State = nil
+	w.digest.addHead(b)
 	if err := w.writeOut(b); err != nil {
 		return nil, errors.Join(err, w.discard())
 	}
@@ -107,6 +106,7 @@ func (w *Writer) flush() error {
 		return nil
 	}
 	putChunkHeader(w.buf, w.seed, w.chunks, data)
+	w.digest.addChunk(w.buf[:chunkHeader], data)
 	if err := w.writeOut(w.buf); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (w *Writer) flush() error {
 	return nil
 }
 
-// writeOut appends b to the file and to what is hashed.
+// writeOut appends b to the file.
 func (w *Writer) writeOut(b []byte) error {
 	if end := w.off + int64(len(b)); end > w.looked {
 		if err := w.store.room(end, end-w.off); err != nil {
@@ -127,7 +127,6 @@ func (w *Writer) writeOut(b []byte) error {
 	if _, err := w.file.WriteAt(b, w.off); err != nil {
 		return err
 	}
-	w.hash.Write(b) // a hash never fails
 	w.off += int64(len(b))
 	return w.back.grown(w.file, w.off)
 }
@@ -154,8 +153,7 @@ func (w *Writer) commit() (Ref, error) {
 	if err := w.flush(); err != nil {
 		return Ref{}, err
 	}
-	t := trailer{chunks: w.chunks, userBytes: w.user, size: w.off + trailerLen}
-	w.hash.Sum(t.sum[:0])
+	t := trailer{chunks: w.chunks, userBytes: w.user, size: w.off + trailerLen, sum: w.digest.sum()}
 	ref := refOf(w.head, t.size, t.sum)
 	if _, err := w.file.WriteAt(appendTrailer(nil, t), w.off); err != nil {
 		return Ref{}, err
