@@ -23,7 +23,8 @@ type writeBack struct {
 // grown is called when the file has been written up to end. An error is one of
 // a sync.
 func (w *writeBack) grown(f vfs.File, end int64) error {
-	if end-w.started < writeBackPiece {
+	// Pieces share no page: to wait for one would else be to wait for the next, which was just started.
+	if end -= end % writeBackPiece; end <= w.started {
 		return nil
 	}
 	if err := vfs.StartWriteBack(f, w.started, end-w.started); err != nil {
