@@ -96,6 +96,7 @@ var appendSucceeded = &appendResult{}
 
 // postLogAnswer takes the log store's answer to the oldest append handed to it.
 func (g *Group) postLogAnswer(err error) {
+	g.host.snapshotWrites.answers.Add(1)
 	r := appendSucceeded
 	if err != nil {
 		r = &appendResult{err: err}

@@ -121,6 +121,7 @@ const (
 type writePacer struct {
 	pacer
 	appends atomic.Uint64 // handed to the log so far
+	answers atomic.Uint64 // of those, answered
 
 	mu    sync.Mutex
 	seen  uint64 // of appends
@@ -128,11 +129,11 @@ type writePacer struct {
 }
 
 // logIsIdle reports whether nothing has been appended for a while. What it does not
-// know it takes for busy.
+// know it takes for busy, and so a log that owes an answer: proposers that wait for a stalled disk append nothing.
 func (w *writePacer) logIsIdle(now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if n := w.appends.Load(); n != w.seen || w.since.IsZero() {
+	if n := w.appends.Load(); n != w.seen || n != w.answers.Load() || w.since.IsZero() {
 		w.seen, w.since = n, now
 	}
 	return now.Sub(w.since) >= logIdleTime

@@ -11,10 +11,12 @@ import (
 
 // TestSnapshotIsMadeBesideChanges makes a snapshot of 8 MiB at 1 MiB/s while changes are
 // committed: they go on, nobody takes the consumer that waits meanwhile for one
-// that does not answer, and a host that closes in the midst of it does not wait for it.
+// that does not answer, and a host that closes in the midst of it does not wait for it. When the changes end,
+// the rest is made at once.
 func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 	t.Parallel()
-	for _, cut := range []bool{false, true} {
+	for _, then := range []string{"changes go on", "host closes", "changes end"} {
+		cut := then == "host closes"
 		synctest.Test(t, func(t *testing.T) {
 			w := newWard(t, 53, 1, 1)
 			tune := w.Tune
@@ -66,7 +68,7 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 				if time.Now().After(deadline) {
 					t.Fatal("no snapshot within a minute")
 				}
-				if cut && sent == 500 { // 200 are needed for one that is due
+				if then != "changes go on" && sent == 500 { // 200 are needed for one that is due
 					break
 				}
 				select {
@@ -86,6 +88,13 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 					t.Errorf("closing took %v", took)
 				}
 			} else {
+				for ended := time.Now(); then == "changes end" && took < time.Second; { // others are of before
+					select {
+					case took = <-made:
+					case <-time.After(time.Until(ended.Add(time.Second))):
+						t.Fatal("the snapshot is still paced a second after the last change")
+					}
+				}
 				if took > 9*time.Second {
 					t.Errorf("8 MiB at 1 MiB/s took %v", took)
 				}

@@ -12,18 +12,22 @@ type bubbleClock struct{}
 func (bubbleClock) Now() time.Time { return time.Now() }
 
 // A snapshot is made as fast as that goes while nothing is appended, and at the
-// bandwidth of snapshots beside that.
+// bandwidth of snapshots beside that, and beside an append for which the disk takes its time.
 func TestSnapshotWritesArePaced(t *testing.T) {
 	t.Parallel()
-	for _, busy := range []bool{false, true} {
+	for _, log := range []string{"idle", "busy", "stalled"} {
 		synctest.Test(t, func(t *testing.T) {
 			const rate, size = 16 << 20, 64 << 20
 			h := &Host{cfg: Config{Clock: bubbleClock{}}, ctx: t.Context(), tasks: GoTasks{}}
 			h.snapshotWrites.rate = rate
+			if log == "stalled" {
+				h.snapshotWrites.appends.Add(1)
+			}
 			began := time.Now()
 			for range size / writePiece {
-				if busy {
+				if log == "busy" {
 					h.snapshotWrites.appends.Add(1)
+					h.snapshotWrites.answers.Add(1)
 				}
 				if err := h.paceSnapshotWrite(writePiece); err != nil {
 					t.Fatal(err)
@@ -32,9 +36,9 @@ func TestSnapshotWritesArePaced(t *testing.T) {
 			}
 			took := time.Since(began)
 			switch {
-			case busy && (took < 3800*time.Millisecond || took > 4200*time.Millisecond):
-				t.Errorf("64 MiB at 16 MiB/s took %v", took)
-			case !busy && took > time.Second:
+			case log != "idle" && (took < 3800*time.Millisecond || took > 4200*time.Millisecond):
+				t.Errorf("log %s: 64 MiB at 16 MiB/s took %v", log, took)
+			case log == "idle" && took > time.Second:
 				t.Errorf("alone it took %v", took)
 			}
 		})
