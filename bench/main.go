@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
+	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 func main() {
@@ -63,7 +64,7 @@ type settings struct {
 	logLevel                       string
 	api                            string // apiChannels or apiMachine
 	detached                       bool
-	beside                         string // "", besideStuck, besideSnapshot or besideSnapshots
+	beside                         string // "", or what goes on there: besideStuck and its like
 	besideBytes                    int64
 }
 
@@ -82,15 +83,15 @@ func (s *settings) String() string {
 	if s.detached {
 		parts = append(parts, "no subscriptions")
 	}
-	switch s.beside {
+	switch size := report.Size(float64(s.besideBytes)); s.beside {
 	case besideStuck:
 		parts = append(parts, "beside a structure with a consumer that does not read")
 	case besideSnapshot:
-		parts = append(parts, fmt.Sprintf("beside a structure with one snapshot of %d MB", s.besideBytes>>20))
+		parts = append(parts, "beside a structure with one snapshot of "+size)
 	case besideBoth:
-		parts = append(parts, fmt.Sprintf("beside a structure with a consumer that does not read, and one with a snapshot of %d MB", s.besideBytes>>20))
+		parts = append(parts, "beside a structure with a consumer that does not read, and one with a snapshot of "+size)
 	case besideSnapshots:
-		parts = append(parts, fmt.Sprintf("beside a structure with snapshots of %.4g MB", float64(s.besideBytes)/(1<<20)))
+		parts = append(parts, "beside a structure with snapshots of "+size)
 	}
 	if s.logLevel != "" {
 		parts = append(parts, "log "+s.logLevel)

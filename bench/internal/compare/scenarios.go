@@ -227,12 +227,13 @@ func backpressure(o *options) []preset {
 		return append(append(flags[:len(flags):len(flags)], "-beside", what), more...)
 	}
 	const long = 60
-	const inFlight = 40 // a snapshot of 1 GiB is written for 16 s, and then sent to two nodes for 32
+	const overload = "2.5" // of what is taken in the warm-up, which is up to a fifth less than later
+	const inFlight = 40    // a snapshot of 1 GiB is written for 16 s, and then sent to two nodes for 32
 	// Only with the third one is the log behind them as long as it gets, and moves to the cold store.
 	const threeSnapshots = 130
 	return []preset{
 		{name: "128 B, 16,384 outstanding: what it can carry", flags: outstanding(16384), only: []string{copycat}, seconds: long / 4},
-		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", "2", "-sample", "5"), only: []string{copycat}, seconds: long},
+		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", overload, "-sample", "5"), only: []string{copycat}, seconds: long},
 		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: inFlight},
 		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: inFlight},
 		{name: "the same beside that, and one with a large snapshot in flight", flags: beside("both", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},

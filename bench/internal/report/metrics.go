@@ -28,7 +28,7 @@ var (
 	cores     = Metric{"cores_used", "cores", func(r *Result) float64 { return r.CoresUsed }, digits, 0}
 	others    = Metric{"cores_used_by_others", "others", func(r *Result) float64 { return r.CoresOthers }, digits, 0}
 	allocs    = Metric{"allocs_per_op", "allocs/op", func(r *Result) float64 { return r.AllocsPerOp }, digits, 0}
-	rss       = Metric{"rss_peak_bytes", "RSS", func(r *Result) float64 { return float64(r.RSSPeak) }, size, -1}
+	rss       = Metric{"rss_peak_bytes", "RSS", func(r *Result) float64 { return float64(r.RSSPeak) }, Size, -1}
 	disk      = Metric{"disk_bytes_per_payload_byte", "disk/payload", func(r *Result) float64 { return r.DiskPerByte }, digits, 0}
 	sent      = Metric{"sent_bytes_per_payload_byte", "sent/payload", func(r *Result) float64 { return r.SentPerByte }, digits, 0}
 	share     = Metric{"share_of_disk", "of the disk", func(r *Result) float64 { return shareOf(r.Machine.DiskRate, r) }, percent, 0}
@@ -36,20 +36,20 @@ var (
 	create    = Metric{"create_seconds", "creation", ofIdle(func(i *Idle) float64 { return i.Create * 1e6 }), span, -1}
 	reopen    = Metric{"reopen_seconds", "reopening", ofIdle(func(i *Idle) float64 { return i.Reopen * 1e6 }), span, -1}
 	idleCPU   = Metric{"cpu_percent_of_core", "CPU, % of a core", ofIdle(func(i *Idle) float64 { return i.CPU }), digits, -1}
-	memory    = Metric{"memory_bytes_per_replica", "memory/replica", ofIdle(func(i *Idle) float64 { return i.Memory }), size, -1}
+	memory    = Metric{"memory_bytes_per_replica", "memory/replica", ofIdle(func(i *Idle) float64 { return i.Memory }), Size, -1}
 	threads   = Metric{"goroutines_per_replica", "goroutines/replica", ofIdle(func(i *Idle) float64 { return i.Goroutines }), digits, 0}
 	woken     = Metric{"woken_p50_us", "woken, p50", ofIdle(func(i *Idle) float64 { return i.Woken }), span, -1}
 	awake     = Metric{"awake_p50_us", "awake, p50", ofIdle(func(i *Idle) float64 { return i.Awake }), span, -1}
 	fill      = Metric{"fill_seconds", "filled in", ofRecovery(func(r *Recovery) float64 { return r.Fill * 1e6 }), span, 0}
-	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), size, 0}
+	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), Size, 0}
 	opened    = Metric{"open_seconds", "open after", ofRecovery(func(r *Recovery) float64 { return r.Open * 1e6 }), span, -1}
 	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
 	late      = Metric{"late_p99_us", "relay late, p99 (worst run)", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
 	dropped   = Metric{"dropped", "dropped by it (worst run)", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
 	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), sampledSize, 0}
 	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), sampledSize, -1}
-	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), size, 0}
-	disk2     = Metric{"disk_most_2nd_half", "disk, 2nd half", ofSamples(secondHalf, sampleDisk), size, -1}
+	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), Size, 0}
+	disk2     = Metric{"disk_most_2nd_half", "disk, 2nd half", ofSamples(secondHalf, sampleDisk), Size, -1}
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
 )
 
@@ -66,7 +66,7 @@ func sampledSize(bytes float64) string {
 	if bytes == 0 {
 		return "-"
 	}
-	return size(bytes)
+	return Size(bytes)
 }
 
 // ofSamples is the most of something in some of the samples.
@@ -184,7 +184,8 @@ func digits(f float64) string {
 	return fmt.Sprintf("%.2f", f)
 }
 
-func size(bytes float64) string {
+// Size prints a number of bytes as the tables do.
+func Size(bytes float64) string {
 	switch {
 	case bytes >= 10<<30:
 		return fmt.Sprintf("%.1f GB", bytes/(1<<30))
