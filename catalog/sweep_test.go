@@ -116,3 +116,15 @@ func TestSweepAsksAboutAll(t *testing.T) {
 		})
 	})
 }
+
+// TestGroupIsDueOnce: a group of which a replica is here, and a copy that was set aside, is asked about once.
+func TestGroupIsDueOnce(t *testing.T) {
+	t.Parallel()
+	twice, once := id.Group{Structure: structure(1)}, id.Group{Structure: structure(2)}
+	now := time.Unix(1, 0)
+	at := map[id.Group]time.Time{twice: now, once: now}
+	got := slices.Concat(slices.Collect(due(at, []id.Group{twice, once, twice}, now, time.Second))...)
+	if want := []id.Group{twice, once}; !slices.Equal(got, want) {
+		t.Errorf("due: %v, want %v", got, want)
+	}
+}
