@@ -21,6 +21,7 @@ type countingEngine struct {
 	waiting []id.Structure           // what is waited for here
 	removed []id.Group
 	givenUp []id.Structure
+	refusal error // of removals
 }
 
 func (e *countingEngine) Statuses() iter.Seq[*raftgroup.GroupStatus] {
@@ -38,6 +39,9 @@ func (e *countingEngine) Waiting() []id.Structure {
 func (e *countingEngine) RemoveEnded(_ context.Context, g id.Group) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if e.refusal != nil {
+		return e.refusal
+	}
 	e.removed = append(e.removed, g)
 	e.groups = slices.DeleteFunc(e.groups, func(st *raftgroup.GroupStatus) bool { return st.Group == g })
 	return nil

@@ -128,3 +128,23 @@ func TestGroupIsDueOnce(t *testing.T) {
 		t.Errorf("due: %v, want %v", got, want)
 	}
 }
+
+// TestFailedRemovalIsNotDone: the replica of a deleted structure cannot be removed. That does not count as
+// a deletion, for which a sweep would go on to ask about more; and the next check removes it.
+func TestFailedRemovalIsNotDone(t *testing.T) {
+	trio(t, func(t *testing.T, s *Service, e *countingEngine, d *livesDirectory, holders []*Service, _ []*fakeEngine) {
+		holder := holders[0]
+		d.set(Incarnation, holder.cfg.Node)
+		g := mustCommit(t, holder, create(1, 1, 0)).Record.Group()
+		mustCommit(t, holder, deleteCommand{g.Structure, g.Incarnation.Birth})
+		failed := errors.New("the disk has failed")
+		e.set(func() { e.refusal = failed })
+		if deleted, err := s.checkLeaderless(g); deleted || !errors.Is(err, failed) {
+			t.Errorf("on a failed disk: deleted %t, %v", deleted, err)
+		}
+		e.set(func() { e.refusal = nil })
+		if deleted, err := s.checkLeaderless(g); !deleted || err != nil || !slices.Equal(e.removed, []id.Group{g}) {
+			t.Errorf("on a disk that is well again: deleted %t, %v, removed %v", deleted, err, e.removed)
+		}
+	})
+}
