@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 )
 
@@ -33,5 +34,26 @@ func TestPromotedLearnerHasAVotersTime(t *testing.T) {
 		if m := b.members[2]; m.isStuck(g.now.Add(2*catchUpTimeout)) != learner {
 			t.Errorf("as a learner %t: it may stand still for %s", learner, m.timeout)
 		}
+	}
+}
+
+// TestLearnerIsServedOnceASnapshotListsIt: a learner for which the leader had neither log nor snapshot is offered
+// a newer snapshot. It is not to begin anew, though it comes no further while it fetches that.
+func TestLearnerIsServedOnceASnapshotListsIt(t *testing.T) {
+	t.Parallel()
+	s := hostileStage(t, 2) // the second one stands in for the learner
+	err := s.inStep(s.nodes[0], func(g *Group) {
+		b := &g.leader.rebalancer
+		b.trackProgress(g, 2, &tracker.Progress{IsLearner: true, State: tracker.StateSnapshot}, false, g.state.Index)
+		for _, learners := range [][]uint64{nil, {2}} {
+			meta := &raftpb.SnapshotMetadata{Index: u64(g.state.Index), Term: u64(g.term()), ConfState: &raftpb.ConfState{Voters: []uint64{1}, Learners: learners}}
+			g.send(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: u64(1), To: u64(2), Term: u64(g.term()), Snapshot: &raftpb.Snapshot{Metadata: meta}})
+			if got := b.members[2].unserved; got != (learners == nil) {
+				t.Errorf("after a snapshot with the learners %v: unserved %t", learners, got)
+			}
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
