@@ -24,8 +24,8 @@
 // commits), the session that made it, and size and checksum of the file. The
 // checksum covers everything but the trailer, and the trailer holds nothing that
 // does not follow from the rest, so two files with equal Refs are equal byte
-// for byte. That is why a transfer that was cut resumes by offset, from any
-// holder.
+// for byte, unless one was forged. That is why a transfer that was cut resumes
+// by offset, from any holder.
 //
 // # The file, version 2.0
 //
