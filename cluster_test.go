@@ -38,6 +38,10 @@ func structure(s Status, id string) (StructureStatus, bool) {
 	return StructureStatus{}, false
 }
 
+// hasVoters reports whether a replica knows of n voters, any majority of which
+// will do: the change to them is over.
+func hasVoters(st StructureStatus, n int) bool { return len(st.Voters) == n && !st.Joint }
+
 // TestThreeNodes has three nodes in three data centers subscribe at the same
 // moment, write from all of them, restart one while the others go on, and then
 // all of them.
@@ -74,7 +78,7 @@ func TestThreeNodes(t *testing.T) {
 	sameLists(t, lists...)
 	waitStatus(t, nodes[0], "three voters, alive", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && len(st.Voters) == 3 && alive(s) == 3
+		return ok && hasVoters(st, 3) && alive(s) == 3
 	})
 	id, err := ParseID(sampleID)
 	if err != nil {

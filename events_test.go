@@ -54,7 +54,7 @@ func TestEvents(t *testing.T) {
 	l.waitFor(1)
 	waitStatus(t, nodes[0], "three voters that have everything", func(s Status) bool {
 		r, ok := structure(s, sampleID)
-		return ok && len(r.Voters) == 3 && len(r.Members) == 3 && r.Leader != "" && r.LeaderDataCenter != ""
+		return ok && hasVoters(r, 3) && len(r.Members) == 3 && r.Leader != "" && r.LeaderDataCenter != ""
 	})
 	asleep := nodes[0].Events(1)
 	defer asleep.Close()

@@ -28,7 +28,7 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 	nodes := []CopyCat{first, grow(t, first, "dc2"), grow(t, first, "dc3")}
 	waitStatus(t, first, "three voters", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && len(st.Voters) == 3 && len(st.Learners) == 0
+		return ok && hasVoters(st, 3) && len(st.Learners) == 0
 	})
 	leaders := 0
 	for i, n := range nodes {
@@ -58,7 +58,7 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 	sameLists(t, l, l4)
 	waitStatus(t, fourth, "a learner", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && st.Role == "learner" && st.Interactive && slices.Contains(st.Learners, s.NodeID) && len(st.Voters) == 3
+		return ok && st.Role == "learner" && st.Interactive && slices.Contains(st.Learners, s.NodeID) && hasVoters(st, 3)
 	})
 
 	// The first node, which began alone, is not needed any more.

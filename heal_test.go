@@ -33,7 +33,7 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 		return ok && slices.Contains(st.Voters, gone)
 	}
 	waitStatus(t, first, "three voters, of the catalog too", func(s Status) bool {
-		return held(s) && slices.ContainsFunc(s.Structures, func(st StructureStatus) bool { return st.Catalog && len(st.Voters) == 3 })
+		return held(s) && slices.ContainsFunc(s.Structures, func(st StructureStatus) bool { return st.Catalog && hasVoters(st, 3) })
 	})
 	third.Shutdown()
 	// Looked at every now and then, it may be lost already: the grace is short here.
@@ -49,7 +49,7 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 	waitStatus(t, fourth, "voters in place of the dead ones", func(s Status) bool {
 		whole := 0
 		for _, st := range s.Structures {
-			if len(st.Voters) == 3 && slices.Contains(st.Voters, s.NodeID) && !slices.Contains(st.Voters, gone) {
+			if hasVoters(st, 3) && slices.Contains(st.Voters, s.NodeID) && !slices.Contains(st.Voters, gone) {
 				whole++
 			}
 		}

@@ -283,7 +283,7 @@ func TestWipedNode(t *testing.T) {
 	}
 	waitStatus(t, nodes[0], "three voters", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && len(st.Voters) == 3
+		return ok && hasVoters(st, 3)
 	})
 	old := nodes[2].Status()
 	nodes[2].Shutdown()

@@ -33,7 +33,7 @@ func TestLeave(t *testing.T) {
 	l.waitFor(1)
 	waitStatus(t, stays, "three voters", func(s Status) bool {
 		st, ok := structure(s, id.String())
-		return ok && len(st.Voters) == 3
+		return ok && hasVoters(st, 3)
 	})
 	for i, want := range []struct{ voters, learners int }{{3, 0}, {1, 1}} {
 		goes := nodes[i]

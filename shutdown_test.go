@@ -282,7 +282,7 @@ func TestUnresolvedProposals(t *testing.T) {
 	l.waitFor(1)
 	waitStatus(t, nodes[0], "three voters", func(s Status) bool {
 		st, ok := structure(s, sampleID)
-		return ok && len(st.Voters) == 3
+		return ok && hasVoters(st, 3)
 	})
 	nodes[1].Shutdown()
 	nodes[2].Shutdown()

@@ -84,7 +84,7 @@ func publicStatus(s Status) nodestatus.Status {
 			ID: g.ID.String(), Incarnation: g.Incarnation.String(), Catalog: g.Catalog, Replica: g.ReplicaID, Role: g.Role,
 			Interactive: g.Interactive, Leader: g.Leader, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
 			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
-			QuorumLost: g.QuorumLost, Deleted: g.Deleted, LastError: text(g.LastError),
+			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: text(g.LastError),
 			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{},
 		}
 		for _, m := range g.Members {

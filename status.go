@@ -95,6 +95,10 @@ type StructureStatus struct {
 	LeaderDataCenter string   // as far as gossip knows
 	Voters           []string // NodeIDs
 	Learners         []string // NodeIDs
+	// Joint: the voters are changing (joint consensus; Ongaro's thesis, 4.3), which
+	// takes some round trips. Voters lists those after the change. Until it is
+	// over, a majority of those before it is needed too: do not stop a node now.
+	Joint bool
 	// Members are all replicas of the group, as this one knows them.
 	Members []MemberStatus
 	// Options are those of the structure, as this replica knows them.
@@ -233,7 +237,7 @@ func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) Struc
 	s := StructureStatus{
 		ID: g.Group.Structure, Incarnation: g.Group.Incarnation, Catalog: g.Group.Structure == catalog.ID,
 		ReplicaID: uint64(g.Replica), Role: string(g.Role), Interactive: g.Subscriptions > 0, Quiet: g.Quiet, Deleted: g.Deleted,
-		Voters: nodeNames(g.Voters), Learners: nodeNames(g.Learners), Members: memberStatuses(g, where), Options: publicOptions(g.Options),
+		Voters: nodeNames(g.Voters), Learners: nodeNames(g.Learners), Joint: g.Joint, Members: memberStatuses(g, where), Options: publicOptions(g.Options),
 		Term: g.Term, Commit: g.Commit, Applied: g.Applied, Commits: g.Commits, Lag: g.Commit - min(g.Applied, g.Commit),
 		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions,
 		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: g.Waits,

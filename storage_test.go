@@ -108,7 +108,7 @@ func memNodes(t testing.TB) []*memNode {
 		m.l.waitFor(3)
 		waitStatus(t, m, "three voters", func(s Status) bool {
 			st, ok := structure(s, sampleID)
-			return ok && len(st.Voters) == 3 && st.Leader != ""
+			return ok && hasVoters(st, 3) && st.Leader != ""
 		})
 	}
 	return nodes

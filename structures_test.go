@@ -21,7 +21,7 @@ func TestDeleteDataStructure(t *testing.T) {
 	b, c := start(t, cfgs[1]), start(t, cfgs[2])
 	for _, n := range []CopyCat{a, b, c} {
 		waitStatus(t, n, "three nodes, and a catalog of three voters", func(s Status) bool {
-			return len(s.Nodes) == 3 && slices.ContainsFunc(s.Structures, func(st StructureStatus) bool { return st.Catalog && len(st.Voters) == 3 })
+			return len(s.Nodes) == 3 && slices.ContainsFunc(s.Structures, func(st StructureStatus) bool { return st.Catalog && hasVoters(st, 3) })
 		})
 	}
 	s, err := ParseID(sampleID)
@@ -45,7 +45,7 @@ func TestDeleteDataStructure(t *testing.T) {
 	for _, n := range []CopyCat{a, b, c} {
 		waitStatus(t, n, "a replica", func(st Status) bool {
 			r, ok := structure(st, sampleID)
-			return ok && len(r.Voters) == 3 && r.Applied > 0
+			return ok && hasVoters(r, 3) && r.Applied > 0
 		})
 	}
 	waitStatus(t, b, "the list has it, with three replicas", func(Status) bool { // of those that came after its birth it is told later

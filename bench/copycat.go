@@ -260,7 +260,7 @@ func (c *cluster) awaitVoters(ctx context.Context, detached bool) error {
 	for n, node := range c.nodes {
 		interactive := !detached && n < c.load.Plan().Subscribed()
 		ready := func(s *copycat.StructureStatus) bool {
-			return s.Leader != "" && len(s.Voters) >= voters && s.Interactive == interactive
+			return s.Leader != "" && len(s.Voters) >= voters && !s.Joint && s.Interactive == interactive
 		}
 		err := await(ctx, node, func(st *copycat.Status) bool {
 			count := 0

@@ -56,6 +56,7 @@ type (
 		Alive        int
 		Role, Leader string
 		Voters       []string
+		Joint        bool
 		Handed       uint64 // changes that the subscriber has
 	}
 )
@@ -197,7 +198,7 @@ func (n *benchNode) status() nodeStatus {
 	s := nodeStatus{Gossip: st.GossipAddress, Alive: alive(&st)}
 	if len(n.ids) > 0 {
 		x, _ := n.nodes[0].DataStructureStatus(n.ids[0])
-		s.Role, s.Leader, s.Voters = x.Role, x.Leader, x.Voters
+		s.Role, s.Leader, s.Voters, s.Joint = x.Role, x.Leader, x.Voters, x.Joint
 		s.Handed = n.load.Consumer(n.index, 0).Handed()
 	}
 	return s

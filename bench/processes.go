@@ -217,7 +217,7 @@ func (c *processes) subscribe(ctx context.Context, plan load.Plan, center string
 		return nil, err
 	}
 	err = c.await(ctx, "a leader and its voters", func(s *nodeStatus) bool {
-		return s.Leader != "" && len(s.Voters) >= min(3, len(c.nodes))
+		return s.Leader != "" && len(s.Voters) >= min(3, len(c.nodes)) && !s.Joint
 	})
 	if err != nil {
 		return nil, err

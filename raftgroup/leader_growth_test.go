@@ -3,6 +3,7 @@ package raftgroup_test
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -198,6 +199,33 @@ func TestGrowthUnderLoad(t *testing.T) {
 		if v, l := voters(c, s); v != 3 {
 			t.Errorf("%d voters and %d learners", v, l)
 		}
+	})
+}
+
+// TestSplitAmidGrowth: three of five voters are not enough while the change from
+// three to five is under way, if two of the first three are on the other side.
+// Nobody leads, they say why, and the change ends when the sides meet.
+func TestSplitAmidGrowth(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 5, 1)
+		c.Net.KeepOrder()
+		c.Net.SetLatency(100 * time.Millisecond)
+		s := c.Born(rig.Structure(9), 3, raftgroup.Options{Voters: 5})
+		two, three := c.Nodes[:2], c.Nodes[2:]
+		status := func(n *rig.Node) raftgroup.GroupStatus { st, _ := n.Host.GroupStatus(s); return st }
+		c.Wait(time.Minute, "the change to begin", func() bool {
+			return !slices.ContainsFunc(three, func(n *rig.Node) bool { return !status(n).Joint })
+		})
+		c.Partition(two, three)
+		time.Sleep(20 * time.Second) // many elections
+		for _, n := range three {
+			if st := status(n); !st.Joint || st.Leader != 0 || !strings.Contains(st.Waits, "majority of the voters before it") {
+				t.Errorf("in %s: joint %t, leader %d, waits %q", n.DataCenter, st.Joint, st.Leader, st.Waits)
+			}
+		}
+		c.Partition()
+		c.Wait(time.Minute, "five voters", func() bool { v, _ := voters(c, s); return v == 5 })
 	})
 }
 

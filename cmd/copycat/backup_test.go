@@ -136,7 +136,7 @@ func TestRestoreFromSeveral(t *testing.T) {
 	await(t, nodes[3], "three voters", func(s copycat.Status) bool {
 		for _, g := range s.Structures {
 			if g.ID == *elsewhere {
-				return len(g.Voters) == 3 && g.Lag == 0
+				return len(g.Voters) == 3 && !g.Joint && g.Lag == 0
 			}
 		}
 		return false

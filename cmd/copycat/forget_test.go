@@ -19,7 +19,7 @@ func TestForget(t *testing.T) {
 		nodes = append(nodes, start(t, c))
 	}
 	await(t, nodes[0], "four nodes, and a catalog of three voters or more", func(s copycat.Status) bool {
-		return len(s.Nodes) == len(nodes) && len(s.Structures) > 0 && len(s.Structures[0].Voters) >= 3 // one of the four may be a learner
+		return len(s.Nodes) == len(nodes) && len(s.Structures) > 0 && len(s.Structures[0].Voters) >= 3 && !s.Structures[0].Joint // one of the four may be a learner
 	})
 	// By oslo itself: another node would get a replica of its own, for some seconds.
 	s, err := nodes[3].AllocateNewDataStructure(copycat.WithPinnedDataCenters("oslo"), copycat.WithDataCenterReplicas(1))

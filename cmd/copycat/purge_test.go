@@ -124,7 +124,7 @@ func TestPurgeSetAside(t *testing.T) {
 	again := func(aside int) func(copycat.Status) bool {
 		return func(st copycat.Status) bool {
 			for _, g := range st.Structures {
-				if g.ID == *s && g.Commits == 20 && len(g.Voters) == 3 && len(g.Learners) == 0 && g.Leader != "" {
+				if g.ID == *s && g.Commits == 20 && len(g.Voters) == 3 && !g.Joint && len(g.Learners) == 0 && g.Leader != "" {
 					return len(st.SetAside) == aside
 				}
 			}

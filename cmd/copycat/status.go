@@ -227,6 +227,9 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 	} else {
 		fmt.Fprintf(out, "  leader %s in %s\n", g.Leader, known(g.LeaderDataCenter))
 	}
+	if g.Joint {
+		fmt.Fprintln(out, "  the voters are changing: a majority of those before the change is needed too")
+	}
 	if g.Deleted {
 		fmt.Fprintln(out, "  deleted: this replica is about to go")
 	}

@@ -68,3 +68,14 @@ func TestCatalogOfThree(t *testing.T) {
 		}
 	}
 }
+
+// TestVotersThatChange: who is about to stop a node is told.
+func TestVotersThatChange(t *testing.T) {
+	t.Parallel()
+	for _, joint := range []bool{false, true} {
+		var out strings.Builder
+		if printStructure(&out, nodestatus.Structure{Joint: joint}, 3); strings.Contains(out.String(), "voters are changing") != joint {
+			t.Errorf("joint %t:\n%s", joint, &out)
+		}
+	}
+}

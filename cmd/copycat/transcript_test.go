@@ -222,7 +222,7 @@ func await(t *testing.T, cc copycat.CopyCat, what string, cond func(copycat.Stat
 func calm(n, structures int) func(copycat.Status) bool {
 	return func(s copycat.Status) bool {
 		for _, g := range s.Structures {
-			if len(g.Voters) != n || len(g.Learners) > 0 || g.Leader == "" || g.Lag > 0 {
+			if len(g.Voters) != n || g.Joint || len(g.Learners) > 0 || g.Leader == "" || g.Lag > 0 {
 				return false
 			}
 		}

@@ -147,7 +147,7 @@ func (d *demo) subscribe(ctx context.Context) error {
 	err := d.until(ctx, "the map has three voters and a leader", func() bool {
 		for _, n := range d.nodes {
 			s, ok := n.structure()
-			if !ok || len(s.Voters) != len(d.nodes) || s.Leader == "" {
+			if !ok || len(s.Voters) != len(d.nodes) || s.Joint || s.Leader == "" {
 				return false
 			}
 		}

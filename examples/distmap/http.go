@@ -131,6 +131,7 @@ type structureStatus struct {
 	Leader      string   `json:"leader"`
 	Voters      []string `json:"voters"`
 	Learners    []string `json:"learners"`
+	Joint       bool     `json:"joint,omitempty"` // the voters are changing
 	Commits     uint64   `json:"commits"`
 	Snapshot    uint64   `json:"snapshot"`
 	LastError   string   `json:"last_error,omitempty"`
@@ -152,7 +153,7 @@ func (a *api) status(w http.ResponseWriter, _ *http.Request) {
 	for _, d := range from.Structures {
 		one := structureStatus{
 			ID: d.ID.String(), Catalog: d.Catalog, Role: d.Role, Interactive: d.Interactive, Leader: d.Leader,
-			Voters: d.Voters, Learners: d.Learners, Commits: d.Commits, Snapshot: d.Snapshot,
+			Voters: d.Voters, Learners: d.Learners, Joint: d.Joint, Commits: d.Commits, Snapshot: d.Snapshot,
 		}
 		if d.LastError != nil {
 			one.LastError = d.LastError.Error()

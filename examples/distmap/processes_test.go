@@ -164,7 +164,8 @@ func (p *process) keys() (map[string]string, error) {
 	return all, json.Unmarshal(data, &all)
 }
 
-// voters returns how many voters the map's group has, as this process knows it.
+// voters returns how many voters the map's group has, as this process knows it;
+// none while it has no leader, or they are changing.
 func (p *process) voters() (int, error) {
 	data, err := call(http.MethodGet, p.url+"/status", "")
 	if err != nil {
@@ -175,7 +176,7 @@ func (p *process) voters() (int, error) {
 		return 0, err
 	}
 	for _, d := range s.Structures {
-		if d.ID == mapID && d.Leader != "" {
+		if d.ID == mapID && d.Leader != "" && !d.Joint {
 			return len(d.Voters), nil
 		}
 	}

@@ -144,6 +144,7 @@ type Structure struct {
 	Snapshot         uint64   `json:"snapshot"`
 	Sessions         int      `json:"sessions"`
 	QuorumLost       bool     `json:"quorum_lost,omitempty"`
+	Joint            bool     `json:"joint,omitempty"`
 	Deleted          bool     `json:"deleted,omitempty"`
 	Members          []Member `json:"members"`
 	LastError        string   `json:"last_error,omitempty"`

@@ -408,7 +408,7 @@ func (c *child) status() (any, error) {
 	}
 	for _, g := range st.Structures {
 		x := StructureState{
-			ID: g.ID.String(), Role: g.Role, ReplicaID: g.ReplicaID, Leader: g.Leader, Voters: g.Voters, Learners: g.Learners, Commit: g.Commit, Applied: g.Applied,
+			ID: g.ID.String(), Role: g.Role, ReplicaID: g.ReplicaID, Leader: g.Leader, Voters: g.Voters, Learners: g.Learners, Joint: g.Joint, Commit: g.Commit, Applied: g.Applied,
 			Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions, Interactive: g.Interactive, Catalog: g.Catalog, Waits: g.Waits,
 		}
 		x.Members = make(map[uint64]bool)

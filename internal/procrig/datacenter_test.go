@@ -122,7 +122,7 @@ func spread(r *Rig, dataCenters int, gone ...string) (bool, string) {
 		for _, v := range x[0].Voters {
 			in[place[v]] = true
 		}
-		if len(x[0].Voters) != want[id] || len(in) != dataCenters || in[""] || x[0].isOn(gone) {
+		if len(x[0].Voters) != want[id] || x[0].Joint || len(in) != dataCenters || in[""] || x[0].isOn(gone) {
 			return false, fmt.Sprintf("%s: voters %v in %v, learners %v: %q", id, x[0].Voters, slices.Sorted(maps.Keys(in)), x[0].Learners, x[0].Waits)
 		}
 	}

@@ -68,7 +68,7 @@ func whole(r *Rig, gone ...string) (bool, string) {
 		return false, err.Error()
 	}
 	for _, s := range r.structures {
-		if x := shown[s.ID]; len(x) == 1 && len(x[0].Voters) == 3 && !x[0].isOn(gone) {
+		if x := shown[s.ID]; len(x) == 1 && len(x[0].Voters) == 3 && !x[0].Joint && !x[0].isOn(gone) {
 			done++
 		}
 	}

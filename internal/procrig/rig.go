@@ -317,7 +317,8 @@ func (r *Rig) running() []*Node {
 }
 
 // AwaitVoters waits until the structure has so many voters everywhere, and a
-// leader that everybody knows.
+// leader that everybody knows. Everybody has heard that the change to them is
+// over, so that from now on any majority of them will do.
 func (r *Rig) AwaitVoters(s *Structure, count int) {
 	r.t.Helper()
 	r.Wait(2*time.Minute, fmt.Sprintf("%d voters and a leader", count), func() (bool, string) {
@@ -327,7 +328,7 @@ func (r *Rig) AwaitVoters(s *Structure, count int) {
 				return false, err.Error()
 			}
 			x, ok := st.Structure(s.ID)
-			if !ok || len(x.Voters) != count || x.Leader == "" {
+			if !ok || len(x.Voters) != count || x.Joint || x.Leader == "" {
 				return false, fmt.Sprintf("node %d: %+v", n.Number, x)
 			}
 		}

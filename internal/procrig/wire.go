@@ -102,6 +102,7 @@ type StructureState struct {
 	Leader      string
 	Voters      []string
 	Learners    []string
+	Joint       bool
 	Commit      uint64
 	Applied     uint64
 	Commits     uint64
