@@ -3,9 +3,11 @@ package compare
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
@@ -29,7 +31,7 @@ type scenario struct {
 type preset struct {
 	name  string
 	flags []string
-	kind  string // as -measure has it; empty: load
+	kind  string // as -measure has it, or report.Beside; empty: load
 	x     float64
 	// only names the systems that take part; nil: all.
 	only []string
@@ -222,10 +224,8 @@ func recovery(o *options) []preset {
 const none = "none"
 
 func backpressure(o *options) []preset {
-	flags := append(outstanding(1024), "-structures", "8")
-	beside := func(what string, more ...string) []string {
-		return append(append(flags[:len(flags):len(flags)], "-beside", what), more...)
-	}
+	eight := append(outstanding(1024), "-structures", "8")
+	large := strconv.FormatInt(o.snapshotBytes, 10)
 	const long = 60
 	const overload = "2.5" // of what is taken in the warm-up, which is up to a fifth less than later
 	const inFlight = 40    // a snapshot of 1 GiB is written for 16 s, and then sent to two nodes for 32
@@ -234,11 +234,19 @@ func backpressure(o *options) []preset {
 	return []preset{
 		{name: "128 B, 16,384 outstanding: what it can carry", flags: outstanding(16384), only: []string{copycat}, seconds: long / 4},
 		{name: "128 B, twice as much offered, for a minute", flags: append(outstanding(1<<20), "-overload", overload, "-sample", "5"), only: []string{copycat}, seconds: long},
-		{name: "8 structures, 1,024 outstanding in total", flags: flags, only: []string{copycat}, seconds: inFlight},
-		{name: "the same beside a structure with a stuck consumer", flags: beside("stuck"), only: []string{copycat}, seconds: inFlight},
-		{name: "the same beside that, and one with a large snapshot in flight", flags: beside("both", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: inFlight},
-		{name: "the same beside a structure that writes 50 MB a second", flags: beside("snapshots", "-beside-bytes", "1024"), only: []string{copycat}, seconds: long / 4},
-		{name: "the same beside a structure that writes 50 MB a second, with large snapshots in flight", flags: beside("snapshots", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)), only: []string{copycat}, seconds: threeSnapshots},
+		{
+			name: "8 structures, 1,024 outstanding in total, alone and beside structures in trouble", flags: eight, kind: report.Beside, only: []string{copycat}, seconds: inFlight,
+			variants: []variant{
+				{"copycat, beside a stuck consumer", copycat, []string{"-beside", "stuck"}},
+				{"copycat, beside that and a large snapshot", copycat, []string{"-beside", "both", "-beside-bytes", large}},
+				{"copycat, beside 50 MB of changes a second", copycat, []string{"-beside", "snapshots", "-beside-bytes", "1024"}},
+			},
+		},
+		// It takes no turns with those: what it writes can slow the disk down for whatever runs next.
+		{
+			name:  "the same beside 50 MB of changes a second, with large snapshots in flight",
+			flags: slices.Concat(eight, []string{"-beside", "snapshots", "-beside-bytes", large}), only: []string{copycat}, seconds: threeSnapshots,
+		},
 	}
 }
 

@@ -56,10 +56,10 @@ const busy = 0.2
 
 // table has a row for each contender that ran: medians, the first metric with
 // its spread, and the ratios of the first contender to it. That others used the
-// machine, and that there were errors, has a column only where it is so.
+// machine in some run, and that there were errors, has a column only where it is so.
 func table(c *Case) (head []string, rows [][]string) {
 	metrics := shown(c.kind())
-	if !slices.ContainsFunc(c.Contenders, func(k Contender) bool { return k.Summary[others.Key].Median >= busy }) {
+	if !slices.ContainsFunc(c.Contenders, func(k Contender) bool { return k.Summary[others.Key].Most >= busy }) {
 		metrics = slices.DeleteFunc(metrics, func(m Metric) bool { return m.Key == others.Key })
 	}
 	failures := slices.ContainsFunc(c.Contenders, func(k Contender) bool { return errorsOf(k.Runs) != "0" })
@@ -68,6 +68,9 @@ func table(c *Case) (head []string, rows [][]string) {
 		name := m.Name
 		if i == 0 && repeated(c) {
 			name += " (least to most)"
+		}
+		if byWorstRun(m) {
+			name += " (worst run)"
 		}
 		head = append(head, name)
 	}
@@ -90,7 +93,7 @@ func table(c *Case) (head []string, rows [][]string) {
 		for i, m := range metrics {
 			s := k.Summary[m.Key]
 			cell := m.Show(s.Median)
-			if m.Key == late.Key || m.Key == dropped.Key { // a median would hide two runs of five in which the emulation failed
+			if byWorstRun(m) {
 				cell = m.Show(s.Most)
 			}
 			if i == 0 && len(k.Runs) > 1 {
@@ -107,6 +110,12 @@ func table(c *Case) (head []string, rows [][]string) {
 		rows = append(rows, row)
 	}
 	return head, rows
+}
+
+// byWorstRun reports whether a metric tells what a run is worth: a median would
+// hide two runs of five that were disturbed.
+func byWorstRun(m Metric) bool {
+	return m.Key == others.Key || m.Key == late.Key || m.Key == dropped.Key
 }
 
 // repeated reports whether some contender ran more than once: one run has no spread.
@@ -186,11 +195,26 @@ func verdicts(c *Case) (lines []string) {
 	if len(c.Contenders) < 2 || len(c.Contenders[0].Runs) == 0 {
 		return nil
 	}
+	if c.kind() == Beside {
+		return burdens(c)
+	}
 	for _, m := range judged(c.kind()) {
 		if k := bestPeer(c, m); k != nil {
 			r := k.Ratio[m.Key]
 			lines = append(lines, fmt.Sprintf("%s by %s: %s. %s has %s times its figure%s: %s.",
 				field(c), m.Name, k.Name, c.Contenders[0].Name, digits(r.Median), spread(k, r), standing(k, m)))
+		}
+	}
+	return lines
+}
+
+// burdens say how many times as long the p99 is beside each trouble as alone, in the same round.
+func burdens(c *Case) (lines []string) {
+	for i := range c.Contenders[1:] {
+		k := &c.Contenders[i+1]
+		if ratios := paired(p99, k.Runs, c.Contenders[0].Runs); len(ratios) > 0 {
+			r := summarize(ratios)
+			lines = append(lines, fmt.Sprintf("%s: p99 is **%s** times as long as alone%s.", k.Name, digits(r.Median), spread(k, r)))
 		}
 	}
 	return lines
@@ -275,6 +299,9 @@ func Line(r *Result) string {
 		}
 	}
 	line := "    " + strings.Join(parts, ", ")
+	if r.CoresOthers >= busy {
+		line += fmt.Sprintf(", DISTURBED: others used %s cores", digits(r.CoresOthers))
+	}
 	if r.Errors.Skipped > 0 {
 		line += fmt.Sprintf(", %d changes skipped by snapshots", r.Errors.Skipped)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -153,7 +154,7 @@ func TestQuietRunsHaveNoColumnForIt(t *testing.T) {
 		}
 		return strings.Join(head, "|")
 	}
-	if all := columns(); !strings.Contains(all, "|errors|") || !strings.Contains(all, "|others|") {
+	if all := columns(); !strings.Contains(all, "|errors|") || !strings.Contains(all, "|others (worst run)|") {
 		t.Errorf("trouble is not shown: %s", all)
 	}
 	for i := range c.Contenders {
@@ -165,6 +166,39 @@ func TestQuietRunsHaveNoColumnForIt(t *testing.T) {
 	c.Sum()
 	if quiet := columns(); strings.Contains(quiet, "errors") || strings.Contains(quiet, "others") {
 		t.Errorf("columns that say nothing: %s", quiet)
+	}
+	one := &c.Contenders[0].Runs[1]
+	quiet := Line(one)
+	one.CoresOthers = 0.75
+	c.Sum()
+	if _, rows := table(&c); !strings.Contains(columns(), "others") || !slices.Contains(rows[0], digits(0.75)) {
+		t.Errorf("one disturbed run of three is not shown: %s: %v", columns(), rows[0])
+	}
+	if strings.Contains(quiet, "DISTURBED") || !strings.Contains(Line(one), "DISTURBED") {
+		t.Errorf("progress of a quiet run: %q; of a disturbed one: %q", quiet, Line(one))
+	}
+}
+
+// TestBeside: a trouble is judged round by round, so that a slow minute of the machine is not charged to it.
+func TestBeside(t *testing.T) {
+	t.Parallel()
+	runs := func(p99s ...float64) (out []Result) {
+		for i, us := range p99s {
+			r := Result{Run: i + 1}
+			r.Latency.P99 = us
+			out = append(out, r)
+		}
+		return out
+	}
+	c := Case{Measure: Beside, Contenders: []Contender{
+		{Name: "copycat", Runs: runs(100, 200, 400)},
+		{Name: "copycat, beside it", Runs: runs(150, 600, 700)},
+		{Name: "copycat, failed"},
+	}}
+	c.Sum()
+	want := []string{"copycat, beside it: p99 is **1.75** times as long as alone (1.50 to 3.00)."}
+	if got := verdicts(&c); !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 

@@ -44,8 +44,8 @@ var (
 	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), Size, 0}
 	opened    = Metric{"open_seconds", "open after", ofRecovery(func(r *Recovery) float64 { return r.Open * 1e6 }), span, -1}
 	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
-	late      = Metric{"late_p99_us", "relay late, p99 (worst run)", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
-	dropped   = Metric{"dropped", "dropped by it (worst run)", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
+	late      = Metric{"late_p99_us", "relay late, p99", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
+	dropped   = Metric{"dropped", "dropped by it", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
 	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), sampledSize, 0}
 	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), sampledSize, -1}
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), Size, 0}
@@ -117,6 +117,10 @@ const (
 	idleApart = "idle apart"
 )
 
+// Beside is the Measure of a case whose contenders are one system: first alone,
+// then beside one trouble each.
+const Beside = "beside"
+
 // Metrics are the figures of a kind of measurement, in the order of a table.
 func Metrics(measure string) []Metric {
 	switch measure {
@@ -126,6 +130,8 @@ func Metrics(measure string) []Metric {
 		return []Metric{memory1, memory2, disk1, disk2, given, p50, p99, cpu, others}
 	case overload:
 		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss, memory1, memory2}
+	case Beside:
+		return []Metric{p99, rate, p50, p999, slowest, cpu, cores, others, rss, disk, sent}
 	case apart:
 		return []Metric{rate, p50, p99, p999, sent, others, roundTrip, late, dropped}
 	case idleApart:
