@@ -65,7 +65,8 @@ type Config struct {
 	// Default ReplaceAfter, but a minute at least: longer than a restart.
 	SessionTimeout time.Duration
 	// SnapshotTimeout is how long a maker has before the next one is asked;
-	// it doubles with each attempt. Twice the time of a snapshot that came late is added. Default 30 s.
+	// it doubles with each attempt. What SnapshotBandwidth costs the maker is added, or twice the time
+	// of a snapshot that came late. Default 30 s.
 	SnapshotTimeout time.Duration
 	// CallTimeout bounds one call to another node. Default 5 s.
 	CallTimeout time.Duration

@@ -160,17 +160,19 @@ func (h *Host) paceSnapshotWrite(n int) error {
 type pacedSnapshotWriter struct {
 	h       *Host
 	to      io.Writer
-	paced   bool
-	unnoted int   // bytes since makes has last heard of it
-	err     error // the first one, for good
+	waited  *atomic.Int64 // gets the nanoseconds that pacing takes; nil: it is not paced
+	unnoted int           // bytes since makes has last heard of it
+	err     error         // the first one, for good
 }
 
 // Write implements io.Writer.
 func (w *pacedSnapshotWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) && w.err == nil {
 		piece := p[n:min(len(p), n+writePiece)]
-		if w.paced {
+		if w.waited != nil {
+			began := w.h.cfg.Clock.Now()
 			w.err = w.h.paceSnapshotWrite(len(piece))
+			w.waited.Add(int64(w.h.cfg.Clock.Now().Sub(began)))
 		}
 		if w.err == nil {
 			var wrote int

@@ -206,19 +206,16 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	}
 	if r := g.state.Request; r != nil {
 		_, live, _ := g.state.Sessions.Last(r.Session)
-		timeout := g.host.cfg.SnapshotTimeout<<min(r.Attempt, maxBackoff) + max(g.host.snapshotWrites.duration(g.snaps.held.Size), 2*d.lateMake)
-		if d.failedRequest == r.Index {
-			timeout = changeRetry << min(r.Attempt, maxBackoff) // the log grows meanwhile, and may take the room that is left
-		}
 		if d.requestIndex != r.Index {
 			if d.requestWaited += g.now.Sub(d.requestSince); r.Attempt == 0 || d.requestSince.IsZero() {
 				d.requestWaited = 0
 			}
 			d.requestIndex, d.requestSince = r.Index, g.now
+			g.files.paced.Store(0)
 		}
 		// By this leader's own clock: the log's may stand still for long, after
 		// a leader whose clock was ahead.
-		if live && g.now.Sub(d.requestSince) < timeout {
+		if live && g.now.Sub(d.requestSince) < d.makerTimeout(g, r.Index, r.Attempt) {
 			return
 		}
 		turn = makerTurn{attempt: r.Attempt + 1, before: r.Session}
@@ -241,6 +238,18 @@ func (d *leaderDuties) requestSnapshot(g *Group, nodes []Node) {
 	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt}); err != nil {
 		g.log.Debug("snapshot not requested, will try again", "error", err)
 	}
+}
+
+// makerTimeout is how long the maker has that a request names. To be paced is not its fault. What
+// that takes is known on this node, also for the first snapshot and beside others; elsewhere
+// it is guessed from the last one.
+func (d *leaderDuties) makerTimeout(g *Group, request uint64, attempt uint32) time.Duration {
+	backoff := min(attempt, maxBackoff)
+	if d.failedRequest == request {
+		return changeRetry << backoff // the log grows meanwhile, and may take the room that is left
+	}
+	paced := max(time.Duration(g.files.paced.Load()), g.host.snapshotWrites.duration(g.snaps.held.Size))
+	return g.host.cfg.SnapshotTimeout<<backoff + max(paced, 2*d.lateMake)
 }
 
 // onAnnounced learns how long snapshots take. One that comes when the next was asked for already shows a maker that is slow,

@@ -373,7 +373,10 @@ func (g *Group) reportFailure(to id.Replica) {
 // that stands at the make. It runs on the consumer's goroutine, and waits now and
 // then if it is to be paced.
 func (h *Host) writeSnapshot(g *Group, s *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) (SnapshotRef, error) {
-	to := &pacedSnapshotWriter{h: h, paced: paced}
+	to := &pacedSnapshotWriter{h: h}
+	if paced {
+		to.waited = &g.files.paced
+	}
 	h.makes.begin(to, h.cfg.Clock.Now())
 	defer h.makes.end(to)
 	if g.files.letGo.Swap(false) {

@@ -23,7 +23,8 @@ type snapshotFiles struct {
 	letGo atomic.Bool // dropPrevious let go of a file, which is to be removed before the next one is made
 	lost  atomic.Bool // the replica cannot start without a file that no other one has, or a newer one
 
-	sent atomic.Uint64 // index of the last one that went to another node to its end
+	sent  atomic.Uint64 // index of the last one that went to another node to its end
+	paced atomic.Int64  // for how long makers here were held back, since this replica as the leader saw the last request
 
 	disk sync.Mutex // held while a file is begun or finished, or old ones are removed; never by a step
 

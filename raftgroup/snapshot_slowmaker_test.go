@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -48,7 +49,7 @@ func TestMakerThatStalledOnce(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotTimeout = time.Second }
 		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
 		var stalled, fails atomic.Bool
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		propose := providing(t, c.Nodes[0], s, func() ([]byte, error) {
 			switch {
 			case c.Nodes[0].Host.Groups()[0].Commits == 0: // the base
 			case stalled.CompareAndSwap(false, true):
@@ -57,24 +58,74 @@ func TestMakerThatStalledOnce(t *testing.T) {
 				return nil, errors.New("the test says no")
 			}
 			return nil, nil
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		})
 		fails.Store(true)
-		go func() {
-			for p := range sub.Commits() {
-				if p == nil {
-					_, _ = sub.Consume() // what fails shows in the snapshots
-				}
-			}
-		}()
-		for range 10 {
-			sub.Propose() <- []byte("x")
-		}
+		propose(10)
 		time.Sleep(time.Hour + time.Minute) // the late one, and those that were asked for meanwhile
 		late := c.Nodes[0].Host.Groups()[0].Snapshot.Index
 		fails.Store(false)
 		c.Wait(5*time.Minute, "another snapshot", func() bool { return c.Nodes[0].Host.Groups()[0].Snapshot.Index > late })
 	})
+}
+
+// TestPacedMakerIsNotLate: beside another structure's changes, the first snapshot takes many time-outs at the node's
+// bandwidth, and nobody knows its size. It is made once. That time is not granted to a later maker that fails.
+func TestPacedMakerIsNotLate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const bandwidth, takes = 256 << 10, 20
+		c := rig.New(t, 1, 1)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotTimeout, cfg.SnapshotBandwidth = time.Second, bandwidth }
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
+		busy := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(10), 1, raftgroup.Options{})})
+		status := func() raftgroup.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
+		var made, size atomic.Int64
+		propose := providing(t, c.Nodes[0], s, func() ([]byte, error) {
+			if status().Commits == 0 { // the base
+				return nil, nil
+			}
+			if made.Add(1); size.Load() < 0 {
+				return nil, errors.New("the test says no")
+			}
+			return make([]byte, size.Load()), nil
+		})
+		size.Store(takes * bandwidth)
+		propose(10)
+		for range 3 * takes * 20 {
+			busy.propose("b", 1)
+			time.Sleep(time.Second / 20)
+		}
+		if held := status().Snapshot.Commits; made.Load() != 1 || held != 10 {
+			t.Fatalf("%d snapshots were made, and the newest has %d changes", made.Load(), held)
+		}
+
+		size.Store(0) // so that the last one's size grants nothing either
+		propose(10)
+		c.Wait(time.Minute, "a small snapshot", func() bool { return status().Snapshot.Commits == 20 })
+		size.Store(-1)
+		made.Store(0)
+		propose(10)
+		c.Wait(takes/2*time.Second, "a second attempt", func() bool { return made.Load() >= 2 })
+	})
+}
+
+// providing subscribes with a provider whose bytes mean nothing, and returns what proposes n changes.
+func providing(t *testing.T, node *rig.Node, s id.Structure, provider func() ([]byte, error)) (propose func(n int)) {
+	t.Helper()
+	sub, err := node.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: provider})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		for p := range sub.Commits() {
+			if p == nil {
+				_, _ = sub.Consume() // what fails shows in the snapshots
+			}
+		}
+	}()
+	return func(n int) {
+		for range n {
+			sub.Propose() <- []byte("x")
+		}
+	}
 }
