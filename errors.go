@@ -102,7 +102,8 @@ var (
 	ErrDataDir = errors.New("data directory is not usable")
 	// ErrLocked: another node uses the data directory, of another process or of this one.
 	ErrLocked = vfs.ErrLocked
-	// ErrNewerFormat: the data directory was written by a newer version.
+	// ErrNewerFormat: the data directory was written by a newer version; or, in
+	// StructureStatus.LastError, a snapshot that the replica needs.
 	ErrNewerFormat = raftgroup.ErrNewerFormat
 	// ErrAddressInUse: another socket listens on a port of this node.
 	ErrAddressInUse = errors.New("address in use")

@@ -179,7 +179,7 @@ func (h *Host) fetchFrom(g *Group, ref SnapshotRef, node id.Node) (received int6
 	}
 	received, err = h.receiveFrom(g, r, ref, node)
 	if err != nil {
-		return received, errors.Join(err, r.Close()) // the part that came stays, for the next try
+		return received, errors.Join(withNewerFormat(err), r.Close()) // the part that came stays, for the next try
 	}
 	return received, errors.Join(g.files.change(r.Commit), r.Close())
 }
@@ -282,10 +282,18 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 func (h *Host) snapshotState(g *Group, ref SnapshotRef) (*grouplog.State, error) {
 	r, err := h.snaps.Open(g.localID, ref)
 	if err != nil {
-		return nil, err
+		return nil, withNewerFormat(err)
 	}
 	defer r.Close()
 	return stateOf(g, r)
+}
+
+// withNewerFormat makes the store's error for a file of a newer version the one that users know.
+func withNewerFormat(err error) error {
+	if errors.Is(err, snapshot.ErrNewerFormat) {
+		return fmt.Errorf("%w: %w", ErrNewerFormat, err)
+	}
+	return err
 }
 
 // stateOf decodes the state in a snapshot's head, and checks that it is of this group.

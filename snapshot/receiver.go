@@ -172,8 +172,8 @@ func (r *Receiver) Offset() int64 { return r.off }
 
 // Write takes the bytes at Offset, in pieces of any size, and keeps nothing of
 // p. If they are not of the file that the Ref names it gives ErrMismatch, for
-// good: try another holder. A full disk is vfs.ErrNoSpace
-// and may be tried again from Offset.
+// good: try another holder. ErrNewerFormat is for good too. A full disk is
+// vfs.ErrNoSpace and may be tried again from Offset.
 func (r *Receiver) Write(p []byte) (int, error) {
 	n, err := r.write(p)
 	return n, inGroup(r.group, "receive", err)
@@ -267,9 +267,10 @@ func (r *Receiver) commit() error {
 // After a mismatch it keeps what checked before, if that is more than there was
 // at the start. If it is not, what was there at the start may be the fault (of
 // a peer that served the beginning of another file), and goes. So does all if only the
-// checksum of the whole does not fit, since nobody can tell which part is wrong.
+// checksum of the whole does not fit, since nobody can tell which part is wrong. Of a file
+// of a newer version nothing is kept.
 func (r *Receiver) Close() error {
-	remove := errors.Is(r.err, ErrMismatch) && (r.stream.good <= r.start || r.stream.room() == 0)
+	remove := errors.Is(r.err, ErrNewerFormat) || errors.Is(r.err, ErrMismatch) && (r.stream.good <= r.start || r.stream.room() == 0)
 	return inGroup(r.group, "close", r.end(remove))
 }
 
