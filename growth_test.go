@@ -30,24 +30,20 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 		st, ok := structure(s, sampleID)
 		return ok && hasVoters(st, 3) && len(st.Learners) == 0
 	})
-	leaders := 0
 	for i, n := range nodes {
 		waitStatus(t, n, "a voter that has everything", func(s Status) bool {
 			st, ok := structure(s, sampleID)
 			return ok && slices.Contains(st.Voters, s.NodeID) && st.Leader != "" && st.Commits == 100 && st.Interactive == (i == 0)
 		})
-		st, _ := structure(n.Status(), sampleID)
-		switch st.Role {
-		case "leader":
-			leaders++
-		case "follower":
-		default:
-			t.Errorf("node %d is %s", i, st.Role)
+	}
+	waitStatus(t, first, "a leader and two followers", func(Status) bool {
+		roles := make(map[string]int)
+		for _, n := range nodes {
+			st, _ := structure(n.Status(), sampleID)
+			roles[st.Role]++
 		}
-	}
-	if leaders != 1 {
-		t.Errorf("%d leaders", leaders)
-	}
+		return roles["leader"] == 1 && roles["follower"] == 2
+	})
 
 	fourth := grow(t, first, "dc4")
 	l4 := newList(t, fourth, sampleID)

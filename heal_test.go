@@ -38,7 +38,8 @@ func TestDeadNodeIsReplaced(t *testing.T) {
 	third.Shutdown()
 	// Looked at every now and then, it may be lost already: the grace is short here.
 	waitStatus(t, first, "until when the dead voter is waited for, or that it is lost", func(s Status) bool {
-		return slices.ContainsFunc(s.Structures, func(st StructureStatus) bool {
+		// Only a leader knows, and either may lead.
+		return slices.ContainsFunc(slices.Concat(s.Structures, second.Status().Structures), func(st StructureStatus) bool {
 			return slices.ContainsFunc(st.Members, func(m MemberStatus) bool {
 				waited := m.ReplacedIn > 0 && m.ReplacedIn <= cfg3.ReplaceAfter
 				return m.NodeID == gone && m.Missing > 0 && waited != m.Lost && m.Fate == "no node can take its place"

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -61,10 +60,7 @@ func TestRestore(t *testing.T) {
 			old := subscribe(t, nodes[0], id)
 			lines(t, old)
 			settled(t, nodes)
-			// A majority had them before; a copy has what its own node had.
-			await(t, nodes[2], "the twenty changes", func(s copycat.Status) bool {
-				return slices.ContainsFunc(s.Structures, func(g copycat.StructureStatus) bool { return g.ID == *id && g.Commits == 20 })
-			})
+			awaitChanges(t, nodes[2], id, 20) // a copy has what its own node had
 			dir, again := backup(t, nodes[2], cfgs[2])
 			nodes[2] = again
 			old.propose <- []byte("after-the-copy")

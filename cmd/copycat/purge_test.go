@@ -104,6 +104,7 @@ func TestPurgeSetAside(t *testing.T) {
 		sub.await(t, fmt.Sprintf("line-%d", i)) // one batch each
 	}
 	settled(t, nodes)
+	awaitChanges(t, nodes[1], s, 20)
 	dir, node := cfgs[1].CopyCatDataDir, nodes[1].Status().NodeID
 	nodes[1].Shutdown()
 	flip(t, dir, filepath.Join("wal", "*.seg"), "line-7")

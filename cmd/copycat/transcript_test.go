@@ -230,6 +230,14 @@ func calm(n, structures int) func(copycat.Status) bool {
 	}
 }
 
+// awaitChanges waits until a node has n changes of a structure: a majority may have committed them without it.
+func awaitChanges(t *testing.T, node copycat.CopyCat, id *copycat.ID, n uint64) {
+	t.Helper()
+	await(t, node, fmt.Sprint(n, " changes"), func(s copycat.Status) bool {
+		return slices.ContainsFunc(s.Structures, func(g copycat.StructureStatus) bool { return g.ID == *id && g.Commits == n })
+	})
+}
+
 // three starts three nodes, and has them hold a structure.
 func three(t *testing.T, cfgs []*copycat.Config) ([]copycat.CopyCat, *copycat.ID) {
 	t.Helper()

@@ -198,7 +198,7 @@ func spread(t *testing.T, nodes []copycat.CopyCat) {
 	defer tick.Stop()
 	for _, n := range nodes {
 		for !slices.ContainsFunc(n.Status().Structures, func(s copycat.StructureStatus) bool {
-			return !s.Catalog && len(s.Voters) == len(nodes)
+			return !s.Catalog && len(s.Voters) == len(nodes) && !s.Joint
 		}) {
 			if time.Now().After(deadline) {
 				t.Fatalf("not on all nodes: %+v", n.Status().Structures)

@@ -243,6 +243,8 @@ func TestKillEverybody(t *testing.T) {
 // no majority: the other ones go on.
 func TestKillDataCenter(t *testing.T) {
 	r, s, subs := begin(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2", "dc3"}})
+	// A node that was slow at the birth is left out, and another data center has two voters until one is moved.
+	r.Wait(4*time.Minute, "voters in three data centers", func() (bool, string) { return spread(r, 3) })
 	for _, dc := range pick([]string{r.Leader(s).DataCenter}, []string{"dc1", "dc2", "dc3", "dc1", "dc2"}) {
 		var lost []*Node
 		for _, n := range r.Nodes {
