@@ -100,11 +100,30 @@ type pacedWriter struct {
 	to  io.Writer
 }
 
-func (w *pacedWriter) Write(b []byte) (int, error) {
-	if err := w.h.pace(w.ctx, &w.h.outbound, len(b)); err != nil {
-		return 0, err
+// Transfers that share the bandwidth take turns, each for sendTurn or for leastSent bytes. Long turns
+// cost fewer timers and system calls, but a receiver gives up after fetchStall without one.
+const (
+	sendTurn  = 5 * time.Millisecond
+	leastSent = 32 << 10
+)
+
+func (w *pacedWriter) Write(b []byte) (n int, _ error) {
+	p := &w.h.outbound
+	if p.rate < 0 {
+		return w.to.Write(b)
 	}
-	return w.to.Write(b)
+	turn := max(leastSent, p.rate/int64(time.Second/sendTurn))
+	for n < len(b) {
+		piece := b[n:][:min(int64(len(b)-n), turn)]
+		if err := w.h.pace(w.ctx, p, len(piece)); err != nil {
+			return n, err
+		}
+		wrote, err := w.to.Write(piece)
+		if n += wrote; err != nil {
+			return n, err
+		}
+	}
+	return n, nil
 }
 
 const (

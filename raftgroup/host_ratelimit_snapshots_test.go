@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,4 +57,45 @@ func TestSnapshotWriteDuration(t *testing.T) {
 	if m.rate = -1; m.duration(1<<30) != 0 {
 		t.Error("without a bound it takes time")
 	}
+}
+
+// Many transfers of whole chunks share a small bandwidth, and none is silent for so long that its
+// receiver gives up. At the usual one a chunk goes out at once.
+func TestTransfersTakeTurns(t *testing.T) {
+	t.Parallel()
+	const chunk = writePiece + 8
+	for _, c := range []struct{ rate, transfers, writes int }{{256 << 10, 64, 18}, {64 << 20, 2, 2}, {-1, 2, 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			h := &Host{cfg: Config{Clock: bubbleClock{}}, ctx: t.Context(), tasks: GoTasks{}}
+			h.outbound.rate = int64(c.rate)
+			var all sync.WaitGroup
+			for range c.transfers {
+				all.Go(func() {
+					to := &timedWriter{last: time.Now()}
+					for range 2 {
+						if n, err := (&pacedWriter{t.Context(), h, to}).Write(make([]byte, chunk)); n != chunk || err != nil {
+							t.Errorf("%+v: %d, %v", c, n, err)
+						}
+					}
+					if to.silence >= fetchStall || to.writes != c.writes || to.bytes != 2*chunk {
+						t.Errorf("%+v: %d bytes in %d writes, and none for %v", c, to.bytes, to.writes, to.silence)
+					}
+				})
+			}
+			all.Wait()
+		})
+	}
+}
+
+// timedWriter counts what it gets, and knows the longest time in which it got nothing.
+type timedWriter struct {
+	writes, bytes int
+	last          time.Time
+	silence       time.Duration
+}
+
+func (w *timedWriter) Write(p []byte) (int, error) {
+	w.writes, w.bytes = w.writes+1, w.bytes+len(p)
+	w.silence, w.last = max(w.silence, time.Since(w.last)), time.Now()
+	return len(p), nil
 }

@@ -174,6 +174,24 @@ func (r *rawReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// WriteTo implements io.WriterTo: w gets whole chunks, from where they were checked.
+func (r *rawReader) WriteTo(w io.Writer) (written int64, _ error) {
+	for {
+		if len(r.rest) == 0 {
+			if err := r.readPart(); err == io.EOF {
+				return written, nil
+			} else if err != nil {
+				return written, inGroup(r.group, "read", err)
+			}
+		}
+		n, err := w.Write(r.rest)
+		r.rest, written = r.rest[n:], written+int64(n)
+		if err != nil {
+			return written, err
+		}
+	}
+}
+
 // readPart fills rest with what comes next. Head and trailer were checked when the file
 // was opened. Each chunk but the last is full, so its place tells its number.
 func (r *rawReader) readPart() error {

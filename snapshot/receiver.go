@@ -3,6 +3,7 @@ package snapshot
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -209,6 +210,38 @@ func (r *Receiver) write(p []byte) (int, error) {
 		return n, r.err
 	}
 	return n, nil
+}
+
+// receivePiece is how much ReadFrom writes at a time.
+const receivePiece = 256 << 10
+
+// ReadFrom is Write for all that from gives, and what io.Copy calls. It gathers pieces that end at
+// multiples of their size: they cost the kernel half of what bytes do that are written as they
+// come. What came before an error of from is written too.
+func (r *Receiver) ReadFrom(from io.Reader) (received int64, _ error) {
+	buf := make([]byte, min(receivePiece, r.ref.Size))
+	for {
+		piece := buf[:min(int64(len(buf)), receivePiece-r.off%receivePiece)]
+		var filled int
+		var readErr error
+		for filled < len(piece) && readErr == nil { // not io.ReadFull: a stream that was cut may say io.ErrUnexpectedEOF itself
+			var n int
+			n, readErr = from.Read(piece[filled:])
+			filled += n
+		}
+		if filled > 0 {
+			n, err := r.Write(piece[:filled])
+			if received += int64(n); err != nil {
+				return received, err
+			}
+		}
+		if readErr == io.EOF {
+			return received, nil
+		}
+		if readErr != nil {
+			return received, readErr
+		}
+	}
 }
 
 // feed cuts p into the pieces that the stream wants.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -161,7 +162,7 @@ func (p *peer) serveFetch(c *conn) error {
 	if f.kind != frameFetch {
 		return fmt.Errorf("%w: frame of type %d where a fetch is due", ErrMalformed, f.kind)
 	}
-	w := &streamWriter{conn: c, piece: t.cfg.PieceBytes, stall: t.cfg.FetchTimeout}
+	w := &streamWriter{conn: c, piece: min(t.cfg.PieceBytes, streamFrame), stall: t.cfg.FetchTimeout}
 	w.compress = t.cfg.Compress != nil && t.cfg.Compress(p.node)
 	if !t.fetchQuota.acquire(p.node, 1) {
 		return w.end(&remoteError{code: codeBusy, text: "too many streams at work"})
@@ -204,17 +205,29 @@ type streamWriter struct {
 	err      error
 }
 
-// Write sends b in frames of at most piece bytes.
+const (
+	// streamFrame bounds a stream's frames. A reader sees nothing of one until it is whole, and
+	// has to see that a slow stream moves.
+	streamFrame = 32 << 10
+	// streamWrite is how much of a stream goes out in one system call, and within the stall time-out.
+	streamWrite = 5 * streamFrame
+)
+
+// Write sends b in frames of at most piece bytes, several at a time.
 func (w *streamWriter) Write(b []byte) (int, error) {
 	written := 0
 	for written < len(b) && w.err == nil {
-		part := b[written:min(len(b), written+w.piece)]
-		w.buf = append(openFrame(w.buf[:0]), part...)
-		var flags byte
-		if w.compress {
-			w.buf, flags = compressFrame(w.buf, 0, &w.scratch)
+		part := b[written:min(len(b), written+streamWrite)]
+		w.buf = w.buf[:0]
+		for body := range slices.Chunk(part, w.piece) {
+			start := len(w.buf)
+			w.buf = append(openFrame(w.buf), body...)
+			var flags byte
+			if w.compress {
+				w.buf, flags = compressFrame(w.buf, start, &w.scratch)
+			}
+			sealFrame(w.buf, start, frameData, flags)
 		}
-		sealFrame(w.buf, 0, frameData, flags)
 		if w.err = w.conn.write(w.buf, w.stall); w.err == nil {
 			written += len(part)
 			w.sent += uint64(len(part))

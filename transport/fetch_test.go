@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -61,6 +62,37 @@ func TestFetch(t *testing.T) {
 		}
 		if _, err := a.Fetch(t.Context(), nodeID(9), nil); !errors.Is(err, ErrUnknownNode) {
 			t.Error(err)
+		}
+	})
+}
+
+// A large write reaches the reader in small frames, so that it sees a slow stream move; whether each is compressed is its own matter.
+func TestFetchComesInSmallFrames(t *testing.T) {
+	onBoth(t, func(t *testing.T, c *cluster) {
+		data := make([]byte, 3*streamWrite+9)
+		for at := 0; at < len(data)-streamFrame; at += 2 * streamFrame {
+			_, _ = rand.Read(data[at:][:streamFrame]) // it never fails
+		}
+		h := newRecorder()
+		h.onStream = func(_ context.Context, _ id.Node, _ []byte, w io.Writer) error {
+			_, err := w.Write(data)
+			return err
+		}
+		cfg := c.config(2, h)
+		cfg.Compress = func(id.Node) bool { return true }
+		a := c.start(c.config(1, newRecorder()))
+		c.start(cfg)
+		r, err := a.Fetch(t.Context(), nodeID(2), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		for got, at := make([]byte, len(data)), 0; at < len(data); {
+			n, err := r.Read(got)
+			if err != nil || n > streamFrame || !bytes.Equal(got[:n], data[at:][:n]) {
+				t.Fatalf("at %d: %d bytes, too many or others than were sent: %v", at, n, err)
+			}
+			at += n
 		}
 	})
 }
