@@ -209,8 +209,9 @@ const (
 	// streamFrame bounds a stream's frames. A reader sees nothing of one until it is whole, and
 	// has to see that a slow stream moves.
 	streamFrame = 32 << 10
-	// streamWrite is how much of a stream goes out in one system call, and within the stall time-out.
-	streamWrite = 5 * streamFrame
+	// streamWrite is how much of a stream goes out in one system call. All of it has to within
+	// Config.FetchTimeout, so that more would cut streams which are slow, and move.
+	streamWrite = 3 * streamFrame
 )
 
 // Write sends b in frames of at most piece bytes, several at a time.
