@@ -218,7 +218,7 @@ func TestSplitAmidGrowth(t *testing.T) {
 			return !slices.ContainsFunc(three, func(n *rig.Node) bool { return !status(n).Joint })
 		})
 		c.Partition(two, three)
-		time.Sleep(20 * time.Second) // many elections
+		time.Sleep(20 * time.Second) // virtual time for many elections: that none is won is what is looked for
 		for _, n := range three {
 			if st := status(n); !st.Joint || st.Leader != 0 || !strings.Contains(st.Waits, "majority of the voters before it") {
 				t.Errorf("in %s: joint %t, leader %d, waits %q", n.DataCenter, st.Joint, st.Leader, st.Waits)

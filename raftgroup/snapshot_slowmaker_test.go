@@ -93,7 +93,7 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 		propose(10)
 		for range 3 * takes * 20 {
 			busy.propose("b", 1)
-			time.Sleep(time.Second / 20)
+			time.Sleep(time.Second / 20) // the pace of the load, in virtual time: below logIdleTime, so that the maker is paced
 		}
 		if held := status().Snapshot.Commits; made.Load() != 1 || held != 10 {
 			t.Fatalf("%d snapshots were made, and the newest has %d changes", made.Load(), held)
