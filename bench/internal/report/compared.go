@@ -202,10 +202,22 @@ func verdicts(c *Case) (lines []string) {
 		if k := bestPeer(c, m); k != nil {
 			r := k.Ratio[m.Key]
 			lines = append(lines, fmt.Sprintf("%s by %s: %s. %s has %s times its figure%s: %s.",
-				field(c), m.Name, k.Name, c.Contenders[0].Name, digits(r.Median), spread(k, r), standing(k, m)))
+				field(c), m.Name, k.Name, c.Contenders[0].Name, digits(r.Median), spread(k, r), standing(k, m))+headroom(c, k, m))
 		}
 	}
 	return lines
+}
+
+// headroom says how the yardstick compares with a peer, if it took part.
+func headroom(c *Case, peer *Contender, m Metric) string {
+	for i := range c.Contenders {
+		k := &c.Contenders[i]
+		if ratios := paired(m, k.Runs, peer.Runs); k.Name == Yardstick && len(ratios) > 0 {
+			r := summarize(ratios)
+			return fmt.Sprintf(" Copies without consensus have %s times%s.", digits(r.Median), spread(k, r))
+		}
+	}
+	return ""
 }
 
 // burdens say how many times as long the p99 is beside each trouble as alone, in the same round.
@@ -226,18 +238,19 @@ func field(c *Case) string {
 	for _, k := range c.Contenders {
 		peers[family(k.Name)] = true
 	}
+	delete(peers, Yardstick)
 	if len(peers) <= 2 { // with the first contender
 		return "The only peer measured,"
 	}
 	return "Best peer"
 }
 
-// bestPeer is the one with the best median; a variant of the first contender is no peer.
+// bestPeer is the one with the best median; a variant of the first contender is no peer, nor is the yardstick.
 func bestPeer(c *Case, m Metric) (best *Contender) {
 	base := family(c.Contenders[0].Name)
 	for i := range c.Contenders[1:] {
 		k := &c.Contenders[i+1]
-		if _, compared := k.Ratio[m.Key]; !compared || family(k.Name) == base {
+		if _, compared := k.Ratio[m.Key]; !compared || family(k.Name) == base || k.Name == Yardstick {
 			continue
 		}
 		if best == nil || float64(m.Ratio)*(k.Summary[m.Key].Median-best.Summary[m.Key].Median) > 0 {

@@ -51,6 +51,10 @@ type Contender struct {
 	Ratio map[string]Summary `json:"ratio,omitempty"`
 }
 
+// Yardstick is the contender that makes copies without consensus (bench/bare). It shows what the
+// machine allows, and is never counted as a peer.
+const Yardstick = "bare"
+
 // kind is what the case measures: what its flags said, and what its runs show.
 func (c *Case) kind() string {
 	for i := range c.Contenders {

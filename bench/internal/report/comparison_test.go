@@ -226,6 +226,19 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+// TestYardstickIsNoPeer: it is the fastest, and is compared with the best peer instead of being that.
+func TestYardstickIsNoPeer(t *testing.T) {
+	t.Parallel()
+	k := Case{Contenders: []Contender{
+		{Name: "copycat", Runs: []Result{sample(1, 2000)}}, {Name: Yardstick, Runs: []Result{sample(1, 5000)}}, {Name: "peer", Runs: []Result{sample(1, 1000)}},
+	}}
+	k.Sum()
+	const want = "The only peer measured, by op/s: peer. copycat has 2.00 times its figure: ahead in the one round. Copies without consensus have 5.00 times."
+	if got := verdicts(&k); len(got) != 1 || got[0] != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // at is a sample whose rate was given, with its own p99 and processor time.
 func at(run int, p99, cpu float64) Result {
 	r := sample(run, 1000)
