@@ -17,8 +17,8 @@ import (
 )
 
 const allUsage = `bench all measures all that docs/performance.md shows, one part after the other,
-and writes it there: CopyCat beside its peers, and by itself while its leader's
-process is killed and across data centers. That takes some five hours on two
+and writes it there: CopyCat beside its peers, and by itself with two
+nodes in each of three data centers. That takes some six hours on two
 processors (one with -rounds 1), 70 GB of free disk and 10 GB of memory, and a machine
 that does nothing else.
 What fails is told at the end of its part, and does not keep the rest from being
@@ -37,29 +37,28 @@ type allOptions struct {
 var (
 	allParts = []string{
 		"compare -scenario lan -rounds %d -seconds 1.5 -warmup 5",
+		"compare -scenario limits -rounds %d -seconds 2 -warmup 5",
 		"compare -scenario memory -rounds %d -seconds 1.5 -warmup 5",
 		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds %d -seconds 1.5 -warmup 3",
 		"compare -scenario groups -systems copycat,etcd,dragonboat -rounds %d -seconds 3 -warmup 3",
 		"compare -scenario rate -systems copycat,etcd -rounds %d -seconds 6 -warmup 2",
 		"compare -scenario idle -systems copycat,etcd,dragonboat -match 1000 -rounds %d -seconds 5",
 		"compare -scenario subscribers -rounds %d -seconds 1.5 -warmup 3",
-		"failover -runs %d",
 		"compare -scenario failover -rounds %d",
 		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds %d",
 		"compare -scenario backpressure -systems copycat -rounds %d -seconds 3 -warmup 6",
 		"wan -runs %d -seconds 5 -warmup 3",
+		"compare -scenario centers -rounds %d -seconds 2 -warmup 2",
 		"compare -scenario distance -rounds %d -seconds 2.5 -warmup 1.5",
 		"compare -scenario soak -rounds 1 -seconds 180",
 	}
 	thoroughParts = []string{
 		"compare -scenario all -rounds %d",
 		"compare -scenario soak -rounds 1 -seconds 3600",
-		"failover -runs %d",
 		"wan -runs %d",
 	}
 	quickParts = []string{
 		"compare -scenario all,soak -quick",
-		"failover -runs 1",
 		"wan -runs 1 -seconds 6 -warmup 1",
 	}
 )
@@ -74,7 +73,7 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	f.StringVar(&o.plots, "plots", "docs/performance", "`directory` for plots; empty: none")
 	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds of each part but the soak; with fewer than five say so where you show the figures")
 	f.BoolVar(&o.thorough, "thorough", false, "every case with every system, longer windows and an hour of soak for each: most of a day")
-	f.BoolVar(&o.quick, "quick", false, "see that everything works, and not how fast, in a quarter of an hour: what it writes goes to a temporary directory, which is removed")
+	f.BoolVar(&o.quick, "quick", false, "see that everything works, and not how fast, in half an hour: what it writes goes to a temporary directory, which is removed")
 	if code, done := cli.Flags(f, allUsage, args, stderr); done {
 		return code
 	}
@@ -94,7 +93,7 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			return 1
 		}
 	}
-	if err := report.Places(o.doc, failoverPart, wanPart, "soak"); err != nil { // bench compare looks for its own
+	if err := report.Places(o.doc, wanPart, "soak"); err != nil { // bench compare looks for its own
 		fmt.Fprintln(stderr, err)
 		return 1
 	}
@@ -115,7 +114,7 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 // allCommands are those that the parts are made of.
 var allCommands = map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
-	"compare": compare.Run, "failover": runFailover, "wan": runWAN,
+	"compare": compare.Run, "wan": runWAN,
 }
 
 // throwAway has everything written into a new directory, with a copy of the document.

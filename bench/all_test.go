@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
@@ -48,30 +47,8 @@ func TestAllParts(t *testing.T) {
 		}
 	}
 	err := report.Places(filepath.Join("..", "docs", "performance.md"),
-		"lan", "curve", "groups", "rate", "idle", "subscribers", "failover", "recovery", "backpressure", "soak", failoverPart, wanPart)
+		"lan", "curve", "groups", "rate", "idle", "subscribers", "failover", "recovery", "backpressure", "soak", "limits", "centers", wanPart)
 	if err != nil {
 		t.Error(err)
-	}
-}
-
-// TestKilledInDocument: the runs of "bench failover" are a table without peers.
-func TestKilledInDocument(t *testing.T) {
-	t.Parallel()
-	var runs []report.Result
-	for i, ms := range []float64{120, 80, 100} {
-		r := report.Result{System: "copycat", Run: i + 1, Silence: ms, Measure: "failover", Command: "bench failover -runs 3", Began: time.Unix(1700000000, 0)}
-		runs = append(runs, r)
-	}
-	var b bytes.Buffer
-	if err := report.Markdown(&b, failoverComparison(runs)); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{"`go run ./bench failover -runs 3`: 3 rounds", "| copycat | 100.0 ms (80.0 ms to 120.0 ms) |"} {
-		if !strings.Contains(b.String(), want) {
-			t.Errorf("%q is not in\n%s", want, &b)
-		}
-	}
-	if strings.Contains(b.String(), "Best peer") || strings.Contains(b.String(), "ratio") || strings.Contains(b.String(), "alternating") {
-		t.Errorf("compared with nobody:\n%s", &b)
 	}
 }

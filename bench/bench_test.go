@@ -11,13 +11,14 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
 	"github.com/copycat-replication/copycat/internal/leaks"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(nodeVariable) != "" {
-		os.Exit(runNode(os.Stdin, os.Stdout))
+	if os.Getenv(remote.Variable) != "" {
+		os.Exit(command().Main())
 	}
 	os.Exit(leaks.Run(m))
 }
@@ -52,7 +53,7 @@ func TestAllMeasures(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the short form is TestSmoke alone")
 	}
-	smoke.All(t, command(), *long)
+	smoke.All(t, command())
 }
 
 // TestRecoveryOfSnapshot closes the nodes when all have a snapshot of a state

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -103,21 +105,11 @@ func nodeDir(dir string, node int) string { return filepath.Join(dir, fmt.Sprint
 func (s *settings) startNodes(ctx context.Context, c *cluster, dir string) error {
 	var peers []string
 	for i := range c.load.Plan().Nodes {
-		cfg := copycat.DefaultConfig()
-		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort = "127.0.0.1", 0, 0
-		cfg.CopyCatDataDir = nodeDir(dir, i)
-		cfg.Rack = fmt.Sprintf("rack%d", i)
-		cfg.PeersToContact = peers
-		if s.snapshotEntries > 0 {
-			cfg.SnapshotEntries = s.snapshotEntries
-		}
-		if s.snapshotBytes > 0 {
-			cfg.SnapshotBytes = s.snapshotBytes
-		}
-		var err error
-		if cfg.Logger, err = logger(s.logLevel, cfg.Rack); err != nil {
+		cfg, err := s.config(fmt.Sprintf("rack%d", i), nodeDir(dir, i))
+		if err != nil {
 			return err
 		}
+		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort, cfg.PeersToContact = "127.0.0.1", 0, 0, peers
 		node, err := copycat.NewCopyCat(cfg)
 		if err != nil {
 			return fmt.Errorf("node %d: %w", i, err)
@@ -127,11 +119,32 @@ func (s *settings) startNodes(ctx context.Context, c *cluster, dir string) error
 			peers = []string{node.Status().GossipAddress}
 		}
 	}
+	return c.awaitNodes(ctx)
+}
+
+// config is that of a node, but for its addresses.
+func (s *settings) config(rack, dir string) (*copycat.Config, error) {
+	cfg := copycat.DefaultConfig()
+	cfg.Rack, cfg.CopyCatDataDir = rack, dir
+	cfg.SnapshotEntries, cfg.SnapshotBytes = cmp.Or(s.snapshotEntries, cfg.SnapshotEntries), cmp.Or(s.snapshotBytes, cfg.SnapshotBytes)
+	if s.logLevel != "" {
+		var least slog.Level
+		if err := least.UnmarshalText([]byte(s.logLevel)); err != nil {
+			return nil, fmt.Errorf("log: %w", err)
+		}
+		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: least})).With("node", rack)
+	}
+	return cfg, nil
+}
+
+// awaitNodes waits until the nodes of this process see all.
+func (c *cluster) awaitNodes(ctx context.Context) error {
+	all := c.load.Plan().Nodes
 	for i, node := range c.nodes {
-		err := await(ctx, node, func(st *copycat.Status) bool { return alive(st) == len(c.nodes) })
+		err := await(ctx, node, func(st *copycat.Status) bool { return alive(st) == all })
 		if err != nil {
 			st := node.Status()
-			return fmt.Errorf("node %d sees %d of %d nodes: %w", i, alive(&st), len(c.nodes), err)
+			return fmt.Errorf("node %d sees %d of %d nodes: %w", i, alive(&st), all, err)
 		}
 	}
 	return nil
@@ -252,7 +265,7 @@ func (c *cluster) closing() bool {
 func (c *cluster) awaitVoters(ctx context.Context, detached bool) error {
 	structures := c.load.Plan().Structures
 	voters := 1
-	if len(c.nodes) >= 3 {
+	if c.load.Plan().Nodes >= 3 {
 		voters = 3
 	}
 	began := time.Now()
@@ -346,12 +359,6 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 	case <-c.done:
 		return copycat.ErrClosed
 	}
-}
-
-// Kill shuts a node down, which says nothing to the others: they take it for crashed.
-func (c *cluster) Kill(node int) error {
-	c.nodes[node].Shutdown()
-	return nil
 }
 
 // Close shuts all nodes down, and waits until nothing is delivered any more.

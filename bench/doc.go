@@ -13,6 +13,7 @@
 // With a process for each node, of which the leader's is killed:
 //
 //	go run ./bench failover -h
+//	go run ./bench failover -system etcd -ops 100 -outstanding 3000
 //
 // Across data centers, with one process for each node, on an emulated network
 // (internal/wan); as root, if the kernel's own TCP is to meet loss and delay:
@@ -25,9 +26,10 @@
 //	go run ./bench all -quick
 //
 // The load generator (internal/load), the readings of the machine
-// (internal/measure), the form of the results (internal/report) and the
-// command line (internal/cli) know nothing of CopyCat: other systems are
+// (internal/measure), the form of the results (internal/report), a node in a process of its own
+// (internal/remote) and the command line (internal/cli) know nothing of CopyCat: other systems are
 // measured by the same code, each from a module of its own (peers), so that none
 // of them enters this library's dependencies. The main module's tests do not see
-// those: peers/check.sh runs theirs.
+// those: peers/check.sh runs theirs. The program in bare shows what the machine allows
+// without consensus.
 package main

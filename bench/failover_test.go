@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
@@ -46,16 +47,13 @@ func TestFailoverCommandLine(t *testing.T) {
 // TestWaitedInVain: what was waited for, by whom, and why it ended. Of a failover
 // that was interrupted while a node did not start nothing was said but "context canceled".
 func TestWaitedInVain(t *testing.T) {
-	c := &processes{stderr: t.Output()}
-	defer c.close()
-	if err := c.startOnLoopback(t.Context(), 1, t.TempDir()); err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	c := scripted(t, remote.Answer{Status: remote.Status{Handed: 7}})
 	why := errors.New("somebody was in a hurry")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(why)
-	err := c.await(ctx, "a leader", func(*nodeStatus) bool { return false })
-	if !errors.Is(err, why) || !strings.Contains(err.Error(), "waited for a leader") || !strings.Contains(err.Error(), "node0 sees 1 of 1 nodes") {
+	err := c.await(ctx, "a leader", func(*remote.Status) bool { return false })
+	if !errors.Is(err, why) || !strings.Contains(err.Error(), "waited for a leader") || !strings.Contains(err.Error(), "center1 has 7 changes") {
 		t.Errorf("the error says %q", err)
 	}
 }

@@ -14,9 +14,6 @@ import (
 )
 
 func main() {
-	if os.Getenv(nodeVariable) != "" {
-		os.Exit(runNode(os.Stdin, os.Stdout))
-	}
 	if len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-") {
 		os.Exit(command().Main())
 	}
@@ -35,7 +32,7 @@ const about = `bench measures CopyCat, through its public API. Beside that:
   bench compare -h    CopyCat and its peers side by side, in named scenarios
   bench report -h     tables and plots of earlier comparisons
   bench failover -h   how long a SIGKILL of the leader's process stops commits
-  bench wan -h        CopyCat over emulated links between data centers
+  bench wan -h        CopyCat or a peer over emulated links between data centers
   bench all -h        all of that one after the other, into a document`
 
 func command() *cli.Command {
@@ -55,6 +52,7 @@ func command() *cli.Command {
 		},
 		Settings: s.String,
 		Open:     s.open,
+		Join:     s.join,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,13 +17,14 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/load"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 // process is a node in a process of its own, as the harness sees it.
 type process struct {
 	name   string
-	center int // index of its data center
+	center string
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	lines  *bufio.Scanner
@@ -48,14 +50,43 @@ func limit(ctx context.Context, p load.Plan) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, spare+time.Duration((p.Warmup+p.Seconds)*float64(time.Second)))
 }
 
-// start starts a node, by a function like exec.Cmd.Start.
-func (c *processes) start(ctx context.Context, name string, center int, by func(*exec.Cmd) error, s *nodeStart) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
+// askTimeout bounds what a node may take for anything but a load.
+const askTimeout = 2 * time.Minute
+
+// launch says how a cluster is started.
+type launch struct {
+	command      []string
+	plan         load.Plan
+	dir          string
+	nodes        []remote.Node
+	leaderCenter string                            // empty: any
+	start        func(node int, _ *exec.Cmd) error // as exec.Cmd.Start
+}
+
+// launch starts all nodes, and returns the one that leads.
+func (c *processes) launch(ctx context.Context, l launch) (leader *process, err error) {
+	for i, n := range l.nodes {
+		if err := os.Mkdir(filepath.Join(l.dir, n.Name), 0o750); err != nil {
+			return nil, err
+		}
+		if err := c.start(ctx, &l, i); err != nil {
+			return nil, fmt.Errorf("node %s: %w", n.Name, err)
+		}
 	}
-	n := &process{name: name, center: center, cmd: exec.CommandContext(ctx, self)}
-	n.cmd.Env, n.cmd.Stderr = append(os.Environ(), nodeVariable+"=1"), c.stderr
+	_, err = c.askAll(func(i int) *remote.Request {
+		place := remote.Place{Self: i, Dir: filepath.Join(l.dir, l.nodes[i].Name), Nodes: l.nodes, LeaderCenter: l.leaderCenter}
+		return &remote.Request{Do: remote.DoJoin, Plan: l.plan, Place: &place}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.bringLead(ctx, l.leaderCenter)
+}
+
+// start starts the process of a node.
+func (c *processes) start(ctx context.Context, l *launch, i int) (err error) {
+	n := &process{name: l.nodes[i].Name, center: l.nodes[i].Center, cmd: exec.CommandContext(ctx, l.command[0], l.command[1:]...)}
+	n.cmd.Env, n.cmd.Stderr = append(os.Environ(), remote.Variable+"=1"), c.stderr
 	if n.in, err = n.cmd.StdinPipe(); err != nil {
 		return err
 	}
@@ -63,25 +94,24 @@ func (c *processes) start(ctx context.Context, name string, center int, by func(
 	if err != nil {
 		return err
 	}
-	if err := by(n.cmd); err != nil {
-		return fmt.Errorf("node %s: %w", name, err)
+	if err := l.start(i, n.cmd); err != nil {
+		return err
 	}
 	c.nodes = append(c.nodes, n)
 	n.lines = bufio.NewScanner(out)
 	n.lines.Buffer(nil, 16<<20)
-	_, err = n.ask(&nodeRequest{Do: "start", Start: s})
-	return err
+	return nil
 }
 
 // ask sends a request and waits for its answer.
-func (n *process) ask(r *nodeRequest) (*nodeAnswer, error) {
+func (n *process) ask(r *remote.Request) (*remote.Answer, error) {
 	if err := json.NewEncoder(n.in).Encode(r); err != nil {
 		return nil, fmt.Errorf("node %s: %s: %w: %w", n.name, r.Do, errNodeGone, err)
 	}
 	if !n.lines.Scan() {
 		return nil, errors.Join(fmt.Errorf("node %s: %s: %w", n.name, r.Do, errNodeGone), n.lines.Err())
 	}
-	var a nodeAnswer
+	var a remote.Answer
 	if err := json.Unmarshal(n.lines.Bytes(), &a); err != nil {
 		return nil, fmt.Errorf("node %s: %s: answer %q: %w", n.name, r.Do, n.lines.Text(), err)
 	}
@@ -92,8 +122,8 @@ func (n *process) ask(r *nodeRequest) (*nodeAnswer, error) {
 }
 
 // askAll asks all nodes at the same moment.
-func (c *processes) askAll(request func(i int) *nodeRequest) ([]nodeAnswer, error) {
-	answers, errs := make([]nodeAnswer, len(c.nodes)), make([]error, len(c.nodes))
+func (c *processes) askAll(request func(i int) *remote.Request) ([]remote.Answer, error) {
+	answers, errs := make([]remote.Answer, len(c.nodes)), make([]error, len(c.nodes))
 	var asking sync.WaitGroup
 	for i, n := range c.nodes {
 		asking.Go(func() {
@@ -108,9 +138,9 @@ func (c *processes) askAll(request func(i int) *nodeRequest) ([]nodeAnswer, erro
 	return answers, errors.Join(errs...)
 }
 
-func (c *processes) statuses() ([]nodeStatus, error) {
-	answers, err := c.askAll(func(int) *nodeRequest { return &nodeRequest{Do: "status"} })
-	all := make([]nodeStatus, len(answers))
+func (c *processes) statuses() ([]remote.Status, error) {
+	answers, err := c.askAll(func(int) *remote.Request { return &remote.Request{Do: remote.DoStatus} })
+	all := make([]remote.Status, len(answers))
 	for i := range answers {
 		all[i] = answers[i].Status
 	}
@@ -118,7 +148,7 @@ func (c *processes) statuses() ([]nodeStatus, error) {
 }
 
 // await looks at all nodes until each of them satisfies cond.
-func (c *processes) await(ctx context.Context, what string, cond func(*nodeStatus) bool) error {
+func (c *processes) await(ctx context.Context, what string, cond func(*remote.Status) bool) error {
 	late, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for {
@@ -126,13 +156,13 @@ func (c *processes) await(ctx context.Context, what string, cond func(*nodeStatu
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(all, func(s nodeStatus) bool { return !cond(&s) }) {
+		if !slices.ContainsFunc(all, func(s remote.Status) bool { return !cond(&s) }) {
 			return nil
 		}
 		if err := cli.Pause(late, look.Seconds()); err != nil {
 			said := make([]string, len(all))
 			for i, s := range all {
-				said[i] = fmt.Sprintf("%s sees %d of %d nodes, leader %q, %d voters, %d changes", c.nodes[i].name, s.Alive, len(all), s.Leader, len(s.Voters), s.Handed)
+				said[i] = fmt.Sprintf("%s has %d changes", c.nodes[i].name, s.Handed)
 			}
 			return fmt.Errorf("waited for %s: %w; %s", what, err, strings.Join(said, "; "))
 		}
@@ -144,46 +174,60 @@ func (c *processes) without(gone func(*process) bool) *processes {
 	return &processes{nodes: slices.DeleteFunc(slices.Clone(c.nodes), gone), stderr: c.stderr}
 }
 
+// outcome is what a run of a cluster has come to.
+type outcome struct {
+	report.Result          // of the proposer that was longest without commits, with what went wrong at any node
+	proposer      *process // that one
+	leaderCenter  string   // at the end of the load; empty: nobody led
+}
+
 // finish waits until the proposers' loads are over and every node's subscriber has all changes, and then stops
-// all nodes: none before, since a quorum is needed until then. It returns the result of the proposer that was
-// longest without commits, with what went wrong at any node, and that proposer.
-func (c *processes) finish(ctx context.Context, proposers ...*process) (longest *nodeAnswer, of *process, err error) {
+// all nodes: none before, since a quorum is needed until then.
+func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome, error) {
+	lost, allLost := make(map[*process]uint64), uint64(0)
 	for _, n := range proposers {
-		if _, err := n.ask(&nodeRequest{Do: "await"}); err != nil {
-			return nil, nil, err
+		a, err := n.ask(&remote.Request{Do: remote.DoAwait})
+		if err != nil {
+			return nil, err
 		}
+		lost[n], allLost = a.Lost, allLost+a.Lost
+	}
+	var o outcome
+	if leader, err := c.leader(); err != nil {
+		return nil, err
+	} else if leader != nil {
+		o.leaderCenter = leader.center
 	}
 	if err := c.catchUp(ctx); err != nil {
-		return nil, nil, err
+		return nil, err
+	}
+	answers, err := c.askAll(func(i int) *remote.Request {
+		return &remote.Request{Do: remote.DoStop, Lost: allLost - lost[c.nodes[i]]}
+	})
+	if err != nil {
+		return nil, err
 	}
 	var errs report.Errors
-	for _, n := range c.nodes {
-		do := "stop"
-		if slices.Contains(proposers, n) {
-			do = "result"
-		}
-		a, err := n.ask(&nodeRequest{Do: do})
-		if err != nil {
-			return nil, nil, err
-		}
-		errs.Merge(a.Result.Errors)
-		if do == "result" && (longest == nil || a.Result.Silence > longest.Result.Silence) {
-			longest, of = a, n
+	for i, n := range c.nodes {
+		r := &answers[i].Result
+		errs.Merge(r.Errors)
+		if slices.Contains(proposers, n) && (o.proposer == nil || r.Silence > o.Silence) {
+			o.Result, o.proposer = *r, n
 		}
 	}
-	longest.Result.Errors = errs
-	return longest, of, nil
+	o.Errors = errs
+	return &o, nil
 }
 
 // catchUp waits until all subscribers have what any has, and says how long that took: a follower
 // that is left behind costs the others nothing.
 func (c *processes) catchUp(ctx context.Context) error {
 	began := time.Now()
-	most, err := c.most(func(s *nodeStatus) uint64 { return s.Handed })
+	most, err := c.most(func(s *remote.Status) uint64 { return s.Handed })
 	if err != nil {
 		return err
 	}
-	if err := c.await(ctx, fmt.Sprintf("all subscribers to have %d changes", most), func(s *nodeStatus) bool { return s.Handed >= most }); err != nil {
+	if err := c.await(ctx, fmt.Sprintf("all subscribers to have %d changes", most), func(s *remote.Status) bool { return s.Handed >= most }); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.stderr, "all subscribers had all changes %.1f s after the load\n", time.Since(began).Seconds())
@@ -191,7 +235,7 @@ func (c *processes) catchUp(ctx context.Context) error {
 }
 
 // most is the greatest figure of any node.
-func (c *processes) most(figure func(*nodeStatus) uint64) (n uint64, err error) {
+func (c *processes) most(figure func(*remote.Status) uint64) (n uint64, err error) {
 	all, err := c.statuses()
 	for i := range all {
 		n = max(n, figure(&all[i]))
@@ -199,50 +243,48 @@ func (c *processes) most(figure func(*nodeStatus) uint64) (n uint64, err error) 
 	return n, err
 }
 
-// awaitAll waits until all nodes see all.
-func (c *processes) awaitAll(ctx context.Context) error {
-	return c.await(ctx, "all nodes to see all", func(s *nodeStatus) bool { return s.Alive == len(c.nodes) })
+// leader is a node that leads; nil: none does.
+func (c *processes) leader() (*process, error) {
+	all, err := c.statuses()
+	if at := slices.IndexFunc(all, func(s remote.Status) bool { return s.Leads }); err == nil && at >= 0 {
+		return c.nodes[at], nil
+	}
+	return nil, err
 }
 
-// subscribe creates a structure, has all nodes subscribe to it, and returns the one
-// that leads it: in a data center, if one is given.
-func (c *processes) subscribe(ctx context.Context, plan load.Plan, center string) (leader *process, err error) {
-	a, err := c.nodes[0].ask(&nodeRequest{Do: "create", Center: center})
-	if err != nil {
-		return nil, err
-	}
-	if _, err := c.askAll(func(i int) *nodeRequest {
-		return &nodeRequest{Do: "subscribe", Structure: a.Structure, Plan: plan, Index: i}
-	}); err != nil {
-		return nil, err
-	}
-	err = c.await(ctx, "a leader and its voters", func(s *nodeStatus) bool {
-		return s.Leader != "" && len(s.Voters) >= min(3, len(c.nodes)) && !s.Joint
-	})
-	if err != nil {
-		return nil, err
-	}
-	late, cancel := context.WithTimeout(ctx, askTimeout)
+// handOverTime is how long a leader gets to hand over before it is asked again: an election time-out of most systems.
+const handOverTime = time.Second
+
+// bringLead waits for a leader: in a data center, if one is given.
+func (c *processes) bringLead(ctx context.Context, center string) (*process, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	var asked time.Time
+	var refused error // as by one that has just ceased to lead: it matters only if nothing comes of it all
 	for {
-		all, err := c.statuses()
+		leader, err := c.leader()
 		if err != nil {
 			return nil, err
 		}
-		at := slices.IndexFunc(all, func(s nodeStatus) bool { return s.Role == "leader" })
-		if at >= 0 && (center == "" || center == centerName(c.nodes[at].center)) {
-			return c.nodes[at], nil
+		if leader != nil && (center == "" || leader.center == center) {
+			// Not every system tells when the others know of it, and takes proposals only then.
+			return leader, cli.Pause(ctx, time.Until(asked.Add(handOverTime)).Seconds())
 		}
-		if err := cli.Pause(late, look.Seconds()); err != nil {
-			return nil, fmt.Errorf("%w %s: %w", errNoLeader, center, err)
+		if leader != nil && time.Since(asked) >= handOverTime {
+			to := slices.IndexFunc(c.nodes, func(n *process) bool { return n.center == center })
+			_, refused = leader.ask(&remote.Request{Do: remote.DoHandOver, To: to})
+			asked = time.Now()
+		}
+		if err := cli.Pause(ctx, look.Seconds()); err != nil {
+			return nil, errors.Join(fmt.Errorf("%w %s: %w", errNoLeader, center, err), refused)
 		}
 	}
 }
 
 // leads returns an error if a node leads the structure no more.
 func (n *process) leads() error {
-	a, err := n.ask(&nodeRequest{Do: "status"})
-	if err == nil && a.Status.Role != "leader" {
+	a, err := n.ask(&remote.Request{Do: remote.DoStatus})
+	if err == nil && !a.Status.Leads {
 		err = fmt.Errorf("%w that led it before the load; try again", errNoLeader)
 	}
 	return err

@@ -10,11 +10,12 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 // scripted is a cluster of which each node gives one answer to all questions: real ones do not fail on demand.
-func scripted(t *testing.T, answers ...nodeAnswer) *processes {
+func scripted(t *testing.T, answers ...remote.Answer) *processes {
 	c := &processes{stderr: io.Discard}
 	for i, a := range answers {
 		questions, in := io.Pipe()
@@ -35,24 +36,24 @@ func scripted(t *testing.T, answers ...nodeAnswer) *processes {
 func TestFinishHearsAllNodes(t *testing.T) {
 	t.Parallel()
 	c := scripted(t,
-		nodeAnswer{Result: report.Result{Silence: 1, Errors: report.Errors{Failed: 1, First: "failed"}}},
-		nodeAnswer{Result: report.Result{Silence: 2}},
-		nodeAnswer{Result: report.Result{Errors: report.Errors{Broken: 2, Warnings: 3, Skipped: 4}}},
+		remote.Answer{Result: report.Result{Silence: 1, Errors: report.Errors{Failed: 1, First: "failed"}}},
+		remote.Answer{Result: report.Result{Silence: 2}},
+		remote.Answer{Result: report.Result{Errors: report.Errors{Broken: 2, Warnings: 3, Skipped: 4}}},
 	)
-	a, of, err := c.finish(t.Context(), c.nodes[:2]...)
+	a, err := c.finish(t.Context(), c.nodes[:2]...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (report.Errors{Failed: 1, Broken: 2, Warnings: 3, Skipped: 4, First: "failed"}); a.Result.Errors != want || of != c.nodes[1] || a.Result.Silence != 2 {
-		t.Errorf("%s had %v ms without commits, and there were %+v; want the second, 2 and %+v", of.name, a.Result.Silence, a.Result.Errors, want)
+	if want := (report.Errors{Failed: 1, Broken: 2, Warnings: 3, Skipped: 4, First: "failed"}); a.Result.Errors != want || a.proposer != c.nodes[1] || a.Result.Silence != 2 {
+		t.Errorf("%s had %v ms without commits, and there were %+v; want the second, 2 and %+v", a.proposer.name, a.Result.Silence, a.Result.Errors, want)
 	}
 }
 
 func TestFinishWithAFollowerBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := scripted(t, nodeAnswer{Status: nodeStatus{Handed: 9}}, nodeAnswer{Status: nodeStatus{Handed: 8}})
-		_, _, err := c.finish(t.Context(), c.nodes[0])
+		c := scripted(t, remote.Answer{Status: remote.Status{Handed: 9}}, remote.Answer{Status: remote.Status{Handed: 8}})
+		_, err := c.finish(t.Context(), c.nodes[0])
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "to have 9 changes") {
 			t.Errorf("got %v, want to hear what was waited for in vain", err)
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
-const wanUsage = `bench wan measures CopyCat across data centers on one machine: three data centers,
+const wanUsage = `bench wan measures CopyCat, or a peer, on one machine: three data centers,
 one process for each node, each in a network namespace of its own behind an
 emulated network (as root; without, behind proxies, which the result says).
 
@@ -34,14 +34,16 @@ Without -rtt it runs a list of cases:
               nothing applied
   killed-far  the same with round trips of 300 ms
   cut-off     round trips of 30, 70 and 100 ms; the leader's whole data center is cut
-              off for a third of the window, or until the others go on, and comes back
+              off for four seconds, or until the others go on, and comes back
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
-how well the emulation held to stderr. Beside its peers: compare -scenario distance.
+how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers.
+A peer has one node in each data center, since all of its nodes would vote.
 
 For example:
   wan -case matrix -runs 3
   wan -rtt 10ms,20ms,25ms -rate 100000000 -outstanding 1000 -payload 1024
+  wan -rtt 10ms,20ms,25ms -system etcd -system-flags -watch=false
   wan -runs 5 -json wan.jsonl -doc docs/performance.md
 `
 
@@ -60,6 +62,7 @@ type wanCase struct {
 
 const (
 	wanDefaultPayload = 128
+	atLeader          = "leader"
 	ownCase           = "own"
 	streamSeconds     = 5
 )
@@ -86,13 +89,14 @@ func wanCases() []wanCase {
 
 // wanOptions is the command line.
 type wanOptions struct {
-	only, dir, json, doc, log string
-	mode                      wan.Mode
-	realtime, words           bool
-	place                     string
-	seconds, warmup           float64
-	runs                      int
-	cases                     []wanCase
+	system               system
+	only, dir, json, doc string
+	mode                 wan.Mode
+	realtime, words      bool
+	place                string
+	seconds, warmup, ops float64
+	runs                 int
+	cases                []wanCase
 }
 
 // wanResult is a result with the network that it was measured on. The usage of
@@ -101,6 +105,7 @@ type wanResult struct {
 	report.Result
 	Series  time.Time `json:"series"` // when the command began that made this run
 	Case    string    `json:"case"`
+	Fault   fault     `json:"fault,omitempty"`
 	Leader  string    `json:"leader_center"` // at the end of the window, and where the proposer is
 	Place   string    `json:"proposer_center"`
 	Nearest int64     `json:"nearest_rtt_us"` // from the proposer's data center to another
@@ -108,7 +113,7 @@ type wanResult struct {
 	// second, before the nodes were started; Share is the committed bytes' part of it.
 	Stream float64 `json:"stream_bytes_per_second,omitempty"`
 	Share  float64 `json:"share_of_stream,omitempty"`
-	// Election is the shortest election time-out over the longest round trip, and
+	// Election is CopyCat's shortest election time-out over the longest round trip, and
 	// Back how long after its return a data center that was cut off had all that
 	// was committed before it; both for a case with a fault.
 	Election float64     `json:"election_timeout_ms,omitempty"`
@@ -123,18 +128,21 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	f := flag.NewFlagSet("bench wan", flag.ContinueOnError)
 	var rtt string
 	own := wanCase{name: ownCase}
+	o.system.addFlags(f)
 	f.StringVar(&o.only, "case", "", "run only the cases of this `name`")
 	f.StringVar(&rtt, "rtt", "", "`durations` of the round trips between the first and second, first and third, second and third data center, such as 30ms,70ms,100ms")
 	f.Float64Var(&own.link.Loss, "loss", 0, "with -rtt: `share` of packets lost between data centers")
 	f.DurationVar(&own.link.Jitter, "jitter", 0, "with -rtt: the most that chance adds to a packet's `time`")
 	f.Int64Var(&own.link.Rate, "rate", 0, "with -rtt: `bits` per second of each direction between two data centers; 0: no limit")
-	f.IntVar(&own.perCenter, "nodes", 2, "with -rtt: `nodes` in each data center")
+	f.IntVar(&own.perCenter, "nodes", 2, "with -rtt: `nodes` of CopyCat in each data center")
 	f.IntVar(&own.payload, "payload", wanDefaultPayload, "with -rtt: `bytes` of a proposal")
 	f.IntVar(&own.outstanding, "outstanding", 1, "with -rtt: `number` of proposals that wait for their commit")
 	cli.Choice(f, &own.fault, "fault", "with -rtt: `what` befalls the leader: killed (its process) or cut-off (its data center); empty: nothing", noFault, killed, cutOff)
+	f.BoolVar(&own.elsewhere, "elsewhere", false, "with -rtt: propose in the second data center, while the lead stays in the first")
+	f.Float64Var(&o.ops, "ops", 0, opsUsage)
 	f.BoolVar(&own.stream, "stream", false, "with -rtt: measure a plain TCP connection too, where there are namespaces")
-	cli.Choice(f, &o.place, "proposer", "`where` the proposer is: next to the leader, in the first data center; or 1, 2 or 3 for a data center, to which the\nlead then moves; cases with a fault have theirs", "leader", "1", "2", "3")
-	f.Float64Var(&o.seconds, "seconds", 20, "`length` of the measured window; with a fault it is always 12")
+	cli.Choice(f, &o.place, "proposer", "`where` the proposer is: next to the leader, in the first data center; or 1, 2 or 3 for a data center, to which\nCopyCat's lead then moves; cases with a fault have theirs", atLeader, "1", "2", "3")
+	f.Float64Var(&o.seconds, "seconds", 20, "`length` of the measured window; with a fault 12 at least")
 	f.Float64Var(&o.warmup, "warmup", 5, "`seconds` of load before it; with a fault always 2")
 	f.BoolVar(&o.words, "words", false, "payloads of words, which can be compressed; otherwise they are random")
 	f.IntVar(&o.runs, "runs", 1, "`number` of runs of each case, each on new nodes; 0: none, write the table (-doc) of what was measured (-json)")
@@ -143,7 +151,6 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	f.StringVar(&o.dir, "dir", os.TempDir(), "`directory` for the nodes' files; what is made there is removed at the end")
 	f.StringVar(&o.json, "json", "", "append results to this `file`, one JSON object a line")
 	f.StringVar(&o.doc, "doc", "", "`file` whose table of wan is to be replaced, by the newest results of each case in the -json file if there is one; empty: none")
-	f.StringVar(&o.log, "log", "", "write the nodes' log of this `level` and above to stderr")
 	if code, done := cli.Flags(f, wanUsage, args, stderr); done {
 		return nil, code, true
 	}
@@ -191,8 +198,14 @@ func (o *wanOptions) choose(rtt string, own wanCase) error {
 			errs = append(errs, fmt.Errorf("case: %q is not known; -h lists them", o.only))
 		}
 	}
-	for _, c := range o.cases {
-		errs = append(errs, o.plan(c).Validate())
+	if o.system.name != ownSystem && o.doc != "" {
+		errs = append(errs, errors.New("doc: its table is CopyCat's; bench compare writes those with peers"))
+	}
+	for i := range o.cases {
+		if o.system.name != ownSystem {
+			o.cases[i].perCenter = 1
+		}
+		errs = append(errs, o.plan(o.cases[i]).Validate())
 	}
 	return errors.Join(errs...)
 }
@@ -200,10 +213,10 @@ func (o *wanOptions) choose(rtt string, own wanCase) error {
 func (o *wanOptions) plan(c wanCase) load.Plan {
 	p := load.Plan{
 		Nodes: len(c.rtt) * c.perCenter, Structures: 1, Payload: c.payload, Outstanding: c.outstanding,
-		Proposers: load.AtLeader, Seconds: o.seconds, Warmup: o.warmup, Words: o.words,
+		Proposers: load.AtLeader, Seconds: o.seconds, Warmup: o.warmup, Words: o.words, Rate: o.ops,
 	}
 	if c.fault != noFault {
-		p.Seconds, p.Warmup = faultSeconds, faultWarmup
+		p.Seconds, p.Warmup = max(p.Seconds, faultSeconds), faultWarmup
 	}
 	return p
 }

@@ -37,7 +37,7 @@ func TestWANSmoke(t *testing.T) {
 			if r.Ops == 0 || r.Errors.Any() || r.Latency.P50 < 10_000 || r.Network.Mode != mode || !strings.Contains(out.String(), string(mode)) {
 				t.Errorf("result %+v\n%s", r, &out)
 			}
-			if r.Network.Delivered == 0 || r.Network.LateMax == 0 { // no timer is exact
+			if r.Network.Delivered == 0 || r.Network.LateMax == 0 || r.Emulation == nil { // no timer is exact
 				t.Errorf("it does not say how well the network held: %+v", r.Network)
 			}
 		})
@@ -77,6 +77,8 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "../docs/performance.md"}, 1, "nonexistent"},
 		{[]string{"-payload", "1024"}, 2, "payload: need -rtt"},
 		{[]string{"-case", "matrix", "-rtt", "1ms,2ms,3ms"}, 2, "case"},
+		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashicorp"},
+		{[]string{"-system", "etcd", "-doc", "x"}, 2, "doc"},
 		{[]string{"stray"}, 2, "stray"},
 	} {
 		var out, progress bytes.Buffer

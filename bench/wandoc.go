@@ -154,8 +154,8 @@ func (o *wanOptions) document(results []wanResult) error {
 // one's own have all the same name, and stay.
 func newest(all []wanResult) (out []wanResult) {
 	for _, r := range all {
-		if r.Network == nil {
-			continue // of another command
+		if r.Network == nil || r.System != ownSystem {
+			continue // of another command, or of a peer
 		}
 		if r.Case != ownCase {
 			anew := r.Series.IsZero() && r.Run == 1 // older files tell it by that

@@ -16,6 +16,7 @@ import (
 // wanSample is a run of a case, with its median in milliseconds.
 func wanSample(name string, outstanding int, p50 float64) wanResult {
 	r := wanResult{Case: name, Leader: "center1", Place: "center1", Nearest: 30_000, Network: &wan.Report{Mode: wan.Namespaces, Congestion: "cubic", LateP99: 100 * time.Microsecond}}
+	r.System = ownSystem
 	r.Format, r.Command = report.Format, "bench wan -case "+name
 	r.Plan = load.Plan{Nodes: 6, Payload: 128, Outstanding: outstanding}
 	r.OpsPerSecond, r.Latency.P50, r.Latency.P99 = 100, p50*1e3, 2*p50*1e3

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
@@ -21,11 +22,12 @@ const (
 )
 
 const (
-	// faultSeconds and faultWarmup are those of a measurement with a fault: the lead goes
-	// to where most proposals come from after ten seconds, and is to be where the
-	// fault strikes, a third into the window.
-	faultSeconds = 12
+	// Seconds of a measurement with a fault. It strikes before the lead has gone to where
+	// most proposals come from, which takes ten.
 	faultWarmup  = 2
+	faultAfter   = 4  // into the window
+	cutSeconds   = 4  // at least
+	faultSeconds = 12 // of the window, at least
 
 	// The shortest election time-out with default settings, and how many of the
 	// longest round trips it lasts at least, up to five times as long
@@ -57,11 +59,11 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	}
 	r.net.ResetCounters()
 	for _, n := range proposers {
-		if _, err := n.ask(&nodeRequest{Do: "load"}); err != nil {
+		if _, err := n.ask(&remote.Request{Do: remote.DoLoad}); err != nil {
 			return err
 		}
 	}
-	if err := cli.Pause(ctx, r.plan.Warmup+r.plan.Seconds/3); err != nil {
+	if err := cli.Pause(ctx, r.plan.Warmup+faultAfter); err != nil {
 		return err
 	}
 	err := leader.leads()
@@ -73,47 +75,47 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	if r.fault == killed {
 		err, live = leader.kill(), live.without(func(n *process) bool { return n == leader })
 	} else {
-		err = r.cutOff(ctx, leader.center)
+		err = r.cutOff(ctx, r.centerOf(leader))
 	}
 	if err != nil {
 		return err
 	}
-	longest, place, err := live.finish(ctx, proposers...)
+	longest, err := live.finish(ctx, proposers...)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.stderr, "%s had nothing applied for %.0f ms\n", place.name, longest.Result.Silence)
+	fmt.Fprintf(r.stderr, "%s had nothing applied for %.0f ms\n", longest.proposer.name, longest.Silence)
 	if err := r.take(&longest.Result); err != nil {
 		return err
 	}
 	w := r.result
-	w.Measure, w.Settings = "failover", fmt.Sprintf("the leader in %s was %s", centerName(leader.center), r.fault)
-	w.Place, w.Leader = centerName(place.center), centerName(leader.center)
+	w.Measure, w.Fault = "failover", r.fault
+	w.Place, w.Leader = longest.proposer.center, leader.center
 	w.Nearest = slices.Min(r.rtt[:]).Microseconds()
 	w.Election = float64(r.election().Milliseconds())
 	return nil
 }
 
-// cutOff cuts a data center off for a third of the window, and then until the others have new
+// cutOff cuts a data center off for cutSeconds, and then until the others have new
 // changes: it is not its return that is to end their wait. Then it waits until it has caught up.
 func (r *wanRun) cutOff(ctx context.Context, center int) error {
-	inside := r.nodes.without(func(n *process) bool { return n.center != center })
-	outside := r.nodes.without(func(n *process) bool { return n.center == center })
+	inside := r.nodes.without(func(n *process) bool { return r.centerOf(n) != center })
+	outside := r.nodes.without(func(n *process) bool { return r.centerOf(n) == center })
 	r.net.Partition([]int{center}, []int{(center + 1) % len(r.rtt), (center + 2) % len(r.rtt)})
-	if err := cli.Pause(ctx, r.plan.Seconds/3); err != nil {
+	if err := cli.Pause(ctx, cutSeconds); err != nil {
 		return err
 	}
 	// What the old leader had on its way has arrived by now, so that more takes a new one.
-	reached, err := outside.most(func(s *nodeStatus) uint64 { return s.Handed })
+	reached, err := outside.most(func(s *remote.Status) uint64 { return s.Handed })
 	if err != nil {
 		return err
 	}
-	if err := outside.await(ctx, "commits without "+centerName(center), func(s *nodeStatus) bool { return s.Handed > reached }); err != nil {
+	if err := outside.await(ctx, "commits without "+centerName(center), func(s *remote.Status) bool { return s.Handed > reached }); err != nil {
 		return err
 	}
 	r.net.Heal()
 	healed := time.Now()
-	if err := inside.await(ctx, centerName(center)+" to catch up", func(s *nodeStatus) bool { return s.Handed > reached }); err != nil {
+	if err := inside.await(ctx, centerName(center)+" to catch up", func(s *remote.Status) bool { return s.Handed > reached }); err != nil {
 		return err
 	}
 	r.result.Back = time.Since(healed).Seconds() * 1e3

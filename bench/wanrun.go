@@ -6,12 +6,17 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
-	"path/filepath"
+	"os/exec"
+	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
+	"github.com/copycat-replication/copycat/bench/internal/ports"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
@@ -38,6 +43,10 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 		return nil, fmt.Errorf("directory for the nodes: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	command, err := o.system.command(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
 	machine, err := measure.ReadMachine(dir)
 	if err != nil {
 		return nil, err
@@ -51,7 +60,7 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 	if c.link.Loss > 0 && r.net.Mode() == wan.Proxies {
 		return nil, errLossless
 	}
-	if r.before, err = r.net.Report(10); err != nil {
+	if r.before, err = r.net.Report(3); err != nil {
 		return nil, err
 	}
 	if c.stream && r.net.Mode() == wan.Namespaces {
@@ -63,14 +72,7 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 	ctx, cancel := limit(ctx, r.plan)
 	defer cancel()
 	defer r.nodes.close()
-	if err := r.start(ctx, dir); err != nil {
-		return nil, err
-	}
-	center := centerName(0) // in all runs, so that their latencies are of the same links
-	if o.place != "leader" {
-		center = "" // the lead is to follow the changes
-	}
-	leader, err := r.nodes.subscribe(ctx, r.plan, center)
+	leader, err := r.launch(ctx, command, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -108,39 +110,39 @@ func (c *wanCase) nearest(from int) time.Duration {
 	return min(c.between(from, (from+1)%3), c.between(from, (from+2)%3))
 }
 
-// start starts a node on each host.
-func (r *wanRun) start(ctx context.Context, dir string) error {
-	first := r.net.Hosts()[0]
-	for _, h := range r.net.Hosts() {
-		s := &nodeStart{Log: r.o.log}
-		s.Config.Hostname, s.Config.BindAddress = h.Address.String(), h.Bind.String()
-		s.Config.CopyCatPort, s.Config.GossipPort = int(h.StreamPort), int(h.GossipPort)
-		s.Config.CopyCatDataDir = filepath.Join(dir, h.Name)
-		s.Config.DataCenter, s.Config.Rack = centerName(h.Center), h.Name
-		if h != first {
-			s.Config.PeersToContact = []string{fmt.Sprintf("%s:%d", first.Address, first.GossipPort)}
-		}
-		if err := r.nodes.start(ctx, h.Name, h.Center, h.Start, s); err != nil {
-			return err
-		}
+// launch starts a node on each host, and returns the one that leads.
+func (r *wanRun) launch(ctx context.Context, command []string, dir string) (*process, error) {
+	hosts := r.net.Hosts()
+	l := launch{command: command, plan: r.plan, dir: dir, start: func(i int, cmd *exec.Cmd) error { return hosts[i].Start(cmd) }}
+	if r.o.place == atLeader { // else the lead is to follow the changes
+		l.leaderCenter = centerName(0) // in all runs, so that their latencies are of the same links
 	}
-	return r.nodes.awaitAll(ctx)
+	for _, h := range hosts {
+		at := func(port uint16) ports.Endpoint {
+			return ports.Endpoint{Address: netip.AddrPortFrom(h.Address, port).String(), Listen: netip.AddrPortFrom(h.Bind, port).String()}
+		}
+		l.nodes = append(l.nodes, remote.Node{Name: h.Name, Center: centerName(h.Center), Main: at(h.StreamPort), Side: at(h.GossipPort)})
+	}
+	return r.nodes.launch(ctx, l)
 }
+
+// centerOf is the index of a node's data center.
+func (r *wanRun) centerOf(n *process) int { return slices.Index(r.nodes.nodes, n) / r.perCenter }
 
 // load puts the load on, and fills the result.
 func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	switch {
-	case r.o.place != "leader":
+	case r.o.place != atLeader:
 		proposer = r.nodes.nodes[int(r.o.place[0]-'1')*r.perCenter]
 	case r.elsewhere:
 		proposer = r.nodes.nodes[r.perCenter]
 	}
 	fmt.Fprintf(r.stderr, "proposing at %s for %.0f s\n", proposer.name, r.plan.Warmup+r.plan.Seconds)
 	r.net.ResetCounters()
-	if _, err := proposer.ask(&nodeRequest{Do: "load"}); err != nil {
+	if _, err := proposer.ask(&remote.Request{Do: remote.DoLoad}); err != nil {
 		return err
 	}
-	a, _, err := r.nodes.finish(ctx, proposer)
+	a, err := r.nodes.finish(ctx, proposer)
 	if err != nil {
 		return err
 	}
@@ -148,8 +150,8 @@ func (r *wanRun) load(ctx context.Context, proposer *process) error {
 		return err
 	}
 	w := r.result
-	w.Place, w.Leader = centerName(proposer.center), a.LeaderCenter
-	w.Nearest = r.nearest(proposer.center).Microseconds()
+	w.Place, w.Leader = proposer.center, a.leaderCenter
+	w.Nearest = r.nearest(r.centerOf(proposer)).Microseconds()
 	if w.Stream > 0 {
 		w.Share = w.OpsPerSecond * float64(w.Plan.Payload) / w.Stream
 	}
@@ -167,7 +169,8 @@ func (r *wanRun) take(measured *report.Result) error {
 		l.Wanted, l.Measured, l.Worst, l.Probes, l.Answers = b.Wanted, b.Measured, b.Worst, b.Probes, b.Answers
 	}
 	r.result.Result, r.result.Network = *measured, after
-	return nil
+	r.result.Emulation, err = compare.Emulation(r.before, after)
+	return err
 }
 
 // plainStream sends for some seconds over one TCP connection, and returns

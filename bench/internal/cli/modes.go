@@ -21,7 +21,6 @@ import (
 const (
 	modeLoad     = "load"
 	modeIdle     = "idle"
-	modeFailover = "failover"
 	modeRecovery = "recovery"
 )
 
@@ -30,9 +29,6 @@ load      operations under a steady load
 idle      structures that nothing is proposed to: -warmup seconds after they were
           created, the processor time of -seconds, and the memory; then -wake of them
           are proposed to; then all nodes are closed and opened again
-failover  a third into the window the node that leads structure 0 is ended; how
-          long the other nodes' proposers then have nothing applied. Implies
-          -proposers all
 recovery  -fill bytes are proposed and all nodes closed; how long they take from
           the start until each has applied a new commit`
 
@@ -62,7 +58,7 @@ func (m *measurement) close(sys load.System, failed error) error {
 	return failed
 }
 
-// load measures a steady load, and a failover in the midst of it.
+// load measures a steady load.
 func (m *measurement) load(ctx context.Context) error {
 	l := load.New(m.o.plan)
 	sys, err := m.open(ctx, l)
@@ -70,29 +66,8 @@ func (m *measurement) load(ctx context.Context) error {
 		return err
 	}
 	hooks := load.Hooks{Start: m.window.start, Progress: m.window.progress, End: m.window.end}
-	var killing chan error
-	if m.o.mode == modeFailover {
-		killing = make(chan error, 1)
-		killer, ok := sys.(load.Killer)
-		if !ok {
-			return m.close(sys, fmt.Errorf("failover: %w: the nodes of %s are not ended one by one", load.ErrUnsupported, m.command.Name))
-		}
-		hooks.Start = func() {
-			m.window.start()
-			go func() { // ends well before the window, or when the context does
-				err := Pause(ctx, m.o.plan.Seconds/3)
-				if err == nil {
-					err = kill(sys, killer, l)
-				}
-				killing <- err
-			}()
-		}
-	}
 	err = l.Run(ctx, sys, hooks)
 	m.window.profiles.stop() // where the window did not end by itself
-	if killing != nil && err == nil {
-		err = <-killing
-	}
 	if err = errors.Join(m.close(sys, err), m.window.profiles.err); err != nil {
 		return err
 	}
@@ -100,15 +75,6 @@ func (m *measurement) load(ctx context.Context) error {
 	m.result.Add(l.Outcome(), w.after.Since(w.before), w.after.At.Sub(w.before.At), w.peak)
 	m.result.Samples = w.samples
 	return nil
-}
-
-func kill(sys load.System, killer load.Killer, l *load.Load) error {
-	node, err := sys.Leader(0)
-	if err != nil {
-		return fmt.Errorf("failover: %w", err)
-	}
-	l.Gone(node)
-	return killer.Kill(node)
 }
 
 // idle measures what structures cost that are not used.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
 // Command is a system that can be measured.
@@ -28,6 +29,8 @@ type Command struct {
 	// keeps its files under dir, which is its own and empty. Each Consumer of
 	// the load is told what is applied at its node from then on.
 	Open func(ctx context.Context, dir string, l *load.Load) (load.System, error)
+	// Join starts one node of a cluster of processes; may be nil.
+	Join remote.Join
 }
 
 // options is what the command line says.
@@ -77,7 +80,7 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	f.IntVar(&o.plan.Subscribers, "subscribers", 0, "`number` of subscribers of each structure, number i on node i modulo -nodes; 0: one on each node;\nthe others only look on, and with fewer the other nodes' replicas have none")
 	f.Float64Var(&o.plan.Seconds, "seconds", 10, "`length` of the measured window")
 	f.Float64Var(&o.plan.Warmup, "warmup", 5, "`seconds` of load before it")
-	Choice(f, &o.mode, "measure", modeUsage, modeLoad, modeIdle, modeFailover, modeRecovery)
+	Choice(f, &o.mode, "measure", modeUsage, modeLoad, modeIdle, modeRecovery)
 	f.Int64Var(&o.fill, "fill", 256<<20, "`bytes` of payloads that are proposed before a recovery")
 	f.Int64Var(&o.plan.State, "state", 0, "`bytes` of a consumer's snapshot; 0: a few")
 	f.Float64Var(&o.sample, "sample", 0, "`seconds` between samples of memory and disk; 0: none")
@@ -94,9 +97,6 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	}
 	if code, done := Flags(f, fmt.Sprintf(usage, strings.TrimSpace(c.About)), args, stderr); done {
 		return nil, code, true
-	}
-	if o.mode == modeFailover {
-		o.plan.Proposers = load.AtAll
 	}
 	err := o.plan.Validate()
 	if o.fill < int64(o.plan.Payload) || o.sample < 0 || o.wake < 0 {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -9,14 +10,54 @@ import (
 	"strings"
 	"time"
 
+	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 // Main measures a system as the process's command line says, and returns the
 // process's exit code: 1 if a run failed or lost something, 2 for a command
-// line that cannot be used.
-func (c *Command) Main() int { return Main(c.Run, os.Args[1:]) }
+// line that cannot be used. With remote.Variable set, the process is one node instead.
+func (c *Command) Main() int {
+	if os.Getenv(remote.Variable) != "" {
+		return c.serve(os.Args[1:])
+	}
+	return Main(c.Run, os.Args[1:])
+}
+
+// serve is one node, until the process's input ends.
+func (c *Command) serve(args []string) int {
+	s, err := c.Server(args)
+	if err == nil {
+		err = s.Serve(context.Background(), os.Stdin, os.Stdout)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
+}
+
+// Server is one node of the system, set up by the system's own flags.
+func (c *Command) Server(args []string) (*remote.Server, error) {
+	if c.Join == nil {
+		return nil, fmt.Errorf("a process for each node of %s: %w", c.Name, load.ErrUnsupported)
+	}
+	f := flag.NewFlagSet(c.Name, flag.ContinueOnError)
+	if c.Flags != nil {
+		c.Flags(f)
+	}
+	var said strings.Builder
+	if _, done := Flags(f, c.About, args, &said); done {
+		return nil, fmt.Errorf("%s: %s", c.Name, &said)
+	}
+	s := &remote.Server{System: c.Name, Join: c.Join}
+	if c.Settings != nil {
+		s.Settings = c.Settings()
+	}
+	return s, nil
+}
 
 // Run is Main with everything handed in.
 func (c *Command) Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {

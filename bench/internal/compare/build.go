@@ -8,7 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 const module = "github.com/copycat-replication/copycat"
@@ -31,10 +34,28 @@ func source(ctx context.Context) (string, error) {
 
 // sourceDir is where a system's program is.
 func sourceDir(root, system string) string {
-	if system == copycat {
+	switch system {
+	case copycat:
 		return filepath.Join(root, "bench")
+	case report.Yardstick:
+		return filepath.Join(root, "bench", system)
 	}
 	return filepath.Join(root, "bench", "peers", system)
+}
+
+// Build makes a system's program, from the source tree that the current directory is in, and returns its path.
+func Build(ctx context.Context, into, system string) (string, error) {
+	if !slices.Contains(systems, system) {
+		return "", fmt.Errorf("system: %q is none of %s", system, strings.Join(systems, ", "))
+	}
+	root, err := source(ctx)
+	if err != nil {
+		return "", err
+	}
+	if into, err = filepath.Abs(into); err != nil {
+		return "", err
+	}
+	return build(ctx, root, into, system)
 }
 
 // build makes a system's program, and returns its path.

@@ -32,6 +32,12 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 }
 
 func compare(ctx context.Context, o *options, args []string, stdout, stderr io.Writer) (err error) {
+	if why := needNamespaces(); why != nil {
+		all := plan(o)
+		if o.lossless = true; plan(o) < all {
+			fmt.Fprintln(stderr, "left out: cases that lose packets:", why)
+		}
+	}
 	// A scenario that cannot be run keeps its results and tables.
 	o.scenarios = slices.DeleteFunc(o.scenarios, func(s scenario) bool {
 		why := canRun(o, &s)
@@ -66,6 +72,9 @@ func compare(ctx context.Context, o *options, args []string, stdout, stderr io.W
 		}
 	}
 	r := &runner{programs: map[string]string{}, broken: map[string]string{}, scratch: scratch, stderr: stderr}
+	if r.self, err = os.Executable(); err != nil {
+		return err
+	}
 	for _, s := range o.systems {
 		fmt.Fprintf(stderr, "building %s\n", s)
 		if r.programs[s], err = build(ctx, root, scratch, s); err != nil {

@@ -104,6 +104,19 @@ func TestRoundsAlternate(t *testing.T) {
 	}
 }
 
+// TestRunsOfProcesses: bench gets the case's flags, and hands the system's own ones to the nodes.
+func TestRunsOfProcesses(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := &runner{self: fake(t, dir, "bench", 1), programs: map[string]string{"etcd": "/built/etcd"}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
+	p := preset{command: "wan", flags: outstanding(7), only: []string{none}, variants: []variant{etcdUnwatched}}
+	c := r.measure(t.Context(), &p, []string{"etcd"}, 1, 2, 1)
+	const want = "bench wan -runs 1 -system /built/etcd -system-flags -watch=false -outstanding 7 -seconds 1 -warmup 2 "
+	if _, got := calls(t, dir); !strings.HasPrefix(got, want) || len(c.Contenders[0].Runs) != 1 {
+		t.Errorf("ran %q, want %q: %+v", got, want, c)
+	}
+}
+
 func TestContenders(t *testing.T) {
 	t.Parallel()
 	p := preset{only: []string{"etcd"}, variants: []variant{{"v", "nats", nil}, {"w", "copycat", nil}}}

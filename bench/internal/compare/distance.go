@@ -27,9 +27,17 @@ func canRun(o *options, s *scenario) error {
 	if !slices.ContainsFunc(chosen(o, s), func(p preset) bool { return p.link != wan.Link{} }) {
 		return nil
 	}
+	if err := needNamespaces(); err != nil {
+		return fmt.Errorf("scenario %s: %w", s.name, err)
+	}
+	return nil
+}
+
+// needNamespaces says why there are none.
+func needNamespaces() error {
 	net, err := apart(wan.Link{})
 	if err != nil {
-		return fmt.Errorf("scenario %s: %w", s.name, err)
+		return err
 	}
 	return net.Close()
 }
@@ -55,14 +63,25 @@ func runApart(cmd *exec.Cmd, link wan.Link) (_ *report.Emulation, ran, err error
 	if err != nil {
 		return nil, ran, err
 	}
+	emulation, err := Emulation(before, after)
+	return emulation, ran, err
+}
+
+// Emulation says in short how a network held, by its reports before a run, with probes, and after it. The
+// round trip is that of its first link that has a delay. The error is the relay's.
+func Emulation(before, after *wan.Report) (*report.Emulation, error) {
 	if after.Failure != "" {
-		return nil, ran, errors.New(after.Failure)
+		return nil, errors.New(after.Failure)
 	}
 	const us = float64(time.Microsecond)
-	traffic := after.Links[0].Traffic
-	return &report.Emulation{
-		Mode: string(after.Mode), Congestion: after.Congestion,
-		RoundTrip: float64(before.Links[0].Measured) / us, LateP99: float64(after.LateP99) / us,
-		Lost: traffic.Lost, Dropped: traffic.Overflowed + after.Overrun + after.Refused + after.Strange,
-	}, ran, nil
+	e := &report.Emulation{
+		Mode: string(after.Mode), Congestion: after.Congestion, LateP99: float64(after.LateP99) / us,
+		Dropped: after.Overrun + after.Refused + after.Strange,
+	}
+	first := max(0, slices.IndexFunc(before.Links, func(l wan.LinkReport) bool { return l.Link.Delay > 0 }))
+	e.RoundTrip = float64(before.Links[first].Measured) / us
+	for _, l := range after.Links {
+		e.Lost, e.Dropped = e.Lost+l.Traffic.Lost, e.Dropped+l.Traffic.Overflowed
+	}
+	return e, nil
 }

@@ -25,6 +25,8 @@ type options struct {
 	plots     string
 	doc       string
 	quick     bool
+	rtt       string
+	lossless  bool // no packets can be lost here
 
 	logBytes, snapshotBytes int64
 }
@@ -42,14 +44,13 @@ For example, from the root of the source tree:
   go run ./bench compare                    the rows of the lan scenario, five rounds: 50 minutes
   go run ./bench compare -scenario lan -match 4,096 -systems copycat,dragonboat -rounds 3 -seconds 2
   go run ./bench compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1
-  go run ./bench compare -scenario all,soak -quick    whether everything works here: ten minutes
+  go run ./bench compare -scenario centers -rtt 10ms,20ms,25ms    between your data centers
+  go run ./bench compare -scenario all,soak -quick    whether everything works here: twenty minutes
   go run ./bench compare -scenario all -doc docs/performance.md -plots docs/performance
 
 A scenario has cases, whose names are the heads of its tables, and which -match
 picks; each case is one run for each system and round. The whole of groups, rate,
 idle and recovery takes hours with the peers, and tens of GB of disk and memory.
-Commits while a process is killed, and data centers at different distances, are
-measured by the commands failover and wan, since they take a process for each node.
 
 Scenarios:
 `
@@ -66,6 +67,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 5, or what the scenario needs")
 	f.StringVar(&o.match, "match", "", "only cases whose name contains this `text`, or one of several with | between them; a document then has those alone")
 	f.Float64Var(&o.most, "most", 0, "only cases of up to this `number` of structures, subscribers or proposals, where that is what differs; 0: all")
+	f.StringVar(&o.rtt, "rtt", defaultRTT, "`durations` of the round trips in the scenario centers: between the first and second, first and third, second and third")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "`directory` for the nodes' files: on the disk that you care about")
 	f.StringVar(&o.json, "json", "bench-results.json", "`file` of results; scenarios of an earlier one that are not run now stay in it")
 	f.StringVar(&o.plots, "plots", "", "`directory` for plots; empty: none")
@@ -141,7 +143,7 @@ const (
 
 // takes reports whether a case takes part.
 func (o *options) takes(p *preset) bool {
-	if o.most > 0 && p.x > o.most {
+	if o.most > 0 && p.x > o.most || o.lossless && p.losesPackets {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(p.name, text) })

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ var errRun = errors.New("no result")
 type runner struct {
 	programs map[string]string // by system
 	broken   map[string]string // by system: why there is none
+	self     string            // this program
 	dir      string            // for the nodes
 	scratch  string
 	stderr   io.Writer
@@ -51,7 +53,7 @@ func contenders(p *preset, chosen []string) (out []report.Contender, system []st
 		}
 	}
 	for _, s := range chosen {
-		if p.only == nil || slices.Contains(p.only, s) {
+		if p.only == nil && s != report.Yardstick || slices.Contains(p.only, s) {
 			add(s, s, nil)
 		}
 		for _, v := range p.variants {
@@ -91,13 +93,15 @@ func (r *runner) measure(ctx context.Context, p *preset, chosen []string, second
 			}
 			fmt.Fprintf(r.stderr, "run %d of %d%s: %s: %s, round %d\n", r.done, r.planned, left, p.name, k.Name, round+1)
 			limit := time.Duration((seconds+warmup)*float64(time.Second)) + spare
-			result, err := r.once(ctx, system[at], append(append([]string(nil), c.Flags...), k.Flags...), p.link, limit)
+			program, args := r.commandLine(p, system[at], c.Flags, k.Flags)
+			result, err := r.once(ctx, program, args, p.link, limit)
 			if err != nil {
 				k.Failed = fmt.Sprintf("round %d: %v", round+1, err)
 				fmt.Fprintln(r.stderr, k.Failed)
 				continue
 			}
 			result.Run, result.Runs = round+1, rounds
+			result.Command = strings.Join(slices.Concat(system[at:at+1], strings.Fields(p.command), c.Flags, k.Flags), " ")
 			k.Runs = append(k.Runs, *result)
 			fmt.Fprintln(r.stderr, report.Line(result))
 		}
@@ -110,7 +114,7 @@ func number(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // once runs a program in a process of its own, whose memory and processor time
 // are then the system's. A link that is not zero stands between its nodes.
-func (r *runner) once(ctx context.Context, system string, flags []string, link wan.Link, limit time.Duration) (*report.Result, error) {
+func (r *runner) once(ctx context.Context, program string, flags []string, link wan.Link, limit time.Duration) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	file := filepath.Join(r.scratch, "result.jsonl")
@@ -121,7 +125,7 @@ func (r *runner) once(ctx context.Context, system string, flags []string, link w
 	if err != nil {
 		return nil, fmt.Errorf("directory of a run: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, r.programs[system], append(flags, "-dir", dir, "-json", file)...)
+	cmd := exec.CommandContext(ctx, program, append(flags, "-dir", dir, "-json", file)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = farewell
 	var said bytes.Buffer
@@ -150,7 +154,6 @@ func (r *runner) once(ctx context.Context, system string, flags []string, link w
 		return nil, fmt.Errorf("%w: %d results: %s", errRun, len(results), why(said.String(), dir))
 	}
 	result := results[0]
-	result.Emulation = emulation
-	result.Command = strings.Join(append([]string{system}, flags...), " ")
+	result.Emulation = cmp.Or(emulation, result.Emulation)
 	return &result, nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // The systems, in the order of the tables; what others are compared with is the first.
-var systems = []string{copycat, "hashicorp", "etcd", "nats", "dragonboat"}
+var systems = []string{copycat, "hashicorp", "etcd", "nats", "dragonboat", report.Yardstick}
 
 const copycat = "copycat"
 
@@ -33,12 +33,15 @@ type preset struct {
 	flags []string
 	kind  string // as -measure has it, or report.Beside; empty: load
 	x     float64
-	// only names the systems that take part; nil: all.
+	// only names the systems that take part; nil: all but the yardstick.
 	only []string
 	// variants are systems that take part with more flags.
 	variants []variant
 	seconds  float64  // of this case, whatever the others have; 0: as they have
 	link     wan.Link // between any two nodes; zero: plain loopback
+	// command of bench that takes the flags, and starts a process for each node; empty: the system's program takes them.
+	command      string
+	losesPackets bool // which only namespaces do
 }
 
 type variant struct {
@@ -50,21 +53,27 @@ var (
 	twoDetached   = variant{"copycat, two detached", copycat, []string{"-subscribers", "1"}}
 	stateMachine  = variant{"copycat, state machine", copycat, []string{"-api", "machine"}}
 	etcdUnwatched = variant{"etcd, no watchers", "etcd", []string{"-watch=false"}}
+	// More requests in flight may help where latency is high, say its authors; 130 was their default once.
+	hashicorpPiped = variant{"hashicorp, 130 in flight", "hashicorp", []string{"-in-flight", "130"}}
+	// The servers choose where a consumer is served from, which may be a round trip away.
+	natsAcked = variant{"nats, acknowledged", "nats", []string{"-settle", "ack"}}
 )
 
 func scenarios() []scenario {
 	return []scenario{
 		{name: "lan", about: "Three nodes in one process, loopback TCP, every commit fsynced by a majority; all three nodes subscribe and apply.", cases: lan},
+		{name: "limits", about: "The rows of lan, with the best peer of each, beside synced copies without any consensus (bench/bare).", cases: limits},
 		{name: "memory", about: "One structure, 128 B, with files in memory (/dev/shm, on Linux), where a sync takes no time: what the software itself takes.", cases: memory, dir: memoryDir},
 		{name: "curve", about: "Throughput against latency: one structure, 128 B, from 1 to 16,384 outstanding proposals.", cases: curve},
 		{name: "groups", about: "From one to many structures, at the same load of 4,096 outstanding proposals of 128 B in total; with 10,000 structures, one for each. etcd has one group for all of them: a structure is a range of keys there.", cases: groups},
 		{name: "rate", about: "From one to many structures, at the same number of operations a second in total, spread evenly; latency counts from when each was due.", cases: rate},
 		{name: "idle", about: "Structures that nothing is proposed to, on three nodes in one process: processor time of all three together, resident memory for each replica, creation, and reopening after all nodes were closed. Woken: the median latency of one proposal to an idle structure, of 100 at most; awake: of the next one to it.", cases: idle, warmup: idleWarmup},
 		{name: "subscribers", about: "One structure with more and more subscribers, spread over three nodes; 128 B, 256 outstanding.", cases: subscribers},
-		{name: "failover", about: "The leader's node is ended a third into the window, inside its process: the longest time that a proposer on another node had nothing applied. NATS is not in it: its servers hand their leaderships over when they are shut down, which a crash does not.", cases: failover, seconds: 12, quick: 6},
+		{name: "failover", about: "A process for each node; that of the leader is killed (SIGKILL) a third into the window: the longest time that a proposer on another node had nothing applied. Processor time and memory are of the proposer's process alone.", cases: failover, seconds: 18, warmup: 1, quick: 18},
 		{name: "recovery", about: "All nodes are closed and opened again, in one process. What peers have written is in the page cache then; CopyCat's log is read from the disk, since it was written past that cache.", cases: recovery, seconds: 1},
 		{name: "backpressure", about: "CopyCat under more load than it can carry, and beside a structure in trouble.", cases: backpressure},
 		{name: "distance", about: "Three nodes in one process, with a round trip of 30 ms between any two: the process has a network namespace whose loopback goes through a relay (TCP is cubic). That needs root.", cases: distance},
+		{name: "centers", about: "Three data centers with one node each, in processes of their own behind an emulated network; the leader is in the first. Bytes sent, processor time and memory are of the proposer's process alone.", cases: centers},
 		{name: "soak", about: "Memory and disk over time, under a steady load: the most that they held in the first and in the second half of it.", cases: soak, seconds: 300, quick: 11},
 	}
 }
@@ -80,6 +89,20 @@ func lan(*options) []preset {
 		{name: "64 structures, 128 B, 4,096 outstanding in total", flags: append(outstanding(4096), "-structures", "64"), variants: []variant{stateMachine, dragonboatPebble, etcdUnwatched}},
 		{name: "proposers on a follower, 128 B, 256 outstanding", flags: append(outstanding(256), "-proposers", "follower"), variants: []variant{stateMachine}},
 	}
+}
+
+// limits has the yardstick as it was fastest for each row: few proposals in one batch, many in two.
+func limits(o *options) []preset {
+	few := variant{report.Yardstick, report.Yardstick, []string{"-proposers", "leader", "-wait", "call"}}
+	many := variant{report.Yardstick, report.Yardstick, []string{"-batches", "2"}}
+	hashicorp, dragonboat := variant{"hashicorp", "hashicorp", nil}, variant{"dragonboat", "dragonboat", nil}
+	rows := lan(o)
+	for i, others := range [][]variant{
+		{hashicorp, etcdUnwatched, few}, {dragonboat, few}, {dragonboat, many}, {hashicorp, many}, {dragonboatPebble, many}, {dragonboat, few},
+	} {
+		rows[i].only, rows[i].variants = []string{copycat}, others
+	}
+	return rows
 }
 
 const memoryDir = "/dev/shm"
@@ -181,17 +204,6 @@ func subscribers(*options) (out []preset) {
 	return out
 }
 
-// The rate is given, and far less than the window has room for: proposals that were
-// under way to the leader are answered by some systems after a time-out only, and
-// those that come after it must not wait for that.
-func failover(*options) []preset {
-	return []preset{{
-		name:  "leader ended, 1 structure, 300 operations a second over three proposers",
-		flags: append(outstanding(3000), "-rate", "300", "-measure", "failover"), kind: "failover",
-		only: []string{copycat, "hashicorp", "etcd", "dragonboat"},
-	}}
-}
-
 func recovery(o *options) []preset {
 	log, snapshot := strconv.FormatInt(o.logBytes, 10), strconv.FormatInt(o.snapshotBytes, 10)
 	common := append(outstanding(1024), "-payload", "1024", "-measure", "recovery")
@@ -253,15 +265,11 @@ func backpressure(o *options) []preset {
 func distance(*options) []preset {
 	link := wan.Link{Delay: 15 * time.Millisecond}
 	lossy := wan.Link{Delay: link.Delay, Loss: 0.001}
-	// More requests in flight may help where latency is high, say its authors; 130 was their default once.
-	piped := variant{"hashicorp, 130 in flight", "hashicorp", []string{"-in-flight", "130"}}
-	// The servers choose where a consumer is served from, which may be a round trip away.
-	acked := variant{"nats, acknowledged", "nats", []string{"-settle", "ack"}}
 	return []preset{
-		{name: "1 outstanding, at the leader", flags: outstanding(1), link: link, variants: []variant{acked}},
-		{name: "1 outstanding, at a follower", flags: append(outstanding(1), "-proposers", "follower"), link: link, variants: []variant{piped, acked}},
-		{name: "1,000 outstanding, at the leader", flags: outstanding(1000), link: link, variants: []variant{piped, acked}},
-		{name: "1,000 outstanding, at the leader, 0.1 % of packets lost", flags: outstanding(1000), link: lossy, variants: []variant{piped, acked}},
+		{name: "1 outstanding, at the leader", flags: outstanding(1), link: link, variants: []variant{natsAcked}},
+		{name: "1 outstanding, at a follower", flags: append(outstanding(1), "-proposers", "follower"), link: link, variants: []variant{hashicorpPiped, natsAcked}},
+		{name: "1,000 outstanding, at the leader", flags: outstanding(1000), link: link, variants: []variant{hashicorpPiped, natsAcked}},
+		{name: "1,000 outstanding, at the leader, 0.1 % of packets lost", flags: outstanding(1000), link: lossy, variants: []variant{hashicorpPiped, natsAcked}},
 		{
 			name: "20 idle structures are woken", flags: []string{"-measure", "idle", "-structures", "20", "-wake", "20"}, kind: "idle", link: link,
 			only: []string{copycat, "dragonboat"}, seconds: idleWarmup, // the others never fall quiet
@@ -296,6 +304,9 @@ func Arguments(system string) (out [][]string) {
 	for _, s := range scenarios() {
 		for _, p := range s.cases(&options{logBytes: 1 << 30, snapshotBytes: 1 << 30}) {
 			all, of := contenders(&p, []string{system})
+			if p.command != "" {
+				p.flags = nil // they are that command's
+			}
 			for i := range of {
 				out = append(out, append(append([]string(nil), p.flags...), all[i].Flags...))
 			}

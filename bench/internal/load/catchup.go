@@ -36,19 +36,16 @@ func (l *Load) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// lag counts the last changes of live proposers that live subscribers have not been handed.
+// lag counts the last changes of proposers that subscribers have not been handed.
 func (l *Load) lag() (n uint64) {
 	if l.unwatched {
 		return 0
 	}
 	for _, ln := range l.lanes {
-		if l.isGone(ln.node) {
-			continue
-		}
 		owed := ln.sent.Load()
-		owed -= min(owed, l.lostOf(ln.structure))
+		owed -= min(owed, l.Lost(ln.structure))
 		for seat := range l.plan.Seats() {
-			if subscribes := seat < l.plan.Subscribed() || seat >= l.plan.Nodes; subscribes && !l.isGone(seat%l.plan.Nodes) {
+			if subscribes := seat < l.plan.Subscribed() || seat >= l.plan.Nodes; subscribes {
 				n += owed - min(owed, l.Consumer(seat, ln.structure).last[ln.node].Load())
 			}
 		}

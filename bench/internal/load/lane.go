@@ -90,8 +90,7 @@ func (ln *lane) propose(sys System) {
 	defer timer.Stop()
 	for seq := ln.first; ln.await(seq); seq++ {
 		now, ok := ln.due(seq, timer)
-		// Proposers end with their node: each refusal would make room for the next, at the others' cost.
-		if !ok || now >= ln.load.end || ln.load.isGone(ln.node) || (ln.load.limit > 0 && seq-ln.first >= ln.load.limit) {
+		if !ok || now >= ln.load.end || (ln.load.limit > 0 && seq-ln.first >= ln.load.limit) {
 			return
 		}
 		payload := cut.next()
@@ -99,7 +98,7 @@ func (ln *lane) propose(sys System) {
 		ln.ring.put(seq, now)
 		ln.sent.Store(seq)
 		if err := sys.Propose(ln.node, ln.structure, payload); err != nil {
-			if ln.load.stopped() || ln.load.isGone(ln.node) {
+			if ln.load.stopped() {
 				ln.fail(seq)
 				return
 			}
@@ -144,7 +143,7 @@ func (ln *lane) outstanding() uint64 {
 
 // busy tells whether something is still to be sent, or to come back.
 func (ln *lane) busy() bool {
-	return !ln.load.isGone(ln.node) && (!ln.ended.Load() || ln.outstanding() > 0)
+	return !ln.ended.Load() || ln.outstanding() > 0
 }
 
 // complete notes that an outstanding proposal is settled.

@@ -27,14 +27,6 @@ type System interface {
 	Close() error
 }
 
-// Killer is a System whose nodes can be ended while the others go on.
-type Killer interface {
-	// Kill ends a node as a crash would: without a farewell to the others, as
-	// far as the system lets one do that inside of a process. From then on the
-	// node's consumers are not called.
-	Kill(node int) error
-}
-
 // Keeper is a System that tells of its snapshots.
 type Keeper interface {
 	// Kept reports whether every node has a snapshot of a structure on its disk.
@@ -159,13 +151,14 @@ type Load struct {
 	nodesReady func()
 	sentBefore map[uint64]uint64 // by lane's tag: the last number of an earlier load
 	limit      uint64            // of what each lane sends; 0: none
-	gone       atomic.Int64      // the node that was killed, from 1; 0: none
 
 	epoch      time.Time
 	start, end int64          // of the window of measuring, in nanoseconds since epoch
 	stop       chan struct{}  // closed: the load ends
 	proposing  sync.WaitGroup // the lanes
 	left       uint64         // what had not come back when Run ended
+
+	lostElsewhere uint64
 
 	warnings atomic.Uint64
 	first    atomic.Pointer[error] // the first thing that went wrong
@@ -329,15 +322,6 @@ func (l *Load) propose(sys System) {
 // never is a time that does not come.
 const never = 1 << 62
 
-// Gone says that a node was killed: what it proposed counts no more, and
-// neither does that its lanes end.
-func (l *Load) Gone(node int) { l.gone.Store(int64(node) + 1) }
-
-func (l *Load) isGone(node int) bool {
-	gone := l.gone.Load()
-	return gone > 0 && gone == int64(node)+1
-}
-
 // place makes the lanes: the leaders are known only now. Outstanding proposals
 // are dealt evenly; when there are fewer than lanes, the other structures idle.
 func (l *Load) place(ctx context.Context, sys System) error {
@@ -468,9 +452,7 @@ func (l *Load) drain(ctx context.Context, late <-chan time.Time) error {
 // unfinished counts what has not come back.
 func (l *Load) unfinished() (n uint64) {
 	for _, ln := range l.lanes {
-		if !l.isGone(ln.node) {
-			n += ln.outstanding()
-		}
+		n += ln.outstanding()
 	}
 	return n
 }

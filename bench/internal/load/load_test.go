@@ -345,6 +345,20 @@ func TestLostProposal(t *testing.T) {
 	})
 }
 
+// TestLostElsewhere: as many numbers of another process may be missing as have failed there, and no more.
+func TestLostElsewhere(t *testing.T) {
+	t.Parallel()
+	l := New(testPlan())
+	third := make([]byte, l.plan.Payload)
+	binary.LittleEndian.PutUint64(third, laneTag(l.plan, 1, 0)|3)
+	l.Consumer(0, 0).Applied(third)
+	for lost := range uint64(3) {
+		if l.LostElsewhere(lost); l.Outcome().Broken != 2-lost {
+			t.Errorf("two missing, %d lost: %d broken", lost, l.Outcome().Broken)
+		}
+	}
+}
+
 // TestStallOverTheEnd: a silence that outlasts the window counts whole. Else no
 // failover would ever take longer than what is left of the window.
 func TestStallOverTheEnd(t *testing.T) {

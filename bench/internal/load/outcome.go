@@ -37,11 +37,9 @@ func (l *Load) Outcome() Outcome {
 	var resumed int64
 	for _, c := range l.consumers {
 		o.Skipped, resumed = o.Skipped+c.skipped, max(resumed, c.resumed)
-		if !l.isGone(c.node) {
-			o.Failed += c.failed.Load()
-		}
+		o.Failed += c.failed.Load()
 		o.Broken += c.broken
-		if may := l.lostOf(c.structure); c.missing > may {
+		if may := l.Lost(c.structure) + l.lostElsewhere; c.missing > may {
 			o.Broken += c.missing - may
 			l.note(fmt.Errorf("%w: structure %d at seat %d missed %d numbers, and %d proposals failed or did not come back", errOrder, c.structure, c.seat, c.missing, may))
 		}
@@ -52,9 +50,7 @@ func (l *Load) Outcome() Outcome {
 		if first := time.Duration(c.began); first > 0 && (o.First == 0 || first < o.First) {
 			o.First = first
 		}
-		if !l.isGone(c.node) {
-			o.Silence = max(o.Silence, c.silence())
-		}
+		o.Silence = max(o.Silence, c.silence())
 		o.Slowest = max(o.Slowest, time.Duration(c.slowest))
 		o.Latency.Merge(c.hist)
 		if o.PerSecond == nil {
@@ -75,8 +71,12 @@ func (l *Load) Outcome() Outcome {
 	return o
 }
 
-// lostOf is how many proposals of a structure failed or did not come back, on all nodes.
-func (l *Load) lostOf(structure int) (n uint64) {
+// LostElsewhere says how many proposals are Lost in other processes: so many numbers may be missing here.
+// To be called before Outcome.
+func (l *Load) LostElsewhere(n uint64) { l.lostElsewhere = n }
+
+// Lost is how many proposals of a structure failed or did not come back, on all nodes of this process.
+func (l *Load) Lost(structure int) (n uint64) {
 	for seat := range l.plan.Subscribed() {
 		c := l.Consumer(seat, structure)
 		n += c.failed.Load()

@@ -32,9 +32,27 @@ func host() string {
 	return fmt.Sprintf("127.%d.%d.%d", 64+rand.IntN(64), rand.IntN(256), 1+rand.IntN(254))
 }
 
-// Keep returns n loopback addresses, all of one host, whose TCP ports are free. They are
+// Endpoint is where a node takes connections.
+type Endpoint struct {
+	Address string // host:port, by which others reach it
+	Listen  string // what it listens on for that; empty: it is in another process
+}
+
+// IsHere reports whether the node is in this process.
+func (e Endpoint) IsHere() bool { return e.Listen != "" }
+
+// Keep returns n endpoints on loopback, all of one host, whose TCP ports are free. They are
 // noted in dir: a second call with it returns the same ones.
-func Keep(dir string, n int) ([]string, error) {
+func Keep(dir string, n int) ([]Endpoint, error) {
+	addresses, err := keep(dir, n)
+	var all []Endpoint
+	for _, a := range addresses {
+		all = append(all, Endpoint{Address: a, Listen: a})
+	}
+	return all, err
+}
+
+func keep(dir string, n int) ([]string, error) {
 	name := filepath.Join(dir, file)
 	data, err := os.ReadFile(name)
 	switch {

@@ -11,7 +11,7 @@ import (
 func TestKeep(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	first, err := Keep(dir, 20)
+	first, err := keep(dir, 20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestKeep(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	again, err := Keep(dir, 20)
+	again, err := keep(dir, 20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,9 +44,8 @@ func Run(ctx context.Context, t *testing.T, command *cli.Command, args ...string
 	return r
 }
 
-// All measures everything that the scenarios ask of each system, shortly;
-// failovers only of a system whose nodes can be ended one by one.
-func All(t *testing.T, command *cli.Command, failover bool) {
+// All measures everything that the scenarios ask of each system, shortly.
+func All(t *testing.T, command *cli.Command) {
 	check := func(args ...string) report.Result {
 		t.Helper()
 		r := Run(t.Context(), t, command, append([]string{"-seconds", "0.5", "-warmup", "0.2"}, args...)...)
@@ -76,20 +75,5 @@ func All(t *testing.T, command *cli.Command, failover bool) {
 	r := check("-measure", "recovery", "-fill", "200000", "-outstanding", "32")
 	if r.Recovery == nil || r.Recovery.FirstCommit <= 0 || r.Recovery.Disk < 200000 {
 		t.Errorf("recovery: %+v", r.Recovery)
-	}
-	if failover {
-		checkFailover(t, command)
-	}
-}
-
-func checkFailover(t *testing.T, command *cli.Command) {
-	t.Helper()
-	// Of a failover only that it is measured: what is under way may fail there.
-	f := filepath.Join(t.TempDir(), "failover.jsonl")
-	var out, progress bytes.Buffer
-	command.Run(t.Context(), []string{"-measure", "failover", "-outstanding", "3000", "-rate", "300", "-seconds", "9", "-warmup", "0.3", "-dir", t.TempDir(), "-json", f}, &out, &progress)
-	results, err := report.Read[report.Result](f)
-	if err != nil || len(results) != 1 || results[0].Silence <= 0 || results[0].Silence >= 5900 {
-		t.Errorf("failover: %v\n%s%s", err, &out, &progress)
 	}
 }

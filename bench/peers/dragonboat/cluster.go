@@ -16,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
 const (
@@ -38,8 +39,8 @@ const (
 // structure and node has it at structure*nodes + node.
 type cluster struct {
 	load      *load.Load
-	hosts     []*dragonboat.NodeHost
-	ends      []sync.Once
+	nodes     int
+	hosts     map[int]*dragonboat.NodeHost // of the nodes that are here
 	proposers []*proposer
 	done      chan struct{}
 }
@@ -61,25 +62,37 @@ type proposed struct {
 func shardOf(structure int) uint64 { return uint64(structure) + 1 }
 func replicaOf(node int) uint64    { return uint64(node) + 1 }
 
-func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.System, err error) {
+func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.System, error) {
+	at, err := ports.Keep(dir, l.Plan().Nodes)
+	if err != nil {
+		return nil, err
+	}
+	return s.start(ctx, dir, l, at)
+}
+
+func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	at, _ := place.Endpoints()
+	return s.start(ctx, place.Dir, l, at)
+}
+
+// start starts the nodes that are here.
+func (s *settings) start(ctx context.Context, dir string, l *load.Load, at []ports.Endpoint) (_ load.System, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	p := l.Plan()
-	c := &cluster{load: l, ends: make([]sync.Once, p.Nodes), proposers: make([]*proposer, p.Structures*p.Nodes), done: make(chan struct{})}
+	c := &cluster{load: l, nodes: p.Nodes, hosts: make(map[int]*dragonboat.NodeHost), proposers: make([]*proposer, p.Structures*p.Nodes), done: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	addresses, err := ports.Keep(dir, p.Nodes)
-	if err != nil {
-		return nil, err
-	}
 	members := make(map[uint64]dragonboat.Target)
-	for n, a := range addresses {
-		members[replicaOf(n)] = a
+	for n, a := range at {
+		if members[replicaOf(n)] = a.Address; !a.IsHere() {
+			continue
+		}
 		hc := config.NodeHostConfig{
-			NodeHostDir: filepath.Join(dir, fmt.Sprintf("node%d", n)), RaftAddress: a, RTTMillisecond: s.tick,
+			NodeHostDir: filepath.Join(dir, fmt.Sprintf("node%d", n)), RaftAddress: a.Address, ListenAddress: a.Listen, RTTMillisecond: s.tick,
 			Expert: config.GetDefaultExpertConfig(),
 		}
 		if s.log == "tan" {
@@ -89,7 +102,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 		if err != nil {
 			return nil, fmt.Errorf("node %d: %w", n, err)
 		}
-		c.hosts = append(c.hosts, host)
+		c.hosts[n] = host
 	}
 	l.NodesReady()
 	return c, p.EachStructure(ctx, starting, func(st int) error { return s.startShard(ctx, c, st, members) })
@@ -107,7 +120,7 @@ func (s *settings) startShard(ctx context.Context, c *cluster, structure int, me
 		if err != nil {
 			return fmt.Errorf("node %d, structure %d: %w", n, structure, err)
 		}
-		c.proposers[structure*len(c.hosts)+n] = &proposer{consumer: consumer, session: host.GetNoOPSession(shardOf(structure))}
+		c.proposers[structure*c.nodes+n] = &proposer{consumer: consumer, session: host.GetNoOPSession(shardOf(structure))}
 	}
 	t := time.NewTicker(look)
 	defer t.Stop()
@@ -138,7 +151,7 @@ func (c *cluster) Leader(structure int) (int, error) {
 
 // Propose proposes at the node; dragonboat forwards to the leader.
 func (c *cluster) Propose(node, structure int, payload []byte) error {
-	p := c.proposers[structure*len(c.hosts)+node]
+	p := c.proposers[structure*c.nodes+node]
 	p.start.Do(func() {
 		p.results = make(chan proposed, c.load.Plan().Outstanding)
 		p.settling.Go(func() { p.settle(c.done) })
@@ -205,18 +218,20 @@ func reason(r *dragonboat.RequestResult) string {
 	return "aborted"
 }
 
-// Kill closes a node's NodeHost, which says nothing to the others.
-func (c *cluster) Kill(node int) error {
-	c.ends[node].Do(c.hosts[node].Close)
-	return nil
+// HandOver implements remote.Handover.
+func (c *cluster) HandOver(_ context.Context, to int) (err error) {
+	for _, host := range c.hosts {
+		err = errors.Join(err, host.RequestLeaderTransfer(shardOf(0), replicaOf(to)))
+	}
+	return err
 }
 
 // Close ends all nodes.
 func (c *cluster) Close() error {
 	close(c.done)
 	var ends sync.WaitGroup
-	for n := range c.hosts {
-		ends.Go(func() { c.ends[n].Do(c.hosts[n].Close) })
+	for _, host := range c.hosts {
+		ends.Go(host.Close)
 	}
 	ends.Wait()
 	for _, p := range c.proposers {

@@ -28,6 +28,7 @@ func command() *cli.Command {
 		},
 		Settings: s.String,
 		Open:     s.open,
+		Join:     s.join,
 	}
 }
 

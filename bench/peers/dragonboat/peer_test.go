@@ -8,7 +8,9 @@ import (
 )
 
 // TestPeer measures all that the scenarios ask, for a second each.
-func TestPeer(t *testing.T) { smoke.All(t, command(), true) }
+func TestPeer(t *testing.T) { smoke.All(t, command()) }
+
+func TestApart(t *testing.T) { smoke.Apart(t, command()) }
 
 // TestScenarioFlags: the flags that the scenarios give this peer are its own.
 func TestScenarioFlags(t *testing.T) {

@@ -18,12 +18,15 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
 const (
 	startTimeout = 2 * time.Minute
 	look         = 20 * time.Millisecond
 	quotaBytes   = 8 << 30 // the most that etcd advises
+	// handOverTimeout is two election time-outs: raft gives up after one.
+	handOverTimeout = 2 * time.Second
 	// refused is the pause after a Put that failed: without a leader all of
 	// them do, at once.
 	refused = time.Millisecond
@@ -40,9 +43,10 @@ func keyOf(structure, node int) string {
 // cluster is a member for each node.
 type cluster struct {
 	load     *load.Load
-	members  []*member
-	lanes    []*lane       // structure*nodes + node
-	puts     chan struct{} // one for each Put under way
+	nodes    int
+	members  map[int]*member // of the nodes that are here
+	lanes    []*lane         // structure*nodes + node
+	puts     chan struct{}   // one for each Put under way
 	ctx      context.Context
 	cancel   context.CancelFunc
 	watching sync.WaitGroup
@@ -54,15 +58,12 @@ type cluster struct {
 type member struct {
 	etcd   *embed.Etcd
 	client *clientv3.Client
-	ending sync.Once
-	dead   atomic.Bool
 }
 
 // watcher hands the events of one member to the consumers of a seat.
 type watcher struct {
 	seat      int
-	structure int // or all
-	member    *member
+	structure int          // or all
 	revision  atomic.Int64 // seen
 }
 
@@ -76,11 +77,25 @@ type lane struct {
 	putting sync.WaitGroup
 }
 
-func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.System, err error) {
+func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.System, error) {
+	at, err := ports.Keep(dir, l.Plan().Nodes)
+	if err != nil {
+		return nil, err
+	}
+	return s.start(ctx, dir, l, at)
+}
+
+func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	at, _ := place.Endpoints()
+	return s.start(ctx, place.Dir, l, at)
+}
+
+// start starts the nodes that are here.
+func (s *settings) start(ctx context.Context, dir string, l *load.Load, at []ports.Endpoint) (_ load.System, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	p := l.Plan()
-	c := &cluster{load: l, puts: make(chan struct{}, maxPuts), members: make([]*member, p.Nodes), latest: make([]atomic.Int64, p.Structures)}
+	c := &cluster{load: l, puts: make(chan struct{}, maxPuts), nodes: p.Nodes, members: make(map[int]*member), latest: make([]atomic.Int64, p.Structures)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
@@ -88,7 +103,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 		}
 	}()
 	l.Unordered()
-	if err := s.startMembers(ctx, c, dir); err != nil {
+	if err := s.startMembers(ctx, c, dir, at); err != nil {
 		return nil, err
 	}
 	l.NodesReady()
@@ -107,24 +122,25 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	return c, c.watchAll(ctx)
 }
 
-func (s *settings) startMembers(ctx context.Context, c *cluster, dir string) error {
-	n := len(c.members)
-	addresses, err := ports.Keep(dir, 2*n)
-	if err != nil {
-		return err
-	}
+func nameOf(node int) string { return fmt.Sprintf("node%d", node) }
+
+func urls(address string) []url.URL { return []url.URL{{Scheme: "http", Host: address}} }
+
+func (s *settings) startMembers(ctx context.Context, c *cluster, dir string, at []ports.Endpoint) error {
 	var cluster []string
-	for i := range n {
-		cluster = append(cluster, fmt.Sprintf("node%d=http://%s", i, addresses[i]))
+	for i, a := range at {
+		cluster = append(cluster, nameOf(i)+"=http://"+a.Address)
 	}
-	for i := range n {
+	for i, a := range at {
+		if !a.IsHere() {
+			continue
+		}
 		cfg := embed.NewConfig()
-		cfg.Name = fmt.Sprintf("node%d", i)
+		cfg.Name = nameOf(i)
 		cfg.Dir = filepath.Join(dir, cfg.Name)
-		peer := url.URL{Scheme: "http", Host: addresses[i]}
-		client := url.URL{Scheme: "http", Host: addresses[n+i]}
-		cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
-		cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
+		cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(a.Listen), urls(a.Address)
+		cfg.ListenClientUrls = urls("127.0.0.1:0") // nobody calls there
+		cfg.AdvertiseClientUrls = cfg.ListenClientUrls
 		cfg.InitialCluster = strings.Join(cluster, ",")
 		cfg.LogLevel = "panic"
 		cfg.SnapshotCount = s.snapshot
@@ -186,7 +202,7 @@ func created(ctx context.Context, events clientv3.WatchChan) error {
 }
 
 func (c *cluster) watch(events clientv3.WatchChan, seat, structure int) {
-	w := &watcher{seat: seat, structure: structure, member: c.members[seat%len(c.members)]}
+	w := &watcher{seat: seat, structure: structure}
 	c.watchers = append(c.watchers, w)
 	c.watching.Go(func() { c.serve(w, events) })
 }
@@ -205,7 +221,7 @@ func (c *cluster) serve(w *watcher, events clientv3.WatchChan) {
 		if n := len(r.Events); n > 0 {
 			w.revision.Store(r.Events[n-1].Kv.ModRevision)
 		}
-		if err := r.Err(); err != nil && c.ctx.Err() == nil && !w.member.dead.Load() {
+		if err := r.Err(); err != nil && c.ctx.Err() == nil {
 			c.load.Warn(fmt.Errorf("watcher %d: %w", w.seat, err))
 		}
 	}
@@ -220,9 +236,7 @@ func (c *cluster) catchUp() {
 	}
 	var applied int64
 	for _, m := range c.members {
-		if m != nil && !m.dead.Load() {
-			applied = max(applied, m.etcd.Server.KV().Rev())
-		}
+		applied = max(applied, m.etcd.Server.KV().Rev())
 	}
 	late := time.NewTimer(startTimeout)
 	defer late.Stop()
@@ -233,7 +247,7 @@ func (c *cluster) catchUp() {
 		if w.structure != all { // after those of all ranges, which come first
 			goal = c.latest[w.structure].Load()
 		}
-		for !w.member.dead.Load() && w.revision.Load() < goal {
+		for w.revision.Load() < goal {
 			select {
 			case <-t.C:
 			case <-late.C:
@@ -256,7 +270,7 @@ func (c *cluster) Leader(int) (int, error) {
 
 // Propose hands the payload to a goroutine that puts it.
 func (c *cluster) Propose(node, structure int, payload []byte) error {
-	ln := c.lanes[structure*len(c.members)+node]
+	ln := c.lanes[structure*c.nodes+node]
 	ln.start.Do(func() { c.startLane(ln, node, structure) })
 	select {
 	case ln.queue <- payload:
@@ -307,19 +321,25 @@ func (c *cluster) put(client *clientv3.Client, consumer *load.Consumer, key stri
 	consumer.Failed(payload, err)
 }
 
-// Kill stops a member without coordination with the others: no leadership is
-// handed over.
-func (c *cluster) Kill(node int) error {
-	c.members[node].dead.Store(true)
-	c.members[node].end()
-	return nil
+// HandOver implements remote.Handover.
+func (c *cluster) HandOver(ctx context.Context, to int) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	for _, m := range c.members {
+		s := m.etcd.Server
+		for _, other := range s.Cluster().Members() {
+			if other.Name == nameOf(to) {
+				err = errors.Join(err, s.MoveLeader(ctx, s.Lead(), uint64(other.ID)))
+			}
+		}
+	}
+	return err
 }
 
+// end stops a member without handing the lead over: the others stop, too.
 func (m *member) end() {
-	m.ending.Do(func() {
-		m.etcd.Server.HardStop()
-		m.etcd.Close()
-	})
+	m.etcd.Server.HardStop()
+	m.etcd.Close()
 }
 
 // Close ends all members.
@@ -328,18 +348,14 @@ func (c *cluster) Close() error {
 	c.cancel()
 	var ends sync.WaitGroup
 	for _, m := range c.members {
-		if m != nil {
-			ends.Go(m.end)
-		}
+		ends.Go(m.end)
 	}
 	ends.Wait()
 	for _, ln := range c.lanes {
 		ln.putting.Wait()
 	}
 	for _, m := range c.members {
-		if m != nil {
-			_ = m.client.Close() // its server is gone
-		}
+		_ = m.client.Close() // its server is gone
 	}
 	c.watching.Wait()
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
 const (
@@ -35,8 +37,9 @@ const (
 type cluster struct {
 	load      *load.Load
 	nodes     int
-	members   []*member
-	receivers []*receiver // by node: take what others forward
+	members   []*member        // nil: in another process
+	receivers []*receiver      // take what others forward
+	forwardTo []ports.Endpoint // by node: where its receiver is
 	settling  sync.WaitGroup
 	done      chan struct{}
 }
@@ -52,8 +55,7 @@ type member struct {
 	futures chan proposed // both made by the one lane that proposes here
 	forward *forwarder
 
-	ending sync.Once
-	err    error
+	err error // of its end
 }
 
 type proposed struct {
@@ -61,22 +63,36 @@ type proposed struct {
 	payload []byte
 }
 
-func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.System, err error) {
+func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.System, error) {
+	p := l.Plan()
+	at, err := ports.Keep(dir, (1+p.Structures)*p.Nodes)
+	if err != nil {
+		return nil, err
+	}
+	return s.start(ctx, dir, l, at[p.Nodes:], at[:p.Nodes])
+}
+
+func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	members, receivers := place.Endpoints()
+	return s.start(ctx, place.Dir, l, members, receivers)
+}
+
+// start starts the members and the receivers that are here.
+func (s *settings) start(ctx context.Context, dir string, l *load.Load, members, receivers []ports.Endpoint) (_ load.System, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	p := l.Plan()
-	c := &cluster{load: l, nodes: p.Nodes, members: make([]*member, p.Structures*p.Nodes), done: make(chan struct{})}
+	c := &cluster{load: l, nodes: p.Nodes, forwardTo: receivers, members: make([]*member, p.Structures*p.Nodes), done: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	addresses, err := ports.Keep(dir, p.Structures*p.Nodes)
-	if err != nil {
-		return nil, err
-	}
-	for n := range p.Nodes {
-		r, err := newReceiver(c, n)
+	for n, at := range receivers {
+		if !at.IsHere() {
+			continue
+		}
+		r, err := newReceiver(c, n, at.Listen)
 		if err != nil {
 			return nil, err
 		}
@@ -84,20 +100,23 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	}
 	l.NodesReady()
 	return c, p.EachStructure(ctx, starting, func(st int) error {
-		return s.startStructure(ctx, c, dir, st, addresses[st*p.Nodes:][:p.Nodes])
+		return s.startStructure(ctx, c, dir, st, members[st*p.Nodes:][:p.Nodes])
 	})
 }
 
 // startStructure starts a structure's instances, and waits until all know the leader.
-func (s *settings) startStructure(ctx context.Context, c *cluster, dir string, structure int, addresses []string) error {
+func (s *settings) startStructure(ctx context.Context, c *cluster, dir string, structure int, addresses []ports.Endpoint) error {
 	var servers raft.Configuration
 	for n, a := range addresses {
-		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(n)), Address: raft.ServerAddress(a)})
+		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(n)), Address: raft.ServerAddress(a.Address)})
 	}
 	// Side by side: raft.NewRaft restores a snapshot before it returns.
 	var starts sync.WaitGroup
 	errs := make([]error, len(addresses))
 	for n := range addresses {
+		if !addresses[n].IsHere() {
+			continue
+		}
 		starts.Go(func() {
 			m, err := s.startMember(filepath.Join(dir, fmt.Sprintf("node%d", n), strconv.Itoa(structure)), n, addresses[n], servers, c.load.Consumer(n, structure), c.load.Plan())
 			if m != nil {
@@ -115,7 +134,7 @@ func (s *settings) startStructure(ctx context.Context, c *cluster, dir string, s
 	t := time.NewTicker(look)
 	defer t.Stop()
 	for n := range addresses {
-		for {
+		for addresses[n].IsHere() {
 			if a, _ := c.member(n, structure).raft.LeaderWithID(); a != "" {
 				break
 			}
@@ -129,7 +148,7 @@ func (s *settings) startStructure(ctx context.Context, c *cluster, dir string, s
 	return nil
 }
 
-func (s *settings) startMember(dir string, node int, address string, servers raft.Configuration, consumer *load.Consumer, plan load.Plan) (*member, error) {
+func (s *settings) startMember(dir string, node int, at ports.Endpoint, servers raft.Configuration, consumer *load.Consumer, plan load.Plan) (*member, error) {
 	quiet := hclog.NewNullLogger()
 	config := raft.DefaultConfig()
 	config.LocalID = raft.ServerID(strconv.Itoa(node))
@@ -162,7 +181,11 @@ func (s *settings) startMember(dir string, node int, address string, servers raf
 	if err != nil {
 		return m, fmt.Errorf("snapshots: %w", err)
 	}
-	m.transport, err = raft.NewTCPTransportWithConfig(address, nil, &raft.NetworkTransportConfig{
+	advertised, err := net.ResolveTCPAddr("tcp", at.Address)
+	if err != nil {
+		return m, fmt.Errorf("transport: %w", err)
+	}
+	m.transport, err = raft.NewTCPTransportWithConfig(at.Listen, advertised, &raft.NetworkTransportConfig{
 		Logger: quiet, MaxPool: connections, MaxRPCsInFlight: s.inFlight, Timeout: rpcTimeout,
 	})
 	if err != nil {
@@ -186,7 +209,7 @@ func (c *cluster) member(node, structure int) *member { return c.members[structu
 // Leader asks each node.
 func (c *cluster) Leader(structure int) (int, error) {
 	for n := range c.nodes {
-		if c.member(n, structure).raft.State() == raft.Leader {
+		if m := c.member(n, structure); m != nil && m.raft.State() == raft.Leader {
 			return n, nil
 		}
 	}
@@ -231,37 +254,30 @@ func (m *member) settle(done <-chan struct{}) {
 	}
 }
 
-// Kill ends a node's instances and connections. The library has no other end
-// than Shutdown, which says nothing to the other nodes.
-func (c *cluster) Kill(node int) error {
-	var ends sync.WaitGroup
-	for s := range len(c.members) / c.nodes {
-		ends.Go(func() { c.member(node, s).end() })
+// HandOver implements remote.Handover.
+func (c *cluster) HandOver(_ context.Context, to int) error {
+	from, err := c.Leader(0)
+	if err != nil {
+		return err
 	}
-	c.receivers[node].close()
-	ends.Wait()
-	var errs []error
-	for s := range len(c.members) / c.nodes {
-		errs = append(errs, c.member(node, s).err)
-	}
-	return errors.Join(errs...)
+	r := c.member(from, 0).raft
+	next := r.GetConfiguration().Configuration().Servers[to]
+	return r.LeadershipTransferToServer(next.ID, next.Address).Error()
 }
 
 func (m *member) end() {
-	m.ending.Do(func() {
-		var errs []error
-		if m.transport != nil { // first: what is under way breaks off
-			errs = append(errs, m.transport.Close())
-			m.transport.CloseStreams()
-		}
-		if m.raft != nil {
-			errs = append(errs, m.raft.Shutdown().Error())
-		}
-		if m.log != nil {
-			errs = append(errs, m.log.Close(), m.meta.Close())
-		}
-		m.err = errors.Join(errs...)
-	})
+	var errs []error
+	if m.transport != nil { // first: what is under way breaks off
+		errs = append(errs, m.transport.Close())
+		m.transport.CloseStreams()
+	}
+	if m.raft != nil {
+		errs = append(errs, m.raft.Shutdown().Error())
+	}
+	if m.log != nil {
+		errs = append(errs, m.log.Close(), m.meta.Close())
+	}
+	m.err = errors.Join(errs...)
 }
 
 // unanswered is how long ends wait for futures: those of proposals that were

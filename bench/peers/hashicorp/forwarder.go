@@ -45,8 +45,9 @@ func (f *forwarder) run() {
 	t := time.NewTicker(look)
 	defer t.Stop()
 	for {
-		if conn := f.dial(); conn != nil {
-			f.carry(conn)
+		_, leader := f.member.raft.LeaderWithID()
+		if conn := f.dial(leader); conn != nil {
+			f.carry(conn, leader)
 		}
 		select {
 		case <-f.cluster.done:
@@ -56,14 +57,16 @@ func (f *forwarder) run() {
 	}
 }
 
+// dialTimeout is a heartbeat time-out, after which another node may lead.
+const dialTimeout = time.Second
+
 // dial connects to the leader's node; nil if there is none.
-func (f *forwarder) dial() net.Conn {
-	_, id := f.member.raft.LeaderWithID()
-	node, err := strconv.Atoi(string(id))
+func (f *forwarder) dial(leader raft.ServerID) net.Conn {
+	node, err := strconv.Atoi(string(leader))
 	if err != nil {
 		return nil
 	}
-	conn, err := net.Dial("tcp", f.cluster.receivers[node].listen.Addr().String())
+	conn, err := net.DialTimeout("tcp", f.cluster.forwardTo[node].Address, dialTimeout)
 	if err != nil {
 		return nil
 	}
@@ -77,7 +80,7 @@ func (f *forwarder) dial() net.Conn {
 }
 
 // carry sends until the connection breaks or the system closes.
-func (f *forwarder) carry(conn net.Conn) {
+func (f *forwarder) carry(conn net.Conn, leader raft.ServerID) {
 	sent := make(chan []byte, f.cluster.load.Plan().Outstanding) // and not answered
 	broken := make(chan struct{})
 	var receiving sync.WaitGroup
@@ -90,11 +93,29 @@ func (f *forwarder) carry(conn net.Conn) {
 			}
 		}
 	})
+	receiving.Go(func() { f.watch(conn, leader, broken) })
 	out := bufio.NewWriterSize(conn, bufferBytes)
 	f.send(out, sent, broken)
 	_ = conn.Close() // what was answered is read; the rest has failed
 	close(sent)
 	receiving.Wait()
+}
+
+// watch breaks the connection when another node leads: one to a node that is cut off would only hang.
+func (f *forwarder) watch(conn net.Conn, leader raft.ServerID, broken <-chan struct{}) {
+	t := time.NewTicker(look)
+	defer t.Stop()
+	for {
+		select {
+		case <-broken:
+			return
+		case <-t.C:
+		}
+		if _, now := f.member.raft.LeaderWithID(); now != leader && now != "" {
+			_ = conn.Close() // its reader reports what was under way
+			return
+		}
+	}
 }
 
 func (f *forwarder) send(out *bufio.Writer, sent chan<- []byte, broken <-chan struct{}) {

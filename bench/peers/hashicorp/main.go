@@ -30,6 +30,7 @@ func command() *cli.Command {
 		},
 		Settings: s.String,
 		Open:     s.open,
+		Join:     s.join,
 	}
 }
 
@@ -61,7 +62,11 @@ func (s *settings) String() string {
 	if s.segment != wal.DefaultSegmentSize {
 		segments = fmt.Sprintf(" with segments of %d MiB", s.segment>>20)
 	}
-	return fmt.Sprintf("raft-wal%s, LogCache %d, BatchApplyCh, MaxAppendEntries %d, MaxRPCsInFlight %d, SnapshotThreshold %d looked at every %v, TrailingLogs %d, CommitTimeout 50 ms (2 ms with proposers on followers)", segments, s.cache, s.batch, s.inFlight, s.snapshot, s.snapshotInterval(), s.trailingLogs())
+	commit := "50 ms (2 ms with proposers on followers)"
+	if s.commit > 0 {
+		commit = s.commit.String()
+	}
+	return fmt.Sprintf("raft-wal%s, LogCache %d, BatchApplyCh, MaxAppendEntries %d, MaxRPCsInFlight %d, SnapshotThreshold %d looked at every %v, TrailingLogs %d, CommitTimeout %s", segments, s.cache, s.batch, s.inFlight, s.snapshot, s.snapshotInterval(), s.trailingLogs(), commit)
 }
 
 // snapshotInterval is how often the threshold is looked at: as by default, but where it is set to see

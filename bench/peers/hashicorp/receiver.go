@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -34,8 +35,8 @@ type receiver struct {
 	open   map[net.Conn]bool
 }
 
-func newReceiver(c *cluster, node int) (*receiver, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func newReceiver(c *cluster, node int, address string) (*receiver, error) {
+	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("receiver of forwarded proposals: %w", err)
 	}
@@ -104,10 +105,14 @@ func (r *receiver) serve(conn net.Conn) {
 	}
 }
 
+// answerEvery is how often answers go out while further proposals wait, as some always do across a distance.
+// What is not answered takes room at its forwarder, and counts as failed when the connection breaks.
+const answerEvery = time.Millisecond
+
 // answer says in their order what became of the proposals, in one write what is known together.
 func answer(conn net.Conn, futures <-chan raft.ApplyFuture) {
 	out := bufio.NewWriterSize(conn, bufferBytes)
-	broken := false
+	broken, flushed := false, time.Now()
 	for f := range futures {
 		what := answerApplied
 		if f.Error() != nil {
@@ -117,8 +122,8 @@ func answer(conn net.Conn, futures <-chan raft.ApplyFuture) {
 			continue
 		}
 		err := out.WriteByte(what)
-		if err == nil && len(futures) == 0 {
-			err = out.Flush()
+		if err == nil && (len(futures) == 0 || time.Since(flushed) >= answerEvery) {
+			err, flushed = out.Flush(), time.Now()
 		}
 		if err != nil {
 			broken = true

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
 const (
@@ -50,10 +52,11 @@ type cluster struct {
 	acks    bool
 	most    int64 // bytes that a stream keeps
 	restart bool  // the streams exist
-	servers []*server.Server
-	conns   []*nats.Conn
-	streams []jetstream.JetStream // by node
-	lanes   []*lane               // structure*nodes + node
+	nodes   int
+	servers map[int]*server.Server // of the nodes that are here
+	conns   map[int]*nats.Conn
+	streams map[int]jetstream.JetStream
+	lanes   []*lane // structure*nodes + node
 	mu      sync.Mutex
 	consume []jetstream.ConsumeContext
 	done    chan struct{}
@@ -66,20 +69,39 @@ type lane struct {
 	settling sync.WaitGroup
 }
 
+func serverName(node int) string { return "node" + strconv.Itoa(node) }
+
 func nameOf(structure int) string { return "s" + strconv.Itoa(structure) }
 
-func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.System, err error) {
+func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.System, error) {
+	at, err := ports.Keep(dir, l.Plan().Nodes)
+	if err != nil {
+		return nil, err
+	}
+	return s.start(ctx, dir, l, at)
+}
+
+func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	at, _ := place.Endpoints()
+	return s.start(ctx, place.Dir, l, at)
+}
+
+// start starts the nodes that are here.
+func (s *settings) start(ctx context.Context, dir string, l *load.Load, at []ports.Endpoint) (_ load.System, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	c := &cluster{load: l, acks: s.settle == "ack", most: s.maxBytes, done: make(chan struct{})}
+	c := &cluster{
+		load: l, acks: s.settle == "ack", most: s.maxBytes, nodes: len(at), done: make(chan struct{}),
+		servers: make(map[int]*server.Server), conns: make(map[int]*nats.Conn), streams: make(map[int]jetstream.JetStream),
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	_, err = os.Stat(filepath.Join(dir, "node0"))
+	_, err = os.Stat(filepath.Join(dir, serverName(0)))
 	c.restart = err == nil
-	if err := c.startServers(ctx, dir); err != nil {
+	if err := c.startServers(ctx, dir, at); err != nil {
 		return nil, err
 	}
 	if err := c.connect(); err != nil {
@@ -89,18 +111,17 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	return c, c.createStreams(ctx)
 }
 
-func (c *cluster) startServers(ctx context.Context, dir string) error {
+func (c *cluster) startServers(ctx context.Context, dir string, at []ports.Endpoint) error {
 	p := c.load.Plan()
-	addresses, err := ports.Keep(dir, p.Nodes)
-	if err != nil {
-		return err
-	}
 	var routes []*url.URL
-	for _, a := range addresses {
-		routes = append(routes, &url.URL{Scheme: "nats-route", Host: a})
+	for _, a := range at {
+		routes = append(routes, &url.URL{Scheme: "nats-route", Host: a.Address})
 	}
-	for n, a := range addresses {
-		host, port, err := net.SplitHostPort(a)
+	for n, a := range at {
+		if !a.IsHere() {
+			continue
+		}
+		host, port, err := net.SplitHostPort(a.Listen)
 		if err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
@@ -108,22 +129,22 @@ func (c *cluster) startServers(ctx context.Context, dir string) error {
 		if err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
-		name := fmt.Sprintf("node%d", n)
+		name := serverName(n)
 		srv, err := server.NewServer(&server.Options{
 			ServerName: name, NoLog: true, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, MaxPayload: maxPayload,
 			JetStream: true, StoreDir: filepath.Join(dir, name), SyncAlways: true, SyncInterval: time.Hour,
 			JetStreamMaxStore: maxStore, JetStreamMaxMemory: maxPayload,
-			Cluster: server.ClusterOpts{Name: "bench", Host: host, Port: number},
+			Cluster: server.ClusterOpts{Name: "bench", Host: host, Port: number, Advertise: a.Address},
 			Routes:  routes,
 		})
 		if err != nil {
 			return fmt.Errorf("node %d: %w", n, err)
 		}
-		c.servers = append(c.servers, srv)
+		c.servers[n] = srv
 		go srv.Start() // returns when the server has started; WaitForShutdown waits for the rest
 	}
 	return c.await(ctx, func() bool {
-		leads := p.Nodes == 1
+		leads := p.Nodes == 1 || c.isApart()
 		for _, srv := range c.servers {
 			if !srv.ReadyForConnections(look) || srv.NumRoutes() < routesToEach*(p.Nodes-1) || (p.Nodes > 1 && !srv.JetStreamIsCurrent()) {
 				return false
@@ -153,7 +174,7 @@ func (c *cluster) connect() error {
 		if err != nil {
 			return fmt.Errorf("client of node %d: %w", n, err)
 		}
-		c.conns = append(c.conns, conn)
+		c.conns[n] = conn
 		js, err := jetstream.New(conn,
 			jetstream.WithPublishAsyncMaxPending(maxPending),
 			jetstream.WithDefaultTimeout(askTimeout),
@@ -162,7 +183,7 @@ func (c *cluster) connect() error {
 		if err != nil {
 			return fmt.Errorf("client of node %d: %w", n, err)
 		}
-		c.streams = append(c.streams, js)
+		c.streams[n] = js
 	}
 	return nil
 }
@@ -201,7 +222,10 @@ func (c *cluster) createStream(ctx context.Context, structure int) error {
 		Name: name, Subjects: []string{name}, Storage: jetstream.FileStorage, Replicas: min(replicas, p.Nodes), MaxMsgSize: maxPayload, MaxBytes: c.most,
 	}
 	err := patiently(ctx, func(ctx context.Context) error {
-		js := c.streams[structure%p.Nodes]
+		js, creates := c.streams[structure%p.Nodes]
+		if !creates {
+			return nil // its consumer waits for the stream
+		}
 		_, err := js.Stream(ctx, name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) && !c.restart {
 			_, err = js.CreateStream(ctx, config)
@@ -212,6 +236,9 @@ func (c *cluster) createStream(ctx context.Context, structure int) error {
 		return fmt.Errorf("stream %s: %w", name, err)
 	}
 	for seat := range p.Seats() {
+		if c.streams[seat%p.Nodes] == nil {
+			continue
+		}
 		var consumer jetstream.Consumer
 		err := patiently(ctx, func(ctx context.Context) (err error) {
 			consumer, err = c.streams[seat%p.Nodes].OrderedConsumer(ctx, name, jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverAllPolicy})
@@ -242,7 +269,7 @@ func (c *cluster) createStream(ctx context.Context, structure int) error {
 			}
 		}
 		_, err := c.Leader(structure)
-		return err == nil
+		return err == nil || c.isApart()
 	})
 }
 
@@ -283,14 +310,44 @@ func (c *cluster) Leader(structure int) (int, error) {
 	return 0, fmt.Errorf("structure %d: no server leads its stream", structure)
 }
 
+// isApart reports whether some servers are in other processes, where a leader may be.
+func (c *cluster) isApart() bool { return len(c.servers) < c.nodes }
+
+// HandOver implements remote.Handover.
+func (c *cluster) HandOver(_ context.Context, to int) error {
+	request, err := json.Marshal(server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: serverName(to)}})
+	if err != nil {
+		return err
+	}
+	for _, conn := range c.conns {
+		msg, err := conn.Request(fmt.Sprintf(server.JSApiStreamLeaderStepDownT, nameOf(0)), request, askAgain)
+		if err != nil {
+			return err
+		}
+		var answer server.JSApiStreamLeaderStepDownResponse
+		if err := json.Unmarshal(msg.Data, &answer); err != nil {
+			return err
+		}
+		if err := answer.ToError(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Propose publishes.
 func (c *cluster) Propose(node, structure int, payload []byte) error {
-	ln := c.lanes[structure*len(c.servers)+node]
+	ln := c.lanes[structure*c.nodes+node]
 	ack, err := c.streams[node].PublishAsync(nameOf(structure), payload)
 	if err != nil {
 		return err
 	}
 	if !c.acks {
+		return nil
+	}
+	if c.load.Plan().Rate > 0 {
+		// Each by itself, which would cost too much at full load: one that a leader took with it must not hold up the next.
+		ln.settling.Go(func() { c.settleOne(ack, c.load.Consumer(node, structure)) })
 		return nil
 	}
 	ln.start.Do(func() {
@@ -310,16 +367,19 @@ func (c *cluster) settle(ln *lane, consumer *load.Consumer) {
 	for {
 		select {
 		case ack := <-ln.acks:
-			select {
-			case <-ack.Ok():
-				consumer.Settled(ack.Msg().Data)
-			case <-ack.Err():
-			case <-c.done:
-				return
-			}
+			c.settleOne(ack, consumer)
 		case <-c.done:
 			return
 		}
+	}
+}
+
+func (c *cluster) settleOne(ack jetstream.PubAckFuture, consumer *load.Consumer) {
+	select {
+	case <-ack.Ok():
+		consumer.Settled(ack.Msg().Data)
+	case <-ack.Err():
+	case <-c.done:
 	}
 }
 

@@ -22,6 +22,7 @@ func command() *cli.Command {
 		},
 		Settings: s.String,
 		Open:     s.open,
+		Join:     s.join,
 	}
 }
 

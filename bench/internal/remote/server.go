@@ -1,0 +1,174 @@
+package remote
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/copycat-replication/copycat/bench/internal/load"
+	"github.com/copycat-replication/copycat/bench/internal/measure"
+	"github.com/copycat-replication/copycat/bench/internal/report"
+)
+
+// Variable, set in its environment, makes a system's program one node.
+const Variable = "COPYCAT_BENCH_NODE"
+
+// Verb is what a node is to do.
+type Verb string
+
+// The verbs, in the order of a run.
+const (
+	DoJoin     Verb = "join"
+	DoStatus   Verb = "status"
+	DoHandOver Verb = "hand over"
+	DoLoad     Verb = "load"  // begin to propose, without waiting for the end
+	DoAwait    Verb = "await" // that end
+	DoStop     Verb = "stop"
+)
+
+// Request is what a node is asked.
+type Request struct {
+	Do    Verb
+	Place *Place    // DoJoin
+	Plan  load.Plan // DoJoin
+	To    int       // DoHandOver
+	Lost  uint64    // DoStop: see load.Load.LostElsewhere
+}
+
+// Answer is what it says.
+type Answer struct {
+	Error  string
+	Status Status        // DoStatus
+	Lost   uint64        // DoAwait: proposals that failed, or did not come back
+	Result report.Result // DoStop; without a load, only its Errors
+}
+
+// Status is how a node stands.
+type Status struct {
+	Leads  bool
+	Handed uint64 // changes that the subscriber has
+}
+
+// Server is one node of a system.
+type Server struct {
+	System, Settings string // for the result
+	Join             Join
+
+	self int
+	load *load.Load
+	sys  load.System // nil: it does not run
+
+	ended         chan struct{} // closed: the load has, and what follows is of it; nil: there was none
+	failed        error
+	before, after measure.Usage // at both ends of the window
+	peak          uint64        // of memory
+}
+
+var (
+	errNotRunning = errors.New("node does not run")
+	errNoLoad     = errors.New("node has had no load")
+)
+
+// Serve answers until its input ends. Then it ends the node and its load.
+func (s *Server) Serve(ctx context.Context, in io.Reader, out io.Writer) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		if cancel(); s.ended != nil {
+			<-s.ended
+		}
+		if s.sys != nil {
+			err = errors.Join(err, s.sys.Close())
+		}
+	}()
+	for requests := json.NewDecoder(in); requests.More(); {
+		var r Request
+		if err := requests.Decode(&r); err != nil {
+			return fmt.Errorf("request: %w", err)
+		}
+		a, err := s.Do(ctx, &r)
+		if err != nil {
+			a.Error = err.Error()
+		}
+		if err := json.NewEncoder(out).Encode(&a); err != nil {
+			return fmt.Errorf("answer: %w", err)
+		}
+	}
+	return nil
+}
+
+// Do answers one request at a time. A load lasts no longer than the context.
+func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
+	if s.sys == nil && r.Do != DoJoin {
+		return a, errNotRunning
+	}
+	switch r.Do {
+	case DoJoin:
+		err = s.join(ctx, r)
+	case DoStatus:
+		leader, unknown := s.sys.Leader(0)
+		a.Status = Status{Leads: unknown == nil && leader == s.self, Handed: s.load.Consumer(s.self, 0).Handed()}
+	case DoHandOver:
+		if h, ok := s.sys.(Handover); ok {
+			err = h.HandOver(ctx, r.To)
+		}
+	case DoLoad:
+		s.ended = make(chan struct{})
+		go s.run(ctx)
+	case DoAwait:
+		if s.ended == nil {
+			return a, errNoLoad
+		}
+		<-s.ended
+		a.Lost, err = s.load.Lost(0), s.failed
+	case DoStop:
+		a.Result, err = s.stop(r.Lost)
+	default:
+		err = fmt.Errorf("request %q is not known", r.Do)
+	}
+	return a, err
+}
+
+func (s *Server) join(ctx context.Context, r *Request) error {
+	s.self, s.load = r.Place.Self, load.New(r.Plan)
+	s.load.Unwatched()
+	sys, err := s.Join(ctx, r.Place, s.load)
+	if err == nil {
+		s.sys = sys
+	}
+	return err
+}
+
+// run loads the structure from this node.
+func (s *Server) run(ctx context.Context) {
+	defer close(s.ended)
+	s.failed = s.load.Run(ctx, proposingAt{s.sys, s.self}, load.Hooks{
+		Start: func() { s.before = measure.Read() },
+		End:   func() { s.after, s.peak = measure.Read(), measure.PeakMemory() },
+	})
+}
+
+// proposingAt has a load put its proposer on a node, whoever leads.
+type proposingAt struct {
+	load.System
+	node int
+}
+
+func (p proposingAt) Leader(int) (int, error) { return p.node, nil }
+
+// stop ends the node behind its load, and only then adds up: the consumers have no locks.
+func (s *Server) stop(lostElsewhere uint64) (r report.Result, err error) {
+	if s.ended != nil {
+		<-s.ended
+	}
+	err, s.sys = errors.Join(s.failed, s.sys.Close()), nil
+	s.load.LostElsewhere(lostElsewhere)
+	if s.ended == nil || err != nil {
+		return report.Result{Errors: report.ErrorsOf(s.load.Outcome())}, err
+	}
+	r = report.Result{System: s.System, Settings: s.Settings, Plan: s.load.Plan()}
+	r.Add(s.load.Outcome(), s.after.Since(s.before), s.after.At.Sub(s.before.At), s.peak)
+	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, 0 // what was read of the machine has the other nodes in it
+	return r, nil
+}
