@@ -38,7 +38,7 @@ type failoverOptions struct {
 // runFailover is the command "bench failover".
 func runFailover(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	stderr = &lockedWriter{w: stderr}
-	o := failoverOptions{plan: load.Plan{Nodes: 3, Structures: 1, Proposers: load.AtLeader}}
+	o := failoverOptions{plan: load.Plan{Nodes: 3, Structures: 1, Proposers: load.AtFollower}}
 	f := flag.NewFlagSet("bench failover", flag.ContinueOnError)
 	o.system.addFlags(f)
 	f.IntVar(&o.runs, "runs", 5, "`number` of runs, each on new nodes")

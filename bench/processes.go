@@ -50,7 +50,7 @@ func limit(ctx context.Context, p load.Plan) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, spare+time.Duration((p.Warmup+p.Seconds)*float64(time.Second)))
 }
 
-// askTimeout bounds what a node may take for anything but a load.
+// askTimeout bounds the wait for a leader, for subscribers that are behind, and for the end of a process.
 const askTimeout = 2 * time.Minute
 
 // launch says how a cluster is started.
@@ -121,21 +121,30 @@ func (n *process) ask(r *remote.Request) (*remote.Answer, error) {
 	return &a, nil
 }
 
-// askAll asks all nodes at the same moment.
+// askAll asks all nodes at the same moment. If one fails, all are killed: the others may be waiting for it.
 func (c *processes) askAll(request func(i int) *remote.Request) ([]remote.Answer, error) {
-	answers, errs := make([]remote.Answer, len(c.nodes)), make([]error, len(c.nodes))
+	answers := make([]remote.Answer, len(c.nodes))
 	var asking sync.WaitGroup
+	var failing sync.Once
+	var failed error
 	for i, n := range c.nodes {
 		asking.Go(func() {
 			a, err := n.ask(request(i))
-			if err == nil {
-				answers[i] = *a
+			if err != nil {
+				failing.Do(func() { failed = err; c.killAll() })
+				return
 			}
-			errs[i] = err
+			answers[i] = *a
 		})
 	}
 	asking.Wait()
-	return answers, errors.Join(errs...)
+	return answers, failed
+}
+
+func (c *processes) killAll() {
+	for _, n := range c.nodes {
+		_ = n.cmd.Process.Kill() // an error says that it has ended
+	}
 }
 
 func (c *processes) statuses() ([]remote.Status, error) {
@@ -304,11 +313,7 @@ func (c *processes) close() {
 	for _, n := range c.nodes {
 		_ = n.in.Close()
 	}
-	late := time.AfterFunc(askTimeout, func() {
-		for _, n := range c.nodes {
-			_ = n.cmd.Process.Kill() // an error says that it has ended
-		}
-	})
+	late := time.AfterFunc(askTimeout, c.killAll)
 	defer late.Stop()
 	for _, n := range c.nodes {
 		_ = n.cmd.Wait() // how it ended shows in its answers

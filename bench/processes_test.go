@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os/exec"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
@@ -58,4 +60,27 @@ func TestFinishWithAFollowerBehind(t *testing.T) {
 			t.Errorf("got %v, want to hear what was waited for in vain", err)
 		}
 	})
+}
+
+// TestOneNodeDoesNotStart: its reason is told, and not that the others have waited for it for minutes.
+func TestOneNodeDoesNotStart(t *testing.T) {
+	t.Parallel()
+	l := launch{
+		plan: load.Plan{Nodes: 2, Structures: 1, Payload: 8}, dir: t.TempDir(),
+		start: func(_ int, cmd *exec.Cmd) error { return cmd.Start() },
+	}
+	var err error
+	if l.command, err = (&system{name: ownSystem}).command(t.Context(), l.dir); err != nil {
+		t.Fatal(err)
+	}
+	if l.nodes, err = remote.OnLoopback(l.dir, 2); err != nil {
+		t.Fatal(err)
+	}
+	l.nodes[1].Main.Address = "nowhere"
+	c := &processes{stderr: io.Discard}
+	_, err = c.launch(t.Context(), l)
+	c.close()
+	if err == nil || !strings.HasPrefix(err.Error(), "node node1: join: address for streams") || c.nodes[0].cmd.ProcessState.Success() {
+		t.Errorf("got %v, and the other node ended with %v", err, c.nodes[0].cmd.ProcessState)
+	}
 }

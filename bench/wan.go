@@ -106,7 +106,7 @@ type wanResult struct {
 	Series  time.Time `json:"series"` // when the command began that made this run
 	Case    string    `json:"case"`
 	Fault   fault     `json:"fault,omitempty"`
-	Leader  string    `json:"leader_center"` // at the end of the window, and where the proposer is
+	Leader  string    `json:"leader_center"` // at the end of the load, and where the proposer is
 	Place   string    `json:"proposer_center"`
 	Nearest int64     `json:"nearest_rtt_us"` // from the proposer's data center to another
 	// Stream is what a plain TCP connection got through, in payload bytes per
@@ -156,6 +156,9 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	}
 	err := o.choose(rtt, own)
 	f.Visit(func(x *flag.Flag) {
+		if x.Name == "nodes" && own.perCenter != 1 && o.system.name != ownSystem {
+			err = errors.Join(err, errors.New("nodes: another -system has one in each data center"))
+		}
 		if rtt == "" && strings.HasPrefix(x.Usage, "with -rtt") {
 			err = errors.Join(err, fmt.Errorf("%s: need -rtt, too: the cases of the list have their own", x.Name))
 		}
@@ -214,6 +217,9 @@ func (o *wanOptions) plan(c wanCase) load.Plan {
 	p := load.Plan{
 		Nodes: len(c.rtt) * c.perCenter, Structures: 1, Payload: c.payload, Outstanding: c.outstanding,
 		Proposers: load.AtLeader, Seconds: o.seconds, Warmup: o.warmup, Words: o.words, Rate: o.ops,
+	}
+	if c.fault != noFault || c.elsewhere || o.place != atLeader {
+		p.Proposers = load.AtFollower
 	}
 	if c.fault != noFault {
 		p.Seconds, p.Warmup = max(p.Seconds, faultSeconds), faultWarmup

@@ -79,6 +79,7 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-case", "matrix", "-rtt", "1ms,2ms,3ms"}, 2, "case"},
 		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashicorp"},
 		{[]string{"-system", "etcd", "-doc", "x"}, 2, "doc"},
+		{[]string{"-system", "etcd", "-rtt", "1ms,2ms,3ms", "-nodes", "2"}, 2, "nodes"},
 		{[]string{"stray"}, 2, "stray"},
 	} {
 		var out, progress bytes.Buffer

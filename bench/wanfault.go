@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -110,6 +111,9 @@ func (r *wanRun) cutOff(ctx context.Context, center int) error {
 	if err != nil {
 		return err
 	}
+	if reached == 0 {
+		return errors.New("cut-off: no subscriber has had a change, so that nothing would tell when the others go on")
+	}
 	if err := outside.await(ctx, "commits without "+centerName(center), func(s *remote.Status) bool { return s.Handed > reached }); err != nil {
 		return err
 	}
@@ -145,7 +149,7 @@ func faultMedians(w io.Writer, results []wanResult) error {
 		}
 		slices.Sort(silences)
 		median, least, most := report.Median(silences), silences[0], silences[len(runs)-1]
-		_, err := fmt.Fprintf(w, "%s: without commits for %.0f ms (median of %d; %.0f to %.0f), which is %.2f of the shortest election time-out there, %.0f ms\n",
+		_, err := fmt.Fprintf(w, "%s: without commits for %.0f ms (median of %d; %.0f to %.0f), which is %.2f of CopyCat's shortest election time-out there, %.0f ms\n",
 			name, median, len(runs), least, most, median/runs[0].Election, runs[0].Election)
 		if err != nil {
 			return err

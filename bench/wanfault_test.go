@@ -62,7 +62,7 @@ func TestFaultMedians(t *testing.T) {
 	if err := faultMedians(&out, results); err != nil {
 		t.Fatal(err)
 	}
-	if got := out.String(); got != "killed: without commits for 400 ms (median of 3; 300 to 500), which is 0.40 of the shortest election time-out there, 1000 ms\n" {
+	if got := out.String(); got != "killed: without commits for 400 ms (median of 3; 300 to 500), which is 0.40 of CopyCat's shortest election time-out there, 1000 ms\n" {
 		t.Errorf("%q", got)
 	}
 }

@@ -151,6 +151,9 @@ func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	}
 	w := r.result
 	w.Place, w.Leader = proposer.center, a.leaderCenter
+	if r.o.place == atLeader && w.Leader != centerName(0) {
+		w.Errors.Merge(report.Errors{Warnings: 1, First: "the lead has left the first data center"})
+	}
 	w.Nearest = r.nearest(r.centerOf(proposer)).Microseconds()
 	if w.Stream > 0 {
 		w.Share = w.OpsPerSecond * float64(w.Plan.Payload) / w.Stream

@@ -13,5 +13,5 @@
 // recovered from it. It is written as CopyCat's log is (internal/vfs).
 //
 // So a system that is near it is bound by the disk, the sockets and the harness. It is
-// no proof that nothing can be faster.
+// no proof that nothing can be faster: node 0 sends before it writes, and always waits for its own disk.
 package main

@@ -32,7 +32,9 @@ func command() *cli.Command {
 			cli.Choice(f, &s.wait, "wait", "`where` small writes wait for the disk: in Go's poller, or in the system call", inPoller, inCall)
 			f.IntVar(&s.batches, "batches", 1, "`number` of batches under way at most, which share what is outstanding")
 		},
-		Settings: func() string { return fmt.Sprintf("batches under way %d, waits in the %s", s.batches, s.wait) },
-		Open:     s.open,
+		Settings: func() string {
+			return fmt.Sprintf("proposers always at the leader, batches under way %d, waits in the %s", s.batches, s.wait)
+		},
+		Open: s.open,
 	}
 }

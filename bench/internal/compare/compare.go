@@ -174,7 +174,7 @@ func (r *runner) scenario(ctx context.Context, o *options, s *scenario, args []s
 		if p.seconds > 0 && !o.quick {
 			window = p.seconds
 		}
-		k := r.measure(ctx, &p, o.systems, window, warmup, o.rounds)
+		k := r.measure(ctx, &p, o.systems, window, max(warmup, p.warmup), o.rounds)
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("interrupted; what was finished is in the file: %w", err)
 		}

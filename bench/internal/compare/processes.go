@@ -30,33 +30,31 @@ func failover(*options) []preset {
 // defaultRTT is the matrix of round trips of the scenario centers.
 const defaultRTT = "30ms,70ms,100ms"
 
-// centers has each peer as it was fastest in the scenario distance.
 func centers(o *options) []preset {
-	atLeader := []variant{hashicorpPiped, etcdUnwatched, natsAcked}
-	// A follower of hashicorp/raft hears of a commit with the next append, or after CommitTimeout.
-	prompt := hashicorpPiped
-	prompt.flags = slices.Concat(prompt.flags, []string{"-commit-timeout", "2ms"})
-	atFollower := []variant{prompt, etcdUnwatched, natsAcked}
-	row := func(name, rtt string, variants []variant, flags ...string) preset {
+	tuned := []variant{hashicorpPiped, etcdUnwatched, natsAcked}
+	row := func(name, rtt string, flags ...string) preset {
 		return preset{
 			name: name, command: "wan", flags: append([]string{"-rtt", rtt, "-nodes", "1"}, flags...),
-			only: []string{copycat, "dragonboat"}, variants: variants,
+			only: []string{copycat, "dragonboat"}, variants: tuned,
 		}
 	}
-	lossy := row("1,000 outstanding, 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s", o.rtt, atLeader,
+	lossy := row("1,000 outstanding, 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s", o.rtt,
 		"-outstanding", "1000", "-loss", "0.001", "-jitter", "1ms", "-rate", "100000000")
-	lossy.losesPackets = true
-	killed := row("the leader's process is killed, 100 operations a second in each other data center", o.rtt, atFollower,
+	lossy.losesPackets, lossy.seconds = true, 6  // for a dozen losses on each link
+	lossy.only = append(lossy.only, "hashicorp") // more requests in flight can be a loss there
+	// More is outstanding than a link holds, and less than it holds with its queue: a system can fill it, and need lose nothing.
+	wide := row("16 KiB, 600 outstanding, 100 ms and 500 Mbit/s everywhere", "100ms,100ms,100ms",
+		"-outstanding", "600", "-payload", "16384", "-rate", "500000000")
+	wide.warmup = 5 // until TCP's window is open
+	killed := row("the leader's process is killed, 100 operations a second in each other data center", o.rtt,
 		append([]string{"-fault", "killed"}, amidFault...)...)
 	killed.kind, killed.seconds = "failover", 16
 	return []preset{
-		row("1 outstanding, next to the leader", o.rtt, atLeader, "-outstanding", "1"),
-		row("1,000 outstanding, next to the leader", o.rtt, atLeader, "-outstanding", "1000"),
-		row("1,000 outstanding, in the second data center", o.rtt, atFollower, "-outstanding", "1000", "-elsewhere"),
+		row("1 outstanding, next to the leader", o.rtt, "-outstanding", "1"),
+		row("1,000 outstanding, next to the leader", o.rtt, "-outstanding", "1000"),
+		row("1,000 outstanding, in the second data center", o.rtt, "-outstanding", "1000", "-elsewhere"),
 		lossy,
-		// More is outstanding than a link holds, and less than it holds with its queue: a system can fill it, and need lose nothing.
-		row("16 KiB, 600 outstanding, 100 ms and 500 Mbit/s everywhere", "100ms,100ms,100ms", atLeader,
-			"-outstanding", "600", "-payload", "16384", "-rate", "500000000"),
+		wide,
 		killed,
 	}
 }

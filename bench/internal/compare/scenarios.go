@@ -38,6 +38,7 @@ type preset struct {
 	// variants are systems that take part with more flags.
 	variants []variant
 	seconds  float64  // of this case, whatever the others have; 0: as they have
+	warmup   float64  // that this case needs at least
 	link     wan.Link // between any two nodes; zero: plain loopback
 	// command of bench that takes the flags, and starts a process for each node; empty: the system's program takes them.
 	command      string
@@ -73,7 +74,7 @@ func scenarios() []scenario {
 		{name: "recovery", about: "All nodes are closed and opened again, in one process. What peers have written is in the page cache then; CopyCat's log is read from the disk, since it was written past that cache.", cases: recovery, seconds: 1},
 		{name: "backpressure", about: "CopyCat under more load than it can carry, and beside a structure in trouble.", cases: backpressure},
 		{name: "distance", about: "Three nodes in one process, with a round trip of 30 ms between any two: the process has a network namespace whose loopback goes through a relay (TCP is cubic). That needs root.", cases: distance},
-		{name: "centers", about: "Three data centers with one node each, in processes of their own behind an emulated network; the leader is in the first. Bytes sent, processor time and memory are of the proposer's process alone.", cases: centers},
+		{name: "centers", about: "Three data centers with one node each, in processes of their own behind an emulated network; the leader is in the first. What is sent and used is of the proposer's process alone.", cases: centers},
 		{name: "soak", about: "Memory and disk over time, under a steady load: the most that they held in the first and in the second half of it.", cases: soak, seconds: 300, quick: 11},
 	}
 }

@@ -158,6 +158,8 @@ type Load struct {
 	proposing  sync.WaitGroup // the lanes
 	left       uint64         // what had not come back when Run ended
 
+	// Of a node in a process of its own.
+	proposer      *int // see ProposeAt
 	lostElsewhere uint64
 
 	warnings atomic.Uint64
@@ -377,8 +379,14 @@ func leaderOf(ctx context.Context, sys System, structure int) (int, error) {
 	}
 }
 
+// ProposeAt puts each structure's one proposer on a node, whoever leads. To be called before Run.
+func (l *Load) ProposeAt(node int) { l.proposer = &node }
+
 // proposerOf is the node of a structure's one proposer.
 func (l *Load) proposerOf(ctx context.Context, sys System, structure int) (int, error) {
+	if l.proposer != nil {
+		return *l.proposer, nil
+	}
 	node, err := leaderOf(ctx, sys, structure)
 	if err != nil {
 		return 0, fmt.Errorf("leader of structure %d: %w", structure, err)

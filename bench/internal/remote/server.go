@@ -32,7 +32,7 @@ const (
 type Request struct {
 	Do    Verb
 	Place *Place    // DoJoin
-	Plan  load.Plan // DoJoin
+	Plan  load.Plan // DoJoin; its Proposers tell the system what to expect, and DoLoad decides
 	To    int       // DoHandOver
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
 }
@@ -133,6 +133,7 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 func (s *Server) join(ctx context.Context, r *Request) error {
 	s.self, s.load = r.Place.Self, load.New(r.Plan)
 	s.load.Unwatched()
+	s.load.ProposeAt(s.self)
 	sys, err := s.Join(ctx, r.Place, s.load)
 	if err == nil {
 		s.sys = sys
@@ -143,19 +144,11 @@ func (s *Server) join(ctx context.Context, r *Request) error {
 // run loads the structure from this node.
 func (s *Server) run(ctx context.Context) {
 	defer close(s.ended)
-	s.failed = s.load.Run(ctx, proposingAt{s.sys, s.self}, load.Hooks{
+	s.failed = s.load.Run(ctx, s.sys, load.Hooks{
 		Start: func() { s.before = measure.Read() },
 		End:   func() { s.after, s.peak = measure.Read(), measure.PeakMemory() },
 	})
 }
-
-// proposingAt has a load put its proposer on a node, whoever leads.
-type proposingAt struct {
-	load.System
-	node int
-}
-
-func (p proposingAt) Leader(int) (int, error) { return p.node, nil }
 
 // stop ends the node behind its load, and only then adds up: the consumers have no locks.
 func (s *Server) stop(lostElsewhere uint64) (r report.Result, err error) {
@@ -168,7 +161,9 @@ func (s *Server) stop(lostElsewhere uint64) (r report.Result, err error) {
 		return report.Result{Errors: report.ErrorsOf(s.load.Outcome())}, err
 	}
 	r = report.Result{System: s.System, Settings: s.Settings, Plan: s.load.Plan()}
-	r.Add(s.load.Outcome(), s.after.Since(s.before), s.after.At.Sub(s.before.At), s.peak)
-	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, 0 // what was read of the machine has the other nodes in it
+	used, took := s.after.Since(s.before), s.after.At.Sub(s.before.At)
+	r.Add(s.load.Outcome(), used, took, s.peak)
+	// What was read of the machine has the other nodes in it, but for what its host has taken.
+	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, used.MachineLost.Seconds()/took.Seconds()
 	return r, nil
 }

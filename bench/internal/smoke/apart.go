@@ -38,10 +38,16 @@ func Apart(t *testing.T, command *cli.Command) {
 	var first int
 	await("a leader", func() bool { first = slices.IndexFunc(nodes, leads); return first >= 0 })
 	next := (first + 1) % len(nodes)
-	if _, err := nodes[first].Do(ctx, &remote.Request{Do: remote.DoHandOver, To: next}); err != nil {
-		t.Fatal(err)
-	}
-	await("the next leader", func() bool { return leads(nodes[next]) && !leads(nodes[first]) })
+	var asked time.Time
+	await("the next leader", func() bool {
+		now := slices.IndexFunc(nodes, leads)
+		if now >= 0 && now != next && time.Since(asked) >= time.Second { // a hand-over may be given up
+			_, err := nodes[now].Do(ctx, &remote.Request{Do: remote.DoHandOver, To: next})
+			t.Logf("node %d hands over: %v", now, err)
+			asked = time.Now()
+		}
+		return now == next
+	})
 	if err := cli.Pause(ctx, 1); err != nil { // as the harness does: not every system tells when all know of it
 		t.Fatal(err)
 	}
@@ -56,7 +62,7 @@ func Apart(t *testing.T, command *cli.Command) {
 }
 
 func join(ctx context.Context, t *testing.T, command *cli.Command) []*remote.Server {
-	plan := load.Plan{Nodes: 3, Structures: 1, Payload: 128, Outstanding: 1000, Rate: 100, Proposers: load.AtLeader, Seconds: 3}
+	plan := load.Plan{Nodes: 3, Structures: 1, Payload: 128, Outstanding: 1000, Rate: 100, Proposers: load.AtFollower, Seconds: 3}
 	nodes, err := remote.OnLoopback(t.TempDir(), plan.Nodes)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -154,7 +155,7 @@ func (f *forwarder) receive(conn net.Conn, sent <-chan []byte) {
 	for {
 		what, err := in.ReadByte()
 		if err != nil {
-			if err != io.EOF && f.running() {
+			if err != io.EOF && !errors.Is(err, net.ErrClosed) && f.running() {
 				f.cluster.load.Warn(fmt.Errorf("forwarding: %w", err))
 			}
 			return
