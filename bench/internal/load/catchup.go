@@ -45,7 +45,7 @@ func (l *Load) lag() (n uint64) {
 		owed := ln.sent.Load()
 		owed -= min(owed, l.Lost(ln.structure))
 		for seat := range l.plan.Seats() {
-			if subscribes := seat < l.plan.Subscribed() || seat >= l.plan.Nodes; subscribes {
+			if seat < l.plan.Subscribed() || seat >= l.plan.Nodes {
 				n += owed - min(owed, l.Consumer(seat, ln.structure).last[ln.node].Load())
 			}
 		}
