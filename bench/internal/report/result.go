@@ -78,7 +78,7 @@ type Emulation struct {
 	RoundTrip  float64 `json:"rtt_measured_p50_us"` // at rest, before the run
 	LateP99    float64 `json:"late_p99_us"`         // of packets, behind their time
 	Lost       uint64  `json:"lost"`                // segments, as was asked for
-	Dropped    uint64  `json:"dropped"`             // packets that were not to be: none, where it held
+	Dropped    uint64  `json:"dropped"`             // other packets: by a full queue before a rate, or where it did not hold
 }
 
 // Idle is what structures cost that nothing is proposed to.
