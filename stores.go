@@ -1,0 +1,59 @@
+package copycat
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+
+	"github.com/copycat-replication/copycat/snapshot"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// openStores opens what is on disk.
+func (n *node) openStores() error {
+	fail := func(err error) error { return fmt.Errorf("%w: %s: %w", ErrDataDir, n.cfg.CopyCatDataDir, err) }
+	err := n.findLog()
+	if err != nil {
+		return fail(err)
+	}
+	n.wal, err = wal.Open(wal.Options{FS: n.env.fs, Dir: path.Join(n.cfg.CopyCatDataDir, "wal"), Cold: n.env.cold, Logger: n.log})
+	if errors.Is(err, wal.ErrNewerFormat) {
+		err = fmt.Errorf("%w: %w", ErrNewerFormat, err)
+	}
+	if err != nil {
+		return fail(err)
+	}
+	n.wal.Start()
+	n.snapshots, err = snapshot.OpenStore(snapshot.Options{FS: n.env.fs, Dir: path.Join(n.cfg.CopyCatDataDir, "snapshots"), Reserve: n.wal.Reserve(), Yield: n.wal.Yield, Logger: n.log})
+	if err != nil {
+		return fail(err)
+	}
+	return nil
+}
+
+// findLog refuses a directory whose log is gone, as where a disk of its own is not
+// mounted: a new one would know none of the replicas that were here, and what is left of
+// them would be swept away. Who has been in a cluster had begun a log by then, and made the
+// directory for snapshots after it. Whoever wants to go on without removes that, too.
+func (n *node) findLog() error {
+	logs, snapshots := path.Join(n.cfg.CopyCatDataDir, "wal"), path.Join(n.cfg.CopyCatDataDir, "snapshots")
+	segments, begun, err := wal.Look(n.env.fs, logs)
+	if err != nil || segments || n.dir.get().cluster.IsZero() {
+		return err
+	}
+	if cold, err := wal.HasCold(n.env.fs, logs); err != nil || cold {
+		return cmp.Or(err, fmt.Errorf("this node was in a cluster, and there is no log in %s but its cold store: bring the rest back, or remove that directory and %s, to go on without the replicas that were here", logs, snapshots))
+	}
+	there, err := n.env.fs.Exists(snapshots)
+	if err != nil || !there {
+		return err
+	}
+	if begun {
+		left, err := n.env.fs.List(snapshots)
+		if err != nil || len(left) == 0 {
+			return err
+		}
+	}
+	return fmt.Errorf("this node was in a cluster, and there is no log in %s: bring it back, or remove %s too, to go on without the replicas that were here", logs, snapshots)
+}
