@@ -21,6 +21,8 @@ type Status struct {
 	DataDir        string
 	DataCenter     string
 	Rack           string
+	// Conditions lists everything that is wrong on this node, critical conditions first.
+	Conditions []Condition
 	// Storage is nil while the node can write: ErrDiskFull or ErrStorageFailed
 	// otherwise, and ErrClosed after Shutdown.
 	Storage error
@@ -184,6 +186,7 @@ func (n *node) Status() Status {
 	if s.Leaving {
 		s.LeaveWaits = n.host.Load().Unsettled()
 	}
+	s.Conditions = n.conditions()
 	s.Nodes = n.nodeStatuses()
 	s.Structures = n.structureStatuses(n.host.Load().Groups())
 	for _, a := range n.host.Load().Aside() {
