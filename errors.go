@@ -135,6 +135,18 @@ var (
 	ErrStorageFailed = wal.ErrFailed
 )
 
+// Causes of health conditions.
+var (
+	// ErrUnreachable: this node cannot connect to a peer that gossip reports alive.
+	ErrUnreachable = errors.New("peer unreachable")
+	// ErrNoQuorum: a group has had no leader for several election timeouts.
+	ErrNoQuorum = errors.New("no quorum")
+	// ErrUnderReplicated: a group has fewer working voters than it should have.
+	ErrUnderReplicated = errors.New("under-replicated")
+	// ErrNoReplica: this node needs a replica of a structure and has no usable one.
+	ErrNoReplica = errors.New("no usable replica on this node")
+)
+
 // listenError makes the errors of the two layers that listen those of this package.
 func listenError(err error) error {
 	switch {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -42,7 +43,23 @@ func (n *node) WriteMetrics(w io.Writer) error {
 			fmt.Fprintf(out, "copycat_%s{structure=\"%s\"} %.0f\n", m.name, g.Group.Structure, m.structures(g))
 		}
 	}
+	writeConditionMetrics(out, n.conditions())
 	return out.Flush()
+}
+
+// writeConditionMetrics writes one series for each kind and severity present, and the number of
+// critical conditions, which is always there for an alert to use.
+func writeConditionMetrics(out io.Writer, conditions []Condition) {
+	counts := make(map[string]int)
+	for _, c := range conditions {
+		counts[fmt.Sprintf("kind=%q,severity=%q", c.Kind, c.Severity)]++
+	}
+	fmt.Fprint(out, "# HELP copycat_conditions Health conditions of this node, by kind and severity.\n# TYPE copycat_conditions gauge\n")
+	for _, labels := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(out, "copycat_conditions{%s} %d\n", labels, counts[labels])
+	}
+	fmt.Fprint(out, "# HELP copycat_critical_conditions Critical health conditions of this node: 0 is healthy.\n# TYPE copycat_critical_conditions gauge\n")
+	fmt.Fprintf(out, "copycat_critical_conditions %d\n", len(critical(conditions)))
 }
 
 // subscribed picks one replica of each structure that has a subscription here: the newest. An older one may

@@ -17,7 +17,7 @@ import (
 )
 
 // sample is a line of the text format: a name, perhaps a label, and a value.
-var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\})? ([0-9]+)$`)
+var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\})? ([0-9]+)$`)
 
 // samples reads what WriteMetrics writes, and fails for what is not in its format.
 func samples(t *testing.T, cc CopyCat) map[string]string {
@@ -41,10 +41,10 @@ func samples(t *testing.T, cc CopyCat) map[string]string {
 		if m == nil || m[1] != typed {
 			t.Fatalf("line %q behind the type of %s", line, typed)
 		}
-		if _, twice := out[m[1]+m[2]]; twice {
+		if _, twice := out[m[1]+m[2]+m[3]]; twice {
 			t.Errorf("%s is there twice", line)
 		}
-		out[m[1]+m[2]] = m[3]
+		out[m[1]+m[2]+m[3]] = m[4]
 	}
 	return out
 }

@@ -44,9 +44,10 @@ type node struct {
 	ready     atomic.Bool // the node belongs to a cluster and answers
 	leaving   atomic.Bool // Leave runs, or has ended well
 
-	events eventBus
-	socket *nodestatus.Server // for the command copycat; nil: there is none
-	births singleflight.Group // subscriptions to one structure that nobody knows yet
+	monitor monitor
+	events  eventBus
+	socket  *nodestatus.Server // for the command copycat; nil: there is none
+	births  singleflight.Group // subscriptions to one structure that nobody knows yet
 
 	ctx      context.Context // of calls that wait: ends with Shutdown
 	cancel   context.CancelFunc
@@ -116,6 +117,7 @@ func (n *node) start() error {
 	if err := n.enterCluster(self); err != nil {
 		return err
 	}
+	n.startMonitor()
 	n.serveStatus(self)
 	self = n.dir.get() // with cluster and ports
 	n.log.Info("node started", "cluster", self.ClusterID, "incarnation", self.Incarnation,
@@ -155,6 +157,7 @@ func (n *node) Shutdown() {
 		if n.ready.Load() { // else it has not come up
 			n.log.Info("node shuts down")
 		}
+		n.monitor.running.Wait()
 		var errs []error
 		if n.socket != nil {
 			errs = append(errs, n.socket.Close())

@@ -73,6 +73,7 @@ func publicStatus(s Status) nodestatus.Status {
 		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
 		Storage: text(s.Storage), WrongCluster: text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
 	}
+	out.Conditions = publicConditions(s.Conditions)
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Address: o.CopyCatAddress, Gossip: o.GossipAddress,

@@ -23,7 +23,7 @@ import (
 // status shows what a running node does.
 func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	asJSON := flags.Bool("json", false, "print JSON")
-	explain(flags, "[FLAGS] DIR", "Shows what the node that runs on DIR knows: the other nodes, and each structure that has a replica here.\n"+
+	explain(flags, "[FLAGS] DIR", "Shows what the node that runs on DIR knows: its health conditions, the other nodes, and each structure that has a replica here.\n"+
 		"Only the node that leads a structure knows how far the other replicas are behind (lag).")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
@@ -57,6 +57,9 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 		if s.LeaveWaits != "" {
 			fmt.Fprintf(out, "leaving  %s\n", s.LeaveWaits)
 		}
+	}
+	if len(s.Conditions) > 0 {
+		fmt.Fprint(out, "\n", describeConditions(s.Conditions))
 	}
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -233,7 +236,11 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 	if g.Deleted {
 		fmt.Fprintln(out, "  deleted: this replica is about to go")
 	}
-	fmt.Fprintf(out, "  commit %d, applied %d (lag %d), changes %d, snapshot of %d, sessions %d\n", g.Commit, g.Applied, g.Lag, g.Commits, g.Snapshot, g.Sessions)
+	lag := "unknown" // without a leader, the commit index here may be far behind
+	if g.Leader != "" {
+		lag = strconv.FormatUint(g.Lag, 10)
+	}
+	fmt.Fprintf(out, "  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d\n", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
 	if g.Waits != "" {
 		fine := ""
 		if voters, dead := countVoters(g); g.Catalog && voters >= 3 && voters == alive && dead == 0 && strings.HasSuffix(g.Waits, "too few nodes") {
@@ -242,7 +249,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 		fmt.Fprintf(out, "  waits: %s%s\n", g.Waits, fine)
 	}
 	if g.LastError != "" {
-		fmt.Fprintf(out, "  last error: %s\n", g.LastError)
+		fmt.Fprintf(out, "  last error: %s\n", printable(g.LastError))
 	}
 	places := make(map[string][]nodestatus.Member)
 	for _, m := range g.Members {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/nodestatus"
@@ -27,8 +28,9 @@ const (
 // wait returns when every structure of a running node can do without a node.
 func wait(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	patience := flags.Duration("timeout", 10*time.Minute, "give up after this `time`")
-	explain(flags, "[FLAGS] DIR", "Returns when each structure with a replica on DIR's node would go on without one of its nodes. Call it before\n"+
-		"you stop the node, and after you have started it again: then it also waits until the program has subscribed again,\n"+
+	explain(flags, "[FLAGS] DIR", "Returns when the node has no critical health condition, and each structure with a replica on DIR's node\n"+
+		"would go on without one of its nodes. Call it before you stop the node, and after you have started it again:\n"+
+		"then it also waits until the program has subscribed again,\n"+
 		"and has its data. It also waits for a node that does not run yet.\n"+
 		"A structure with a single voter counts as healthy, and yet it stops while the node of that voter restarts.")
 	dirs, err := parse(flags, args, false)
@@ -66,13 +68,14 @@ func wait(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, 
 	}
 }
 
-// warn says what healthy does not: that the node is to contact another cluster, and how many
+// warn says what healthy does not: the warning conditions, and how many
 // structures a stop of the node stops all the same, since they have no other voter.
 func warn(ctx context.Context, dir string, out io.Writer) {
 	s, err := nodestatus.Ask(ctx, dir)
 	if err != nil {
 		return // what was waited for is true all the same
 	}
+	fmt.Fprint(out, describeConditions(s.Conditions))
 	if s.WrongCluster != "" {
 		fmt.Fprintln(out, s.WrongCluster)
 	}
@@ -87,9 +90,13 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	}
 }
 
-// missing says what some of the structures lack.
+// missing lists the critical conditions, and says what some of the structures lack.
 func missing(h nodestatus.Health) string {
-	text := fmt.Sprintf("%d structures are not healthy", len(h.Left))
+	text := describeConditions(h.Conditions)
+	if len(h.Left) == 0 && text != "" {
+		return strings.TrimSuffix(text, "\n")
+	}
+	text += fmt.Sprintf("%d structures are not healthy", len(h.Left))
 	for i, l := range h.Left {
 		if i == maxLacks {
 			return text + "\n  …"

@@ -61,6 +61,7 @@ type Status struct {
 	DataDir      string      `json:"data_dir"`
 	DataCenter   string      `json:"data_center"`
 	Rack         string      `json:"rack"`
+	Conditions   []Condition `json:"conditions,omitempty"`
 	Storage      string      `json:"storage_error,omitempty"`
 	WrongCluster string      `json:"wrong_cluster,omitempty"` // of a peer that the node is to contact
 	Leaving      bool        `json:"leaving,omitempty"`
@@ -102,8 +103,9 @@ type Holding struct {
 
 // Health says whether every structure with a replica on the node could do without a node.
 type Health struct {
-	Healthy bool   `json:"healthy"`
-	Left    []Lack `json:"left,omitempty"`
+	Healthy    bool        `json:"healthy"`
+	Left       []Lack      `json:"left,omitempty"`
+	Conditions []Condition `json:"conditions,omitempty"` // the critical ones
 }
 
 // Lack is a structure that could not.
