@@ -281,6 +281,16 @@ func (g *Group) receive(from id.Node, m Message) error {
 	return nil
 }
 
+// isFromLeader reports whether only a leader sends such a message. A leader that has restarted or
+// stepped down still sends others, such as pre-votes, and those are no evidence that it leads.
+func isFromLeader(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
+		return true
+	}
+	return false
+}
+
 // onMessage steps a message of another replica.
 func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	if g.rn == nil || g.failure != nil || g.diskFull {
@@ -290,7 +300,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	g.notifyRemoved(id.Replica(m.GetFrom()), from)
 	g.leader.routes.onAnswer(g, m)
 	switch {
-	case m.GetFrom() == g.lead:
+	case m.GetFrom() == g.lead && isFromLeader(m):
 		g.leaderContact.heardAt = g.now
 	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
 		g.cutPause()
