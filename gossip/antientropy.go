@@ -63,9 +63,7 @@ func (d *directory) expire(now, keep int64) (forgotten []id.Node, changed bool) 
 			continue
 		}
 		if !h.alive && now-h.lostAt >= keep {
-			d.dropPrevious(h)
-			d.unindex(h.current)
-			delete(d.nodes, node)
+			d.forget(node)
 			forgotten = append(forgotten, node)
 			changed = true
 			continue
@@ -83,6 +81,15 @@ func (d *directory) expire(now, keep int64) (forgotten []id.Node, changed bool) 
 	}
 	slices.SortFunc(forgotten, id.Node.Compare)
 	return forgotten, changed
+}
+
+// forget drops all lists of another node.
+func (d *directory) forget(node id.Node) {
+	if h := d.nodes[node]; h != nil && h != d.own {
+		d.dropPrevious(h)
+		d.unindex(h.current)
+		delete(d.nodes, node)
+	}
 }
 
 // maxDeltaChanges is how many changes are broadcast; of more, only the new head

@@ -151,6 +151,7 @@ func TestMalformedMessages(t *testing.T) {
 func TestIdentity(t *testing.T) {
 	t.Parallel()
 	longest := identity{
+		nonVoting: true, cohort: 1<<32 - 1,
 		cluster: testCluster(1), incarnation: math.MaxUint64, transportPort: 65535, host: strings.Repeat("h", maxHost),
 		dataCenter: strings.Repeat("d", maxLocation), rack: strings.Repeat("r", maxLocation), capacity: math.MaxUint32,
 		version: math.MaxUint32, leaving: true,
@@ -164,7 +165,7 @@ func TestIdentity(t *testing.T) {
 			t.Errorf("%+v, %v, want %+v", got, err, m)
 		}
 	}
-	if b, err := longest.encode(); err != nil || len(b) > 470 || len(b) > memberlist.MetaMaxSize {
+	if b, err := longest.encode(); err != nil || len(b) > 478 || len(b) > memberlist.MetaMaxSize {
 		t.Errorf("the longest metadata has %d bytes, %v", len(b), err)
 	}
 	if _, err := decodeIdentity([]byte{2, 0}); !errors.Is(err, ErrVersion) {

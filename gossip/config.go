@@ -42,6 +42,12 @@ type Config struct {
 	DataCenter, Rack string // at most 64 bytes each
 	Capacity         uint32
 	Version          uint32
+	// NonVoting tells the others that this node is never to be made a voter. They
+	// do not look for such a node once it is gone.
+	NonVoting bool
+	// Cohort tells the others how new this node is; 0 means established. Gossip
+	// carries it and does not read it. SetCohort changes it.
+	Cohort uint32
 
 	// Peers are gossip addresses, host:port, given by the user. A host name may
 	// stand for many nodes; it is resolved anew at every attempt.

@@ -128,7 +128,7 @@ func (c *contacts) moved(before, after member, now time.Time) {
 		case after.alive:
 			c.live[place]++
 			delete(c.lost, place)
-		case !after.identity.leaving: // or else it does not come back
+		case !after.identity.leaving && !after.identity.nonVoting: // others do not come back, or find the cluster themselves
 			c.lost[place] = now
 		}
 	}

@@ -88,6 +88,7 @@ func newGossip(config Config) *Gossip {
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
+		nonVoting: config.NonVoting, cohort: config.Cohort,
 	}})
 	g.adapter = &logAdapter{logger: g.log}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
