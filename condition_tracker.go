@@ -10,9 +10,11 @@ import (
 // gracePeriods say how long a state must last to be reported, for the kinds that also
 // occur briefly in normal operation. All other kinds are reported at once.
 var gracePeriods = map[ConditionKind]time.Duration{
-	ConditionPeerUnreachable: 5 * time.Second,
-	ConditionIsolated:        5 * time.Second,
-	ConditionVoterDown:       10 * time.Second,
+	ConditionPeerUnreachable:    5 * time.Second,
+	ConditionIsolated:           5 * time.Second,
+	ConditionNoReplica:          3 * time.Second,
+	ConditionSnapshotNotFetched: 10 * time.Second,
+	ConditionVoterDown:          10 * time.Second,
 }
 
 // conditionKey identifies a condition from one observation to the next.

@@ -83,7 +83,7 @@
 //     After damage: replica_entryrepair.go, host_setaside.go, host_stopped.go,
 //     replica_rebuild.go, replica_supersede.go.
 //   - What is told: status.go, events.go, errors.go, host_explain.go, host_health.go,
-//     host_healthserver.go, inspect.go. What operators change: host_admin.go.
+//     host_healthserver.go, subscription_obstacles.go, inspect.go. What operators change: host_admin.go.
 //   - For simulations: manual.go.
 //
 // # What is not here

@@ -84,7 +84,7 @@ type Host struct {
 	subCount uint64                           // subscriptions so far
 	waiting  map[id.Structure][]*Subscription // subscriptions without a replica
 	joining  map[id.Structure]*joinState
-	broken   map[id.Structure]bool // a state machine here has failed, and nobody has subscribed since
+	broken   map[id.Structure]error // a state machine here has failed, and nobody has subscribed since
 
 	slowConsumers atomic.Uint64 // warnings so far
 
@@ -117,7 +117,7 @@ func NewHost(cfg Config) (*Host, error) {
 		subs:        make(map[*Subscription]uint64),
 		waiting:     make(map[id.Structure][]*Subscription),
 		joining:     make(map[id.Structure]*joinState),
-		broken:      make(map[id.Structure]bool),
+		broken:      make(map[id.Structure]error),
 		byToken:     make(map[Token]*Group),
 		offline:     make(offlineReplicas),
 

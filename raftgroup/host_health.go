@@ -265,7 +265,7 @@ func (h *Host) checkSubscriptions(all []*healthTarget) {
 		g := h.replica(t.key)
 		switch {
 		case t.lacks != "" || g == nil:
-		case broken[t.key.Structure]:
+		case broken[t.key.Structure] != nil:
 			t.lacks = "a state machine here has failed, which ended its subscription"
 		case behind[t.key.Structure]:
 			t.lacks = "a subscription here has not caught up since it began"

@@ -38,9 +38,10 @@ func (h *Host) Join(s id.Structure, hint id.Node) error {
 // joinState says for whom a replica is being got, and how that goes. The host's mu
 // guards it.
 type joinState struct {
-	wanted bool // by a program or a leader; else only what is here is to become a member
-	placed bool // by a leader, and by nobody else
-	gone   bool // the structure was deleted, and nobody has wanted it since
+	wanted  bool  // by a program or a leader; else only what is here is to become a member
+	placed  bool  // by a leader, and by nobody else
+	gone    bool  // the structure was deleted, and nobody has wanted it since
+	lastErr error // of the last attempt, for operators
 	// How it goes, for the leader that has asked for it.
 	attempt time.Time // when the present attempt began; zero: none is under way
 	fails   error     // why the last ones have not made a replica here
@@ -209,6 +210,9 @@ func (h *Host) join(s id.Structure, hint id.Node, w *joinState) {
 		err := h.joinOnce(n)
 		h.noteAttempt(w, n, false)
 		<-h.joinSlots
+		h.mu.Lock()
+		w.lastErr = err
+		h.mu.Unlock()
 		now := h.cfg.Clock.Now()
 		if n.progressed || errors.Is(err, ErrBusy) {
 			n.progressed, progressedAt = false, now

@@ -51,12 +51,34 @@ type snapshotKeeper struct {
 	nextFetch time.Time
 	logUntil  time.Time // until then, more of the log is taken to be on its way
 
+	failed *failedFetch // the last one; nil: none has
+
 	offered      *raftpb.Message // held back until the file is here
 	offeredRef   *SnapshotRef    // what it refers to; nil most of the time, in most groups
 	offeredState *grouplog.State
 
 	made        SnapshotRef // by a subscription here, to be announced
 	announcedAt time.Time
+}
+
+// failedFetch is a snapshot that a replica could not fetch or install.
+type failedFetch struct {
+	ref SnapshotRef
+	err error
+}
+
+// noteFailure records why a snapshot was not fetched or installed.
+func (k *snapshotKeeper) noteFailure(g *Group, ref SnapshotRef, err error) {
+	k.failed = &failedFetch{ref, err}
+	g.noteError(err)
+}
+
+// fetchError returns the last failure, as long as that snapshot or a newer one is still missing.
+func (k *snapshotKeeper) fetchError() error {
+	if f := k.failed; f != nil && (k.held.Index < f.ref.Index || k.wanted == f.ref) {
+		return f.err
+	}
+	return nil
 }
 
 // onAnnounced reacts to a committed announcement: whoever lacks the file fetches it.
@@ -97,7 +119,7 @@ func (k *snapshotKeeper) fetchWanted(g *Group) {
 			}
 		case k.wanted == ref:
 			g.host.warnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
-			g.noteError(err)
+			k.noteFailure(g, ref, err)
 			switch {
 			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
 				k.misses = 0 // that is up to this node: others may have it
@@ -130,6 +152,7 @@ func (k *snapshotKeeper) setWanted(g *Group, ref SnapshotRef) {
 		g.files.unpin(k.wanted)
 	}
 	k.wanted, k.misses = ref, 0
+	g.statusDirty = g.statusDirty || k.failed != nil
 }
 
 // adopt commits a snapshot whose file is complete here: one frame names it,
@@ -266,7 +289,7 @@ func (g *Group) onSnapshotOffer(m *raftpb.Message, from id.Node) {
 		}
 		if err != nil {
 			g.host.warnPeer(g.log, holder, "offered snapshot not taken", "snapshot", ref.Index, "error", err)
-			g.noteError(err)
+			k.noteFailure(g, ref, err)
 			g.reportFailure(id.Replica(m.GetFrom()))
 			return
 		}

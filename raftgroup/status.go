@@ -59,6 +59,7 @@ type GroupStatus struct {
 	Quiet         bool      // it rests: nothing is to be done
 	Clock         time.Time // leader's clock as of the last applied entry
 	LastError     error
+	SnapshotError error // why it lacks a snapshot that it has tried to fetch; nil: it does not
 	// Waits says, at the leader and for people, why the membership is not as
 	// wished. Empty: it is. On a node that leaves, it is what the leader has said.
 	// See Host.Groups for what it says where no leader is known.
@@ -120,6 +121,7 @@ func (g *Group) describeState(st *GroupStatus) {
 	st.Applied, st.Commits, st.Clock = g.state.Index, g.state.Commits, time.Unix(0, g.state.Clock)
 	st.Deleted, st.Options = g.state.Deleted, g.state.Options
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
+	st.SnapshotError = g.snaps.fetchError()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.cfg.Node, g.host.cfg.Incarnation)
 	switch before := g.status.Load(); {

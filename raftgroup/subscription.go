@@ -78,6 +78,7 @@ type Subscription struct {
 	proposeCh chan []byte
 	commitCh  chan []byte
 	errs      *errorQueue
+	obstacles obstacles
 	machine   *machine // nil: the user serves channels
 
 	group          atomic.Pointer[Group] // nil until a replica is here
@@ -294,6 +295,7 @@ func (s *Subscription) report(err error) {
 	if errors.Is(err, ErrSlowConsumer) {
 		s.host.slowConsumers.Add(1)
 	}
+	s.obstacles.note(err)
 	s.errs.warn(err)
 }
 

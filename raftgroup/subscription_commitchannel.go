@@ -64,6 +64,7 @@ func (s *Subscription) sendCommit(p []byte) bool { return s.trySend(p) || s.awai
 func (s *Subscription) awaitSend(p []byte) bool {
 	slow := s.startSlowTimer()
 	defer slow.Stop()
+	defer s.obstacles.consumerResumed()
 	for pause := firstPoll; ; pause = min(2*pause, lastPoll) {
 		to, again := s.commitCh, (<-chan time.Time)(nil)
 		if !s.commitBytes.fits(len(p)) {

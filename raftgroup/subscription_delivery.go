@@ -330,6 +330,7 @@ func (s *Subscription) awaitNews(d *deliverer) bool {
 func (s *Subscription) awaitConsumer(r *rendezvous) bool {
 	slow := s.startSlowTimer()
 	defer slow.Stop()
+	defer s.obstacles.consumerResumed()
 	for {
 		select {
 		case <-r.done:

@@ -138,6 +138,7 @@ func (m *machine) call(what string, f func() error) (err error) {
 	returned := false
 	defer func() {
 		m.watch.Stop()
+		m.sub.obstacles.consumerResumed()
 		if returned {
 			return
 		}
@@ -172,7 +173,7 @@ func (m *machine) startWatch() {
 func (m *machine) fail(err error, stack []byte) {
 	h := m.sub.host
 	h.mu.Lock()
-	h.broken[m.sub.cfg.Structure] = true // first: who hears of it may subscribe again at once
+	h.broken[m.sub.cfg.Structure] = err // first: who hears of it may subscribe again at once
 	h.mu.Unlock()
 	m.broken = err
 	m.sub.failedMake.Store(neverMakes)
