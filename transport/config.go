@@ -78,10 +78,16 @@ type Handler interface {
 // Config says how a transport works. Zero values mean the default.
 type Config struct {
 	// Node is this node, Incarnation counts its processes: a restarted node
-	// must have a greater one. A peer talks to the process with the greatest
-	// that it has heard of, and to the first one of those that come with the same.
+	// must have a greater one. A peer talks to one process of a node at a time. It
+	// admits another one when the first no longer answers and the incarnation is greater.
 	Node        id.Node
 	Incarnation uint64
+	// RaiseIncarnation, if set, is called when a peer has seen this incarnation or a
+	// greater one from another process. It makes to durable and returns true, and the
+	// transport continues with that; or it declines. verified says that the peer found
+	// the other process gone; a version 1.1 peer does not check. It may block on the
+	// disk. Calls do not overlap.
+	RaiseIncarnation func(to uint64, verified bool) bool
 	// Cluster tells this node's cluster. While it returns zero, connections
 	// are refused in both directions with ErrNotReady.
 	Cluster func() id.Cluster

@@ -115,7 +115,10 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	t.counters.dials.Add(1)
 	c, err := t.connect(ctx, p, use)
 	if err == nil {
-		if err = p.reportUp(c.remote); err != nil {
+		if err = p.vet(ctx, c.remote); err == nil {
+			err = p.reportUp(c.remote)
+		}
+		if err != nil {
 			t.release(c.raw)
 		}
 	}
@@ -147,6 +150,18 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 	if me.cluster.IsZero() {
 		return nil, fmt.Errorf("%w: this node", ErrNotReady)
 	}
+	if own, ok := t.cfg.Resolve(me.node); ok {
+		me.address = addressTag(own)
+	}
+	me.floor = p.floor()
+	defer func() { t.takeAnswer(p.node, err) }()
+	if detour := p.detour.Load(); detour != nil {
+		c, err := t.connectAt(ctx, me, *detour, t.cfg.DialTimeout, p.node, use)
+		if err != nil && ctx.Err() == nil {
+			p.detour.CompareAndSwap(detour, nil)
+		}
+		return c, err
+	}
 	raw, address, nameless, err := t.reach(ctx, p)
 	defer func(caller context.Context) {
 		// The next one goes the other way: a name may be stale for an hour, and what was seen last, too.
@@ -157,6 +172,23 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 	if err != nil {
 		return nil, err
 	}
+	return t.shakeHands(ctx, me, raw, address, p.node, use)
+}
+
+// connectAt connects and shakes hands at a given endpoint, not where the node is located.
+func (t *Transport) connectAt(ctx context.Context, me *identity, e endpoint, dialTimeout time.Duration, node id.Node, use purpose) (*conn, error) {
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	raw, err := t.cfg.network.Dial(dialing, e.target)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", e.target, err)
+	}
+	return t.shakeHands(ctx, me, raw, e.name, node, use)
+}
+
+// shakeHands runs the dialer's side of the handshake, and closes raw if it fails. address
+// has the name that TLS verifies.
+func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, address string, node id.Node, use purpose) (_ *conn, err error) {
 	if err := t.track(raw, false); err != nil {
 		return nil, err
 	}
@@ -188,7 +220,8 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 		buffer = receiptBuffer
 	}
 	c := newConn(raw, secured, t.cfg.MaxFrame, buffer)
-	c.remote, err = me.dialHandshake(c, p.node, use, t.cfg.IdleTimeout)
+	c.remote, err = me.dialHandshake(c, node, use, t.cfg.IdleTimeout)
+	c.remote.at = endpoint{raw.RemoteAddr().String(), address}
 	if !stop() && err == nil {
 		err = ctx.Err() // the connection is being closed
 	}
@@ -305,17 +338,8 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	return c, c.remote, raw.SetDeadline(time.Time{})
 }
 
-// admit decides on a node that has proven who it is.
-func (t *Transport) admit(remote remoteNode) error {
-	p, err := t.ensurePeer(remote.node)
-	if err != nil {
-		return err
-	}
-	return p.admit(remote)
-}
-
 func (t *Transport) identity() (*identity, error) {
-	me := &identity{cluster: t.cfg.Cluster(), node: t.cfg.Node, incarnation: t.cfg.Incarnation, instance: t.instance, key: t.cfg.Key, otherKeys: t.cfg.OtherKeys}
+	me := &identity{cluster: t.cfg.Cluster(), node: t.cfg.Node, incarnation: t.incarnation.get(), instance: t.instance, key: t.cfg.Key, otherKeys: t.cfg.OtherKeys}
 	if len(me.key) == 0 {
 		return me, nil
 	}

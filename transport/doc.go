@@ -41,7 +41,17 @@
 // A larger message goes in pieces, one large message at a time, between which other
 // groups' messages pass; its own group's wait behind it.
 //
-// # Wire format, version 1.1
+// # One process per node
+//
+// A transport is bound to one process of each peer (process.go). When another process
+// comes with the same NodeID, the transport probes the address where it last dialed the
+// bound one, and the one that Config.Resolve gives. If another process answers there, the
+// newcomer is refused with ErrDuplicateNode, whatever its incarnation. Otherwise it replaces
+// the bound one, whose connections are closed. If its incarnation is not greater, it is
+// told what to exceed, and raises its own first (incarnation.go). Both sides keep recent
+// refusals for Transport.Conflicts.
+//
+// # Wire format, version 1.2
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
 // CRC-32C. A connection, after TLS if there is TLS, begins with records
@@ -49,12 +59,14 @@
 //
 //	dialer   hello      cluster 16, node 16, wanted node 16, incarnation 8,
 //	                    purpose 1, has a key 1, idle milliseconds 4, nonce 32,
-//	                    instance 8 (since 1.1)
+//	                    instance 8 (since 1.1), hash of its address 8, incarnation
+//	                    to exceed 8, instance that it probes for 8 (since 1.2)
 //	listener challenge  nonce 32                                (with a key)
 //	dialer   proof      HMAC-SHA256 of what was said so far     (with a key)
 //	listener welcome    cluster 16, node 16, incarnation 8, HMAC 32 or zeros,
 //	                    instance 8 (since 1.1)
 //	listener refuse     code 1, cluster 16, node 16             (instead)
+//	                    incarnation to exceed 8, flags 8 (since 1.2; 1: a duplicate)
 //
 // The dialer proves itself first, so that a stranger gets nothing to guess the
 // key from. The proofs cover both nonces, both identities, the role, and with

@@ -50,10 +50,13 @@ var (
 	// ErrNewerVersion says that the other side speaks a newer major version
 	// than the refusing one can read.
 	ErrNewerVersion = errors.New("newer protocol version")
-	// ErrStaleIncarnation says that a newer process of the same node has been
-	// heard of already, or that two of them come with the same incarnation: a
-	// copied data directory, or one that was set back.
+	// ErrStaleIncarnation says that a process is refused because of another one of
+	// the same node: that one had the same or a greater incarnation, as after a data
+	// directory was restored, or it still answers (ErrDuplicateNode).
 	ErrStaleIncarnation = errors.New("stale incarnation")
+	// ErrDuplicateNode says, beside ErrStaleIncarnation, that another process with
+	// the same NodeID still answers: one of the two runs on a copied data directory.
+	ErrDuplicateNode = errors.New("two processes have one node ID")
 	// ErrMalformed says that bytes on a connection are not what the protocol
 	// allows. The connection is closed.
 	ErrMalformed = errors.New("malformed")

@@ -22,6 +22,8 @@ type identity struct {
 	otherKeys   [][]byte // that a dialer may have as well
 	binding     []byte   // ties the proofs to the TLS session, if there is one
 	nonce       [nonceSize]byte
+
+	address, floor, candidate uint64 // for a dialer's hello
 }
 
 // remoteNode is what a handshake has found out about the other side.
@@ -31,6 +33,9 @@ type remoteNode struct {
 	instance    uint64 // 0: it did not say
 	purpose     purpose
 	idle        time.Duration
+
+	address, floor, candidate uint64   // from a dialer's hello
+	at                        endpoint // where it was dialed; zero: it dialed
 }
 
 // dialHandshake runs the dialer's side: hello, then (with a key) challenge and
@@ -43,6 +48,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	h := hello{
 		cluster: me.cluster, from: me.node, target: target, incarnation: me.incarnation,
 		purpose: p, keyed: len(me.key) > 0, idle: idle, nonce: me.nonce, instance: me.instance,
+		address: me.address, floor: me.floor, candidate: me.candidate,
 	}
 	sent := appendRecord(nil, recordHello, h.append(nil))
 	if _, err := rw.Write(sent); err != nil {
@@ -100,6 +106,8 @@ func (me *identity) refusedBy(body []byte, target id.Node) error {
 		return wrongCluster(me.cluster, r.cluster)
 	case reason == ErrWrongNode, reason == ErrNotReady && r.node != target: // which it says before it looks who is meant
 		return wrongNode(target, r.node)
+	case reason == ErrStaleIncarnation:
+		return fmt.Errorf("%w: says node %s", &processError{node: me.node, duplicate: r.duplicate, claimed: me.incarnation, seen: r.seen}, r.node)
 	case reason == ErrNewerVersion:
 		return fmt.Errorf("%w: node %s reads none as new as %d.%d", reason, r.node, versionMajor, versionMinor)
 	default:
@@ -118,6 +126,9 @@ func (me *identity) acceptHandshake(rw io.ReadWriter, admit func(remoteNode) err
 	for code, reason := range refusalReasons {
 		if reason != nil && errors.Is(err, reason) {
 			r := refusal{code: byte(code), cluster: me.cluster, node: me.node}
+			if why := new(processError); errors.As(err, &why) {
+				r.seen, r.duplicate = why.seen, why.duplicate
+			}
 			if _, werr := rw.Write(appendRecord(nil, recordRefuse, r.append(nil))); werr != nil {
 				return remote, fmt.Errorf("%w (and the refusal could not be sent: %w)", err, werr)
 			}
@@ -140,6 +151,7 @@ func (me *identity) examine(rw io.ReadWriter, admit func(remoteNode) error) (rem
 		return remote, err
 	}
 	remote = remoteNode{node: h.from, incarnation: h.incarnation, instance: h.instance, purpose: h.purpose, idle: h.idle}
+	remote.address, remote.floor, remote.candidate = h.address, h.floor, h.candidate
 	switch {
 	case me.cluster.IsZero():
 		return remote, fmt.Errorf("%w: this node", ErrNotReady)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -29,13 +30,15 @@ type peer struct {
 
 	calls callDialer
 
+	vetting chan struct{}            // capacity 1: full while its processes are probed
+	detour  atomic.Pointer[endpoint] // where its bound process answers while Config.Resolve leads to another one
+
 	// order is held across PeerUp and PeerDown, and by nothing else, so that
 	// the two come in the order in which things happened. Handlers must not
 	// block in them, and no other lock is taken before it.
-	order       sync.Mutex
-	known, up   bool
-	incarnation uint64 // the greatest heard of
-	instance    uint64 // of the process that came as it; 0: it has not said
+	order   sync.Mutex
+	up      bool
+	process process
 }
 
 // link is a standing connection, as its peer knows it.
@@ -52,6 +55,7 @@ func newPeer(t *Transport, node id.Node) *peer {
 		dialBackoff:    backoff{min: t.cfg.BackoffMin, max: t.cfg.BackoffMax},
 		inboundBackoff: backoff{min: t.cfg.BackoffMin, max: t.cfg.BackoffMax},
 		links:          make(map[*link]struct{}),
+		vetting:        make(chan struct{}, 1),
 	}
 	p.ordinary.init(p, purposeMessages, t.cfg.QueueBytes)
 	p.urgent.init(p, purposeUrgent, t.cfg.QueueBytes/4)
@@ -98,8 +102,8 @@ func (p *peer) ended(b *backoff, made time.Time, err error) {
 // admit returns nil, or why a process that has proven to be the peer is not let in.
 func (p *peer) admit(remote remoteNode) error {
 	p.order.Lock()
-	err := p.checkIncarnationLocked(remote)
-	newer := !p.known || remote.incarnation > p.incarnation
+	err := p.process.check(remote)
+	newer := !p.process.known || remote.incarnation > p.process.incarnation
 	p.order.Unlock()
 	if err != nil || newer || remote.purpose == purposeFetch {
 		return err
@@ -122,50 +126,32 @@ func (p *peer) mayConnect() error {
 func (p *peer) newest() uint64 {
 	p.order.Lock()
 	defer p.order.Unlock()
-	return p.incarnation
-}
-
-// checkIncarnation returns ErrStaleIncarnation if a newer process of the node is
-// known, or another one that came as the same.
-func (p *peer) checkIncarnation(remote remoteNode) error {
-	p.order.Lock()
-	defer p.order.Unlock()
-	return p.checkIncarnationLocked(remote)
-}
-
-func (p *peer) checkIncarnationLocked(remote remoteNode) error {
-	switch {
-	case !p.known || remote.incarnation > p.incarnation:
-	case remote.incarnation < p.incarnation:
-		return fmt.Errorf("%w: node %s comes as %d, was %d already", ErrStaleIncarnation, p.node, remote.incarnation, p.incarnation)
-	case remote.instance != 0 && p.instance != 0 && remote.instance != p.instance:
-		return fmt.Errorf("%w: two processes come as node %s and incarnation %d: a data directory was copied, or set back",
-			ErrStaleIncarnation, p.node, remote.incarnation)
-	}
-	return nil
+	return p.process.incarnation
 }
 
 // reportUp reports PeerUp after a handshake that succeeded, if that is news. It
 // returns when the report is through.
 func (p *peer) reportUp(remote remoteNode) error {
 	p.order.Lock()
-	if err := p.checkIncarnationLocked(remote); err != nil {
+	bound := &p.process
+	if err := bound.check(remote); err != nil {
 		p.order.Unlock()
 		return err
 	}
 	incarnation := remote.incarnation
-	newer := !p.known || incarnation > p.incarnation
+	newer := !bound.known || incarnation > bound.incarnation
+	if newer && (remote.instance == 0 || remote.instance != bound.instance) {
+		*bound = process{known: true}
+		p.detour.Store(nil)
+	}
+	bound.incarnation = incarnation
+	bound.instance = cmp.Or(remote.instance, bound.instance)
+	bound.at = cmp.Or(remote.at, bound.at)
 	if newer || !p.up {
-		p.known, p.up, p.incarnation = true, true, incarnation
-		if newer {
-			p.instance = 0
-		}
+		p.up = true
 		if p.t.ctx.Err() == nil {
 			p.t.cfg.Handler.PeerUp(p.node, incarnation)
 		}
-	}
-	if remote.instance != 0 {
-		p.instance = remote.instance
 	}
 	p.order.Unlock()
 	if newer {
@@ -184,7 +170,7 @@ func (p *peer) reportUp(remote remoteNode) error {
 func (p *peer) reportDown(incarnation uint64, err error, always bool) {
 	p.order.Lock()
 	defer p.order.Unlock()
-	current := p.known && incarnation == p.incarnation
+	current := p.process.known && incarnation == p.process.incarnation
 	if !always && !(current && p.up) {
 		return
 	}
@@ -197,7 +183,7 @@ func (p *peer) reportDown(incarnation uint64, err error, always bool) {
 	} else if p.up {
 		// What was lost was meant for an earlier process; the later one is
 		// well, and that is what the handler shall remember.
-		p.t.cfg.Handler.PeerUp(p.node, p.incarnation)
+		p.t.cfg.Handler.PeerUp(p.node, p.process.incarnation)
 	}
 }
 
@@ -222,10 +208,14 @@ func (p *peer) closeOlder(incarnation uint64) {
 	}
 }
 
+// outdated reports whether a later process than that of c has been admitted.
+func (p *peer) outdated(c *conn) bool { return c.remote.incarnation < p.newest() }
+
 // attach registers a connection. Of the inbound ones of messages, and of calls, only
 // the one that came last stays: the dialer must have given up those before it, of
 // which a node that stood still may read only now. Messages wait until none of the
-// one before is handled any more, so that order holds across the two.
+// one before is handled any more, so that order holds across the two. A connection with a
+// process that was replaced since its handshake is closed.
 func (p *peer) attach(c *conn) *link {
 	l := &link{c: c, done: make(chan struct{})}
 	var olds []*link
@@ -247,6 +237,9 @@ func (p *peer) attach(c *conn) *link {
 	}
 	p.links[l] = struct{}{}
 	p.mu.Unlock()
+	if p.outdated(c) {
+		closeQuietly(c.raw)
+	}
 	for _, old := range olds {
 		<-old.done
 	}

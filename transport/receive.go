@@ -11,12 +11,13 @@ import (
 func (t *Transport) serve(raw net.Conn, number uint64) {
 	defer t.release(raw)
 	c, who, err := t.accept(raw)
-	if err == nil {
+	if err == nil && who.candidate == 0 { // a probe ends with its handshake
 		c.inbound = number
 		err = t.serveAccepted(c)
 	}
 	if err != nil && t.ctx.Err() == nil {
 		t.counters.refused.Add(1)
+		t.conflicts.noteHandshake(who.node, err)
 		t.warnRefused(raw, who, err)
 	}
 }
@@ -55,7 +56,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 	p.reachable()
 	made := time.Now()
 	l := p.attach(c)
-	if p.checkIncarnation(c.remote) != nil {
+	if p.outdated(c) {
 		// A newer process came between reportUp and attach: its links are not ours.
 		p.detach(l)
 		return nil

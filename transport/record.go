@@ -18,7 +18,7 @@ import (
 const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
-	versionMinor = 1
+	versionMinor = 2
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )
@@ -72,6 +72,11 @@ type hello struct {
 	idle         time.Duration // after which the dialer closes a connection
 	nonce        [nonceSize]byte
 	instance     uint64 // since 1.1; 0: not told
+
+	// Since 1.2; 0: not told.
+	address   uint64 // addressTag of where the dialer says that it listens
+	floor     uint64 // the incarnation that the target must exceed
+	candidate uint64 // makes this a probe, on behalf of that instance of the target
 }
 
 func (h *hello) append(b []byte) []byte {
@@ -86,7 +91,10 @@ func (h *hello) append(b []byte) []byte {
 	b = append(b, byte(h.purpose), keyed)
 	b = binary.LittleEndian.AppendUint32(b, uint32(min(h.idle.Milliseconds(), 1<<31)))
 	b = append(b, h.nonce[:]...)
-	return binary.LittleEndian.AppendUint64(b, h.instance)
+	for _, v := range [...]uint64{h.instance, h.address, h.floor, h.candidate} {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	return b
 }
 
 func parseHello(body []byte) (h hello, err error) {
@@ -100,15 +108,15 @@ func parseHello(body []byte) (h hello, err error) {
 	h.keyed = keyed == 1
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
-	h.instance = d.instance()
+	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
 	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeUrgent {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil
 }
 
-// instance reads what version 1.0 does not say.
-func (d *decoder) instance() uint64 {
+// optional reads a number that an earlier minor version does not send.
+func (d *decoder) optional() uint64 {
 	if len(d.rest) < 8 {
 		return 0
 	}
@@ -142,7 +150,7 @@ func parseWelcome(body []byte) (w welcome, err error) {
 	copy(w.node[:], d.take(16))
 	w.incarnation = d.uint64()
 	copy(w.mac[:], d.take(macSize))
-	w.instance = d.instance()
+	w.instance = d.optional()
 	if d.failed {
 		return w, fmt.Errorf("%w: welcome of %d bytes", ErrMalformed, len(body))
 	}
@@ -154,6 +162,10 @@ type refusal struct {
 	code    byte
 	cluster id.Cluster
 	node    id.Node
+
+	// Since 1.2, with ErrStaleIncarnation.
+	seen      uint64 // the incarnation to exceed
+	duplicate bool   // another process of the dialer's node answers
 }
 
 // refusalReasons are the errors by their code on the wire. A code is never
@@ -172,7 +184,13 @@ var refusalReasons = [...]error{
 func (r *refusal) append(b []byte) []byte {
 	b = append(b, r.code)
 	b = append(b, r.cluster[:]...)
-	return append(b, r.node[:]...)
+	b = append(b, r.node[:]...)
+	b = binary.LittleEndian.AppendUint64(b, r.seen)
+	var flags uint64
+	if r.duplicate {
+		flags = 1
+	}
+	return binary.LittleEndian.AppendUint64(b, flags)
 }
 
 func parseRefusal(body []byte) (r refusal, err error) {
@@ -180,6 +198,8 @@ func parseRefusal(body []byte) (r refusal, err error) {
 	r.code = d.byte()
 	copy(r.cluster[:], d.take(16))
 	copy(r.node[:], d.take(16))
+	r.seen = d.optional()
+	r.duplicate = d.optional()&1 != 0
 	if d.failed {
 		return r, fmt.Errorf("%w: refusal of %d bytes", ErrMalformed, len(body))
 	}

@@ -22,6 +22,9 @@ type Transport struct {
 	warnings warnings
 	listener net.Listener
 
+	incarnation incarnation
+	conflicts   conflicts
+
 	// ctx ends when Close begins.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -75,6 +78,7 @@ func New(cfg Config) (*Transport, error) {
 		random:     cfg.random,
 		conns:      make(map[net.Conn]struct{}),
 	}
+	t.incarnation.value = cfg.Incarnation
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[id.Node]*peer{})
 	t.wg.Go(t.acceptLoop)
