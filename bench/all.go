@@ -16,7 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-const allUsage = `bench all measures all that docs/performance.md shows, one part after the other,
+const allUsage = `bench all measures all that bench/results/tables.md shows, one part after the other,
 and writes it there: CopyCat beside its peers, and by itself with two
 nodes in each of three data centers. That takes some six hours on two
 processors (one with -rounds 1), 70 GB of free disk and 10 GB of memory, and a machine
@@ -69,8 +69,8 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	f.StringVar(&o.systems, "systems", "", "`names` of the systems, with commas; empty: those that each part is meant for")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "`directory` for the nodes' files: on the disk that you care about")
 	f.StringVar(&o.results, "results", ".", "`directory` for bench-results.json and wan.jsonl")
-	f.StringVar(&o.doc, "doc", "docs/performance.md", "`file` whose tables are to be replaced")
-	f.StringVar(&o.plots, "plots", "docs/performance", "`directory` for plots; empty: none")
+	f.StringVar(&o.doc, "doc", "bench/results/tables.md", "`file` whose tables are to be replaced")
+	f.StringVar(&o.plots, "plots", "bench/results/plots", "`directory` for plots; empty: none")
 	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds of each part but the soak; with fewer than five say so where you show the figures")
 	f.BoolVar(&o.thorough, "thorough", false, "every case with every system, longer windows and an hour of soak for each: most of a day")
 	f.BoolVar(&o.quick, "quick", false, "see that everything works, and not how fast, in half an hour: what it writes goes to a temporary directory, which is removed")

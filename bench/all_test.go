@@ -18,7 +18,7 @@ func TestAllCommandLine(t *testing.T) {
 		code int
 		says string
 	}{
-		{[]string{"-h"}, 0, "docs/performance.md"},
+		{[]string{"-h"}, 0, "bench/results/tables.md"},
 		{[]string{"-x"}, 2, "-x"},
 		{[]string{"stray"}, 2, "stray"},
 		{[]string{"-quick", "-thorough"}, 2, "choose"},
@@ -46,7 +46,7 @@ func TestAllParts(t *testing.T) {
 			}
 		}
 	}
-	err := report.Places(filepath.Join("..", "docs", "performance.md"),
+	err := report.Places(filepath.Join("results", "tables.md"),
 		"lan", "curve", "groups", "rate", "idle", "subscribers", "failover", "recovery", "backpressure", "soak", "limits", "centers", wanPart)
 	if err != nil {
 		t.Error(err)

@@ -5,7 +5,7 @@
 //	go run ./bench -outstanding 4096 -seconds 20 -runs 5 -json results.jsonl
 //
 // Beside its peers, in rounds, in named scenarios (internal/compare), with
-// tables and plots for docs/performance.md (report, and the module in plot):
+// tables and plots for bench/results/tables.md (report, and the module in plot):
 //
 //	go run ./bench compare -h
 //	go run ./bench report -h

@@ -44,7 +44,7 @@ For example:
   wan -case matrix -runs 3
   wan -rtt 10ms,20ms,25ms -rate 100000000 -outstanding 1000 -payload 1024
   wan -rtt 10ms,20ms,25ms -system etcd -system-flags -watch=false
-  wan -runs 5 -json wan.jsonl -doc docs/performance.md
+  wan -runs 5 -json wan.jsonl -doc bench/results/tables.md
 `
 
 // wanCase is one thing to measure.

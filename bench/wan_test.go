@@ -74,7 +74,7 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-proposer", "4"}, 2, "proposer"},
 		{[]string{"-runs", "0"}, 2, "runs"},
 		{[]string{"-runs", "-1", "-json", "x", "-doc", "y"}, 2, "runs"},
-		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "../docs/performance.md"}, 1, "nonexistent"},
+		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "results/tables.md"}, 1, "nonexistent"},
 		{[]string{"-payload", "1024"}, 2, "payload: need -rtt"},
 		{[]string{"-case", "matrix", "-rtt", "1ms,2ms,3ms"}, 2, "case"},
 		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashicorp"},

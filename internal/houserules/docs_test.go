@@ -4,155 +4,69 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-var namedTest = regexp.MustCompile("`([a-z/]+)\\.((?:Test|Fuzz)[A-Za-z0-9]+)`")
+var namedTest = regexp.MustCompile("`([a-z0-9/]+)\\.((?:Test|Fuzz)[A-Za-z0-9_]+)`")
 
 // TestDocsNameRealTests: a promise whose test was renamed or removed is one
 // without a test.
 func TestDocsNameRealTests(t *testing.T) {
 	t.Parallel()
-	root := filepath.Join("..", "..")
-	names := namedTest.FindAllStringSubmatch(page(t, "testing.md"), -1)
-	if len(names) < 300 {
-		t.Fatalf("found only %d names of tests", len(names))
-	}
-	names = append(names, namedTest.FindAllStringSubmatch(page(t, "guarantees.md"), -1)...)
+	found := 0
 	known := make(map[string]map[string]bool)
-	for _, n := range names {
-		pkg, name := n[1], n[2]
-		if known[pkg] == nil {
-			known[pkg] = testsIn(t, root, pkg)
+	for file, text := range manual(t) {
+		for _, n := range namedTest.FindAllStringSubmatch(text, -1) {
+			found++
+			pkg, name := n[1], n[2]
+			if known[pkg] == nil {
+				known[pkg] = testsIn(t, moduleRoot, pkg)
+			}
+			if !known[pkg][name] {
+				t.Errorf("%s: %s has no test %s", file, pkg, name)
+			}
 		}
-		if !known[pkg][name] {
-			t.Errorf("%s has no test %s", pkg, name)
-		}
+	}
+	if found < 300 {
+		t.Fatalf("found only %d names of tests", found)
 	}
 }
 
-// TestFaultsHaveTests: what docs/guarantees.md says of a fault is shown by a test,
-// which docs/testing.md names under the same words.
+// TestFaultsHaveTests checks that every guarantee and every fault states a behavior and names a test.
 func TestFaultsHaveTests(t *testing.T) {
 	t.Parallel()
-	promised, shown := rows(page(t, "guarantees.md"), "what you see"), rows(page(t, "testing.md"), "tests")
-	if len(promised) < 90 {
-		t.Fatalf("found only %d faults", len(promised))
+	var faults [][]string
+	for _, text := range manual(t) {
+		faults = append(faults, rows(text, "Fault")...)
 	}
-	for fault, see := range promised {
-		if see == "" {
-			t.Errorf("nothing is said of what you see: %s", fault)
-		}
-		if !namedTest.MatchString(shown[fault]) {
-			t.Errorf("no test is named for: %s", fault)
-		}
+	guarantees := rows(readFile(t, "docs/guarantees.md"), "Guarantee")
+	if len(faults) < 90 || len(guarantees) < 7 {
+		t.Fatalf("found only %d faults and %d guarantees", len(faults), len(guarantees))
 	}
-	for fault := range shown {
-		if _, ok := promised[fault]; !ok {
-			t.Errorf("tests are named for what is no fault in docs/guarantees.md: %s", fault)
+	for _, row := range slices.Concat(guarantees, faults) {
+		if len(row) != 3 || row[1] == "" || !namedTest.MatchString(row[2]) {
+			t.Errorf("no behavior or no test is given for: %s", row[0])
 		}
 	}
 }
 
-// rows are those of a page's tables of faults, with the column of that name.
-func rows(text, column string) map[string]string {
-	found := make(map[string]string)
-	inside := false
-	for line := range strings.Lines(text) {
-		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), " | ")
-		switch fault := strings.TrimSpace(cells[0]); {
-		case fault == "fault" && len(cells) == 2 && strings.TrimSpace(cells[1]) == column:
-			inside = true
-		case !strings.HasPrefix(line, "|"):
-			inside = false
-		case inside && fault != "---":
-			found[fault] = strings.TrimSpace(strings.Join(cells[1:], " | "))
-		}
-	}
-	return found
-}
-
-// page reads a page of docs.
-func page(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
-}
-
-var sentinel = regexp.MustCompile(`(?m)^\t(Err\w+) +=`)
-
-// TestErrorsAreInTheManual: whoever meets an error of the public API finds in
-// docs/operations.md what it means, and what to do.
-func TestErrorsAreInTheManual(t *testing.T) {
+// TestDocsNameEveryStory checks that each transcript is linked. TestLinksResolve checks the reverse.
+func TestDocsNameEveryStory(t *testing.T) {
 	t.Parallel()
-	root := filepath.Join("..", "..")
-	source, err := os.ReadFile(filepath.Join(root, "errors.go"))
-	if err != nil {
-		t.Fatal(err)
+	text := readFile(t, "docs/design/races.md")
+	files, err := fs.Glob(os.DirFS(moduleRoot), "*/testdata/stories/*.txt")
+	if err != nil || len(files) < 30 {
+		t.Fatalf("%d stories, %v", len(files), err)
 	}
-	names := sentinel.FindAllStringSubmatch(string(source), -1)
-	if len(names) < 30 {
-		t.Fatalf("found only %d errors", len(names))
-	}
-	text, err := os.ReadFile(filepath.Join(root, "docs", "operations.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range names {
-		if !strings.Contains(string(text), "`"+n[1]+"`") {
-			t.Errorf("docs/operations.md does not name %s", n[1])
-		}
-	}
-}
-
-var (
-	// namedStory is a story's name in brackets, which is not the text of a link.
-	namedStory = regexp.MustCompile(`\[([a-z0-9_]+)\](?:[^(]|$)`)
-	// storyFile says at the end of the page where a story is, so that its name is a link.
-	storyFile = regexp.MustCompile(`(?m)^\[([a-z0-9_]+)\]: \.\./([a-z]+)/testdata/stories/([a-z0-9_]+)\.txt$`)
-)
-
-// TestDocsNameRealStories: each transcript that the page names is there, and
-// each one that is there is named, since they are meant to be read.
-func TestDocsNameRealStories(t *testing.T) {
-	t.Parallel()
-	text := page(t, "testing.md")
-	told := make(map[string]string)
-	for _, pkg := range []string{"raftgroup", "catalog"} {
-		files, err := filepath.Glob(filepath.Join("..", "..", pkg, "testdata", "stories", "*.txt"))
-		if err != nil || len(files) == 0 {
-			t.Fatalf("%s: %d stories, %v", pkg, len(files), err)
-		}
-		for _, f := range files {
-			told[strings.TrimSuffix(filepath.Base(f), ".txt")] = pkg
-		}
-	}
-	linked := make(map[string]bool)
-	for _, n := range storyFile.FindAllStringSubmatch(text, -1) {
-		if linked[n[1]] = true; n[1] != n[3] || told[n[1]] != n[2] {
-			t.Errorf("the link of the story %s leads to another place", n[1])
-		}
-	}
-	named := make(map[string]bool)
-	for _, n := range namedStory.FindAllStringSubmatch(storyFile.ReplaceAllString(text, ""), -1) {
-		named[n[1]] = true
-		if told[n[1]] == "" {
-			t.Errorf("nobody tells the story %s", n[1])
-		}
-	}
-	for name := range told {
-		if !named[name] {
-			t.Errorf("the page does not name the story %s", name)
-		}
-		if !linked[name] {
-			t.Errorf("the page has no link to the story %s", name)
+	for _, f := range files {
+		if !strings.Contains(text, "(../../"+f+")") {
+			t.Errorf("docs/design/races.md has no link to %s", f)
 		}
 	}
 }

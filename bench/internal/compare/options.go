@@ -46,7 +46,7 @@ For example, from the root of the source tree:
   go run ./bench compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1
   go run ./bench compare -scenario centers -rtt 10ms,20ms,25ms    between your data centers
   go run ./bench compare -scenario all,soak -quick    whether everything works here: twenty minutes
-  go run ./bench compare -scenario all -doc docs/performance.md -plots docs/performance
+  go run ./bench compare -scenario all -doc bench/results/tables.md -plots bench/results/plots
 
 A scenario has cases, whose names are the heads of its tables, and which -match
 picks; each case is one run for each system and round. The whole of groups, rate,

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,24 +11,23 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// The README's code stands here a second time, where it is compiled and run.
-// TestReadmeBlocks fails if a Go block of the README is neither in this file nor in
-// examples/tally.
+// This file compiles and runs the code of docs/guide/channels.md and docs/operations/deploy.md.
+// internal/houserules.TestGoBlocksAreCompiled checks that the pages quote it exactly.
 
 // hashmap is this node's copy.
 type hashmap struct {
 	proposeCh chan<- []byte            // changes to propose
-	commitCh  <-chan []byte            // all changes, everybody's, in their order
-	errorCh   <-chan error             // what went wrong
-	consume   copycat.SnapshotConsumer // to be called for each nil on commitCh
-	ended     chan struct{}            // closed with the subscription's channels
+	commitCh  <-chan []byte            // every subscriber's changes, in commit order
+	errorCh   <-chan error             // failed proposals and warnings
+	consume   copycat.SnapshotConsumer // called once for each nil on commitCh
+	ended     chan struct{}            // closed when the subscription has ended
 
 	mu     sync.RWMutex
 	data   map[string]string
-	missed error // why data lacks a snapshot
+	missed error // set while the last snapshot failed to load
 }
 
-// operation is one change; CopyCat does not look into its bytes.
+// operation is one change; CopyCat treats it as opaque bytes.
 type operation struct {
 	Key, Value string
 	Delete     bool
@@ -59,7 +56,7 @@ func (m *hashmap) put(key, value string) error {
 	default:
 	}
 	select {
-	case m.proposeCh <- change: // belongs to CopyCat now; blocks while too much is under way
+	case m.proposeCh <- change: // CopyCat owns the bytes now; blocks while the window is full
 		return nil
 	case <-m.ended:
 		return copycat.ErrClosed
@@ -99,7 +96,7 @@ func (m *hashmap) serve() {
 func (m *hashmap) apply(change []byte) {
 	var op operation
 	if err := json.Unmarshal(change, &op); err != nil {
-		return // the same bytes arrive at every node, so all of them skip it
+		return // every subscriber skips the same change
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,7 +108,7 @@ func (m *hashmap) apply(change []byte) {
 }
 
 func (m *hashmap) load() {
-	snapshot, err := m.consume() // hold no lock here that the provider wants
+	snapshot, err := m.consume() // may call m.snapshot, so hold no lock
 	data := make(map[string]string)
 	if err == nil && len(snapshot) > 0 {
 		err = json.Unmarshal(snapshot, &data)
@@ -127,7 +124,7 @@ func (m *hashmap) load() {
 
 func (m *hashmap) snapshot() ([]byte, error) {
 	if m.missed != nil {
-		return nil, m.missed // or a wrong copy would become everybody's snapshot
+		return nil, m.missed // never publish an incomplete copy
 	}
 	return json.Marshal(m.data)
 }
@@ -138,7 +135,7 @@ func report(err error) {
 	case !errors.As(err, &p):
 		slog.Warn("warning", "error", err)
 	case errors.Is(err, copycat.ErrOutcomeUnknown):
-		slog.Error("nobody knows whether this was committed", "proposal", string(p.Proposal))
+		slog.Error("outcome unknown", "proposal", string(p.Proposal))
 	default:
 		slog.Error("never committed", "proposal", string(p.Proposal), "error", p.Err)
 	}
@@ -146,15 +143,14 @@ func report(err error) {
 
 func startNode(dir string, change func(*copycat.Config)) (copycat.CopyCat, error) {
 	config := copycat.DefaultConfig()
-	config.Hostname = "127.0.0.1" // the other nodes must reach this one by it
-	config.CopyCatPort = 11983    // TCP: consensus and data
-	config.GossipPort = 12983     // UDP and TCP: who is there
-	config.CopyCatDataDir = "./copy-cat-db/"
+	config.Hostname = "10.1.0.1" // how other nodes reach this one
+	config.CopyCatDataDir = "/var/lib/myapp/copycat"
 	config.DataCenter = "berlin"
-	config.PeersToContact = nil // no peers: this node starts a new cluster
-	// config.PeersToContact = []string{"10.1.0.1:12983", "10.2.0.1:12983"}
+	config.Profile = copycat.WAN
+	config.PeersToContact = []string{"10.2.0.1:12983", "10.3.0.1:12983"}
+	config.Logger = slog.Default()
 
-	config.CopyCatDataDir = dir
+	config.Hostname, config.PeersToContact, config.CopyCatDataDir = "127.0.0.1", nil, dir
 	change(config)
 
 	cc, err := copycat.NewCopyCat(config)
@@ -165,9 +161,8 @@ func startNode(dir string, change func(*copycat.Config)) (copycat.CopyCat, error
 	return cc, nil
 }
 
-// TestReadmeCode runs the README's code on one node, and looks for its blocks
-// in this file.
-func TestReadmeCode(t *testing.T) {
+// TestGuideCode runs the guide's map on one node.
+func TestGuideCode(t *testing.T) {
 	t.Parallel()
 	cc, err := startNode(t.TempDir(), func(c *copycat.Config) {
 		c.CopyCatPort, c.GossipPort, c.Profile = 0, 0, copycat.Local
@@ -199,8 +194,8 @@ func TestReadmeCode(t *testing.T) {
 	}
 }
 
-// TestReadmeMapPassesNoWrongCopyOn: one that could not load a snapshot makes none, until it has loaded another.
-func TestReadmeMapPassesNoWrongCopyOn(t *testing.T) {
+// TestGuideMapPassesNoWrongCopyOn: one that could not load a snapshot makes none, until it has loaded another.
+func TestGuideMapPassesNoWrongCopyOn(t *testing.T) {
 	t.Parallel()
 	m := &hashmap{}
 	for _, snapshot := range []string{"of a newer program", "{}"} {
@@ -210,33 +205,4 @@ func TestReadmeMapPassesNoWrongCopyOn(t *testing.T) {
 			t.Errorf("after %q: %v", snapshot, err)
 		}
 	}
-}
-
-func TestReadmeBlocks(t *testing.T) {
-	t.Parallel()
-	code := flat(t, "readme_code_test.go") + flat(t, "../tally/main.go") + flat(t, "../tally/main_test.go")
-	blocks := strings.Split(flat(t, "../../README.md"), "```go\n")[1:]
-	if len(blocks) == 0 {
-		t.Fatal("the README has no Go code")
-	}
-	for _, b := range blocks {
-		b, _, closed := strings.Cut(b, "```")
-		if !closed || !strings.Contains(code, b) {
-			t.Errorf("this block of the README is not in readme_code_test.go or examples/tally as it stands:\n%s", b)
-		}
-	}
-}
-
-// flat reads a file without indentation.
-func flat(t *testing.T, name string) string {
-	t.Helper()
-	data, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var b strings.Builder
-	for line := range strings.Lines(string(data)) {
-		b.WriteString(strings.TrimSpace(line) + "\n")
-	}
-	return b.String()
 }

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestReferenceMatchesHelp checks that docs/reference/cli.md lists exactly the commands and flags that -h prints.
+func TestReferenceMatchesHelp(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/reference/cli.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	help := func(args ...string) string {
+		var out strings.Builder
+		if code := run(t.Context(), append(args, "-h"), strings.NewReader(""), &out, &out); code != 0 {
+			t.Fatalf("copycat %v -h: exit code %d: %s", args, code, &out)
+		}
+		return out.String()
+	}
+	find := func(pattern, text string) (names []string) {
+		for _, match := range regexp.MustCompile("(?m)"+pattern).FindAllStringSubmatch(text, -1) {
+			names = append(names, match[1])
+		}
+		slices.Sort(names)
+		return names
+	}
+
+	commands := find(`^  ([a-z-]+)  `, help())
+	if documented := find(`^## copycat (\S+)$`, string(page)); len(commands) == 0 || !slices.Equal(documented, commands) {
+		t.Errorf("documented commands %v, want %v", documented, commands)
+	}
+	for _, command := range commands {
+		_, section, _ := strings.Cut(string(page), "\n## copycat "+command+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		documented, flags := find("^\\| `(-[a-z-]+)` \\| \\S", section), find(`^  (-[a-z-]+)`, help(command))
+		if !slices.Equal(documented, flags) {
+			t.Errorf("copycat %s: documented flags %v, want %v", command, documented, flags)
+		}
+	}
+}
