@@ -140,8 +140,7 @@ func (d *directory) compare(from id.Node, vector []version, now int64) (stranger
 		case h == nil:
 			continue
 		case h == d.own:
-			c := v.epoch.compare(h.current.epoch)
-			stranger = stranger || c > 0 || c == 0 && v.sequence > h.current.head
+			stranger = stranger || d.neverPublished(v)
 			continue
 		}
 		if h.current == nil || v.epoch.compare(h.current.epoch) > 0 {

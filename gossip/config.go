@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -55,6 +56,10 @@ type Config struct {
 	// Remembered are addresses known from earlier runs (see Remember). At most
 	// 256 are used.
 	Remembered []string
+	// Addresses are this node's own gossip addresses (ip:port) in earlier runs, the
+	// latest first. Another process with this node's ID at one of them is the original,
+	// and this one a copy.
+	Addresses []string
 
 	// Key encrypts all gossip with AES-GCM: 16, 24 or 32 bytes, or none. Every
 	// holder of the key can forge or kill members; without a key, everyone can.
@@ -76,6 +81,14 @@ type Config struct {
 	// concurrently, never under a lock, at the latest before Close returns.
 	// The slice belongs to the callee. It must not call Close.
 	Remember func(addresses []string)
+	// Introduce, if set, asks a member whether it admits this process, before this
+	// node declares an address vacant that it cannot reach itself. It returns nil if
+	// so, and ErrDuplicateNode if the member reaches another process with this node's
+	// ID. Calls overlap, and must end with the context.
+	Introduce func(ctx context.Context, member id.Node) error
+	// Withdraw, if set, is called once when this process turns out to be a copy (see
+	// Withdrawn). It must not block or call this Gossip.
+	Withdraw func()
 }
 
 // Profile is a named set of time-outs.

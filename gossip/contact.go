@@ -231,7 +231,12 @@ func lookUp(ctx context.Context, peer string) ([]netip.AddrPort, error) {
 // contact finds out who is at an address of a peer, and joins it if it is right. It
 // returns the cluster joined, or zero without an error if there was nothing to contact.
 func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPort) (_ id.Cluster, err error) {
-	defer func() { g.contacts.noteForeign(peer, err) }()
+	defer func() {
+		g.contacts.noteForeign(peer, err)
+		if !errors.Is(err, ErrWrongCluster) {
+			g.conflicts.resolve(ForeignPeer, address.String())
+		}
+	}()
 	switch {
 	case address == g.address():
 		g.contacts.disown(address)
@@ -245,6 +250,9 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 	}
 	mine := g.cluster()
 	switch {
+	case g.isDuplicate(found):
+		g.sawDuplicate(address.String())
+		return id.Cluster{}, g.duplicateAt(address.String())
 	case found.node == g.config.Node:
 		// It may lead elsewhere the next time, if it stands for several nodes.
 		g.contacts.disown(address)
@@ -258,8 +266,13 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 			g.log.Warn("a peer belongs to another cluster", "error", err)
 		}
 		if slices.Contains(g.config.Peers, peer) {
-			return id.Cluster{}, fmt.Errorf("%w: %w", ErrWrongCluster, err)
+			err = fmt.Errorf("%w: %w", ErrWrongCluster, err)
+			if g.conflicts.note(ForeignPeer, address.String(), err) {
+				_, _ = g.scout(ctx, address.String()) // the other side reports the second contact
+			}
+			return id.Cluster{}, err
 		}
+		g.conflicts.note(ForeignContact, address.String(), fmt.Errorf("%w: %w", ErrWrongCluster, err))
 		g.contacts.disown(address)
 		return id.Cluster{}, err
 	}

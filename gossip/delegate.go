@@ -82,8 +82,15 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 
 // NotifyMerge refuses the state of a peer that knows foreigners and none of us.
 // A single foreigner among ours is left to NotifyAlive: or else one stray node
-// could keep a cluster from merging.
+// could keep a cluster from merging. It also refuses another process of this node:
+// where that is says nothing about where members locate this node.
 func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
+	if len(peers) == 1 && peers[0].Name == d.g.name && peers[0].Address() != d.g.address().String() {
+		if last := d.g.lastHome.Load(); last == nil || last.String() != peers[0].Address() { // not a scout of its own that a move overtook
+			d.g.sawDuplicate(peers[0].Address())
+		}
+		return ErrDuplicateNode
+	}
 	for _, n := range peers {
 		if n.Name == d.g.name && (n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect) && n.Address() != d.g.address().String() {
 			d.heldAt(n)
@@ -108,6 +115,7 @@ func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
 	d.g.counters.foreign.Add(1)
 	err := fmt.Errorf("%w: node %s at %s is of cluster %s, this node of %s", ErrWrongCluster, foreign.Name, foreign.Address(), theirs, mine)
 	d.g.inbox.putRefusal(foreign.Name, err.Error())
+	d.g.conflicts.note(ForeignContact, foreign.Address(), err)
 	return err
 }
 

@@ -18,6 +18,7 @@
 //   - send.go: requests and pages, over streams, by goroutines of their own.
 //   - scout.go, contact.go, contacts.go, twoclusters.go: finding a cluster, and finding back to it.
 //   - move.go: going on at another address, after a restart or without one.
+//   - duplicate.go, supersede.go, conflicts.go: two processes with one ID, and what is reported of conflicts.
 //   - sockets.go: UDP and TCP for memberlist.
 //
 // # Membership
@@ -46,6 +47,12 @@
 // DeadNodeReclaimTime (LAN 5 s, WAN 10 s), which takes a minute and more. So the new
 // process says in the name of its former life that this has left (move.go), and is
 // known within seconds. An address whose node has a new NodeID is simply another node.
+//
+// Copies: before it says so, the process looks who is at that address, and asks members
+// whether they reach another process of it (duplicate.go). If one answers at an address that
+// this data directory had before, this process is the copy and withdraws permanently. Otherwise
+// it waits while the members hold the other one, and takes over when that is gone. It then
+// publishes its list in an epoch beyond the other one's (supersede.go).
 //
 // A process whose host name leads to another address while it runs moves there within a
 // minute or so. memberlist cannot change the address of a node; so a new one takes over

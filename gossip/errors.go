@@ -20,6 +20,9 @@ var (
 	// ErrWrongCluster says that a peer belongs to another cluster; the text
 	// names both.
 	ErrWrongCluster = errors.New("peer belongs to another cluster")
+	// ErrDuplicateNode says that another running process has this node's ID: one of
+	// the two runs on a copy of the other's data directory.
+	ErrDuplicateNode = errors.New("two processes have one node ID")
 	// ErrClosed says that this Gossip is closed or was left.
 	ErrClosed = errors.New("gossip is closed")
 	// ErrVersion says that a message or a node speaks a newer major version of

@@ -38,22 +38,25 @@ type Gossip struct {
 	// same ID and incarnation. So it is drawn from nothing that is in there; it is not 0.
 	instance uint64
 
-	ctx      context.Context // ends with Close
-	cancel   context.CancelFunc
-	owned    sync.WaitGroup // every goroutine of ours, and callers inside
-	leaving  sync.WaitGroup // Leave's goroutine
-	contacts contacts
-	counters counters
-	reminded time.Time // when peers were last reminded; of the loop's goroutine
-	followed uint64    // the memberlist whose events count; likewise
+	ctx        context.Context // ends with Close
+	cancel     context.CancelFunc
+	owned      sync.WaitGroup // every goroutine of ours, and callers inside
+	leaving    sync.WaitGroup // Leave's goroutine
+	contacts   contacts
+	counters   counters
+	conflicts  conflicts
+	reminded   time.Time // when peers were last reminded; of the loop's goroutine
+	superseded time.Time // when the own list last superseded a foreign version; likewise
+	followed   uint64    // the memberlist whose events count; likewise
 
 	// Where this node is, and its memberlist. Both change when it moves (moveTo);
 	// staying, of capacity 1, is full while it must not move: no mutex, since it is held
 	// for seconds.
-	home    atomic.Pointer[netip.AddrPort]
-	list    atomic.Pointer[memberlist.Memberlist]
-	lists   uint64 // how many there have been; guarded by staying
-	staying chan struct{}
+	home     atomic.Pointer[netip.AddrPort]
+	lastHome atomic.Pointer[netip.AddrPort] // before the latest move; nil: there was none
+	list     atomic.Pointer[memberlist.Memberlist]
+	lists    uint64 // how many there have been; guarded by staying
+	staying  chan struct{}
 
 	says       atomic.Pointer[statement]
 	saying     sync.Mutex             // orders changes of says, and is held over nothing else
@@ -198,7 +201,7 @@ func (g *Gossip) hello() []byte {
 	g.mu.RLock()
 	vector := g.directory.vector()
 	g.mu.RUnlock()
-	b, err := encodeHello(hello{sender{g.cluster(), g.config.Node}, g.config.Incarnation, vector, g.instance})
+	b, err := encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance})
 	if err != nil {
 		g.log.Error("encoding the gossip state", "error", err)
 		return nil
@@ -245,7 +248,7 @@ func (g *Gossip) Nodes() []Node {
 func (g *Gossip) self() Node {
 	c := &g.config
 	return Node{
-		ID: c.Node, Incarnation: c.Incarnation, Address: g.address().String(),
+		ID: c.Node, Incarnation: g.incarnation(), Address: g.address().String(),
 		Transport:  net.JoinHostPort(g.host, strconv.Itoa(c.TransportPort)),
 		DataCenter: c.DataCenter, Rack: c.Rack, Capacity: c.Capacity, Version: c.Version, Alive: true, Left: g.says.Load().leaving, Since: g.since,
 		NonVoting: c.NonVoting, Cohort: g.says.Load().cohort,
@@ -285,11 +288,20 @@ func (g *Gossip) Publish(replicas []Replica) {
 	}
 	var updates []update
 	if to > from || whole {
-		updates = g.directory.announce(from, to, whole)
-		g.directory.own.movedAt = max(g.elapsed(time.Now()), 1)
-		g.notifyLocked()
+		updates = g.announceLocked(from, to, whole)
 	}
 	g.mu.Unlock()
+	g.broadcastOwn(updates)
+}
+
+// announceLocked notes a change of the own list, and returns what to broadcast.
+func (g *Gossip) announceLocked(from, to uint64, whole bool) []update {
+	g.directory.own.movedAt = max(g.elapsed(time.Now()), 1)
+	g.notifyLocked()
+	return g.directory.announce(from, to, whole)
+}
+
+func (g *Gossip) broadcastOwn(updates []update) {
 	cluster := g.cluster()
 	if cluster.IsZero() {
 		return // whoever meets this node later asks for the list

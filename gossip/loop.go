@@ -177,6 +177,9 @@ func (g *Gossip) ours(cluster id.Cluster) bool {
 
 func (g *Gossip) takeHello(h hello) {
 	if h.node == g.config.Node {
+		if h.instance != 0 && h.instance != g.instance { // NotifyMerge has stopped those from other addresses
+			g.sawDuplicate(g.address().String())
+		}
 		return
 	}
 	g.mu.Lock()
@@ -186,6 +189,7 @@ func (g *Gossip) takeHello(h hello) {
 		g.log.Error("a peer knows a later list of this node's replicas than this node ever published: "+
 			"another process uses this node's ID, or its data directory was set back", "peer", h.node)
 	}
+	g.supersede(h.vector)
 }
 
 func (g *Gossip) takeDelta(u *update, raw []byte) {
@@ -221,6 +225,7 @@ func (g *Gossip) apply(u *update) outcome {
 
 // takeWant has a sender answer, unless an answer to the same node is under way.
 func (g *Gossip) takeWant(from id.Node, since []version) {
+	g.supersede(since)
 	g.mu.Lock()
 	m := g.members[from]
 	if m == nil || !m.alive || g.answering[from] {

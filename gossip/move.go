@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"time"
 )
 
 // A node moves when its process starts again at another address, or when its host name
@@ -88,7 +87,7 @@ func (g *Gossip) moveTo(address netip.AddrPort) {
 	}
 	g.log.Warn("this node has another address now", "address", address.String(), "former", g.address().String())
 	g.lists++
-	g.home.Store(&address)
+	g.lastHome.Store(g.home.Swap(&address))
 	_ = g.list.Swap(list).Shutdown()
 	g.inbox.follow(g.lists)
 }
@@ -106,8 +105,16 @@ func (g *Gossip) leaveFormer() {
 			if g.hasLeft() {
 				return
 			}
-			g.moveFrom(former)
-			_ = g.pause(g.ctx, g.timing.rejoin) // two processes with one ID would keep each other busy
+			displaced := g.moveFrom(former)
+			wait := g.timing.rejoin // stale rumors of the former address go round for a while
+			if displaced {
+				g.conflicts.note(Displaced, former.String(), g.duplicateAt(former.String()))
+				wait = g.timing.pause
+			} else {
+				g.conflicts.resolve(Displaced, "")
+			}
+			g.contacts.examined(former, displaced)
+			_ = g.pause(g.ctx, wait)
 		}
 	}
 }
@@ -115,23 +122,23 @@ func (g *Gossip) leaveFormer() {
 // moveFrom has the members look for this node where it is, and no longer at the address
 // where it was. They would find out by themselves, but with the WAN profile that takes a
 // minute or more, in which they do not know this process.
-func (g *Gossip) moveFrom(former *net.TCPAddr) {
+//
+// It reports whether the members hold another process of this node there, which still answers.
+func (g *Gossip) moveFrom(former *net.TCPAddr) (displaced bool) {
 	now := g.address().String()
 	if former.String() == now {
-		return // it is there again
+		return false // it is there again
 	}
-	switch there := g.whoIsAt(former.String()); {
-	case there.node == g.config.Node && !there.self:
-		if g.contacts.firstRefusal(former.String(), "same ID", time.Now()) {
-			g.log.Error("another process has this node's ID: was its data directory copied?", "address", former.String())
-		}
-		return
+	switch there, duplicate := g.examine(former.String()); {
+	case duplicate:
+		return g.yield(former.String())
 	case there.self && !g.isHere(former) && !g.whoIsAt(now).self:
-		return // it is there again, and has not noticed yet
+		return false // it is there again, and has not noticed yet
 	}
+	g.conflicts.resolve(DuplicateSeen, former.String())
 	member, ok := g.contacts.anyLive()
 	if !ok {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, g.timing.contact)
 	defer cancel()
@@ -146,6 +153,7 @@ func (g *Gossip) moveFrom(former *net.TCPAddr) {
 	if err != nil {
 		g.log.Debug("telling of the new address", "former", former.String(), "peer", member.String(), "error", err)
 	}
+	return false
 }
 
 // isHere reports whether an address of this node's port is one of this machine, and so

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,14 +34,23 @@ var errNotGossip = errors.New("what answers does not gossip: peers are given by 
 // peer is what a scout learned.
 type peer struct {
 	node    id.Node
-	cluster id.Cluster // zero: it looks for one itself
-	self    bool       // it is this very process
+	cluster id.Cluster     // zero: it looks for one itself
+	self    bool           // it is this very process
+	holds   netip.AddrPort // where it locates this node; zero: nowhere, or as dead
 }
 
 // scout finds out who answers at ip:port.
 func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
+	return g.scoutAs(ctx, address, false)
+}
+
+// scoutAs is scout. An anonymous one claims no cluster, so no member takes its address for this node's.
+func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (peer, error) {
 	fail := func(err error) (peer, error) { return peer{}, fmt.Errorf("contacting %s: %w", address, err) }
 	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
+	if anonymous {
+		d.meta, d.hello = []byte{formatVersion}, nil
+	}
 	dials := &dialOnly{lent: lent{NodeAwareTransport: g.network, at: net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
 	m, err := g.newScout(dials, d)
 	if err != nil {
@@ -56,7 +66,7 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 	case err != nil:
 		return fail(plainError(err))
 	}
-	raw := d.received()
+	raw, holds := d.received()
 	if raw == nil {
 		return fail(errNotOurs)
 	}
@@ -71,7 +81,7 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 	if err != nil {
 		return fail(err)
 	}
-	return peer{h.node, h.cluster, h.instance == g.instance}, nil
+	return peer{h.node, h.cluster, h.instance == g.instance, holds}, nil
 }
 
 func (g *Gossip) newScout(dials *dialOnly, d *scoutDelegate) (*memberlist.Memberlist, error) {
@@ -87,7 +97,7 @@ func (g *Gossip) newScout(dials *dialOnly, d *scoutDelegate) (*memberlist.Member
 		c.TCPTimeout = min(c.TCPTimeout, time.Until(deadline))
 	}
 	c.ProbeInterval, c.PushPullInterval, c.GossipInterval = 0, 0, 0
-	c.Delegate, c.Alive = d, d
+	c.Delegate, c.Alive, c.Merge = d, d, d
 	return memberlist.Create(c)
 }
 
@@ -101,20 +111,32 @@ func plainError(err error) error {
 	return err
 }
 
-// scoutDelegate keeps the first state that the peer sends.
+// scoutDelegate keeps the first state that the peer sends, and where the peer locates this node.
 type scoutDelegate struct {
 	name  string
 	meta  []byte
 	hello []byte
 
 	mu    sync.Mutex
-	state []byte // guarded by mu
+	state []byte         // guarded by mu
+	holds netip.AddrPort // likewise
 }
 
-func (d *scoutDelegate) received() []byte {
+func (d *scoutDelegate) received() ([]byte, netip.AddrPort) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.state
+	return d.state, d.holds
+}
+
+func (d *scoutDelegate) NotifyMerge(nodes []*memberlist.Node) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range nodes {
+		if ip, ok := netip.AddrFromSlice(n.Addr); ok && n.Name == d.name && (n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect) {
+			d.holds = netip.AddrPortFrom(ip.Unmap(), n.Port)
+		}
+	}
+	return nil
 }
 
 func (d *scoutDelegate) NodeMeta(int) []byte             { return d.meta }

@@ -67,6 +67,7 @@ func Start(config Config) (*Gossip, error) {
 func newGossip(config Config) *Gossip {
 	config.Peers = slices.Clone(config.Peers)
 	config.Remembered = slices.Clone(config.Remembered)
+	config.Addresses = slices.Clone(config.Addresses)
 	config.Key = slices.Clone(config.Key)
 	if config.Logger == nil {
 		config.Logger = slog.New(slog.DiscardHandler)
@@ -90,6 +91,7 @@ func newGossip(config Config) *Gossip {
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
 		nonVoting: config.NonVoting, cohort: config.Cohort,
 	}})
+	g.conflicts.timing, g.conflicts.seen = g.timing, make(map[conflictKey]sighting)
 	g.adapter = &logAdapter{logger: g.log}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	seed := config.Node[:]
