@@ -34,6 +34,8 @@ type identity struct {
 	CopyCatPort int      `json:"copycat_port,omitempty"`
 	GossipPort  int      `json:"gossip_port,omitempty"`
 	Peers       []string `json:"peers,omitempty"` // gossip addresses that were alive
+	// Addresses are this node's own gossip addresses, the latest first: see claimID.
+	Addresses []string `json:"addresses,omitempty"`
 
 	node    id.Node
 	cluster id.Cluster

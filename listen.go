@@ -19,7 +19,7 @@ func (n *node) listen(self identity, own string) error {
 	bind := cmp.Or(n.cfg.BindAddress, own)
 	err := listenOnPort(n.cfg.CopyCatPort, self.CopyCatPort, func(port int) (err error) {
 		n.transport, err = transport.New(transport.Config{
-			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady,
+			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
 			MaxCalls: 2 * (catalog.MaxServed + engineCalls), // one node gets half
@@ -36,7 +36,7 @@ func (n *node) listen(self identity, own string) error {
 			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own, TransportPort: port,
 			DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, Version: protocolVersion,
 			Peers: n.cfg.PeersToContact, Remembered: self.Peers, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys, Profile: n.cfg.Profile, Logger: n.log,
-			Remember: n.remember,
+			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
 		})
 		if err == nil {
 			n.gossip.Store(g)
@@ -54,9 +54,9 @@ func (n *node) listen(self identity, own string) error {
 }
 
 // clusterWhenReady is the transport's question whom to talk to: nobody, until
-// the node can answer.
+// the node can answer, or after it has withdrawn.
 func (n *node) clusterWhenReady() id.Cluster {
-	if !n.ready.Load() {
+	if !n.ready.Load() || n.tenure.withdrawn.Load() {
 		return id.Cluster{}
 	}
 	return n.dir.get().cluster

@@ -17,6 +17,7 @@ const monitorInterval = time.Second
 func (n *node) collectConditions() []Condition {
 	return slices.Concat(
 		n.storageConditions(),
+		n.conflictConditions(),
 		n.connectionConditions(),
 		n.voterConditions(),
 		n.replicaConditions(),

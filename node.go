@@ -44,6 +44,7 @@ type node struct {
 	ready     atomic.Bool // the node belongs to a cluster and answers
 	leaving   atomic.Bool // Leave runs, or has ended well
 
+	tenure  tenure
 	monitor monitor
 	events  eventBus
 	socket  *nodestatus.Server // for the command copycat; nil: there is none
@@ -62,7 +63,7 @@ type node struct {
 //
 // Other errors: ErrConfig, ErrDataDir (which ErrLocked, ErrNewerFormat and
 // errors of the file system come wrapped in), ErrAddressInUse, ErrListen,
-// ErrWrongCluster, ErrDiskFull and ErrStorageFailed. After an error nothing is left running, and the
+// ErrWrongCluster, ErrDuplicateNode, ErrDiskFull and ErrStorageFailed. After an error nothing is left running, and the
 // directory can be used again.
 func NewCopyCat(config *Config) (CopyCat, error) {
 	return newNode(config, environment{fs: vfs.OS{}})
@@ -111,6 +112,9 @@ func (n *node) start() error {
 	if err := n.listen(self, own); err != nil {
 		return err
 	}
+	if err := n.claimID(self); err != nil {
+		return err
+	}
 	if err := n.startEngine(self); err != nil {
 		return err
 	}
@@ -127,7 +131,7 @@ func (n *node) start() error {
 
 func (n *node) startEngine(self identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
-		Node: self.node, Incarnation: self.Incarnation, Log: n.wal, Snapshots: n.snapshots,
+		Node: self.node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: directory{n.gossip.Load()}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,

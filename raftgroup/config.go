@@ -14,11 +14,14 @@ import (
 type Config struct {
 	Node        id.Node
 	Incarnation uint64 // of this process: greater than that of any earlier one on the same directory
-	Log         LogStore
-	Snapshots   *snapshot.Store
-	Network     Network
-	Directory   Directory
-	Clock       Clock // its differences are what counts: it must not jump
+	// RaisedIncarnation, if set, replaces Incarnation once it returns a greater value: peers
+	// have seen that of another process of this node. It must not block.
+	RaisedIncarnation func() uint64
+	Log               LogStore
+	Snapshots         *snapshot.Store
+	Network           Network
+	Directory         Directory
+	Clock             Clock // its differences are what counts: it must not jump
 	// Wall gives the time of day that a leader stamps on entries, and that a replica
 	// was made at. It may jump: nothing waits by it alone. Default Clock.Now.
 	Wall   func() time.Time
@@ -117,4 +120,12 @@ func setDefault[T comparable](v *T, to T) {
 	if *v == zero {
 		*v = to
 	}
+}
+
+// incarnation is that of this process now.
+func (c *Config) incarnation() uint64 {
+	if c.RaisedIncarnation == nil {
+		return c.Incarnation
+	}
+	return max(c.Incarnation, c.RaisedIncarnation())
 }

@@ -116,7 +116,7 @@ func (h *Host) answerPing(from id.Node, m *grouppb.NodePing) error {
 	if h.logHasFailed() {
 		return nil
 	}
-	pong := grouppb.NodePong{Incarnation: h.cfg.Incarnation}
+	pong := grouppb.NodePong{Incarnation: h.cfg.incarnation()}
 	for _, l := range m.Led {
 		key, err := groupKey(l)
 		if err != nil {

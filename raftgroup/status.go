@@ -123,7 +123,7 @@ func (g *Group) describeState(st *GroupStatus) {
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.SnapshotError = g.snaps.fetchError()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
-	st.Orphaned = g.state.Sessions.HasOlder(g.host.cfg.Node, g.host.cfg.Incarnation)
+	st.Orphaned = g.state.Sessions.HasOlder(g.host.cfg.Node, g.host.cfg.incarnation())
 	switch before := g.status.Load(); {
 	case before.Voters != nil && g.shownConf == g.state.Conf:
 		// The same membership, and nobody changes a status: it is shared.

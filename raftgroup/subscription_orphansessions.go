@@ -11,7 +11,8 @@ import (
 // there is nobody who could close it. So does one whose replica is removed before
 // it has. As long as the process lives, the group takes the session for one in
 // use: it keeps a learner here, and may be asked for a snapshot. So the next
-// replica of the node closes it.
+// replica of the node closes it. It also closes those of a greater incarnation, which
+// the node had before its data directory was restored: nothing else would end them.
 
 // orphanSessions are the live sessions of this process that no subscription here is known
 // to have, and since when. One that is about to hang on this replica brings its own
@@ -23,7 +24,7 @@ func (g *Group) closeOrphanSessions() {
 	var found []uint64
 	if here := g.state.Sessions.OfNode(g.host.cfg.Node); len(here) > len(g.bySession) && !g.state.Deleted {
 		for nonce, s := range here {
-			if s.Incarnation == g.host.cfg.Incarnation && g.bySession[s.ID] == nil && g.byNonce[nonce] == nil && !g.isClosing(s.ID) {
+			if s.Incarnation >= g.host.cfg.incarnation() && g.bySession[s.ID] == nil && g.byNonce[nonce] == nil && !g.isClosing(s.ID) {
 				found = append(found, s.ID)
 			}
 		}

@@ -103,7 +103,7 @@ func (g *Group) openSession(sub *Subscription) {
 		g.sessionOpened(sub, s.ID)
 		return
 	}
-	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: sub.nonce[:], Node: g.host.cfg.Node[:], Incarnation: g.host.cfg.Incarnation})
+	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: sub.nonce[:], Node: g.host.cfg.Node[:], Incarnation: g.host.cfg.incarnation()})
 	if err == nil {
 		sub.opening.tried(g.now)
 	} else if !errors.Is(err, raft.ErrProposalDropped) {

@@ -1,0 +1,91 @@
+package copycat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+// ErrDuplicateNode says that another running process has this node's ID, because one of the two
+// data directories is a copy of the other. NewCopyCat returns it for a copy whose original
+// answers. It is also the cause of ConditionDuplicateNode.
+var ErrDuplicateNode = gossip.ErrDuplicateNode
+
+// maxOwnAddresses is how many of its own gossip addresses a data directory keeps.
+const maxOwnAddresses = 8
+
+// tenure is what changes when another process has, or had, this node's ID.
+type tenure struct {
+	raised    atomic.Uint64 // the incarnation, if it was raised since the start
+	withdrawn atomic.Bool   // this process is a copy, and talks to nobody any more
+}
+
+// claimID refuses to run a copy beside its original. Otherwise it records this node's address,
+// where a later copy of this directory looks for it.
+func (n *node) claimID(self identity) error {
+	g := n.gossip.Load()
+	if !self.cluster.IsZero() {
+		if err := g.CheckUnique(n.ctx); err != nil {
+			return fmt.Errorf("%s: %w (%s)", n.cfg.CopyCatDataDir, err, duplicateRemedy)
+		}
+	}
+	own, _ := g.Node(self.node)
+	if slices.Index(self.Addresses, own.Address) == 0 {
+		return nil
+	}
+	former := slices.DeleteFunc(slices.Clone(self.Addresses), func(a string) bool { return a == own.Address })
+	if len(former) >= maxOwnAddresses { // the first one stays: a copy may have run at many addresses since
+		former = append(former[:maxOwnAddresses-2], former[len(former)-1])
+	}
+	return n.dir.change(func(i *identity) { i.Addresses = append([]string{own.Address}, former...) })
+}
+
+// introduce asks a member, for gossip, whether it admits this process.
+func (n *node) introduce(ctx context.Context, member id.Node) error {
+	switch err := n.transport.Introduce(ctx, member); {
+	case errors.Is(err, transport.ErrDuplicateNode):
+		return duplicateError{err}
+	case errors.Is(err, transport.ErrStaleIncarnation):
+		return nil // it will, once the incarnation is raised
+	default:
+		return err
+	}
+}
+
+// duplicateError is ErrDuplicateNode in the words of the transport.
+type duplicateError struct{ error }
+
+func (e duplicateError) Unwrap() error        { return e.error }
+func (e duplicateError) Is(target error) bool { return target == ErrDuplicateNode }
+
+// withdraw cuts a copy off from all other nodes.
+func (n *node) withdraw() {
+	n.tenure.withdrawn.Store(true)
+	n.transport.Disconnect()
+}
+
+// raiseIncarnation moves this node past an incarnation that a peer has seen from another
+// process. A peer that has not verified that the other one is gone would drop it for this
+// one, so then gossip must not know of any.
+func (n *node) raiseIncarnation(to uint64, verified bool) bool {
+	g := n.gossip.Load()
+	if g == nil || !verified && g.Contested() {
+		return false
+	}
+	from := n.dir.get().Incarnation
+	if err := n.dir.change(func(i *identity) { i.Incarnation = to }); err != nil {
+		n.log.Error("incarnation not raised", "error", err)
+		return false
+	}
+	n.log.Warn("peers have seen a later start of this node: its data directory was restored, or a copy of it has run",
+		"incarnation", to, "was", from)
+	n.tenure.raised.Store(to)
+	g.SetIncarnation(to)
+	return true
+}

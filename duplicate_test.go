@@ -1,0 +1,235 @@
+package copycat
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// imagedCluster is three subscribed nodes, each on an address of its own, with one committed line.
+type imagedCluster struct {
+	t     *testing.T
+	cfgs  []*Config
+	nodes []CopyCat
+	lists []*list
+}
+
+func newImagedCluster(t *testing.T) *imagedCluster {
+	c := &imagedCluster{t: t, nodes: make([]CopyCat, 3), lists: make([]*list, 3)}
+	for i := range c.nodes {
+		cfg := testConfig(t, "")
+		if cfg.Hostname = ownHost(); i > 0 {
+			cfg.PeersToContact = []string{c.nodes[0].Status().GossipAddress}
+		}
+		c.cfgs = append(c.cfgs, cfg)
+		c.nodes[i] = start(t, cfg)
+	}
+	for i, n := range c.nodes {
+		waitStatus(t, n, "three nodes alive", func(s Status) bool { return alive(s) == 3 })
+		c.lists[i] = newList(t, n, sampleID)
+	}
+	c.write(0, "first")
+	for _, n := range c.nodes {
+		waitStatus(t, n, "three voters everywhere", func(s Status) bool {
+			return len(s.Structures) == 2 && !slices.ContainsFunc(s.Structures, func(g StructureStatus) bool { return !hasVoters(g, 3) })
+		})
+	}
+	return c
+}
+
+// write commits a line through node i, and waits until all running nodes have it.
+func (c *imagedCluster) write(i int, line string) {
+	c.t.Helper()
+	c.lists[i].propose <- []byte(line)
+	for _, l := range c.lists {
+		if l != nil {
+			l.wait(line, func(lines []string) bool { return slices.Contains(lines, line) })
+		}
+	}
+}
+
+func (c *imagedCluster) stop(i int) {
+	c.nodes[i].Shutdown()
+	<-c.lists[i].done
+	c.lists[i] = nil
+}
+
+func (c *imagedCluster) start(i int) {
+	c.nodes[i] = start(c.t, c.cfgs[i])
+	c.lists[i] = newList(c.t, c.nodes[i], sampleID)
+}
+
+// image copies the directory of a stopped node, for another address.
+func (c *imagedCluster) image(i int) *Config {
+	cfg := testConfig(c.t, "")
+	cfg.Hostname = ownHost()
+	if err := os.CopyFS(cfg.CopyCatDataDir, os.DirFS(c.cfgs[i].CopyCatDataDir)); err != nil {
+		c.t.Fatal(err)
+	}
+	editIdentity(c.t, cfg, func(i *identity) { i.CopyCatPort, i.GossipPort = 0, 0 }) // where loopback has one address only
+	return cfg
+}
+
+func editIdentity(t *testing.T, cfg *Config, edit func(*identity)) {
+	t.Helper()
+	name := filepath.Join(cfg.CopyCatDataDir, identityFile)
+	var i identity
+	data, err := os.ReadFile(name)
+	if err == nil {
+		err = json.Unmarshal(data, &i)
+	}
+	if edit(&i); err == nil {
+		data, err = json.Marshal(&i)
+	}
+	if err == nil {
+		err = os.WriteFile(name, data, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func conflicted(s Status, kind ConditionKind, severity Severity, cause error) bool {
+	return slices.ContainsFunc(s.Conditions, func(c Condition) bool {
+		return c.Kind == kind && c.Severity == severity && errors.Is(c.Cause, cause)
+	})
+}
+
+func TestCopiesAreRefused(t *testing.T) {
+	t.Parallel()
+	c := newImagedCluster(t)
+	var images []*Config
+	for i := range c.nodes {
+		c.stop(i)
+		images = append(images, c.image(i))
+		c.start(i)
+	}
+	for i, edit := range []func(*identity){
+		func(i *identity) { i.Incarnation += 10 },
+		func(i *identity) { i.Incarnation = 0 },
+		func(i *identity) { i.Addresses = nil }, // as the first release wrote it
+	} {
+		waitStatus(t, c.nodes[i], "three nodes alive", func(s Status) bool { return alive(s) == 3 })
+		editIdentity(t, images[i], edit)
+		copied, err := NewCopyCat(images[i])
+		switch {
+		case err == nil: // the machine was too slow for the check at the start
+			t.Cleanup(copied.Shutdown)
+			waitStatus(t, copied, "the copy is refused", func(s Status) bool {
+				return conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+			})
+		case !errors.Is(err, ErrDuplicateNode):
+			t.Fatal(err)
+		}
+		waitStatus(t, c.nodes[i], "the original reports the copy", func(s Status) bool {
+			return conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode)
+		})
+		c.write(i, "after copy "+images[i].Hostname+images[i].CopyCatDataDir)
+		if got := c.nodes[i].Status().Incarnation; got != 2 {
+			t.Errorf("original %d has incarnation %d", i, got)
+		}
+	}
+}
+
+// The copy starts while its original is down, which looks like a move.
+func TestOriginalIsReadmitted(t *testing.T) {
+	t.Parallel()
+	c := newImagedCluster(t)
+	c.stop(2)
+	image := c.image(2)
+	editIdentity(t, image, func(i *identity) { i.Incarnation += 10 })
+	copied := start(t, image)
+	at := copied.Status().GossipAddress
+	for _, n := range c.nodes[:2] {
+		waitStatus(t, n, "the copy is admitted", func(s Status) bool {
+			return slices.ContainsFunc(s.Nodes, func(o NodeStatus) bool { return o.Alive && o.GossipAddress == at })
+		})
+	}
+	if err := copied.WaitHealthy(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	original := start(t, c.cfgs[2])
+	waitStatus(t, original, "the original is refused", func(s Status) bool {
+		return conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+	})
+	waitStatus(t, copied, "the copy reports the original", func(s Status) bool {
+		return conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode)
+	})
+	copied.Shutdown()
+	waitStatus(t, original, "the original is readmitted", func(s Status) bool {
+		return s.Incarnation > 12 && !conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+	})
+	c.lists[2] = newList(t, original, sampleID)
+	c.write(2, "readmitted")
+	sameLists(t, c.lists...)
+}
+
+// A node whose incarnation went backwards moves past what its peers have seen, durably.
+func TestIncarnationIsRaised(t *testing.T) {
+	t.Parallel()
+	c := newImagedCluster(t)
+	c.stop(2)
+	editIdentity(t, c.cfgs[2], func(i *identity) { i.Incarnation = 40 })
+	c.start(2)
+	c.write(2, "as 41")
+	c.stop(2)
+	editIdentity(t, c.cfgs[2], func(i *identity) { i.Incarnation = 1 })
+	c.start(2)
+	c.write(2, "restored")
+	waitStatus(t, c.nodes[0], "the session of incarnation 41 has ended", func(s Status) bool {
+		g, _ := structure(s, sampleID)
+		return g.Sessions == 3
+	})
+	if s := c.nodes[2].Status(); s.Incarnation != 42 || conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode) {
+		t.Errorf("incarnation %d, conditions %v", s.Incarnation, s.Conditions)
+	}
+	c.stop(2)
+	if got := start(t, c.cfgs[2]).Status().Incarnation; got != 43 {
+		t.Errorf("the next start has incarnation %d", got)
+	}
+}
+
+// All nodes restart, each at the address that another one had.
+func TestNodesRotateAddresses(t *testing.T) {
+	t.Parallel()
+	c := newImagedCluster(t)
+	hosts, before := make([]string, 3), make([]Status, 3)
+	for i, n := range c.nodes {
+		hosts[i], before[i] = c.cfgs[i].Hostname, n.Status()
+	}
+	for i := range c.nodes {
+		c.stop(i)
+	}
+	for i, cfg := range c.cfgs {
+		next := (i + 1) % 3
+		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort = hosts[next], portIn(t, before[next].CopyCatAddress), portIn(t, before[next].GossipAddress)
+		cfg.PeersToContact = []string{before[0].GossipAddress, before[1].GossipAddress, before[2].GossipAddress}
+		c.start(i)
+	}
+	for i, n := range c.nodes {
+		c.write(i, "moved "+before[i].NodeID)
+		if found := n.(*node).conflictConditions(); len(found) > 0 {
+			t.Errorf("node %d reports %v", i, found)
+		}
+	}
+}
+
+func TestBothSidesReportWrongCluster(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, "")
+	start(t, cfg).Shutdown()
+	contacted := start(t, testConfig(t, ""))
+	cfg.PeersToContact = []string{contacted.Status().GossipAddress}
+	dialer := start(t, cfg)
+	waitStatus(t, dialer, "the dialer reports it", func(s Status) bool {
+		return conflicted(s, ConditionWrongCluster, SeverityCritical, ErrWrongCluster) && s.WrongCluster != nil
+	})
+	waitStatus(t, contacted, "the other side reports it", func(s Status) bool {
+		return conflicted(s, ConditionWrongCluster, SeverityWarning, ErrWrongCluster)
+	})
+	contacted.Shutdown()
+	waitStatus(t, dialer, "the condition clears", func(s Status) bool { return len(s.Conditions) == 0 })
+}
