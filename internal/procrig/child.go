@@ -156,6 +156,8 @@ func (c *child) do(r request) (any, error) {
 		return with(r, c.leave)
 	case "wait healthy":
 		return with(r, c.waitHealthy)
+	case "catalog":
+		return with(r, c.catalog)
 	case "status":
 		return c.status()
 	}

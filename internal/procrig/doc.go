@@ -41,6 +41,10 @@
 // -seed chooses what is broken and when; with real processes the same seed
 // gives the same faults, not the same run.
 //
+// The TestRelease tests build the released commit from the git history, and run it
+// in one cluster with this build. They are skipped in a checkout without history,
+// unless COPYCAT_REQUIRE_RELEASE is set, as in CI: then they fail.
+//
 // TestDiskFull and its kin mount a tmpfs, and are skipped where that is not
 // permitted. Its size is a gigabyte, since the log keeps three segments of 64
 // MiB in reserve: on less than 200 MB a node is full from the start, which

@@ -11,11 +11,13 @@ import (
 	"github.com/copycat-replication/copycat/internal/overlay"
 )
 
-// variant is another build of this test binary: a version of CopyCat that does
+// variant is another build of this test binary: a release, a version of CopyCat that does
 // not exist, or one that breaks what no signal and no proxy can break. It is
 // built once, when it is first asked for, and without the race detector.
 type variant struct {
-	edits []overlay.Edit
+	commit string   // of the source; empty: the working tree
+	added  []string // files of the working tree that are added to commit
+	edits  []overlay.Edit
 
 	once   sync.Once
 	dir    string
@@ -73,13 +75,20 @@ func (v *variant) build() (string, error) {
 		if v.dir, v.err = os.MkdirTemp("", "copycat-variant-"); v.err != nil {
 			return
 		}
+		if v.commit != "" {
+			source := filepath.Join(v.dir, "source")
+			if v.err = v.checkOut(root, source); v.err != nil {
+				return
+			}
+			root = source
+		}
 		files, err := overlay.Write(root, v.dir, v.edits)
 		if err != nil {
 			v.err = err
 			return
 		}
 		v.binary = filepath.Join(v.dir, "node.test")
-		cmd := exec.Command("go", "test", "-c", "-overlay", files, "-o", v.binary, "./internal/procrig") //nolint:gosec // our own source
+		cmd := exec.Command("go", "test", "-c", "-vet=off", "-overlay", files, "-o", v.binary, "./internal/procrig") //nolint:gosec // our own source
 		cmd.Dir = root
 		if out, err := cmd.CombinedOutput(); err != nil {
 			v.err = fmt.Errorf("build: %w\n%s", err, out)
@@ -106,7 +115,7 @@ func (v *variant) must(t *testing.T) string {
 
 // removeVariants removes what was built.
 func removeVariants() error {
-	for _, v := range variants {
+	for _, v := range append(variants, release) {
 		if v.dir != "" {
 			if err := os.RemoveAll(v.dir); err != nil {
 				return err
