@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	// ownLookup is how long a Hostname that does not resolve is looked up again, if
-	// JoinTimeout is not shorter: that of a new pod is known some seconds after its start.
-	ownLookup      = 10 * time.Second
+	// ownLookupPause is the pause before a Hostname that does not resolve is looked up again. That
+	// goes on for JoinTimeout: a resolver may cache the miss of a new pod's name for 30 s.
 	ownLookupPause = 500 * time.Millisecond
 	// peerLookup bounds the time for names of peers in checkReach.
 	peerLookup = 5 * time.Second
@@ -34,7 +33,7 @@ func (n *node) findAddress() (string, error) {
 func (n *node) ownAddress() (string, error) {
 	is4 := func(a string) bool { return net.ParseIP(a).To4() != nil }
 	want4 := n.cfg.BindAddress == "" || is4(n.cfg.BindAddress)
-	ctx, cancel := context.WithTimeout(n.ctx, min(n.cfg.JoinTimeout, ownLookup))
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.JoinTimeout)
 	defer cancel()
 	for {
 		found, err := n.env.lookup(ctx, n.cfg.Hostname) // an address is its own result

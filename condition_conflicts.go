@@ -14,8 +14,8 @@ const (
 	// ConditionDuplicateNode: two processes have one node ID, this node's or a peer's. It is
 	// critical on the process that is refused. The cause is ErrDuplicateNode.
 	ConditionDuplicateNode ConditionKind = "duplicate_node"
-	// ConditionWrongCluster: this node and a node of another cluster contact each other. It is
-	// critical if Config.PeersToContact names that node. The cause is ErrWrongCluster.
+	// ConditionWrongCluster: this node and a node of another cluster contact each other.
+	// The cause is ErrWrongCluster.
 	ConditionWrongCluster ConditionKind = "wrong_cluster"
 	// ConditionWrongNode: one node is being dialed at an address where another one listens.
 	// The cause is ErrUnreachable.
@@ -58,7 +58,7 @@ func gossipCondition(c gossip.Conflict) Condition {
 	case gossip.Displaced:
 		out.Severity, out.Remedy = SeverityCritical, displacedRemedy
 	case gossip.ForeignPeer, gossip.ForeignContact:
-		out.Kind, out.Severity, out.Remedy = ConditionWrongCluster, criticalIf(c.Kind == gossip.ForeignPeer), clusterRemedy
+		out.Kind, out.Remedy = ConditionWrongCluster, clusterRemedy
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package copycat
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -16,6 +17,9 @@ const (
 	// ConditionStateMachineFailed: a state machine panicked, which ended its subscription, and the
 	// program has not subscribed to that structure again. The cause is ErrStateMachine.
 	ConditionStateMachineFailed ConditionKind = "state_machine_failed"
+	// ConditionProviderFailed: a snapshot provider, Capture or Restore fails, panics or hangs. It is critical
+	// while the structure has no initial state, because nothing commits. The cause is the program's error.
+	ConditionProviderFailed ConditionKind = "provider_failed"
 	// ConditionSlowConsumer: a consumer or state machine is stalled. The cause is ErrSlowConsumer.
 	ConditionSlowConsumer ConditionKind = "slow_consumer"
 )
@@ -35,6 +39,9 @@ func (n *node) subscriptionConditions() (found []Condition) {
 		"wait if a snapshot is being fetched; otherwise start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h")
 	add(o.NoSession, ConditionNoSession, SeverityCritical, "close other subscriptions to the structure")
 	add(o.Failed, ConditionStateMachineFailed, SeverityCritical, "fix the state machine, and subscribe again or restart the program")
+	maps.DeleteFunc(o.Provider, func(s id.Structure, _ error) bool { return o.NoBase[s] != nil })
+	add(o.NoBase, ConditionProviderFailed, SeverityCritical, "fix the provider or Capture: it is called for the initial state, which may be empty")
+	add(o.Provider, ConditionProviderFailed, SeverityWarning, "fix the provider, Capture or Restore; without snapshots the log grows")
 	add(o.Slow, ConditionSlowConsumer, SeverityWarning, "find where the consumer or state machine blocks; a goroutine dump shows it")
 	return found
 }

@@ -50,11 +50,12 @@ type Config struct {
 	// CopyCatDataDir holds everything that must survive: the node's identity,
 	// its log, its snapshots. It is made if it does not exist, and belongs to
 	// one node: moved to another machine, the node moves; copied, it breaks.
-	// A relative path counts from the working directory at the start. Default
+	// "~/" is the home directory. A relative path counts from the working directory at the start. Default
 	// "./copy-cat-db/".
 	CopyCatDataDir string
 	// PeersToContact are gossip addresses (host:port) of other nodes; one that
-	// answers is enough. An element may hold several, separated by spaces. A
+	// answers is enough. An element may hold several, separated by spaces, commas
+	// or semicolons. A scheme is ignored, and a missing port is this node's GossipPort (12983 if that is 0). A
 	// node without peers (empty elements are none) starts a new cluster, unless its
 	// data directory knows one already. That the node itself is among them does no
 	// harm, but it is no answer either.
@@ -63,7 +64,7 @@ type Config struct {
 	// a cluster. Set it on one node only: two that do so at the same time make
 	// two clusters, which refuse each other.
 	Bootstrap bool
-	// JoinTimeout is how long NewCopyCat waits for a peer (and, ten seconds at most, for
+	// JoinTimeout is how long NewCopyCat waits for a peer (and, before that, for
 	// Hostname to resolve), and a subscription for the birth of a structure. Default 30 s.
 	JoinTimeout time.Duration
 
@@ -74,6 +75,10 @@ type Config struct {
 	Rack       string
 	// Capacity is this node's weight when replicas are placed. Default 1.
 	Capacity uint32
+	// NonVoting makes this node a client: it subscribes and proposes, but never votes, in the
+	// catalog either, so it can stop without Leave. Set it on jobs and autoscaled nodes, once
+	// all nodes run a version that has it. Such a node cannot start a cluster.
+	NonVoting bool
 	// Profile picks the time-outs of gossip. Default LAN.
 	Profile Profile
 
@@ -121,8 +126,8 @@ type Config struct {
 	OtherClusterKeys [][]byte
 	// TLS, if set, encrypts the traffic between nodes, but not gossip (see
 	// ClusterKey). It serves both sides: it needs a certificate, RootCAs to check
-	// that of the node connected to (for its Hostname, unless ServerName is set), and
-	// ClientCAs with ClientAuth to check that of the node that connects. It is
+	// that of the node connected to (for its Hostname, unless ServerName is set). The node that
+	// connects is checked against ClientCAs, or else RootCAs: see SECURITY.md. It is
 	// cloned. All nodes of a cluster have it, or none. Certificates are checked when a connection
 	// is made, which may be months ago: see docs/operations.md for how to renew them. Its callbacks must
 	// return when their context ends: Shutdown waits for them.
@@ -139,7 +144,7 @@ func DefaultConfig() *Config {
 	return &Config{
 		Hostname:       defaultHostname,
 		CopyCatPort:    11983,
-		GossipPort:     12983,
+		GossipPort:     defaultGossipPort,
 		CopyCatDataDir: defaultDataDir,
 		DataCenter:     defaultPlace,
 		Rack:           defaultPlace,
@@ -149,6 +154,8 @@ func DefaultConfig() *Config {
 const (
 	defaultHostname    = "127.0.0.1"
 	defaultDataDir     = "./copy-cat-db/"
+	defaultGossipPort  = 12983
+	defaultJoinTimeout = 30 * time.Second
 	defaultPlace       = "default"
 	maxProposalCeiling = 32 << 20
 )
@@ -158,7 +165,7 @@ func (c *Config) withDefaults() *Config {
 	d := *c
 	setDefault(&d.Hostname, defaultHostname)
 	setDefault(&d.CopyCatDataDir, defaultDataDir)
-	setDefault(&d.JoinTimeout, 30*time.Second)
+	setDefault(&d.JoinTimeout, defaultJoinTimeout)
 	setDefault(&d.DataCenter, defaultPlace)
 	setDefault(&d.Rack, defaultPlace)
 	setDefault(&d.Capacity, 1)
@@ -177,7 +184,7 @@ func (c *Config) withDefaults() *Config {
 	}
 	d.PeersToContact = nil
 	for _, p := range c.PeersToContact {
-		d.PeersToContact = append(d.PeersToContact, strings.Fields(p)...)
+		d.PeersToContact = append(d.PeersToContact, splitPeers(p, c.GossipPort)...)
 	}
 	return &d
 }
@@ -202,6 +209,7 @@ func (c *Config) validate() error {
 	check(validPort(c.CopyCatPort), "CopyCatPort %d is not a port", c.CopyCatPort)
 	check(validPort(c.GossipPort), "GossipPort %d is not a port", c.GossipPort)
 	check(c.CopyCatPort == 0 || c.CopyCatPort != c.GossipPort, "CopyCatPort and GossipPort are both %d", c.CopyCatPort)
+	check(!c.NonVoting || !c.Bootstrap, "NonVoting and Bootstrap are both set: the node that starts a cluster has to vote")
 	check(c.JoinTimeout > 0, "JoinTimeout %s is not positive", c.JoinTimeout)
 	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)
 	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
@@ -216,16 +224,7 @@ func (c *Config) validate() error {
 	check(isPlace(c.Rack), "Rack %q: %s", c.Rack, placeRule)
 	check(c.Profile <= Local, "Profile %d is not known", c.Profile)
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %q is not an IP address", c.BindAddress)
-	if t := c.TLS; t != nil {
-		check(len(t.Certificates) > 0 || t.GetCertificate != nil || t.GetConfigForClient != nil,
-			"TLS has no certificate: it serves both sides, and other nodes connect to this one")
-		demands := t.ClientAuth == tls.RequireAnyClientCert || t.ClientAuth == tls.RequireAndVerifyClientCert
-		check(!demands || len(t.Certificates) > 0 || t.GetClientCertificate != nil,
-			"TLS asks other nodes for certificates, and has none to show them: GetCertificate and GetConfigForClient are for who accepts connections, set GetClientCertificate too")
-		checksItself := t.GetConfigForClient != nil || t.ClientAuth != tls.NoClientCert && (t.VerifyConnection != nil || t.VerifyPeerCertificate != nil)
-		check(t.ClientCAs == nil || t.ClientAuth == tls.RequireAndVerifyClientCert || checksItself,
-			"TLS has ClientCAs, and would let a node in that none of them has signed: set ClientAuth to tls.RequireAndVerifyClientCert")
-	}
+	faults = append(faults, tlsFaults(c.TLS)...)
 	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
 	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
 	for i, key := range c.OtherClusterKeys {

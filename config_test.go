@@ -43,7 +43,7 @@ func TestConfigFaults(t *testing.T) {
 	}
 	for _, fault := range []string{
 		"Hostname", "BindAddress", "CopyCatPort -1", "GossipPort 65536", "JoinTimeout", "ProposalTimeout", "ReplaceAfter",
-		"SnapshotBandwidth", "MaxProposalBytes", "WindowBytes", "DataCenter", "Rack", "Profile", "ClusterKey", "OtherClusterKeys", "TLS", `"no-port"`, `":2"`, `"h:0"`, `"h:port"`, `"h:65536"`,
+		"SnapshotBandwidth", "MaxProposalBytes", "WindowBytes", "DataCenter", "Rack", "Profile", "ClusterKey", "OtherClusterKeys", "TLS", `":2"`, `"h:0"`, `"h:port"`, `"h:65536"`,
 	} {
 		if !strings.Contains(err.Error(), fault) {
 			t.Errorf("the error does not name %s", fault)

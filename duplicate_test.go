@@ -225,7 +225,7 @@ func TestBothSidesReportWrongCluster(t *testing.T) {
 	cfg.PeersToContact = []string{contacted.Status().GossipAddress}
 	dialer := start(t, cfg)
 	waitStatus(t, dialer, "the dialer reports it", func(s Status) bool {
-		return conflicted(s, ConditionWrongCluster, SeverityCritical, ErrWrongCluster) && s.WrongCluster != nil
+		return conflicted(s, ConditionWrongCluster, SeverityWarning, ErrWrongCluster) && s.WrongCluster != nil
 	})
 	waitStatus(t, contacted, "the other side reports it", func(s Status) bool {
 		return conflicted(s, ConditionWrongCluster, SeverityWarning, ErrWrongCluster)

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -129,6 +130,8 @@ var (
 	// it: none is in a data center that its options allow, or those that are do not
 	// answer, or leave.
 	ErrNoNodes = catalog.ErrNoNodes
+	// ErrCantFindEnoughReplicas is the original CopyCat's name for ErrNoNodes.
+	ErrCantFindEnoughReplicas = ErrNoNodes
 	// ErrNoOtherNode: a node wants to leave, and no other one is alive that could
 	// take its replicas. Wrapped in a *LeaveError.
 	ErrNoOtherNode = errors.New("no other node can take the replicas of this one")
@@ -160,7 +163,7 @@ func listenError(err error) error {
 		return addressInUse{err}
 	case errors.Is(err, gossip.ErrConfig), errors.Is(err, gossip.ErrNoAddress):
 		return fmt.Errorf("%w: %w", ErrConfig, err)
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errno.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%w: %w (set BindAddress to an address of this machine, or to 0.0.0.0 for all)", ErrListen, err)
 	}
 	return fmt.Errorf("%w: %w", ErrListen, err)

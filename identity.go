@@ -36,6 +36,8 @@ type identity struct {
 	Peers       []string `json:"peers,omitempty"` // gossip addresses that were alive
 	// Addresses are this node's own gossip addresses, the latest first: see claimID.
 	Addresses []string `json:"addresses,omitempty"`
+	// Log is a position that the log has reached.
+	Log logPosition `json:"log,omitzero"`
 
 	node    id.Node
 	cluster id.Cluster
@@ -118,11 +120,11 @@ func (d *dataDir) load(now time.Time, entropy io.Reader) error {
 // identity would vote with an old one's log.
 func (d *dataDir) refuseRemains() error {
 	for _, name := range []string{"wal", "snapshots"} {
-		there, err := d.fs.Exists(path.Join(d.dir, name))
+		names, err := contents(d.fs, path.Join(d.dir, name))
 		if err != nil {
 			return err
 		}
-		if there {
+		if len(names) > 0 {
 			return fmt.Errorf("%s is missing, but %s is there: restore the file, or start with an empty directory", identityFile, name)
 		}
 	}

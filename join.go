@@ -67,6 +67,9 @@ func (n *node) askPeers() (id.Cluster, error) {
 // foundCluster makes a cluster of this node. That it did so is durable before
 // anything follows from it: a crash in between is made good at the next start.
 func (n *node) foundCluster() error {
+	if n.cfg.NonVoting {
+		return configFault("a NonVoting node cannot start a cluster: set PeersToContact")
+	}
 	cluster, err := id.NewCluster(time.Now(), rand.Reader)
 	if err != nil {
 		return fmt.Errorf("make cluster ID: %w", err)

@@ -99,7 +99,7 @@ func (n *node) vacate(ctx context.Context) error {
 func (n *node) hasHeirs() bool {
 	self := n.dir.get().node
 	for _, o := range n.gossip.Load().Nodes() {
-		if o.ID != self && o.Alive && !o.Left {
+		if o.ID != self && o.Alive && !o.Left && !o.NonVoting {
 			return true
 		}
 	}

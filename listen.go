@@ -34,7 +34,7 @@ func (n *node) listen(self identity, own string) error {
 		g, err := gossip.Start(gossip.Config{
 			Node: self.node, Incarnation: self.Incarnation, Cluster: self.cluster,
 			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own, TransportPort: port,
-			DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, Version: protocolVersion,
+			DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, NonVoting: n.cfg.NonVoting, Version: protocolVersion,
 			Peers: n.cfg.PeersToContact, Remembered: self.Peers, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys, Profile: n.cfg.Profile, Logger: n.log,
 			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
 		})

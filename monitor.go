@@ -17,6 +17,8 @@ const monitorInterval = time.Second
 func (n *node) collectConditions() []Condition {
 	return slices.Concat(
 		n.storageConditions(),
+		n.configConditions(),
+		n.tlsConditions(),
 		n.conflictConditions(),
 		n.connectionConditions(),
 		n.voterConditions(),

@@ -3,6 +3,7 @@ package copycat
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -34,6 +35,11 @@ type node struct {
 	env environment
 	log *slog.Logger
 
+	certificates   [][]*x509.Certificate // of cfg.TLS
+	configWarnings []Condition
+
+	files     *vfs.Guard // env.fs, for everything that changes the data directory
+	logLoss   error      // what the log was missing at the start; nil: nothing
 	dir       *dataDir
 	wal       *wal.Log
 	snapshots *snapshot.Store
@@ -77,6 +83,7 @@ func newNode(config *Config, env environment) (CopyCat, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	warnings := cfg.correctInput()
 	// Files are opened as long as the node runs; the program may change its
 	// working directory meanwhile.
 	dir, err := filepath.Abs(cfg.CopyCatDataDir)
@@ -87,7 +94,7 @@ func newNode(config *Config, env environment) (CopyCat, error) {
 	if env.lookup == nil {
 		env.lookup = net.DefaultResolver.LookupHost
 	}
-	n := &node{cfg: cfg, env: env, log: cfg.Logger}
+	n := &node{cfg: cfg, env: env, log: cfg.Logger, files: vfs.NewGuard(env.fs), configWarnings: warnings, certificates: certificateChains(cfg.TLS)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.start(); err != nil {
 		n.Shutdown()
@@ -101,7 +108,7 @@ func (n *node) start() error {
 	if err != nil {
 		return err
 	}
-	if n.dir, err = openDataDir(n.env.fs, n.cfg.CopyCatDataDir, time.Now(), rand.Reader); err != nil {
+	if n.dir, err = openDataDir(n.files, n.cfg.CopyCatDataDir, time.Now(), rand.Reader); err != nil {
 		return err
 	}
 	self := n.dir.get()
@@ -183,7 +190,10 @@ func (n *node) Shutdown() {
 			errs = append(errs, n.transport.Close())
 		}
 		if n.wal != nil {
-			errs = append(errs, n.wal.Close())
+			healthy := n.wal.LastHealth() == nil
+			if errs = append(errs, n.wal.Close()); healthy && n.wal.Position().Batch > 0 {
+				errs = append(errs, n.recordLogPosition())
+			}
 		}
 		if n.snapshots != nil {
 			errs = append(errs, n.snapshots.Close())
@@ -191,6 +201,7 @@ func (n *node) Shutdown() {
 		if n.dir != nil {
 			errs = append(errs, n.dir.close())
 		}
+		errs = append(errs, n.files.Close())
 		if err := errors.Join(errs...); err != nil {
 			n.log.Error("shutdown", "error", err)
 		}

@@ -41,7 +41,8 @@ func WithDataCenterReplicas(n int) AllocationOption {
 
 // WithVoters asks for n voters: an odd number up to nine. n voters survive the
 // loss of (n-1)/2 of them, and each commit waits for the fastest majority.
-// Default 3. There are fewer as long as there are not enough nodes. Fewer than the data
+// Default 3. There are fewer as long as the cluster has too few nodes; if it has three
+// and fewer answer, creation waits (ErrNoNodes). Fewer than the data
 // centers of WithDataCenterReplicas is ErrInvalidOptions: to lower both, give both.
 func WithVoters(n int) AllocationOption {
 	return func(a *allocation) error {
@@ -120,7 +121,7 @@ func collect(opts []AllocationOption) (raftgroup.OptionsChange, error) {
 
 // newOptions are the options of a structure that this node is to create.
 func (n *node) newOptions(s id.Structure, change raftgroup.OptionsChange) (raftgroup.Options, error) {
-	opt := change.Apply(raftgroup.Options{SnapshotEntries: n.cfg.SnapshotEntries, SnapshotBytes: n.cfg.SnapshotBytes})
+	opt := n.respell(change).Apply(raftgroup.Options{SnapshotEntries: n.cfg.SnapshotEntries, SnapshotBytes: n.cfg.SnapshotBytes})
 	err := opt.Check()
 	if err == nil && n.leaving.Load() {
 		err = ErrLeaving // it would be created, and no replica of it come here

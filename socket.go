@@ -77,7 +77,7 @@ func publicStatus(s Status) nodestatus.Status {
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Since: o.Since,
 		})
 	}
 	for _, g := range s.Structures {

@@ -72,6 +72,7 @@ type NodeStatus struct {
 	Rack           string
 	Alive          bool
 	Leaving        bool      // it has said that it leaves in order, or has left
+	NonVoting      bool      // see Config.NonVoting
 	Since          time.Time // when Alive changed last
 }
 
@@ -214,7 +215,7 @@ func (n *node) nodeStatuses() (all []NodeStatus) {
 	for _, o := range n.gossip.Load().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), CopyCatAddress: o.Transport, GossipAddress: o.Address,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Since: o.Since,
 		})
 	}
 	return all

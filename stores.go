@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 
 	"github.com/copycat-replication/copycat/snapshot"
@@ -17,15 +18,28 @@ func (n *node) openStores() error {
 	if err != nil {
 		return fail(err)
 	}
-	n.wal, err = wal.Open(wal.Options{FS: n.env.fs, Dir: path.Join(n.cfg.CopyCatDataDir, "wal"), Cold: n.env.cold, Logger: n.log})
+	expected, err := n.expectLog()
+	if err != nil {
+		return fail(err)
+	}
+	n.wal, err = wal.OpenExpecting(wal.Options{FS: n.files, Dir: path.Join(n.cfg.CopyCatDataDir, "wal"), Cold: n.env.cold, Logger: n.log}, expected)
 	if errors.Is(err, wal.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", ErrNewerFormat, err)
 	}
 	if err != nil {
 		return fail(err)
 	}
+	if err := n.recordLogPosition(); err != nil {
+		return err
+	}
+	if err := n.files.Remove(path.Join(n.cfg.CopyCatDataDir, acceptLossFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fail(err) // it would accept the next loss, too
+	}
 	n.wal.Start()
-	n.snapshots, err = snapshot.OpenStore(snapshot.Options{FS: n.env.fs, Dir: path.Join(n.cfg.CopyCatDataDir, "snapshots"), Reserve: n.wal.Reserve(), Yield: n.wal.Yield, Logger: n.log})
+	n.snapshots, err = snapshot.OpenStore(snapshot.Options{FS: n.files, Dir: path.Join(n.cfg.CopyCatDataDir, "snapshots"), Reserve: n.wal.Reserve(), Yield: n.wal.Yield, Logger: n.log})
+	if err == nil {
+		err = n.watchStores()
+	}
 	if err != nil {
 		return fail(err)
 	}
@@ -50,8 +64,8 @@ func (n *node) findLog() error {
 		return err
 	}
 	if begun {
-		left, err := n.env.fs.List(snapshots)
-		if err != nil || len(left) == 0 {
+		left, err := contents(n.env.fs, snapshots)
+		if err != nil || len(left) == 0 && n.dir.get().Log.Segment == 0 {
 			return err
 		}
 	}

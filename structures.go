@@ -50,7 +50,7 @@ func (n *node) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocatio
 	defer cancel()
 	record, err := n.catalog.Load().Create(ctx, *s, opt, n.picker(*s, opt))
 	if err != nil {
-		return n.explain(err)
+		return n.explain(n.explainPlacement(err, opt))
 	}
 	// It is created, also if this node has begun to go meanwhile, and takes no replica.
 	if err := n.joinCreated(*s, opt, record.Nodes()...); !errors.Is(err, ErrLeaving) && !errors.Is(err, ErrClosed) {
@@ -74,7 +74,7 @@ func (n *node) AlterDataStructure(ctx context.Context, s *ID, opts ...Allocation
 	for pause := alterPause; ; pause = min(2*pause, alterAttempt) {
 		// Gossip's hints may be old: after a while the catalog is asked too.
 		attempt, done := context.WithTimeout(ctx, alterAttempt)
-		_, err = n.host.Load().Alter(attempt, *s, change, hints...)
+		_, err = n.host.Load().Alter(attempt, *s, n.respell(change), hints...)
 		done()
 		if err == nil || errors.Is(err, ErrInvalidOptions) {
 			return n.explain(err)

@@ -35,7 +35,7 @@ func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
 		}
 		return nil, n.joinCreated(s, opt, holder)
 	})
-	return n.explain(err)
+	return n.explain(n.explainPlacement(err, opt))
 }
 
 // joinCreated has a replica of a new structure come here, if there is none, since a subscription is likely to

@@ -14,7 +14,6 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
@@ -130,7 +129,7 @@ func (d directory) Nodes() []raftgroup.Node {
 	out := make([]raftgroup.Node, 0, len(nodes))
 	for _, n := range nodes {
 		if n.Alive {
-			out = append(out, raftgroup.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Left})
+			out = append(out, raftgroup.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Left, NonVoting: n.NonVoting})
 		}
 	}
 	return out
@@ -191,21 +190,6 @@ func (d directory) Publish(replicas []raftgroup.Hosted) {
 		out = append(out, gossip.Replica{Group: r.Group, ID: r.Replica, Role: role})
 	}
 	d.g.Publish(out)
-}
-
-// picker picks the first voters of a new structure, and behind them the other nodes that may have one.
-func (n *node) picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
-	return func(without []id.Node) []id.Node {
-		nodes := directory{n.gossip.Load()}.Nodes()
-		candidates := make([]placement.Node, 0, len(nodes))
-		for _, o := range nodes {
-			if o.Leaving {
-				continue
-			}
-			candidates = append(candidates, placement.Node{ID: o.ID, DataCenter: o.DataCenter, Rack: o.Rack, Capacity: o.Capacity})
-		}
-		return placement.Candidates(s, candidates, opt.Placement(), without)
-	}
 }
 
 func nodeNames(members map[id.Replica]id.Node) []string {

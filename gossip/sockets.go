@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 // Why not memberlist.NetTransport: it wraps no errors, so that an address in
@@ -99,7 +101,7 @@ func listenOnce(address string, port int, advertise netip.Addr, encrypted bool) 
 
 func bindError(protocol, address string, port int, err error) error {
 	where := net.JoinHostPort(address, strconv.Itoa(port))
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("gossip on %s %s: %w: %w", protocol, where, ErrAddressInUse, err)
 	}
 	return fmt.Errorf("gossip on %s %s: %w", protocol, where, err)

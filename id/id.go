@@ -9,9 +9,11 @@ package id
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -130,7 +132,16 @@ func (c Cluster) IsZero() bool { return c == Cluster{} }
 // ParseStructure reads the 26 characters of a ULID, strictly: any character
 // outside the alphabet and any wrong length is ErrMalformed. Lower case is read
 // like upper case.
+//
+// It also reads a UUID, and ignores surrounding white space and an incarnation ("ID@1").
 func ParseStructure(s string) (Structure, error) {
+	s = incarnationSuffix.ReplaceAllString(strings.TrimSpace(s), "")
+	if uuid.MatchString(s) {
+		b, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
+		if err == nil {
+			return Structure(b), nil
+		}
+	}
 	if n := len(s); n != ulid.EncodedSize {
 		return Structure{}, fmt.Errorf("%w: data structure ID %q has %d characters, not the %d of a ULID: NewDataStructureID makes one", ErrMalformed, s, n, ulid.EncodedSize)
 	}
@@ -221,4 +232,20 @@ func NewNode(now time.Time, entropy io.Reader) (Node, error) {
 func NewCluster(now time.Time, entropy io.Reader) (Cluster, error) {
 	u, err := ulid.New(ulid.Timestamp(now), entropy)
 	return Cluster(u), err
+}
+
+var (
+	incarnationSuffix = regexp.MustCompile(`@[0-9]+(\.[0-9]+(-[0-9a-f]{4})?)?$`)
+	uuid              = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+)
+
+// CompareTo orders two IDs by their bytes: -1, 0 or 1. A nil ID comes first.
+func (s *Structure) CompareTo(other *Structure) int {
+	view := func(s *Structure) []byte {
+		if s == nil {
+			return nil
+		}
+		return s[:]
+	}
+	return bytes.Compare(view(s), view(other))
 }

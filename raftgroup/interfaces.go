@@ -85,6 +85,7 @@ type Node struct {
 	Rack        string
 	Capacity    uint32
 	Leaving     bool // it has said that it leaves in order: it must not hold replicas
+	NonVoting   bool // it holds learners for its own subscriptions, and nothing else
 }
 
 // Directory is what gossip knows: hints, never the truth.

@@ -225,7 +225,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.now.Sub(b.noSpareSince) >= min(g.host.cfg.ReplaceAfter, spareTimeout),
 	}
 	for i, n := range nodes {
-		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving}
+		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting}
 	}
 	commit := g.rn.BasicStatus().GetCommit()
 	g.rn.WithProgress(func(rid uint64, _ raft.ProgressType, pr tracker.Progress) {

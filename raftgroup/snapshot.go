@@ -489,11 +489,24 @@ func (g *Group) mayKeepLog(index uint64) bool {
 	return g.tail.since(index) <= g.tail.reach && g.host.snaps.HasRoom(need)
 }
 
+// neededByLoaders lowers a compaction index to what subscriptions need that are loading a snapshot,
+// or catching up behind one. Otherwise a load that takes longer than the group takes to make its next
+// snapshot would be followed by another load, forever. mayKeepLog bounds what is kept.
+func (g *Group) neededByLoaders(index uint64) uint64 {
+	for _, s := range g.subs {
+		from := s.catchingUpFrom.Load()
+		if needed := max(from, s.deliveredIndex.Load()); from > 0 && needed < index && g.mayKeepLog(needed) {
+			index = needed
+		}
+	}
+	return index
+}
+
 // compactTo says up to where the log may go once ref is held. Nil: nothing yet.
 func (g *Group) compactTo(ref SnapshotRef) *wal.Mark {
 	to := ref.Index - min(ref.Index, g.host.cfg.CompactionTail)
 	to = max(to, min(ref.Index, g.tail.begin(g.host.cfg.CompactionBytes)))
-	to = g.leader.neededFrom(g, g.state.NeededFrom(to, g.mayKeepLog))
+	to = g.leader.neededFrom(g, g.state.NeededFrom(g.neededByLoaders(to), g.mayKeepLog))
 	first, err := g.store.FirstIndex()
 	if err != nil || to < first {
 		return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -261,7 +262,7 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 	}
 	defer func() {
 		var damage *snapshot.DamageError
-		if errors.As(err, &damage) || errors.Is(err, syscall.EIO) {
+		if errors.As(err, &damage) || errno.Is(err, syscall.EIO) {
 			g.call(func() { g.refetch(ref, err) })
 		}
 	}()

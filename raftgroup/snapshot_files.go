@@ -157,7 +157,11 @@ func findFiles(log LogStore, snaps *snapshot.Store) (found []leftFiles, _ error)
 	for _, s := range log.Suspects() {
 		known[s.Group] = true
 	}
+	losses, _ := log.(interface{ MayHaveLost(local uint64) bool })
 	for _, local := range all {
+		if !known[local] && losses != nil && losses.MayHaveLost(local) {
+			continue // the files may be all that is left of that replica
+		}
 		found = append(found, leftFiles{local, !known[local]})
 	}
 	return found, nil

@@ -86,6 +86,7 @@ type Subscription struct {
 	providerAsked  atomic.Bool           // its provider was asked at the start
 	holdsState     atomic.Bool           // and had something
 	deliveredIndex atomic.Uint64         // index of the entry that delivery has come to
+	catchingUpFrom atomic.Uint64         // index of the snapshot that it is loading, or has loaded and not caught up since; else 0
 	owed           atomic.Uint64         // index up to which entries with its own changes were settled
 	firstBirth     atomic.Uint64         // of the life that first answered a join for it; 0: none has
 	lastCommit     atomic.Uint64         // number of the last one before the structure's deletion; 0: there is none, or it is not known
@@ -296,6 +297,13 @@ func (s *Subscription) report(err error) {
 		s.host.slowConsumers.Add(1)
 	}
 	s.obstacles.note(err)
+	if g := s.group.Load(); g != nil && isProviderFault(err) {
+		g.call(func() {
+			if g.failure == nil {
+				g.noteError(err)
+			}
+		})
+	}
 	s.errs.warn(err)
 }
 

@@ -160,6 +160,7 @@ func (s *Subscription) callProvider() (data []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrProvider, err)
 	}
+	s.obstacles.provider.Store(nil)
 	if data == nil {
 		data = []byte{}
 	}

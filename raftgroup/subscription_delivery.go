@@ -109,6 +109,7 @@ func (d *deliverer) advance() step {
 		s.report(fmt.Errorf("group %s: delivery after %d: %w", d.group.key, d.cursor.State.Index, err))
 		return stepPause
 	case !ok:
+		s.catchingUpFrom.Store(0)
 		return stepWait
 	}
 	d.switched = false
@@ -208,6 +209,7 @@ func (d *deliverer) jump(g *Group, start bool) step {
 		d.seek(at.state)
 		return 0
 	}
+	s.catchingUpFrom.Store(at.state.Index)
 	return d.beginRendezvous(&rendezvous{newest: true, rewind: at.state})
 }
 

@@ -139,6 +139,9 @@ func (m *machine) call(what string, f func() error) (err error) {
 	defer func() {
 		m.watch.Stop()
 		m.sub.obstacles.consumerResumed()
+		if returned && err == nil && what == "Restore" {
+			m.sub.obstacles.provider.Store(nil)
+		}
 		if returned {
 			return
 		}
@@ -213,7 +216,9 @@ func (m *machine) capture(r *rendezvous) {
 				s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
 			}
 		}()
-		err = m.write(r, write)
+		if err = m.write(r, write); err == nil {
+			s.obstacles.provider.Store(nil)
+		}
 	})
 }
 

@@ -10,8 +10,9 @@ import (
 
 // obstacles are the warnings of a subscription that still hold.
 type obstacles struct {
-	slow    atomic.Pointer[error] // ErrSlowConsumer, until the consumer goes on
-	refused atomic.Pointer[error] // ErrTooManySessions; holds while there is no session
+	slow     atomic.Pointer[error] // ErrSlowConsumer, until the consumer goes on
+	refused  atomic.Pointer[error] // ErrTooManySessions; holds while there is no session
+	provider atomic.Pointer[error] // of the provider, Capture or Restore, until one of them succeeds
 }
 
 // note remembers a warning, if it describes a lasting state.
@@ -21,7 +22,14 @@ func (o *obstacles) note(err error) {
 		o.slow.Store(&err)
 	case errors.Is(err, ErrTooManySessions):
 		o.refused.Store(&err)
+	case isProviderFault(err):
+		o.provider.Store(&err)
 	}
+}
+
+// isProviderFault reports whether a warning says that the program did not produce or load a snapshot.
+func isProviderFault(err error) bool {
+	return errors.Is(err, ErrProvider) || errors.Is(err, ErrProviderSlow) || errors.Is(err, ErrBaseTooLarge) || errors.Is(err, ErrStateMachine)
 }
 
 // consumerResumed is called after each wait for the consumer or the state machine.
@@ -40,6 +48,10 @@ type SubscriptionObstacles struct {
 	NoSession map[id.Structure]error
 	// Slow lists those whose consumer or state machine is stalled now, with ErrSlowConsumer.
 	Slow map[id.Structure]error
+	// NoBase lists those whose provider fails to give the initial state, which blocks all commits.
+	NoBase map[id.Structure]error
+	// Provider lists those whose provider, Capture or Restore failed at its last call after that.
+	Provider map[id.Structure]error
 	// Failed lists those that a state machine ended with ErrStateMachine, until the next Subscribe.
 	Failed map[id.Structure]error
 }
@@ -59,6 +71,11 @@ func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
 	for s := range h.subs {
 		if err := s.obstacles.slow.Load(); err != nil {
 			put(&o.Slow, s.cfg.Structure, *err)
+		}
+		if err := s.obstacles.provider.Load(); err != nil && isClosed(s.begin) {
+			put(&o.Provider, s.cfg.Structure, *err)
+		} else if err != nil {
+			put(&o.NoBase, s.cfg.Structure, *err)
 		}
 		if err := s.obstacles.refused.Load(); err != nil && s.session.Load() == 0 && !isClosed(s.proposalsEnded) {
 			put(&o.NoSession, s.cfg.Structure, *err)

@@ -168,8 +168,9 @@ type Config struct {
 
 	// Tests replace these: network is TCP, and random, of which nonces and jitter
 	// are made, crypto/rand. The transport serializes reads of it.
-	network network
-	random  io.Reader
+	network    network
+	random     io.Reader
+	inboundTLS *tls.Config // made of TLS
 }
 
 // withDefaults returns a copy of c with the zero values filled in.
@@ -211,9 +212,11 @@ func (c Config) withDefaults() Config {
 	c.Key = bytes.Clone(c.Key)
 	if c.TLS != nil {
 		c.TLS = c.TLS.Clone()
+		c.TLS.Renegotiation = tls.RenegotiateNever // any other value disables the channel binding
 		if c.TLS.MinVersion == 0 {
 			c.TLS.MinVersion = tls.VersionTLS13
 		}
+		c.inboundTLS = serverTLS(c.TLS, len(c.Key) > 0)
 	}
 	return c
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 const (
@@ -281,7 +282,7 @@ func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, n
 			p.nameless.Store(true)
 			t.warnings.warn("name "+p.node.String(), "a node's name cannot be looked up: dialing where it was seen last", "node", p.node, "error", err)
 			continue
-		case errors.Is(err, syscall.ECONNREFUSED):
+		case errno.Is(err, syscall.ECONNREFUSED):
 			err = fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		return nil, "", nameless, fmt.Errorf("%s: %w", target, err)
@@ -319,7 +320,7 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	}
 	secured := raw
 	if t.cfg.TLS != nil {
-		server := tls.Server(raw, t.cfg.TLS)
+		server := tls.Server(raw, t.cfg.inboundTLS)
 		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout) // for the user's callbacks, which no deadline reaches
 		defer cancel()
 		if err := server.HandshakeContext(ctx); err != nil {

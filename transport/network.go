@@ -2,11 +2,12 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 // network makes connections. Implementations are safe for concurrent use.
@@ -28,8 +29,9 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interv
 // Listen implements network.
 func (tcp) Listen(address string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAliveConfig: keepAlive, Control: tuneSocket}
+	lc.SetMultipathTCP(false) // its accepted sockets do not inherit what tuneSocket sets
 	l, err := lc.Listen(context.Background(), "tcp", address)
-	if errors.Is(err, syscall.EADDRINUSE) {
+	if errno.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("%w: %w", ErrAddressInUse, err) // which has the address
 	}
 	return l, err

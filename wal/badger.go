@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -34,6 +35,8 @@ type badgerCold struct {
 	db   *badger.DB
 	dir  string
 	gate *compactionGate
+
+	shareFailed atomic.Bool
 }
 
 // openBadger opens the cold store that is kept in a Badger database in dir,
@@ -67,6 +70,12 @@ func openBehind(gate *compactionGate) (ColdStore, error) {
 	if err != nil {
 		return nil, fmt.Errorf("badger in %s: %w", dir, err)
 	}
+	anchor, err := newBadgerAnchor(dir)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("badger in %s: %w", dir, err), c.Close())
+	}
+	gate.anchor.Store(anchor)
+	c.share()
 	return c, nil
 }
 
@@ -329,10 +338,18 @@ func (c *badgerCold) Sync() error {
 }
 
 // Close does not wait for room or descriptors, as Badger's flush and compactions do. That closes when they are
-// back then, if the process lives so long; else it finds everything at the next start, as after a crash.
+// back then, if the process lives so long; else it finds everything at the next start, as after a crash. The same
+// holds for a displaced directory: closing there would remove the files of whatever took its place.
 func (c *badgerCold) Close() error {
 	closed := make(chan error, 1)
-	go func() { closed <- contained("close", c.db.Close) }()
+	go func() {
+		for c.gate.displaced() != nil {
+			time.Sleep(closePause)
+		}
+		err := contained("close", c.db.Close)
+		c.share()
+		closed <- err
+	}()
 	for {
 		select {
 		case err := <-closed:

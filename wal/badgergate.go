@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -18,7 +19,8 @@ const (
 	gatePause = 100 * time.Millisecond
 )
 
-// compactionGate holds Badger's compactions back while the next table could not be made.
+// compactionGate holds Badger's compactions back while the next table could not be made, or would be
+// made in another directory than the store's.
 //
 // They run in Badger's own goroutines, whenever it sees fit. One that gets no file for a table takes that for
 // success, and removes the tables that it has read: the records are gone (v4.9.6, subcompact in levels.go, which
@@ -28,6 +30,7 @@ type compactionGate struct {
 	fs     vfs.FS
 	dir    string
 	logger *slog.Logger
+	anchor atomic.Pointer[badgerAnchor] // nil until the store is open
 }
 
 // pass returns when a table can be made, if a line of the log says that one is next. None is made of no
@@ -46,8 +49,19 @@ func (g *compactionGate) pass(format string, args []any) {
 	}
 }
 
+// displaced returns an error if the store is known not to be in its directory.
+func (g *compactionGate) displaced() error {
+	if err := g.anchor.Load().check(); errors.Is(err, vfs.ErrDisplaced) {
+		return err
+	}
+	return nil
+}
+
 // roomForTable leaves half of Badger's margin to compactions that follow the last write.
 func (g *compactionGate) roomForTable() error {
+	if err := g.displaced(); err != nil {
+		return err
+	}
 	if free, err := g.fs.Free(g.dir); err == nil && free < coldMargin/2 {
 		return fmt.Errorf("%w: %d bytes are free, less than %d", ErrDiskFull, free, coldMargin/2)
 	}

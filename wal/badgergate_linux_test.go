@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/dgraph-io/badger/v4"
 )
@@ -130,7 +131,7 @@ func TestCloseBesideACompactionThatWaits(t *testing.T) {
 	var again ColdStore
 	eventually(t, "the store opens again", func() bool {
 		var err error
-		if again, err = openBadger(c.dir, nil); err != nil && !isErrno(err, syscall.EAGAIN) {
+		if again, err = openBadger(c.dir, nil); err != nil && !errno.InText(err, syscall.EAGAIN) {
 			t.Fatal(err) // for which the log would set it aside
 		}
 		return err == nil

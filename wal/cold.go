@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -70,7 +69,8 @@ type coldTier struct {
 
 	// Who asks for these must not wait for the store to open.
 	failed  atomic.Pointer[coldFailure] // of a write
-	refused atomic.Bool                 // it did not open when that was tried last
+	refused atomic.Pointer[coldFailure] // of the last attempt to open it
+	badger  atomic.Pointer[badgerCold]  // the store, while the log has its own open
 
 	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
 	// has left; nil: none, or it must stay. Guarded by Log.reclaimMu.
@@ -92,13 +92,13 @@ type coldRefusal struct {
 
 // isFinal reports whether the disk has had its time, if an attempt fails now.
 func (f *coldRefusal) isFinal() bool {
-	return isErrno(f.err, syscall.EIO) && f.lasted+waited(time.Since(f.at)) >= diskPatience
+	return errno.InText(f.err, syscall.EIO) && f.lasted+waited(time.Since(f.at)) >= diskPatience
 }
 
 // note notes an attempt that has failed. Badger leaves goroutines behind when it does, so the next one
 // comes after twice the pause.
 func (f *coldRefusal) note(err error, now time.Time) {
-	if f.lasted += waited(now.Sub(f.at)); !isErrno(f.err, syscall.EIO) {
+	if f.lasted += waited(now.Sub(f.at)); !errno.InText(f.err, syscall.EIO) {
 		f.lasted = 0
 	}
 	f.err, f.at, f.retryAt = err, now, now.Add(min(max(2*f.retryAt.Sub(f.at), time.Second), maxOpenPause))
@@ -115,11 +115,12 @@ func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 		return nil, nil, ErrClosed
 	}
 	if c.store == nil {
-		err := l.openColdLocked()
-		if c.refused.Store(err != nil); err != nil {
+		if err := l.openColdLocked(); err != nil {
+			c.refused.Store(&coldFailure{err})
 			c.use.RUnlock()
 			return nil, nil, err
 		}
+		c.refused.Store(nil)
 	}
 	return c.store, c.use.RUnlock, nil
 }
@@ -136,13 +137,13 @@ func (l *Log) openColdLocked() error {
 		return fmt.Errorf("the cold store is not opened: %w", err)
 	}
 	dir := path.Join(l.dir, coldDirectoryName)
-	if err := roomForCold(dir); err != nil {
+	if err := cmp.Or(vfs.MayChange(l.fs, dir), roomForCold(dir)); err != nil {
 		return err
 	}
 	s, err := openBadger(dir, l.logger)
 	switch {
 	case err == nil:
-	case isErrno(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
+	case errno.InText(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
 	case !isColdDamage(err, c.refusal.isFinal()):
 		l.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
@@ -150,6 +151,7 @@ func (l *Log) openColdLocked() error {
 		aside, aerr := setColdAside(dir)
 		l.logger.Error("wal: cold store does not open", "dir", dir, "error", err, "aside", aside, "aside error", aerr)
 		if aerr == nil {
+			l.noteColdLost()
 			s, err = openBadger(dir, l.logger)
 		}
 	}
@@ -158,22 +160,25 @@ func (l *Log) openColdLocked() error {
 		return c.refusal.err
 	}
 	c.store, c.own = s, true
+	if own, ok := s.(*badgerCold); ok {
+		c.badger.Store(own)
+	}
 	return nil
 }
 
 // isColdDamage reports whether it is the store's own fault that it does not open. An I/O error is when it has lasted.
 // Permissions, and a server or a file system that does not serve, never are: an empty store would mend nothing.
 func isColdDamage(err error, lasted bool) bool {
-	if isErrno(err, syscall.EIO) {
+	if errno.InText(err, syscall.EIO) {
 		return lasted
 	}
-	return !isErrno(err, syscall.EACCES, syscall.EPERM, syscall.ENOLCK, syscall.ENODEV, syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN)
+	return !errno.InText(err, syscall.EACCES, syscall.EPERM, syscall.ENOLCK, syscall.ENODEV, syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN)
 }
 
 // retryCold tries to open a store that did not: nobody may ask for it for days, and the next refusal
 // would then pass for one that has lasted so long.
 func (l *Log) retryCold() {
-	if !l.cold.refused.Load() {
+	if l.cold.refused.Load() == nil {
 		return
 	}
 	if _, release, err := l.coldStore(); err == nil { // else Stats go on to say so
@@ -216,6 +221,11 @@ func (l *Log) coldWriter() (store ColdStore, release func(), err error) {
 	if f := l.cold.failed.Load(); f != nil {
 		return nil, nil, f.error
 	}
+	if own := l.cold.badger.Load(); own != nil {
+		if err := own.gate.anchor.Load().check(); errors.Is(err, vfs.ErrDisplaced) {
+			return nil, nil, l.fail("storage", err)
+		}
+	}
 	if l.opts.Cold == nil { // Badger that gets no file for its next memtable does not even read any more
 		if err := spareForCold(0); err != nil {
 			return nil, nil, err
@@ -229,7 +239,7 @@ func (c *coldTier) fail(err error) error {
 	return c.failed.Load().error
 }
 
-func (c *coldTier) hasFailed() bool { return c.failed.Load() != nil || c.refused.Load() }
+func (c *coldTier) hasFailed() bool { return c.failed.Load() != nil || c.refused.Load() != nil }
 
 // roomForMaps checks that Badger may open or close. It writes then, through memory
 // maps: a full disk under them kills the process.
@@ -250,6 +260,7 @@ func (l *Log) closeCold() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
+	c.badger.Store(nil)
 	if c.store == nil || !c.own {
 		return nil
 	}
@@ -257,12 +268,6 @@ func (l *Log) closeCold() error {
 		return fmt.Errorf("the cold store is not closed: %w", err)
 	}
 	return c.store.Close()
-}
-
-// isErrno reports whether one of these is the cause of an error. Badger keeps the text of the cause,
-// and not the cause.
-func isErrno(err error, causes ...syscall.Errno) bool {
-	return err != nil && slices.ContainsFunc(causes, func(e syscall.Errno) bool { return strings.Contains(err.Error(), e.Error()) })
 }
 
 // roomForCold checks that there are as many descriptors as Badger takes when it opens: with too few it

@@ -29,7 +29,7 @@
 //	FORMAT                 format version, identity of the log (random)
 //	LOCK                   held by the process that has the directory open
 //	0000000000000001.seg   segments, by number
-//	*.seg.damaged          segments with damage whose turn to go has come
+//	*.seg.damaged          freed segments with damage, or that were there when another was found missing
 //	*.tmp                  half made, or of a freed segment; removed by the next Open
 //	cold/                  Badger
 //	cold.damaged.*         what did not open; nothing reads it
@@ -127,6 +127,17 @@
 // that are left. Reclaim sees to it (base); recovery checks it. That is also
 // why no record is needed of which segments were removed: if one too many is
 // gone, groups are listed in the oldest head whose state is nowhere.
+//
+// # Files that vanish
+//
+// Accepting a loss is permanent: the head of the next segment records the suspects. So recovery
+// first only reads, and OpenExpecting lets the owner refuse (Findings) while putting a file back
+// still helps. The owner also keeps a Position outside the directory, which exposes another
+// node's log and a lost tail that left no trace. After a recovery that may have missed a group, group numbers
+// jump by 2^32, which tells every later process that an unknown lower number proves nothing (MayHaveLost).
+//
+// While the log is open, writes to a deleted or replaced file still succeed. CheckFiles compares
+// the open files with their names, and fails the log if they differ.
 //
 // # Failures
 //

@@ -245,6 +245,10 @@ func (l *Log) writeLocked(flags uint32) error {
 	w.seq++
 	w.chain = chain
 	w.unsealed = flags&flagSealBatch == 0
+	if w.unsealed {
+		l.newestBatch.Store(w.seq)
+	}
+	w.active.newestBatch.Store(w.active.end)
 	w.sinceTable += int64(len(w.buf))
 	l.count.batches.Add(1)
 	l.count.frames.Add(uint64(w.frames))
@@ -280,6 +284,11 @@ func (l *Log) publish() error {
 	w := &l.writer
 	var broken error
 	l.mu.Lock()
+	failure := l.failure // CheckFiles may have failed the log during the write
+	if failure != nil {
+		l.mu.Unlock()
+		return failure
+	}
 	w.active.end += int64(len(w.buf))
 	for i := range w.changes {
 		c := &w.changes[i]

@@ -253,6 +253,7 @@ func (l *Log) forgetLocked(g *group) {
 	delete(l.groups, g.number)
 	delete(l.suspects, g.number)
 	delete(l.refused, g.number)
+	delete(l.lost, g.number)
 }
 
 // rebaseLocked notes that seg has the frame that a recovery can start g from.

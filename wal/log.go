@@ -42,6 +42,7 @@ type Log struct {
 	segments   map[uint64]*segment
 	order      []*segment // by number; the last one is the active one, if there is any
 	trash      []coldRange
+	lost       map[uint64][]span // by group: see Faults
 	cacheBytes int64
 	cachedEver int64 // bytes that the cache has taken in
 	cacheQueue []cacheItem
@@ -54,6 +55,8 @@ type Log struct {
 	closed     bool
 
 	damages []*DamageError // found at recovery
+
+	newestSegment, newestBatch atomic.Uint64 // see Position
 
 	reclaimMu sync.Mutex
 	cold      coldTier

@@ -32,5 +32,9 @@ func (l *Log) Mend(number uint64, entries []*raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
-	return l.putCold([]moveJob{job}, l.emptyAllTrash())
+	if err := l.putCold([]moveJob{job}, l.emptyAllTrash()); err != nil {
+		return err
+	}
+	l.noteRepaired(number, span{first, first + uint64(len(job.records)) - 1})
+	return nil
 }

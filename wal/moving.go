@@ -193,6 +193,9 @@ func (l *Log) moved(number uint64, r *movingRecord, victim *segment) ([]byte, er
 		return b, nil
 	}
 	lost := lostRecord(number, r.index, pl.term)
+	l.mu.Lock()
+	l.noteLostLocked(number, span{r.index, r.index})
+	l.mu.Unlock()
 	if !bytes.Equal(b, lost) { // and not the trace of an earlier loss
 		l.mu.Lock()
 		s.damaged = true

@@ -26,7 +26,12 @@ import (
 //
 // A read that the disk refuses is tried again for up to a minute. After that a few pages
 // are damage; many, or all that there are, fail Open with the disk's error, and nothing is changed.
-func Open(opts Options) (*Log, error) {
+func Open(opts Options) (*Log, error) { return OpenExpecting(opts, Expectation{}) }
+
+// OpenExpecting is Open for a caller that knows what the log should hold, and decides whether to
+// accept a loss. It also fails with ErrOtherLog, or with the error of Expectation.Accept. In both
+// cases no existing file was changed.
+func OpenExpecting(opts Options, expected Expectation) (*Log, error) {
 	if opts.FS == nil || opts.Dir == "" {
 		return nil, fmt.Errorf("wal: Options need FS and Dir")
 	}
@@ -34,6 +39,7 @@ func Open(opts Options) (*Log, error) {
 	l := &Log{
 		opts: o, fs: o.FS, dir: o.Dir, logger: o.Logger,
 		groups: map[uint64]*group{}, suspects: map[uint64]*group{}, allocated: map[uint64]struct{}{}, refused: map[uint64]refusal{}, segments: map[uint64]*segment{},
+		lost: map[uint64][]span{},
 	}
 	l.queue.groups = map[uint64]*groupQueue{}
 	l.cold.store = o.Cold
@@ -49,7 +55,7 @@ func Open(opts Options) (*Log, error) {
 		return nil, fmt.Errorf("wal: lock %s: %w", o.Dir, err)
 	}
 	l.lock = lock
-	if err := l.start(); err != nil {
+	if err := l.start(expected); err != nil {
 		for _, s := range l.order {
 			_ = s.release()
 		}
@@ -59,16 +65,31 @@ func Open(opts Options) (*Log, error) {
 	return l, nil
 }
 
-func (l *Log) start() error {
-	numbers, err := l.listSegments()
+// start reads the log, asks the caller, and only then changes files.
+func (l *Log) start(expected Expectation) error {
+	names, err := l.fs.List(l.dir)
 	if err != nil {
-		return err
+		return fmt.Errorf("wal: list %s: %w", l.dir, err)
 	}
-	r := recovery{l: l, ceiling: 1}
+	numbers := segmentNumbers(names)
+	r := recovery{l: l, expected: expected, ceiling: 1, quarantined: map[uint64]bool{}}
 	if err := r.identify(numbers); err != nil {
 		return err
 	}
+	if want := expected.Position.Identity; want != 0 && want != l.identity {
+		return fmt.Errorf("%w: %s has log %016x, expected %016x", ErrOtherLog, l.dir, l.identity, want)
+	}
 	if err := r.run(numbers); err != nil {
+		return err
+	}
+	found, err := r.findings()
+	if err == nil && expected.Accept != nil {
+		err = expected.Accept(found)
+	}
+	if err == nil {
+		err = r.repair(names, found)
+	}
+	if err != nil {
 		return err
 	}
 	l.damages = r.damages
@@ -85,26 +106,53 @@ func (l *Log) start() error {
 	return nil
 }
 
-// listSegments returns the numbers of the segments in order, and removes
-// files that a crash left half made.
-func (l *Log) listSegments() ([]uint64, error) {
-	names, err := l.fs.List(l.dir)
-	if err != nil {
-		return nil, fmt.Errorf("wal: list %s: %w", l.dir, err)
+// repair makes the changes that an accepted recovery needs.
+func (r *recovery) repair(names []string, found Findings) error {
+	l := r.l
+	if err := l.removeTemporaries(names); err != nil {
+		return err
 	}
-	var numbers []uint64
-	for _, name := range names {
-		if strings.HasSuffix(name, temporarySuffix) {
-			if err := l.fs.Remove(path.Join(l.dir, name)); err != nil {
-				return nil, fmt.Errorf("wal: remove half-made file: %w", err)
-			}
+	if r.lacksFormat {
+		if err := l.writeFormat(); err != nil {
+			return err
 		}
+	}
+	if found.Missing != nil {
+		for _, s := range l.order {
+			s.keep = true
+		}
+	}
+	if found.ColdMissing {
+		l.noteColdLost()
+	}
+	if _, inspected := l.fs.(*vfs.Overlay); l.opts.Cold == nil && !inspected {
+		_ = shareBadgerFiles(path.Join(l.dir, coldDirectoryName)) // tried again, and logged, when the store opens
+	}
+	return r.settleTail()
+}
+
+// removeTemporaries removes the files that a crash left half made.
+func (l *Log) removeTemporaries(names []string) error {
+	for _, name := range names {
+		if !strings.HasSuffix(name, temporarySuffix) {
+			continue
+		}
+		if err := l.fs.Remove(path.Join(l.dir, name)); err != nil {
+			return fmt.Errorf("wal: remove half-made file: %w", err)
+		}
+	}
+	return nil
+}
+
+// segmentNumbers returns the numbers of the segments among names, in order.
+func segmentNumbers(names []string) (numbers []uint64) {
+	for _, name := range names {
 		if n, ok := parseSegmentName(name); ok {
 			numbers = append(numbers, n)
 		}
 	}
 	slices.Sort(numbers)
-	return numbers, nil
+	return numbers
 }
 
 // Look reports whether a directory holds segments of a log, and whether one was begun there:
@@ -149,6 +197,7 @@ func (r *recovery) identify(numbers []uint64) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("wal: open %s: %w", formatName, err)
 	case len(numbers) == 0:
+		r.lacksFormat = true
 		return l.newIdentity()
 	}
 	d := &DamageError{File: formatName, Offset: 0, Reason: "missing or damaged", Err: refusal}
@@ -156,7 +205,8 @@ func (r *recovery) identify(numbers []uint64) error {
 		return d
 	}
 	r.report(d)
-	return l.writeFormat()
+	r.lacksFormat = true
+	return nil
 }
 
 // newIdentity begins a log.
@@ -170,7 +220,7 @@ func (l *Log) newIdentity() error {
 		return fmt.Errorf("wal: identity of the log: %w", err)
 	}
 	l.identity = le.Uint64(id[:])
-	return l.writeFormat()
+	return nil
 }
 
 func (r *recovery) identityFromHeads(numbers []uint64) bool {

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 // putAside moves a file or directory out of the way until restore is called.
@@ -46,7 +48,7 @@ func TestColdStoreThatTheDiskRefuses(t *testing.T) {
 			if err := os.Symlink("/proc/self/mem", filepath.Join(dir, "MANIFEST")); err != nil { // its first page gives EIO
 				t.Fatal(err)
 			}
-			if _, err := os.ReadFile("/proc/self/mem"); !isErrno(err, syscall.EIO) {
+			if _, err := os.ReadFile("/proc/self/mem"); !errno.InText(err, syscall.EIO) {
 				t.Skipf("no I/O error to be had here: %v", err)
 			}
 			open()

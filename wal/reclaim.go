@@ -195,7 +195,7 @@ func chainRecord(sum, record uint32) uint32 {
 }
 
 // removeSegment removes the oldest segment, which nobody needs. One with
-// damage in it is kept under another name.
+// damage in it, or marked keep, is kept under another name.
 func (l *Log) removeSegment(s *segment) error {
 	// What was carried out of the segment must not stand in the last batch,
 	// where damage would pass for a tear. Batches that come meanwhile do no harm.
@@ -203,10 +203,12 @@ func (l *Log) removeSegment(s *segment) error {
 		return err
 	}
 	name := path.Join(l.dir, s.name)
-	spare := !s.damaged && l.wantsSpare(s)
+	kept := s.damaged || s.keep
+	spare := !kept && l.wantsSpare(s)
+	s.freeing.Store(true)
 	var err error
 	switch {
-	case s.damaged:
+	case kept:
 		err = l.fs.Rename(name, name+".damaged")
 	case spare:
 		err = l.fs.Rename(name, spareName(name))

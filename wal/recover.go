@@ -11,7 +11,8 @@ import (
 // recovery reads the segments in order and rebuilds the index. The rules are
 // in doc.go.
 type recovery struct {
-	l *Log
+	l        *Log
+	expected Expectation
 
 	seq     uint64 // of the last batch seen
 	chain   uint32
@@ -25,6 +26,13 @@ type recovery struct {
 	listed  bool // the oldest segment's head could be read: it lists all groups
 	ceiling uint64
 	unsure  bool // a frame with a ceiling may be lost
+
+	// For Findings.
+	missing      *DamageError    // the last loss that is a missing or truncated segment
+	tableEpoch   int             // epoch of the last table; after a later loss, whole groups may be unknown
+	quarantined  map[uint64]bool // groups that an earlier recovery made suspects
+	unknownGroup bool
+	lacksFormat  bool // the FORMAT file must be written
 
 	disk diskWatch
 
@@ -86,7 +94,7 @@ func (r *recovery) run(numbers []uint64) error {
 	}
 	for i, s := range l.order {
 		if i > 0 && numbers[i-1]+1 != s.number {
-			r.lose(&DamageError{File: segmentName(numbers[i-1] + 1), Offset: -1, Reason: "segment is missing"})
+			r.loseFile(&DamageError{File: segmentName(numbers[i-1] + 1), Offset: -1, Reason: "segment is missing"})
 		}
 		end := int64(-1)
 		if i+1 < len(numbers) && numbers[i+1] == s.number+1 && heads[i+1].ok {
@@ -100,22 +108,22 @@ func (r *recovery) run(numbers []uint64) error {
 	if err := cmp.Or(r.disk.failure, r.freedMeanwhile()); err != nil {
 		return err
 	}
+	r.checkEnd(numbers)
 	r.setAsideUnproven()
-	if err := r.settleTail(); err != nil {
-		return err
-	}
-	r.buf, r.tail = nil, tailBatch{}
+	r.buf = nil
 	w := &l.writer
 	w.seq, w.chain, w.nextNumber = r.seq, r.chain, 1
 	if n := len(l.order); n > 0 {
 		w.nextNumber, w.lastEnd = l.order[n-1].number+1, l.order[n-1].end
+		l.newestSegment.Store(l.order[n-1].number)
 	}
 	l.next = r.ceiling
 	for n := range l.groups {
 		l.next = max(l.next, n+1)
 	}
-	if r.unsure {
-		l.next += 1 << 32
+	r.unknownGroup = r.expected.HighestGroup >= l.next
+	if r.unsure || r.unknownGroup {
+		l.next = max(l.next, r.expected.HighestGroup+1) + lossStep
 	}
 	l.ceiling = l.next
 	return nil
@@ -166,11 +174,14 @@ func (r *recovery) segment(s *segment, h headOf, end int64, first, last bool) {
 		if off = r.findBatch(&sc, off, 0); off < 0 {
 			off = sc.size
 			if last && !sc.isEmptyBehindHead() {
-				r.lose(&DamageError{File: s.name, Offset: 0, Reason: "no batch is readable"})
+				r.loseFile(&DamageError{File: s.name, Offset: 0, Reason: "no batch is readable"})
 			}
 		}
 	}
 	s.end = r.batches(&sc, off)
+	if !last && (end > s.size || !h.ok && off == sc.size) {
+		r.missing = &DamageError{File: s.name, Offset: -1, Reason: "the file is cut short or overwritten"}
+	}
 	if end > s.end {
 		r.lose(&DamageError{File: s.name, Offset: s.end, Reason: fmt.Sprintf("ends here, the next segment says it ended at %d", end)})
 		s.end = end
@@ -214,6 +225,7 @@ func (r *recovery) head(h *segmentHead, s *segment, first bool) {
 // table compares the frame counters with what was read.
 func (r *recovery) table(t []tableEntry, file string, off int64) {
 	l := r.l
+	r.tableEpoch = r.epoch
 	seen := make(map[uint64]struct{}, len(t))
 	for _, e := range t {
 		seen[e.group] = struct{}{}
@@ -224,6 +236,7 @@ func (r *recovery) table(t []tableEntry, file string, off int64) {
 			l.groups[e.group] = g
 		}
 		if e.suspect {
+			r.quarantined[e.group] = true
 			r.suspect(g, "was set aside before", "", -1)
 		}
 		if g.counter != e.counter {

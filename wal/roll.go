@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -103,7 +104,7 @@ func (l *Log) table() []tableEntry {
 // noDescriptor reports whether a file was not opened since the process, or the system, has
 // too many open.
 func noDescriptor(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	return errno.Is(err, syscall.EMFILE) || errno.Is(err, syscall.ENFILE)
 }
 
 // mayPass reports whether a file could not be made for a want that may end, of room, inodes or
@@ -182,6 +183,7 @@ func (l *Log) rollLocked(need int64) error {
 	l.endSegment()
 	w.active, w.chain, w.nextNumber, w.sinceTable = s, head.chain, head.number+1, 0
 	l.count.segments.Add(1)
+	l.newestSegment.Store(s.number)
 	l.mu.Lock()
 	l.ceiling = head.ceiling
 	l.segments[s.number] = s

@@ -28,7 +28,7 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 		}
 		if h.flags&flagEnd != 0 {
 			if sc.last && !r.isThere(sc.seg.number+1) {
-				r.lose(&DamageError{File: segmentName(sc.seg.number + 1), Offset: -1, Reason: "segment is missing"})
+				r.loseFile(&DamageError{File: segmentName(sc.seg.number + 1), Offset: -1, Reason: "segment is missing"})
 			}
 			break
 		}
@@ -65,7 +65,7 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 // cutShort notes that the last segment's file ends amid what was written, at off. That is no torn tail:
 // a segment has its size before it has its name.
 func (r *recovery) cutShort(sc *scan, off int64) int64 {
-	r.lose(&DamageError{File: sc.seg.name, Offset: off, Reason: "the file is cut short"})
+	r.loseFile(&DamageError{File: sc.seg.name, Offset: off, Reason: "the file is cut short"})
 	return off
 }
 

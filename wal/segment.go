@@ -21,6 +21,14 @@ type segment struct {
 	// damaged says that not all that was durable in it can be read. Such a file
 	// is kept under another name when its turn to go comes. Log.mu, since Open.
 	damaged bool
+	// keep has the file kept like a damaged one, because it may hold all that is left of groups that
+	// were quarantined for a missing segment. Set by Open.
+	keep bool
+
+	// For CheckFiles.
+	freeing      atomic.Bool  // Reclaim has begun to remove the file
+	newestBatch  atomic.Int64 // offset of the last batch that this process wrote; 0: none
+	checkedBatch int64        // newestBatch at the previous check
 
 	live      int   // entries in it that some group still needs; Log.mu
 	liveBytes int64 // what their records take; Log.mu

@@ -109,6 +109,8 @@ func remark(n nodestatus.Node) string {
 		return "  has left"
 	case !n.Alive && !n.Since.IsZero():
 		return "  not seen since " + n.Since.UTC().Format("2006-01-02 15:04:05Z")
+	case n.NonVoting:
+		return "  non-voting"
 	}
 	return ""
 }

@@ -29,9 +29,9 @@ type api struct {
 func (a *api) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /keys", a.all)
-	mux.HandleFunc("GET /keys/{key}", a.get)
-	mux.HandleFunc("PUT /keys/{key}", a.put)
-	mux.HandleFunc("DELETE /keys/{key}", a.delete)
+	mux.HandleFunc("GET /keys/{key...}", a.get)
+	mux.HandleFunc("PUT /keys/{key...}", a.put)
+	mux.HandleFunc("DELETE /keys/{key...}", a.delete)
 	mux.HandleFunc("GET /status", a.status)
 	return mux
 }

@@ -91,7 +91,7 @@ func parse(args []string, stderr io.Writer) (options, slog.Level, error) {
 	if c.CopyCatDataDir == "" {
 		c.CopyCatDataDir = "./distmap-" + o.node
 	}
-	switch profile {
+	switch strings.ToLower(strings.TrimSpace(profile)) {
 	case "lan":
 		c.Profile = copycat.LAN
 	case "wan":

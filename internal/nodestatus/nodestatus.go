@@ -29,6 +29,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 // Version is that of the answer.
@@ -125,6 +127,7 @@ type Node struct {
 	Rack       string    `json:"rack"`
 	Alive      bool      `json:"alive"`
 	Leaving    bool      `json:"leaving,omitempty"`
+	NonVoting  bool      `json:"non_voting,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
 }
 
@@ -352,7 +355,7 @@ func call(ctx context.Context, method, dir, what string, answer any) error {
 	}
 	resp, err := client.Do(req)
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
+	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
 		return fmt.Errorf("%w: %s", ErrNotRunning, dir)
 	case errors.Is(err, fs.ErrPermission):
 		return forbidden(dir)

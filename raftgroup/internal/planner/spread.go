@@ -34,7 +34,7 @@ func (v *View) pick(keep []id.Node) (best id.Node, ok bool) {
 // of which there is hope, if there is one.
 func (v *View) avoidedNode(keep []id.Node) (found id.Node, ok bool) {
 	for _, n := range v.Nodes {
-		if !v.Avoided[n.ID] || n.Leaving || slices.Contains(keep, n.ID) || v.takesNone(n.ID) {
+		if !v.Avoided[n.ID] || n.Leaving || n.NonVoting || slices.Contains(keep, n.ID) || v.takesNone(n.ID) {
 			continue
 		}
 		all := v.Options.Placement()

@@ -20,6 +20,7 @@ type Node struct {
 	Rack       string
 	Capacity   uint32
 	Leaving    bool
+	NonVoting  bool // treated like a node outside the pinned data centers
 }
 
 // View is what a leader knows when it looks where its group's replicas are: the
@@ -134,7 +135,7 @@ func (v *View) derive() {
 	v.where = make(map[id.Node]Node, len(v.Nodes))
 	for _, n := range v.Nodes {
 		v.where[n.ID] = n
-		if !n.Leaving && !v.Avoided[n.ID] {
+		if !n.Leaving && !n.NonVoting && !v.Avoided[n.ID] {
 			v.usable = append(v.usable, placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity})
 		}
 	}

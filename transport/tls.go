@@ -1,0 +1,91 @@
+package transport
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+)
+
+// CheckInboundTLS returns why a transport with this configuration and without a Key cannot
+// restrict inbound connections to its own CA, or nil if it can or the user's callbacks decide.
+func CheckInboundTLS(c *tls.Config) error {
+	switch {
+	case verifiesItself(c) || c.ClientAuth == tls.RequireAndVerifyClientCert && (c.ClientCAs != nil || c.RootCAs != nil):
+		return nil
+	case c.RootCAs == nil:
+		return errors.New("TLS has no RootCAs to verify other nodes against")
+	case c.InsecureSkipVerify:
+		return errors.New("TLS has InsecureSkipVerify set")
+	case len(c.Certificates) == 0 && c.GetClientCertificate == nil:
+		return errors.New("TLS has no client certificate, so none can be required of other nodes: set GetClientCertificate")
+	}
+	return nil
+}
+
+func verifiesItself(c *tls.Config) bool {
+	return c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil)
+}
+
+// serverTLS returns the configuration for inbound connections. Where the user's would admit nodes
+// from outside RootCAs, it verifies them against RootCAs. A shared key authenticates by itself.
+func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
+	c := authenticating(user, hasKey)
+	if choose := user.GetConfigForClient; choose != nil {
+		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			chosen, err := choose(hello)
+			if chosen == nil || err != nil {
+				return nil, err
+			}
+			// What the node trusts and presents when it dials is in the outer configuration.
+			chosen = chosen.Clone()
+			if chosen.RootCAs == nil {
+				chosen.RootCAs = user.RootCAs
+			}
+			dialsWithCertificate := len(user.Certificates) > 0 || user.GetClientCertificate != nil
+			return authenticating(chosen, hasKey || !dialsWithCertificate), nil
+		}
+	}
+	return c
+}
+
+// authenticating returns a copy of c that verifies client certificates. With optional, it
+// requires none that c does not.
+func authenticating(c *tls.Config, optional bool) *tls.Config {
+	c = c.Clone()
+	c.Renegotiation = tls.RenegotiateNever
+	if c.ClientCAs == nil && c.ClientAuth >= tls.VerifyClientCertIfGiven {
+		c.ClientCAs = c.RootCAs // nil would mean the system's roots
+	}
+	if optional || c.ClientAuth == tls.RequireAndVerifyClientCert || verifiesItself(c) || CheckInboundTLS(c) != nil {
+		return c
+	}
+	// RequireAndVerifyClientCert would refuse certificates without the clientAuth usage, which
+	// this configuration has never needed.
+	c.ClientAuth = tls.RequireAnyClientCert
+	roots, now, next := c.RootCAs, c.Time, c.VerifyConnection
+	c.VerifyPeerCertificate = nil // a server without ClientAuth never called it
+	c.VerifyConnection = func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 {
+			return errors.New("the connecting node has no certificate")
+		}
+		opts := x509.VerifyOptions{
+			Roots: roots, Intermediates: x509.NewCertPool(),
+			KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+		}
+		if now != nil {
+			opts.CurrentTime = now()
+		}
+		for _, intermediate := range s.PeerCertificates[1:] {
+			opts.Intermediates.AddCert(intermediate)
+		}
+		if _, err := s.PeerCertificates[0].Verify(opts); err != nil {
+			return fmt.Errorf("certificate of the connecting node: %w", err)
+		}
+		if next != nil {
+			return next(s)
+		}
+		return nil
+	}
+	return c
+}
