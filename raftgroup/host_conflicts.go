@@ -84,7 +84,7 @@ func (g *Group) reportConflict(peer id.Node, index uint64, lost, disputed bool) 
 		err = fmt.Errorf("group %s: %w: the replicas here and on node %s disagree on whether entry %d was stored", g.key, ErrHistoryConflict, peer, index)
 	}
 	if g.host.conflicts.note(Conflict{Group: g.key, Peer: peer, Err: err, Disputed: disputed, at: g.now}) {
-		g.log.Error("replicas contradict each other: a disk has lost synced writes or was restored from an image", "peer", peer.String(), "error", err)
+		g.host.warnPeer(g.log, peer, "replicas contradict each other: a disk has lost synced writes or was restored from an image", "error", err)
 		g.noteError(err)
 	}
 }
