@@ -23,7 +23,6 @@ func (n *node) collectConditions() []Condition {
 		n.connectionConditions(),
 		n.voterConditions(),
 		n.replicaConditions(),
-		n.quarantineConditions(),
 		n.subscriptionConditions(),
 	)
 }

@@ -13,6 +13,5 @@
 // Nothing here has a clock, a lock, a goroutine, or does I/O.
 //
 // Where to look, in this order: entry.go, state.go, session.go, membership.go,
-// options.go, rebuilt.go, codec.go, cursor.go, proposer.go, flow.go,
-// termhistory.go.
+// options.go, rebuilt.go, codec.go, cursor.go, proposer.go, flow.go.
 package grouplog
