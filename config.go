@@ -122,14 +122,14 @@ type Config struct {
 	ClusterKey []byte
 	// OtherClusterKeys are accepted as well, from nodes that have one of them as their
 	// ClusterKey. So the key can be changed while the cluster runs, with three rolling
-	// restarts: see docs/operations.md.
+	// restarts: see docs/operations/security.md.
 	OtherClusterKeys [][]byte
 	// TLS, if set, encrypts the traffic between nodes, but not gossip (see
 	// ClusterKey). It serves both sides: it needs a certificate, RootCAs to check
 	// that of the node connected to (for its Hostname, unless ServerName is set). The node that
 	// connects is checked against ClientCAs, or else RootCAs: see SECURITY.md. It is
 	// cloned. All nodes of a cluster have it, or none. Certificates are checked when a connection
-	// is made, which may be months ago: see docs/operations.md for how to renew them. Its callbacks must
+	// is made, which may be months ago: see docs/operations/security.md for how to renew them. Its callbacks must
 	// return when their context ends: Shutdown waits for them.
 	TLS *tls.Config
 

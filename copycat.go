@@ -61,8 +61,8 @@
 // replaced by a snapshot. A proposal appears in it once or never. "Never", and
 // "cannot know", are reported.
 //
-// docs/guarantees.md says for each fault what you see, docs/operations.md what to
-// do about each error, and docs/architecture.md how it works.
+// docs/guarantees.md says for each fault what you see, docs/reference/errors.md what to
+// do about each error, and docs/design/overview.md how it works.
 package copycat
 
 import (
@@ -165,7 +165,7 @@ type CopyCat interface {
 	// is cut short, with ErrUndelivered; one on a node that is away at the time ends with
 	// what its node has. Replicas and files go on all nodes, also
 	// on those that are away at present, once they are back; but superseded replicas stay, and the
-	// log's files are not erased (docs/operations.md). Subscribing to the ID
+	// log's files are not erased (docs/limits.md). Subscribing to the ID
 	// fails with ErrDeleted from then on, until CreateDataStructure.
 	// It needs a quorum of the structure and one of the catalog, and waits for both
 	// until ctx ends; then the structure may be deleted or not. Deleting what is
@@ -264,7 +264,7 @@ type CopyCat interface {
 
 	// WriteMetrics writes counters and gauges of this node to w, in the text format that
 	// Prometheus and others read: mount it in an HTTP handler of yours. Its names begin
-	// with copycat_, and docs/operations.md says which to watch. It returns w's error.
+	// with copycat_, and docs/reference/metrics.md says which to watch. It returns w's error.
 	WriteMetrics(w io.Writer) error
 
 	// Events subscribes to what happens to the structures of which this node

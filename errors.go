@@ -71,7 +71,7 @@ var (
 	ErrRebuilt = raftgroup.ErrRebuilt
 	// ErrOtherLife: the catalog was rebuilt, and knows another life of the structure
 	// than this node's replica, which has no leader. The subscription goes on waiting
-	// for one; an operator decides, see docs/operations.md.
+	// for one; an operator decides, see docs/operations/backup-and-recovery.md.
 	ErrOtherLife = raftgroup.ErrOtherLife
 	// ErrUndelivered: the subscription ended before all of its own committed
 	// changes were delivered to it: the structure was deleted or rebuilt, or this

@@ -8,7 +8,7 @@ import (
 )
 
 // TestClusterKeyChanges changes the key of a running cluster with three rolling
-// restarts, as docs/operations.md says: after each restart of a node all go on, though
+// restarts, as docs/operations/security.md says: after each restart of a node all go on, though
 // some have one key and some the other.
 func TestClusterKeyChanges(t *testing.T) {
 	t.Parallel()

@@ -29,7 +29,7 @@ type StateMachine interface {
 	// store the number with it, and pass over what it has. It must also store the ClusterID (Status)
 	// and the structure's Incarnation (DataStructureStatus), and discard what the database has if
 	// either differs: in a new cluster, or a structure that was created anew or rebuilt by copycat
-	// recover, the same numbers are other changes. The same holds after ErrHistoryConflict.
+	// recover, the same numbers are other changes.
 	//
 	// The bytes of the changes belong to the state machine, which may keep and change them;
 	// the slice that holds them does not, and is used again. Small changes share allocations of up to 14 KiB,

@@ -35,7 +35,7 @@ func TestStatusOfADeadVoter(t *testing.T) {
 				}
 				_, of, _ := strings.Cut(out.String(), id.String()+"@")
 				if want.MatchString(of) {
-					t.Logf("as it was printed:\n%s", out.String()) // for docs/operations.md; shown with -v
+					t.Logf("as it was printed:\n%s", out.String()) // for docs/operations/troubleshooting.md; shown with -v
 					return
 				}
 				all.Write(out.Bytes())
@@ -78,7 +78,7 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 		}
 		_, of, _ := strings.Cut(out.String(), id.String()+"@")
 		if strings.Contains(out.String(), "leaving  ") && strings.Contains(of, want) && strings.Count(of, "DEAD; without a leader nobody replaces it\n") == 2 {
-			t.Logf("as it was printed:\n%s", out.String()) // for docs/operations.md; shown with -v
+			t.Logf("as it was printed:\n%s", out.String()) // for docs/operations/troubleshooting.md; shown with -v
 			break
 		}
 		if time.Now().After(deadline) {

@@ -1,5 +1,5 @@
 // Command copycat looks at the nodes of CopyCat, and helps where they cannot help
-// themselves. copycat -h lists what it does; docs/operations.md says when to use it.
+// themselves. copycat -h lists what it does; docs/reference/cli.md says when to use it.
 package main
 
 import (

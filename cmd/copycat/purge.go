@@ -21,7 +21,7 @@ func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader
 	reason := flags.String("reason", "", "why, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
 	force := flags.Bool("force", false, "also what is set aside, and has no other replica in DIR")
-	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations.md")
+	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations/backup-and-recovery.md")
 	explain(flags, "-structure ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: those whose log is damaged (set aside),\n"+
 		"and those of structures that were rebuilt from another replica (superseded). The node must be stopped.\n"+
 		"It shows them, and asks before it removes them.")

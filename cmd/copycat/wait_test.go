@@ -25,7 +25,7 @@ func (w *watcher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestWait goes through a restart of one of three nodes, as docs/operations.md has it.
+// TestWait goes through a restart of one of three nodes, as docs/operations/upgrade.md has it.
 func TestWait(t *testing.T) {
 	t.Parallel()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}

@@ -48,7 +48,7 @@ func TestRollingRestart(t *testing.T) {
 	began := time.Now()
 	for _, end := range pick([]func(*Node){(*Node).Terminate}, []func(*Node){(*Node).Terminate, (*Node).Kill}) {
 		for _, n := range r.Nodes {
-			n.WaitHealthy(2 * time.Minute) // as docs/operations.md tells operators to
+			n.WaitHealthy(2 * time.Minute) // as docs/operations/upgrade.md tells operators to
 			mended := r.Fault("node %d is restarted", n.Number)
 			end(n)
 			n.Start()

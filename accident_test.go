@@ -1,0 +1,159 @@
+package copycat
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+func TestLoneNodeRefusesALostLog(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(string) error{
+		"emptied": func(name string) error { return os.Truncate(name, 0) },
+		"removed": os.Remove,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cfg := testConfig(t, "")
+			works(t, cfg).Shutdown()
+			segments, err := filepath.Glob(filepath.Join(cfg.CopyCatDataDir, "wal", "*.seg"))
+			if err != nil || len(segments) != 1 {
+				t.Fatal(segments, err)
+			}
+			whole, err := os.ReadFile(segments[0])
+			if err := errors.Join(err, lose(segments[0])); err != nil {
+				t.Fatal(err)
+			}
+			_ = refused(t, cfg, ErrDataDir)
+			if err := os.WriteFile(segments[0], whole, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			newList(t, start(t, cfg), sampleID).waitFor(1)
+		})
+	}
+}
+
+func TestFreshMountPointsAndDeletionWhileRunning(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, "")
+	for _, dir := range []string{".", "wal", "snapshots"} {
+		if err := os.MkdirAll(filepath.Join(cfg.CopyCatDataDir, dir, "lost+found"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n := startWatched(t, cfg)
+	if err := os.Rename(cfg.CopyCatDataDir, filepath.Join(t.TempDir(), "moved")); err != nil {
+		t.Fatal(err)
+	}
+	n.reports(t, ConditionStorageFailed, ErrStorageFailed)
+}
+
+func TestNodeFromAnotherCAIsRefused(t *testing.T) {
+	t.Parallel()
+	for name, auth := range map[string]tls.ClientAuthType{"no ClientAuth": tls.NoClientCert, "no ClientCAs": tls.RequireAndVerifyClientCert} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ours, _ := revocableTLS(t, new(atomic.Bool))
+			theirs, _ := revocableTLS(t, new(atomic.Bool))
+			ours.ClientCAs, ours.ClientAuth, ours.Renegotiation, theirs.RootCAs = nil, auth, tls.RenegotiateFreelyAsClient, ours.RootCAs
+			cfg := testConfig(t, "")
+			cfg.TLS = ours
+			peer := start(t, cfg).Status().GossipAddress
+			member, outsider := testConfig(t, "", peer), testConfig(t, "", peer)
+			member.TLS, outsider.TLS = ours, theirs
+			if _, err := start(t, member).DataStructures(t.Context()); err != nil {
+				t.Errorf("a member: %v", err)
+			}
+			startWatched(t, outsider).reports(t, ConditionIsolated, ErrUnreachable)
+		})
+	}
+}
+
+func TestNonVotingNodesAndCreationWithTwo(t *testing.T) {
+	t.Parallel()
+	first := start(t, testConfig(t, "oslo"))
+	peer := first.Status().GossipAddress
+	job := testConfig(t, "oslo", peer)
+	job.NonVoting = true
+	client := start(t, job)
+	start(t, testConfig(t, "oslo", peer))
+	third := start(t, testConfig(t, "oslo", peer))
+	waitStatus(t, client, "four nodes", func(s Status) bool { return alive(s) == 4 })
+	waitStatus(t, first, "four nodes", func(s Status) bool { return alive(s) == 4 })
+	l := newList(t, client, sampleID)
+	l.propose <- []byte("x")
+	l.waitFor(1)
+	waitStatus(t, first, "three voters in both groups, none on the client", func(s Status) bool {
+		return len(s.Structures) == 2 && !slices.ContainsFunc(s.Structures, func(g StructureStatus) bool {
+			return !hasVoters(g, 3) || slices.Contains(g.Voters, client.Status().NodeID)
+		})
+	})
+	third.Shutdown()
+	waitStatus(t, first, "one node down", func(s Status) bool { return alive(s) == 3 })
+	if picked := first.(*node).picker(ID{1}, raftgroup.Options{Voters: 3})(nil); len(picked) > 0 {
+		t.Errorf("three voters were asked for, and it would start on %v", picked)
+	}
+	if picked := first.(*node).picker(ID{1}, raftgroup.Options{})(nil); len(picked) == 0 {
+		t.Error("a structure with default options would not be created")
+	}
+}
+
+func TestFailingProviderIsReported(t *testing.T) {
+	t.Parallel()
+	n := startWatched(t, testConfig(t, ""))
+	var fixed atomic.Bool
+	if _, _, _, _, err := n.SubscribeToDataStructure(&ID{1}, func() ([]byte, error) {
+		if !fixed.Load() {
+			panic("empty state")
+		}
+		return nil, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	n.reports(t, ConditionProviderFailed, ErrProvider)
+	if s, _ := n.DataStructureStatus(&ID{1}); !errors.Is(s.LastError, ErrProvider) {
+		t.Errorf("LastError: %v", s.LastError)
+	}
+	fixed.Store(true)
+	n.recovers(t, ConditionProviderFailed)
+}
+
+func TestInputAsTyped(t *testing.T) {
+	t.Parallel()
+	if got, want := splitPeers("a:1,b; tcp://c:2/ ::1", 7), []string{"a:1", "b:7", "c:2", "[::1]:7"}; !slices.Equal(got, want) {
+		t.Errorf("peers: %q", got)
+	}
+	for _, text := range []string{" " + (ID{1}).String() + "@2\n", "01000000-0000-0000-0000-000000000000"} {
+		if got, err := ParseID(text); err != nil || got.CompareTo(&ID{1}) != 0 {
+			t.Errorf("ID %q: %v, %v", text, got, err)
+		}
+	}
+	key := bytes.Repeat([]byte("s"), 16)
+	for _, text := range []string{fmt.Sprintf("%x\n", key), "c3Nzc3Nzc3Nzc3Nzc3Nzcw=="} {
+		if got, err := ParseClusterKey(text); err != nil || !bytes.Equal(got, key) {
+			t.Errorf("key %q: %v", text, err)
+		}
+	}
+	cfg := (&Config{JoinTimeout: 30, ClusterKey: key}).withDefaults()
+	if warnings := cfg.correctInput(); len(warnings) != 1 || cfg.JoinTimeout != defaultJoinTimeout {
+		t.Errorf("JoinTimeout %s, warnings %v", cfg.JoinTimeout, warnings)
+	}
+	var out strings.Builder
+	fmt.Fprintf(&out, "%v %+v %#v %s", cfg, *cfg, *cfg, cfg)
+	slog.New(slog.NewJSONHandler(&out, nil)).Info("", "config", cfg)
+	for _, shown := range []string{"ssss", "115 115", "0x73", "c3Nz"} {
+		if strings.Contains(out.String(), shown) {
+			t.Errorf("the key is shown: %s", &out)
+		}
+	}
+}
