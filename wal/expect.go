@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 )
 
@@ -69,7 +68,7 @@ func (r *recovery) checkEnd(numbers []uint64) {
 }
 
 // findings sums up a recovery that has run.
-func (r *recovery) findings() (Findings, error) {
+func (r *recovery) findings() Findings {
 	l := r.l
 	f := Findings{Identity: l.identity, Groups: l.Groups(), UnknownGroup: r.unknownGroup}
 	for number := range l.suspects {
@@ -84,20 +83,17 @@ func (r *recovery) findings() (Findings, error) {
 		// Only the groups that needed it show that one old segment too many is gone.
 		f.Missing = &DamageError{File: segmentName(l.order[0].number - 1), Offset: -1, Reason: "segment is missing"}
 	}
-	var err error
-	f.ColdMissing, err = l.isColdMissing()
-	return f, err
+	f.ColdMissing = l.isColdMissing()
+	return f
 }
 
-func (l *Log) isColdMissing() (bool, error) {
+// isColdMissing is false if the file system cannot tell: opening the store reports that fault.
+func (l *Log) isColdMissing() bool {
 	if l.opts.Cold != nil || len(l.liveColdRanges()) == 0 {
-		return false, nil
+		return false
 	}
 	there, err := HasCold(l.fs, l.dir)
-	if err != nil && !errors.Is(err, fs.ErrPermission) { // opening the store reports that one
-		return false, fmt.Errorf("wal: look for the cold store: %w", err)
-	}
-	return err == nil && !there, nil
+	return err == nil && !there
 }
 
 // liveColdRanges lists what intact groups have in the cold store.

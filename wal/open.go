@@ -82,8 +82,8 @@ func (l *Log) start(expected Expectation) error {
 	if err := r.run(numbers); err != nil {
 		return err
 	}
-	found, err := r.findings()
-	if err == nil && expected.Accept != nil {
+	found := r.findings()
+	if expected.Accept != nil {
 		err = expected.Accept(found)
 	}
 	if err == nil {
