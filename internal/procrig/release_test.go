@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/netproxy"
 )
 
 // TestReleaseRollingUpgrade takes three nodes from the release to this build under writes. With
@@ -35,8 +36,8 @@ func TestReleaseRollingUpgrade(t *testing.T) {
 		n.WaitHealthy(2 * time.Minute)
 	}
 	first, second, last := r.Nodes[1], r.Nodes[2], r.Nodes[0]
-	mixed := func() {
-		for _, pair := range [][2]*Node{{first, last}, {last, first}} {
+	mixed := func(pairs ...[2]*Node) { // the leader, and a node of the other version
+		for _, pair := range pairs {
 			lead(r, s, pair[0], pair[1])
 			awaitNewSnapshot(r, s)
 			createAndDelete(r, pair[0], pair[1], s)
@@ -44,9 +45,9 @@ func TestReleaseRollingUpgrade(t *testing.T) {
 	}
 
 	restart(first, (*Node).Terminate, "")
-	mixed()
+	mixed([2]*Node{last, first}, [2]*Node{first, last})
 	restart(second, (*Node).Kill, "")
-	mixed()
+	mixed([2]*Node{first, last}, [2]*Node{last, first})
 	restart(second, (*Node).Terminate, old)
 	restart(second, (*Node).Terminate, "")
 	restart(last, (*Node).Terminate, "") // the leader
@@ -81,10 +82,9 @@ func TestReleaseSnapshotTransfer(t *testing.T) {
 
 			joiner.Binary = binary.joiner
 			subs = append(subs, back(r, joiner, s))
-			if st, err := joiner.Status(); err != nil {
-				t.Fatal(err)
-			} else if x, _ := st.Structure(s.ID); x.Snapshot == 0 {
-				t.Errorf("the new node has no snapshot:\n%s", joiner.Log())
+			// A node's first subscription is a state machine, which loads only snapshots that it receives.
+			if st, err := subs[2].State(); err != nil || st.Loads == 0 {
+				t.Errorf("the new node loaded no snapshot: %+v, %v", st, err)
 			}
 			r.AwaitVoters(s, 3)
 			lead(r, s, joiner, cluster[0])
@@ -118,11 +118,24 @@ func catalog(n *Node, action string, s *Structure, dataCenter string, result any
 	}
 }
 
-// lead makes a node the leader of a structure, by an option that another node sets.
-func lead(r *Rig, s *Structure, leader, asker *Node) {
+// lead makes one of three nodes the leader of a structure that is being written, and has asker
+// alter the options so that it stays. The option alone would take 30 s: so the third node is
+// made to fall behind, and then only the wanted one can replace the isolated leader.
+func lead(r *Rig, s *Structure, wanted, asker *Node) {
 	r.t.Helper()
-	catalog(asker, "prefer", s, leader.DataCenter, nil)
-	r.Leader(s, r.Others(leader)...)
+	for leader := r.Leader(s); leader != wanted; {
+		healed := r.Fault("node %d takes the leadership from node %d", wanted.Number, leader.Number)
+		r.Net.Isolate(netproxy.Node(r.Others(wanted, leader)[0].Number))
+		r.More(20, wanted.subs...)
+		r.Net.SetAll(netproxy.Link{})
+		r.Net.Isolate(netproxy.Node(leader.Number))
+		leader = r.Leader(s, leader)
+		r.Net.SetAll(netproxy.Link{})
+		healed()
+		r.AwaitAlive(3)
+		r.More(20, r.subscriptions()...)
+	}
+	catalog(asker, "prefer", s, wanted.DataCenter, nil)
 }
 
 // awaitNewSnapshot waits until each running node holds a snapshot that is newer than all it has committed now.
