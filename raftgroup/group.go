@@ -290,7 +290,6 @@ func (g *Group) onSoftState(s *raft.SoftState) {
 		g.log.Debug("leader changed", "leader", s.Lead, "role", s.RaftState.String())
 		g.proposeAgain()
 		for _, sub := range g.subs {
-			g.openSession(sub) // the next tick may be a whole pause away
 			if sub.machine != nil {
 				sub.machine.reads.askAgain()
 			}

@@ -34,27 +34,3 @@ func TestRestartedLeaderDoesNotRenewItsLease(t *testing.T) {
 		})
 	})
 }
-
-// TestSessionOpensOnceTheLeaderIsKnown: a subscription that started before its replica knew a leader
-// does not wait for the next tick to open its session, because that tick may be a pause away.
-func TestSessionOpensOnceTheLeaderIsKnown(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 11)
-		c.Tune = longestPause
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
-		leader, _ := awaitLeader(c, s)
-		subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
-		time.Sleep(20 * time.Second) // virtual: the pause grows to its limit
-		follower := but(c, leader)[0]
-		follower.Stop()
-		c.Net.Cut(leader.ID, follower.ID)
-		follower.Start()
-		j := subscribe(t, follower, raftgroup.SubscriptionConfig{Structure: s})
-		j.propose("a", 1)
-		time.Sleep(500 * time.Millisecond)
-		c.Net.Heal()
-		c.Wait(5*time.Second, "the leader to be known", func() bool { return follower.Host.Groups()[0].Leader != 0 })
-		c.Wait(50*time.Millisecond, "the change", func() bool { return j.count() == 1 })
-	})
-}

@@ -45,8 +45,8 @@ type snapshotKeeper struct {
 
 	wanted    SnapshotRef // announced
 	wantedBy  id.Node
-	misses    int // how often in a row no other node had any of that one, although there was a leader
-	givenUp   int // how many were, since one was held; after the second, the fault is not with them
+	misses    int32 // how often in a row no other node had any of that one, although there was a leader
+	givenUp   int32 // how many were, since one was held; after the second, the fault is not with them
 	fetching  bool
 	nextFetch time.Time
 	logUntil  time.Time // until then, more of the log is taken to be on its way

@@ -14,6 +14,7 @@ func TestNothingFollowsAConsumeThatFailed(t *testing.T) {
 	s := newSubscription(&Host{}, SubscriptionConfig{Provider: func() ([]byte, error) { return nil, errors.New("no") }}.withDefaults())
 	log := makeLog(t, seeded(1), 100)
 	g := &Group{store: &groupStorage{log: readable{log: log}}}
+	g.mailbox.scheduled = true // it has no host to step it
 	g.status.Store(&GroupStatus{})
 	s.group.Store(g)
 	d := &deliverer{sub: s, group: g, cursor: grouplog.Cursor{State: newTestState()}}
