@@ -23,16 +23,11 @@ func (l *conditionLog) report(current []Condition) {
 	raised := slices.DeleteFunc(slices.Clone(current), func(c Condition) bool { return before[c.key()] == c.Severity })
 	cleared := slices.DeleteFunc(l.logged, func(c Condition) bool { return now[c.key()] != "" })
 	l.logged = slices.Clone(current)
-	l.write("health condition raised", raised, func(c Condition) slog.Level {
-		if c.Severity == SeverityCritical {
-			return slog.LevelError
-		}
-		return slog.LevelWarn
-	})
-	l.write("health condition cleared", cleared, func(Condition) slog.Level { return slog.LevelInfo })
+	l.write("health condition raised", raised, slog.LevelWarn) // not Error: the cause is often another node
+	l.write("health condition cleared", cleared, slog.LevelInfo)
 }
 
-func (l *conditionLog) write(message string, conditions []Condition, level func(Condition) slog.Level) {
+func (l *conditionLog) write(message string, conditions []Condition, level slog.Level) {
 	total, written := make(map[ConditionKind]int), make(map[ConditionKind]int)
 	for _, c := range conditions {
 		total[c.Kind]++
@@ -52,7 +47,7 @@ func (l *conditionLog) write(message string, conditions []Condition, level func(
 		if more := total[c.Kind] - maxLoggedPerKind; more > 0 && written[c.Kind] == maxLoggedPerKind {
 			attrs = append(attrs, slog.Int("more_of_this_kind", more))
 		}
-		l.log.LogAttrs(context.Background(), level(c), message, attrs...)
+		l.log.LogAttrs(context.Background(), level, message, attrs...)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestConditionLogReportsChangesOnly(t *testing.T) {
 		t.Errorf("unchanged: %s", got)
 	}
 	c.Severity = SeverityCritical
-	if got := report(c); strings.Count(got, "\n") != 1 || !strings.Contains(got, "level=ERROR") {
+	if got := report(c); strings.Count(got, "\n") != 1 || !strings.Contains(got, "severity=critical") {
 		t.Errorf("worse: %s", got)
 	}
 	if got := report(); !strings.Contains(got, `level=INFO msg="health condition cleared"`) {

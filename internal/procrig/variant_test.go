@@ -37,7 +37,7 @@ var (
 	minor = &variant{edits: []overlay.Edit{
 		{File: "wal/format.go", Old: "formatMinor = 0", New: "formatMinor = 1"},
 		{File: "snapshot/format.go", Old: "minorVersion = 0", New: "minorVersion = 1"},
-		{File: "transport/record.go", Old: "versionMinor = 1", New: "versionMinor = 2"},
+		{File: "transport/record.go", Old: "versionMinor = 2", New: "versionMinor = 3"},
 		{File: "raftgroup/config.go", Old: "import (", New: `import (
 	"os"`},
 		{File: "raftgroup/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
