@@ -69,6 +69,10 @@ var (
 	// quorum was lost. What this subscription has delivered last may not be part
 	// of it any more: subscribe again, and load.
 	ErrRebuilt = raftgroup.ErrRebuilt
+	// ErrHistoryConflict: this node's replica contradicts its group, because a disk has lost synced
+	// writes or was restored from an image. The subscription has ended, and what it delivered may not be part
+	// of the structure any more: subscribe again, and load. The replica is quarantined with its data.
+	ErrHistoryConflict = raftgroup.ErrHistoryConflict
 	// ErrOtherLife: the catalog was rebuilt, and knows another life of the structure
 	// than this node's replica, which has no leader. The subscription goes on waiting
 	// for one; an operator decides, see docs/operations/backup-and-recovery.md.

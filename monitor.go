@@ -23,6 +23,7 @@ func (n *node) collectConditions() []Condition {
 		n.connectionConditions(),
 		n.voterConditions(),
 		n.replicaConditions(),
+		n.quarantineConditions(),
 		n.subscriptionConditions(),
 	)
 }

@@ -52,7 +52,7 @@ type SupersededStatus struct {
 	Incarnation id.Incarnation // the earlier one
 }
 
-// SetAsideStatus is a replica whose log cannot be proven whole: it is kept for
+// SetAsideStatus is a replica whose log cannot be proven whole, or contradicts its group: it is kept for
 // an inquiry, and neither votes nor serves. The node gets a new one from the
 // group.
 type SetAsideStatus struct {

@@ -81,7 +81,8 @@
 //   - The life of a replica: replica_birth.go, replica.go, replica_join.go,
 //     replica_standing.go, replica_offline.go, replica_deletion.go, host_vacate.go.
 //     After damage: replica_entryrepair.go, host_setaside.go, host_stopped.go,
-//     replica_rebuild.go, replica_supersede.go.
+//     replica_rebuild.go, replica_supersede.go. After a disk went back in time:
+//     group_history.go, group_conflict.go, host_conflicts.go, replica_quarantine.go.
 //   - What is told: status.go, events.go, errors.go, host_explain.go, host_health.go,
 //     host_healthserver.go, subscription_obstacles.go, inspect.go. What operators change: host_admin.go.
 //   - For simulations: manual.go.

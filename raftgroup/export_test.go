@@ -74,7 +74,7 @@ func (h *Host) StickJoint(s id.Structure, demoted [2]id.Replica, to id.Replica) 
 
 // AskStanding has what was a replica here ask its group what it is: its question
 // may be answered long after it was asked.
-func (h *Host) AskStanding(g *Group) { h.askStanding(g, nil) }
+func (h *Host) AskStanding(g *Group) { h.askStanding(g, g.named(g.self), dispute{}, nil) }
 
 // Occupy has the replicas of a structure here, prepared ones too, stand in a step until
 // a channel is closed.

@@ -74,7 +74,7 @@ type Group struct {
 
 	appends     []*pendingAppend // not durable yet, oldest first
 	synced      bool             // one has become durable since propose has looked
-	unanswered  int              // so many of the first appends are with the log store, which answers each
+	unanswered  int32            // so many of the first appends are with the log store, which answers each
 	onLogAnswer func(error)      // postLogAnswer, made once
 	tail        tail             // of the log, in bytes
 
@@ -91,7 +91,6 @@ type Group struct {
 	sentReads     sentReads
 	leaderContact leaderContact
 	ledTerm       uint64 // newest term in which this replica has led
-	campaignTicks int    // ticks for which this replica, of a group just born, asks to lead
 	quietness     quietness
 	quietGroup    *quietGroup // nil: it does not rest; guarded by the host's watch
 	tickIndex     int         // place among the groups that tick, guarded by the host; -1: it does not
@@ -112,7 +111,8 @@ type Group struct {
 	catchingUp       bool // committed entries are left for the next step: raft would read them all before it asked to lead
 	listed           bool // among the host's, guarded by the host
 
-	pause uint8 // between heartbeats, in ticks, as the leader has announced it (group_slowclock.go); 0: none
+	pause         uint8 // between heartbeats, in ticks, as the leader has announced it (group_slowclock.go); 0: none
+	campaignTicks uint8 // ticks for which this replica, of a group just born, asks to lead
 }
 
 // run is the step: it takes what is in the mailbox, works it off and lets
@@ -241,6 +241,7 @@ func (g *Group) drainReady() {
 			return
 		}
 		rd := g.rn.Ready()
+		g.extendHistory(&rd)
 		g.leader.routes.forgetFlows()
 		if rd.SoftState != nil {
 			g.onSoftState(rd.SoftState)

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // activeState is the part of a replica's state that is needed only while something is
@@ -25,6 +26,8 @@ type activeState struct {
 	wards          []ward
 	earlyCampaign  earlyCampaign
 	snaps          snapshotKeeper
+	dispute        dispute
+	offeredHistory grouplog.TermHistory // of the leader whose snapshot is being fetched
 
 	unansweredCampaigns int // since it last knew a leader: see campaignBackoff
 }

@@ -83,7 +83,7 @@ func (g *Group) queueAppend(a *pendingAppend) {
 // It refuses entries that would leave a hole, so that of several appends under way none is kept
 // if an earlier one was not.
 func (g *Group) submitAppends() {
-	for !g.diskFull && g.unanswered < len(g.appends) {
+	for !g.diskFull && int(g.unanswered) < len(g.appends) {
 		a := g.appends[g.unanswered]
 		g.unanswered++
 		g.host.snapshotWrites.appends.Add(1)

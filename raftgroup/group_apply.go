@@ -62,6 +62,7 @@ func (g *Group) onApplied(o *grouplog.Outcome) {
 		}
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
+			g.recordHistory(o.Index)
 			g.snaps.onAnnounced(g, o.Announce, o.Node)
 			g.leader.onAnnounced(g)
 		}

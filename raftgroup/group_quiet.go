@@ -49,7 +49,7 @@ type quietOffer struct {
 // apply, propose, answer, fetch or announce.
 func (g *Group) isIdle() bool {
 	switch {
-	case g.rn == nil || g.failure != nil || g.diskFull || g.awaitingSnapshot || g.retired:
+	case g.rn == nil || g.failure != nil || g.diskFull || g.awaitingSnapshot || g.retired || g.inDispute():
 		return false
 	case g.lead == raft.None || g.state.Deleted: // what is deleted waits to be removed
 		return false

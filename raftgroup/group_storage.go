@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -29,6 +30,9 @@ type groupStorage struct {
 	// offer is the newest snapshot held, as raft hands it to a follower: a
 	// reference, not the bytes. Owned by the group's step.
 	offer *raftpb.Snapshot
+
+	// history covers the log up to Group.lastIndex: see group_history.go. Owned by the group's step.
+	history grouplog.TermHistory
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

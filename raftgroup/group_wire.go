@@ -24,7 +24,7 @@ const (
 	wirePong           = 5  // a grouppb.NodePong, likewise
 	wireRelay          = 6  // an append without its entries, to be passed on (group_relay.go)
 	wireRelayed        = 7  // a raftpb.Message that another replica passes on for its sender
-	wireRemovedNotice  = 8  // nothing: the receiver was removed, and had better ask (replica_standing.go)
+	wireRemovedNotice  = 8  // nothing: the receiver was removed or contradicts the sender, and had better ask (replica_standing.go)
 	wireNoRoom         = 9  // the index behind which an append was dropped (leader_backlog.go)
 	wireCommitHint     = 10 // a term and an index: what is committed once the receiver has it (group_commithint.go)
 	wireMembership     = 11 // a term and a raftpb.SnapshotMetadata: what the sender has applied (group_toldmembership.go)
@@ -62,6 +62,10 @@ func (g *Group) send(m *raftpb.Message) {
 			m.Entries = nil
 		}
 		g.repeatPause(m)
+	case raftpb.MsgPreVote:
+		if g.lastIndex < g.hasLostUpTo() {
+			return // as the leader, it would overwrite committed entries
+		}
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))
@@ -136,6 +140,7 @@ func (g *Group) onQueueFull(m *raftpb.Message) {
 
 // transmit gives a message to the network.
 func (g *Group) transmit(node id.Node, m *raftpb.Message) error {
+	g.showHistory(m)
 	payload, parts, err := raftcodec.Encode(wireRaft, m)
 	if err != nil {
 		return err
@@ -298,6 +303,9 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	g.noteNode(id.Replica(m.GetFrom()), from)
 	g.notifyRemoved(id.Replica(m.GetFrom()), from)
+	if !g.vetHistory(m) {
+		return
+	}
 	g.leader.routes.onAnswer(g, m)
 	switch {
 	case m.GetFrom() == g.lead && isFromLeader(m):
@@ -321,8 +329,7 @@ func (g *Group) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	}
 	if (ownLog{last: g.lastIndex, leads: g.isLeader(), echoes: g.sentReads}).contradicts(m) {
-		g.host.warnPeer(g.log, from, "message contradicts what this replica knows of itself", "type", m.GetType().String(), "from", m.GetFrom(),
-			"commit", m.GetCommit(), "index", m.GetIndex(), "last", g.lastIndex)
+		g.onContradiction(m, from)
 		return
 	}
 	switch m.GetType() {

@@ -41,6 +41,7 @@ type Host struct {
 	// What is known of other nodes.
 	watch        nodeWatch              // of the nodes that quiet groups rely on
 	refusals     refusals               // of nodes whose connections broke
+	conflicts    conflictList           // with replicas on other nodes
 	peerWarnings peerWarnings           // of nodes whose messages are refused
 	nodes        atomic.Pointer[[]Node] // nil since a tick: see liveNodes
 	stalled      sync.Map               // id.Node to time.Time: when a snapshot last did not come from there
@@ -77,6 +78,7 @@ type Host struct {
 	hasDuplicates bool                      // there were two started replicas of one group: see duplicateLocked
 	byToken       map[Token]*Group          // the same by their births: of several, the newest
 	superseded    []id.Group                // of replicas that were superseded: not used any more
+	quarantined   []Quarantine              // replicas that contradict their groups: likewise
 	offline       offlineReplicas
 
 	// Who subscribes, and what is being got.

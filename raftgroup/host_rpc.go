@@ -70,7 +70,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case methodDelete:
 		body, err = h.serveDelete(ctx, request)
 	case methodStanding:
-		body, err = h.serveStanding(ctx, request)
+		body, err = h.serveStanding(ctx, from, request)
 	case methodHosting:
 		body, err = h.serveHosting(request)
 	case methodEntries:

@@ -9,13 +9,15 @@ import (
 )
 
 // Aside is a replica that the log store has set aside, because its log cannot
-// be proven whole: it is kept, and neither votes nor serves.
+// be proven whole, or that contradicts its group: it is kept, and neither votes nor serves.
 type Aside struct {
 	Group   id.Group   // zero: what is left does not tell
 	Replica id.Replica // 0: what is left does not tell
 	Why     string
 	File    string // base name of a segment of the log; "" if not known any more
 	Offset  int64  // in File; -1: not known
+	// Contradicts says that its log is intact: Quarantined has the details.
+	Contradicts bool
 }
 
 // Aside lists the replicas that were set aside.
@@ -27,6 +29,9 @@ func (h *Host) Aside() []Aside {
 			a.Group, a.Replica = genesis.Group, id.Replica(meta.Replica)
 		}
 		out = append(out, a)
+	}
+	for _, q := range h.Quarantined() {
+		out = append(out, Aside{Group: q.Group, Replica: q.Replica, Why: q.Err().Error(), Offset: -1, Contradicts: true})
 	}
 	return out
 }

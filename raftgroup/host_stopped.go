@@ -109,10 +109,10 @@ func (h *Host) askForStopped() {
 					members = append(members, n)
 				}
 			}
-			h.askStanding(g, members)
+			h.askStanding(g, g.named(g.self), dispute{}, members)
 		}
 	}
 	for _, g := range h.restarting() {
-		h.askStanding(g, nodesOf(g.genesis.Members))
+		h.askStanding(g, g.named(g.self), dispute{}, nodesOf(g.genesis.Members))
 	}
 }

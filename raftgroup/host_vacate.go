@@ -140,7 +140,7 @@ func (h *Host) askWaits(turn int) int {
 	for range min(maxLeadersAsked, len(ordered)) {
 		turn++
 		if g := ordered[turn%len(ordered)]; !g.Status().IsLeader && !g.Status().Failed {
-			h.askStanding(g, nodesOf(g.Status().Voters))
+			g.call(g.askStanding)
 		}
 	}
 	return turn

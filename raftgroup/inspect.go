@@ -24,6 +24,8 @@ type ReplicaRecord struct {
 	Snapshot SnapshotRef            // the newest one held; zero: none
 	Previous SnapshotRef            // the one before
 	Created  time.Time
+	// Quarantine says why the replica is in PhaseQuarantined; nil in any other phase.
+	Quarantine *Quarantine
 }
 
 // DecodeReplica reads the metadata of a group in the log store.
@@ -35,6 +37,9 @@ func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 	r := ReplicaRecord{
 		Version: m.Version, Group: genesis.Group, Replica: id.Replica(m.Replica), Phase: phaseName(m.Phase),
 		First: genesis.Members, Options: genesis.Options, Created: time.Unix(0, m.Created),
+	}
+	if m.Phase == grouppb.Replica_SUPERSEDED && m.Quarantine != nil {
+		r.Phase, r.Quarantine = PhaseQuarantined, new(decodeQuarantine(r.Group, r.Replica, m.Quarantine))
 	}
 	if r.Snapshot, err = grouplog.DecodeRef(m.Snapshot); err != nil {
 		return ReplicaRecord{}, fmt.Errorf("replica record: %w", err)

@@ -101,7 +101,11 @@ func (h *Host) openRepaired(st wal.GroupState, entries *repairedEntries) (*Group
 		return nil, fmt.Errorf("local group %d: %w", st.Group, err)
 	}
 	if meta.Phase == grouppb.Replica_SUPERSEDED {
-		h.keepSuperseded(genesis.Group)
+		if meta.Quarantine != nil {
+			h.keepQuarantined(decodeQuarantine(genesis.Group, id.Replica(meta.Replica), meta.Quarantine))
+		} else {
+			h.keepSuperseded(genesis.Group)
+		}
 		return nil, nil
 	}
 	g := h.newGroup(st.Group, meta, genesis)
@@ -193,7 +197,7 @@ func (g *Group) startRaft(st wal.GroupState) (err error) {
 	if hard.GetCommit() < g.state.Index { // what a snapshot holds is committed
 		hard = &raftpb.HardState{Term: new(max(hard.GetTerm(), g.state.Term)), Vote: new(hard.GetVote()), Commit: new(g.state.Index)}
 	}
-	g.hardState, g.lastIndex = hard, st.LastIndex
+	g.hardState, g.lastIndex, g.store.history = hard, st.LastIndex, g.loadHistory(st)
 	g.store.hard, g.store.conf = hard, g.state.Conf
 	if g.snaps.held.Index != 0 {
 		g.files.setNamed(g.snaps.held, g.snaps.previous)

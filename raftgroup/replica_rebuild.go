@@ -76,7 +76,7 @@ type RebuildOrder struct {
 	// replica's own. Of two lives the later one wins, so it is to be complete.
 	Beyond uint32
 	// Superseded also allows a replica that was set aside because the group had
-	// been rebuilt from another one, of which nothing may be left by now.
+	// been rebuilt from another one, of which nothing may be left by now, or that was quarantined.
 	Superseded bool
 }
 
@@ -90,7 +90,7 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 		return wal.Update{}, Rebuild{}, fmt.Errorf("%w: %w", ErrNotRebuildable, err)
 	}
 	if how.Superseded && meta.Phase == grouppb.Replica_SUPERSEDED {
-		meta.Version, meta.Phase = firstVersion, grouppb.Replica_STARTED
+		meta.Version, meta.Phase, meta.Quarantine = firstVersion, grouppb.Replica_STARTED, nil
 	}
 	if meta.Phase != grouppb.Replica_STARTED {
 		return wal.Update{}, Rebuild{}, fmt.Errorf("%w: group %s: it was %s", ErrNotRebuildable, genesis.Group, phaseName(meta.Phase))
@@ -165,9 +165,10 @@ func (g *Group) onRebuilt(o *grouplog.Outcome) {
 
 // The phases of a replica, as ReplicaRecord names them.
 const (
-	PhasePrepared   = "prepared"   // its birth is not decided
-	PhaseStarted    = "started"    // it is used
-	PhaseSuperseded = "superseded" // its group was rebuilt from another one: kept, and not used
+	PhasePrepared    = "prepared"    // its birth is not decided
+	PhaseStarted     = "started"     // it is used
+	PhaseSuperseded  = "superseded"  // its group was rebuilt from another one: kept, and not used
+	PhaseQuarantined = "quarantined" // it contradicts its group: kept, and not used
 )
 
 func phaseName(p grouppb.Replica_Phase) string {

@@ -55,12 +55,13 @@ func (l *leaderContact) tick(g *Group) {
 		l.pause = 0
 	}
 	g.statusDirty = g.statusDirty || was != l.lostAt
+	g.pursueDispute()
 	if g.isLeader() || !l.due(g) {
 		return
 	}
 	l.askedAt = g.now
 	l.pause = min(max(2*l.pause, leaderlessTime), maxLeaderlessTime)
-	g.host.askStanding(g, nodesOf(g.state.Members))
+	g.askStanding()
 	if g.roleName() == RoleLearner { // it may be the only one that has heard of the end of a membership change
 		for _, voter := range g.state.Conf.GetVoters() {
 			g.tellMembership(id.Replica(voter))
@@ -98,12 +99,26 @@ func (h *Host) isJoining(s id.Structure) bool {
 // askedStanding names the call that asks what a replica is to its group.
 type askedStanding struct{ g *Group }
 
+// askStanding asks for the standing of a replica, and has its log compared with the leader's.
+func (g *Group) askStanding() {
+	req, members := g.named(g.self), []id.Node(nil)
+	if g.state != nil { // else it is prepared, or waits for its snapshot
+		members = nodesOf(g.state.Members)
+	}
+	req.History = g.store.history.Encode(g.hardState.GetCommit())
+	var d dispute
+	if g.inDispute() {
+		d, members = g.dispute, append(members, g.dispute.node)
+		req.LostIndex, req.LostTerm = g.hasLostUpTo(), d.term
+	}
+	g.host.askStanding(g, req, d, members)
+}
+
 // askStanding asks the group's leader what became of this replica, and removes
 // it, with its files, if that has confirmed with a majority that it was removed. One that
-// was never made a member becomes one.
-func (h *Host) askStanding(g *Group, members []id.Node) {
+// was never made a member becomes one. One that contradicts the group is quarantined instead.
+func (h *Host) askStanding(g *Group, req *grouppb.ReplicaRequest, d dispute, members []id.Node) {
 	h.jobs.questions.addAlone(askedStanding{g}, func() {
-		req := g.named(g.self)
 		req.Release = h.leaving.Load()
 		hint := g.Status().LeaderNode
 		var resp grouppb.StandingResponse
@@ -113,6 +128,12 @@ func (h *Host) askStanding(g *Group, members []id.Node) {
 				g.call(func() { g.noteLeaveWaits(noAnswer(err)) })
 			}
 			return
+		}
+		if resp.Quarantine != nil || d != (dispute{}) {
+			agrees, err := inStep(h.ctx, g, func(reply func(bool, error)) { reply(!g.retired && g.onRuling(d, hint, &resp), nil) })
+			if err != nil || !agrees {
+				return
+			}
 		}
 		if resp.Standing == grouppb.StandingResponse_INTENDED && !h.leaving.Load() {
 			if err := h.beginJoin(g.key.Structure, hint, joinState{}); err != nil { // the one that made it has given up
@@ -150,25 +171,29 @@ func (h *Host) joinIfAwaited(s id.Structure, hint id.Node) {
 }
 
 // serveStanding answers a replica that asks what it is: see standingStep.
-func (h *Host) serveStanding(ctx context.Context, request []byte) (protoMessage, error) {
+func (h *Host) serveStanding(ctx context.Context, from id.Node, request []byte) (protoMessage, error) {
 	var req grouppb.ReplicaRequest
 	g, err := h.replicaAsked(request, &req)
 	if err != nil {
 		return nil, err
 	}
-	return inStep(ctx, g, func(reply func(protoMessage, error)) { g.standingStep(&req, reply) })
+	return inStep(ctx, g, func(reply func(protoMessage, error)) { g.standingStep(&req, from, reply) })
 }
 
 // standingStep answers what a replica is to the group, from a state that a
 // majority has confirmed to be the newest.
-func (g *Group) standingStep(req *grouppb.ReplicaRequest, reply func(protoMessage, error)) {
+func (g *Group) standingStep(req *grouppb.ReplicaRequest, from id.Node, reply func(protoMessage, error)) {
 	g.confirm(func(err error) {
 		if err != nil {
 			reply(nil, err)
 			return
 		}
 		standing, known := g.state.Standing(id.Replica(req.Replica))
+		resp := &grouppb.StandingResponse{Standing: standing, Voters: uint32(len(g.state.Conf.GetVoters())), Quarantine: g.judge(req)}
 		switch {
+		case resp.Quarantine != nil:
+			g.reportConflict(from, resp.Quarantine.Index, resp.Quarantine.Lost, false)
+			reply(resp, nil)
 		case !known:
 			reply(nil, fmt.Errorf("group %s: %w: replica %d was never given out", g.key, errBadMessage, req.Replica))
 		case standing == grouppb.StandingResponse_INTENDED && req.Release:
@@ -181,10 +206,11 @@ func (g *Group) standingStep(req *grouppb.ReplicaRequest, reply func(protoMessag
 					reply(nil, err)
 					return
 				}
-				reply(&grouppb.StandingResponse{Standing: standing}, nil)
+				reply(resp, nil)
 			})
 		default:
-			reply(&grouppb.StandingResponse{Standing: standing, Waits: g.leader.rebalancer.waits}, nil)
+			resp.Waits = g.leader.rebalancer.waits
+			reply(resp, nil)
 		}
 	})
 }
@@ -215,7 +241,14 @@ type removedNotices map[id.Replica]time.Time
 // better ask, unless it has just been told. A replica that this log knows nothing
 // of, or that may still be added, is none.
 func (g *Group) notifyRemoved(r id.Replica, node id.Node) {
-	if node.IsZero() || g.state.MayBeMember(r) || g.now.Sub(g.removedNotices[r]) < removedNoticePause {
+	if !g.state.MayBeMember(r) {
+		g.promptStanding(r, node)
+	}
+}
+
+// promptStanding has a replica ask for its standing, unless it has just been told to.
+func (g *Group) promptStanding(r id.Replica, node id.Node) {
+	if node.IsZero() || g.now.Sub(g.removedNotices[r]) < removedNoticePause {
 		return
 	}
 	if g.removedNotices == nil || len(g.removedNotices) >= maxRemovedNotices {
@@ -235,7 +268,7 @@ func (g *Group) notifyAllRemoved(o *grouplog.Outcome) {
 	}
 }
 
-// onRemovedNotice hears from another replica that this one was removed. It asks.
+// onRemovedNotice hears from another replica that this one was removed, or contradicts it. It asks.
 func (g *Group) onRemovedNotice() {
 	l := &g.leaderContact
 	if g.rn == nil || g.failure != nil || g.isLeader() || g.now.Sub(l.askedAt) < removedNoticePause || g.host.isJoining(g.key.Structure) {
@@ -243,5 +276,5 @@ func (g *Group) onRemovedNotice() {
 	}
 	l.askedAt = g.now
 	l.pause = max(l.pause, leaderlessTime)
-	g.host.askStanding(g, nodesOf(g.state.Members))
+	g.askStanding()
 }

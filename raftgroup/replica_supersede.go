@@ -77,8 +77,19 @@ func (h *Host) Supersede(ctx context.Context, key id.Group, by id.Incarnation) e
 
 // supersede writes down that this replica is superseded, and then stops it.
 func (g *Group) supersede(by id.Incarnation, done func(error)) {
+	g.shelve(nil, func(err error) {
+		if err == nil {
+			g.becomeSuperseded(by)
+		}
+		done(err)
+	})
+}
+
+// shelve records that this replica is kept and never started again: superseded, or quarantined
+// if why is not nil. A call of done without an error runs in the step, and has to take the replica off the host.
+func (g *Group) shelve(why *grouppb.Quarantine, done func(error)) {
 	meta := g.record
-	meta.Version, meta.Phase = supersededVersion, grouppb.Replica_SUPERSEDED
+	meta.Version, meta.Phase, meta.Quarantine = supersededVersion, grouppb.Replica_SUPERSEDED, why
 	data, err := encodeReplica(meta, g.genesis)
 	if err != nil {
 		done(err)
@@ -87,16 +98,14 @@ func (g *Group) supersede(by id.Incarnation, done func(error)) {
 	// From here on, not from the answer: a snapshot that is adopted meanwhile
 	// writes the record too, behind this.
 	was := g.record
-	g.record.Version, g.record.Phase = meta.Version, meta.Phase
+	g.record = meta
 	g.host.log.Submit([]wal.Update{{Group: g.localID, Meta: data}}, func(err error) {
 		posted := g.call(func() {
 			if err == nil && g.retired { // this is its last step: it is being removed
 				err = g.failure
 			}
-			if err == nil {
-				g.becomeSuperseded(by)
-			} else {
-				g.record.Version, g.record.Phase = was.Version, was.Phase
+			if err != nil {
+				g.record.Version, g.record.Phase, g.record.Quarantine = was.Version, was.Phase, was.Quarantine
 			}
 			done(err)
 		})

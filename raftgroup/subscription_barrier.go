@@ -18,6 +18,7 @@ import (
 // anywhere before the question (ReadIndex: Ongaro's dissertation, section 6.4), and
 // waits until the state machine here has applied that much. The leader has to know that
 // it still leads. With three voters or two, a question of one of them is all that it needs.
+// The question names the newest entry that is committed here, and a leader that lacks it refuses.
 
 const (
 	// A confirmation that failed is asked for again, as long as somebody waits:
@@ -62,7 +63,7 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 	case <-r.done:
 		err = r.err
 	case <-ctx.Done():
-		err = s.explainLeaderless(ctx.Err())
+		err = s.host.explainConflict(s.cfg.Structure, s.explainLeaderless(ctx.Err()))
 	}
 	if err == nil {
 		err = s.machine.awaitIndex(ctx, r.index)
@@ -205,13 +206,19 @@ func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
 	h := s.host
 	within, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout)
 	defer cancel()
-	index, err := inStep(within, g, g.readStep)
+	type answer struct {
+		index uint64      // if this replica leads
+		at    logPosition // for the leader to check, if it does not
+	}
+	local, err := inStep(within, g, func(reply func(answer, error)) {
+		g.readStep(func(index uint64, err error) { reply(answer{index, g.committedPosition()}, err) })
+	})
 	var nl *notLeader
 	if !errors.As(err, &nl) || nl.leader.IsZero() {
-		return index, err
+		return local.index, err
 	}
 	question := g.named(g.self)
-	question.Term = nl.term
+	question.Term, question.History = nl.term, local.at.encode()
 	var resp grouppb.ReadResponse
 	err = h.ask(within, nl.leader, methodRead, question, &resp)
 	return resp.Index, err
@@ -220,6 +227,10 @@ func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
 // readStep replies with an index that covers all that was committed before, once a
 // majority has confirmed that this replica leads.
 func (g *Group) readStep(reply func(uint64, error)) {
+	if g.rn != nil && g.inDispute() {
+		reply(0, fmt.Errorf("group %s: %w", g.key, ErrHistoryConflict))
+		return
+	}
 	q := &leadConfirmation{read: true}
 	q.done = func(err error) {
 		if err != nil { // there may be no state: a replica may wait for its snapshot
@@ -240,7 +251,11 @@ func (h *Host) serveRead(ctx context.Context, request []byte) (protoMessage, err
 		return nil, err
 	}
 	index, err := inStep(ctx, g, func(reply func(uint64, error)) {
-		if g.isConfirmedBy(&question) {
+		if err := g.vetReader(&question); err != nil {
+			reply(0, err)
+			return
+		}
+		if !g.inDispute() && g.isConfirmedBy(&question) {
 			g.awaitReach(reply)
 			return
 		}

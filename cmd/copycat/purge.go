@@ -20,11 +20,11 @@ func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader
 	which := flags.String("structure", "", "ID of the structure, \"catalog\", \"unknown\" (nothing tells which), or \"all\"")
 	reason := flags.String("reason", "", "why, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
-	force := flags.Bool("force", false, "also what is set aside, and has no other replica in DIR")
 	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations/backup-and-recovery.md")
+	force := flags.Bool("force", false, "also what is set aside or quarantined, and has no other replica in DIR")
 	explain(flags, "-structure ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: those whose log is damaged (set aside),\n"+
-		"and those of structures that were rebuilt from another replica (superseded). The node must be stopped.\n"+
-		"It shows them, and asks before it removes them.")
+		"those that contradict their group (quarantined), and those of structures that were rebuilt from another replica (superseded).\n"+
+		"The node must be stopped. It shows them, and asks before it removes them.")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
 		return err
@@ -114,6 +114,9 @@ func printLeftover(out io.Writer, l operator.Leftover) {
 	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", leftoverName(g), g.Incarnation, g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
 		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
+	}
+	if g.Quarantined != "" {
+		fmt.Fprintf(out, "  QUARANTINED: %s\n", g.Quarantined)
 	}
 	if l.Used {
 		fmt.Fprintf(out, "  IN USE: its group has %d members, and counts on it. What only this replica holds is lost by this.\n", len(g.Members))

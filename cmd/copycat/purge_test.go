@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,6 +31,9 @@ func purgeLisbon(tr *transcript, cfg *copycat.Config, s *copycat.ID, node string
 		return n == 2
 	}
 	await(t, lisbon, "new replicas of both groups", renewed)
+	if st := lisbon.Status(); !warns(st, copycat.ConditionReplicaSuperseded) {
+		t.Errorf("no warning about the superseded replicas: %v", st.Conditions)
+	}
 	if code, printed := tr.say("", "purge", "-structure", "all", "-yes", dir); code != 1 || !strings.Contains(printed, "lock") {
 		t.Errorf("purged under a running node: %d\n%s", code, printed)
 	}
@@ -59,6 +63,13 @@ func purgeLisbon(tr *transcript, cfg *copycat.Config, s *copycat.ID, node string
 	lisbon = start(t, cfg)
 	await(t, lisbon, "both groups again", renewed)
 	lisbon.Shutdown()
+}
+
+// warns reports whether a node has a warning of a kind whose remedy is copycat purge.
+func warns(st copycat.Status, kind copycat.ConditionKind) bool {
+	return slices.ContainsFunc(st.Conditions, func(c copycat.Condition) bool {
+		return c.Kind == kind && c.Severity == copycat.SeverityWarning && strings.Contains(c.Remedy, "copycat purge")
+	})
 }
 
 // lookInto is what copycat inspect prints. It is not part of the transcript: which
@@ -126,7 +137,7 @@ func TestPurgeSetAside(t *testing.T) {
 		return func(st copycat.Status) bool {
 			for _, g := range st.Structures {
 				if g.ID == *s && g.Commits == 20 && len(g.Voters) == 3 && !g.Joint && len(g.Learners) == 0 && g.Leader != "" {
-					return len(st.SetAside) == aside
+					return len(st.SetAside) == aside && warns(st, copycat.ConditionReplicaCorrupt) == (aside > 0)
 				}
 			}
 			return false

@@ -61,7 +61,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	sure := flags.Bool("yes", false, "do not ask")
 	force := flags.Bool("force", false, "even if another directory has more, there is a majority after all, the structure has moved, or was rebuilt elsewhere")
 	deleted := flags.Bool("deleted", false, "even if the catalog says that the structure was deleted")
-	superseded := flags.Bool("superseded", false, "also from a replica that is not used any more, since its structure was rebuilt from another one")
+	superseded := flags.Bool("superseded", false, "also from a replica that is not used any more, since its structure was rebuilt from another one, or it was quarantined")
 	beyond := flags.String("beyond", "", "the `life` of an earlier recovery that no DIR tells of, as status and recoveries.jsonl have it, such as 1.1-c448")
 	running := flags.String("ask", "", "data `directory` of a node of the cluster that runs: it is asked who has replicas, and what was deleted. \"none\": ask nobody, although nodes answer")
 	explain(flags, "-structure ID|catalog|all [FLAGS] DIR [OTHERDIR ...]", recoverText)
@@ -261,8 +261,8 @@ func printCase(out io.Writer, c operator.Case) {
 		if i == 0 {
 			mark = "* "
 		}
-		if g.Phase == raftgroup.PhaseSuperseded {
-			kind = "superseded"
+		if g.Phase == raftgroup.PhaseSuperseded || g.Phase == raftgroup.PhaseQuarantined {
+			kind = g.Phase
 		}
 		if s.Unfit != "" {
 			kind = "UNFIT"

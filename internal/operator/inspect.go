@@ -74,8 +74,9 @@ type Group struct {
 	Catalog     bool       `json:"catalog,omitempty"`
 	Incarnation string     `json:"incarnation"`
 	Replica     uint64     `json:"replica"`
-	Phase       string     `json:"phase"`               // prepared, started, superseded
-	SetAside    string     `json:"set_aside,omitempty"` // why: it is not proven whole
+	Phase       string     `json:"phase"`                 // prepared, started, superseded, quarantined
+	SetAside    string     `json:"set_aside,omitempty"`   // why: it is not proven whole
+	Quarantined string     `json:"quarantined,omitempty"` // why and when: it contradicts its group
 	Term        uint64     `json:"term"`
 	Vote        uint64     `json:"vote"`
 	First       uint64     `json:"first_index"`
@@ -274,6 +275,9 @@ func (in *inspection) group(st wal.GroupState) Group {
 	}
 	g.key, g.self = rec.Group, rec.Replica
 	g.Structure, g.Incarnation, g.Replica, g.Phase = rec.Group.Structure.String(), rec.Group.Incarnation.String(), uint64(rec.Replica), rec.Phase
+	if q := rec.Quarantine; q != nil {
+		g.Quarantined = fmt.Sprintf("%s: %v", q.At.UTC().Format(time.RFC3339), q.Err())
+	}
 	g.Catalog = rec.Group.Structure == catalog.ID
 	var state []byte
 	g.Snapshots, state = in.snapshots(st.Group, rec)

@@ -10,7 +10,6 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
-	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // Fact is what the catalog says of a structure, by one account of it: that of a
@@ -114,10 +113,10 @@ func (c *Case) IsKnown() bool {
 func (g *Group) LastWritten() time.Time { return g.view.Clock }
 
 // KeepsSuperseded reports whether a directory has a replica of a structure, named
-// by its ID or "catalog", that was superseded.
+// by its ID or "catalog", that was superseded or quarantined.
 func KeepsSuperseded(r Report, which string) bool {
 	return slices.ContainsFunc(r.Groups, func(g Group) bool {
-		return g.Phase == raftgroup.PhaseSuperseded && (g.Structure == which || (g.Catalog && which == "catalog"))
+		return isShelved(g.Phase) && (g.Structure == which || (g.Catalog && which == "catalog"))
 	})
 }
 

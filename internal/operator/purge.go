@@ -22,7 +22,7 @@ var ErrKept = errors.New("not removed")
 const PurgeFile = "purges.jsonl"
 
 // Leftover is a replica that its node keeps for an operator, and does not use
-// any more: its group was rebuilt from another one, or its log is damaged.
+// any more: its group was rebuilt from another one, or its log is damaged or contradicts its group.
 type Leftover struct {
 	Group  Group    `json:"group"`
 	Others []string `json:"others"`         // replicas of the same structure here that are used, as people read them
@@ -61,15 +61,23 @@ func Leftovers(dir, used string) ([]Leftover, Report, error) {
 }
 
 func (g *Group) isLeftover() bool {
-	return g.SetAside != "" || g.Phase == raftgroup.PhaseSuperseded
+	return g.SetAside != "" || isShelved(g.Phase)
+}
+
+// isShelved reports whether a phase is that of an intact replica that its node keeps and does not use.
+func isShelved(phase string) bool {
+	return phase == raftgroup.PhaseSuperseded || phase == raftgroup.PhaseQuarantined
 }
 
 // Check says why a leftover should rather stay: that a replica is superseded is
-// proven, so that its group goes on without it; one that was set aside may be
+// proven, so that its group goes on without it; one that was set aside or quarantined may be
 // the last trace of what it held.
 func (l *Leftover) Check() error {
 	if l.Used || l.Group.Phase == raftgroup.PhaseSuperseded || len(l.Others) > 0 {
 		return nil
+	}
+	if l.Group.Phase == raftgroup.PhaseQuarantined {
+		return fmt.Errorf("%w: it is quarantined, and no other replica of the structure is in this directory: check that its group has replaced it, then use -force", ErrKept)
 	}
 	return fmt.Errorf("%w: it is set aside, and no other replica of the structure is in this directory: the node gets one when it runs and its group has a quorum", ErrKept)
 }
@@ -132,7 +140,7 @@ func purgeOne(l *wal.Log, o Leftover) error {
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrKept, err)
 		}
-		fits := rec.Phase == raftgroup.PhaseSuperseded || (o.Used && rec.Phase == raftgroup.PhaseStarted)
+		fits := isShelved(rec.Phase) || (o.Used && rec.Phase == raftgroup.PhaseStarted)
 		if !fits || rec.Group != o.Group.key {
 			return fmt.Errorf("%w: replica %d of %s is %s, and in use", ErrKept, rec.Replica, rec.Group, rec.Phase)
 		}

@@ -76,7 +76,7 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 		reports = append(reports, r)
 	}
 	usable := func(g Group) bool {
-		return g.Phase == raftgroup.PhaseStarted || (superseded && g.Phase == raftgroup.PhaseSuperseded)
+		return g.Phase == raftgroup.PhaseStarted || (superseded && isShelved(g.Phase))
 	}
 	var out []Case
 	for _, g := range reports[0].Groups {
@@ -144,10 +144,10 @@ func NotIn(reports []Report) []Elsewhere {
 // unfit says why a group cannot be rebuilt from a replica, that is one of several
 // in its directory.
 func unfit(g Group, beside []Group) string {
-	if g.Phase == raftgroup.PhaseSuperseded {
+	if isShelved(g.Phase) {
 		for _, o := range beside {
 			if o.Structure == g.Structure && o.Local != g.Local && o.Phase == raftgroup.PhaseStarted && o.SetAside == "" {
-				return fmt.Sprintf("superseded, and its node has replica %d of %s in use", o.Replica, o.Incarnation)
+				return fmt.Sprintf("%s, and its node has replica %d of %s in use", g.Phase, o.Replica, o.Incarnation)
 			}
 			if o.Structure == g.Structure && o.Phase == raftgroup.PhaseSuperseded && g.key.Incarnation.Less(o.key.Incarnation) {
 				return fmt.Sprintf("superseded, and so is replica %d of %s beside it, which is later", o.Replica, o.Incarnation)
@@ -230,7 +230,7 @@ func (c *Case) HasQuorum() bool {
 	if better := c.Better(); better != nil {
 		newest = &better.Group
 	}
-	if newest.Phase == raftgroup.PhaseSuperseded || newest.key.Incarnation != first.key.Incarnation {
+	if isShelved(newest.Phase) || newest.key.Incarnation != first.key.Incarnation {
 		return false
 	}
 	if len(newest.view.Voters) == 1 && len(c.Running) == 0 && (newest.Incomplete != "" || len(newest.Members) > 1) {
@@ -446,7 +446,7 @@ func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error
 			return Record{}, err
 		}
 	}
-	u, r, err := raftgroup.PlanRebuild(st, term, raftgroup.RebuildOrder{Node: node, Commit: commit, At: now, Reason: reason, Beyond: c.beyond, Superseded: chosen.Group.Phase == raftgroup.PhaseSuperseded}, rand.Reader)
+	u, r, err := raftgroup.PlanRebuild(st, term, raftgroup.RebuildOrder{Node: node, Commit: commit, At: now, Reason: reason, Beyond: c.beyond, Superseded: isShelved(chosen.Group.Phase)}, rand.Reader)
 	if err != nil {
 		return Record{}, err
 	}

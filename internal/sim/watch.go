@@ -35,6 +35,7 @@ var errInvariant = errors.New("invariant broken")
 //   - A ReplicaID is given to one replica only, and spoken for by one node.
 //   - A structure has one incarnation at a time: the one that the catalog says.
 //   - A replica that rests shows who leads it.
+//   - No replica is quarantined, or even reports a conflict of histories.
 type watch struct {
 	s *Sim
 
@@ -284,6 +285,12 @@ func confOf(voters, learners, next []uint64) string {
 
 // status looks at what the replicas of a node show of themselves.
 func (w *watch) status(n *node) {
+	for _, c := range n.host.Conflicts() {
+		w.broken("node %d reports a conflict, and no disk went back in time: %w", n.number, c.Err)
+	}
+	for _, q := range n.host.Quarantined() {
+		w.broken("node %d has quarantined a replica of %s, and no disk went back in time: %w", n.number, q.Group, q.Err())
+	}
 	for _, st := range n.host.Groups() {
 		key := showing{n.number, n.life, st.Group, st.Replica, nil}
 		key.start, _ = n.host.Group(st.Group.Structure)

@@ -13,5 +13,6 @@
 // Nothing here has a clock, a lock, a goroutine, or does I/O.
 //
 // Where to look, in this order: entry.go, state.go, session.go, membership.go,
-// options.go, rebuilt.go, codec.go, cursor.go, proposer.go, flow.go.
+// options.go, rebuilt.go, codec.go, cursor.go, proposer.go, flow.go,
+// termhistory.go.
 package grouplog
