@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/leaks"
 )
 
 // holdDirEnv makes this binary a second process that holds a data directory:

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -24,9 +24,9 @@ func TestStartOnAFailingDisk(t *testing.T) {
 	cfg := testConfig(t, "")
 	cfg.CopyCatDataDir = "data"
 	for nth, more := int64(1), true; more; nth++ {
-		disk, cold, failed := vfs.NewMem(), wal.NewMemCold(), ""
+		disk, cold, failed := memfs.New(), wal.NewMemCold(), ""
 		var ops atomic.Int64
-		disk.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			if ops.Add(1) != nth {
 				return nil
 			}
@@ -44,7 +44,7 @@ func TestStartOnAFailingDisk(t *testing.T) {
 		if open := disk.OpenFiles(); len(open) > 0 {
 			t.Errorf("%s: left open: %v", failed, open)
 		}
-		if cc, err = newNode(cfg, environment{fs: disk.CrashClone(vfs.LoseAll), cold: cold}); err != nil {
+		if cc, err = newNode(cfg, environment{fs: disk.CrashClone(memfs.LoseAll), cold: cold}); err != nil {
 			t.Errorf("%s: the next start: %v", failed, err)
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -378,7 +378,7 @@ func TestNewerLog(t *testing.T) {
 // addresses: Status tells all the same.
 func TestStatusWaitsForNoDisk(t *testing.T) {
 	t.Parallel()
-	disk, held, release := vfs.NewMem(), make(chan struct{}, 16), make(chan struct{})
+	disk, held, release := memfs.New(), make(chan struct{}, 16), make(chan struct{})
 	cfg := testConfig(t, "")
 	cfg.CopyCatDataDir = "data"
 	cc, err := newNode(cfg, environment{fs: disk, cold: wal.NewMemCold()})
@@ -387,8 +387,8 @@ func TestStatusWaitsForNoDisk(t *testing.T) {
 	}
 	t.Cleanup(cc.Shutdown)
 	t.Cleanup(sync.OnceFunc(func() { close(release) }))
-	disk.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-		if op == vfs.OpSync && strings.Contains(name, identityFile) {
+	disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+		if op == memfs.OpSync && strings.Contains(name, identityFile) {
 			held <- struct{}{}
 			<-release
 		}

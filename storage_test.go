@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -65,7 +65,7 @@ func (r *record) find(words ...string) (found []string) {
 type memNode struct {
 	CopyCat
 	cfg  *Config
-	disk *vfs.Mem
+	disk *memfs.FS
 	cold *wal.MemCold
 	log  *record
 	l    *list
@@ -86,7 +86,7 @@ func memNodes(t testing.TB) []*memNode {
 	t.Helper()
 	var nodes []*memNode
 	for i := range 3 {
-		m := &memNode{cfg: testConfig(t, fmt.Sprint("dc", i)), disk: vfs.NewMem(), cold: wal.NewMemCold(), log: &record{}}
+		m := &memNode{cfg: testConfig(t, fmt.Sprint("dc", i)), disk: memfs.New(), cold: wal.NewMemCold(), log: &record{}}
 		m.cfg.CopyCatDataDir = "data"
 		m.cfg.Logger = slog.New(lines{to: m.log})
 		if i > 0 {
@@ -152,8 +152,8 @@ func TestFailedFsync(t *testing.T) {
 			}
 			id := victim.Status().NodeID
 			var failed atomic.Bool
-			victim.disk.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-				if op == vfs.OpSync && strings.Contains(name, "wal/") {
+			victim.disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+				if op == memfs.OpSync && strings.Contains(name, "wal/") {
 					failed.Store(true)
 					return syscall.EIO
 				}
@@ -182,7 +182,7 @@ func TestFailedFsync(t *testing.T) {
 			}
 
 			// Power goes, what was not synced is lost, and the disk is mended.
-			after := victim.disk.CrashClone(vfs.LoseAll)
+			after := victim.disk.CrashClone(memfs.LoseAll)
 			victim.Shutdown()
 			<-victim.l.done
 			victim.disk = after
@@ -254,7 +254,7 @@ func heldBack(t testing.TB, m *memNode, n int) {
 // which one: so that it can be created when there is room again, and not a second one.
 func TestFullDiskAtBirth(t *testing.T) {
 	t.Parallel()
-	m := &memNode{cfg: testConfig(t, ""), disk: vfs.NewMem(), cold: wal.NewMemCold()}
+	m := &memNode{cfg: testConfig(t, ""), disk: memfs.New(), cold: wal.NewMemCold()}
 	m.cfg.CopyCatDataDir, m.cfg.JoinTimeout = "data", 300*time.Millisecond
 	m.start(t)
 	m.disk.SetCapacity(m.disk.Used() + 1<<20)

@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
-	"github.com/copycat-replication/copycat/internal/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/leaks"
 )
 
 func TestMain(m *testing.M) {

@@ -11,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
-	"github.com/copycat-replication/copycat/internal/netproxy"
+	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // TestWANSmoke measures three nodes in three data centers, each in a process of

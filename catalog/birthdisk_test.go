@@ -11,8 +11,8 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -46,8 +46,8 @@ func TestBirthBesideADiskThatHangs(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		w.found(3)
 		works := make(chan struct{})
-		w.c.Nodes[2].FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync || op == vfs.OpWrite {
+		w.c.Nodes[2].FS.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync || op == memfs.OpWrite {
 				<-works
 			}
 			return nil
@@ -119,8 +119,8 @@ func TestBirthBesideADiskThatStalls(t *testing.T) {
 			w := newWorld(t, 3, 1)
 			w.found(3)
 			works := make(chan struct{})
-			w.c.Nodes[2].FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-				if op == vfs.OpSync {
+			w.c.Nodes[2].FS.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+				if op == memfs.OpSync {
 					<-works
 				}
 				return nil
@@ -144,8 +144,8 @@ func TestBirthBesideOneLateAndOneDead(t *testing.T) {
 			w.found(3)
 			late, dead := w.c.Nodes[2], id.Node{0xdd}
 			works := make(chan struct{})
-			late.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-				if op == vfs.OpSync {
+			late.FS.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+				if op == memfs.OpSync {
 					<-works
 				}
 				return nil

@@ -10,8 +10,8 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -102,8 +102,8 @@ func TestNothingLeftButAStoppedReplica(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
 		n := w.c.Nodes[3]
-		n.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
+		n.FS.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
 				return errors.New("a test fails a sync")
 			}
 			return nil

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/leaks"
 )
 
 func TestMain(m *testing.M) {

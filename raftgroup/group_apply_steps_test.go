@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
@@ -85,11 +85,11 @@ func hears(t *testing.T, h *Host, to *Group, m *raftpb.Message) {
 // to apply.
 func comeBack(t *testing.T, voters, entries int, now Clock) (*Host, *countedLog) {
 	t.Helper()
-	store, err := wal.Open(wal.Options{FS: vfs.NewMem(), Dir: "wal"})
+	store, err := wal.Open(wal.Options{FS: memfs.New(), Dir: "wal"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	snaps, err := snapshot.OpenStore(snapshot.Options{FS: vfs.NewMem(), Dir: "snapshots"})
+	snaps, err := snapshot.OpenStore(snapshot.Options{FS: memfs.New(), Dir: "snapshots"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 
 // The rules of commit hints, in a model that is small enough to see every state of it: three
 // voters that crash and come back, a few terms and entries, and a network that loses, repeats
-// and reorders. The simulation (internal/sim) runs the code itself, but only in some of the
+// and reorders. The simulation (internal/testing/sim) runs the code itself, but only in some of the
 // orders in which things can happen. The model has one goroutine: nothing for the race detector.
 //
 // What only grows is not sent in the model. An append, for example, is a beginning of

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -176,7 +176,7 @@ func TestHintForThePredecessor(t *testing.T) {
 		f := newFaultyLeader(t)
 		lost, slow := f.others[0], f.logs[f.others[1].ID]
 		lost.Crash(1)
-		lost.FS, lost.Cold = vfs.NewMem(), wal.NewMemCold()
+		lost.FS, lost.Cold = memfs.New(), wal.NewMemCold()
 		lost.Start()
 		if err := lost.Host.Join(f.s, f.leader.ID); err != nil {
 			t.Fatal(err)

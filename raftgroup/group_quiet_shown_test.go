@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestWhoRestsShowsItsLeader has a replica hear of its leader, and be offered rest,
@@ -22,7 +22,7 @@ func TestWhoRestsShowsItsLeader(t *testing.T) {
 			t.Parallel()
 			s, late := newStage(t, 3), 2
 			shownAtRest(t, s, late, 3, func() {
-				s.nodes[late].crash(vfs.KeepAll)
+				s.nodes[late].crash(memfs.KeepAll)
 				s.pass(10*time.Second + time.Duration(phase)*100*time.Millisecond) // the others have nothing to do but to wait for it
 				if err := s.nodes[late].start(); err != nil {
 					t.Fatal(err)

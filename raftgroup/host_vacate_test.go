@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -271,8 +271,8 @@ func TestVacateWaitsForTheFiles(t *testing.T) {
 			return err == nil && len(found) > 0
 		})
 		var removed atomic.Int64
-		goes.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op == vfs.OpRemove && strings.Contains(name, "snapshots") {
+		goes.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpRemove && strings.Contains(name, "snapshots") {
 				removed.Add(1)
 				if goes.Host.IsVacant() {
 					t.Errorf("vacant, and %s is still to be removed", name)

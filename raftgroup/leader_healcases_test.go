@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -190,8 +190,8 @@ func TestRemovalFailsHalfway(t *testing.T) {
 		first.propose("a", 10)
 		c.Wait(time.Minute, "ten", func() bool { return j.count() == 10 })
 		var failed atomic.Bool
-		n.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op == vfs.OpRemove && strings.HasPrefix(name, "snapshots") && failed.CompareAndSwap(false, true) {
+		n.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpRemove && strings.HasPrefix(name, "snapshots") && failed.CompareAndSwap(false, true) {
 				return errors.New("a test keeps the file")
 			}
 			return nil

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -69,13 +69,13 @@ func (r *rollbacks) boot(nodes ...*stageNode) {
 
 func (r *rollbacks) stop(nodes ...*stageNode) {
 	for _, n := range nodes {
-		n.crash(vfs.KeepAll)
+		n.crash(memfs.KeepAll)
 	}
 }
 
 // image copies a node's disk, and returns the function that puts the copy back.
 func (r *rollbacks) image(n *stageNode) (restore func()) {
-	fs := n.fs.CrashClone(vfs.KeepAll)
+	fs := n.fs.CrashClone(memfs.KeepAll)
 	return func() { n.fs, n.cold = fs, wal.NewMemCold() }
 }
 

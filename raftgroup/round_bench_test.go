@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -85,7 +85,7 @@ func newRound(b testing.TB) *round {
 	r := &round{b: b, now: time.Unix(1e9, 0)}
 	for i := range 3 {
 		n := &roundNode{round: r, number: i + 1}
-		fs := vfs.NewMem()
+		fs := memfs.New()
 		var err error
 		if n.log, err = wal.Open(wal.Options{FS: fs, Dir: "wal"}); err != nil {
 			b.Fatal(err)

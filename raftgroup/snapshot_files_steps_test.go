@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -17,10 +17,10 @@ import (
 // wait for that; who looks for a file does, and it is not removed then.
 func TestFilesDoNotHoldUpSteps(t *testing.T) {
 	t.Parallel()
-	for name, slow := range map[string]vfs.Op{"making": vfs.OpSync, "removing": vfs.OpRemove} {
+	for name, slow := range map[string]memfs.Op{"making": memfs.OpSync, "removing": memfs.OpRemove} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			mem := vfs.NewMem()
+			mem := memfs.New()
 			store, err := snapshot.OpenStore(snapshot.Options{FS: mem, Dir: "snapshots"})
 			if err != nil {
 				t.Fatal(err)
@@ -40,7 +40,7 @@ func TestFilesDoNotHoldUpSteps(t *testing.T) {
 			}
 			files.unpin(old)
 			begun, hold := make(chan struct{}), make(chan struct{})
-			mem.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
+			mem.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
 				if op == slow {
 					close(begun)
 					mem.SetFault(nil)
@@ -50,7 +50,7 @@ func TestFilesDoNotHoldUpSteps(t *testing.T) {
 			})
 			ended := make(chan error, 1)
 			go func() {
-				if slow == vfs.OpRemove {
+				if slow == memfs.OpRemove {
 					ended <- files.retain(store, 1)
 					return
 				}
@@ -101,7 +101,7 @@ func TestFilesDoNotHoldUpSteps(t *testing.T) {
 // that moment. Its file once came amid the removal, which then failed, and stayed.
 func TestNoSnapshotBehindTheRemoval(t *testing.T) {
 	t.Parallel()
-	mem := vfs.NewMem()
+	mem := memfs.New()
 	store, err := snapshot.OpenStore(snapshot.Options{FS: mem, Dir: "snapshots"})
 	if err != nil {
 		t.Fatal(err)
@@ -111,8 +111,8 @@ func TestNoSnapshotBehindTheRemoval(t *testing.T) {
 	state := grouplog.NewState(id.Group{}, nil, Options{})
 	write := func(w io.Writer) error { _, err := w.Write([]byte("state")); return err }
 	begun, hold := make(chan struct{}), make(chan struct{})
-	mem.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpRename { // the file gets its name
+	mem.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpRename { // the file gets its name
 			mem.SetFault(nil)
 			close(begun)
 			<-hold

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -160,9 +160,9 @@ func TestFoundSnapshotSurvivesAPowerCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLagging(t, 1)
 		var failed atomic.Int64
-		l.behind.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		l.behind.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			// The first sync is that of the new directory's own name, with its parent.
-			if op == vfs.OpSyncDir && path.Base(name) == "0000000000000001" && failed.CompareAndSwap(0, 1) {
+			if op == memfs.OpSyncDir && path.Base(name) == "0000000000000001" && failed.CompareAndSwap(0, 1) {
 				return fmt.Errorf("a test says so")
 			}
 			return nil
@@ -172,7 +172,7 @@ func TestFoundSnapshotSurvivesAPowerCut(t *testing.T) {
 		if failed.Load() == 0 {
 			t.Fatal("no sync has failed")
 		}
-		after := l.behind.FS.CrashClone(vfs.LoseAll)
+		after := l.behind.FS.CrashClone(memfs.LoseAll)
 		l.cutOff()
 		l.behind.Stop()
 		l.behind.FS = after

@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -33,8 +34,8 @@ func holdingTwo(t *testing.T, state int) (*rig.Cluster, *bulky) {
 }
 
 // noRoomForSnapshots is a disk on which no file of a snapshot can be begun.
-func noRoomForSnapshots(op vfs.Op, name string, _, _ int64) error {
-	if op == vfs.OpCreate && strings.HasPrefix(name, "snapshots") {
+func noRoomForSnapshots(op memfs.Op, name string, _, _ int64) error {
+	if op == memfs.OpCreate && strings.HasPrefix(name, "snapshots") {
 		return vfs.ErrNoSpace
 	}
 	return nil
@@ -50,12 +51,12 @@ func limit(n *rig.Node, room int64) {
 func onComplete(n *rig.Node, do func()) {
 	var named atomic.Bool
 	var once sync.Once
-	n.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+	n.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 		switch {
 		case !strings.HasPrefix(name, "snapshots/"):
-		case op == vfs.OpRename:
+		case op == memfs.OpRename:
 			named.Store(true)
-		case op == vfs.OpSyncDir && named.Load():
+		case op == memfs.OpSyncDir && named.Load():
 			once.Do(do)
 		}
 		return nil
@@ -120,8 +121,8 @@ func TestSnapshotOfAStateThatHasGrown(t *testing.T) {
 		})
 		b.state.Store(state * 3 / 2)
 		var begun sync.Once
-		leader.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op == vfs.OpCreate && strings.HasPrefix(name, "snapshots") {
+		leader.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpCreate && strings.HasPrefix(name, "snapshots") {
 				begun.Do(func() {
 					for _, n := range c.Nodes {
 						limit(n, state*11/8)
@@ -171,11 +172,11 @@ func TestUnreadableSnapshotWithoutRoom(t *testing.T) {
 		limit(n, state/2)
 		n.Stop()
 		var copied atomic.Bool
-		n.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		n.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			switch {
-			case op == vfs.OpRename && strings.HasSuffix(name, ".part"):
+			case op == memfs.OpRename && strings.HasSuffix(name, ".part"):
 				copied.Store(true)
-			case op == vfs.OpRead && strings.HasSuffix(name, fmt.Sprintf("-%x.snap", newest.Checksum)) && !copied.Load():
+			case op == memfs.OpRead && strings.HasSuffix(name, fmt.Sprintf("-%x.snap", newest.Checksum)) && !copied.Load():
 				return syscall.EIO
 			}
 			return nil
@@ -203,16 +204,16 @@ func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
 		b.write(state/4, 5*time.Second)
 		limit(n, state)
 		var mu sync.Mutex
-		var deaths []*vfs.Mem
+		var deaths []*memfs.FS
 		complete := false
-		n.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		n.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case op == vfs.OpSyncDir && strings.HasPrefix(name, "snapshots/"):
+			case op == memfs.OpSyncDir && strings.HasPrefix(name, "snapshots/"):
 				complete = true
-			case complete && len(deaths) < 6 && op == vfs.OpSync:
-				deaths = append(deaths, n.FS.CrashClone(vfs.KeepAll))
+			case complete && len(deaths) < 6 && op == memfs.OpSync:
+				deaths = append(deaths, n.FS.CrashClone(memfs.KeepAll))
 			}
 			return nil
 		})
@@ -256,8 +257,8 @@ func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 		c.Wait(10*time.Second, "the first", func() bool { return snap() > 0 })
 		first := snap()
 		limit(n, room)
-		var dead atomic.Pointer[vfs.Mem]
-		onComplete(n, func() { dead.Store(n.FS.CrashClone(vfs.KeepAll)) })
+		var dead atomic.Pointer[memfs.FS]
+		onComplete(n, func() { dead.Store(n.FS.CrashClone(memfs.KeepAll)) })
 		b.write(state/4, 2500*time.Millisecond)
 		c.Wait(10*time.Second, "the second", func() bool { return dead.Load() != nil })
 		n.Stop()

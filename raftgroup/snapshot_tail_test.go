@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -50,7 +50,7 @@ func TestTailInBytes(t *testing.T) {
 // room for the snapshots that do that. A disk that it fills stays full.
 func TestLogForOthersLeavesRoom(t *testing.T) {
 	t.Parallel()
-	fs := vfs.NewMem()
+	fs := memfs.New()
 	snaps, err := snapshot.OpenStore(snapshot.Options{FS: fs, Dir: "snapshots", Reserve: 4 << 20})
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -53,7 +53,7 @@ type stageNode struct {
 	s     *stage
 	n     int
 	id    id.Node
-	fs    *vfs.Mem
+	fs    *memfs.FS
 	cold  *wal.MemCold
 	up    bool
 	life  uint64
@@ -107,7 +107,7 @@ type stageTimer struct {
 func newStage(t testing.TB, nodes int) *stage {
 	s := &stage{t: t, now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), back: make(chan struct{}), names: make(map[uint64]string)}
 	for i := range nodes {
-		s.nodes = append(s.nodes, &stageNode{s: s, n: i + 1, id: nodeN(i + 1), fs: vfs.NewMem(), cold: wal.NewMemCold()})
+		s.nodes = append(s.nodes, &stageNode{s: s, n: i + 1, id: nodeN(i + 1), fs: memfs.New(), cold: wal.NewMemCold()})
 	}
 	return s
 }
@@ -161,7 +161,7 @@ func (w stageWriter) Write(p []byte) (int, error) {
 }
 
 // crash takes the power away: fate says what was not synced and is there all the same.
-func (n *stageNode) crash(fate func(vfs.Unsynced) vfs.Fate) {
+func (n *stageNode) crash(fate func(memfs.Unsynced) memfs.Fate) {
 	n.fs, n.cold = n.fs.CrashClone(fate), n.cold.Crash()
 	n.up = false
 	n.s.players = slices.DeleteFunc(n.s.players, func(p *player) bool { return p.node == n })

@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -34,8 +34,8 @@ func TestTroubles(t *testing.T) {
 		want("a structure without a replica", raftgroup.Troubles{SlowConsumers: 1, Waiting: 1})
 
 		works := make(chan struct{})
-		n.FS.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
+		n.FS.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
 				<-works
 			}
 			return nil

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -117,23 +117,23 @@ func (tl *teller) power(t testing.TB, d *datadriven.TestData, n *stageNode, how 
 			return err
 		}
 	case d.Cmd == "crash" && what == "landed":
-		n.crash(vfs.KeepAll)
+		n.crash(memfs.KeepAll)
 	case d.Cmd == "crash" && what == "third-page":
 		pages := 0
-		n.crash(func(u vfs.Unsynced) vfs.Fate {
-			if u.Kind == vfs.UnsyncedPage {
+		n.crash(func(u memfs.Unsynced) memfs.Fate {
+			if u.Kind == memfs.UnsyncedPage {
 				pages++
 			}
-			if u.Kind == vfs.UnsyncedPage && pages == 3 {
-				return vfs.Landed
+			if u.Kind == memfs.UnsyncedPage && pages == 3 {
+				return memfs.Landed
 			}
-			return vfs.Fate{}
+			return memfs.Fate{}
 		})
 		if pages < 4 {
 			d.Fatalf(t, "only %d pages were not synced", pages)
 		}
 	case d.Cmd == "crash":
-		n.crash(vfs.LoseAll)
+		n.crash(memfs.LoseAll)
 	case what == "still":
 		n.still = true
 	case what == "stops-before-the-frame":
@@ -142,8 +142,8 @@ func (tl *teller) power(t testing.TB, d *datadriven.TestData, n *stageNode, how 
 		n.still = false
 		n.fs.SetFault(nil)
 	case what == "fails":
-		n.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
+		n.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
 				return errors.New("no such luck")
 			}
 			return nil

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -396,11 +396,11 @@ func TestLoadOfUnreadableSnapshot(t *testing.T) {
 		c.Wait(time.Minute, "a copy at the third", func() bool { return c.Nodes[2].Snapshots.Verify(1, ref) == nil })
 		var mu sync.Mutex
 		replaced := false
-		c.Nodes[2].FS.SetFault(func(op vfs.Op, name string, _, n int64) error {
+		c.Nodes[2].FS.SetFault(func(op memfs.Op, name string, _, n int64) error {
 			mu.Lock()
 			defer mu.Unlock()
-			replaced = replaced || op == vfs.OpRename && strings.HasSuffix(name, ".part")
-			if op == vfs.OpRead && strings.HasSuffix(name, ".snap") && n > ref.Size/2 && !replaced { // the changes, and not the head
+			replaced = replaced || op == memfs.OpRename && strings.HasSuffix(name, ".part")
+			if op == memfs.OpRead && strings.HasSuffix(name, ".snap") && n > ref.Size/2 && !replaced { // the changes, and not the head
 				return syscall.EIO
 			}
 			return nil
@@ -429,11 +429,11 @@ func TestRoomForAnotherCopy(t *testing.T) {
 		n.Log.Yield()
 		n.FS.SetCapacity(n.FS.Used() + int64(n.Log.Reserve())*5/4 + state/2)
 		var replaced atomic.Bool
-		n.FS.SetFault(func(op vfs.Op, name string, off, _ int64) error {
+		n.FS.SetFault(func(op memfs.Op, name string, off, _ int64) error {
 			switch {
-			case op == vfs.OpRename && strings.HasSuffix(name, ".part"):
+			case op == memfs.OpRename && strings.HasSuffix(name, ".part"):
 				replaced.Store(true)
-			case op == vfs.OpRead && strings.HasSuffix(name, ".snap") && off > state/4 && off < state/2 && !replaced.Load():
+			case op == memfs.OpRead && strings.HasSuffix(name, ".snap") && off > state/4 && off < state/2 && !replaced.Load():
 				return syscall.EIO
 			}
 			return nil
@@ -452,8 +452,8 @@ func TestShutdownCutsALoadShort(t *testing.T) {
 		first := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
 		first.propose(strings.Repeat("a", 1<<20), 10)
 		c.Wait(time.Minute, "a snapshot", func() bool { return held(c, 0).Size > 10<<20 })
-		n.FS.SetFault(func(op vfs.Op, name string, _, size int64) error {
-			if op == vfs.OpRead && strings.HasSuffix(name, ".snap") {
+		n.FS.SetFault(func(op memfs.Op, name string, _, size int64) error {
+			if op == memfs.OpRead && strings.HasSuffix(name, ".snap") {
 				time.Sleep(time.Duration(size) * 6 * time.Second >> 20)
 			}
 			return nil

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -260,7 +260,7 @@ func TestEachCaptureIsWritten(t *testing.T) {
 			mustPropose(t, sub, 1)
 			disk := c.Nodes[0].FS
 			if !panics {
-				disk.SetFault(func(_ vfs.Op, name string, _, _ int64) error {
+				disk.SetFault(func(_ memfs.Op, name string, _, _ int64) error {
 					if strings.Contains(name, "make-") {
 						return errors.New("no room")
 					}
@@ -326,8 +326,8 @@ func TestRestoreWaitsForAFile(t *testing.T) {
 		var calls atomic.Int64
 		sub, err := c.Nodes[1].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: &actor{restore: func(from io.Reader) error {
 			if calls.Add(1) == 1 {
-				disk.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-					if op == vfs.OpOpen && strings.Contains(name, "snapshots") {
+				disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+					if op == memfs.OpOpen && strings.Contains(name, "snapshots") {
 						return errors.New("too many open files")
 					}
 					return nil

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/rig"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -91,8 +91,8 @@ func (story restoreStory) run(t *testing.T) {
 		slow.failRestores(1)
 	} else {
 		var opened atomic.Int32 // the first time is delivery's look whether there is a snapshot
-		n.FS.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op == vfs.OpOpen && strings.HasSuffix(name, ".snap") && opened.Add(1) == 2 {
+		n.FS.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpOpen && strings.HasSuffix(name, ".snap") && opened.Add(1) == 2 {
 				return syscall.EMFILE
 			}
 			return nil

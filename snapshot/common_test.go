@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -24,9 +25,9 @@ func must(t testing.TB, err error) {
 }
 
 // newMem returns a file system with a durable /data.
-func newMem(t testing.TB) *vfs.Mem {
+func newMem(t testing.TB) *memfs.FS {
 	t.Helper()
-	m := vfs.NewMem()
+	m := memfs.New()
 	must(t, vfs.MkdirAllSync(m, "/data"))
 	return m
 }
@@ -143,7 +144,7 @@ func wantSuffixes(t testing.TB, s *Store, group uint64, want ...string) {
 	}
 }
 
-func wantNoneOpen(t testing.TB, m *vfs.Mem) {
+func wantNoneOpen(t testing.TB, m *memfs.FS) {
 	t.Helper()
 	if open := m.OpenFiles(); len(open) > 0 {
 		t.Fatalf("left open: %q", open)

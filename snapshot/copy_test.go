@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // A stream that comes in small pieces is written in large ones that end at multiples of their
@@ -21,8 +21,8 @@ func TestCopyToAReceiver(t *testing.T) {
 	file := rawFile(t, s, 1, ref)
 	const cutAt = 2*maxChunk + 5000
 	var ends []int64
-	m.SetFault(func(op vfs.Op, _ string, off, n int64) error {
-		if op == vfs.OpWrite {
+	m.SetFault(func(op memfs.Op, _ string, off, n int64) error {
+		if op == memfs.OpWrite {
 			ends = append(ends, off+n)
 		}
 		return nil

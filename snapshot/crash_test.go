@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -17,14 +18,14 @@ func crashPoints(t *testing.T, prepare, work func(s *Store), check func(s *Store
 		m := newMem(t)
 		s := openStore(t, m)
 		prepare(s)
-		var clones []*vfs.Mem
+		var clones []*memfs.FS
 		steps := 0
-		m.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpRead || op == vfs.OpOpen || op == vfs.OpList {
+		m.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpRead || op == memfs.OpOpen || op == memfs.OpList {
 				return nil
 			}
 			if steps == at {
-				clones = append(clones, m.CrashClone(vfs.LoseAll), m.CrashClone(vfs.KeepAll))
+				clones = append(clones, m.CrashClone(memfs.LoseAll), m.CrashClone(memfs.KeepAll))
 				for seed := range uint64(4) {
 					clones = append(clones, m.Crash(seed+uint64(at)*100))
 				}
@@ -154,8 +155,8 @@ func TestEveryStepFails(t *testing.T) {
 		m := newMem(t)
 		s := openStore(t, m)
 		old := makeSnap(t, s, 1, testHead(1), testBytes(100))
-		steps, failed := 0, vfs.Op(0)
-		m.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		steps, failed := 0, memfs.Op(0)
+		m.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			steps++
 			if steps-1 == at {
 				failed = op
@@ -185,7 +186,7 @@ func TestEveryStepFails(t *testing.T) {
 		for _, ref := range refs {
 			must(t, s.Verify(1, ref))
 		}
-		if len(refs) > 1 && failed != vfs.OpSyncDir {
+		if len(refs) > 1 && failed != memfs.OpSyncDir {
 			t.Fatalf("step %d (%v): a snapshot that failed is there", at, failed)
 		}
 		must(t, s.Retain(1, old))
@@ -205,8 +206,8 @@ func TestConfirm(t *testing.T) {
 	must(t, err)
 	_, err = w.Write([]byte("new"))
 	must(t, err)
-	m.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSyncDir {
+	m.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSyncDir {
 			return errors.New("EIO")
 		}
 		return nil
@@ -225,11 +226,11 @@ func TestConfirm(t *testing.T) {
 		t.Fatalf("found %v", refs)
 	}
 	found := refs[0]
-	if err := openStore(t, m.CrashClone(vfs.LoseAll)).Verify(1, found); !errors.Is(err, ErrNotFound) {
+	if err := openStore(t, m.CrashClone(memfs.LoseAll)).Verify(1, found); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("a name that was not synced: %v", err) // or this test shows nothing
 	}
 	must(t, s.Confirm(1))
-	must(t, openStore(t, m.CrashClone(vfs.LoseAll)).Verify(1, found))
+	must(t, openStore(t, m.CrashClone(memfs.LoseAll)).Verify(1, found))
 }
 
 // On a full disk nothing half-made has a name, temporary ones included, and the
@@ -242,7 +243,7 @@ func TestDiskFull(t *testing.T) {
 		s := openStore(t, m)
 		old := makeSnap(t, s, 1, testHead(1), []byte("old"))
 		before := m.Used()
-		m.SetCapacity(before + pages*vfs.PageSize)
+		m.SetCapacity(before + pages*memfs.PageSize)
 		var err error
 		w, errCreate := s.Create(1, testHead(2))
 		if errCreate != nil {
@@ -256,7 +257,7 @@ func TestDiskFull(t *testing.T) {
 			}
 		}
 		if err == nil {
-			if pages < 3*maxChunk/vfs.PageSize {
+			if pages < 3*maxChunk/memfs.PageSize {
 				t.Fatalf("fitted into %d pages", pages)
 			}
 			return

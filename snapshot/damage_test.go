@@ -9,7 +9,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // checkBroken wants that neither Verify nor a full read takes the file for whole,
@@ -238,8 +238,8 @@ func TestReadError(t *testing.T) {
 	ref := makeSnap(t, s, 1, testHead(1), testBytes(2*maxChunk))
 	boom := errors.New("EIO")
 	for _, from := range []int64{0, 50, 1000, ref.Size - trailerLen} {
-		m.SetFault(func(op vfs.Op, _ string, off, _ int64) error {
-			if op == vfs.OpRead && off >= from {
+		m.SetFault(func(op memfs.Op, _ string, off, _ int64) error {
+			if op == memfs.OpRead && off >= from {
 				return boom
 			}
 			return nil

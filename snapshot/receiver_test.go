@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"pgregory.net/rapid"
 )
@@ -81,8 +82,8 @@ func TestResumeKeepsChunks(t *testing.T) {
 		t.Fatal(err)
 	}
 	reads := 0
-	m.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpRead {
+	m.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpRead {
 			reads++
 		}
 		return nil
@@ -144,7 +145,7 @@ func TestReceiveProperty(t *testing.T) {
 		if err := dst.Verify(2, ref); err != nil {
 			rt.Fatal(err)
 		}
-		if err := openStore(t, m.CrashClone(vfs.LoseAll)).Verify(2, ref); err != nil {
+		if err := openStore(t, m.CrashClone(memfs.LoseAll)).Verify(2, ref); err != nil {
 			rt.Fatalf("Commit returned, and after a crash: %v", err)
 		}
 		wantNoneOpen(t, m)
@@ -307,11 +308,11 @@ func TestReceiveDiskFull(t *testing.T) {
 	_, ref, raw := source(t, testBytes(2*maxChunk))
 	m := newMem(t)
 	dst := openStore(t, m)
-	m.SetCapacity(20 * vfs.PageSize)
+	m.SetCapacity(20 * memfs.PageSize)
 	rc, err := dst.Receive(2, ref)
 	must(t, err)
 	n, err := rc.Write(raw)
-	if !errors.Is(err, vfs.ErrNoSpace) || n != 20*vfs.PageSize || rc.Offset() != int64(n) {
+	if !errors.Is(err, vfs.ErrNoSpace) || n != 20*memfs.PageSize || rc.Offset() != int64(n) {
 		t.Fatal(n, rc.Offset(), err)
 	}
 	m.SetCapacity(0)
@@ -328,8 +329,8 @@ func TestReceiveFailedSync(t *testing.T) {
 	m := newMem(t)
 	dst := openStore(t, m)
 	boom := errors.New("EIO")
-	m.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	m.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			return boom
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -51,7 +52,7 @@ func TestReserve(t *testing.T) {
 
 	// With room it is received. When others take the room meanwhile it stops short of
 	// the reserve; and if there is none for the rest, what has come goes.
-	free(reserve + reserve/4 + large.Size + vfs.PageSize)
+	free(reserve + reserve/4 + large.Size + memfs.PageSize)
 	rc, err := s.Receive(2, large)
 	must(t, err)
 	_, err = rc.Write(raw[:1<<20])
@@ -67,7 +68,7 @@ func TestReserve(t *testing.T) {
 	_, err = s.Receive(2, large)
 	refused("receive the rest", err)
 
-	free(reserve/2 + small.Size + 2*vfs.PageSize)
+	free(reserve/2 + small.Size + 2*memfs.PageSize)
 	rc, err = s.Receive(2, small)
 	must(t, err)
 	_, err = rc.Write(rawSmall)
@@ -94,7 +95,7 @@ func TestRoomIsYielded(t *testing.T) {
 	if _, err := s.Receive(2, large); !errors.Is(err, vfs.ErrNoSpace) {
 		t.Fatalf("what is yielded is too little: %v", err)
 	}
-	kept = large.Size + vfs.PageSize
+	kept = large.Size + memfs.PageSize
 	m.SetCapacity(m.Used() + reserve)
 	rc, err := s.Receive(2, large)
 	must(t, err)
@@ -112,7 +113,7 @@ func TestRoomOfWhatIsDamaged(t *testing.T) {
 	for group := range uint64(2) { // also where another process has set one aside
 		ref := makeSnap(t, s, group, testHead(1), testBytes(3<<20))
 		raw := rawFile(t, s, group, ref)
-		m.SetCapacity(m.Used() + reserve + reserve/4 + 2*vfs.PageSize)
+		m.SetCapacity(m.Used() + reserve + reserve/4 + 2*memfs.PageSize)
 		must(t, s.SetAside(group, ref))
 		s, err = OpenStore(Options{FS: m, Dir: dir, Reserve: reserve})
 		must(t, err)

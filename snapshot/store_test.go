@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"pgregory.net/rapid"
 )
@@ -143,7 +144,7 @@ func TestListAndGroups(t *testing.T) {
 	if groups, err = s.Groups(); err != nil || !slices.Equal(groups, []uint64{1<<63 + 2}) {
 		t.Fatal(groups, err)
 	}
-	s2 := openStore(t, m.CrashClone(vfs.LoseAll))
+	s2 := openStore(t, m.CrashClone(memfs.LoseAll))
 	must(t, s2.Verify(1<<63+2, other))
 	if groups, err = s2.Groups(); err != nil || len(groups) != 1 {
 		t.Fatal(groups, err)
@@ -183,7 +184,7 @@ func TestClear(t *testing.T) {
 	wantSuffixes(t, s, 1, ".snap", ".snap", ".part", ".snap", ".snap")
 	must(t, s.ClearPartial(1, newest))
 	wantSuffixes(t, s, 1, ".snap", ".snap", ".snap", ".snap")
-	wantSuffixes(t, openStore(t, m.CrashClone(vfs.LoseAll)), 1, ".snap", ".snap", ".snap", ".snap")
+	wantSuffixes(t, openStore(t, m.CrashClone(memfs.LoseAll)), 1, ".snap", ".snap", ".snap", ".snap")
 }
 
 func TestRetain(t *testing.T) {
@@ -229,7 +230,7 @@ func TestRetain(t *testing.T) {
 		t.Fatalf("kept %v", list)
 	}
 	wantSuffixes(t, s, 1, ".snap")
-	wantSuffixes(t, openStore(t, m.CrashClone(vfs.LoseAll)), 1, ".snap")
+	wantSuffixes(t, openStore(t, m.CrashClone(memfs.LoseAll)), 1, ".snap")
 	wantNoneOpen(t, m)
 }
 

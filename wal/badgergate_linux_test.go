@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/errno"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/dgraph-io/badger/v4"
 )
@@ -142,22 +143,22 @@ func TestCloseBesideACompactionThatWaits(t *testing.T) {
 // TestCompactionWaitsForTheDisk: for bytes, and for an inode; not for a disk that fails.
 func TestCompactionWaitsForTheDisk(t *testing.T) {
 	t.Parallel()
-	creates := func(err error) func(*vfs.Mem) {
-		return func(m *vfs.Mem) { m.SetFault(func(vfs.Op, string, int64, int64) error { return err }) }
+	creates := func(err error) func(*memfs.FS) {
+		return func(m *memfs.FS) { m.SetFault(func(memfs.Op, string, int64, int64) error { return err }) }
 	}
 	for _, c := range []struct {
 		what  string
-		cause func(*vfs.Mem)
+		cause func(*memfs.FS)
 		keys  uint64
 		waits bool
 	}{
-		{"few bytes", func(m *vfs.Mem) { m.SetCapacity(coldMargin / 4) }, 1, true},
-		{"few bytes, and nothing to write", func(m *vfs.Mem) { m.SetCapacity(coldMargin / 4) }, 0, false},
+		{"few bytes", func(m *memfs.FS) { m.SetCapacity(coldMargin / 4) }, 1, true},
+		{"few bytes, and nothing to write", func(m *memfs.FS) { m.SetCapacity(coldMargin / 4) }, 0, false},
 		{"no inode", creates(vfs.ErrNoSpace), 1, true},
 		{"an I/O error", creates(syscall.EIO), 1, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			disk := vfs.NewMem()
+			disk := memfs.New()
 			c.cause(disk)
 			time.AfterFunc(time.Minute, func() { disk.SetFault(nil); disk.SetCapacity(coldMargin) })
 			began := time.Now()

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // interruptedCold lets something happen while entries move.
@@ -22,7 +22,7 @@ func (c *interruptedCold) Put(records []ColdRecord) error {
 func TestNothingIsCarriedIntoAFailedLog(t *testing.T) {
 	t.Parallel()
 	cold := &interruptedCold{ColdStore: NewMemCold()}
-	r := &rig{t: t, fs: vfs.NewMem()}
+	r := &rig{t: t, fs: memfs.New()}
 	var err error
 	if r.log, err = Open(Options{FS: r.fs, Dir: "/wal", Cold: cold, ReserveBytes: 1, SegmentSize: 16 << 10, HotBytes: 32 << 10}); err != nil {
 		t.Fatal(err)
@@ -35,11 +35,11 @@ func TestNothingIsCarriedIntoAFailedLog(t *testing.T) {
 	}
 	cold.meanwhile = func() {
 		failed := false
-		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+		r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 			switch {
-			case op == vfs.OpWrite && failed:
+			case op == memfs.OpWrite && failed:
 				t.Errorf("%s is written after the failure", name)
-			case op == vfs.OpSync && !failed:
+			case op == memfs.OpSync && !failed:
 				failed = true
 				return errors.New("injected")
 			}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestTailOfADeadProcess: a batch whose sync failed is still in the page
@@ -17,8 +17,8 @@ func TestTailOfADeadProcess(t *testing.T) {
 	r := newRig(t)
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 2, 1, 10)})
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			return errors.New("injected")
 		}
 		return nil
@@ -30,7 +30,7 @@ func TestTailOfADeadProcess(t *testing.T) {
 	_ = r.log.Close()
 	r.open()
 	r.check(g, 3, 4, 1, 9000)
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	if d, s := r.log.Damages(), r.log.Suspects(); len(d)+len(s) > 0 {
 		t.Fatalf("damages %v, suspects %+v", d, s)
 	}
@@ -54,13 +54,13 @@ func TestUncommittedTailMoves(t *testing.T) {
 		}
 		r.reclaimAll()
 		if i%40 == 0 {
-			r.crash(vfs.LoseAll)
+			r.crash(memfs.LoseAll)
 		}
 	}
 	if r.log.order[0].number < 8 || r.cold.Len() != 2 {
 		t.Fatalf("oldest segment %d, %d cold records", r.log.order[0].number, r.cold.Len())
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	r.check(stuck, 4, 6, 2, 400)
 	if got, err := r.all(stuck, 1, 4); err != nil || len(got) != 3 || got[2].GetTerm() != 1 {
 		t.Fatalf("%v, %v", got, err)
@@ -78,7 +78,7 @@ func TestUncommittedTailMoves(t *testing.T) {
 			}
 		}
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	r.check(stuck, 4, 6, 2, 400)
 	if err := r.log.VerifyCold(stuck); err != nil {
 		t.Fatal(err)
@@ -90,8 +90,8 @@ func TestHalfMadeSegmentIsRemoved(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.SegmentSize = 16 << 10 })
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 2, 1, 10)})
-	r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-		if op == vfs.OpRename || op == vfs.OpRemove {
+	r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+		if op == memfs.OpRename || op == memfs.OpRemove {
 			return errors.New("injected")
 		}
 		return nil
@@ -99,7 +99,7 @@ func TestHalfMadeSegmentIsRemoved(t *testing.T) {
 	if err := r.try(Update{Group: g, Entries: entries(g, 3, 3, 1, 16<<10)}); !errors.Is(err, ErrFailed) {
 		t.Fatal(err)
 	}
-	r.crash(vfs.KeepAll)
+	r.crash(memfs.KeepAll)
 	names, err := r.fs.List(r.opts.Dir)
 	if err != nil || strings.Contains(path.Join(names...), temporarySuffix) {
 		t.Fatalf("%v, %v", names, err)
@@ -118,7 +118,7 @@ func TestEntryLargerThanASegment(t *testing.T) {
 		if got, err := r.all(g, 1, 4); err != nil || len(got[2].Data) != 1<<20 {
 			t.Fatal(err)
 		}
-		r.crash(vfs.LoseAll)
+		r.crash(memfs.LoseAll)
 	}
 	r.check(g, 4, 4, 1, 10)
 }

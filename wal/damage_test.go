@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // segmentFiles returns the names of the segments with what is in them.
@@ -48,7 +48,7 @@ func (r *rig) content(name string) []byte {
 }
 
 // branch is a rig on a copy of the disk, as a crash leaves it.
-func (r *rig) branch(fate func(vfs.Unsynced) vfs.Fate) *rig {
+func (r *rig) branch(fate func(memfs.Unsynced) memfs.Fate) *rig {
 	return &rig{t: r.t, fs: r.fs.CrashClone(fate), cold: r.cold.Crash(), opts: r.opts}
 }
 
@@ -108,7 +108,7 @@ func TestTornTailAtEveryByte(t *testing.T) {
 	to := r.log.writer.active.end
 	after := r.describe(g)
 	for cut := from; cut < to; cut++ {
-		b := r.branch(vfs.LoseAll)
+		b := r.branch(memfs.LoseAll)
 		b.overwrite(seg, cut, make([]byte, to-cut))
 		b.open()
 		got := b.describe(g)
@@ -137,8 +137,8 @@ func TestOnlyTheThirdPageLanded(t *testing.T) {
 		r.must(Update{Group: g, Entries: entries(g, 1, 3, 1, 20)})
 		before := r.describe(g)
 		start := r.log.writer.active.end
-		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
+		r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
 				return errors.New("injected")
 			}
 			return nil
@@ -146,11 +146,11 @@ func TestOnlyTheThirdPageLanded(t *testing.T) {
 		if err := r.try(Update{Group: g, Entries: entries(g, 4, 8, 1, 4096)}); !errors.Is(err, ErrFailed) {
 			t.Fatalf("submit: %v", err)
 		}
-		b := r.branch(func(u vfs.Unsynced) vfs.Fate {
-			if u.Kind == vfs.UnsyncedPage && u.Off/vfs.PageSize == start/vfs.PageSize+int64(only) {
-				return vfs.Landed
+		b := r.branch(func(u memfs.Unsynced) memfs.Fate {
+			if u.Kind == memfs.UnsyncedPage && u.Off/memfs.PageSize == start/memfs.PageSize+int64(only) {
+				return memfs.Landed
 			}
-			return vfs.Fate{}
+			return memfs.Fate{}
 		})
 		b.open()
 		if got := b.describe(g); got != before || len(b.log.Damages()) > 0 {
@@ -215,7 +215,7 @@ func TestFlipEveryByte(t *testing.T) {
 	for _, name := range names {
 		end := len(bytes.TrimRight(content[name], "\x00")) + 1
 		for off := range min(end, len(content[name])) {
-			b := r.branch(vfs.LoseAll)
+			b := r.branch(memfs.LoseAll)
 			b.flip(name, int64(off))
 			b.open()
 			flips++
@@ -284,7 +284,7 @@ func TestFlipBelowTheMark(t *testing.T) {
 	unproven := 0
 	head, _, _ := decodeHead(r.content(seg), seg)
 	for off := int64(align(head.size)); off < mark; off++ {
-		d := r.branch(vfs.LoseAll)
+		d := r.branch(memfs.LoseAll)
 		d.flip(seg, off)
 		d.open()
 		suspects := map[uint64]bool{}
@@ -460,7 +460,7 @@ func TestDamageBesideATrickle(t *testing.T) {
 			time.Sleep(idleSeal / 2) // the writer's pace
 			r.await(Update{Group: busy, Entries: entries(busy, i, i, 1, 10)})
 		}
-		d := r.branch(vfs.LoseAll)
+		d := r.branch(memfs.LoseAll)
 		d.overwrite(seg, second, bytes.Repeat([]byte{0xAA}, 100))
 		d.open()
 		if aside := d.log.Suspects(); len(aside) != 1 || aside[0].Group != busy {

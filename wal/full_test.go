@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -85,13 +86,13 @@ func TestDeadSegmentsGoFromAFullDisk(t *testing.T) {
 func TestNoNewFile(t *testing.T) {
 	t.Parallel()
 	for _, want := range []struct {
-		op    vfs.Op
+		op    memfs.Op
 		cause error
-	}{{vfs.OpCreate, syscall.EMFILE}, {vfs.OpOpen, syscall.EMFILE}, {vfs.OpCreate, vfs.ErrNoSpace}, {vfs.OpPreallocate, vfs.ErrNoSpace}} {
+	}{{memfs.OpCreate, syscall.EMFILE}, {memfs.OpOpen, syscall.EMFILE}, {memfs.OpCreate, vfs.ErrNoSpace}, {memfs.OpPreallocate, vfs.ErrNoSpace}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, func(o *Options) { o.SegmentSize = 16 << 10 })
 			g := r.group()
-			r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+			r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 				if op == want.op {
 					return want.cause
 				}
@@ -130,8 +131,8 @@ func TestDirectoryWithoutDescriptor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRolling(t)
 		wants := 0
-		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSyncDir {
+		r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSyncDir {
 				if wants++; wants%4 != 0 {
 					return syscall.EMFILE
 				}

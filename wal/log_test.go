@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.uber.org/goleak"
 )
 
@@ -68,8 +68,8 @@ func TestFailedSyncStopsForGood(t *testing.T) {
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 2, 1, 10)})
 	cause := errors.New("injected")
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			return cause
 		}
 		return nil
@@ -111,7 +111,7 @@ func TestQuietVoteSurvives(t *testing.T) {
 	if r.log.order[0].number < 5 {
 		t.Fatalf("oldest segment is %d", r.log.order[0].number)
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	st, err := r.log.State(quiet)
 	if err != nil || st.HardState.GetVote() != 3 || st.HardState.GetTerm() != 5 || string(st.Meta) != "replica 9" {
 		t.Fatalf("state %+v, %v", st, err)
@@ -245,7 +245,7 @@ func TestRemovedNumberIsNotUsedAgain(t *testing.T) {
 			t.Fatalf("state of a removed group: %v", err)
 		}
 		r.reopen()
-		r.crash(vfs.KeepAll)
+		r.crash(memfs.KeepAll)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestGroupNumbersAreReservedAhead(t *testing.T) {
 	if g := r.group(); g != uint64(n) {
 		t.Fatalf("number %d after %d", g, n-1)
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	if g := r.group(); g <= uint64(n) {
 		t.Fatalf("number %d again", g)
 	}
@@ -453,7 +453,7 @@ func TestNothingFollowsARemoval(t *testing.T) {
 	if live != 0 {
 		t.Errorf("%d entries keep their segments", live)
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	if s, d, n := r.log.Suspects(), r.log.Damages(), len(r.log.Groups()); len(s)+len(d) > 0 || n != 1 {
 		t.Fatalf("suspects %+v, damages %v, %d groups", s, d, n)
 	}
@@ -468,8 +468,8 @@ func TestCloseWithALongQueue(t *testing.T) {
 		r := newRig(t, func(o *Options) { o.SegmentSize, o.GroupQuota = 1<<20, 1 })
 		g := r.group()
 		r.must(Update{Group: g, Entries: entries(g, 1, 1, 1, 10)})
-		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpSync {
+		r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
 				time.Sleep(time.Second) // the disk's pace
 			}
 			return nil

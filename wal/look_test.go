@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -27,8 +28,8 @@ func (r *rig) look(files vfs.FS) error {
 
 // beforeRead calls f once, before the first read of a segment that begins behind an offset.
 func (r *rig) beforeRead(segment string, behind int64, f func()) {
-	r.fs.SetFault(func(op vfs.Op, name string, off, _ int64) error {
-		if op == vfs.OpRead && path.Base(name) == segment && off > behind {
+	r.fs.SetFault(func(op memfs.Op, name string, off, _ int64) error {
+		if op == memfs.OpRead && path.Base(name) == segment && off > behind {
 			r.fs.SetFault(nil)
 			f()
 		}

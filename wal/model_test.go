@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
 )
@@ -287,16 +287,16 @@ func (m *machine) crash(t *rapid.T) {
 func (m *machine) fault(t *rapid.T) {
 	m.flush(t)
 	left := rapid.IntRange(0, 12).Draw(t, "operations")
-	m.rig.fs.SetFault(func(op vfs.Op, name string, off, n int64) error {
-		if op == vfs.OpRead || op == vfs.OpFree {
+	m.rig.fs.SetFault(func(op memfs.Op, name string, off, n int64) error {
+		if op == memfs.OpRead || op == memfs.OpFree {
 			return nil
 		}
 		if left--; left >= 0 {
 			return nil
 		}
 		m.dead = true
-		if op == vfs.OpWrite && n > 1 {
-			return &vfs.PartialWrite{N: int(n / 2), Err: errors.New("injected")}
+		if op == memfs.OpWrite && n > 1 {
+			return &memfs.PartialWrite{N: int(n / 2), Err: errors.New("injected")}
 		}
 		return errors.New("injected")
 	})

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // What moves is read in few reads, whatever the groups that it belongs to, and wherever it
@@ -44,8 +44,8 @@ func TestWhatMovesIsReadInFewReads(t *testing.T) {
 				t.Fatalf("due %v, hot %v", due, hot)
 			}
 			reads := 0
-			r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-				if op == vfs.OpRead {
+			r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+				if op == memfs.OpRead {
 					reads++
 				}
 				return nil
@@ -58,7 +58,7 @@ func TestWhatMovesIsReadInFewReads(t *testing.T) {
 			if n := r.cold.Len(); (n > 0) == test.hot || r.log.order[0] == victim {
 				t.Fatalf("%d cold records, oldest segment %s", n, r.log.order[0].name)
 			}
-			r.crash(vfs.LoseAll)
+			r.crash(memfs.LoseAll)
 			for _, g := range numbers[1:] {
 				r.check(g, 1, each, 1, 50)
 			}
@@ -93,8 +93,8 @@ func TestRefusedMoveHoldsNoSegment(t *testing.T) {
 
 // refuse has the disk refuse to read a place.
 func (r *rig) refuse(segment string, at int64) {
-	r.fs.SetFault(func(op vfs.Op, file string, off, n int64) error {
-		if op == vfs.OpRead && strings.HasPrefix(path.Base(file), segment) && off <= at && at < off+n {
+	r.fs.SetFault(func(op memfs.Op, file string, off, n int64) error {
+		if op == memfs.OpRead && strings.HasPrefix(path.Base(file), segment) && off <= at && at < off+n {
 			return errors.New("injected")
 		}
 		return nil
@@ -126,7 +126,7 @@ func TestRefusedEntryWaitsWhileThereIsRoom(t *testing.T) {
 	if s := r.log.Stats(); s.Lost > 0 || r.log.order[0] == victim {
 		t.Fatalf("%+v", s)
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	r.check(quiet, 1, 5, 1, 100)
 }
 
@@ -191,7 +191,7 @@ func TestGroupsChangeWhileTheirEntriesMove(t *testing.T) {
 		if r.log.order[0] == victim {
 			t.Fatal("the victim stays")
 		}
-		r.crash(vfs.LoseAll)
+		r.crash(memfs.LoseAll)
 		check()
 		r.reclaimAll() // what went cold in vain
 		if want := map[bool]int{true: 0, false: 10}[hot]; r.cold.Len() != want {
@@ -230,7 +230,7 @@ func TestManyGroupsMoveInSteps(t *testing.T) {
 			t.Fatal(err)
 		}
 		after := rig{t: t, fs: r.fs, cold: r.cold, opts: r.opts}
-		after.crash(vfs.LoseAll)
+		after.crash(memfs.LoseAll)
 		for _, g := range numbers[1:] {
 			if st, err := after.log.State(g); err != nil || st.HardState.GetVote() != g%3 || len(st.Meta) != len(meta) || st.LastIndex != 4 {
 				t.Fatalf("step %d, group %d: %+v, %v", steps, g, st, err)

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // slowCold takes its time for each write.
@@ -44,7 +44,7 @@ func TestColdMovesYieldToCommits(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := memfs.New()
 				disk.SetCapacity(c.disk)
 				log, err := Open(Options{
 					FS: disk, Dir: "/wal", Cold: slowCold{NewMemCold()}, ReserveBytes: 1,

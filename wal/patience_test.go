@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestUnreadablePageBehindTheEnd: a page that nothing was written to harms no group.
@@ -112,8 +112,8 @@ func TestOpenWhileTheDiskRefuses(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					r, end, check := closedLog(t)
 					until := time.Now().Add(lasts)
-					r.fs.SetFault(func(op vfs.Op, name string, off, n int64) error {
-						if op == vfs.OpRead && refuses(path.Base(name), off, off+n, end) && time.Now().Before(until) {
+					r.fs.SetFault(func(op memfs.Op, name string, off, n int64) error {
+						if op == memfs.OpRead && refuses(path.Base(name), off, off+n, end) && time.Now().Before(until) {
 							return syscall.EIO
 						}
 						return nil
@@ -134,8 +134,8 @@ func TestOpenThroughTwoHiccups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _, check := closedLog(t)
 		began := time.Now()
-		r.fs.SetFault(func(op vfs.Op, _ string, off, n int64) error {
-			if lasts := diskPatience * 3 / 4; op == vfs.OpRead && (time.Since(began) < lasts || off+n > 2*readPage && time.Since(began) < 2*lasts) {
+		r.fs.SetFault(func(op memfs.Op, _ string, off, n int64) error {
+			if lasts := diskPatience * 3 / 4; op == memfs.OpRead && (time.Since(began) < lasts || off+n > 2*readPage && time.Since(began) < 2*lasts) {
 				return syscall.EIO
 			}
 			return nil
@@ -191,8 +191,8 @@ func TestOpenOnAMachineThatIsPaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _, check := closedLog(t)
 		reads := 0
-		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op != vfs.OpRead || path.Base(name) == formatName {
+		r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op != memfs.OpRead || path.Base(name) == formatName {
 				return nil
 			}
 			if reads++; reads == 2 {

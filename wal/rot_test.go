@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestDamageOnRead: an entry that has rotten, or that the disk refuses, is named, and not
@@ -95,7 +95,7 @@ func damagedEntryPinsNothing(t *testing.T, size int, cold bool) {
 		t.Fatalf("stats %+v", s)
 	}
 	for range 3 {
-		r.crash(vfs.LoseAll)
+		r.crash(memfs.LoseAll)
 		check()
 		move(50)
 		check()
@@ -243,7 +243,7 @@ func TestMend(t *testing.T) {
 		t.Fatalf("mended with entries of another term: %v", err)
 	}
 	mend(entries(g, 8, 9, 1, 1000)...)
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	r.check(g, 1, 9, 1, 1000)
 	if err := r.log.VerifyCold(g); err != nil {
 		t.Fatal(err)

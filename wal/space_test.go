@@ -10,18 +10,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // lookedAt counts how often somebody asks for the free space.
 type lookedAt struct {
-	*vfs.Mem
+	*memfs.FS
 	looks atomic.Int64
 }
 
 func (f *lookedAt) Free(dir string) (uint64, error) {
 	f.looks.Add(1)
-	return f.Mem.Free(dir)
+	return f.FS.Free(dir)
 }
 
 // The committer looks at the free space now and then, and when much was
@@ -31,7 +31,7 @@ func TestSpaceIsLookedAtNowAndThen(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const reserve = 1 << 20
-		fs := &lookedAt{Mem: vfs.NewMem()}
+		fs := &lookedAt{FS: memfs.New()}
 		l, err := Open(Options{FS: fs, Dir: "/data/wal", SegmentSize: 256 << 10, ReserveBytes: reserve, Entropy: bytes.NewReader([]byte("identity"))})
 		if err != nil {
 			t.Fatal(err)
@@ -89,8 +89,8 @@ func TestFreeSpaceUnknown(t *testing.T) {
 	var logged bytes.Buffer
 	r := newRig(t, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&logged, nil)) })
 	for range 2 {
-		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpFree {
+		r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpFree {
 				return errors.ErrUnsupported
 			}
 			return nil
@@ -114,7 +114,7 @@ func TestFreeSpaceUnknown(t *testing.T) {
 // that hangs: hosts ask with every tick.
 func TestFailureLooksAtNoDisk(t *testing.T) {
 	t.Parallel()
-	fs := &lookedAt{Mem: vfs.NewMem()}
+	fs := &lookedAt{FS: memfs.New()}
 	l, err := Open(Options{FS: fs, Dir: "/data/wal"})
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // Each removal may keep the disk for a while. A batch waits for as many as it needs, and for none that others ask for.
@@ -20,8 +20,8 @@ func TestBatchesWaitForFewRemovals(t *testing.T) {
 	if n := len(r.spareFiles()); n != before-1 {
 		t.Errorf("%d of %d spares are left, where one had to go", n, before)
 	}
-	r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-		if op == vfs.OpRemove {
+	r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+		if op == memfs.OpRemove {
 			r.noBatchWaitsFor(name)
 		}
 		return nil
@@ -49,8 +49,8 @@ func TestBatchWaitsForTheLastSpare(t *testing.T) {
 		}
 		r.log.opts.ReserveBytes = 8 << 10
 		r.fs.SetCapacity(r.fs.Used() + 4<<10)
-		r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-			if op == vfs.OpRemove {
+		r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpRemove {
 				time.Sleep(40 * time.Millisecond)
 			}
 			return nil

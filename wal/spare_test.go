@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -97,7 +98,7 @@ func TestFreedSegmentsAreUsedAgain(t *testing.T) {
 	if len(r.spareFiles()) == 0 {
 		t.Fatal("no spares")
 	}
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	r.whole()
 	if s := r.spareFiles(); len(s) != 0 {
 		t.Fatalf("spares of the life before: %v", s)
@@ -125,8 +126,8 @@ func TestNothingOldComesBackInAUsedSegment(t *testing.T) {
 				}
 			}
 			if rng.IntN(2) == 0 { // a batch is under way
-				r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-					if op == vfs.OpSync {
+				r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+					if op == memfs.OpSync {
 						return errors.New("injected")
 					}
 					return nil
@@ -238,8 +239,8 @@ func TestSparesGoWithTheNeed(t *testing.T) {
 			t.Fatalf("%d spares of %d segments that were made lately", n, freed)
 		}
 		var removed time.Time
-		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op != vfs.OpRemove {
+		r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op != memfs.OpRemove {
 				return nil
 			}
 			if time.Since(removed) < trimPause {
@@ -265,9 +266,9 @@ func TestWritesToAUsedFileEndWithABlock(t *testing.T) {
 	r := newRolling(t)
 	r.fill(1)
 	writes := 0
-	r.fs.SetFault(func(op vfs.Op, name string, off, n int64) error {
+	r.fs.SetFault(func(op memfs.Op, name string, off, n int64) error {
 		a := r.log.writer.active
-		if op != vfs.OpWrite || !strings.HasSuffix(name, spareSuffix) { // as it was opened
+		if op != memfs.OpWrite || !strings.HasSuffix(name, spareSuffix) { // as it was opened
 			return nil
 		}
 		writes++
@@ -291,12 +292,12 @@ func TestSpareIsNotUsedTooEarly(t *testing.T) {
 	t.Parallel()
 	r := newRolling(t)
 	r.fill(5)
-	var crashed *vfs.Mem
+	var crashed *memfs.FS
 	var last uint64
 	spares := len(r.spareFiles())
 	busy := false
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op != vfs.OpSyncDir || busy || crashed != nil || len(r.spareFiles()) <= spares {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op != memfs.OpSyncDir || busy || crashed != nil || len(r.spareFiles()) <= spares {
 			return nil
 		}
 		busy = true
@@ -304,7 +305,7 @@ func TestSpareIsNotUsedTooEarly(t *testing.T) {
 			r.last++
 			r.must(Update{Group: r.g, Entries: entries(r.g, r.last, r.last, 1, rollingSize)})
 		}
-		crashed, last = r.fs.CrashClone(vfs.LoseAll), r.last
+		crashed, last = r.fs.CrashClone(memfs.LoseAll), r.last
 		busy = false
 		return nil
 	})
@@ -378,8 +379,8 @@ func TestSpareThatFails(t *testing.T) {
 
 	failing := spare()
 	kept := failing.spareFiles()
-	failing.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-		if op == vfs.OpSync && slices.Contains(kept, path.Base(name)) {
+	failing.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+		if op == memfs.OpSync && slices.Contains(kept, path.Base(name)) {
 			return errors.New("injected")
 		}
 		return nil
@@ -428,7 +429,7 @@ func TestLittleThatIsNeededPinsNothing(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 			for to := uint64(500); to <= 800; to += 100 {
-				r.crash(vfs.LoseAll)
+				r.crash(memfs.LoseAll)
 				check()
 				write(to-99, to-50)
 				r.reopen()

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestTornBatchBehindARottenHead: a batch that was dropped for its tear stays in its file, where
@@ -23,8 +23,8 @@ func TestTornBatchBehindARottenHead(t *testing.T) {
 	r.must(Update{Group: a, Entries: entries(a, 1, 1, 1, 10), HardState: hard(1, 1, 0)})
 	r.must(Update{Group: b, HardState: hard(1, 1, 0)})
 	start := r.log.writer.active.end
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			return errors.New("injected")
 		}
 		return nil
@@ -35,18 +35,18 @@ func TestTornBatchBehindARottenHead(t *testing.T) {
 	r.log.Submit([]Update{{Group: c, Entries: entries(c, 1, 1, 1, 10000)}}, answered)
 	_, _ = r.log.Flush()
 	old := r.log
-	r.fs = r.fs.CrashClone(func(u vfs.Unsynced) vfs.Fate {
-		if u.Kind == vfs.UnsyncedPage && u.Off <= start {
-			return vfs.Landed
+	r.fs = r.fs.CrashClone(func(u memfs.Unsynced) memfs.Fate {
+		if u.Kind == memfs.UnsyncedPage && u.Off <= start {
+			return memfs.Landed
 		}
-		return vfs.Fate{}
+		return memfs.Fate{}
 	})
 	_ = old.Close()
 	r.open()
 	next := r.lastSegment()
 	r.must(Update{Group: b, HardState: hard(7, 3, 0)}) // a vote
 	r.must(Update{Group: a, HardState: hard(2, 1, 0)})
-	r.fs = r.fs.CrashClone(vfs.LoseAll)
+	r.fs = r.fs.CrashClone(memfs.LoseAll)
 	r.flip(next, 20) // in the head
 	r.open()
 	aside := map[uint64]bool{}
@@ -104,8 +104,8 @@ func TestTailLeavesTheCache(t *testing.T) {
 	off := r.log.writer.active.end
 	seg := r.lastSegment()
 	before := r.content(seg)
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			return errors.New("injected")
 		}
 		return nil
@@ -116,8 +116,8 @@ func TestTailLeavesTheCache(t *testing.T) {
 	r.fs.SetFault(nil)
 	_ = r.log.Close()
 	evicted := false
-	r.fs.SetFault(func(op vfs.Op, name string, at, n int64) error {
-		if op == vfs.OpRead && strings.HasSuffix(name, seg) && at == off && !evicted {
+	r.fs.SetFault(func(op memfs.Op, name string, at, n int64) error {
+		if op == memfs.OpRead && strings.HasSuffix(name, seg) && at == off && !evicted {
 			evicted = true // the page is clean, as a failed sync leaves it: the disk has what was there before
 			f, err := r.fs.OpenReadWrite(path.Join(r.opts.Dir, seg))
 			if err != nil {
@@ -133,7 +133,7 @@ func TestTailLeavesTheCache(t *testing.T) {
 	r.fs.SetFault(nil)
 	last, err := r.log.LastIndex(g)
 	t.Logf("evicted %v; after open, last index %d, %v", evicted, last, err)
-	r.crash(vfs.LoseAll)
+	r.crash(memfs.LoseAll)
 	if s := r.log.Suspects(); len(s) > 0 {
 		t.Fatalf("%+v", s)
 	}
@@ -148,8 +148,8 @@ func TestNumberDuringClose(t *testing.T) {
 	r := newRig(t)
 	r.must(Update{Group: r.group(), Meta: []byte("m")})
 	var given []uint64
-	r.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpSync {
+	r.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpSync {
 			if n, err := r.log.NewGroup(); err == nil {
 				given = append(given, n)
 			}
@@ -178,8 +178,8 @@ func TestRemoveWithoutDescriptor(t *testing.T) {
 				r.must(Update{Group: g, Compact: &Mark{i - 1, 1}})
 			}
 		}
-		r.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-			if op == vfs.OpSyncDir { // OS.SyncDir opens the directory
+		r.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpSyncDir { // OS.SyncDir opens the directory
 				return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
 			}
 			return nil

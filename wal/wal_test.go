@@ -7,7 +7,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -33,7 +33,7 @@ func hard(term, vote, commit uint64) *raftpb.HardState {
 // rig is a log on a file system in memory, flushed by hand.
 type rig struct {
 	t    testing.TB
-	fs   *vfs.Mem
+	fs   *memfs.FS
 	cold *MemCold
 	opts Options
 	log  *Log
@@ -41,7 +41,7 @@ type rig struct {
 
 func newRig(t testing.TB, change ...func(*Options)) *rig {
 	t.Helper()
-	r := &rig{t: t, fs: vfs.NewMem(), cold: NewMemCold()}
+	r := &rig{t: t, fs: memfs.New(), cold: NewMemCold()}
 	r.opts = Options{Dir: "/data/wal", SegmentSize: 64 << 10, ReserveBytes: 1, Entropy: bytes.NewReader([]byte("identity"))}
 	for _, f := range change {
 		f(&r.opts)
@@ -83,7 +83,7 @@ func (r *rig) reopen() {
 }
 
 // crash loses what was not synced and opens what is left.
-func (r *rig) crash(fate func(vfs.Unsynced) vfs.Fate) {
+func (r *rig) crash(fate func(memfs.Unsynced) memfs.Fate) {
 	r.t.Helper()
 	r.fs, r.cold = r.fs.CrashClone(fate), r.cold.Crash()
 	r.open()

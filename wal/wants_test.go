@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // TestWants takes random steps on a disk that fills up, with a want of descriptors now and
@@ -89,8 +89,8 @@ func (w *wanting) run() {
 			w.fs.SetFault(nil)
 			w.note("room and descriptors")
 		case k == 17:
-			w.fs.SetFault(func(op vfs.Op, name string, _, _ int64) error {
-				if op == vfs.OpCreate || op == vfs.OpOpen {
+			w.fs.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+				if op == memfs.OpCreate || op == memfs.OpOpen {
 					return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
 				}
 				return nil
@@ -305,14 +305,14 @@ func (w *wanting) lose(amid bool) {
 }
 
 // broken is a disk that fails a sync, or in the middle of a write.
-func (w *wanting) broken() func(vfs.Op, string, int64, int64) error {
-	what := []vfs.Op{vfs.OpSync, vfs.OpWrite}[w.rng.IntN(2)]
-	return func(op vfs.Op, _ string, _, n int64) error {
+func (w *wanting) broken() func(memfs.Op, string, int64, int64) error {
+	what := []memfs.Op{memfs.OpSync, memfs.OpWrite}[w.rng.IntN(2)]
+	return func(op memfs.Op, _ string, _, n int64) error {
 		switch {
 		case op != what:
 			return nil
-		case op == vfs.OpWrite && n > 1:
-			return &vfs.PartialWrite{N: w.rng.IntN(int(n)), Err: errors.New("injected")}
+		case op == memfs.OpWrite && n > 1:
+			return &memfs.PartialWrite{N: w.rng.IntN(int(n)), Err: errors.New("injected")}
 		}
 		return errors.New("injected")
 	}
@@ -320,9 +320,9 @@ func (w *wanting) broken() func(vfs.Op, string, int64, int64) error {
 
 func (w *wanting) loseAmidOpen() {
 	left, seed := w.rng.IntN(25), w.rng.Uint64()
-	var then *vfs.Mem
-	w.fs.SetFault(func(op vfs.Op, _ string, _, _ int64) error {
-		if op == vfs.OpRead || op == vfs.OpFree || op == vfs.OpOpen {
+	var then *memfs.FS
+	w.fs.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+		if op == memfs.OpRead || op == memfs.OpFree || op == memfs.OpOpen {
 			return nil
 		}
 		if left--; left < 0 && then == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/report"
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -44,7 +44,7 @@ func TestWaitsForAMajority(t *testing.T) {
 	t.Parallel()
 	p := plan()
 	p.Structures, p.Outstanding = 1, 1 // so each sync of a node that keeps up is of one change
-	l, files := load.New(p), vfs.NewMem()
+	l, files := load.New(p), memfs.New()
 	if err := files.MkdirAll("nodes"); err != nil {
 		t.Fatal(err)
 	}
@@ -54,11 +54,11 @@ func TestWaitsForAMajority(t *testing.T) {
 	}
 	var syncs [2]atomic.Uint64
 	hung := make(chan struct{})
-	files.SetFault(func(op vfs.Op, name string, _, _ int64) error {
+	files.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 		node := slices.Index([]string{"node0", "node1"}, path.Base(name))
 		if node < 0 {
 			<-hung
-		} else if op == vfs.OpSync && l.Consumer(0, 0).Handed() >= syncs[node].Add(1) {
+		} else if op == memfs.OpSync && l.Consumer(0, 0).Handed() >= syncs[node].Add(1) {
 			t.Errorf("a change was applied before %s had synced it", name)
 		}
 		return nil

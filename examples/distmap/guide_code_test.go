@@ -12,7 +12,7 @@ import (
 )
 
 // This file compiles and runs the code of docs/guide/channels.md and docs/operations/deploy.md.
-// internal/houserules.TestGoBlocksAreCompiled checks that the pages quote it exactly.
+// internal/testing/houserules.TestGoBlocksAreCompiled checks that the pages quote it exactly.
 
 // hashmap is this node's copy.
 type hashmap struct {

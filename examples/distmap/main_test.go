@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/leaks"
 )
 
 // childVariable has the test binary be the program itself: a node in a process

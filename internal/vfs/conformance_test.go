@@ -1,4 +1,4 @@
-package vfs
+package vfs_test
 
 import (
 	"bytes"
@@ -9,15 +9,18 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // TestConformance runs one suite on every implementation.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	systems := map[string]func(t *testing.T) (FS, string){
-		"OS": func(t *testing.T) (FS, string) { return OS{}, filepath.ToSlash(t.TempDir()) },
-		"Mem": func(t *testing.T) (FS, string) {
-			m := NewMem()
+	systems := map[string]func(t *testing.T) (vfs.FS, string){
+		"OS": func(t *testing.T) (vfs.FS, string) { return vfs.OS{}, filepath.ToSlash(t.TempDir()) },
+		"Mem": func(t *testing.T) (vfs.FS, string) {
+			m := memfs.New()
 			t.Cleanup(func() {
 				if open := m.OpenFiles(); len(open) > 0 {
 					t.Errorf("left open: %q", open)
@@ -26,13 +29,13 @@ func TestConformance(t *testing.T) {
 			must(t, m.MkdirAll("/data"))
 			return m, "/data"
 		},
-		"MemAfterCrash": func(t *testing.T) (FS, string) {
-			m := NewMem()
+		"MemAfterCrash": func(t *testing.T) (vfs.FS, string) {
+			m := memfs.New()
 			must(t, m.MkdirAll("/data"))
-			return m.CrashClone(KeepAll), "/data"
+			return m.CrashClone(memfs.KeepAll), "/data"
 		},
 	}
-	cases := map[string]func(t *testing.T, fsys FS, dir string){
+	cases := map[string]func(t *testing.T, fsys vfs.FS, dir string){
 		"ReadWrite": conformReadWrite, "Names": conformNames, "Rename": conformRename,
 		"Missing": conformMissing, "Dirs": conformDirs, "Preallocate": conformPreallocate,
 		"Truncate": conformTruncate, "Lock": conformLock, "OpenSurvivesRemove": conformOpenSurvivesRemove,
@@ -49,35 +52,9 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must, writeFile, wantFile = vfs.Must, vfs.WriteFile, vfs.WantFile
 
-func writeFile(t *testing.T, fsys FS, name, data string) {
-	t.Helper()
-	f, err := fsys.Create(name)
-	must(t, err)
-	n, err := f.WriteAt([]byte(data), 0)
-	if n != len(data) {
-		t.Fatalf("wrote %d of %d bytes", n, len(data))
-	}
-	must(t, err)
-	must(t, f.Close())
-}
-
-func wantFile(t *testing.T, fsys FS, name, want string) {
-	t.Helper()
-	got, err := ReadFile(fsys, name, 1<<20)
-	must(t, err)
-	if string(got) != want {
-		t.Fatalf("%s holds %q, want %q", name, got, want)
-	}
-}
-
-func conformReadWrite(t *testing.T, fsys FS, dir string) {
+func conformReadWrite(t *testing.T, fsys vfs.FS, dir string) {
 	f, err := fsys.Create(dir + "/f")
 	must(t, err)
 	big := bytes.Repeat([]byte("0123456789"), 1000) // crosses pages
@@ -126,7 +103,7 @@ func conformReadWrite(t *testing.T, fsys FS, dir string) {
 	wantFile(t, fsys, dir+"/f", "new")
 }
 
-func conformNames(t *testing.T, fsys FS, dir string) {
+func conformNames(t *testing.T, fsys vfs.FS, dir string) {
 	for _, name := range []string{"c", "a", "b"} {
 		writeFile(t, fsys, dir+"/"+name, name)
 	}
@@ -146,7 +123,7 @@ func conformNames(t *testing.T, fsys FS, dir string) {
 	must(t, fsys.SyncDir(dir))
 }
 
-func conformRename(t *testing.T, fsys FS, dir string) {
+func conformRename(t *testing.T, fsys vfs.FS, dir string) {
 	writeFile(t, fsys, dir+"/a", "A")
 	writeFile(t, fsys, dir+"/b", "B")
 	open, err := fsys.OpenReadWrite(dir + "/a")
@@ -169,7 +146,7 @@ func conformRename(t *testing.T, fsys FS, dir string) {
 	wantFile(t, fsys, dir+"/sub2/c", "C")
 }
 
-func conformMissing(t *testing.T, fsys FS, dir string) {
+func conformMissing(t *testing.T, fsys vfs.FS, dir string) {
 	_, errOpen := fsys.Open(dir + "/none")
 	_, errRW := fsys.OpenReadWrite(dir + "/none")
 	_, errCreate := fsys.Create(dir + "/none/f")
@@ -186,7 +163,7 @@ func conformMissing(t *testing.T, fsys FS, dir string) {
 	must(t, fsys.RemoveAll(dir+"/none/below"))
 }
 
-func conformDirs(t *testing.T, fsys FS, dir string) {
+func conformDirs(t *testing.T, fsys vfs.FS, dir string) {
 	must(t, fsys.MkdirAll(dir+"/x/y/z"))
 	must(t, fsys.MkdirAll(dir+"/x/y/z"))
 	writeFile(t, fsys, dir+"/x/y/f", "f")
@@ -208,7 +185,7 @@ func conformDirs(t *testing.T, fsys FS, dir string) {
 	}
 }
 
-func conformPreallocate(t *testing.T, fsys FS, dir string) {
+func conformPreallocate(t *testing.T, fsys vfs.FS, dir string) {
 	f, err := fsys.Create(dir + "/f")
 	must(t, err)
 	_, err = f.WriteAt([]byte("head"), 0)
@@ -234,7 +211,7 @@ func conformPreallocate(t *testing.T, fsys FS, dir string) {
 	must(t, f.Close())
 }
 
-func conformTruncate(t *testing.T, fsys FS, dir string) {
+func conformTruncate(t *testing.T, fsys vfs.FS, dir string) {
 	f, err := fsys.Create(dir + "/f")
 	must(t, err)
 	_, err = f.WriteAt(bytes.Repeat([]byte("x"), 9000), 0)
@@ -252,10 +229,10 @@ func conformTruncate(t *testing.T, fsys FS, dir string) {
 	must(t, f.Close())
 }
 
-func conformLock(t *testing.T, fsys FS, dir string) {
+func conformLock(t *testing.T, fsys vfs.FS, dir string) {
 	l, err := fsys.Lock(dir + "/LOCK")
 	must(t, err)
-	if _, err := fsys.Lock(dir + "/LOCK"); !errors.Is(err, ErrLocked) {
+	if _, err := fsys.Lock(dir + "/LOCK"); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("second lock: %v, want ErrLocked", err)
 	}
 	if ok, err := fsys.Exists(dir + "/LOCK"); !ok || err != nil {
@@ -272,7 +249,7 @@ func conformLock(t *testing.T, fsys FS, dir string) {
 	}
 }
 
-func conformOpenSurvivesRemove(t *testing.T, fsys FS, dir string) {
+func conformOpenSurvivesRemove(t *testing.T, fsys vfs.FS, dir string) {
 	writeFile(t, fsys, dir+"/f", "still here")
 	f, err := fsys.Open(dir + "/f")
 	must(t, err)
@@ -289,7 +266,7 @@ func conformOpenSurvivesRemove(t *testing.T, fsys FS, dir string) {
 	wantFile(t, fsys, dir+"/f", "another")
 }
 
-func conformConcurrent(t *testing.T, fsys FS, dir string) {
+func conformConcurrent(t *testing.T, fsys vfs.FS, dir string) {
 	f, err := fsys.Create(dir + "/f")
 	must(t, err)
 	var wg sync.WaitGroup
@@ -315,7 +292,7 @@ func conformConcurrent(t *testing.T, fsys FS, dir string) {
 	must(t, f.Close())
 }
 
-func conformClosed(t *testing.T, fsys FS, dir string) {
+func conformClosed(t *testing.T, fsys vfs.FS, dir string) {
 	f, err := fsys.Create(dir + "/f")
 	must(t, err)
 	must(t, f.Close())
@@ -329,12 +306,23 @@ func conformClosed(t *testing.T, fsys FS, dir string) {
 	}
 }
 
-func conformHelpers(t *testing.T, fsys FS, dir string) {
-	must(t, MkdirAllSync(fsys, dir+"/p/q/r"))
-	must(t, MkdirAllSync(fsys, dir+"/p/q/r"))
+func conformHelpers(t *testing.T, fsys vfs.FS, dir string) {
+	must(t, vfs.MkdirAllSync(fsys, dir+"/p/q/r"))
+	must(t, vfs.MkdirAllSync(fsys, dir+"/p/q/r"))
 	writeFile(t, fsys, dir+"/p/q/r/f", "12345")
-	if _, err := ReadFile(fsys, dir+"/p/q/r/f", 4); err == nil {
+	if _, err := vfs.ReadFile(fsys, dir+"/p/q/r/f", 4); err == nil {
 		t.Fatal("read more than the limit")
 	}
 	wantFile(t, fsys, dir+"/p/q/r/f", "12345")
+}
+
+// WriteDirectly leaves a file of another file system writable.
+func TestWriteDirectlyInMemory(t *testing.T) {
+	t.Parallel()
+	mem := memfs.New()
+	m, err := mem.Create("f")
+	must(t, err)
+	vfs.WriteDirectly(m)
+	_, err = m.WriteAt([]byte("x"), 0)
+	must(t, err)
 }

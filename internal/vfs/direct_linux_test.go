@@ -155,12 +155,6 @@ func TestWriteDirectlyElsewhere(t *testing.T) {
 		t.Error("past which page cache?")
 	}
 	must(t, f.Close())
-	mem := NewMem()
-	m, err := mem.Create("f")
-	must(t, err)
-	WriteDirectly(m)
-	_, err = m.WriteAt([]byte("x"), 0)
-	must(t, err)
 }
 
 // Of two syncs at a time of a file that is written past the page cache, none is over

@@ -1,4 +1,4 @@
-package vfs
+package vfs_test
 
 import (
 	"bytes"
@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // TestOverlay writes at random through an overlay, and on a copy without one:
@@ -16,18 +19,18 @@ import (
 func TestOverlay(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		content := rapid.SliceOfN(rapid.Byte(), 0, 3*overlayPage).Draw(t, "content")
-		base, plain := NewMem(), NewMem()
-		for _, m := range []*Mem{base, plain} {
+		content := rapid.SliceOfN(rapid.Byte(), 0, 3*vfs.OverlayPage).Draw(t, "content")
+		base, plain := memfs.New(), memfs.New()
+		for _, m := range []*memfs.FS{base, plain} {
 			if err := m.MkdirAll("d"); err != nil {
 				t.Fatal(err)
 			}
 			put(t, m, "d/a", content)
 			put(t, m, "d/b", []byte("b"))
 		}
-		o := NewOverlay(base)
-		both := []FS{o, plain}
-		each := func(f func(FS) error) {
+		o := vfs.NewOverlay(base)
+		both := []vfs.FS{o, plain}
+		each := func(f func(vfs.FS) error) {
 			var errs [2]error
 			for i, x := range both {
 				errs[i] = f(x)
@@ -39,8 +42,8 @@ func TestOverlay(t *testing.T) {
 		name := rapid.SampledFrom([]string{"d/a", "d/b", "d/c"})
 		t.Repeat(map[string]func(*rapid.T){
 			"write": func(t *rapid.T) {
-				n, off, p := name.Draw(t, "name"), rapid.Int64Range(0, 4*overlayPage).Draw(t, "off"), rapid.SliceOfN(rapid.Byte(), 1, 2*overlayPage).Draw(t, "bytes")
-				each(func(x FS) error {
+				n, off, p := name.Draw(t, "name"), rapid.Int64Range(0, 4*vfs.OverlayPage).Draw(t, "off"), rapid.SliceOfN(rapid.Byte(), 1, 2*vfs.OverlayPage).Draw(t, "bytes")
+				each(func(x vfs.FS) error {
 					f, err := x.OpenReadWrite(n)
 					if err != nil {
 						return err
@@ -50,8 +53,8 @@ func TestOverlay(t *testing.T) {
 				})
 			},
 			"truncate": func(t *rapid.T) {
-				n, size := name.Draw(t, "name"), rapid.Int64Range(0, 4*overlayPage).Draw(t, "size")
-				each(func(x FS) error {
+				n, size := name.Draw(t, "name"), rapid.Int64Range(0, 4*vfs.OverlayPage).Draw(t, "size")
+				each(func(x vfs.FS) error {
 					f, err := x.OpenReadWrite(n)
 					if err != nil {
 						return err
@@ -61,7 +64,7 @@ func TestOverlay(t *testing.T) {
 			},
 			"create": func(t *rapid.T) {
 				n := name.Draw(t, "name")
-				each(func(x FS) error {
+				each(func(x vfs.FS) error {
 					f, err := x.Create(n)
 					if err != nil {
 						return err
@@ -71,14 +74,14 @@ func TestOverlay(t *testing.T) {
 			},
 			"remove": func(t *rapid.T) {
 				n := name.Draw(t, "name")
-				each(func(x FS) error { return x.Remove(n) })
+				each(func(x vfs.FS) error { return x.Remove(n) })
 			},
 			"rename": func(t *rapid.T) {
 				from, to := name.Draw(t, "from"), name.Draw(t, "to")
 				if from == to {
 					t.Skip("itself")
 				}
-				each(func(x FS) error { return x.Rename(from, to) })
+				each(func(x vfs.FS) error { return x.Rename(from, to) })
 			},
 			"": func(t *rapid.T) {
 				var lists [2][]string
@@ -104,7 +107,7 @@ func TestOverlay(t *testing.T) {
 	})
 }
 
-func put(t *rapid.T, fsys FS, name string, p []byte) {
+func put(t *rapid.T, fsys vfs.FS, name string, p []byte) {
 	f, err := fsys.Create(name)
 	if err == nil {
 		_, err = f.WriteAt(p, 0)
@@ -115,7 +118,7 @@ func put(t *rapid.T, fsys FS, name string, p []byte) {
 	}
 }
 
-func get(t *rapid.T, fsys FS, name string) []byte {
+func get(t *rapid.T, fsys vfs.FS, name string) []byte {
 	f, err := fsys.Open("d/" + name)
 	if err != nil {
 		t.Fatal(err)

@@ -16,17 +16,17 @@ var ErrDisplaced = errors.New("deleted, moved or replaced while in use")
 
 // nameChecker is a File that can tell whether a name refers to it.
 type nameChecker interface {
-	hasName(name string) (bool, error)
+	HasName(name string) (bool, error)
 }
 
 // CheckName returns ErrDisplaced if name does not refer to the open file f. Any other error means
-// that the file system could not tell. Files that are neither OS nor Mem files always pass.
+// that the file system could not tell. Files without a HasName method always pass.
 func CheckName(f File, name string) error {
 	c, ok := f.(nameChecker)
 	if !ok {
 		return nil
 	}
-	same, err := c.hasName(name)
+	same, err := c.HasName(name)
 	return displacement(name, same, err)
 }
 
@@ -54,17 +54,10 @@ func isSameFile(info fs.FileInfo, name string) (bool, error) {
 }
 
 // An open file keeps its inode number from being reused, so a copy never compares equal.
-func (f *osFile) hasName(name string) (bool, error) {
+func (f *osFile) HasName(name string) (bool, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return false, err
 	}
 	return isSameFile(info, name)
-}
-
-func (f *memFile) hasName(name string) (bool, error) {
-	f.fs.mu.Lock()
-	defer f.fs.mu.Unlock()
-	named, err := f.fs.lookupLocked(clean(name))
-	return named == f.inode, err
 }

@@ -1,7 +1,5 @@
 // Package vfs is the small file system that the log store and the snapshot
-// files are written through. OS is the real one. Mem keeps everything in
-// memory, loses on a crash what was not synced, and fails, fills, cuts and
-// flips on demand, so that tests reach what a disk does once a year.
+// files are written through. OS is the real one. Tests use internal/testing/memfs.
 package vfs
 
 import (

@@ -27,7 +27,7 @@
 // leaves the machine.
 //
 // Without root, or without /dev/net/tun, hosts are addresses 127.x.y.z behind
-// the proxies of internal/netproxy. Then connects are instant, loss hits
+// the proxies of internal/testing/netproxy. Then connects are instant, loss hits
 // datagrams only, a rate belongs to each pair of hosts, and a proxy's timers are
 // Go's. [Report] says which of the two it was, and how well it held.
 //

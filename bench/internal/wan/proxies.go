@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/netproxy"
+	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // portAttempts: a port that is free for TCP may be taken for UDP.

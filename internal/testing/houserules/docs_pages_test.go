@@ -1,0 +1,176 @@
+package houserules
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const moduleRoot = "../../.."
+
+// readFile reads a file by its slash-separated path from the module's root.
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := fs.ReadFile(os.DirFS(moduleRoot), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// readTree reads the module's files with a suffix, except those in testdata and hidden directories.
+func readTree(t *testing.T, suffix string) map[string]string {
+	t.Helper()
+	files := make(map[string]string)
+	err := fs.WalkDir(os.DirFS(moduleRoot), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".")):
+			return fs.SkipDir
+		case !d.IsDir() && strings.HasSuffix(name, suffix):
+			files[name] = readFile(t, name)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// manual returns the text of every Markdown page by its path.
+func manual(t *testing.T) map[string]string {
+	t.Helper()
+	return readTree(t, ".md")
+}
+
+// rows returns the cells of the tables whose first column has this title.
+func rows(text, title string) (found [][]string) {
+	inside := false
+	for line := range strings.Lines(text) {
+		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
+		for i := range cells {
+			cells[i] = strings.TrimSpace(cells[i])
+		}
+		switch {
+		case !strings.HasPrefix(line, "|"):
+			inside = false
+		case !inside:
+			inside = cells[0] == title
+		case cells[0] != "---":
+			found = append(found, cells)
+		}
+	}
+	return found
+}
+
+func exists(name string) bool {
+	_, err := fs.Stat(os.DirFS(moduleRoot), name)
+	return err == nil
+}
+
+var (
+	fencedBlock  = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
+	markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
+	quotedSource = regexp.MustCompile("`([a-z0-9_/]+/[a-z0-9_]+\\.go)`")
+	pageInSource = regexp.MustCompile(`\b(?:docs|bench/results)/[a-z/-]+\.md\b`)
+)
+
+// hasAnchor reports whether a page has a heading with this anchor, by GitHub's rules.
+func hasAnchor(text, anchor string) bool {
+	for _, h := range heading.FindAllStringSubmatch(text, -1) {
+		if strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor {
+			return true
+		}
+	}
+	return false
+}
+
+// TestLinksResolve checks the manual's relative links, their anchors and the source files that it names.
+func TestLinksResolve(t *testing.T) {
+	t.Parallel()
+	pages := manual(t)
+	for file, text := range pages {
+		text = fencedBlock.ReplaceAllString(text, "")
+		for _, link := range markdownLink.FindAllStringSubmatch(text, -1) {
+			if strings.Contains(link[1], "://") {
+				continue
+			}
+			relative, anchor, _ := strings.Cut(link[1], "#")
+			target := file
+			if relative != "" {
+				target = path.Join(path.Dir(file), relative)
+			}
+			if !exists(target) || anchor != "" && !hasAnchor(pages[target], anchor) {
+				t.Errorf("%s: broken link %s", file, link[1])
+			}
+		}
+		for _, source := range quotedSource.FindAllStringSubmatch(text, -1) {
+			if !exists(source[1]) {
+				t.Errorf("%s names %s, which does not exist", file, source[1])
+			}
+		}
+	}
+}
+
+// TestSourceNamesRealPages checks the pages that comments and messages refer to.
+func TestSourceNamesRealPages(t *testing.T) {
+	t.Parallel()
+	for file, text := range readTree(t, ".go") {
+		for _, page := range pageInSource.FindAllString(text, -1) {
+			if !exists(page) {
+				t.Errorf("%s names %s, which does not exist", file, page)
+			}
+		}
+	}
+}
+
+func TestReadmeLinksEveryPage(t *testing.T) {
+	t.Parallel()
+	readme := readFile(t, "README.md")
+	for file := range manual(t) {
+		if strings.HasPrefix(file, "docs/") && !strings.Contains(readme, "("+file+")") {
+			t.Errorf("README.md has no link to %s", file)
+		}
+	}
+}
+
+// TestGoBlocksAreCompiled checks that each Go block is an excerpt of an example that the tests compile.
+func TestGoBlocksAreCompiled(t *testing.T) {
+	t.Parallel()
+	var code strings.Builder
+	for file, text := range readTree(t, ".go") {
+		if strings.HasPrefix(file, "examples/") || strings.HasPrefix(path.Base(file), "example_") {
+			code.WriteString(unindent(text))
+		}
+	}
+	found := 0
+	for file, text := range manual(t) {
+		for _, block := range fencedBlock.FindAllStringSubmatch(text, -1) {
+			if block[1] != "go" {
+				continue
+			}
+			found++
+			if !strings.Contains(code.String(), unindent(block[2])) {
+				t.Errorf("%s: no example contains this block:\n%s", file, block[2])
+			}
+		}
+	}
+	if found < 10 {
+		t.Fatalf("found only %d Go blocks", found)
+	}
+}
+
+func unindent(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	return b.String()
+}
