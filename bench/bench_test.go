@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -22,8 +21,6 @@ func TestMain(m *testing.M) {
 	}
 	os.Exit(leaks.Run(m))
 }
-
-var long = flag.Bool("long", false, "measure a failover, too")
 
 // TestSmoke loads three nodes for some seconds.
 func TestSmoke(t *testing.T) {

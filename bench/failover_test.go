@@ -10,13 +10,12 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestKilledLeader kills the process of a leader, and sees commits go on.
 func TestKilledLeader(t *testing.T) {
-	if !*long {
-		t.Skip("takes ten seconds, as the simulation and the process tests show the same; run with -long")
-	}
+	long.Only(t)
 	file := filepath.Join(t.TempDir(), "results.jsonl")
 	var out, progress bytes.Buffer
 	if code := runFailover(t.Context(), []string{"-runs", "1", "-dir", t.TempDir(), "-json", file}, &out, &progress); code != 0 {

@@ -9,14 +9,13 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestWANFaults breaks the leader of three nodes in three data centers in each
 // way, and sees commits go on.
 func TestWANFaults(t *testing.T) {
-	if !*long {
-		t.Skip("takes half a minute, as the simulation and the process tests show the same; run with -long")
-	}
+	long.Only(t)
 	for _, f := range []fault{killed, cutOff} {
 		t.Run(string(f), func(t *testing.T) {
 			needEmulation(t, wan.Namespaces)

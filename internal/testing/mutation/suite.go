@@ -9,11 +9,14 @@ import (
 	"go/parser"
 	"go/token"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // kind is a kind of suite, in the order in which they run.
@@ -115,6 +118,7 @@ func (s *suite) run(ctx context.Context, root, binary string, limit time.Duratio
 	r, w := io.Pipe()
 	cmd := exec.CommandContext(ctx, binary, append([]string{"-test.v", "-test.failfast", "-test.timeout=0"}, s.args...)...)
 	cmd.Dir = filepath.Join(root, filepath.FromSlash(s.pkg))
+	cmd.Env = append(os.Environ(), long.Variable+"=1")
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = w, w, 10*time.Second
 	begin := time.Now()
 	if err := cmd.Start(); err != nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestLeaveUnderLoad takes the node that leads most out of a loaded cluster,
@@ -43,7 +45,7 @@ func TestLeaveUnderLoad(t *testing.T) {
 	first := leadsMost(r)
 	leaves := []*Node{first}
 	for _, n := range r.Others(first) {
-		if *long && n.DataCenter == first.DataCenter {
+		if long.Soak() && n.DataCenter == first.DataCenter {
 			leaves = append(leaves, n)
 		}
 	}

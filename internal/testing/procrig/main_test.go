@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// long is the mode for soaks: more rounds, and pauses as long as operators see them.
 var (
-	long = flag.Bool("long", false, "run longer and harder: for soaks")
 	most = flag.Duration("faults", 0, "how long TestMixedFaults goes on; 0: 8 s, 10 minutes with -long")
 	seed = flag.Uint64("seed", 0, "the seed of all rigs; 0: a new one each time")
 )
@@ -57,7 +57,7 @@ func newSeed() uint64 {
 
 // pick is short in CI and long in a soak.
 func pick[T any](short, soak T) T {
-	if *long {
+	if long.Soak() {
 		return soak
 	}
 	return short

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/history"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -15,7 +16,7 @@ const sessionLife = 4 * time.Second
 
 // shortSessions has all nodes run with sessions that end soon.
 func shortSessions(t *testing.T) func(*Rig) {
-	if *long {
+	if long.Soak() {
 		return func(*Rig) {}
 	}
 	binary := minor.must(t)
