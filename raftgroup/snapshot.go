@@ -69,6 +69,9 @@ type failedFetch struct {
 
 // noteFailure records why a snapshot was not fetched or installed.
 func (k *snapshotKeeper) noteFailure(g *Group, ref SnapshotRef, err error) {
+	if ref == k.held {
+		err = fmt.Errorf("%w: %w", ErrSnapshotLost, err)
+	}
 	k.failed = &failedFetch{ref, err}
 	g.noteError(err)
 }

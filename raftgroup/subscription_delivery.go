@@ -109,7 +109,9 @@ func (d *deliverer) advance() step {
 		s.report(fmt.Errorf("group %s: delivery after %d: %w", d.group.key, d.cursor.State.Index, err))
 		return stepPause
 	case !ok:
-		s.catchingUpFrom.Store(0)
+		if s.catchingUpFrom.Swap(0) != 0 {
+			s.obstacles.loads.Store(0)
+		}
 		return stepWait
 	}
 	d.switched = false
@@ -210,6 +212,7 @@ func (d *deliverer) jump(g *Group, start bool) step {
 		return 0
 	}
 	s.catchingUpFrom.Store(at.state.Index)
+	s.obstacles.loads.Add(1)
 	return d.beginRendezvous(&rendezvous{newest: true, rewind: at.state})
 }
 

@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"sync/atomic"
 
@@ -13,7 +14,12 @@ type obstacles struct {
 	slow     atomic.Pointer[error] // ErrSlowConsumer, until the consumer goes on
 	refused  atomic.Pointer[error] // ErrTooManySessions; holds while there is no session
 	provider atomic.Pointer[error] // of the provider, Capture or Restore, until one of them succeeds
+	loads    atomic.Int32          // snapshots loaded since delivery last reached the end of the log
 }
+
+// reloadLoop is how many loads without catching up count as a loop. One is normal, and a burst of
+// writes can cause a second.
+const reloadLoop = 3
 
 // note remembers a warning, if it describes a lasting state.
 func (o *obstacles) note(err error) {
@@ -48,6 +54,8 @@ type SubscriptionObstacles struct {
 	NoSession map[id.Structure]error
 	// Slow lists those whose consumer or state machine is stalled now, with ErrSlowConsumer.
 	Slow map[id.Structure]error
+	// Reloading lists those that load one snapshot after another without catching up, with ErrSlowConsumer.
+	Reloading map[id.Structure]error
 	// NoBase lists those whose provider fails to give the initial state, which blocks all commits.
 	NoBase map[id.Structure]error
 	// Provider lists those whose provider, Capture or Restore failed at its last call after that.
@@ -71,6 +79,9 @@ func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
 	for s := range h.subs {
 		if err := s.obstacles.slow.Load(); err != nil {
 			put(&o.Slow, s.cfg.Structure, *err)
+		}
+		if loads := s.obstacles.loads.Load(); loads >= reloadLoop {
+			put(&o.Reloading, s.cfg.Structure, fmt.Errorf("%w: %d snapshot loads without catching up with the log", ErrSlowConsumer, loads))
 		}
 		if err := s.obstacles.provider.Load(); err != nil && isClosed(s.begin) {
 			put(&o.Provider, s.cfg.Structure, *err)

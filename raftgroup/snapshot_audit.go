@@ -1,0 +1,88 @@
+package raftgroup
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+var (
+	// ErrSnapshotLost says that the log refers to a snapshot whose file is missing or corrupt.
+	ErrSnapshotLost = errors.New("snapshot file is missing or corrupt")
+	// ErrForeignSnapshots says that a snapshot directory was not written together with the log.
+	ErrForeignSnapshots = errors.New("the snapshots belong to another node")
+)
+
+// AuditSnapshots checks that the snapshot files of up to limit replicas still exist, and has the missing
+// ones fetched or produced again. Pass 0 as from, and then the result of the previous call, to cycle through
+// all replicas. It waits for the disk.
+func (h *Host) AuditSnapshots(from, limit uint) (next uint) {
+	all := h.replicas()
+	for next = from; next < uint(len(all)); next++ {
+		if next-from == limit {
+			return next
+		}
+		g := all[next]
+		if ref := g.newestSnapshot.Load(); ref != nil && !h.snaps.Has(g.localID, *ref) {
+			g.call(func() {
+				if g.failure == nil && !g.retired && g.snaps.wanted.Index == 0 {
+					g.refetch(*ref, ErrSnapshotLost)
+				}
+			})
+		}
+	}
+	return 0
+}
+
+// MatchSnapshots checks that a snapshot store belongs to a log. Call it before starting a Host, which
+// removes the files that its log does not refer to. It returns ErrForeignSnapshots if other replicas' files
+// stand in place of the expected ones, and ErrSnapshotLost if all expected files are missing. It changes nothing.
+func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
+	found, missing := 0, 0
+	for _, st := range log.Groups() {
+		meta, genesis, err := decodeReplica(st.Meta)
+		if err != nil {
+			continue // the Host reports a malformed record
+		}
+		switch ref, err := grouplog.DecodeRef(meta.Snapshot); {
+		case err != nil || ref.Index == 0:
+		case snaps.Has(st.Group, ref):
+			found++
+		default:
+			missing++
+			if s, ok := storedStructure(snaps, st.Group); ok && s != genesis.Group.Structure {
+				return fmt.Errorf("%w: %016x holds structure %s instead of %s", ErrForeignSnapshots, st.Group, s, genesis.Group.Structure)
+			}
+		}
+	}
+	if found > 0 || missing == 0 {
+		return nil
+	}
+	left, err := findFiles(log, snaps)
+	if err != nil {
+		return err
+	}
+	for _, f := range left {
+		if s, ok := storedStructure(snaps, f.local); ok && f.orphan {
+			return fmt.Errorf("%w: %016x holds structure %s, and this node's files are missing", ErrForeignSnapshots, f.local, s)
+		}
+	}
+	return fmt.Errorf("%w for all %d replicas that have one", ErrSnapshotLost, missing)
+}
+
+// storedStructure returns the structure of the newest readable snapshot in a replica's directory.
+func storedStructure(snaps *snapshot.Store, local uint64) (id.Structure, bool) {
+	refs, err := snaps.List(local)
+	if err != nil || len(refs) == 0 {
+		return id.Structure{}, false
+	}
+	r, err := snaps.Open(local, refs[0])
+	if err != nil {
+		return id.Structure{}, false
+	}
+	s := r.Head().Structure
+	return s, r.Close() == nil
+}
