@@ -28,7 +28,7 @@ const connectRemedy = "check the firewall for CopyCatPort, and Hostname, TLS and
 
 // livePeers are the other nodes that gossip reports alive and that are not leaving.
 func (n *node) livePeers() []gossip.Node {
-	self := n.dir.get().node
+	self := n.dir.Identity().Node
 	return slices.DeleteFunc(n.gossip.Load().Nodes(), func(o gossip.Node) bool { return o.ID == self || !o.Alive || o.Left })
 }
 

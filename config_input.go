@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/copycat-replication/copycat/internal/datadir"
 )
 
 // ParseClusterKey decodes a key of 16, 24 or 32 bytes from hex or from base64 (standard or URL
@@ -74,7 +76,7 @@ func (c *Config) correctInput() (warnings []Condition) {
 	}
 	if rest, ok := strings.CutPrefix(filepath.ToSlash(c.CopyCatDataDir)+"/", "~/"); ok {
 		home, err := os.UserHomeDir()
-		if _, unused := os.Stat(filepath.Join(c.CopyCatDataDir, identityFile)); os.IsNotExist(unused) && err == nil {
+		if _, unused := os.Stat(filepath.Join(c.CopyCatDataDir, datadir.IdentityFile)); os.IsNotExist(unused) && err == nil {
 			c.CopyCatDataDir = filepath.Join(home, rest)
 		} else {
 			warn("stop the node, move the directory, and give its absolute path", fmt.Sprintf("CopyCatDataDir %q is below a directory named ~, not in the home directory", c.CopyCatDataDir))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -28,14 +29,14 @@ type tenure struct {
 
 // claimID refuses to run a copy beside its original. Otherwise it records this node's address,
 // where a later copy of this directory looks for it.
-func (n *node) claimID(self identity) error {
+func (n *node) claimID(self datadir.Identity) error {
 	g := n.gossip.Load()
-	if !self.cluster.IsZero() {
+	if !self.Cluster.IsZero() {
 		if err := g.CheckUnique(n.ctx); err != nil {
 			return fmt.Errorf("%s: %w (%s)", n.cfg.CopyCatDataDir, err, duplicateRemedy)
 		}
 	}
-	own, _ := g.Node(self.node)
+	own, _ := g.Node(self.Node)
 	if slices.Index(self.Addresses, own.Address) == 0 {
 		return nil
 	}
@@ -43,7 +44,7 @@ func (n *node) claimID(self identity) error {
 	if len(former) >= maxOwnAddresses { // the first one stays: a copy may have run at many addresses since
 		former = append(former[:maxOwnAddresses-2], former[len(former)-1])
 	}
-	return n.dir.change(func(i *identity) { i.Addresses = append([]string{own.Address}, former...) })
+	return n.dir.Change(func(i *datadir.Identity) { i.Addresses = append([]string{own.Address}, former...) })
 }
 
 // introduce asks a member, for gossip, whether it admits this process.
@@ -78,8 +79,8 @@ func (n *node) raiseIncarnation(to uint64, verified bool) bool {
 	if g == nil || !verified && g.Contested() {
 		return false
 	}
-	from := n.dir.get().Incarnation
-	if err := n.dir.change(func(i *identity) { i.Incarnation = to }); err != nil {
+	from := n.dir.Identity().Incarnation
+	if err := n.dir.Change(func(i *datadir.Identity) { i.Incarnation = to }); err != nil {
 		n.log.Error("incarnation not raised", "error", err)
 		return false
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/datadir"
 )
 
 // imagedCluster is three subscribed nodes, each on an address of its own, with one committed line.
@@ -70,14 +72,14 @@ func (c *imagedCluster) image(i int) *Config {
 	if err := os.CopyFS(cfg.CopyCatDataDir, os.DirFS(c.cfgs[i].CopyCatDataDir)); err != nil {
 		c.t.Fatal(err)
 	}
-	editIdentity(c.t, cfg, func(i *identity) { i.CopyCatPort, i.GossipPort = 0, 0 }) // where loopback has one address only
+	editIdentity(c.t, cfg, func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort = 0, 0 }) // where loopback has one address only
 	return cfg
 }
 
-func editIdentity(t *testing.T, cfg *Config, edit func(*identity)) {
+func editIdentity(t *testing.T, cfg *Config, edit func(*datadir.Identity)) {
 	t.Helper()
-	name := filepath.Join(cfg.CopyCatDataDir, identityFile)
-	var i identity
+	name := filepath.Join(cfg.CopyCatDataDir, datadir.IdentityFile)
+	var i datadir.Identity
 	data, err := os.ReadFile(name)
 	if err == nil {
 		err = json.Unmarshal(data, &i)
@@ -108,10 +110,10 @@ func TestCopiesAreRefused(t *testing.T) {
 		images = append(images, c.image(i))
 		c.start(i)
 	}
-	for i, edit := range []func(*identity){
-		func(i *identity) { i.Incarnation += 10 },
-		func(i *identity) { i.Incarnation = 0 },
-		func(i *identity) { i.Addresses = nil }, // as the first release wrote it
+	for i, edit := range []func(*datadir.Identity){
+		func(i *datadir.Identity) { i.Incarnation += 10 },
+		func(i *datadir.Identity) { i.Incarnation = 0 },
+		func(i *datadir.Identity) { i.Addresses = nil }, // as the first release wrote it
 	} {
 		waitStatus(t, c.nodes[i], "three nodes alive", func(s Status) bool { return alive(s) == 3 })
 		editIdentity(t, images[i], edit)
@@ -141,7 +143,7 @@ func TestOriginalIsReadmitted(t *testing.T) {
 	c := newImagedCluster(t)
 	c.stop(2)
 	image := c.image(2)
-	editIdentity(t, image, func(i *identity) { i.Incarnation += 10 })
+	editIdentity(t, image, func(i *datadir.Identity) { i.Incarnation += 10 })
 	copied := start(t, image)
 	at := copied.Status().GossipAddress
 	for _, n := range c.nodes[:2] {
@@ -182,11 +184,11 @@ func TestIncarnationIsRaised(t *testing.T) {
 	t.Parallel()
 	c := newImagedCluster(t)
 	c.stop(2)
-	editIdentity(t, c.cfgs[2], func(i *identity) { i.Incarnation = 40 })
+	editIdentity(t, c.cfgs[2], func(i *datadir.Identity) { i.Incarnation = 40 })
 	c.start(2)
 	c.write(2, "as 41")
 	c.stop(2)
-	editIdentity(t, c.cfgs[2], func(i *identity) { i.Incarnation = 1 })
+	editIdentity(t, c.cfgs[2], func(i *datadir.Identity) { i.Incarnation = 1 })
 	c.start(2)
 	c.write(2, "restored")
 	waitStatus(t, c.nodes[0], "the session of incarnation 41 has ended", func(s Status) bool {

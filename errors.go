@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -104,7 +105,7 @@ var (
 	// ErrMalformedID: not the text of an ID.
 	ErrMalformedID = id.ErrMalformed
 	// ErrDataDir: the data directory cannot be used.
-	ErrDataDir = errors.New("data directory is not usable")
+	ErrDataDir = datadir.ErrUnusable
 	// ErrLocked: another node uses the data directory, of another process or of this one.
 	ErrLocked = vfs.ErrLocked
 	// ErrNewerFormat: the data directory was written by a newer version; or, in

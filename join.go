@@ -10,13 +10,14 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 )
 
 // enterCluster finds the cluster, or starts one.
-func (n *node) enterCluster(self identity) (err error) {
+func (n *node) enterCluster(self datadir.Identity) (err error) {
 	switch {
-	case !self.cluster.IsZero():
-		n.gossip.Load().Found(self.cluster)
+	case !self.Cluster.IsZero():
+		n.gossip.Load().Found(self.Cluster)
 	case len(n.cfg.PeersToContact) == 0:
 		err = n.foundCluster()
 	default:
@@ -26,7 +27,7 @@ func (n *node) enterCluster(self identity) (err error) {
 		return err
 	}
 	n.ready.Store(true)
-	if !n.dir.get().Founding {
+	if !n.dir.Identity().Founding {
 		return nil
 	}
 	return n.foundCatalog()
@@ -41,7 +42,7 @@ func (n *node) joinCluster() error {
 	}
 	switch {
 	case err == nil:
-		return n.dir.change(func(i *identity) { i.cluster = cluster })
+		return n.dir.Change(func(i *datadir.Identity) { i.Cluster = cluster })
 	case !errors.Is(err, gossip.ErrNoCluster):
 		return err
 	case n.cfg.Bootstrap:
@@ -74,7 +75,7 @@ func (n *node) foundCluster() error {
 	if err != nil {
 		return fmt.Errorf("make cluster ID: %w", err)
 	}
-	if err := n.dir.change(func(i *identity) { i.cluster, i.Founding = cluster, true }); err != nil {
+	if err := n.dir.Change(func(i *datadir.Identity) { i.Cluster, i.Founding = cluster, true }); err != nil {
 		return err
 	}
 	n.log.Info("starting a new cluster", "cluster", cluster.String())
@@ -86,5 +87,5 @@ func (n *node) foundCatalog() error {
 	if err := n.catalog.Load().FoundCatalog(); err != nil {
 		return err
 	}
-	return n.dir.change(func(i *identity) { i.Founding = false })
+	return n.dir.Change(func(i *datadir.Identity) { i.Founding = false })
 }

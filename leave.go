@@ -97,7 +97,7 @@ func (n *node) vacate(ctx context.Context) error {
 
 // hasHeirs reports whether another node could take what is here.
 func (n *node) hasHeirs() bool {
-	self := n.dir.get().node
+	self := n.dir.Identity().Node
 	for _, o := range n.gossip.Load().Nodes() {
 		if o.ID != self && o.Alive && !o.Left && !o.NonVoting {
 			return true

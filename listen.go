@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -15,11 +16,11 @@ const engineCalls = 128
 
 // listen opens the two ports. A port that was chosen freely once is kept, so
 // that a restarted node is where the others look for it. own is this node's address.
-func (n *node) listen(self identity, own string) error {
+func (n *node) listen(self datadir.Identity, own string) error {
 	bind := cmp.Or(n.cfg.BindAddress, own)
 	err := listenOnPort(n.cfg.CopyCatPort, self.CopyCatPort, func(port int) (err error) {
 		n.transport, err = transport.New(transport.Config{
-			Node: self.node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
+			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
 			MaxCalls: 2 * (catalog.MaxServed + engineCalls), // one node gets half
@@ -32,7 +33,7 @@ func (n *node) listen(self identity, own string) error {
 	port := n.transport.Addr().(*net.TCPAddr).Port
 	err = listenOnPort(n.cfg.GossipPort, self.GossipPort, func(gossipPort int) error {
 		g, err := gossip.Start(gossip.Config{
-			Node: self.node, Incarnation: self.Incarnation, Cluster: self.cluster,
+			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
 			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own, TransportPort: port,
 			DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, NonVoting: n.cfg.NonVoting, Version: protocolVersion,
 			Peers: n.cfg.PeersToContact, Remembered: self.Peers, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys, Profile: n.cfg.Profile, Logger: n.log,
@@ -50,7 +51,7 @@ func (n *node) listen(self identity, own string) error {
 	if self.CopyCatPort == port && self.GossipPort == gossipPort {
 		return nil
 	}
-	return n.dir.change(func(i *identity) { i.CopyCatPort, i.GossipPort = port, gossipPort })
+	return n.dir.Change(func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort = port, gossipPort })
 }
 
 // clusterWhenReady is the transport's question whom to talk to: nobody, until
@@ -59,7 +60,7 @@ func (n *node) clusterWhenReady() id.Cluster {
 	if !n.ready.Load() || n.tenure.withdrawn.Load() {
 		return id.Cluster{}
 	}
-	return n.dir.get().cluster
+	return n.dir.Identity().Cluster
 }
 
 // known is what gossip knows of a node, once it runs.
@@ -92,7 +93,7 @@ func (n *node) far(other id.Node) bool {
 
 // remember keeps the addresses of peers for the next start.
 func (n *node) remember(addresses []string) {
-	if err := n.dir.change(func(i *identity) { i.Peers = addresses }); err != nil {
+	if err := n.dir.Change(func(i *datadir.Identity) { i.Peers = addresses }); err != nil {
 		n.log.Warn("addresses of peers not stored", "error", err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -40,7 +41,7 @@ type node struct {
 
 	files     *vfs.Guard // env.fs, for everything that changes the data directory
 	logLoss   error      // what the log was missing at the start; nil: nothing
-	dir       *dataDir
+	dir       *datadir.Dir
 	wal       *wal.Log
 	snapshots *snapshot.Store
 	transport *transport.Transport
@@ -108,10 +109,10 @@ func (n *node) start() error {
 	if err != nil {
 		return err
 	}
-	if n.dir, err = openDataDir(n.files, n.cfg.CopyCatDataDir, time.Now(), rand.Reader); err != nil {
+	if n.dir, err = datadir.Open(n.files, n.cfg.CopyCatDataDir, time.Now(), rand.Reader); err != nil {
 		return err
 	}
-	self := n.dir.get()
+	self := n.dir.Identity()
 	n.log = n.log.With("self", self.NodeID)
 	if err := n.openStores(); err != nil {
 		return err
@@ -130,15 +131,15 @@ func (n *node) start() error {
 	}
 	n.startMonitor()
 	n.serveStatus(self)
-	self = n.dir.get() // with cluster and ports
+	self = n.dir.Identity() // with cluster and ports
 	n.log.Info("node started", "cluster", self.ClusterID, "incarnation", self.Incarnation,
 		"address", n.advertised(self.CopyCatPort), "gossip", n.advertised(self.GossipPort), "dir", n.cfg.CopyCatDataDir)
 	return nil
 }
 
-func (n *node) startEngine(self identity) error {
+func (n *node) startEngine(self datadir.Identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
-		Node: self.node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
+		Node: self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: directory{n.gossip.Load()}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,
@@ -149,7 +150,7 @@ func (n *node) startEngine(self identity) error {
 	}
 	n.host.Store(h)
 	c, err := catalog.New(catalog.Config{
-		Node: self.node, Engine: catalog.ForHost(h), Network: outbound{n.transport}, Directory: directory{n.gossip.Load()},
+		Node: self.Node, Engine: catalog.ForHost(h), Network: outbound{n.transport}, Directory: directory{n.gossip.Load()},
 		Clock: systemClock{}, Logger: n.log,
 	})
 	if err != nil {
@@ -199,7 +200,7 @@ func (n *node) Shutdown() {
 			errs = append(errs, n.snapshots.Close())
 		}
 		if n.dir != nil {
-			errs = append(errs, n.dir.close())
+			errs = append(errs, n.dir.Close())
 		}
 		errs = append(errs, n.files.Close())
 		if err := errors.Join(errs...); err != nil {

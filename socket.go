@@ -6,12 +6,13 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
 // serveStatus answers the command copycat on a socket in the data directory. A
 // node that cannot do so runs all the same.
-func (n *node) serveStatus(self identity) {
+func (n *node) serveStatus(self datadir.Identity) {
 	s, err := nodestatus.Serve(n.cfg.CopyCatDataDir, self.NodeID, n.log, nodestatus.Answers{
 		Status:   func() nodestatus.Status { return publicStatus(n.Status()) },
 		Holdings: n.holdings, Forget: n.forget, Health: n.health,

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -206,12 +207,12 @@ func TestIdentityMissing(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, "")
 	works(t, cfg).Shutdown()
-	file := filepath.Join(cfg.CopyCatDataDir, identityFile)
+	file := filepath.Join(cfg.CopyCatDataDir, datadir.IdentityFile)
 	if err := os.Rename(file, file+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if err := refused(t, cfg, ErrDataDir); !strings.Contains(err.Error(), identityFile) {
-		t.Errorf("%v does not name %s", err, identityFile)
+	if err := refused(t, cfg, ErrDataDir); !strings.Contains(err.Error(), datadir.IdentityFile) {
+		t.Errorf("%v does not name %s", err, datadir.IdentityFile)
 	}
 	if err := os.Rename(file+".away", file); err != nil {
 		t.Fatal(err)
@@ -240,7 +241,7 @@ func TestIdentityUnreadable(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, "")
 			start(t, cfg).Shutdown()
-			file := filepath.Join(cfg.CopyCatDataDir, identityFile)
+			file := filepath.Join(cfg.CopyCatDataDir, datadir.IdentityFile)
 			good, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
@@ -253,8 +254,8 @@ func TestIdentityUnreadable(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = refused(t, cfg, c.want)
-			if !errors.Is(err, ErrDataDir) || !strings.Contains(err.Error(), identityFile) {
-				t.Errorf("%v is no ErrDataDir that names %s", err, identityFile)
+			if !errors.Is(err, ErrDataDir) || !strings.Contains(err.Error(), datadir.IdentityFile) {
+				t.Errorf("%v is no ErrDataDir that names %s", err, datadir.IdentityFile)
 			}
 			if now, err := os.ReadFile(file); err != nil || string(now) != bad {
 				t.Errorf("the file was changed to %q, %v", now, err)
@@ -272,7 +273,7 @@ func TestIdentityUnreadable(t *testing.T) {
 func TestAbandonedStart(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, "")
-	if err := os.WriteFile(filepath.Join(cfg.CopyCatDataDir, identityFile+".new"), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cfg.CopyCatDataDir, datadir.IdentityFile+".new"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	works(t, cfg)
@@ -388,7 +389,7 @@ func TestStatusWaitsForNoDisk(t *testing.T) {
 	t.Cleanup(cc.Shutdown)
 	t.Cleanup(sync.OnceFunc(func() { close(release) }))
 	disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
-		if op == memfs.OpSync && strings.Contains(name, identityFile) {
+		if op == memfs.OpSync && strings.Contains(name, datadir.IdentityFile) {
 			held <- struct{}{}
 			<-release
 		}

@@ -177,7 +177,7 @@ func publicOptions(o raftgroup.Options) Options {
 
 // Status implements CopyCat.
 func (n *node) Status() Status {
-	self := n.dir.get()
+	self := n.dir.Identity()
 	s := Status{
 		NodeID: self.NodeID, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
 		CopyCatAddress: n.advertised(self.CopyCatPort), GossipAddress: n.advertised(self.GossipPort),

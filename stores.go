@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path"
 
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -53,7 +54,7 @@ func (n *node) openStores() error {
 func (n *node) findLog() error {
 	logs, snapshots := path.Join(n.cfg.CopyCatDataDir, "wal"), path.Join(n.cfg.CopyCatDataDir, "snapshots")
 	segments, begun, err := wal.Look(n.env.fs, logs)
-	if err != nil || segments || n.dir.get().cluster.IsZero() {
+	if err != nil || segments || n.dir.Identity().Cluster.IsZero() {
 		return err
 	}
 	if cold, err := wal.HasCold(n.env.fs, logs); err != nil || cold {
@@ -64,8 +65,8 @@ func (n *node) findLog() error {
 		return err
 	}
 	if begun {
-		left, err := contents(n.env.fs, snapshots)
-		if err != nil || len(left) == 0 && n.dir.get().Log.Segment == 0 {
+		left, err := datadir.Contents(n.env.fs, snapshots)
+		if err != nil || len(left) == 0 && n.dir.Identity().Log.Segment == 0 {
 			return err
 		}
 	}

@@ -3,30 +3,19 @@ package copycat
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"path"
-	"slices"
 	"strconv"
-	"strings"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // acceptLossFile is the file by which an operator lets the next start go on without a part of the log.
 const acceptLossFile = "accept-log-loss"
 
-// logPosition is a position that the log has reached, as node.json keeps it. A log cannot tell
-// by itself that its end is gone, or that it is another node's.
-type logPosition struct {
-	Identity uint64 `json:"identity,string"`
-	Segment  uint64 `json:"segment"`
-	Batch    uint64 `json:"batch"`
-}
-
 // recordLogPosition stores how far the log is durable.
 func (n *node) recordLogPosition() error {
-	return n.dir.change(func(i *identity) { i.Log = logPosition(n.wal.Position()) })
+	return n.dir.Change(func(i *datadir.Identity) { i.Log = datadir.LogPosition(n.wal.Position()) })
 }
 
 // expectLog collects what the rest of the data directory says about the log.
@@ -37,15 +26,15 @@ func (n *node) expectLog() (e wal.Expectation, err error) {
 		return e, err
 	}
 	if !segments { // findLog has allowed a new log, which a crash must not leave with the old one's position
-		return e, n.dir.change(func(i *identity) { i.Log = logPosition{} })
+		return e, n.dir.Change(func(i *datadir.Identity) { i.Log = datadir.LogPosition{} })
 	}
-	names, err := contents(n.env.fs, path.Join(dir, "snapshots"))
+	names, err := datadir.Contents(n.env.fs, path.Join(dir, "snapshots"))
 	if err != nil {
 		return e, err
 	}
 	for _, name := range names {
 		if group, err := strconv.ParseUint(name, 16, 63); err == nil && name == fmt.Sprintf("%016x", group) {
-			if files, err := contents(n.env.fs, path.Join(dir, "snapshots", name)); err == nil && len(files) > 0 {
+			if files, err := datadir.Contents(n.env.fs, path.Join(dir, "snapshots", name)); err == nil && len(files) > 0 {
 				e.HighestGroup = max(e.HighestGroup, group)
 			}
 		}
@@ -54,7 +43,7 @@ func (n *node) expectLog() (e wal.Expectation, err error) {
 	if err != nil {
 		return e, err
 	}
-	self := n.dir.get()
+	self := n.dir.Identity()
 	if e.Position.Identity = self.Log.Identity; !accepted {
 		e.Position = wal.Position(self.Log)
 	}
@@ -81,16 +70,4 @@ func describeLoss(f wal.Findings) error {
 		return errors.New("a part of the log is missing: there are snapshots of replicas that it has never had")
 	}
 	return nil
-}
-
-// contents lists a directory without what file systems and tools put into an empty one, such as
-// lost+found at a mount point. A directory that does not exist is empty.
-func contents(fsys vfs.FS, dir string) ([]string, error) {
-	names, err := fsys.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, ".") || name == "lost+found" || name == "System Volume Information" || name == "$RECYCLE.BIN"
-	}), err
 }

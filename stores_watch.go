@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -13,7 +14,7 @@ import (
 // is deleted, replaced or unmounted. Writes to such files succeed, and no restart would find them.
 func (n *node) watchStores() error {
 	dir := n.cfg.CopyCatDataDir
-	if err := errors.Join(n.files.Anchor(path.Join(dir, identityFile)), n.files.Anchor(wal.FormatFile(path.Join(dir, "wal")))); err != nil {
+	if err := errors.Join(n.files.Anchor(path.Join(dir, datadir.IdentityFile)), n.files.Anchor(wal.FormatFile(path.Join(dir, "wal")))); err != nil {
 		return err
 	}
 	checkSnapshots, release, err := pinDirectory(n.env.fs, path.Join(dir, "snapshots"))

@@ -48,8 +48,8 @@ func TestLastSeenHasNoName(t *testing.T) {
 	cfg := testConfig(t, "here")
 	cfg.Hostname = "localhost"
 	n := start(t, cfg).(*node)
-	named, _ := n.resolve(n.dir.get().node)
-	seen, ok := n.lastSeen(n.dir.get().node)
+	named, _ := n.resolve(n.dir.Identity().Node)
+	seen, ok := n.lastSeen(n.dir.Identity().Node)
 	at, err := netip.ParseAddrPort(seen)
 	if !ok || err != nil || !at.Addr().IsLoopback() || named != fmt.Sprint("localhost:", at.Port()) {
 		t.Errorf("%q was seen at %q: %v", named, seen, err)

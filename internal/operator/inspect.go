@@ -5,7 +5,6 @@ package operator
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -32,9 +32,9 @@ const ReportVersion = 1
 
 // Report is what a data directory holds.
 type Report struct {
-	Version  int       `json:"version"`
-	Dir      string    `json:"dir"`
-	Identity *Identity `json:"identity,omitempty"` // absent: see Damage
+	Version  int               `json:"version"`
+	Dir      string            `json:"dir"`
+	Identity *datadir.Identity `json:"identity,omitempty"` // absent: see Damage
 	// Damage is what could not be read, with its place. A directory that a node
 	// is writing to may show some that is none.
 	Damage   []string  `json:"damage,omitempty"`
@@ -45,17 +45,6 @@ type Report struct {
 	hasLog   bool               // it could be opened
 	hasGaps  bool               // in the log: it may have had groups of which nothing is left
 	catalogs []*catalog.Machine // of each replica of the catalog here, to the end of its log
-}
-
-// Identity is the content of node.json.
-type Identity struct {
-	Version     int      `json:"version"`
-	NodeID      string   `json:"node_id"`
-	ClusterID   string   `json:"cluster_id"`
-	Incarnation uint64   `json:"incarnation"`
-	CopyCatPort int      `json:"copycat_port"`
-	GossipPort  int      `json:"gossip_port"`
-	Peers       []string `json:"peers"`
 }
 
 // Segment is one file of the log.
@@ -199,13 +188,9 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 }
 
 func (r *Report) readIdentity(fsys vfs.FS) {
-	data, err := vfs.ReadFile(fsys, path.Join(r.Dir, "node.json"), 1<<20)
-	var i Identity
-	if err == nil {
-		err = json.Unmarshal(data, &i)
-	}
+	i, err := datadir.ReadIdentity(fsys, r.Dir)
 	if err != nil {
-		r.Damage = append(r.Damage, fmt.Sprintf("node.json: %v", err))
+		r.Damage = append(r.Damage, err.Error())
 		return
 	}
 	r.Identity = &i

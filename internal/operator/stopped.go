@@ -10,12 +10,10 @@ import (
 	"os"
 	"path"
 
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/wal"
 )
-
-// lockFile is held by the process that uses a data directory.
-const lockFile = "LOCK"
 
 // stopped is the directory of a node that does not run, with its lock held, its
 // log open, and a file beside it that records what is done here, a line of JSON
@@ -54,7 +52,7 @@ func openRecord(dir, name string) (*os.File, error) {
 }
 
 func lock(dir string) (io.Closer, error) {
-	l, err := vfs.OS{}.Lock(path.Join(dir, lockFile))
+	l, err := vfs.OS{}.Lock(path.Join(dir, datadir.LockFile))
 	if errors.Is(err, vfs.ErrLocked) {
 		return nil, fmt.Errorf("a node runs on %s, stop it first: %w", dir, vfs.ErrLocked) // err names the file too
 	}
@@ -67,7 +65,7 @@ func lock(dir string) (io.Closer, error) {
 // CheckStopped says before anybody is asked to confirm anything whether a node
 // runs on a directory (vfs.ErrLocked). Nothing is changed.
 func CheckStopped(dir string) error {
-	if _, err := os.Stat(path.Join(dir, lockFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path.Join(dir, datadir.LockFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil // nobody has it, and it is not made for this
 	}
 	l, err := lock(dir)

@@ -18,13 +18,14 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/errno", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/datadir", "internal/errno", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
 	"catalog":                           {"id", "raftgroup", "pb/catalogpb", "pb/grouppb"},
 	"gossip":                            {"internal/errno", "internal/redact", "id", "pb/gossippb"},
 	"id":                                {},
 	"internal/testing/rig":              {"id", "internal/testing/memfs", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/testing/compat":           {},
+	"internal/datadir":                  {"id", "internal/vfs", "raftgroup"},
 	"internal/errno":                    {},
 	"internal/redact":                   {},
 	"internal/testing/history":          {},
@@ -36,7 +37,7 @@ var allowed = map[string][]string{
 	"internal/testing/netproxy":         {},
 	"internal/testing/overlay":          {},
 	"internal/nodestatus":               {"internal/errno"},
-	"internal/operator":                 {"catalog", "id", "internal/nodestatus", "internal/vfs", "raftgroup", "snapshot", "wal"},
+	"internal/operator":                 {"internal/datadir", "catalog", "id", "internal/nodestatus", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/testing/procrig":          {"id", "internal/testing/history", "internal/testing/netproxy"},
 	"internal/testing/sim":              {"catalog", "id", "internal/testing/history", "internal/testing/history/register", "internal/testing/memfs", "internal/vfs", "pb/grouppb", "placement", "raftgroup", "snapshot", "wal"},
 	"internal/vfs":                      {},

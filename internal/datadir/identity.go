@@ -1,0 +1,89 @@
+package datadir
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// IdentityFile holds the Identity of a data directory.
+const IdentityFile = "node.json"
+
+const (
+	identityVersion = 1
+	maxIdentity     = 1 << 20 // bytes; a real one has some hundred
+)
+
+// Identity is what makes a data directory a node. It is stored as JSON, so
+// that an operator can read it; each write replaces the file whole.
+type Identity struct {
+	Version     int    `json:"version"`
+	NodeID      string `json:"node_id"`
+	ClusterID   string `json:"cluster_id"`
+	Incarnation uint64 `json:"incarnation"` // starts of this directory
+	// Founding says that this node started the cluster, and may not have made
+	// the catalog's first replica before it ended.
+	Founding    bool     `json:"founding,omitempty"`
+	CopyCatPort int      `json:"copycat_port"`
+	GossipPort  int      `json:"gossip_port"`
+	Peers       []string `json:"peers"` // gossip addresses that were alive
+	// Addresses are this node's own gossip addresses, the latest first.
+	Addresses []string `json:"addresses,omitempty"`
+	// Log is a position that the log has reached.
+	Log LogPosition `json:"log,omitzero"`
+
+	// Node and Cluster are NodeID and ClusterID, parsed. Only a Dir sets them.
+	Node    id.Node    `json:"-"`
+	Cluster id.Cluster `json:"-"`
+}
+
+// LogPosition is a position that the log has reached, as node.json keeps it. A log cannot tell
+// by itself that its end is gone, or that it is another node's.
+type LogPosition struct {
+	Identity uint64 `json:"identity,string"`
+	Segment  uint64 `json:"segment"`
+	Batch    uint64 `json:"batch"`
+}
+
+// ReadIdentity decodes the IdentityFile in dir. It does not validate the content.
+func ReadIdentity(fsys vfs.FS, dir string) (i Identity, _ error) {
+	data, err := vfs.ReadFile(fsys, path.Join(dir, IdentityFile), maxIdentity)
+	if err == nil {
+		err = json.Unmarshal(data, &i)
+	}
+	if err != nil {
+		return Identity{}, fmt.Errorf("%s: %w", IdentityFile, err)
+	}
+	return i, nil
+}
+
+// parse validates a decoded identity, and sets Node and Cluster.
+func (i *Identity) parse() error {
+	switch {
+	case i.Version > identityVersion:
+		return fmt.Errorf("%w: format %d", raftgroup.ErrNewerFormat, i.Version)
+	case i.Version < 1:
+		return fmt.Errorf("format %d does not exist", i.Version)
+	}
+	var err error
+	if i.Node, err = id.ParseNode(i.NodeID); err != nil {
+		return err
+	}
+	if i.Node.IsZero() {
+		return fmt.Errorf("%w: node ID %q names no node", id.ErrMalformed, i.NodeID)
+	}
+	if i.ClusterID == "" {
+		return nil
+	}
+	if i.Cluster, err = id.ParseCluster(i.ClusterID); err != nil {
+		return err
+	}
+	if i.Cluster.IsZero() {
+		return fmt.Errorf("%w: cluster ID %q names no cluster", id.ErrMalformed, i.ClusterID)
+	}
+	return nil
+}
