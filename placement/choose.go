@@ -20,6 +20,9 @@ type Node struct {
 	// Capacity is the node's weight against other nodes; 0 counts as 1. A node
 	// that should hold nothing is left out.
 	Capacity uint32
+	// Newcomer marks a node that may be short-lived. A majority of the voters goes
+	// to the other nodes, the established ones, as far as that costs no spread.
+	Newcomer bool
 }
 
 // Options are the wishes for one structure. The zero value is the default:
@@ -63,9 +66,10 @@ type rackName struct{ dataCenter, rack string }
 
 // dataCenter and rack hold what has been chosen of them so far.
 type dataCenter struct {
-	name   string
-	nodes  int
-	chosen int
+	name        string // its DataCenterKey
+	nodes       int
+	established int // of nodes
+	chosen      int
 }
 
 type rack struct {
@@ -80,6 +84,9 @@ type chooser struct {
 	nodes []candidate   // by draw, the best first
 	racks []*rack       // by their best draws
 	dcs   []*dataCenter // by their best draws
+	// lacking is how many more established nodes the voters need. While it is
+	// positive, those come before newcomers with better draws.
+	lacking int
 }
 
 // Choose says where the replicas of a structure should be. It is a pure
@@ -112,14 +119,14 @@ func Candidates(structure id.Structure, nodes []Node, opt Options, silent []id.N
 	silentIn := make(map[string]int)
 	for _, n := range nodes {
 		if slices.Contains(silent, n.ID) {
-			silentIn[n.DataCenter]++
+			silentIn[DataCenterKey(n.DataCenter)]++
 		}
 	}
 	var hopeful, doubtful []Node
 	for _, n := range nodes {
 		switch {
 		case slices.Contains(silent, n.ID):
-		case silentIn[n.DataCenter] < 2:
+		case silentIn[DataCenterKey(n.DataCenter)] < 2:
 			hopeful = append(hopeful, n)
 		default:
 			doubtful = append(doubtful, n)
@@ -135,7 +142,8 @@ func newChooser(structure id.Structure, nodes []Node, opt Options) *chooser {
 	nodes = distinct(nodes)
 	c.nodes = make([]candidate, 0, len(nodes))
 	for _, n := range nodes {
-		if len(opt.PinnedDataCenters) == 0 || slices.Contains(opt.PinnedDataCenters, n.DataCenter) {
+		if opt.Allows(n.DataCenter) {
+			n.DataCenter = DataCenterKey(n.DataCenter)
 			c.nodes = append(c.nodes, candidate{Node: n, draw: drawOf(structure, n)})
 		}
 	}
@@ -164,11 +172,13 @@ func (c *chooser) divide() {
 		}
 		r.nodes = append(r.nodes, i)
 		r.dc.nodes++
+		r.dc.established += 1 - n.newness()
 	}
 }
 
 // dataCenter finds a data center with a node that may be chosen, or nil.
 func (c *chooser) dataCenter(name string) *dataCenter {
+	name = DataCenterKey(name)
 	for _, dc := range c.dcs {
 		if dc.name == name {
 			return dc
@@ -190,19 +200,20 @@ func distinct(nodes []Node) []Node {
 }
 
 func compareNodes(a, b Node) int {
-	return cmp.Or(a.ID.Compare(b.ID), cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Rack, b.Rack), cmp.Compare(a.Capacity, b.Capacity))
+	return cmp.Or(a.ID.Compare(b.ID), cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Rack, b.Rack), cmp.Compare(a.Capacity, b.Capacity),
+		cmp.Compare(a.newness(), b.newness()))
 }
 
 // best returns the rack whose next node is next among the data centers that are
 // allowed, or nil: the one with the fewest of the structure's replicas in its
-// data center, then in itself, then with the best draw.
+// data center, then in itself, then by order.
 func (c *chooser) best(allowed func(*dataCenter) bool) *rack {
 	var best *rack
 	for _, r := range c.racks {
 		if r.chosen == len(r.nodes) || !allowed(r.dc) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(r.dc.chosen, best.dc.chosen), cmp.Compare(r.chosen, best.chosen), cmp.Compare(r.next(), best.next())) < 0 {
+		if best == nil || cmp.Or(cmp.Compare(r.dc.chosen, best.dc.chosen), cmp.Compare(r.chosen, best.chosen), c.order(c.next(r), c.next(best))) < 0 {
 			best = r
 		}
 	}
@@ -210,13 +221,38 @@ func (c *chooser) best(allowed func(*dataCenter) bool) *rack {
 }
 
 // next is the place of the rack's next node in the order of draws.
-func (r *rack) next() int { return r.nodes[r.chosen] }
+func (c *chooser) next(r *rack) int {
+	if c.lacking > 0 {
+		return slices.MinFunc(r.nodes[r.chosen:], c.order)
+	}
+	return r.nodes[r.chosen]
+}
+
+// order compares two nodes, given by their places in the order of draws.
+func (c *chooser) order(a, b int) int {
+	if c.lacking > 0 {
+		return cmp.Or(cmp.Compare(c.nodes[a].newness(), c.nodes[b].newness()), cmp.Compare(a, b))
+	}
+	return cmp.Compare(a, b)
+}
+
+// newness is 1 for a newcomer and 0 for an established node.
+func (n *Node) newness() int {
+	if n.Newcomer {
+		return 1
+	}
+	return 0
+}
 
 func (n Node) place() rackName { return rackName{n.DataCenter, n.Rack} }
 
 // take takes the next node of a rack.
 func (c *chooser) take(r *rack) id.Node {
-	n := &c.nodes[r.next()]
+	next, free := c.next(r), r.nodes[r.chosen:]
+	copy(free[1:], free[:slices.Index(free, next)]) // the others stay in order
+	free[0] = next
+	n := &c.nodes[next]
+	c.lacking -= 1 - n.newness()
 	r.chosen++
 	r.dc.chosen++
 	return n.ID
@@ -226,6 +262,7 @@ func (c *chooser) take(r *rack) id.Node {
 func (c *chooser) putBack() {
 	for _, r := range c.racks {
 		r.chosen, r.dc.chosen = 0, 0
+		slices.Sort(r.nodes)
 	}
 }
 
@@ -234,7 +271,7 @@ func anywhere(*dataCenter) bool { return true }
 // first returns where the first node comes from: the preferred data center, if
 // it has one.
 func (c *chooser) first(opt Options) *rack {
-	if want := opt.PreferredDataCenter; want != "" {
+	if want := DataCenterKey(opt.PreferredDataCenter); want != "" {
 		if r := c.best(func(dc *dataCenter) bool { return dc.name == want }); r != nil {
 			return r
 		}
@@ -251,6 +288,7 @@ func (c *chooser) voters(opt Options) []id.Node {
 	if want%2 == 0 {
 		want-- // one more survives no more failures
 	}
+	c.lacking = majority(want)
 	allowed := anywhere
 	if dcs := c.confine(want, opt); dcs != nil {
 		allowed = func(dc *dataCenter) bool { return slices.Contains(dcs, dc) }
@@ -269,12 +307,13 @@ func (c *chooser) voters(opt Options) []id.Node {
 		}
 		voters = append(voters, c.take(r))
 	}
+	c.lacking = 0
 	return voters
 }
 
 // confine returns the data centers that the voters should be in, if there are
 // fewer than voters and fewer than there could be; nil if there is no limit. It
-// takes them by their best draws, those first that have nodes enough, and the
+// takes them by their best draws, those first that have enough nodes, best established ones, and the
 // leader's before all.
 func (c *chooser) confine(voters int, opt Options) []*dataCenter {
 	if opt.DataCenters <= 0 || opt.DataCenters >= voters || opt.DataCenters >= len(c.dcs) {
@@ -283,12 +322,14 @@ func (c *chooser) confine(voters int, opt Options) []*dataCenter {
 	share := (voters + opt.DataCenters - 1) / opt.DataCenters
 	class := func(dc *dataCenter) int {
 		switch {
-		case dc.name == opt.PreferredDataCenter:
+		case dc.name == DataCenterKey(opt.PreferredDataCenter):
 			return 0
-		case dc.nodes >= share:
+		case dc.nodes >= share && dc.established >= majority(share):
 			return 1
+		case dc.nodes >= share:
+			return 2
 		}
-		return 2
+		return 3
 	}
 	dcs := slices.Clone(c.dcs)
 	slices.SortStableFunc(dcs, func(a, b *dataCenter) int { return cmp.Compare(class(a), class(b)) })

@@ -14,7 +14,8 @@
 //
 //  1. whose data center has the fewest of the structure's voters so far,
 //  2. of those, whose rack has the fewest,
-//  3. of those, with the smallest draw.
+//  3. of those, that is no [Node.Newcomer], until a majority is on such nodes,
+//  4. of those, with the smallest draw.
 //
 // So the spread over data centers comes first, then over racks, then over
 // nodes, and chance, weighted by capacity, decides the rest. Load is not an
@@ -29,6 +30,8 @@
 // its data center grows, a structure moves there, and lands on any node in it.
 //
 // # What holds exactly
+//
+// This section assumes that no node is a newcomer.
 //
 // Movement of voters is minimal, spread constraints included. If a node joins,
 // the new set of voters is the old one, or the old one with one voter replaced

@@ -37,7 +37,7 @@ func Leaders(structure id.Structure, voters []id.Node, nodes []Node, opt Options
 
 // prefers reports whether the structure's leader should be in the node's data center.
 func (n Node) prefers(opt Options) bool {
-	return opt.PreferredDataCenter != "" && n.DataCenter == opt.PreferredDataCenter
+	return opt.PreferredDataCenter != "" && SameDataCenter(n.DataCenter, opt.PreferredDataCenter)
 }
 
 func preferredFirst(a, b bool) int {

@@ -17,12 +17,15 @@ type Spread struct {
 	// PairsInDataCenter counts the pairs of replicas that are in one data
 	// center, PairsInRack those in one rack.
 	PairsInDataCenter, PairsInRack int
+	// ExcessNewcomers counts the replicas on newcomers beyond a minority.
+	ExcessNewcomers int
 }
 
 // SpreadOf measures the replicas on the given nodes. One on a node that is not
 // among nodes (dead, or unknown) does not count.
 func SpreadOf(replicas []id.Node, nodes []Node) Spread {
 	var s Spread
+	newcomers := 0
 	at := make([]*Node, 0, len(replicas)) // few, so that they are compared each with each
 	for _, r := range replicas {
 		n := find(r, nodes)
@@ -31,7 +34,7 @@ func SpreadOf(replicas []id.Node, nodes []Node) Spread {
 		}
 		newDC, newRack := 1, 1
 		for _, o := range at {
-			if o.DataCenter != n.DataCenter {
+			if !SameDataCenter(o.DataCenter, n.DataCenter) {
 				continue
 			}
 			newDC = 0
@@ -44,8 +47,10 @@ func SpreadOf(replicas []id.Node, nodes []Node) Spread {
 		at = append(at, n)
 		s.DataCenters += newDC
 		s.Racks += newRack
+		newcomers += n.newness()
 	}
 	s.Replicas = len(at)
+	s.ExcessNewcomers = max(newcomers-(s.Replicas-1)/2, 0)
 	return s
 }
 
@@ -60,10 +65,11 @@ func find(node id.Node, nodes []Node) (found *Node) {
 }
 
 // Compare is positive if s is better than t: it has more replicas that are
-// known; of as many, fewer pairs in one data center; then fewer pairs in one rack.
+// known; of as many, fewer pairs in one data center; then fewer pairs in one rack;
+// then fewer ExcessNewcomers.
 func (s Spread) Compare(t Spread) int {
 	return cmp.Or(cmp.Compare(s.Replicas, t.Replicas), cmp.Compare(t.PairsInDataCenter, s.PairsInDataCenter),
-		cmp.Compare(t.PairsInRack, s.PairsInRack))
+		cmp.Compare(t.PairsInRack, s.PairsInRack), cmp.Compare(t.ExcessNewcomers, s.ExcessNewcomers))
 }
 
 // String prints the numbers for logs.

@@ -30,6 +30,12 @@ type Config struct {
 	// Events, if not nil, hears of what happens to groups. It is called from
 	// their steps, several at a time, and must not block.
 	Events func(Event)
+	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
+	// then give up its replicas without waiting for ReplaceAfter. It must not block.
+	Removed func(id.Node) bool
+	// Unhosted, if not nil, hears of each message for a group that has no started replica here.
+	// It must not block.
+	Unhosted func(id.Group)
 	// Tasks runs joins, and what else waits. Nil: goroutines.
 	Tasks Tasks
 

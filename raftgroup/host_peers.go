@@ -16,6 +16,9 @@ func (h *Host) HandleMessage(from id.Node, m Message) {
 	}
 	g := h.replica(m.Group)
 	if g == nil {
+		if h.cfg.Unhosted != nil {
+			h.cfg.Unhosted(m.Group)
+		}
 		return // a replica that is not here, or not any more: raft's senders live with loss
 	}
 	if err := g.receive(from, m); err != nil && !errors.Is(err, ErrBusy) {

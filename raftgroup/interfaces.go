@@ -86,6 +86,7 @@ type Node struct {
 	Capacity    uint32
 	Leaving     bool // it has said that it leaves in order: it must not hold replicas
 	NonVoting   bool // it holds learners for its own subscriptions, and nothing else
+	Newcomer    bool // it may be short-lived: see placement.Node
 }
 
 // Directory is what gossip knows: hints, never the truth.

@@ -168,7 +168,7 @@ func (b *rebalancer) detectLost(g *Group, v *planner.View) {
 				g.host.askHosting(g, r, node)
 			}
 			trackSince(&m.goneSince, !live || m.stopped, g.now)
-			lost = m.absent || !m.goneSince.IsZero() && g.now.Sub(m.goneSince) >= g.host.cfg.ReplaceAfter
+			lost = m.absent || !live && v.Removed[r] || !m.goneSince.IsZero() && g.now.Sub(m.goneSince) >= g.host.cfg.ReplaceAfter
 		}
 		long := func(since time.Time) bool { return !since.IsZero() && g.now.Sub(since) >= silenceTime }
 		m.unwell = long(m.silentSince) || long(m.since)

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -117,7 +116,7 @@ func (p *originTracker) tick(g *Group, centers map[id.Node]string) {
 		// over before it is, and must not be handed the lead for that again.
 	case g.leader.rebalancer.repairing || len(g.leader.missingSessions) > 0:
 		// Each leader begins the grace periods anew: with a lead that swings none would end.
-	case len(g.state.Options.PinnedDataCenters) > 0 && !slices.Contains(g.state.Options.PinnedDataCenters, to):
+	case !g.state.Options.Placement().Allows(to):
 		// A voter that nobody can replace would only hand it back (see handOverLead).
 	case g.now.Sub(g.leader.transferredAt) < originRetry:
 	default:

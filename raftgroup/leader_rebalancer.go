@@ -225,7 +225,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.now.Sub(b.noSpareSince) >= min(g.host.cfg.ReplaceAfter, spareTimeout),
 	}
 	for i, n := range nodes {
-		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting}
+		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting, Newcomer: n.Newcomer}
 	}
 	commit := g.rn.BasicStatus().GetCommit()
 	g.rn.WithProgress(func(rid uint64, _ raft.ProgressType, pr tracker.Progress) {
@@ -250,6 +250,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 				put(in, r, true)
 			}
 		}
+		mark(&v.Removed, !m.goneSince.IsZero() && g.host.cfg.Removed != nil && g.host.cfg.Removed(st.Members[r]))
 		mark(&v.Stopped, m.stopped)
 		mark(&v.Silent, !v.Active[r] && long(m.silentSince, silenceTime))
 		mark(&v.Behind, !learner && long(m.since, silenceTime))
@@ -268,7 +269,7 @@ func (b *rebalancer) view(g *Group, nodes []Node) *planner.View {
 			put(&v.GivenUp, node, p.cooldowns)
 		}
 	}
-	if !g.onlyFollowed() {
+	if v.Internal = g.onlyFollowed(); !v.Internal {
 		for _, s := range st.Sessions.Live {
 			put(&v.InUse, s.Node, true)
 		}

@@ -331,10 +331,7 @@ func (h *Host) makeReplica(n *joiner) (*Group, error) {
 		}
 		return nil, err
 	}
-	if g, err := h.startDecided(n.grant.genesis); g != nil || err != nil {
-		if err == nil {
-			h.discardJoiner(n) // the ReplicaID that was asked for is not needed
-		}
+	if g, err := h.useFirstReplica(n); g != nil || err != nil {
 		return g, err
 	}
 	if err := h.seed(n); err != nil {
@@ -351,6 +348,9 @@ func (h *Host) makeReplica(n *joiner) (*Group, error) {
 		return nil, err
 	}
 	defer h.endCreate(n.grant.genesis.Token)
+	if g, err := h.useFirstReplica(n); g != nil || err != nil { // a deferred voter may have been prepared meanwhile
+		return g, err
+	}
 	meta := grouppb.Replica{Replica: n.grant.replica, Phase: grouppb.Replica_STARTED, Genesis: n.grant.genesis.encode()}
 	var seed *toldSnapshot
 	if n.grant.snapshot.Index != 0 {
@@ -363,6 +363,15 @@ func (h *Host) makeReplica(n *joiner) (*Group, error) {
 		return nil, err
 	}
 	n.reset() // the files are the log's now: if it did not tell what it holds, the next start does
+	return g, err
+}
+
+// useFirstReplica ends a join with the replica that this node has from the group's creation, if any.
+func (h *Host) useFirstReplica(n *joiner) (*Group, error) {
+	g, err := h.startDecided(n.grant.genesis)
+	if g != nil {
+		h.discardJoiner(n) // the ReplicaID that was asked for is not needed
+	}
 	return g, err
 }
 

@@ -73,12 +73,12 @@ func (v *View) lowerForLeaving(d *Decision) bool {
 	return v.lower(d, want, why)
 }
 
-// remaining lists the voters whose nodes do not leave; of these, those that are
+// remaining lists the voters whose nodes neither leave nor were removed; of these, those that are
 // not lost, and can be counted on; and those that are cut off from this leader.
 func (v *View) remaining() (stay, there, cut []id.Replica) {
 	for _, r := range v.Voters {
 		switch how := v.urgency(r); {
-		case how == voterLeaves:
+		case how == voterLeaves, how == voterLost && v.Removed[r]:
 			continue
 		case v.cutOff(r):
 			cut = append(cut, r)

@@ -203,8 +203,7 @@ func (v *View) beside(one id.Node, nodes []id.Node) (count int) {
 // that one is where the leader should be. Then, where they are in too many, or in some that allow for less spread
 // than the plan's (inferior), it is the number of those that are in others than the plan's.
 func (v *View) distance(voters []id.Node, inferior bool) (n int) {
-	there := func(n id.Node) bool { return v.where[n].DataCenter == v.Options.PreferredDataCenter }
-	if v.Options.PreferredDataCenter != "" && !slices.ContainsFunc(voters, there) {
+	if v.Options.PreferredDataCenter != "" && !slices.ContainsFunc(voters, v.isPreferred) {
 		n = len(voters)
 	}
 	if wish := int(v.Options.DataCenters); wish > 0 && (inferior || placement.SpreadOf(voters, v.usable).DataCenters > wish) {
@@ -223,7 +222,7 @@ func (v *View) unmetWish() string {
 	case spread.Replicas < len(now): // where one is, is not known at present
 	case spread.DataCenters < min(int(v.Options.DataCenters), len(now)):
 		return fmt.Sprintf("voters in %d of %d data centers wished: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
-	case want != "" && !slices.ContainsFunc(now, func(n id.Node) bool { return v.where[n].DataCenter == want }):
+	case want != "" && !slices.ContainsFunc(now, v.isPreferred):
 		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica", want)
 	}
 	return ""

@@ -16,11 +16,12 @@ import (
 // Node is a node that may hold replicas, unless it leaves.
 type Node struct {
 	ID         id.Node
-	DataCenter string
+	DataCenter string // spelled alike on all nodes of a data center
 	Rack       string
 	Capacity   uint32
 	Leaving    bool
 	NonVoting  bool // treated like a node outside the pinned data centers
+	Newcomer   bool // see placement.Node
 }
 
 // View is what a leader knows when it looks where its group's replicas are: the
@@ -37,6 +38,7 @@ type View struct {
 	Refusals          map[id.Node]string  // what nodes that were asked to hold a replica said last
 	Stopped           map[id.Replica]bool // their node says that they have stopped, or they hang
 	Lost              map[id.Replica]bool // gone for good, as far as anybody can tell
+	Removed           map[id.Replica]bool // an operator has removed their node: once lost, they count as having left
 	Active            map[id.Replica]bool // heard of lately, this one included: raft forgets once in an election time-out
 	Silent            map[id.Replica]bool // not heard of for a while
 	Unreachable       map[id.Replica]bool // voters not heard of for as long as a dead one is given
@@ -46,6 +48,7 @@ type View struct {
 	UnseenLong        map[id.Replica]bool // learners whose nodes gossip does not see, whoever else hears of them, once there have been such for as long
 	CaughtUp          map[id.Replica]bool // active, and the log is there but for the last entries
 	InUse             map[id.Node]bool    // somebody subscribes there
+	Internal          bool                // no user asked for this number of voters: the catalog
 	MayMove           bool                // a better membership has been possible for long enough
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
@@ -60,6 +63,7 @@ type View struct {
 	usable []placement.Node // may hold a replica
 	rank   map[id.Node]int  // of those that may hold one by the structure's options
 	plan   placement.Plan
+	target int // voters to grow to for now
 }
 
 // Decision is what the leader does next: any number of nodes are asked to get
@@ -136,7 +140,7 @@ func (v *View) derive() {
 	for _, n := range v.Nodes {
 		v.where[n.ID] = n
 		if !n.Leaving && !n.NonVoting && !v.Avoided[n.ID] {
-			v.usable = append(v.usable, placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity})
+			v.usable = append(v.usable, placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Newcomer: n.Newcomer})
 		}
 	}
 	var order []id.Node
@@ -149,6 +153,7 @@ func (v *View) derive() {
 		v.Voters = append(v.Voters, id.Replica(r))
 	}
 	slices.Sort(v.Voters)
+	v.target = v.growthTarget(order)
 	planned := v.usable
 	// Moves go towards the plan, and would wait for ever for a node on which no voter is to be had.
 	inVain := func(n placement.Node) bool { return v.takesNone(n.ID) && !slices.Contains(v.nodesOf(v.Voters), n.ID) }
@@ -157,7 +162,7 @@ func (v *View) derive() {
 		v.plan = placement.Choose(v.Structure, planned, v.Options.Placement())
 	}
 	// With fewer nodes than wished voters the plan has them all, which does not say where the voters that there can be belong.
-	if n := max(len(v.Voters), placement.VoterTarget(len(v.plan.Voters), wishedVoters(v.Options))); n < len(v.plan.Voters) {
+	if n := max(len(v.Voters), placement.VoterTarget(len(v.plan.Voters), v.target)); n < len(v.plan.Voters) {
 		fewer := v.Options.Placement()
 		fewer.Voters = n
 		v.plan = placement.Choose(v.Structure, planned, fewer)
@@ -174,6 +179,30 @@ func (v *View) derive() {
 	slices.SortStableFunc(v.bad, func(a, b id.Replica) int {
 		return cmp.Or(cmp.Compare(v.urgency(b), v.urgency(a)), cmp.Compare(v.leads(a), v.leads(b)))
 	})
+}
+
+// growthTarget limits growth beyond three voters while some of the allowed nodes are newcomers, because
+// voters that die still count. The established nodes keep a majority, and the catalog counts only them.
+func (v *View) growthTarget(allowed []id.Node) int {
+	wished, established := wishedVoters(v.Options), 0
+	for _, n := range allowed {
+		if !v.where[n].Newcomer {
+			established++
+		}
+	}
+	limit := 2*established - 1
+	switch {
+	case established == len(allowed):
+		return wished
+	case v.Internal:
+		limit = established
+	}
+	return placement.VoterTarget(max(limit, FewVoters), wished)
+}
+
+// isPreferred reports whether a node is in the data center where the options want the leader.
+func (v *View) isPreferred(n id.Node) bool {
+	return placement.SameDataCenter(v.where[n].DataCenter, v.Options.PreferredDataCenter)
 }
 
 func (v *View) leads(r id.Replica) int {
@@ -307,11 +336,11 @@ func (v *View) handOverLead(d *Decision) bool {
 // and one whose own voter is to move hands the lead over for that.
 func (v *View) leadAsWished(d *Decision) {
 	want := v.Options.PreferredDataCenter
-	if want == "" || v.where[v.Members[v.Self]].DataCenter == want || d.Better || d.Pending || d.Transfer != 0 || len(d.Place) > 0 || len(d.Change) > 0 {
+	if want == "" || v.isPreferred(v.Members[v.Self]) || d.Better || d.Pending || d.Transfer != 0 || len(d.Place) > 0 || len(d.Change) > 0 {
 		return
 	}
 	there := slices.DeleteFunc(slices.Clone(v.good), func(r id.Replica) bool {
-		return v.where[v.Members[r]].DataCenter != want || v.Silent[r] || v.Behind[r]
+		return !v.isPreferred(v.Members[r]) || v.Silent[r] || v.Behind[r]
 	})
 	if len(there) == 0 {
 		return
@@ -419,8 +448,11 @@ func SingleChange(t raftpb.ConfChangeType, r id.Replica) *raftpb.ConfChangeSingl
 // grow asks for the replicas that are missing, and makes voters of those that
 // have caught up when that makes an odd number.
 func (v *View) grow(d *Decision) bool {
-	missing := wishedVoters(v.Options) - len(v.Voters)
+	missing := v.target - len(v.Voters)
 	if missing <= 0 {
+		if wished := wishedVoters(v.Options); len(v.Voters) < wished {
+			d.Waits = fmt.Sprintf("%d of %d voters wished: too few established nodes", len(v.Voters), wished)
+		}
 		return false
 	}
 	keep := v.nodesOf(v.Voters)
