@@ -50,9 +50,9 @@
 //
 // Copies: before it says so, the process looks who is at that address, and asks members
 // whether they reach another process of it (duplicate.go). If one answers at an address that
-// this data directory had before, this process is the copy and withdraws permanently. Otherwise
-// it waits while the members hold the other one, and takes over when that is gone. It then
-// publishes its list in an epoch beyond the other one's (supersede.go).
+// this data directory had before, and a member still admits it, this process is the copy and
+// withdraws permanently. Otherwise it waits while the members hold the other one, and takes over
+// when that is gone. It then publishes its list in an epoch beyond the other one's (supersede.go).
 //
 // A process whose host name leads to another address while it runs moves there within a
 // minute or so. memberlist cannot change the address of a node; so a new one takes over

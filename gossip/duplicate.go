@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -172,10 +173,11 @@ func (g *Gossip) someMembers(limit int) (nodes []id.Node) {
 }
 
 // yield reacts to another process of this node that some member locates at an address. A
-// copy withdraws. Any other process waits if the members hold the other one, which it reports.
-func (g *Gossip) yield(address string) (displaced bool) {
+// copy withdraws if its original is admitted. Any other process waits if the members hold the
+// other one, which it reports. theirs are members that the other process knows.
+func (g *Gossip) yield(address string, theirs []netip.AddrPort) (displaced bool) {
 	g.sawDuplicate(address)
-	if slices.Contains(g.config.Addresses, address) {
+	if slices.Contains(g.config.Addresses, address) && g.isAdmitted(address, theirs) {
 		g.withdraw(address)
 		return false
 	}
@@ -190,6 +192,36 @@ func (g *Gossip) yield(address string) (displaced bool) {
 		return g.conflicts.has(Displaced)
 	}
 	return found.holds != netip.AddrPort{} && found.holds != g.address()
+}
+
+// isAdmitted reports whether a member takes the process at an address for this node now. A rumor does not
+// show that: it may predate this process's admission, or come from the other process itself. The other
+// one's members are asked too, because copies of a whole cluster admit each other.
+func (g *Gossip) isAdmitted(address string, theirs []netip.AddrPort) bool {
+	if own, ok := g.contacts.anyLive(); ok && !slices.Contains(theirs, own) {
+		theirs = append(slices.Clip(theirs), own)
+	}
+	ctx, cancel := context.WithTimeout(g.ctx, g.timing.contact)
+	defer cancel()
+	var admitted atomic.Bool
+	var asking sync.WaitGroup
+	ask := func(confirms func() bool) {
+		asking.Go(func() {
+			if confirms() {
+				admitted.Store(true)
+				cancel()
+			}
+		})
+	}
+	ask(func() bool { return g.membersRefuse(ctx) })
+	for _, member := range theirs {
+		ask(func() bool {
+			found, err := g.scoutAs(ctx, member.String(), true)
+			return err == nil && found.node != g.config.Node && found.holds.String() == address
+		})
+	}
+	asking.Wait()
+	return admitted.Load()
 }
 
 // withdraw silences this process permanently. If it only waited, it would take over, with

@@ -160,6 +160,47 @@ func TestOriginalReturnsAfterItsCopy(t *testing.T) {
 	}
 }
 
+// Rumors of the original's address outlive the copy's admission. They must not make the copy withdraw.
+func TestAdmittedCopyIgnoresStaleRumor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, 3, LAN)
+		w.startAll()
+		w.stop(1)
+		copied := w.startCopy(1, 31, nil)
+		copied.Found(testCluster(1))
+		w.until(time.Minute, "the copy is admitted", func() bool { return w.locates(1, 31) })
+		w.start(1)
+		time.Sleep(2 * time.Minute)
+		if reports(copied, Withdrawn) || !reports(w.nodes[1], Displaced) {
+			t.Fatalf("the copy reports %v, the original %v", copied.Conflicts(), w.nodes[1].Conflicts())
+		}
+	})
+}
+
+// Copies of all nodes admit each other on an isolated network, which is then connected to the originals'.
+func TestClonedClusterWithdraws(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, 3, LAN)
+		w.startAll()
+		w.wire.cut(map[string]int{wireAddress(30): 1, wireAddress(31): 1, wireAddress(32): 1})
+		var copies []*Gossip
+		for n := range 3 {
+			copies = append(copies, w.startCopy(n, 30+n, func(c *Config) {
+				c.Peers, c.Remembered = []string{wireAddress(30)}, []string{wireAddress((n + 1) % 3), wireAddress((n + 2) % 3)}
+			}))
+			copies[n].Found(testCluster(1))
+		}
+		w.until(time.Minute, "the copies form a cluster", func() bool { return len(copies[2].Nodes()) == 3 })
+		w.wire.cut(nil)
+		w.until(5*time.Minute, "all copies withdraw", func() bool {
+			return !slices.ContainsFunc(copies, func(g *Gossip) bool { return !reports(g, Withdrawn) })
+		})
+		w.until(2*time.Minute, "the originals stay", func() bool { return w.locates(0, 0) && w.locates(1, 1) && w.locates(2, 2) })
+	})
+}
+
 func TestSetIncarnation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

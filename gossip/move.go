@@ -131,7 +131,7 @@ func (g *Gossip) moveFrom(former *net.TCPAddr) (displaced bool) {
 	}
 	switch there, duplicate := g.examine(former.String()); {
 	case duplicate:
-		return g.yield(former.String())
+		return g.yield(former.String(), there.others)
 	case there.self && !g.isHere(former) && !g.whoIsAt(now).self:
 		return false // it is there again, and has not noticed yet
 	}

@@ -34,9 +34,15 @@ var errNotGossip = errors.New("what answers does not gossip: peers are given by 
 // peer is what a scout learned.
 type peer struct {
 	node    id.Node
-	cluster id.Cluster     // zero: it looks for one itself
-	self    bool           // it is this very process
-	holds   netip.AddrPort // where it locates this node; zero: nowhere, or as dead
+	cluster id.Cluster // zero: it looks for one itself
+	self    bool       // it is this very process
+	view
+}
+
+// view is where a peer locates the live nodes.
+type view struct {
+	holds  netip.AddrPort   // this node; zero: nowhere, or as dead
+	others []netip.AddrPort // at most maxWitnesses other nodes
 }
 
 // scout finds out who answers at ip:port.
@@ -66,7 +72,7 @@ func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (p
 	case err != nil:
 		return fail(plainError(err))
 	}
-	raw, holds := d.received()
+	raw, seen := d.received()
 	if raw == nil {
 		return fail(errNotOurs)
 	}
@@ -81,7 +87,7 @@ func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (p
 	if err != nil {
 		return fail(err)
 	}
-	return peer{h.node, h.cluster, h.instance == g.instance, holds}, nil
+	return peer{h.node, h.cluster, h.instance == g.instance, seen}, nil
 }
 
 func (g *Gossip) newScout(dials *dialOnly, d *scoutDelegate) (*memberlist.Memberlist, error) {
@@ -118,22 +124,27 @@ type scoutDelegate struct {
 	hello []byte
 
 	mu    sync.Mutex
-	state []byte         // guarded by mu
-	holds netip.AddrPort // likewise
+	state []byte // guarded by mu
+	seen  view   // likewise
 }
 
-func (d *scoutDelegate) received() ([]byte, netip.AddrPort) {
+func (d *scoutDelegate) received() ([]byte, view) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.state, d.holds
+	return d.state, d.seen
 }
 
 func (d *scoutDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range nodes {
-		if ip, ok := netip.AddrFromSlice(n.Addr); ok && n.Name == d.name && (n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect) {
-			d.holds = netip.AddrPortFrom(ip.Unmap(), n.Port)
+		ip, ok := netip.AddrFromSlice(n.Addr)
+		switch address := netip.AddrPortFrom(ip.Unmap(), n.Port); {
+		case !ok || n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect:
+		case n.Name == d.name:
+			d.seen.holds = address
+		case len(d.seen.others) < maxWitnesses:
+			d.seen.others = append(d.seen.others, address)
 		}
 	}
 	return nil
