@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -161,6 +162,10 @@ func (h *Host) HasJob() bool { return h.jobs.waiting() }
 func (h *Host) RunJob() bool {
 	return h.jobs.runOne()
 }
+
+// Replicas returns the replicas on this node, in the order of Groups. One that has restarted after a
+// repair is a new Group. It is for a simulation.
+func (h *Host) Replicas() []*Group { return slices.Clone(h.replicas()) }
 
 // Silent reports whether a tick would do nothing here but ping other nodes: all
 // groups are quiet, and nobody waits to be woken. It is for a simulation, which

@@ -291,9 +291,9 @@ func (w *watch) status(n *node) {
 	for _, q := range n.host.Quarantined() {
 		w.broken("node %d has quarantined a replica of %s, and no disk went back in time: %w", n.number, q.Group, q.Err())
 	}
-	for _, st := range n.host.Groups() {
-		key := showing{n.number, n.life, st.Group, st.Replica, nil}
-		key.start, _ = n.host.Group(st.Group.Structure)
+	starts := n.host.Replicas()
+	for i, st := range n.host.Groups() {
+		key := showing{n.number, n.life, st.Group, st.Replica, starts[i]}
 		before, known := w.shown[key]
 		if known && !st.Failed && (st.Commit < before.Commit || st.Applied < before.Applied || st.Commits < before.Commits || st.Term < before.Term) {
 			w.broken("node %d, replica %d of %s goes back: from term %d, commit %d, applied %d, %d commits to %d, %d, %d, %d", n.number, st.Replica, st.Group,
