@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -39,6 +40,7 @@ func (g *Group) append(m *raftpb.Message) {
 		hs := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit} // the numbers are shared: nobody changes a message
 		mustWrite = mustWrite || hs.GetTerm() != g.hardState.GetTerm() || hs.GetVote() != g.hardState.GetVote()
 		g.hardState, g.hardDirty = hs, true
+		g.quietness.idleSince = time.Time{} // a whole commit may fit between two ticks
 	}
 	if n := len(m.GetEntries()); n > 0 {
 		g.lastIndex = m.GetEntries()[n-1].GetIndex()
@@ -77,6 +79,18 @@ func (g *Group) queueAppend(a *pendingAppend) {
 	}
 	g.appends = append(g.appends, a)
 	g.countUnwritten(a.size)
+}
+
+// recordCommitAfter is how long an idle replica waits for an append to carry its commit index.
+const recordCommitAfter = time.Second
+
+// recordCommit writes a commit index that no append has carried. Raft does not need it. But after a restart,
+// only entries known as committed are defended against a conflicting history (group_conflict.go).
+func (g *Group) recordCommit() {
+	if g.hardDirty && g.failure == nil {
+		g.queueAppend(&pendingAppend{updates: [1]wal.Update{{Group: g.localID}}})
+		g.submitAppends()
+	}
 }
 
 // submitAppends gives the log store the appends that it does not have, unless the disk is full.

@@ -147,14 +147,17 @@ func (g *Group) tickQuiet() {
 	if g.roleName() == RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
 		g.callOthers()
 	}
-	if after < 0 || !g.isIdle() {
+	if !g.isIdle() {
 		q.idleSince, q.offer = time.Time{}, nil
 		return
 	}
 	if q.idleSince.IsZero() {
 		q.idleSince = g.now
 	}
-	if !g.isLeader() || g.now.Sub(q.idleSince) < after || !g.allCaughtUp() {
+	if g.now.Sub(q.idleSince) >= recordCommitAfter {
+		g.recordCommit()
+	}
+	if after < 0 || !g.isLeader() || g.now.Sub(q.idleSince) < after || !g.allCaughtUp() {
 		q.offer = nil
 		return
 	}

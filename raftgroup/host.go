@@ -322,6 +322,9 @@ func (h *Host) Close() error {
 	h.ready.close()
 	h.pool.Wait()
 	if started {
+		for _, g := range h.replicas() {
+			g.recordCommit() // no step runs any more; closing the log store flushes it
+		}
 		close(h.workersDone)
 	}
 	return nil

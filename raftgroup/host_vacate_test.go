@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -212,9 +213,10 @@ func TestVacateWaitsForTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 22)
 		var logs []*lateLog
+		var working sync.WaitGroup
 		c.Tune = func(cfg *raftgroup.Config) {
 			l := &lateLog{LogStore: cfg.Log, queue: make(chan func(), 1<<10)}
-			go l.work()
+			working.Go(l.work)
 			logs, cfg.Log = append(logs, l), l
 		}
 		c.StartAll()
@@ -223,6 +225,7 @@ func TestVacateWaitsForTheLog(t *testing.T) {
 			for _, l := range logs {
 				close(l.queue)
 			}
+			working.Wait()
 		}()
 		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
 		goes, _ := awaitLeader(c, s)

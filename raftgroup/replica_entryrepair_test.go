@@ -89,9 +89,15 @@ func (r *rotten) propose(n int) {
 	})
 }
 
+// awaitVictim waits until the victim's status, which lags by a tick, shows all commits.
+func (r *rotten) awaitVictim() {
+	r.Wait(time.Minute, "the victim shows all commits", func() bool { return r.victim.Host.Groups()[0].Commits >= uint64(r.first.count()) })
+}
+
 // rot makes all entries rot that the victim has now.
 func (r *rotten) rot() {
 	g, _ := r.victim.Host.Group(rig.Structure(9))
+	r.awaitVictim()
 	r.to.Store(g.Status().Applied)
 	r.from.Store(1)
 }
@@ -163,6 +169,23 @@ func TestReplicaStartsOverRottenEntries(t *testing.T) {
 		again.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
 		r.propose(10)
 		r.whole(again)
+	})
+}
+
+// TestStopRecordsTheCommitIndex: a replica knows all its commits after a clean stop, without a leader.
+func TestStopRecordsTheCommitIndex(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRotten(t, raftgroup.Options{})
+		r.propose(50)
+		r.awaitVictim()
+		before := r.victim.Host.Groups()[0].Commit
+		r.victim.Stop()
+		r.StopAll()
+		r.victim.Start()
+		if after := r.victim.Host.Groups()[0].Commit; after < before {
+			t.Errorf("the commit index went from %d to %d", before, after)
+		}
 	})
 }
 

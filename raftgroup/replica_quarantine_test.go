@@ -395,3 +395,20 @@ func TestImageOfASingleVoter(t *testing.T) {
 		t.Errorf("the group has %v, and lost acknowledged changes", words)
 	}
 }
+
+// TestLastChangeIsNotOverwritten: no later append has carried the commit index of the only lost change to the witness's disk.
+func TestLastChangeIsNotOverwritten(t *testing.T) {
+	t.Parallel()
+	r := newRollbacks(t, 3, 3, 0)
+	witness, forgetful, absent := r.nodes[0], r.nodes[1], r.nodes[2]
+	restore := r.image(forgetful)
+	r.stop(absent)
+	r.write(witness, "acked", 1)
+	r.run(2 * time.Second)
+	r.stop(witness, forgetful)
+	restore()
+	r.boot(forgetful, absent)
+	r.write(absent, "new", 1)
+	r.boot(witness)
+	r.awaitReplaced(witness, false)
+}
