@@ -30,7 +30,8 @@ func verifiesItself(c *tls.Config) bool {
 // serverTLS returns the configuration for inbound connections. Where the user's would admit nodes
 // from outside RootCAs, it verifies them against RootCAs. A shared key authenticates by itself.
 func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
-	c := authenticating(user, hasKey)
+	optional := hasKey || len(user.Certificates) == 0 && user.GetClientCertificate == nil
+	c := authenticating(user, optional)
 	if choose := user.GetConfigForClient; choose != nil {
 		c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			chosen, err := choose(hello)
@@ -42,8 +43,7 @@ func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
 			if chosen.RootCAs == nil {
 				chosen.RootCAs = user.RootCAs
 			}
-			dialsWithCertificate := len(user.Certificates) > 0 || user.GetClientCertificate != nil
-			return authenticating(chosen, hasKey || !dialsWithCertificate), nil
+			return authenticating(chosen, optional), nil
 		}
 	}
 	return c
@@ -57,7 +57,7 @@ func authenticating(c *tls.Config, optional bool) *tls.Config {
 	if c.ClientCAs == nil && c.ClientAuth >= tls.VerifyClientCertIfGiven {
 		c.ClientCAs = c.RootCAs // nil would mean the system's roots
 	}
-	if optional || c.ClientAuth == tls.RequireAndVerifyClientCert || verifiesItself(c) || CheckInboundTLS(c) != nil {
+	if optional || c.ClientAuth == tls.RequireAndVerifyClientCert || verifiesItself(c) || c.RootCAs == nil || c.InsecureSkipVerify {
 		return c
 	}
 	// RequireAndVerifyClientCert would refuse certificates without the clientAuth usage, which

@@ -100,3 +100,26 @@ func TestTLS(t *testing.T) {
 		t.Fatal("the caller's configuration was changed")
 	}
 }
+
+// A configuration from GetConfigForClient has no client certificate of its own. Dialers are verified all the same.
+func TestConfigFromCallbackVerifiesDialers(t *testing.T) {
+	t.Parallel()
+	c := tcpCluster(t)
+	ours, theirs := testTLS(t), testTLS(t)
+	theirs.RootCAs = ours.RootCAs
+	ours.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &ours.Certificates[0], nil }}, nil
+	}
+	start := func(n byte, secured *tls.Config) *Transport {
+		cfg := c.config(n, newRecorder())
+		cfg.TLS = secured
+		return c.start(cfg)
+	}
+	start(1, ours)
+	if _, err := start(2, ours).Call(t.Context(), nodeID(1), 1, nil); err != nil {
+		t.Errorf("a member: %v", err)
+	}
+	if _, err := start(3, theirs).Call(t.Context(), nodeID(1), 1, nil); !errors.Is(err, ErrPeerDown) {
+		t.Errorf("a node of another CA: %v", err)
+	}
+}
