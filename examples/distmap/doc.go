@@ -18,6 +18,9 @@
 //	GET    /keys         this node's copy of the whole map, as JSON
 //	GET    /status       what the node knows of itself and its replicas, as JSON
 //
+// A key may hold any bytes, percent-encoded in the path. GET /keys shows a key or value that is
+// not UTF-8, or starts with U+FFFD, as U+FFFD followed by its percent-encoding.
+//
 // A 503 to a PUT or DELETE says which of two things happened: the change was
 // not made, or its outcome is not known and it may still be made. A 503 to a GET
 // says that this node's copy is of no use at present: after a start, for example, until it is filled.

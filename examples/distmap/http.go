@@ -8,8 +8,11 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -42,7 +45,21 @@ func (a *api) all(w http.ResponseWriter, _ *http.Request) {
 		a.refuse(w, err)
 		return
 	}
-	a.writeJSON(w, data)
+	listed := make(map[string]string, len(data))
+	for key, value := range data {
+		listed[jsonText(key)] = jsonText(value)
+	}
+	a.writeJSON(w, listed)
+}
+
+// jsonText keeps distinct strings distinct in JSON, which would replace every invalid byte with U+FFFD.
+// A string that is not UTF-8, or starts with U+FFFD, becomes U+FFFD and its percent-encoding.
+func jsonText(s string) string {
+	const mark = string(utf8.RuneError)
+	if utf8.ValidString(s) && !strings.HasPrefix(s, mark) {
+		return s
+	}
+	return mark + url.PathEscape(s)
 }
 
 // get answers from this node's copy: what was committed elsewhere a moment ago
