@@ -18,6 +18,9 @@ const (
 	// ConditionAwaitingSnapshot: a replica cannot start until it has fetched its lost or corrupt
 	// snapshot from another node. The cause is ErrNoReplica.
 	ConditionAwaitingSnapshot ConditionKind = "awaiting_snapshot"
+	// ConditionSnapshotLost: a running replica's snapshot file is missing or corrupt, and no other node has
+	// supplied it. The replica could not restart. The cause is ErrDataDir.
+	ConditionSnapshotLost ConditionKind = "snapshot_lost"
 	// ConditionSnapshotNotFetched: a replica cannot get its group's snapshot, so it cannot compact
 	// its log, and may be unable to catch up. The cause is that of the last attempt.
 	ConditionSnapshotNotFetched ConditionKind = "snapshot_not_fetched"
@@ -40,6 +43,9 @@ func (n *node) replicaConditions() (found []Condition) {
 			explained, _ := h.GroupStatus(g.Group.Structure)
 			c.Kind, c.Cause = ConditionNoQuorum, withLast(fmt.Errorf("%w: %s", ErrNoQuorum, cmp.Or(explained.Waits, "no leader is known")), g.LastError)
 			c.Remedy = "start or reconnect a majority of the voters; if their disks are lost, see copycat recover -h"
+		case errors.Is(g.SnapshotError, raftgroup.ErrSnapshotLost):
+			c.Kind, c.Cause = ConditionSnapshotLost, fmt.Errorf("%w: %w", ErrDataDir, g.SnapshotError)
+			c.Remedy = "keep the subscribers running, so that one produces a new snapshot; or put the file back, or start a node with another replica"
 		case g.SnapshotError != nil:
 			c.Kind, c.Severity, c.Cause = ConditionSnapshotNotFetched, SeverityWarning, g.SnapshotError
 			c.Remedy = "check this node's free disk space and its connections to the other replicas; upgrade it if the format is newer"

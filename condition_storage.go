@@ -3,6 +3,7 @@ package copycat
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Conditions of the data directory.
@@ -11,12 +12,17 @@ const (
 	ConditionStorageFailed ConditionKind = "storage_failed"
 	// ConditionDiskFull: the log refuses new entries until there is space. The cause is ErrDiskFull.
 	ConditionDiskFull ConditionKind = "disk_full"
+	// ConditionLogStalled: a write to the log has not completed for seconds. The cause is ErrDataDir.
+	ConditionLogStalled ConditionKind = "log_stalled"
 	// ConditionLogLost: this process started without a part of its log, or has found entries that it
 	// cannot read. The cause is ErrDataDir.
 	ConditionLogLost ConditionKind = "log_lost"
 	// ConditionColdStoreFailed: old entries cannot move to the cold store, so the log grows. The cause is ErrDataDir.
 	ConditionColdStoreFailed ConditionKind = "cold_store_failed"
 )
+
+// stalledAfter is how long the log may take for one write.
+const stalledAfter = 2 * time.Second
 
 func (n *node) storageConditions() []Condition {
 	found, faults, loss := n.writeConditions(), n.wal.Faults(), n.logLoss
@@ -50,6 +56,13 @@ func (n *node) writeConditions() []Condition {
 		return []Condition{{
 			Kind: ConditionDiskFull, Severity: SeverityCritical, Cause: err,
 			Remedy: "free disk space, inodes or file descriptors; the node resumes by itself",
+		}}
+	}
+	if wait := n.host.Load().Troubles().LogWait; wait >= stalledAfter {
+		return []Condition{{
+			Kind: ConditionLogStalled, Severity: SeverityCritical,
+			Cause:  fmt.Errorf("%w: a write to the log has been pending for %s", ErrDataDir, wait.Round(time.Second)),
+			Remedy: "check whether the disk is hung, frozen or overloaded; the node resumes by itself",
 		}}
 	}
 	return nil

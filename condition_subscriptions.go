@@ -22,6 +22,9 @@ const (
 	ConditionProviderFailed ConditionKind = "provider_failed"
 	// ConditionSlowConsumer: a consumer or state machine is stalled. The cause is ErrSlowConsumer.
 	ConditionSlowConsumer ConditionKind = "slow_consumer"
+	// ConditionSnapshotLoop: a subscriber is on its third or later snapshot load without having caught up,
+	// because the log outgrows what is retained for it. The cause is ErrSlowConsumer.
+	ConditionSnapshotLoop ConditionKind = "snapshot_loop"
 )
 
 func (n *node) subscriptionConditions() (found []Condition) {
@@ -43,5 +46,6 @@ func (n *node) subscriptionConditions() (found []Condition) {
 	add(o.NoBase, ConditionProviderFailed, SeverityCritical, "fix the provider or Capture: it is called for the initial state, which may be empty")
 	add(o.Provider, ConditionProviderFailed, SeverityWarning, "fix the provider, Capture or Restore; without snapshots the log grows")
 	add(o.Slow, ConditionSlowConsumer, SeverityWarning, "find where the consumer or state machine blocks; a goroutine dump shows it")
+	add(o.Reloading, ConditionSnapshotLoop, SeverityCritical, "make the subscriber load and apply faster, or lower the write rate")
 	return found
 }

@@ -12,6 +12,8 @@ import (
 var gracePeriods = map[ConditionKind]time.Duration{
 	ConditionPeerUnreachable:    5 * time.Second,
 	ConditionIsolated:           5 * time.Second,
+	ConditionLogStalled:         3 * time.Second,
+	ConditionNoCatalog:          10 * time.Second,
 	ConditionNoReplica:          3 * time.Second,
 	ConditionSnapshotNotFetched: 10 * time.Second,
 	ConditionVoterDown:          10 * time.Second,

@@ -46,6 +46,9 @@ func splitPeers(list string, port int) (peers []string) {
 		}
 		peers = append(peers, peer)
 	}
+	if len(peers) == 0 {
+		return strings.Fields(list) // separators alone, as from "$A,$B", must not found a new cluster
+	}
 	return peers
 }
 

@@ -244,3 +244,10 @@ func TestMalformedIDs(t *testing.T) {
 		t.Errorf("nil provider: got %v, want ErrNoProvider", err)
 	}
 }
+
+func TestPeersThatAreOnlySeparators(t *testing.T) {
+	t.Parallel()
+	if err := (&Config{PeersToContact: []string{" , "}}).withDefaults().validate(); !errors.Is(err, ErrConfig) {
+		t.Errorf("got %v, want ErrConfig", err)
+	}
+}

@@ -2,15 +2,12 @@ package copycat
 
 import (
 	"bufio"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
@@ -114,7 +111,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "log_lost_entries_total", help: "Entries that could not be read when they had to move; other replicas have to give them.", value: float64(log.Lost)},
 		{name: "log_bytes", help: "What the log's segments hold.", value: float64(log.SegmentBytes)},
 		{name: "log_cold_bytes", help: "Older entries, in the log's cold tier: no snapshot has made them needless.", value: float64(log.ColdBytes)},
-		{name: "log_wait_seconds", help: "For how long the log has not answered what an earlier scrape has asked: the disk hangs.", value: troubles.LogWait.Seconds()},
+		{name: "log_wait_seconds", help: "How long a probe of the log has been pending: the disk hangs.", value: troubles.LogWait.Seconds()},
 		{name: "log_queued_bytes", help: "What waits for the disk.", value: float64(log.QueuedBytes)},
 		{name: "log_batches_total", help: "Batches written to the log, each with one sync.", value: float64(log.Batches)},
 		{name: "log_written_bytes_total", help: "Bytes written to the log.", value: float64(log.BytesWritten)},
@@ -131,26 +128,10 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
 		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
 	}
-	if end := certificatesEnd(n.cfg.TLS); !end.IsZero() {
-		all = append(all, metric{name: "certificate_expiry_timestamp_seconds", help: "When the first of TLS.Certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(end.Unix())})
+	if end := n.certificates.Load().expiry(); !end.IsZero() {
+		all = append(all, metric{name: "certificate_expiry_timestamp_seconds", help: "When the first of this node's certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(end.Unix())})
 	}
 	return all
-}
-
-// certificatesEnd is when the first of a node's certificates, or of their chains, expires. Zero: none is known.
-func certificatesEnd(cfg *tls.Config) (end time.Time) {
-	if cfg == nil {
-		return end
-	}
-	for _, chain := range cfg.Certificates {
-		for _, der := range chain.Certificate {
-			// One that cannot be read fails the first handshake, which says so.
-			if c, err := x509.ParseCertificate(der); err == nil && (end.IsZero() || c.NotAfter.Before(end)) {
-				end = c.NotAfter
-			}
-		}
-	}
-	return end
 }
 
 func one(is bool) float64 {

@@ -22,6 +22,7 @@ func (n *node) collectConditions() []Condition {
 		n.conflictConditions(),
 		n.connectionConditions(),
 		n.voterConditions(),
+		n.catalogConditions(),
 		n.replicaConditions(),
 		n.quarantineConditions(),
 		n.subscriptionConditions(),

@@ -3,7 +3,6 @@ package copycat
 import (
 	"context"
 	"crypto/rand"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -36,7 +35,7 @@ type node struct {
 	env environment
 	log *slog.Logger
 
-	certificates   [][]*x509.Certificate // of cfg.TLS
+	certificates   atomic.Pointer[ownCertificates] // of cfg.TLS
 	configWarnings []Condition
 
 	files     *vfs.Guard // env.fs, for everything that changes the data directory
@@ -95,7 +94,7 @@ func newNode(config *Config, env environment) (CopyCat, error) {
 	if env.lookup == nil {
 		env.lookup = net.DefaultResolver.LookupHost
 	}
-	n := &node{cfg: cfg, env: env, log: cfg.Logger, files: vfs.NewGuard(env.fs), configWarnings: warnings, certificates: certificateChains(cfg.TLS)}
+	n := &node{cfg: cfg, env: env, log: cfg.Logger, files: vfs.NewGuard(env.fs), configWarnings: warnings}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.start(); err != nil {
 		n.Shutdown()
@@ -117,6 +116,7 @@ func (n *node) start() error {
 	if err := n.openStores(); err != nil {
 		return err
 	}
+	n.watchCertificates(own)
 	if err := n.listen(self, own); err != nil {
 		return err
 	}

@@ -8,15 +8,13 @@ import (
 	"path"
 
 	"github.com/copycat-replication/copycat/internal/datadir"
-	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // openStores opens what is on disk.
 func (n *node) openStores() error {
 	fail := func(err error) error { return fmt.Errorf("%w: %s: %w", ErrDataDir, n.cfg.CopyCatDataDir, err) }
-	err := n.findLog()
-	if err != nil {
+	if err := cmp.Or(n.findLog(), n.checkSnapshotOwner()); err != nil {
 		return fail(err)
 	}
 	expected, err := n.expectLog()
@@ -33,15 +31,14 @@ func (n *node) openStores() error {
 	if err := n.recordLogPosition(); err != nil {
 		return err
 	}
+	n.wal.Start()
+	if err := n.openSnapshots(expected.HighestGroup == 0); err != nil {
+		return fail(err)
+	}
 	if err := n.files.Remove(path.Join(n.cfg.CopyCatDataDir, acceptLossFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fail(err) // it would accept the next loss, too
 	}
-	n.wal.Start()
-	n.snapshots, err = snapshot.OpenStore(snapshot.Options{FS: n.files, Dir: path.Join(n.cfg.CopyCatDataDir, "snapshots"), Reserve: n.wal.Reserve(), Yield: n.wal.Yield, Logger: n.log})
-	if err == nil {
-		err = n.watchStores()
-	}
-	if err != nil {
+	if err := n.watchStores(); err != nil {
 		return fail(err)
 	}
 	return nil

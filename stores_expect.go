@@ -10,7 +10,8 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// acceptLossFile is the file by which an operator lets the next start go on without a part of the log.
+// acceptLossFile is the file by which an operator lets the next start go on without a part of the log,
+// or without its snapshots.
 const acceptLossFile = "accept-log-loss"
 
 // recordLogPosition stores how far the log is durable.

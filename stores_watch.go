@@ -7,29 +7,41 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )
 
+// auditBatch is how many replicas have their snapshot files checked in one monitorInterval.
+const auditBatch = 256
+
 // watchStores fails the log within a monitorInterval of when the data directory, or a part of it,
 // is deleted, replaced or unmounted. Writes to such files succeed, and no restart would find them.
+// Snapshot files that vanish from an intact directory are replaced instead.
 func (n *node) watchStores() error {
 	dir := n.cfg.CopyCatDataDir
 	if err := errors.Join(n.files.Anchor(path.Join(dir, datadir.IdentityFile)), n.files.Anchor(wal.FormatFile(path.Join(dir, "wal")))); err != nil {
 		return err
 	}
-	checkSnapshots, release, err := pinDirectory(n.env.fs, path.Join(dir, "snapshots"))
+	checkSnapshots, release, err := pinDirectory(n.env.fs, n.snapshotDir())
 	if err != nil {
 		return err
 	}
 	n.monitor.running.Go(func() {
 		defer release()
-		recorded := false
+		recorded, audited := false, uint(0)
 		n.repeat(nil, func() {
-			// Other errors may pass, and the next write reports those that do not.
-			if err := errors.Join(n.files.Check(), checkSnapshots(), n.wal.CheckFiles()); errors.Is(err, vfs.ErrDisplaced) && !errors.Is(err, ErrStorageFailed) {
-				n.wal.Fail(err)
-			} else if err == nil && !recorded && n.wal.Position().Batch > 0 {
+			if err := errors.Join(n.files.Check(), checkSnapshots(), n.checkSnapshotOwner(), n.wal.CheckFiles()); err != nil {
+				// Other errors may pass, and the next write reports those that do not.
+				if (errors.Is(err, vfs.ErrDisplaced) || errors.Is(err, raftgroup.ErrForeignSnapshots)) && !errors.Is(err, ErrStorageFailed) {
+					n.wal.Fail(err)
+				}
+				return
+			}
+			if !recorded && n.wal.Position().Batch > 0 {
 				recorded = n.recordLogPosition() == nil
+			}
+			if n.ready.Load() {
+				audited = n.host.Load().AuditSnapshots(audited, auditBatch)
 			}
 		})
 	})
