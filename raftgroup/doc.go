@@ -70,7 +70,7 @@
 //     subscription_directdelivery.go, subscription_backfill.go, subscription_base.go,
 //     subscription_rendezvous.go. With a state machine: subscription_machine.go,
 //     subscription_reply.go, subscription_barrier.go.
-//   - Snapshots: snapshot.go, snapshot_fetch.go, snapshot_files.go, snapshot_line.go, snapshot_room.go, snapshot_transfers.go.
+//   - Snapshots: snapshot.go, snapshot_audit.go, snapshot_fetch.go, snapshot_files.go, snapshot_line.go, snapshot_room.go, snapshot_transfers.go.
 //   - What a leader looks after: leader.go, leader_sessions.go, leader_origins.go, group_readindex.go. Where
 //     replicas should be: package planner (internal/planner), a pure function. How they
 //     get there: leader_rebalancer.go, leader_failuredetector.go, leader_placement.go,
