@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -79,7 +80,7 @@ func TestNodeFromAnotherCAIsRefused(t *testing.T) {
 	}
 }
 
-func TestNonVotingNodesAndCreationWithTwo(t *testing.T) {
+func TestNonVotingNodesAndCreationWithOne(t *testing.T) {
 	t.Parallel()
 	first := start(t, testConfig(t, "oslo"))
 	peer := first.Status().GossipAddress
@@ -100,10 +101,11 @@ func TestNonVotingNodesAndCreationWithTwo(t *testing.T) {
 	})
 	third.Shutdown()
 	waitStatus(t, first, "one node down", func(s Status) bool { return alive(s) == 3 })
-	if picked := first.(*node).picker(ID{1}, raftgroup.Options{Voters: 3})(nil); len(picked) > 0 {
+	silent := []id.Node{first.(*node).dir.Identity().Node}
+	if picked := first.(*node).picker(ID{1}, raftgroup.Options{Voters: 3})(silent); len(picked) > 0 {
 		t.Errorf("three voters were asked for, and it would start on %v", picked)
 	}
-	if picked := first.(*node).picker(ID{1}, raftgroup.Options{})(nil); len(picked) == 0 {
+	if picked := first.(*node).picker(ID{1}, raftgroup.Options{})(silent); len(picked) == 0 {
 		t.Error("a structure with default options would not be created")
 	}
 }

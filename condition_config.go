@@ -4,7 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+
+	"github.com/copycat-replication/copycat/placement"
 )
 
 // Conditions of the configuration. Their cause is ErrConfig.
@@ -12,7 +13,7 @@ const (
 	// ConditionSuspectConfig: a setting is valid, but most likely not what was meant.
 	ConditionSuspectConfig ConditionKind = "suspect_config"
 	// ConditionDataCenterSpelling: names of data centers differ only in case or white space.
-	// Placement takes them for different sites, so one site can hold a majority.
+	// They count as one site, except on nodes of the first release.
 	ConditionDataCenterSpelling ConditionKind = "data_center_spelling"
 )
 
@@ -28,7 +29,7 @@ func (n *node) configConditions() (found []Condition) {
 	if similar := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return len(spellings(name, names)) < 2 }); len(similar) > 0 {
 		found = append(found, Condition{
 			Kind: ConditionDataCenterSpelling, Severity: SeverityWarning,
-			Cause:  fmt.Errorf("%w: %q count as different data centers", ErrConfig, similar),
+			Cause:  fmt.Errorf("%w: %q differ only in spelling, and count as one data center", ErrConfig, similar),
 			Remedy: "give all nodes of a site the same DataCenter, and restart them one at a time",
 		})
 	}
@@ -49,6 +50,6 @@ func (n *node) dataCenters() (names []string) {
 // spellings returns those of names that equal name but for case and surrounding white space.
 func spellings(name string, names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(other string) bool {
-		return !strings.EqualFold(strings.TrimSpace(name), strings.TrimSpace(other))
+		return !placement.SameDataCenter(name, other)
 	})
 }

@@ -110,7 +110,7 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 		found = append(found, Condition{
 			Kind: ConditionVoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
 			Cause:  fmt.Errorf("%w: node %s %s; it votes in %d groups here, of which %d cannot lose another voter", ErrUnderReplicated, node, state, i.groups, i.atRisk),
-			Remedy: "start that node or read its status; if it is permanently gone, add a node to take its place",
+			Remedy: "start that node or read its status; if it is permanently gone, add a node to take its place, or see copycat remove-node -h",
 		})
 	}
 	return found

@@ -16,6 +16,8 @@ var gracePeriods = map[ConditionKind]time.Duration{
 	ConditionNoCatalog:          10 * time.Second,
 	ConditionNoReplica:          3 * time.Second,
 	ConditionSnapshotNotFetched: 10 * time.Second,
+	ConditionGrowthBlocked:      30 * time.Second,
+	ConditionUnknownDataCenter:  5 * time.Second,
 	ConditionVoterDown:          10 * time.Second,
 }
 

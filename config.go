@@ -69,8 +69,8 @@ type Config struct {
 	JoinTimeout time.Duration
 
 	// DataCenter and Rack say where the node stands; replicas are spread over
-	// data centers first, then over racks. At most 64 bytes of text, compared byte
-	// by byte; they may change from one start to the next. Default "default".
+	// data centers first, then over racks. At most 64 bytes of text. DataCenter is compared without
+	// case and surrounding white space, Rack exactly. Both may change from one start to the next. Default "default".
 	DataCenter string
 	Rack       string
 	// Capacity is this node's weight when replicas are placed. Default 1.

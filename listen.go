@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -88,7 +89,7 @@ func (n *node) lastSeen(other id.Node) (string, bool) {
 // a link that is dearer than the processor time of compression.
 func (n *node) far(other id.Node) bool {
 	found, ok := n.known(other)
-	return ok && found.DataCenter != n.cfg.DataCenter
+	return ok && !placement.SameDataCenter(found.DataCenter, n.cfg.DataCenter)
 }
 
 // remember keeps the addresses of peers for the next start.

@@ -23,6 +23,7 @@ func (n *node) collectConditions() []Condition {
 		n.connectionConditions(),
 		n.voterConditions(),
 		n.catalogConditions(),
+		n.placementConditions(),
 		n.replicaConditions(),
 		n.quarantineConditions(),
 		n.subscriptionConditions(),
@@ -56,6 +57,7 @@ func (n *node) startMonitor() {
 	log.report(n.conditions())
 	m.running.Go(func() { n.repeat(nil, func() { log.report(n.conditions()) }) })
 	m.running.Go(func() { n.repeat(m.probeNow, n.probePeers) }) // apart, because a probe can take seconds
+	m.running.Go(func() { n.repeat(nil, n.readmitRemoved) })
 	m.probeSoon()
 }
 

@@ -140,8 +140,8 @@ func (n *node) start() error {
 func (n *node) startEngine(self datadir.Identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
 		Node: self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
-		Network: outbound{n.transport}, Directory: directory{n.gossip.Load()}, Clock: systemClock{}, Logger: n.log,
-		RTT: n.transport.RTT, Events: n.events.tell,
+		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
+		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,
 		SessionTimeout: n.env.sessionTimeout,
 	})
@@ -151,7 +151,7 @@ func (n *node) startEngine(self datadir.Identity) error {
 	n.host.Store(h)
 	c, err := catalog.New(catalog.Config{
 		Node: self.Node, Engine: catalog.ForHost(h), Network: outbound{n.transport}, Directory: directory{n.gossip.Load()},
-		Clock: systemClock{}, Logger: n.log,
+		Clock: systemClock{}, Logger: n.log, Deferral: deferral{n},
 	})
 	if err != nil {
 		return err

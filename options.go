@@ -42,7 +42,7 @@ func WithDataCenterReplicas(n int) AllocationOption {
 // WithVoters asks for n voters: an odd number up to nine. n voters survive the
 // loss of (n-1)/2 of them, and each commit waits for the fastest majority.
 // Default 3. There are fewer as long as the cluster has too few nodes; if it has three
-// and fewer answer, creation waits (ErrNoNodes). Fewer than the data
+// and only one answers, creation waits (ErrNoNodes). Fewer than the data
 // centers of WithDataCenterReplicas is ErrInvalidOptions: to lower both, give both.
 func WithVoters(n int) AllocationOption {
 	return func(a *allocation) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -41,8 +40,8 @@ func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
 // joinCreated has a replica of a new structure come here, if there is none, since a subscription is likely to
 // follow; but not against the pins of its options. holders are nodes that may have one.
 func (n *node) joinCreated(s id.Structure, opt raftgroup.Options, holders ...id.Node) error {
-	h, pins := n.host.Load(), opt.PinnedDataCenters
-	if _, here := h.Group(s); here || len(pins) > 0 && !slices.Contains(pins, n.cfg.DataCenter) {
+	h := n.host.Load()
+	if _, here := h.Group(s); here || !opt.Placement().Allows(n.cfg.DataCenter) {
 		return nil
 	}
 	var hint id.Node

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
@@ -92,6 +93,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 	switch {
 	case h == nil || c == nil:
 		return nil, ErrClosed
+	case method == methodRemoveNode:
+		return i.n.serveRemoval(request)
 	case method <= raftgroup.MaxMethod:
 		return h.HandleCall(ctx, from, method, request)
 	}
@@ -124,12 +127,22 @@ func (i inbound) PeerDown(node id.Node, err error) {
 // directory is gossip as the engine and the catalog see it.
 type directory struct{ g *gossip.Gossip }
 
-func (d directory) Nodes() []raftgroup.Node {
+// engineDirectory adds the live nodes, with one spelling for each data center.
+type engineDirectory struct {
+	directory
+	n *node
+}
+
+func (d engineDirectory) Nodes() []raftgroup.Node {
 	nodes := d.g.Nodes()
+	newcomers := d.n.newcomers(nodes)
 	out := make([]raftgroup.Node, 0, len(nodes))
 	for _, n := range nodes {
 		if n.Alive {
-			out = append(out, raftgroup.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Left, NonVoting: n.NonVoting})
+			out = append(out, raftgroup.Node{
+				ID: n.ID, Incarnation: n.Incarnation, DataCenter: placement.DataCenterKey(n.DataCenter), Rack: n.Rack, Capacity: n.Capacity,
+				Leaving: n.Left, NonVoting: n.NonVoting, Newcomer: newcomers[n.ID],
+			})
 		}
 	}
 	return out
@@ -203,6 +216,6 @@ func nodeNames(members map[id.Replica]id.Node) []string {
 var (
 	_ transport.Handler   = inbound{}
 	_ raftgroup.Network   = outbound{}
-	_ raftgroup.Directory = directory{}
+	_ raftgroup.Directory = engineDirectory{}
 	_ catalog.Network     = outbound{}
 )

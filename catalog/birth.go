@@ -142,7 +142,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		return Record{}, false, &DeletedError{Structure: b.structure, Incarnation: rec.Incarnation}
 	}
 	b.reached = max(b.reached, index)
-	members := b.chooseMembers(pick)
+	members, deferred := b.chooseMembers(pick)
 	if len(members) == 0 {
 		b.silent = nil // perhaps they answer now
 		if pins := b.options.PinnedDataCenters; len(pins) > 0 {
@@ -150,12 +150,13 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		}
 		return Record{}, false, fmt.Errorf("%w: %w", errNextAttempt, ErrNoNodes)
 	}
-	token, err := s.newToken()
+	genesis := raftgroup.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options}
+	token, err := s.newToken(genesis, deferred)
 	if err != nil {
 		return Record{}, false, err
 	}
 	defer s.forgetToken(token)
-	genesis := raftgroup.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options, Token: token}
+	genesis.Token = token
 
 	if silent := s.prepareAll(ctx, genesis); len(silent) > 0 {
 		// Who the members are is part of what was prepared, so leaving one out
@@ -208,9 +209,13 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 }
 
 // newToken makes a token, and notes that this process is busy with it.
-func (s *Service) newToken() (raftgroup.Token, error) {
-	var t raftgroup.Token
-	if err := s.random(t[:]); err != nil {
+func (s *Service) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.Token, error) {
+	err := s.random(genesis.Token[:])
+	t := genesis.Token
+	if err == nil && deferred {
+		t, err = seal(genesis)
+	}
+	if err != nil {
 		return t, err
 	}
 	s.mu.Lock()
@@ -227,32 +232,41 @@ func (s *Service) forgetToken(t raftgroup.Token) {
 
 // chooseMembers leaves the silent nodes out. Where that means a single voter instead of three, whose commits are on one
 // disk until the group has grown, they are asked once more: a call may be lost, or a disk stall.
-func (b *birth) chooseMembers(pick Picker) map[id.Replica]id.Node {
-	members := b.firstMembers(pick, b.silent)
-	if len(members) != 1 || len(b.silent) == 0 {
-		return members
+// After that the third voter is deferred, if possible.
+func (b *birth) chooseMembers(pick Picker) (members map[id.Replica]id.Node, deferred bool) {
+	nodes := picked(pick, b.silent)
+	members = b.firstMembers(nodes)
+	if len(members) != 1 {
+		return members, false
 	}
-	all := b.firstMembers(pick, nil)
-	if len(all) <= 1 {
-		return members
+	if len(b.silent) > 0 && !b.insisted {
+		if all := b.firstMembers(picked(pick, nil)); len(all) > 1 {
+			b.insisted, b.silent = true, nil
+			return all, false
+		}
+	}
+	if three := b.deferredMembers(nodes); three != nil {
+		return three, true
 	}
 	if b.insisted {
 		b.s.log.Warn("a structure begins with a single voter: too few nodes prepare a replica", "structure", b.structure.String())
-		return members
 	}
-	b.insisted, b.silent = true, nil
-	return all
+	return members, false
 }
 
-// firstMembers makes one or three replicas of the nodes that were picked:
-// an even number of voters is no safer than one fewer, and more come later.
-func (b *birth) firstMembers(pick Picker, without []id.Node) map[id.Replica]id.Node {
-	var nodes []id.Node
+// picked returns the distinct nodes that pick names.
+func picked(pick Picker, without []id.Node) (nodes []id.Node) {
 	for _, n := range pick(without) {
 		if !n.IsZero() && !slices.Contains(without, n) && !slices.Contains(nodes, n) {
 			nodes = append(nodes, n)
 		}
 	}
+	return nodes
+}
+
+// firstMembers makes one or three replicas of the nodes that were picked:
+// an even number of voters is no safer than one fewer, and more come later.
+func (b *birth) firstMembers(nodes []id.Node) map[id.Replica]id.Node {
 	n := min(len(nodes), 3)
 	if n == 2 || b.options.Voters == 1 || b.options.Voters == 2 {
 		n = min(n, 1)
@@ -302,7 +316,7 @@ func (s *Service) prepareAll(ctx context.Context, genesis raftgroup.Genesis) map
 	failed := make(map[id.Node]error)
 	ctx, cancel := s.tasks.Within(ctx, s.cfg.CallTimeout)
 	defer cancel()
-	s.each(genesis.Members, func(node id.Node) {
+	s.each(preparedMembers(genesis), func(node id.Node) {
 		var err error
 		if node == s.cfg.Node {
 			err = s.prepareWithin(ctx, genesis)
@@ -337,9 +351,10 @@ func (s *Service) prepareWithin(ctx context.Context, genesis raftgroup.Genesis) 
 // itself.
 func (s *Service) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
 	var mu sync.Mutex // guards left and need
-	left, need := len(genesis.Members), len(genesis.Members)/2+1
+	members := preparedMembers(genesis)
+	left, need := len(members), len(genesis.Members)/2+1
 	enough := make(chan struct{})
-	for _, r := range slices.Sorted(maps.Keys(genesis.Members)) {
+	for _, r := range slices.Sorted(maps.Keys(members)) {
 		if !s.spawn(func() {
 			ok := s.startOn(genesis.Members[r], genesis, born)
 			mu.Lock()
@@ -390,7 +405,7 @@ func (s *Service) discardAll(genesis raftgroup.Genesis) {
 	s.spawn(func() {
 		ctx, cancel := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
 		defer cancel()
-		s.each(genesis.Members, func(node id.Node) {
+		s.each(preparedMembers(genesis), func(node id.Node) {
 			var err error
 			if node == s.cfg.Node {
 				err = s.cfg.Engine.DiscardPrepared(ctx, genesis.Token)

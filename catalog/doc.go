@@ -42,6 +42,15 @@
 // sends one Prepare to a node under one token, and goes on only with an answer,
 // so that no late copy of it can make the replica again.
 //
+// # Deferred voters
+//
+// There is one exception. If only two nodes answer and [Deferral] knows a third, the
+// structure starts with three voters, of which the creator prepares two. The third
+// node creates its replica from the record when the group first addresses it. That
+// needs no leader, so the structure runs on any two of the three. It is safe because
+// it happens at most once: the token shows that the creator never prepares this
+// replica, and the node durably claims it first, next to its identity.
+//
 // # A death
 //
 // The group commits its own end first; then the record is marked deleted, and a
@@ -94,6 +103,6 @@
 // each be right. A lease on the ID: it needs clocks, and a holder that pauses
 // breaks it. Creating the group first and registering it after: who loses has
 // history already. An Abandon that each loser commits after its Create: one
-// commit more for the same effect. Letting a node that the record names make its
+// commit more for the same effect. Letting any node that the record names make its
 // replica from the record: a node that lost its disk would vote twice.
 package catalog

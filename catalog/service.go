@@ -24,6 +24,7 @@ type Config struct {
 	Tasks     raftgroup.Tasks // runs what waits; nil: goroutines
 	Random    io.Reader       // default crypto/rand; only this service reads it
 	Logger    *slog.Logger    // nil: discard
+	Deferral  Deferral        // nil: with two nodes answering, a structure starts with one voter
 
 	// CallTimeout bounds one attempt at one node: a call, and the commit that
 	// it waits for. Then another holder is tried. Default 3 s: several round
@@ -91,6 +92,8 @@ type Service struct {
 	preparing atomic.Int64  // replicas that are being made: more than one may wait for a disk
 	served    chan struct{} // one for each request of another node
 	more      chan struct{} // cap 1: there is something in outbox
+
+	unhosted unhostedGroups
 
 	randMu sync.Mutex // guards cfg.Random
 

@@ -363,7 +363,7 @@ func TestFirstMembers(t *testing.T) {
 		{append([]id.Node{{}}, n(4, 5, 6, 7)...), n(5, 6, 7), 3, nodeID(4)},
 	} {
 		b := &birth{options: raftgroup.Options{Voters: c.voters}}
-		got := b.firstMembers(func([]id.Node) []id.Node { return c.picked }, []id.Node{c.silent})
+		got := b.firstMembers(picked(func([]id.Node) []id.Node { return c.picked }, []id.Node{c.silent}))
 		if len(got) > 0 && checkFirstMembers(got) != nil {
 			t.Errorf("%v: not valid", got)
 		}

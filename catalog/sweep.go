@@ -40,6 +40,7 @@ func (s *Service) sweepLoop() {
 	often := max(s.cfg.Patience/sweepsPerPatience, time.Millisecond)
 	for wait := often; s.pause(s.ctx, wait); {
 		s.yieldToRebuilt()
+		s.startDeferred()
 		err := s.sweepPrepared(seen)
 		if err == nil {
 			err = s.sweepGroups(groups)

@@ -25,6 +25,7 @@ type world struct {
 	t           *testing.T
 	c           *rig.Cluster
 	directories map[id.Node]raftgroup.Directory
+	deferrals   map[id.Node]catalog.Deferral
 
 	mu        sync.Mutex
 	processes map[id.Node]*process
@@ -71,7 +72,7 @@ func (w *world) newProcess(n *rig.Node) *process {
 	svc, err := catalog.New(catalog.Config{
 		Node: n.ID, Engine: deadlyEngine{catalog.ForHost(n.Host), p}, Network: deadlyNetwork{n.Endpoint, p},
 		Directory: w.directories[n.ID], Clock: clock{}, Random: rand.NewChaCha8(seed), Patience: patience,
-		Logger: w.logger(n),
+		Logger: w.logger(n), Deferral: w.deferrals[n.ID],
 	})
 	if err != nil {
 		w.t.Fatalf("seed %d: %v", w.c.Seed, err)

@@ -151,8 +151,8 @@ func TestMalformedMessages(t *testing.T) {
 func TestIdentity(t *testing.T) {
 	t.Parallel()
 	longest := identity{
-		nonVoting: true, cohort: 1<<32 - 1,
-		cluster: testCluster(1), incarnation: math.MaxUint64, transportPort: 65535, host: strings.Repeat("h", maxHost),
+		nonVoting: true,
+		cluster:   testCluster(1), incarnation: math.MaxUint64, transportPort: 65535, host: strings.Repeat("h", maxHost),
 		dataCenter: strings.Repeat("d", maxLocation), rack: strings.Repeat("r", maxLocation), capacity: math.MaxUint32,
 		version: math.MaxUint32, leaving: true,
 	}

@@ -46,9 +46,6 @@ type Config struct {
 	// NonVoting tells the others that this node is never to be made a voter. They
 	// do not look for such a node once it is gone.
 	NonVoting bool
-	// Cohort tells the others how new this node is; 0 means established. Gossip
-	// carries it and does not read it. SetCohort changes it.
-	Cohort uint32
 
 	// Peers are gossip addresses, host:port, given by the user. A host name may
 	// stand for many nodes; it is resolved anew at every attempt.

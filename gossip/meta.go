@@ -9,7 +9,7 @@ import (
 )
 
 // Bounds of the texts in the metadata. With the other fields at their longest
-// they fill 474 of memberlist's 512 bytes, which panics beyond that.
+// they fill 468 of memberlist's 512 bytes, which panics beyond that.
 const (
 	maxHost     = 253 // the longest DNS name
 	maxLocation = 64  // data center, rack
@@ -27,14 +27,13 @@ type identity struct {
 	version       uint32
 	leaving       bool
 	nonVoting     bool
-	cohort        uint32
 }
 
 func (m identity) encode() ([]byte, error) {
 	w := gossippb.Identity{
 		Cluster: clusterBytes(m.cluster), Incarnation: m.incarnation, TransportPort: uint32(m.transportPort), Host: m.host,
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
-		NonVoting: m.nonVoting, Cohort: m.cohort,
+		NonVoting: m.nonVoting,
 	}
 	b := make([]byte, 1+w.Size())
 	b[0] = formatVersion
@@ -68,6 +67,6 @@ func decodeIdentity(b []byte) (identity, error) {
 	return identity{
 		cluster: cluster, incarnation: w.Incarnation, transportPort: int(w.TransportPort), host: w.Host,
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
-		nonVoting: w.NonVoting, cohort: w.Cohort,
+		nonVoting: w.NonVoting,
 	}, nil
 }

@@ -17,8 +17,7 @@ type Node struct {
 	Rack        string
 	Capacity    uint32
 	Version     uint32
-	NonVoting   bool   // see Config.NonVoting
-	Cohort      uint32 // see Config.Cohort
+	NonVoting   bool // see Config.NonVoting
 	// Alive is gossip's opinion: a hint, wrong for a while after a crash, a
 	// partition, or on a loaded machine.
 	Alive bool

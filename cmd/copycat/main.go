@@ -33,14 +33,15 @@ const usage = `usage: copycat COMMAND [FLAGS] DIR
 DIR is the data directory of a node (CopyCatDataDir). Use the same user as the node.
 
 while the node runs:
-  status   show who is there, who leads, who is behind, and what is wrong
-  wait     return when a node can be stopped without stopping a structure
-  forget   delete a structure of which no replica is left
+  status       show who is there, who leads, who is behind, and what is wrong
+  wait         return when a node can be stopped without stopping a structure
+  forget       delete a structure of which no replica is left
+  remove-node  remove another node that is permanently gone
 while it is stopped:
-  recover  bring back structures that have lost a majority of their voters for good
-  purge    remove replicas that the node keeps, and does not use any more
+  recover      bring back structures that have lost a majority of their voters for good
+  purge        remove replicas that the node keeps, and does not use any more
 at any time:
-  inspect  show what DIR holds, and what of it is damaged; this changes nothing
+  inspect      show what DIR holds, and what of it is damaged; this changes nothing
 
 copycat COMMAND -h says more, and lists the flags.
 exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found damage
@@ -53,7 +54,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		return 2
 	}
 	commands := map[string]func(context.Context, *flag.FlagSet, []string, io.Reader, io.Writer) error{
-		"status": status, "wait": wait, "inspect": inspect, "recover": rebuild, "purge": purge, "forget": forget,
+		"status": status, "wait": wait, "inspect": inspect, "recover": rebuild, "purge": purge, "forget": forget, "remove-node": removeNode,
 	}
 	command, ok := commands[args[0]]
 	switch {

@@ -35,6 +35,10 @@ type Identity struct {
 	Addresses []string `json:"addresses,omitempty"`
 	// Log is a position that the log has reached.
 	Log LogPosition `json:"log,omitzero"`
+	// Claims are the deferred voters that this node has created.
+	Claims Claims `json:"claims,omitempty"`
+	// Removed are the nodes that an operator has removed, the latest first.
+	Removed []string `json:"removed,omitempty"`
 
 	// Node and Cluster are NodeID and ClusterID, parsed. Only a Dir sets them.
 	Node    id.Node    `json:"-"`

@@ -190,6 +190,8 @@ type Answers struct {
 	Holdings func(ctx context.Context, structure string) (Holdings, error)
 	Health   func(ctx context.Context) (Health, error)
 	Forget   func(ctx context.Context, structure string, birth uint64) error
+	// RemoveNode changes nothing unless apply is set.
+	RemoveNode func(ctx context.Context, node string, apply bool) (Removal, error)
 }
 
 // Serve opens the socket of a data directory. The caller holds the directory's
@@ -242,6 +244,11 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 		}
 		return struct{}{}, answers.Forget(ctx, q.Get("structure"), birth)
 	}))
+	for _, method := range []string{http.MethodGet, http.MethodPost} {
+		mux.HandleFunc(method+" /removal", answer(callTimeout, func(ctx context.Context, q url.Values) (Removal, error) {
+			return answers.RemoveNode(ctx, q.Get("node"), method == http.MethodPost)
+		}))
+	}
 	s := &Server{
 		http: &http.Server{
 			Handler: mux, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 1 << 14,
@@ -258,7 +265,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 }
 
 // answer serves what f returns, within a time.
-func answer(within time.Duration, f func(context.Context, url.Values) (any, error)) http.HandlerFunc {
+func answer[T any](within time.Duration, f func(context.Context, url.Values) (T, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		ctx, cancel := context.WithTimeout(req.Context(), within)
 		defer cancel()

@@ -38,6 +38,9 @@ type scene struct {
 	conf  *raftpb.ConfState
 	on    map[id.Replica]id.Node
 	told  []string
+
+	internal bool
+	removed  map[id.Replica]bool
 }
 
 func sceneNode(n int) (out id.Node) {
@@ -68,7 +71,7 @@ func (s *scene) survey() *View {
 		Structure: id.Structure{1, byte(s.seed)}, Self: s.lead, Conf: s.conf, Members: s.on, Options: s.opt, Lost: s.lost, InUse: s.busy,
 		Active: map[id.Replica]bool{}, CaughtUp: map[id.Replica]bool{}, MayMove: true, NoSpareLong: true, Unneeded: map[id.Replica]bool{}, Misplaced: map[id.Replica]bool{},
 		Silent: map[id.Replica]bool{}, Avoided: s.rests, GivenUp: map[id.Node]int{}, Refusals: map[id.Node]string{}, Unreachable: map[id.Replica]bool{},
-		HasWritten: map[id.Replica]bool{},
+		HasWritten: map[id.Replica]bool{}, Internal: s.internal, Removed: s.removed,
 	}
 	for n, times := range s.asked {
 		if v.Refusals[n] = "no"; times >= oftenAsked {
@@ -148,7 +151,8 @@ func (s *scene) change(v *View, d Decision) {
 	leaves := slices.ContainsFunc(s.nodes, func(n Node) bool {
 		return n.Leaving && !s.dead[n.ID] && slices.ContainsFunc(before, func(r uint64) bool { return v.Members[id.Replica(r)] == n.ID })
 	})
-	fewer := leaves || len(before) > wishedVoters(s.opt)
+	removed := slices.ContainsFunc(before, func(r uint64) bool { return s.removed[id.Replica(r)] })
+	fewer := leaves || removed || len(before) > wishedVoters(s.opt)
 	if len(after) < len(before) && !fewer {
 		s.fail("the number of voters fell from %d to %d", len(before), len(after))
 	}

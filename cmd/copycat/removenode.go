@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+const (
+	removalPoll = 250 * time.Millisecond
+	// removalCallTimeout bounds one request to the node, which asks its peers twice.
+	removalCallTimeout = 30 * time.Second
+)
+
+// removeNode removes a permanently gone node from all structures.
+func removeNode(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
+	which := flags.String("node", "", "ID of the node, as copycat status shows it")
+	timeout := flags.Duration("timeout", time.Minute, "how long to wait for the membership changes")
+	sure := flags.Bool("yes", false, "do not ask")
+	explain(flags, "-node ID [FLAGS] DIR", "Removes a node that is permanently gone, through the node that runs on DIR. Its replicas are replaced\n"+
+		"without waiting for ReplaceAfter. It refuses while any node sees that node alive.")
+	dirs, err := parse(flags, args, false)
+	if err != nil {
+		return err
+	}
+	if *which == "" {
+		return errors.New("which node? -node ID")
+	}
+	gone, err := id.ParseNode(strings.TrimSpace(*which))
+	if err != nil {
+		return err
+	}
+	request := func(send func(context.Context, string, string) (nodestatus.Removal, error)) (nodestatus.Removal, error) {
+		ctx, cancel := context.WithTimeout(ctx, removalCallTimeout)
+		defer cancel()
+		return send(ctx, dirs[0], gone.String())
+	}
+	if !*sure {
+		if _, err := request(nodestatus.AskRemoval); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(out, "Node %s is down. Where no other node can take its place, five voters become\n"+
+			"three, and three become one voter and one learner.\n\nTo remove it, type the ID of the node: ", gone); err != nil {
+			return err
+		}
+		if err := confirm(in, gone.String()); err != nil {
+			return err
+		}
+	}
+	deadline := time.Now().Add(*timeout)
+	for {
+		left, err := request(nodestatus.RemoveNode) // repeating it reaches nodes that were restarting
+		if err != nil {
+			return err
+		}
+		if err = unfinishedRemoval(left); err == nil {
+			_, err = fmt.Fprintf(out, "removed node %s\n", gone)
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the removal is recorded, but not complete after %s: %w", *timeout, err)
+		}
+		select {
+		case <-time.After(removalPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// unfinishedRemoval says what a removal waits for, or returns nil.
+func unfinishedRemoval(left nodestatus.Removal) error {
+	switch {
+	case len(left.Unreached) > 0:
+		return fmt.Errorf("not all nodes have recorded it, so run the command again: %q", left.Unreached)
+	case left.Leaderless > 0:
+		return fmt.Errorf("%d replicas that list the node have no leader; if their quorum is lost, see copycat recover -h", left.Leaderless)
+	case left.Listed > 0:
+		return fmt.Errorf("%d replicas still list the node; copycat status on their leaders says why", left.Listed)
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package copycat
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+// Removing a node is a Leave on its behalf. Every live node records the removal, and each leader
+// then gives up the node's replicas by ordinary membership changes. A mistaken removal therefore
+// loses nothing, and it is revoked when the node returns.
+
+const (
+	// methodRemoveNode carries a removalRequest and a removalAnswer as JSON.
+	methodRemoveNode = catalog.MaxMethod + 1
+	// removalTimeout bounds one round of calls to all peers.
+	removalTimeout = 5 * time.Second
+	// maxRemoved bounds the removals that node.json lists.
+	maxRemoved = 256
+)
+
+var (
+	errNodeAlive   = errors.New("the node is alive")
+	errUnknownNode = errors.New("no such node")
+)
+
+type removalRequest struct {
+	Node   string   `json:"node"`
+	Apply  bool     `json:"apply,omitempty"`  // false: only answer
+	Places []string `json:"places,omitempty"` // gossip addresses to forget
+}
+
+// removalAnswer is what one node knows of the node to remove.
+type removalAnswer struct {
+	Alive      bool     `json:"alive,omitempty"`
+	Known      bool     `json:"known,omitempty"`
+	Places     []string `json:"places,omitempty"`
+	Listed     int      `json:"listed,omitempty"`     // replicas here that list it as a member
+	Leaderless int      `json:"leaderless,omitempty"` // of those
+
+	from id.Node
+	err  error
+}
+
+// removeNode checks with all live nodes that a node is gone, and removes it if apply is set.
+func (n *node) removeNode(ctx context.Context, name string, apply bool) (nodestatus.Removal, error) {
+	ctx, cancel := n.within(ctx)
+	defer cancel()
+	req := removalRequest{Node: name}
+	answers := n.askRemoval(ctx, req)
+	if out, err := sumRemoval(name, answers); err != nil || !apply {
+		return out, err
+	}
+	for _, a := range answers {
+		req.Places = append(req.Places, a.Places...)
+	}
+	slices.Sort(req.Places)
+	req.Apply, req.Places = true, slices.Compact(req.Places)
+	return sumRemoval(name, n.askRemoval(ctx, req))
+}
+
+// sumRemoval combines the answers of askRemoval.
+func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, err error) {
+	if err := answers[0].err; err != nil {
+		return out, err
+	}
+	known := false
+	for _, a := range answers {
+		if a.Alive {
+			return out, fmt.Errorf("%s: %w, says node %s: have it Leave, or stop it and wait until copycat status shows it down", name, errNodeAlive, a.from)
+		}
+		if a.err != nil {
+			out.Unreached = append(out.Unreached, fmt.Sprintf("node %s: %v", a.from, a.err))
+		}
+		known = known || a.Known
+		out.Listed += a.Listed
+		out.Leaderless += a.Leaderless
+	}
+	if !known {
+		return out, fmt.Errorf("%s: %w: it is neither in gossip nor a member of any structure", name, errUnknownNode)
+	}
+	return out, nil
+}
+
+// askRemoval returns this node's answer and then, unless that settles it, those of its live peers.
+func (n *node) askRemoval(ctx context.Context, req removalRequest) []removalAnswer {
+	own, err := n.answerRemoval(req)
+	own.from, own.err = n.dir.Identity().Node, err
+	if err != nil || own.Alive {
+		return []removalAnswer{own}
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	peers := n.livePeers()
+	answers := make([]removalAnswer, len(peers))
+	var calls sync.WaitGroup
+	for i, peer := range peers {
+		calls.Go(func() {
+			a, err := n.callRemoval(ctx, peer.ID, req)
+			a.from, a.err = peer.ID, err
+			answers[i] = a
+		})
+	}
+	calls.Wait()
+	return slices.Insert(answers, 0, own)
+}
+
+func (n *node) callRemoval(ctx context.Context, peer id.Node, req removalRequest) (a removalAnswer, err error) {
+	data, err := json.Marshal(req)
+	if err != nil {
+		return a, err
+	}
+	if data, err = n.transport.Call(ctx, peer, methodRemoveNode, data); err != nil {
+		return a, err
+	}
+	if json.Unmarshal(data, &a) != nil {
+		return removalAnswer{}, errors.New("its release does not support remove-node")
+	}
+	return a, nil
+}
+
+func (n *node) serveRemoval(request []byte) ([]byte, error) {
+	var req removalRequest
+	if err := json.Unmarshal(request, &req); err != nil {
+		return nil, fmt.Errorf("remove node: %w", err)
+	}
+	a, err := n.answerRemoval(req)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(a)
+}
+
+func (n *node) answerRemoval(req removalRequest) (a removalAnswer, err error) {
+	gone, err := id.ParseNode(req.Node)
+	if err != nil {
+		return a, err
+	}
+	for st := range n.host.Load().Statuses() {
+		members := slices.AppendSeq(slices.Collect(maps.Values(st.Voters)), maps.Values(st.Learners))
+		if st.Failed || st.Deleted || !slices.Contains(members, gone) {
+			continue
+		}
+		if a.Listed++; st.Leader == 0 {
+			a.Leaderless++
+		}
+	}
+	g, removed := n.gossip.Load(), n.isRemoved(gone)
+	seen, known := g.Node(gone)
+	a.Alive, a.Known, a.Places = seen.Alive, known || removed || a.Listed > 0, g.Places(gone)
+	if !req.Apply {
+		return a, nil
+	}
+	if a.Alive = !g.Forget(gone, req.Places...); a.Alive || removed {
+		return a, nil
+	}
+	n.log.Warn("an operator removes a node", "node", gone.String())
+	return a, n.dir.Change(func(i *datadir.Identity) {
+		i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
+	})
+}
+
+func (n *node) isRemoved(other id.Node) bool {
+	return slices.Contains(n.dir.Identity().Removed, other.String())
+}
+
+// readmitRemoved revokes the removal of nodes that have returned, so that their next restart is an ordinary one.
+func (n *node) readmitRemoved() {
+	returned := func(name string) bool {
+		other, err := id.ParseNode(name)
+		seen, _ := n.known(other)
+		return err == nil && seen.Alive
+	}
+	if !slices.ContainsFunc(n.dir.Identity().Removed, returned) {
+		return
+	}
+	if err := n.dir.Change(func(i *datadir.Identity) { i.Removed = slices.DeleteFunc(slices.Clone(i.Removed), returned) }); err != nil {
+		n.log.Warn("return of a removed node not stored", "error", err)
+	}
+}
