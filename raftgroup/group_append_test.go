@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -74,6 +75,7 @@ func TestSlowDiskTakesNoMoreThanItsShareOfMemory(t *testing.T) {
 // takes no more than 128 MiB that is not applied. The leader asks it once a tick, not for each subscription
 // in each step, and does not warn of it.
 func TestFullLogIsNotAskedAgainAndAgain(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const subscriptions, changes, size, seconds = 20, 1, 7 << 20, 5

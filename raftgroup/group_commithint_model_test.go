@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // The rules of commit hints, in a model that is small enough to see every state of it: three
@@ -357,6 +359,7 @@ func explore(r modelRules) (states int, story string) {
 // TestCommitHintModel: no order of events makes two nodes apply different changes, loses one
 // that was applied, or lets a read miss one. And the model finds each of these mistakes.
 func TestCommitHintModel(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	sizes := []modelRules{{terms: 3, entries: 2}, {terms: 2, entries: 3}}
 	if testing.Short() {

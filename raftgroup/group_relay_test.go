@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -51,6 +52,7 @@ func countTraffic(c *rig.Cluster) map[id.Node]*traffic {
 // voter, not from the leader far away; when the voter's node cannot reach it,
 // or is gone, it gets them from the leader again.
 func TestEntriesCrossOnce(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 51)
@@ -122,6 +124,7 @@ var relayLearners = flag.Int("relay.learners", 30, "learners of TestManyLearners
 
 // TestManyLearnersBehindRelays: many learners share one relay, and none of them gets its entries from afar.
 func TestManyLearnersBehindRelays(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

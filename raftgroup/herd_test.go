@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -22,6 +23,7 @@ import (
 // TestHerdJoins: more nodes subscribe at the same moment than a group keeps ReplicaIDs open for. They
 // take turns, and none has to begin anew.
 func TestHerdJoins(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const herd = 80

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -265,6 +266,7 @@ func TestHealthyWithAllThatCanBeHad(t *testing.T) {
 // TestHealthOfManyFarAway: what the command copycat waits for at a time is enough for
 // hundreds of busy groups over an ocean.
 func TestHealthOfManyFarAway(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 83)

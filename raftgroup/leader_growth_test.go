@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -185,6 +186,7 @@ func check(t *testing.T, lines []string) {
 // TestGrowthUnderLoad: a structure gets its voters across an ocean also while it is busy, when
 // those who follow lack what was committed within the last round trip at any time.
 func TestGrowthUnderLoad(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 3)

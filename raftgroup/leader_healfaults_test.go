@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -191,6 +192,7 @@ var healSteps = []struct {
 // good, the network splits the leader off. In the end the group is whole, on
 // nodes that run, and nothing is lost.
 func TestReplacementDisturbed(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for k, disturb := range []struct {
 		name string

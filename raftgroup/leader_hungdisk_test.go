@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -377,6 +378,7 @@ func TestBarrierBesideALeadersHungDisk(t *testing.T) {
 // TestLeaveBesideAHungLeaderOfMany: the groups rest, so that none knows that its leader's disk hangs.
 // They do not find it out eight at a time, in the places that the spare has for new replicas.
 func TestLeaveBesideAHungLeaderOfMany(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)

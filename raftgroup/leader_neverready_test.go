@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -20,6 +21,7 @@ import (
 // place agree to it, and then not come to an end: the snapshot does not fit on its
 // disk, say, or its process ends and begins again every 20 seconds. Another one gets the replica.
 func TestTargetThatNeverGetsTheSnapshot(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for i := range 4 {
 		bad, restarts := 3+i%2, i >= 2 // one of the two is the first choice

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/placement"
@@ -26,6 +27,7 @@ import (
 // TestRepairWhileProposalsSwing: a voter has to go, and the changes come now from one data center
 // and now from the other, each for half the time that a dead voter is given.
 func TestRepairWhileProposalsSwing(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for fault, minutes := range map[string]int{"dies": 3, "hangs": 13, "leaves, and the spare refuses": 4} {
 		t.Run(fault, func(t *testing.T) {
@@ -69,6 +71,7 @@ func TestRepairWhileProposalsSwing(t *testing.T) {
 // before the last one has been. A voter that dies is replaced by the one that has room, in a worse
 // place or not; and where none has, a node that leaves goes all the same.
 func TestManySparesRefuse(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	const full = 10
 	for _, with := range []string{"a spare elsewhere", "room again", "a leave"} {
@@ -221,6 +224,7 @@ func TestLeaveWaitsForASpareThatHasRefused(t *testing.T) {
 // TestLeaveWaitsForATransferThatIsCutOften: each attempt is shorter than the pause after which the
 // group is told that the snapshot still comes, and all of them are longer than the group waits for that.
 func TestLeaveWaitsForATransferThatIsCutOften(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newSlowSpare(t, 12<<20, func(r io.Reader) io.Reader {
@@ -264,6 +268,7 @@ func (h tardyInquiries) HandleCall(ctx context.Context, from id.Node, method uin
 // TestPlacementBesideManyInquiries: a leader's node asks another one for a hundred replicas, again and
 // again. A voter of another group is replaced as soon as ever.
 func TestPlacementBesideManyInquiries(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)

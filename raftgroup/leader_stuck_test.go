@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -56,6 +57,7 @@ func TestJointIsLeft(t *testing.T) {
 // before it is moved, and the lead must not be drawn back to it meanwhile by the
 // proposals, or by an option that wishes for it there: it would never move.
 func TestLeadDoesNotSwing(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for i := range 4 {
 		from, want := 1+i%2, []string{"", "dc2"}[i/2] // one of the two is the voter that moves

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -112,6 +113,7 @@ func (w *badWeather) start(n *rig.Node) {
 // TestCatchUpAfterBadWeather: whatever has happened to a group, and to its transfers, every replica
 // has everything some minutes later, and the group rests.
 func TestCatchUpAfterBadWeather(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

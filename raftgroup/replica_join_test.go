@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -421,6 +422,7 @@ func (g gated) Read(p []byte) (int, error) {
 // replica is added when it is right again. The log stays for that one for some minutes, and
 // not for a day.
 func TestLogGoesWithAClockThatWasAhead(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := found(t, 1)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -127,6 +128,7 @@ func TestPlacedBesideJoinsInVain(t *testing.T) {
 // Another node leaves, and only that one can take its place. Another structure waits for it with its three voters: it
 // went on with one, and would have taken no more changes once that one's node died.
 func TestPlacedBesideSlowJoins(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 26)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -51,6 +52,7 @@ func (p *pace) end() time.Duration {
 // healing takes the replica away under it, and its node gets another one for it.
 // It goes on there where it was, without a load, and at once.
 func TestRollingMove(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 6, 61)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -101,6 +102,7 @@ func (b *bulky) write(rate int, lasts time.Duration) {
 // a third more than is written meanwhile. It needs no other one, neither before it has caught up
 // nor when it fetches those that are made later.
 func TestCatchUpOverANarrowLink(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

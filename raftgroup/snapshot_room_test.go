@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -83,6 +84,7 @@ func TestSnapshotWithoutRoomIsAskedForAgain(t *testing.T) {
 // them. The older one makes room: else the log would not be let go of any more, and fill the disks for good.
 // That goes for one, too, that a subscriber was to load which never comes for it.
 func TestRoomOfTheLastSnapshotButOne(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const state = 16 << 20
@@ -110,6 +112,7 @@ func TestRoomOfTheLastSnapshotButOne(t *testing.T) {
 // TestSnapshotOfAStateThatHasGrown: a state has grown by half when its next snapshot is due. There is room for that
 // where the last but one is, and not beside it.
 func TestSnapshotOfAStateThatHasGrown(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const state = 16 << 20
@@ -277,6 +280,7 @@ func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 // TestSnapshotThatWasNotAnnouncedMakesRoom: a leader is cut off when it has made a snapshot, and the others make
 // another one. That is what it needs when it is back, and it has no room for both.
 func TestSnapshotThatWasNotAnnouncedMakesRoom(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const state = 16 << 20
@@ -336,6 +340,7 @@ func TestJoinWithoutRoomKeepsNoLog(t *testing.T) {
 // them at most. While a new replica gets the newest, the next one is made. The replica goes on behind the one it has got: else
 // it would begin anew with the next, and on a busy structure again and again, and never be there.
 func TestJoinSlowerThanTheNextSnapshot(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	const state = 16 << 20
 	for _, room := range []int64{state * 9 / 8, state * 14 / 8} {

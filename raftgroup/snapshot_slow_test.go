@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -451,6 +452,7 @@ func (h *farHost) HandleMessage(from id.Node, m raftgroup.Message) {
 // log. Once it was given a snapshot, what the link loses of them is sent again: if the log went
 // with each new snapshot, it would need that one too, and so on.
 func TestCatchUpOverALossyLink(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -74,6 +75,7 @@ func newFlood(t *testing.T, n *rig.Node, s id.Structure, mark byte) *flood {
 // TestFloodLeavesRoom: one subscription proposes more than the disks take. They are kept at work, and all else
 // that goes through the log does not wait for its whole window, which is longer than their time-outs.
 func TestFloodLeavesRoom(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for name, at := range map[string]int{"at the leader": 0, "at a follower": 1} {
 		t.Run(name, func(t *testing.T) {

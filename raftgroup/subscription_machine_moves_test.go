@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -85,6 +86,7 @@ func TestBarriersAcrossLeaders(t *testing.T) {
 // the node gets another one. Who proposes there gets the result of each change that the
 // state machine was given, and ErrNoResult for those alone that came in a snapshot.
 func TestResultsAsReplicasMove(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= 3; seed++ {
 		synctest.Test(t, func(t *testing.T) {
