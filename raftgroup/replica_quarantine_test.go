@@ -412,3 +412,30 @@ func TestLastChangeIsNotOverwritten(t *testing.T) {
 	r.boot(witness)
 	r.awaitReplaced(witness, false)
 }
+
+// TestRollbackInAQuiescedGroup: nobody proposes, and the restored replicas still get their changes back.
+func TestRollbackInAQuiescedGroup(t *testing.T) {
+	t.Parallel()
+	for name, restored := range map[string][]int{"the leader": {0}, "a follower": {1}, "both followers": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRollbacks(t, 3, 3, 0)
+			var restores []func()
+			for _, n := range r.nodes {
+				n.host.cfg.QuietAfter = 3 * time.Second
+				restores = append(restores, r.image(n))
+			}
+			r.write(r.nodes[0], "acked", 5)
+			r.await("quiescence", func() bool { return r.status(r.nodes[0]).Quiet })
+			want := r.status(r.nodes[0]).Commits
+			for _, i := range restored {
+				r.stop(r.nodes[i])
+				restores[i]()
+				r.must(r.nodes[i].start())
+			}
+			for _, n := range r.nodes {
+				r.await("a voter with all changes", func() bool { st := r.status(n); return st.Voter && st.Commits == want })
+			}
+		})
+	}
+}
