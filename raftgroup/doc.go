@@ -67,7 +67,7 @@
 //     subscription_propose.go, subscription_sessions.go, subscription_orphansessions.go,
 //     subscription_retry.go, subscription_errqueue.go, subscription_unsubscribe.go, subscription_lastmaker.go.
 //   - Delivery: subscription_delivery.go, subscription_commitchannel.go,
-//     subscription_directdelivery.go, subscription_backfill.go, subscription_base.go,
+//     subscription_backfill.go, subscription_base.go,
 //     subscription_rendezvous.go. With a state machine: subscription_machine.go,
 //     subscription_reply.go, subscription_barrier.go.
 //   - Snapshots: snapshot.go, snapshot_audit.go, snapshot_fetch.go, snapshot_files.go, snapshot_line.go, snapshot_room.go, snapshot_transfers.go.

@@ -195,7 +195,6 @@ func (g *Group) step(events []event, ticks int) {
 		g.forgetLeader() // others may have this vote
 	}
 	if ticks > 0 {
-		g.heartbeats.beginTicks()
 		g.onTick()
 	}
 	g.takeInboxes()

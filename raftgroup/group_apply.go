@@ -19,6 +19,14 @@ type recordWaiter struct {
 	done  func(grouplog.Outcome, error)
 }
 
+// tellSubscriptions wakes delivery after entries were applied.
+func (g *Group) tellSubscriptions() {
+	for _, sub := range g.subs {
+		g.maybeStartDelivery(sub)
+		sub.notify()
+	}
+}
+
 // apply moves the apply cursor over committed entries and tells raft so.
 func (g *Group) apply(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
@@ -34,7 +42,7 @@ func (g *Group) apply(m *raftpb.Message) {
 	}
 	g.applied.Store(g.state.Index)
 	g.answerConfirmations()
-	g.tellSubscriptions(m.GetEntries())
+	g.tellSubscriptions()
 	for _, r := range m.GetResponses() {
 		if err := g.rn.Step(r); err != nil {
 			g.log.Debug("raft refused its own response", "type", r.GetType().String(), "error", err)

@@ -1,7 +1,6 @@
 package raftgroup
 
 import (
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -21,7 +20,6 @@ import (
 // Owned by the step.
 type heartbeatFilter struct {
 	followers []followerAck
-	sentTo    []uint64 // since the last step that had ticks began them; ordered
 }
 
 // followerAck is what a follower has acknowledged.
@@ -71,22 +69,6 @@ func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
 	}
 	return false
 }
-
-// isRepeated reports whether a follower has had a heartbeat from the ticks of this step, and notes that
-// it has now. A step often has two ticks (see Group.tick), whose heartbeats would share a frame.
-func (h *heartbeatFilter) isRepeated(m *raftpb.Message) bool {
-	if len(m.GetContext()) > 0 {
-		return false
-	}
-	i, sent := slices.BinarySearch(h.sentTo, m.GetTo())
-	if !sent {
-		h.sentTo = slices.Insert(h.sentTo, i, m.GetTo())
-	}
-	return sent
-}
-
-// beginTicks is called before the heartbeats of a step's ticks go out.
-func (h *heartbeatFilter) beginTicks() { h.sentTo = h.sentTo[:0] }
 
 // tick ends a step with a tick, whose heartbeats are out.
 func (h *heartbeatFilter) tick() {

@@ -50,25 +50,6 @@ func TestNeedlessHeartbeats(t *testing.T) {
 	}
 }
 
-// TestOneHeartbeatInAStep: of a step's ticks each follower gets one heartbeat, and all that carry reads.
-func TestOneHeartbeatInAStep(t *testing.T) {
-	t.Parallel()
-	var h heartbeatFilter
-	for step := range 2 {
-		h.beginTicks()
-		for i, c := range []struct {
-			to       uint64
-			context  string
-			repeated bool
-		}{{2, "", false}, {3, "", false}, {2, "", true}, {2, "read", false}, {3, "", true}} {
-			m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), To: u64(c.to), Context: []byte(c.context)}
-			if got := h.isRepeated(m); got != c.repeated {
-				t.Errorf("step %d, heartbeat %d: repeated %v", step, i, got)
-			}
-		}
-	}
-}
-
 // TestTickRides: in a group with work a tick waits for the next step, and no
 // longer than until the next tick.
 func TestTickRides(t *testing.T) {

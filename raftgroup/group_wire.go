@@ -46,9 +46,6 @@ func (g *Group) send(m *raftpb.Message) {
 			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
 			return
 		}
-		if g.heartbeats.isRepeated(m) {
-			return
-		}
 		g.sentReads.sent(m)
 	case raftpb.MsgHeartbeatResp:
 		if string(m.GetContext()) == hintEcho {

@@ -5,10 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -48,8 +49,8 @@ type Host struct {
 	stalledCalls sync.Map               // the same, for the answer to a question that goes round
 
 	// Limits.
-	placements        tokenBucket // replicas that leaders here have others get
-	inbound, outbound pacer       // of snapshots
+	placements        *rate.Limiter // replicas that leaders here have others get
+	inbound, outbound pacer         // of snapshots
 	snapshotWrites    writePacer
 	makes             makes
 	unwritten         atomic.Int64 // bytes that wait for the log store or in mailboxes, of all groups
@@ -129,7 +130,9 @@ func NewHost(cfg Config) (*Host, error) {
 	h.ready.wake = sync.NewCond(&h.ready.mu)
 	h.watch = newNodeWatch()
 	h.jobs = newJobs()
-	h.inbound.rate, h.outbound.rate, h.snapshotWrites.rate = cfg.SnapshotBandwidth, cfg.SnapshotBandwidth, cfg.SnapshotBandwidth
+	h.placements = newPlacementLimiter()
+	h.inbound, h.outbound = newPacer(cfg.SnapshotBandwidth), newPacer(cfg.SnapshotBandwidth)
+	h.snapshotWrites.pacer = newPacer(cfg.SnapshotBandwidth)
 	if h.tasks = cfg.Tasks; h.tasks == nil {
 		h.tasks = GoTasks{&h.joins}
 	}
@@ -184,19 +187,10 @@ func (h *Host) work() {
 	}
 }
 
-// stepWaiting steps up to n groups that wait. Go runs a goroutine that was just woken before those
-// that were ready earlier, so a worker often finds no second group although the pumps and
-// connections that are about to bring more only wait for its processor. Where groups take turns, it lets them
-// run first. But only once: in a program that keeps all processors busy that takes milliseconds, and
-// messages wait meanwhile.
+// stepWaiting steps up to n groups that wait.
 func (h *Host) stepWaiting(n int) {
-	yielded := false
 	for range n {
 		g := h.ready.take(false)
-		if g == nil && !yielded && h.ready.isMixed() {
-			runtime.Gosched()
-			g, yielded = h.ready.take(false), true
-		}
 		if g == nil {
 			return
 		}

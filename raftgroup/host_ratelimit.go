@@ -4,9 +4,12 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -22,46 +25,38 @@ const (
 	maxPlaced = 8
 )
 
-// tokenBucket is a bucket that refills by time. The zero value is full.
-type tokenBucket struct {
-	mu   sync.Mutex
-	used float64 // of burst, as of at
-	at   time.Time
-}
-
-// take takes a token, if there is one.
-func (t *tokenBucket) take(now time.Time) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.at.IsZero() {
-		t.used = max(0, t.used-placementRefill*max(0, now.Sub(t.at).Seconds()))
-	}
-	t.at = now
-	if t.used+1 > placementBurst {
-		return false
-	}
-	t.used++
-	return true
-}
+// newPlacementLimiter returns a full token bucket for the placements of one node's leaders.
+func newPlacementLimiter() *rate.Limiter { return rate.NewLimiter(placementRefill, placementBurst) }
 
 // pacer spreads bytes over time: at most rate a second, after a burst of what
 // a tenth of a second allows.
 type pacer struct {
-	rate int64
-	mu   sync.Mutex
-	free time.Time // when the next byte may go
+	rate    int64 // negative: unlimited
+	limiter *rate.Limiter
 }
 
-// reserve books n bytes, and says how long to wait before they are sent.
+func newPacer(bytesPerSecond int64) pacer {
+	burst := int(min(max(bytesPerSecond/10, 1), math.MaxInt32))
+	return pacer{rate: bytesPerSecond, limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst)}
+}
+
+// reserve books n bytes, and says how long to wait before they are sent. The caller waits
+// only for earlier reservations, so a transfer on an idle node starts at once.
 func (p *pacer) reserve(now time.Time, n int) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if earliest := now.Add(-100 * time.Millisecond); p.free.Before(earliest) {
-		p.free = earliest
+	var untilLastByte time.Duration
+	burst := p.limiter.Burst() // the limiter refuses a larger reservation
+	for left := n; left > 0; left -= burst {
+		untilLastByte = p.limiter.ReserveN(now, min(left, burst)).DelayFrom(now)
 	}
-	wait := p.free.Sub(now)
-	p.free = p.free.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
-	return max(wait, 0)
+	return max(untilLastByte-p.duration(int64(n)), 0)
+}
+
+// duration is how long so many bytes take at the pacer's rate.
+func (p *pacer) duration(bytes int64) time.Duration {
+	if p.rate <= 0 {
+		return 0
+	}
+	return time.Duration(float64(bytes) / float64(p.rate) * float64(time.Second))
 }
 
 // pace waits until n more bytes of snapshots may pass in one direction.
@@ -156,14 +151,6 @@ func (w *writePacer) logIsIdle(now time.Time) bool {
 		w.seen, w.since = n, now
 	}
 	return now.Sub(w.since) >= logIdleTime
-}
-
-// duration is how long a snapshot of so many bytes may take for being paced.
-func (w *writePacer) duration(bytes int64) time.Duration {
-	if w.rate <= 0 {
-		return 0
-	}
-	return time.Duration(float64(bytes) / float64(w.rate) * float64(time.Second))
 }
 
 // paceSnapshotWrite waits until n more bytes of a snapshot may be made here.

@@ -20,7 +20,7 @@ func TestSnapshotWritesArePaced(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const rate, size = 16 << 20, 64 << 20
 			h := &Host{cfg: Config{Clock: bubbleClock{}}, ctx: t.Context(), tasks: GoTasks{}}
-			h.snapshotWrites.rate = rate
+			h.snapshotWrites.pacer = newPacer(rate)
 			if log == "stalled" {
 				h.snapshotWrites.appends.Add(1)
 			}
@@ -67,7 +67,7 @@ func TestTransfersTakeTurns(t *testing.T) {
 	for _, c := range []struct{ rate, transfers, writes int }{{256 << 10, 64, 18}, {64 << 20, 2, 2}, {-1, 2, 2}} {
 		synctest.Test(t, func(t *testing.T) {
 			h := &Host{cfg: Config{Clock: bubbleClock{}}, ctx: t.Context(), tasks: GoTasks{}}
-			h.outbound.rate = int64(c.rate)
+			h.outbound = newPacer(int64(c.rate))
 			var all sync.WaitGroup
 			for range c.transfers {
 				all.Go(func() {

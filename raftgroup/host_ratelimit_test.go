@@ -8,10 +8,10 @@ import (
 // TestTokens: a burst at once, then so many a second, and never more after a pause.
 func TestTokens(t *testing.T) {
 	t.Parallel()
-	var b tokenBucket
+	b := newPlacementLimiter()
 	now := time.Unix(1000, 0)
 	take := func() (n int) {
-		for b.take(now) {
+		for b.AllowN(now, 1) {
 			n++
 		}
 		return n
@@ -36,7 +36,7 @@ func TestTokens(t *testing.T) {
 // TestPacer: bytes take the time that the rate allows, but for the burst of a tenth of a second.
 func TestPacer(t *testing.T) {
 	t.Parallel()
-	p := pacer{rate: 1 << 20}
+	p := newPacer(1 << 20)
 	begin := time.Unix(1000, 0)
 	now := begin
 	for range 10 << 5 { // ten seconds' worth
@@ -51,5 +51,19 @@ func TestPacer(t *testing.T) {
 	}
 	if wait := p.reserve(now, 1); wait > 20*time.Millisecond {
 		t.Fatalf("waits %s behind a tenth of a second's worth", wait)
+	}
+}
+
+// A reservation above the burst starts at once, and the next one waits for all of it.
+func TestPacerAboveBurst(t *testing.T) {
+	t.Parallel()
+	for _, rate := range []int{1, 1000, 64 << 20} {
+		p, now := newPacer(int64(rate)), time.Unix(1000, 0)
+		if wait := p.reserve(now, 100*rate); wait != 0 {
+			t.Errorf("%d B/s: the first reservation waits %s", rate, wait)
+		}
+		if wait := p.reserve(now, 1); wait < 99*time.Second || wait > 100*time.Second {
+			t.Errorf("%d B/s: waits %s behind 100 seconds' worth", rate, wait)
+		}
 	}
 }

@@ -15,9 +15,6 @@ type readyQueue struct {
 	first     []*Group // who goes before the others: see Group.first
 	tookFirst bool     // the last that was taken is of those
 	closed    bool
-
-	last  uint64 // local ID of the group that was taken last
-	mixed bool   // the one before was another
 }
 
 // put adds a group at the end, or before all that are not first.
@@ -56,7 +53,6 @@ func (q *readyQueue) take(wait bool) *Group {
 	q.tookFirst = false
 	g := q.groups[q.head]
 	q.groups[q.head] = nil
-	q.last, q.mixed = g.localID, g.localID != q.last
 	if q.head++; q.head == len(q.groups) {
 		q.groups, q.head = q.groups[:0], 0
 	}
@@ -64,13 +60,6 @@ func (q *readyQueue) take(wait bool) *Group {
 }
 
 func (q *readyQueue) isEmpty() bool { return q.head == len(q.groups) && len(q.first) == 0 }
-
-// isMixed reports whether several groups are taking turns.
-func (q *readyQueue) isMixed() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.mixed
-}
 
 func (q *readyQueue) close() {
 	q.mu.Lock()

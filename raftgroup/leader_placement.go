@@ -61,7 +61,7 @@ func (b *rebalancer) place(g *Group, nodes []id.Node) {
 func (b *rebalancer) requestReplica(g *Group, node id.Node) {
 	p := b.placements[node]
 	if p == nil {
-		if !g.host.placements.take(g.now) {
+		if !g.host.placements.AllowN(g.now, 1) {
 			return // this node has begun enough; with one of the next ticks
 		}
 		p = newPlacementRequest(g.now)

@@ -23,13 +23,11 @@ func (r readable) Entries(_, lo, hi, _ uint64) ([]*raftpb.Entry, error) {
 	return slices.Clone(r.log[lo-1 : min(hi-1, lo+9)]), nil // the cursor clears what it has read
 }
 
-// TestDirectDeliveryKeepsTheOrder applies a log bit by bit, sometimes while delivery rests
-// and sometimes while it works, beside a consumer that reads or does not: what the
-// step hands out and what delivery does are together what the log says, each once
-// and in its order.
-func TestDirectDeliveryKeepsTheOrder(t *testing.T) {
+// TestDeliveryKeepsTheOrder applies a log bit by bit, sometimes while delivery rests
+// and sometimes while it works, beside a consumer that reads or does not: the consumer
+// gets each commit of the log once and in order.
+func TestDeliveryKeepsTheOrder(t *testing.T) {
 	t.Parallel()
-	direct, refused := 0, 0
 	seeds(t, 30, func(t *testing.T, rng *rand.Rand) {
 		log := makeLog(t, rng, 400)
 		var want []string
@@ -80,21 +78,11 @@ func TestDirectDeliveryKeepsTheOrder(t *testing.T) {
 			}
 			for at := uint64(1); at <= uint64(len(log)); {
 				n := min(1+rng.Uint64N(3), uint64(len(log))+1-at)
-				entries := log[at-1 : at-1+n]
 				if rng.IntN(3) > 0 {
 					synctest.Wait() // delivery rests, if the consumer lets it
 				}
 				g.applied.Store(at - 1 + n)
-				if canDeliverDirect(entries) && rng.IntN(2) == 0 {
-					if s.deliverDirect(g, entries) {
-						direct++
-					} else {
-						refused++
-						s.notify()
-					}
-				} else {
-					g.tellSubscriptions(entries)
-				}
+				g.tellSubscriptions()
 				at += n
 				for rng.IntN(3) > 0 && read() {
 				}
@@ -108,29 +96,4 @@ func TestDirectDeliveryKeepsTheOrder(t *testing.T) {
 			}
 		})
 	})
-	if direct == 0 || refused == 0 {
-		t.Errorf("handed over %d times, refused %d times", direct, refused)
-	}
-}
-
-// TestWhatIsDeliveredDirectly: what a step hands out itself is small, and changes alone.
-func TestWhatIsDeliveredDirectly(t *testing.T) {
-	t.Parallel()
-	entry := func(size int) *raftpb.Entry {
-		data := grouplog.EncodeBatch(nil, 1, 1, 1, []grouplog.Item{{Payload: make([]byte, size)}})
-		return &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Data: data}
-	}
-	if e := entry(100); !canDeliverDirect([]*raftpb.Entry{e, e}) {
-		t.Error("two small batches are not")
-	}
-	for name, entries := range map[string][]*raftpb.Entry{
-		"nothing":      nil,
-		"a large one":  {entry(maxDirectBytes)},
-		"raft's own":   {entry(1), {Type: raftpb.EntryNormal.Enum()}},
-		"a membership": {entry(1), {Type: raftpb.EntryConfChangeV2.Enum(), Data: entry(1).Data}},
-	} {
-		if canDeliverDirect(entries) {
-			t.Errorf("%s is", name)
-		}
-	}
 }
