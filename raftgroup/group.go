@@ -194,6 +194,7 @@ func (g *Group) step(events []event, ticks int) {
 	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.silenceLimit():
 		g.forgetLeader() // others may have this vote
 	}
+	g.heartbeats.ticking = ticks > 0
 	if ticks > 0 {
 		g.onTick()
 	}

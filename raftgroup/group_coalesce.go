@@ -20,6 +20,7 @@ import (
 // Owned by the step.
 type heartbeatFilter struct {
 	followers []followerAck
+	ticking   bool // the current step has a tick
 }
 
 // followerAck is what a follower has acknowledged.

@@ -38,8 +38,11 @@ func (g *Group) send(m *raftpb.Message) {
 	case raftpb.MsgHeartbeat:
 		pauses := g.announcePause(m)
 		if len(m.Context) > 0 && !pauses && !g.votes(m.GetTo()) {
-			// A learner confirms no read: without the context, it gets one heartbeat for each tick. While
+			// A learner confirms no read: without the context, it gets heartbeats only on ticks. While
 			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
+			if !g.heartbeats.ticking {
+				return
+			}
 			m.Context = nil
 		}
 		if g.heartbeats.isRedundant(m) && (!pauses || g.votes(m.GetTo())) { // appends to a learner may wait for one: see route.send
