@@ -3,7 +3,6 @@ package copycat
 import (
 	"encoding/json"
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -154,6 +153,8 @@ func TestOriginalIsReadmitted(t *testing.T) {
 	if err := copied.WaitHealthy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	c.lists[2] = newList(t, copied, sampleID)
+	c.write(2, "acknowledged by the copy") // the original's replica will lack it
 	original := start(t, c.cfgs[2])
 	waitStatus(t, original, "the original is refused", func(s Status) bool {
 		return conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
@@ -165,15 +166,6 @@ func TestOriginalIsReadmitted(t *testing.T) {
 	waitStatus(t, original, "the original is readmitted", func(s Status) bool {
 		return s.Incarnation > 12 && !conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
 	})
-	waitStatus(t, original, "both peers accept its connections", func(Status) bool {
-		results := original.(*node).monitor.prober.last()
-		return len(results) == 2 && !slices.ContainsFunc(slices.Collect(maps.Values(results)), func(r probeResult) bool { return !r.reached })
-	})
-	// The copy may have acknowledged entries that the original lacks. Only a new leader resends those.
-	c.stop(0)
-	c.stop(1)
-	c.start(0)
-	c.start(1)
 	c.lists[2] = newList(t, original, sampleID)
 	c.write(2, "readmitted")
 	sameLists(t, c.lists...)
