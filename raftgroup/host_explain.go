@@ -8,9 +8,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 )
 
-// maxErrorText bounds what is kept of the errors of nodes that did not answer.
-const maxErrorText = 400
-
 // explainer says of the replicas on a node why their groups are not as they
 // should be, where no leader does: because there is none, or it has not said
 // anything yet to a node that leaves.
@@ -21,13 +18,13 @@ type explainer struct {
 }
 
 func (h *Host) explainer() explainer {
-	return explainer{leaving: h.leaving.Load(), nodes: h.liveNodes}
+	return explainer{leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes}
 }
 
 // waits is what a replica's status says, or what is to be said for it.
 func (e *explainer) waits(st *GroupStatus) string {
 	switch {
-	case st.isLeaderless():
+	case isLeaderless(st):
 		return e.leaderless(st)
 	case st.Waits != "" || !e.leaving:
 		return st.Waits
@@ -37,32 +34,18 @@ func (e *explainer) waits(st *GroupStatus) string {
 		return "its birth is not decided: the catalog is asked"
 	case st.IsLeader:
 		return "this replica leads, and has not found yet what is to become of it"
-	case st.follows():
+	case follows(st):
 		return fmt.Sprintf("the leader, on node %s, has not said yet what it waits for", st.LeaderNode)
 	}
 	return "no leader has said yet whether this replica is still wanted"
 }
 
-func (st *GroupStatus) follows() bool {
+func follows(st *GroupStatus) bool {
 	return st.Role == RoleFollower || st.Role == RoleCandidate || st.Role == RoleLearner
 }
 
-func (st *GroupStatus) isLeaderless() bool {
-	return st.follows() && st.Leader == 0 && !st.Deleted && len(st.Voters) > 0
-}
-
-// explainLeaderless is an error with, where the subscription's group has no leader, who is
-// missing for one.
-func (s *Subscription) explainLeaderless(err error) error {
-	g := s.group.Load()
-	if g == nil {
-		return err
-	}
-	st, e := g.Status(), s.host.explainer()
-	if !st.isLeaderless() {
-		return err
-	}
-	return fmt.Errorf("%w: %s", err, e.leaderless(&st))
+func isLeaderless(st *GroupStatus) bool {
+	return follows(st) && st.Leader == 0 && !st.Deleted && len(st.Voters) > 0
 }
 
 // leaderless says who is missing for a leader, as far as gossip tells.
@@ -97,20 +80,6 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	return fmt.Sprintf("no leader, although %d of %d voters are on nodes that are seen: it is being elected, replicas there have stopped, or these nodes do not reach each other%s", there, voters, who)
 }
 
-// noteLeaveWaits notes why this replica is still on a node that leaves.
-func (g *Group) noteLeaveWaits(why string) {
-	g.statusDirty, g.leaveWaits = g.statusDirty || g.leaveWaits != why, why
-}
-
-// noAnswer says that nobody could tell a replica what becomes of it.
-func noAnswer(err error) string {
-	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	if len(text) > maxErrorText {
-		text = strings.ToValidUTF8(text[:maxErrorText], "") + "…"
-	}
-	return "no leader of its group answers this node: " + text
-}
-
 // Unsettled says, for people, what a node that leaves waits for beside the
 // replicas that Groups lists; "" is nothing.
 func (h *Host) Unsettled() string {
@@ -126,7 +95,7 @@ func (h *Host) Unsettled() string {
 		}
 	}
 	removed, again := 0, 0
-	for _, l := range h.offline {
+	for _, l := range h.offline.phases {
 		if l == offlineRemoving {
 			removed++
 		} else {
@@ -135,6 +104,6 @@ func (h *Host) Unsettled() string {
 	}
 	say(removed, "replica is still being removed from the disk", "replicas are still being removed from the disk")
 	say(again, "replica is about to start again", "replicas are about to start again")
-	say(len(h.creating), "replica is being made", "replicas are being made")
+	say(len(h.registry.creating), "replica is being made", "replicas are being made")
 	return strings.Join(out, "; ")
 }

@@ -10,6 +10,10 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 const (
@@ -53,12 +57,12 @@ func (e *UnhealthyError) Unwrap() error { return e.Err }
 //
 // It ends with nil, or with an *UnhealthyError when ctx ends or the host closes.
 func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
-	all := h.healthTargets()
+	all := healthCheck{h}.healthTargets()
 	for pause, again := firstHealthPause, false; ; pause = min(2*pause, lastHealthPause) {
-		began := h.cfg.Clock.Now()
-		h.checkHealth(ctx, all, again)
+		began := h.env.Clock.Now()
+		healthCheck{h}.checkHealth(ctx, all, again)
 		if program {
-			h.checkSubscriptions(all)
+			healthCheck{h}.checkSubscriptions(all)
 		}
 		var left []GroupStatus
 		old := false
@@ -72,15 +76,15 @@ func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
 		switch {
 		case len(left) == 0 && !old:
 			return nil
-		case len(left) == 0 && ctx.Err() == nil && h.ctx.Err() == nil:
+		case len(left) == 0 && ctx.Err() == nil && h.env.Ctx.Err() == nil:
 			again = true // all at once: something may have changed since
 			continue
 		case ctx.Err() != nil:
 			return &UnhealthyError{Left: left, Err: context.Cause(ctx)}
-		case h.ctx.Err() != nil:
+		case h.env.Ctx.Err() != nil:
 			return &UnhealthyError{Left: left, Err: ErrClosed}
 		}
-		_ = h.sleep(ctx, pause) // the next look sees whether ctx has ended
+		_ = h.env.Sleep(ctx, pause) // the next look sees whether ctx has ended
 	}
 }
 
@@ -97,11 +101,15 @@ type healthTarget struct {
 	obsolete  bool        // that one is of an earlier life of its structure
 }
 
+// healthCheck asks leaders about the groups of a host's replicas, for AwaitHealthy.
+type healthCheck struct{ host *Host }
+
 // healthTargets are the groups with a replica here whose birth is decided, and those that
 // a subscription waits for: a node that has lost its disk knows of no others.
-func (h *Host) healthTargets() (all []*healthTarget) {
+func (c healthCheck) healthTargets() (all []*healthTarget) {
+	h := c.host
 	h.mu.Lock()
-	awaited := h.allAwaitedLocked()
+	awaited := h.subscribers.allAwaitedLocked()
 	h.mu.Unlock()
 	for _, s := range awaited {
 		key := id.Group{Structure: s}
@@ -114,7 +122,7 @@ func (h *Host) healthTargets() (all []*healthTarget) {
 			all = append(all, &healthTarget{key: st.Group, status: st, lacks: "its leader has not been asked yet"})
 		}
 	}
-	for _, g := range h.restarting() { // before those that are here: one may come back meanwhile
+	for _, g := range h.offline.restarting() { // before those that are here: one may come back meanwhile
 		add(g.Status())
 	}
 	for st := range h.Statuses() {
@@ -128,33 +136,27 @@ func (h *Host) healthTargets() (all []*healthTarget) {
 
 const noReplicaYet = "a subscription waits here for a replica"
 
-// awaits reports whether a subscription waits here for a replica to be got.
-func (h *Host) awaits(s id.Structure) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.awaitedLocked(s)
-}
-
 // checkHealth has leaders asked about those groups that lack something, or of which their word is
 // old, or about every one. When ctx ends it leaves what is known.
-func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool) {
-	now := h.cfg.Clock.Now()
+func (c healthCheck) checkHealth(ctx context.Context, all []*healthTarget, every bool) {
+	h := c.host
+	now := h.env.Clock.Now()
 	due := slices.DeleteFunc(slices.Clone(all), func(t *healthTarget) bool {
 		return t.lacks == "" && now.Sub(t.checkedAt) < healthFresh && !every
 	})
-	h.askLeaders(ctx, due, nil)
+	c.askLeaders(ctx, due, nil)
 	// What a leader misses is said first: a node that is silent takes long to ask.
 	well := slices.DeleteFunc(due, func(t *healthTarget) bool { return t.lacks != "" })
-	answeredAt := h.cfg.Clock.Now()
-	unwritable, silent := h.askWritable(ctx, well)
+	answeredAt := h.env.Clock.Now()
+	unwritable, silent := c.askWritable(ctx, well)
 	for _, t := range well {
 		if i := slices.IndexFunc(unwritable, t.hasVoterOn); i >= 0 {
 			t.lacks = fmt.Sprintf("node %s cannot write, or has not said that it can", unwritable[i])
 		}
 	}
 	// Leaders say whether the other voters are enough; and all of them again, if their word has got old.
-	if ctx.Err() == nil && (len(unwritable) > 0 || h.cfg.Clock.Now().Sub(answeredAt) >= lastHealthPause) {
-		h.askLeaders(ctx, well, unwritable)
+	if ctx.Err() == nil && (len(unwritable) > 0 || h.env.Clock.Now().Sub(answeredAt) >= lastHealthPause) {
+		c.askLeaders(ctx, well, unwritable)
 	}
 	for _, node := range unwritable {
 		for _, t := range well {
@@ -168,10 +170,11 @@ func (h *Host) checkHealth(ctx context.Context, all []*healthTarget, every bool)
 func (t *healthTarget) hasVoterOn(node id.Node) bool { return slices.Contains(t.voters, node) }
 
 // askLeaders asks about some groups, whose voters on the unwritable nodes do not count.
-func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable []id.Node) {
+func (c healthCheck) askLeaders(ctx context.Context, some []*healthTarget, unwritable []id.Node) {
+	h := c.host
 	var nodes []id.Node // a replay must not depend on map order
 	at := make(map[id.Node][]*healthTarget)
-	e, now, aside := h.explainer(), h.cfg.Clock.Now(), h.SetAside()
+	e, now, aside := h.explainer(), h.env.Clock.Now(), h.SetAside()
 	for _, p := range some {
 		node, lacks := p.askWhom(h, &e, aside)
 		if node.IsZero() {
@@ -186,9 +189,9 @@ func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable 
 		}
 		at[node] = append(at[node], p)
 	}
-	h.forEach(ctx, len(nodes), func(i int) {
+	c.forEach(ctx, len(nodes), func(i int) {
 		for some := range slices.Chunk(at[nodes[i]], maxHealthAsked) {
-			h.askHealth(ctx, nodes[i], some, unwritable)
+			c.askHealth(ctx, nodes[i], some, unwritable)
 		}
 	})
 }
@@ -196,7 +199,8 @@ func (h *Host) askLeaders(ctx context.Context, some []*healthTarget, unwritable 
 // askWritable lists the nodes of some groups' voters that gossip does not see, that say that their logs take no
 // entries, or say nothing: to look at a disk that hangs may hang, too. One that is too old to know the question
 // is not listed. silent has why calls have failed.
-func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node, silent map[id.Node]error) {
+func (c healthCheck) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node, silent map[id.Node]error) {
+	h := c.host
 	voters := make(map[id.Node]bool)
 	for _, t := range some {
 		for _, n := range t.voters {
@@ -204,7 +208,7 @@ func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritabl
 		}
 	}
 	var nodes []id.Node
-	for _, n := range h.liveNodes() {
+	for _, n := range h.env.LiveNodes() {
 		if voters[n.ID] {
 			nodes = append(nodes, n.ID)
 			delete(voters, n.ID)
@@ -212,31 +216,32 @@ func (h *Host) askWritable(ctx context.Context, some []*healthTarget) (unwritabl
 	}
 	unwritable = slices.SortedFunc(maps.Keys(voters), id.Node.Compare) // to call the dead would take seconds
 	errs := make([]error, len(nodes))
-	h.forEach(ctx, len(nodes), func(i int) {
-		if nodes[i] == h.cfg.Node {
-			errs[i] = h.writable(ctx)
+	c.forEach(ctx, len(nodes), func(i int) {
+		if nodes[i] == h.env.Node {
+			errs[i] = rpcServer{h}.writable(ctx)
 		} else {
-			errs[i] = h.ask(ctx, nodes[i], methodWritable, &grouppb.WritableRequest{}, &grouppb.WritableResponse{})
+			errs[i] = h.env.Ask(ctx, nodes[i], wire.MethodWritable, &grouppb.WritableRequest{}, &grouppb.WritableResponse{})
 		}
 	})
 	for i, err := range errs {
-		if errors.Is(err, errRefused) || errors.As(err, new(callError)) {
-			h.cfg.Logger.Debug("the voters on a node do not count", "node", nodes[i].String(), "error", err)
+		if errors.Is(err, wire.ErrRefused) || errors.As(err, new(hostenv.CallError)) {
+			h.env.Logger.Debug("the voters on a node do not count", "node", nodes[i].String(), "error", err)
 			unwritable = append(unwritable, nodes[i])
 		}
-		if errors.As(err, new(callError)) {
-			put(&silent, nodes[i], err)
+		if errors.As(err, new(hostenv.CallError)) {
+			lazymap.Put(&silent, nodes[i], err)
 		}
 	}
 	return unwritable, silent
 }
 
 // forEach runs f(0) to f(n-1) side by side, and waits for them: they have to end with ctx.
-func (h *Host) forEach(ctx context.Context, n int, f func(i int)) {
+func (c healthCheck) forEach(ctx context.Context, n int, f func(i int)) {
+	h := c.host
 	var ends []chan struct{}
 	for i := range n {
 		end := make(chan struct{})
-		began := h.spawn(func() {
+		began := h.env.Spawn(func() {
 			defer close(end)
 			f(i)
 		})
@@ -245,42 +250,44 @@ func (h *Host) forEach(ctx context.Context, n int, f func(i int)) {
 		}
 	}
 	for _, end := range ends {
-		_ = h.tasks.Await(context.WithoutCancel(ctx), end)
+		_ = h.env.Tasks.Await(context.WithoutCancel(ctx), end)
 	}
 }
 
 // checkSubscriptions finds out, of groups that lack nothing else, whether the program here has
 // still to subscribe again, or to catch up.
-func (h *Host) checkSubscriptions(all []*healthTarget) {
+func (c healthCheck) checkSubscriptions(all []*healthTarget) {
+	h := c.host
 	behind := make(map[id.Structure]bool)
 	h.mu.Lock()
-	broken := maps.Clone(h.broken)
-	for s := range h.subs {
-		if s.isCatchingUp() {
-			behind[s.cfg.Structure] = true
+	broken := maps.Clone(h.subscribers.broken)
+	for s := range h.subscribers.subs {
+		if s.IsCatchingUp() {
+			behind[s.Config().Structure] = true
 		}
 	}
 	h.mu.Unlock()
 	for _, t := range all {
-		g := h.replica(t.key)
+		g := h.registry.replica(t.key)
 		switch {
 		case t.lacks != "" || g == nil:
 		case broken[t.key.Structure] != nil:
 			t.lacks = "a state machine here has failed, which ended its subscription"
 		case behind[t.key.Structure]:
 			t.lacks = "a subscription here has not caught up since it began"
-		case g.status.Load().Orphaned:
+		case g.SharedStatus().Orphaned:
 			t.lacks = "the program has not subscribed again since its start"
 		}
 	}
 }
 
 // whyOffline says why a group has no replica at work here that should have one; "": it should not.
-func (h *Host) whyOffline(key id.Group, aside []id.Group) string {
-	if slices.ContainsFunc(h.restarting(), func(g *Group) bool { return g.Status().Group == key }) {
+func (c healthCheck) whyOffline(key id.Group, aside []id.Group) string {
+	h := c.host
+	if slices.ContainsFunc(h.offline.restarting(), func(g *replica.Replica) bool { return g.Status().Group == key }) {
 		return "the replica here is about to start again"
 	}
-	if later, here := h.Group(key.Structure); here && key.Incarnation.Less(later.Status().Group.Incarnation) {
+	if later, here := h.registry.currentOf(key.Structure); here && key.Incarnation.Less(later.Status().Group.Incarnation) {
 		return ""
 	}
 	if slices.Contains(aside, key) {
@@ -292,23 +299,23 @@ func (h *Host) whyOffline(key id.Group, aside []id.Group) string {
 // askWhom says which node is to be asked about a group, and what it lacks until that has answered.
 func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id.Node, lacks string) {
 	if t.key.Incarnation == (id.Incarnation{}) {
-		if h.awaits(t.key.Structure) {
+		if h.subscribers.awaits(t.key.Structure) {
 			return id.Node{}, noReplicaYet
 		}
-		g, here := h.Group(t.key.Structure)
+		g, here := h.registry.currentOf(t.key.Structure)
 		if !here {
 			return id.Node{}, "" // nobody waits any more
 		}
-		t.key = g.key
+		t.key = g.Key()
 	}
 	t.voters = nil
-	g := h.replica(t.key)
+	g := h.registry.replica(t.key)
 	if g == nil {
-		why := h.whyOffline(t.key, aside)
-		if why == "" && h.awaits(t.key.Structure) { // the replica was removed while its node was away
+		why := healthCheck{h}.whyOffline(t.key, aside)
+		if why == "" && h.subscribers.awaits(t.key.Structure) { // the replica was removed while its node was away
 			return id.Node{}, noReplicaYet
 		}
-		if g = h.replica(t.key); g == nil {
+		if g = h.registry.replica(t.key); g == nil {
 			return t.askHolder(h, why)
 		}
 	}
@@ -323,11 +330,11 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 		return id.Node{}, fmt.Sprintf("replica %d has stopped here: %v", st.Replica, st.LastError)
 	case st.DiskFull:
 		return id.Node{}, "the disk here is full"
-	case h.log.Health() != nil:
-		return id.Node{}, fmt.Sprintf("the log here takes no entries: %v", h.log.Health())
+	case h.env.Log.Health() != nil:
+		return id.Node{}, fmt.Sprintf("the log here takes no entries: %v", h.env.Log.Health())
 	case st.Role == RoleAwaitingSnapshot:
 		return id.Node{}, fmt.Sprintf("replica %d here is getting a snapshot", st.Replica)
-	case st.isLeaderless():
+	case isLeaderless(&st):
 		return id.Node{}, e.leaderless(&st)
 	case st.LeaderNode.IsZero():
 		return id.Node{}, "the replica here is starting"
@@ -341,7 +348,7 @@ func (t *healthTarget) askHolder(h *Host, why string) (node id.Node, lacks strin
 	if why == "" || t.obsolete {
 		return id.Node{}, "" // deleted, moved to another node, or begun anew
 	}
-	others := slices.DeleteFunc(h.dir.Holders(t.key.Structure), func(n id.Node) bool { return n == h.cfg.Node })
+	others := slices.DeleteFunc(h.env.Directory.Holders(t.key.Structure), func(n id.Node) bool { return n == h.env.Node })
 	t.voters = others
 	switch t.turn++; {
 	case !t.leader.IsZero():
@@ -355,7 +362,8 @@ func (t *healthTarget) askHolder(h *Host, why string) (node id.Node, lacks strin
 }
 
 // askHealth asks a node about groups that it should lead.
-func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget, unwritable []id.Node) {
+func (c healthCheck) askHealth(ctx context.Context, node id.Node, some []*healthTarget, unwritable []id.Node) {
+	h := c.host
 	var req grouppb.HealthRequest
 	for _, n := range unwritable {
 		req.Unwritable = append(req.Unwritable, n[:])
@@ -366,13 +374,13 @@ func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget
 		})
 	}
 	resp, err := &grouppb.HealthResponse{}, error(nil)
-	if node == h.cfg.Node {
-		resp = h.health(ctx, &req)
+	if node == h.env.Node {
+		resp = rpcServer{h}.health(ctx, &req)
 	} else {
-		err = h.ask(ctx, node, methodHealth, &req, resp)
+		err = h.env.Ask(ctx, node, wire.MethodHealth, &req, resp)
 	}
 	if err == nil && len(resp.Groups) != len(some) {
-		err = fmt.Errorf("%w: %d answers to %d questions", errBadMessage, len(resp.Groups), len(some))
+		err = fmt.Errorf("%w: %d answers to %d questions", wire.ErrBadMessage, len(resp.Groups), len(some))
 	}
 	if ctx.Err() != nil {
 		return
@@ -388,7 +396,7 @@ func (h *Host) askHealth(ctx context.Context, node id.Node, some []*healthTarget
 
 // onAnswer takes the answer of a node about a group.
 func (t *healthTarget) onAnswer(h *Host, node id.Node, a *grouppb.HealthResponse_Group) {
-	t.lacks, t.checkedAt, t.obsolete = a.Lacks, h.cfg.Clock.Now(), a.Over
+	t.lacks, t.checkedAt, t.obsolete = a.Lacks, h.env.Clock.Now(), a.Over
 	if leader, err := id.NodeFromBytes(a.Leader); err == nil {
 		t.leader = leader
 	} else if a.Index > 0 {
@@ -397,8 +405,8 @@ func (t *healthTarget) onAnswer(h *Host, node id.Node, a *grouppb.HealthResponse
 	if t.goal == 0 {
 		t.goal = a.Index
 	}
-	if g := h.replica(t.key); g != nil && t.lacks == "" {
-		if st := g.status.Load(); st.Applied < t.goal {
+	if g := h.registry.replica(t.key); g != nil && t.lacks == "" {
+		if st := g.SharedStatus(); st.Applied < t.goal {
 			t.lacks = fmt.Sprintf("replica %d here has %d log entries still to apply", st.Replica, t.goal-st.Applied)
 		}
 	}

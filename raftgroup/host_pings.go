@@ -2,99 +2,100 @@ package raftgroup
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
-// pingDue is a ping that is to be sent.
-type pingDue struct {
-	to   id.Node
-	asks grouppb.NodePing
-}
+// pinger exchanges the host-to-host messages that replace the heartbeats of quiesced groups.
+type pinger struct{ host *Host }
 
 // tickWatch is the watch's part of a tick of the host.
-func (h *Host) tickWatch() {
-	w := &h.watch
-	changed := w.nodesChanged(h.dir, h.cfg.Clock.Now())
+func (pg pinger) tickWatch() {
+	h := pg.host
+	w := h.rt.Watch
+	changed := w.NodesChanged(h.env.Directory, h.env.Clock.Now())
 	if changed {
-		h.nodes.Store(nil) // it may have been listed just before the change
+		h.env.ForgetNodes() // it may have been listed just before the change
 	}
-	if w.quiet.Load() == 0 {
+	if w.IsEmpty() {
 		return
 	}
 	if changed {
-		w.wakeLeaders(h.replicas())
+		w.WakeLeaders(h.registry.replicas())
 	}
-	for _, node := range w.withoutLimit() {
-		w.setLimit(node, h.silenceLimit(node))
+	for _, node := range w.WithoutLimit() {
+		w.SetLimit(node, pg.silenceLimit(node))
 	}
-	pings, wakes := w.next()
+	pings, wakes := w.Next()
 	for _, p := range pings {
-		h.sendNode(p.to, wirePing, &p.asks)
+		pg.sendNode(p.To, wire.KindPing, &p.Asks)
 	}
 	if len(pings) > 0 {
-		h.net.Flush() // no worker does it for the ticker
+		h.env.Network.Flush() // no worker does it for the ticker
 	}
 	for _, d := range wakes {
-		d.g.call(func() { d.g.wakeUp(d.suspect) })
+		d.Group.Post(replica.Wake{Suspect: d.Suspect})
 	}
 }
 
 // silenceLimit is how many ticks a node may be silent for: the shortest election
 // time-out over such a round trip.
-func (h *Host) silenceLimit(node id.Node) int {
+func (pg pinger) silenceLimit(node id.Node) int {
+	h := pg.host
 	factor := 1
-	if h.cfg.RTT != nil {
-		if rtt, known := h.cfg.RTT(node); known {
-			factor = timeoutFactor(rtt, time.Duration(h.cfg.ElectionTicks)*h.cfg.TickInterval)
+	if h.env.RTT != nil {
+		if rtt, known := h.env.RTT(node); known {
+			factor = replica.TimeoutFactor(rtt, time.Duration(h.env.ElectionTicks)*h.env.TickInterval)
 		}
 	}
-	return h.cfg.ElectionTicks * factor
+	return h.env.ElectionTicks * factor
 }
 
 // sendNode sends what is said from host to host: it belongs to no group.
-func (h *Host) sendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
+func (pg pinger) sendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
+	h := pg.host
 	body, err := m.Marshal()
 	if err == nil {
-		err = h.net.Send(to, Message{Payload: append([]byte{kind}, body...), Urgent: true})
+		err = h.env.Network.Send(to, Message{Payload: append([]byte{kind}, body...), Urgent: true})
 	}
 	if err != nil {
-		h.cfg.Logger.Debug("node not pinged", "node", to.String(), "error", err)
+		h.env.Logger.Debug("node not pinged", "node", to.String(), "error", err)
 	}
 }
 
 // handleNode takes what another host says to this one.
-func (h *Host) handleNode(from id.Node, payload []byte) error {
+func (pg pinger) handleNode(from id.Node, payload []byte) error {
+	h := pg.host
 	if len(payload) == 0 || len(payload) > maxPing {
-		return fmt.Errorf("%w: %d bytes from host to host", errBadMessage, len(payload))
+		return fmt.Errorf("%w: %d bytes from host to host", wire.ErrBadMessage, len(payload))
 	}
 	switch body := payload[1:]; payload[0] {
-	case wirePing:
+	case wire.KindPing:
 		var m grouppb.NodePing
-		if err := decode(body, &m); err != nil {
+		if err := wire.Decode(body, &m); err != nil {
 			return err
 		}
-		return h.answerPing(from, &m)
-	case wirePong:
+		return pg.answerPing(from, &m)
+	case wire.KindPong:
 		var m grouppb.NodePong
-		if err := decode(body, &m); err != nil {
+		if err := wire.Decode(body, &m); err != nil {
 			return err
 		}
-		defer h.watch.heard(from, m.Incarnation) // when those that it refuses do not pass for sound any more
+		defer h.rt.Watch.Heard(from, m.Incarnation) // when those that it refuses do not pass for sound any more
 		for _, l := range m.Refused {
-			key, err := groupKey(l)
+			key, err := wire.GroupKey(l)
 			if err != nil {
 				return err
 			}
-			if g := h.replica(key); g != nil {
-				h.watch.suspectGroup(g)
-				err := g.postRemote(0, func() {
-					if g.quietness.quiet && g.rn != nil && g.term() == l.Term {
-						g.wakeUp(from)
-					}
-				})
+			if g := h.registry.replica(key); g != nil {
+				h.rt.Watch.SuspectGroup(g)
+				err := g.PostRemote(0, replica.AuditRefused{By: from, Term: l.Term})
 				if err != nil {
 					return err // and is asked about again
 				}
@@ -112,44 +113,65 @@ func (h *Host) handleNode(from id.Node, payload []byte) error {
 // process stood still meanwhile rests, and nobody else would ever wake it. So does
 // a leader that stood still while the others elected another one. A host whose log has failed
 // for good is not here: see tickFailedLog.
-func (h *Host) answerPing(from id.Node, m *grouppb.NodePing) error {
-	if h.logHasFailed() {
+func (pg pinger) answerPing(from id.Node, m *grouppb.NodePing) error {
+	h := pg.host
+	if h.env.LogHasFailed() {
 		return nil
 	}
-	pong := grouppb.NodePong{Incarnation: h.cfg.incarnation()}
+	pong := grouppb.NodePong{Incarnation: h.env.CurrentIncarnation()}
 	for _, l := range m.Led {
-		key, err := groupKey(l)
+		key, err := wire.GroupKey(l)
 		if err != nil {
 			return err
 		}
-		if g := h.replica(key); g != nil {
-			if st := g.status.Load(); st.IsLeader && st.Term == l.Term && st.has(id.Replica(l.Replica)) {
+		if g := h.registry.replica(key); g != nil {
+			if st := g.SharedStatus(); st.IsLeader && st.Term == l.Term && hasMember(st, id.Replica(l.Replica)) {
 				continue
 			}
 		}
 		pong.Refused = append(pong.Refused, l)
 	}
 	for _, l := range m.Leads {
-		key, err := groupKey(l)
+		key, err := wire.GroupKey(l)
 		if err != nil {
 			return err
 		}
-		if g := h.replica(key); g != nil {
-			if st := g.status.Load(); st.Term <= l.Term && uint64(st.Replica) == l.Replica && !st.Failed {
+		if g := h.registry.replica(key); g != nil {
+			if st := g.SharedStatus(); st.Term <= l.Term && uint64(st.Replica) == l.Replica && !st.Failed {
 				continue
 			}
 		}
 		pong.Refused = append(pong.Refused, l)
 	}
-	h.sendNode(from, wirePong, &pong)
-	h.net.Flush()
+	pg.sendNode(from, wire.KindPong, &pong)
+	h.env.Network.Flush()
 	return nil
 }
 
-// has reports whether a replica is a member; 0, of a binary that does not say
+// hasMember reports whether a replica is a member; 0, of a binary that does not say
 // who asks, counts as one.
-func (st *GroupStatus) has(r id.Replica) bool {
+func hasMember(st *GroupStatus, r id.Replica) bool {
 	_, voter := st.Voters[r]
 	_, learner := st.Learners[r]
 	return voter || learner || r == 0
+}
+
+// maxPing bounds what is decoded of a ping or pong.
+const maxPing = 64 << 10
+
+// probe asks for a node: a ping has the network connect.
+func (pg pinger) probe(node id.Node) {
+	h := pg.host
+	pg.sendNode(node, wire.KindPing, &grouppb.NodePing{})
+	h.env.Network.Flush()
+}
+
+// connect has the network connect to nodes whose votes may be asked for soon.
+// Followers have nothing to say to one another, so that no connection stands, and
+// making one takes two round trips, in each direction: half a second across an ocean.
+func (pg pinger) connect(nodes map[id.Node]bool) {
+	// In order: a replay must not depend on map order.
+	for _, node := range slices.SortedFunc(maps.Keys(nodes), id.Node.Compare) {
+		pg.probe(node)
+	}
 }

@@ -1,91 +1,125 @@
 package raftgroup
 
 import (
+	"fmt"
 	"slices"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // Which replicas a host has: by group, by structure, by birth, and in order.
 
+// registry lists the replicas of a host. The host's mu guards it.
+type registry struct {
+	host *Host
+
+	groups           map[id.Group]*replica.Replica     // started replicas
+	current          map[id.Structure]*replica.Replica // the newest started incarnation
+	prepared         map[Token]PreparedReplica         // replicas of births that are not decided
+	creating         map[Token]id.Structure            // of replicas that are being made, by their births
+	ordered          []*replica.Replica                // all of the above, oldest first, and see dropped; what stands in it is never changed in place
+	dropped          bool                              // some of ordered are not here any more: see replicasLocked
+	hasDuplicates    bool                              // there were two started replicas of one group: see duplicateLocked
+	byToken          map[Token]*replica.Replica        // the same by their births: of several, the newest
+	superseded       []id.Group                        // of replicas that were superseded: not used any more
+	quarantined      []Quarantine                      // replicas that contradict their groups: likewise
+	publishDue       bool                              // hosted replicas are to be published
+	unpublishedTicks int64                             // ticks since they were
+	listed           map[*replica.Replica]bool         // those of ordered that were not dropped
+}
+
+func newRegistry(h *Host) registry {
+	return registry{
+		host:     h,
+		groups:   make(map[id.Group]*replica.Replica),
+		current:  make(map[id.Structure]*replica.Replica),
+		prepared: make(map[Token]PreparedReplica),
+		creating: make(map[Token]id.Structure),
+		byToken:  make(map[Token]*replica.Replica),
+		listed:   make(map[*replica.Replica]bool),
+	}
+}
+
 // register makes a group known to the host, and attaches the subscriptions
 // that waited for it. Of two replicas of one group, the one that was made last
 // counts: see duplicateLocked.
-func (h *Host) register(g *Group) {
+func (reg *registry) register(g *replica.Replica) {
+	h := reg.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !g.listed {
+	if !reg.listed[g] {
 		// Others walk the slice without the lock, and never look behind its end.
-		g.listed, h.ordered = true, append(h.ordered, g)
-		h.news.Add(1)
+		reg.listed[g], reg.ordered = true, append(reg.ordered, g)
+		h.rt.News.Add(1)
 	}
-	h.byToken[g.genesis.Token] = g
-	if g.record.Phase == grouppb.Replica_PREPARED {
-		h.prepared[g.genesis.Token] = PreparedReplica{Genesis: g.genesis, Created: time.Unix(0, g.record.Created), group: g}
+	reg.byToken[g.Genesis().Token] = g
+	if created, prepared := g.Prepared(); prepared {
+		reg.prepared[g.Genesis().Token] = PreparedReplica{Genesis: *g.Genesis(), Created: created, group: g}
 		return
 	}
-	if h.prepared[g.genesis.Token].group == g {
-		delete(h.prepared, g.genesis.Token)
+	if reg.prepared[g.Genesis().Token].group == g {
+		delete(reg.prepared, g.Genesis().Token)
 	}
-	h.startTicking(g)
-	cur := h.groups[g.key]
-	h.hasDuplicates = h.hasDuplicates || cur != nil && cur != g
-	if cur == nil || cur.self <= g.self {
-		h.groups[g.key] = g
+	h.rt.StartTicking(g)
+	cur := reg.groups[g.Key()]
+	reg.hasDuplicates = reg.hasDuplicates || cur != nil && cur != g
+	if cur == nil || cur.ID() <= g.ID() {
+		reg.groups[g.Key()] = g
 	}
-	if cur := h.current[g.key.Structure]; cur == nil || cur.key.Incarnation.Less(g.key.Incarnation) || cur.key == g.key {
-		h.current[g.key.Structure] = h.groups[g.key]
+	if cur := reg.current[g.Key().Structure]; cur == nil || cur.Key().Incarnation.Less(g.Key().Incarnation) || cur.Key() == g.Key() {
+		reg.current[g.Key().Structure] = reg.groups[g.Key()]
 	}
-	still := h.waiting[g.key.Structure][:0]
-	for _, s := range h.waiting[g.key.Structure] {
-		if !g.call(func() { g.attach(s) }) {
+	still := h.subscribers.waiting[g.Key().Structure][:0]
+	for _, s := range h.subscribers.waiting[g.Key().Structure] {
+		if !g.Post(replica.Attach{Session: s}) {
 			still = append(still, s)
 		}
 	}
-	if h.waiting[g.key.Structure] = still; len(still) == 0 {
-		delete(h.waiting, g.key.Structure)
+	if h.subscribers.waiting[g.Key().Structure] = still; len(still) == 0 {
+		delete(h.subscribers.waiting, g.Key().Structure)
 	}
-	h.publishDue = true
+	reg.publishDue = true
 }
 
 // drop takes a group off the host's lists.
-func (h *Host) drop(g *Group) {
+func (reg *registry) drop(g *replica.Replica) {
+	h := reg.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.dropped = true
-	h.news.Add(1)
-	if g.listed = false; h.byToken[g.genesis.Token] == g {
-		delete(h.byToken, g.genesis.Token)
+	reg.dropped = true
+	h.rt.News.Add(1)
+	if delete(reg.listed, g); reg.byToken[g.Genesis().Token] == g {
+		delete(reg.byToken, g.Genesis().Token)
 	}
-	if h.prepared[g.genesis.Token].group == g {
-		delete(h.prepared, g.genesis.Token)
+	if reg.prepared[g.Genesis().Token].group == g {
+		delete(reg.prepared, g.Genesis().Token)
 	}
-	other := h.duplicateLocked(g)
-	if h.groups[g.key] == g {
-		if delete(h.groups, g.key); other != nil {
-			h.groups[g.key] = other
+	other := reg.duplicateLocked(g)
+	if reg.groups[g.Key()] == g {
+		if delete(reg.groups, g.Key()); other != nil {
+			reg.groups[g.Key()] = other
 		}
 	}
-	if h.current[g.key.Structure] == g {
-		if delete(h.current, g.key.Structure); other != nil && !other.Status().Deleted {
-			h.current[g.key.Structure] = other
+	if reg.current[g.Key().Structure] == g {
+		if delete(reg.current, g.Key().Structure); other != nil && !other.Status().Deleted {
+			reg.current[g.Key().Structure] = other
 		}
 	}
-	h.publishDue = true
+	reg.publishDue = true
 }
 
 // duplicateLocked finds another started replica of a group, the one that was made
 // last. There is one only if the log of a replica could not be removed, the node
 // got another one, and has started again since: both are found. The group has
 // removed one of them, and that one goes when it asks for its standing.
-func (h *Host) duplicateLocked(g *Group) (other *Group) {
-	if !h.hasDuplicates {
+func (reg *registry) duplicateLocked(g *replica.Replica) (other *replica.Replica) {
+	if !reg.hasDuplicates {
 		return nil
 	}
-	for _, o := range h.replicasLocked() {
-		if o != g && o.key == g.key && h.prepared[o.genesis.Token].group != o && (other == nil || other.self < o.self) {
+	for _, o := range reg.replicasLocked() {
+		if o != g && o.Key() == g.Key() && reg.prepared[o.Genesis().Token].group != o && (other == nil || other.ID() < o.ID()) {
 			other = o
 		}
 	}
@@ -94,11 +128,11 @@ func (h *Host) duplicateLocked(g *Group) (other *Group) {
 
 // runsAgain finds the replica that uses the log of one that was retired: the same
 // one, which has started again since. Nil: there is none.
-func (h *Host) runsAgain(g *Group) *Group {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, o := range h.replicasLocked() {
-		if o.localID == g.localID && o != g {
+func (reg *registry) runsAgain(g *replica.Replica) *replica.Replica {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	for _, o := range reg.replicasLocked() {
+		if o.LocalID() == g.LocalID() && o != g {
 			return o
 		}
 	}
@@ -108,35 +142,19 @@ func (h *Host) runsAgain(g *Group) *Group {
 // replicasLocked lists the replicas that are here, oldest first. It may be walked
 // without the lock. Those that were dropped since the last time are taken out here,
 // so that as many can go together as a node has.
-func (h *Host) replicasLocked() []*Group {
-	if h.dropped {
-		h.dropped = false
-		h.ordered = slices.DeleteFunc(slices.Clone(h.ordered), func(o *Group) bool { return !o.listed })
+func (reg *registry) replicasLocked() []*replica.Replica {
+	if reg.dropped {
+		reg.dropped = false
+		reg.ordered = slices.DeleteFunc(slices.Clone(reg.ordered), func(o *replica.Replica) bool { return !reg.listed[o] })
 	}
-	return h.ordered
+	return reg.ordered
 }
 
 // replicas is replicasLocked for who has not the lock.
-func (h *Host) replicas() []*Group {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.replicasLocked()
-}
-
-// requeue has a subscription wait for a replica again.
-func (h *Host) requeue(s *Subscription) {
-	if !s.clearGroup() || s.dismissed() {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if s.isGone() { // it has ended meanwhile, and looked for itself in the line before this
-		return
-	}
-	if g := h.current[s.cfg.Structure]; g != nil && g.call(func() { g.attach(s) }) {
-		return
-	}
-	h.waiting[s.cfg.Structure] = append(h.waiting[s.cfg.Structure], s)
+func (reg *registry) replicas() []*replica.Replica {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	return reg.replicasLocked()
 }
 
 func replicaFor(members map[id.Replica]id.Node, node id.Node) (id.Replica, bool) {
@@ -154,44 +172,82 @@ func replicaFor(members map[id.Replica]id.Node, node id.Node) (id.Replica, bool)
 const publishShare = 1000
 
 // hostedChanged has the directory told with the next tick.
-func (h *Host) hostedChanged() {
-	h.mu.Lock()
-	h.publishDue = true
-	h.mu.Unlock()
+func (reg *registry) hostedChanged() {
+	reg.host.mu.Lock()
+	reg.publishDue = true
+	reg.host.mu.Unlock()
 }
 
 // hosted lists the started replicas, oldest first.
-func (h *Host) hosted() []Hosted {
-	h.mu.Lock()
+func (reg *registry) hosted() []Hosted {
+	reg.host.mu.Lock()
 	// The key of a group that is being started at this moment is its step's.
-	keys := make(map[*Group]id.Group, len(h.groups))
-	for key, g := range h.groups {
+	keys := make(map[*replica.Replica]id.Group, len(reg.groups))
+	for key, g := range reg.groups {
 		keys[g] = key
 	}
-	groups := h.replicasLocked()
-	h.mu.Unlock()
+	groups := reg.replicasLocked()
+	reg.host.mu.Unlock()
 	out := make([]Hosted, 0, len(keys))
 	for _, g := range groups {
 		key, started := keys[g]
-		st := g.status.Load()
+		st := g.SharedStatus()
 		if !started || st.Failed || st.Deleted {
 			continue
 		}
-		out = append(out, Hosted{Group: key, Replica: g.self, Voter: st.Voter, Leader: st.IsLeader})
+		out = append(out, Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader})
 	}
 	return out
 }
 
 // replica returns the replica of exactly this incarnation of a group.
-func (h *Host) replica(key id.Group) *Group {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.groups[key]
+func (reg *registry) replica(key id.Group) *replica.Replica {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	return reg.groups[key]
 }
 
 // hasReplica reports whether a replica is still one of this host's.
-func (h *Host) hasReplica(g *Group) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.groups[g.key] == g
+func (reg *registry) hasReplica(g *replica.Replica) bool {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	return reg.groups[g.Key()] == g
+}
+
+// currentOf returns this node's started replica of a structure.
+func (reg *registry) currentOf(s id.Structure) (*replica.Replica, bool) {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	g, ok := reg.current[s]
+	return g, ok
+}
+
+// groupOrWhy is Group for another node that asks: an error tells it whether the structure
+// was deleted, or is just not here.
+func (reg *registry) groupOrWhy(s id.Structure) (*replica.Replica, error) {
+	g, ok := reg.currentOf(s)
+	switch {
+	case ok:
+		return g, nil
+	case reg.hasEnded(s):
+		return nil, fmt.Errorf("structure %s: %w: %w", s, wire.ErrGone, ErrDeleted)
+	}
+	return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
+}
+
+// find returns the newest replica here of the life that began with a birth,
+// also if it has ended.
+func (reg *registry) find(s id.Structure, birth uint64) (*replica.Replica, bool) {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	if g := reg.current[s]; g != nil && g.Key().Incarnation.Birth == birth {
+		return g, true
+	}
+	var found *replica.Replica
+	for key, g := range reg.groups {
+		if key.Structure == s && key.Incarnation.Birth == birth && (found == nil || found.Key().Incarnation.Less(key.Incarnation)) {
+			found = g
+		}
+	}
+	return found, found != nil
 }

@@ -4,85 +4,50 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"io"
+	"syscall"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
 )
-
-// The methods that a host answers. Numbers up to MaxMethod are the host's.
-const (
-	methodJoin  uint16 = 1 // a node asks a group for a replica of its own
-	methodReady uint16 = 2 // the replica is there: make it a member
-	methodPlace uint16 = 3 // a leader asks a node to get a replica
-	// methodStanding is a replica's question to its group: am I still wanted?
-	methodStanding uint16 = 8
-	// methodHosting is a leader's question to a node: have you this replica?
-	methodHosting uint16 = 9
-
-	methodAlter  uint16 = 16 // change a structure's options
-	methodDelete uint16 = 17 // end a structure
-	methodLives  uint16 = 18 // which incarnation of a structure lives on a node
-
-	methodEntries  uint16 = 24 // a replica that cannot read its log asks for committed entries
-	methodRead     uint16 = 25 // a read barrier asks up to where the log is committed
-	methodHealth   uint16 = 26 // a node asks a leader whether all voters are there, and how far
-	methodWritable uint16 = 27 // and the voters' nodes whether their logs take entries
-
-	MaxMethod uint16 = 31
-)
-
-// The codes of an answer.
-const (
-	codeOK uint32 = iota
-	codeNotLeader
-	codeUnknownGroup
-	codeRefused
-	codeFailed
-	codeGone
-	codeBusy
-
-	codeInvalidOptions uint32 = 16
-)
-
-// protoMessage is what gogo/protobuf generates.
-type protoMessage interface {
-	Size() int
-	MarshalToSizedBuffer([]byte) (int, error)
-	Unmarshal([]byte) error
-}
 
 // HandleCall answers a call of another node's host, or of this one's.
 func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, request []byte) ([]byte, error) {
-	ctx, cancel := h.tasks.Within(ctx, h.cfg.CallTimeout)
+	ctx, cancel := h.env.Tasks.Within(ctx, h.env.CallTimeout)
 	defer cancel()
-	var body protoMessage
+	srv := rpcServer{h}
+	var body wire.ProtoMessage
 	var err error
 	switch method {
-	case methodJoin:
-		body, err = h.serveJoin(ctx, request)
-	case methodReady:
-		body, err = h.serveReady(ctx, request)
-	case methodPlace:
-		body, err = h.servePlace(from, request)
-	case methodAlter:
-		body, err = h.serveAlter(ctx, request)
-	case methodDelete:
-		body, err = h.serveDelete(ctx, request)
-	case methodStanding:
-		body, err = h.serveStanding(ctx, from, request)
-	case methodHosting:
-		body, err = h.serveHosting(request)
-	case methodEntries:
-		body, err = h.serveEntries(request)
-	case methodLives:
-		body, err = h.serveLives(request)
-	case methodRead:
-		body, err = h.serveRead(ctx, request)
-	case methodHealth:
-		body, err = h.serveHealth(ctx, request)
-	case methodWritable:
-		body, err = &grouppb.WritableResponse{}, h.writable(ctx)
+	case wire.MethodJoin:
+		body, err = srv.serveJoin(ctx, request)
+	case wire.MethodReady:
+		body, err = srv.serveReady(ctx, request)
+	case wire.MethodPlace:
+		body, err = srv.servePlace(from, request)
+	case wire.MethodAlter:
+		body, err = srv.serveAlter(ctx, request)
+	case wire.MethodDelete:
+		body, err = srv.serveDelete(ctx, request)
+	case wire.MethodStanding:
+		body, err = srv.serveStanding(ctx, from, request)
+	case wire.MethodHosting:
+		body, err = srv.serveHosting(request)
+	case wire.MethodEntries:
+		body, err = srv.serveEntries(request)
+	case wire.MethodLives:
+		body, err = srv.serveLives(request)
+	case wire.MethodRead:
+		body, err = srv.serveRead(ctx, request)
+	case wire.MethodHealth:
+		body, err = srv.serveHealth(ctx, request)
+	case wire.MethodWritable:
+		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
 	default:
 		err = fmt.Errorf("%w: method %d", ErrNewerFormat, method)
 	}
@@ -92,200 +57,191 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		_, err = body.MarshalToSizedBuffer(answer.Body)
 	}
 	if err != nil {
-		answer = answerFor(err)
+		answer = wire.AnswerFor(err)
 	}
 	return answer.Marshal()
 }
 
-// notLeader is ErrNotLeader with a hint who is, in the term that the replica was in then.
-type notLeader struct {
-	leader id.Node
-	term   uint64
-}
-
-func (e *notLeader) Error() string {
-	return ErrNotLeader.Error() + "; " + e.leader.String() + " may be"
-}
-func (e *notLeader) Unwrap() error { return ErrNotLeader }
-
-// answerFor puts an error into an answer: its text, and a code by which ask finds its kind.
-func answerFor(err error) grouppb.Answer {
-	a := grouppb.Answer{Code: codeFailed, Message: err.Error()}
-	var nl *notLeader
-	switch {
-	case errors.As(err, &nl):
-		a.Code = codeNotLeader
-		if !nl.leader.IsZero() {
-			a.Leader = nl.leader[:]
-		}
-	case errors.Is(err, ErrUnknownGroup):
-		a.Code = codeUnknownGroup
-	case errors.Is(err, errRefused):
-		a.Code = codeRefused
-	case errors.Is(err, errGone):
-		a.Code = codeGone
-	case errors.Is(err, ErrInvalidOptions):
-		a.Code = codeInvalidOptions
-	case errors.Is(err, ErrBusy):
-		a.Code = codeBusy
-	}
-	return a
-}
-
-// remoteError is another host's error: its text, and its kind.
-type remoteError struct {
-	kind error
-	text string
-}
-
-func (e *remoteError) Error() string { return e.text }
-func (e *remoteError) Unwrap() error { return e.kind }
-
-// errRefused says that asking the same again is in vain.
-var errRefused = errors.New("refused")
-
-// callError is the error of a call to which no answer has come, for whatever reason.
-type callError struct{ error }
-
-func (e callError) Unwrap() error { return e.error }
-
-// ask calls a method of another host and opens the envelope of its answer.
-func (h *Host) ask(ctx context.Context, node id.Node, method uint16, request, response protoMessage) error {
-	return h.askWithin(ctx, h.cfg.CallTimeout, node, method, request, response)
-}
-
-// askWithin is ask with a time-out of one's own.
-func (h *Host) askWithin(ctx context.Context, timeout time.Duration, node id.Node, method uint16, request, response protoMessage) error {
-	body := make([]byte, request.Size())
-	if _, err := request.MarshalToSizedBuffer(body); err != nil {
-		return err
-	}
-	ctx, cancel := h.tasks.Within(ctx, timeout)
-	defer cancel()
-	data, err := h.net.Call(ctx, node, method, body)
-	if err != nil {
-		return callError{err}
-	}
-	var a grouppb.Answer
-	if err := a.Unmarshal(data); err != nil {
-		return fmt.Errorf("%w: answer: %w", errBadMessage, err)
-	}
-	switch a.Code {
-	case codeOK:
-		return response.Unmarshal(a.Body)
-	case codeNotLeader:
-		nl := &notLeader{}
-		if leader, err := id.NodeFromBytes(a.Leader); err == nil {
-			nl.leader = leader
-		}
-		return nl
-	case codeUnknownGroup:
-		return fmt.Errorf("%w: node %s: %s", ErrUnknownGroup, node, a.Message)
-	case codeGone:
-		return fmt.Errorf("%w: node %s: %s", errGone, node, a.Message)
-	case codeInvalidOptions:
-		return &remoteError{kind: ErrInvalidOptions, text: a.Message}
-	case codeRefused:
-		return fmt.Errorf("%w: node %s: %s", errRefused, node, a.Message)
-	case codeBusy:
-		return fmt.Errorf("%w: node %s: %s", ErrBusy, node, a.Message)
-	}
-	return fmt.Errorf("node %s: %s", node, a.Message)
-}
-
-// inStep runs f in a group's step and waits for what it gives to reply, then or in a
-// later step. A panic of f is answered too.
-func inStep[T any](ctx context.Context, g *Group, f func(reply func(T, error))) (T, error) {
-	answer := newPromise[T]()
-	if !g.call(func() {
-		returned := false
-		defer func() {
-			if !returned {
-				var zero T
-				answer.resolve(zero, fmt.Errorf("group %s: %w: panic in a step", g.key, ErrGroupFailed))
-			}
-		}()
-		f(answer.resolve)
-		returned = true
-	}) {
-		var zero T
-		return zero, fmt.Errorf("group %s: %w", g.key, ErrClosed)
-	}
-	return answer.await(ctx, g.host.tasks)
-}
-
-// requireLeader is nil at the leader.
-func (g *Group) requireLeader() error {
-	switch {
-	case g.failure != nil:
-		return g.failure
-	case g.isLeader() && g.state.Deleted:
-		return fmt.Errorf("group %s: %w: %w", g.key, errGone, ErrDeleted)
-	case g.isLeader():
-		return nil
-	case g.state == nil || g.rn == nil:
-		return fmt.Errorf("group %s: %w", g.key, &notLeader{})
-	}
-	return &notLeader{leader: g.state.Members[id.Replica(g.lead)], term: g.term()}
-}
-
-// named is a request that names a replica of this group; 0: none.
-func (g *Group) named(r id.Replica) *grouppb.ReplicaRequest {
-	return &grouppb.ReplicaRequest{
-		Structure: g.key.Structure[:], Birth: g.key.Incarnation.Birth, Recovery: g.key.Incarnation.Recovery, Replica: uint64(r),
-	}
-}
-
-// decode reads what another node has sent.
-func decode(data []byte, m interface{ Unmarshal([]byte) error }) error {
-	if err := m.Unmarshal(data); err != nil {
-		return fmt.Errorf("%w: %w", errBadMessage, err)
-	}
-	return nil
-}
-
-// structureAsked reads a request into req, and which structure it is about.
-func structureAsked(request []byte, req interface {
-	protoMessage
-	GetStructure() []byte
-}) (id.Structure, error) {
-	if err := decode(request, req); err != nil {
-		return id.Structure{}, err
-	}
-	return id.StructureFromBytes(req.GetStructure())
-}
-
 // replicaAsked reads a request into req, and finds the replica here that it is for.
-func (h *Host) replicaAsked(request []byte, req interface {
-	protoMessage
-	groupNamer
-}) (*Group, error) {
-	if err := decode(request, req); err != nil {
+func (srv rpcServer) replicaAsked(request []byte, req interface {
+	wire.ProtoMessage
+	wire.GroupNamer
+}) (*replica.Replica, error) {
+	h := srv.host
+	if err := wire.Decode(request, req); err != nil {
 		return nil, err
 	}
-	key, err := groupKey(req)
+	key, err := wire.GroupKey(req)
 	if err != nil {
 		return nil, err
 	}
-	g := h.replica(key)
+	g := h.registry.replica(key)
 	if g == nil {
 		return nil, fmt.Errorf("group %s: %w", key, ErrUnknownGroup)
 	}
 	return g, nil
 }
 
-// groupNamer is a message that names a group.
-type groupNamer interface {
-	GetStructure() []byte
-	GetBirth() uint64
-	GetRecovery() uint32
+// MaxMethod is the highest RPC method number that a host answers.
+const MaxMethod uint16 = wire.LastMethod
+
+// HandleStream serves a snapshot's file to another node. If it turns out to be damaged
+// here, this node gets it again too.
+func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w io.Writer) (err error) {
+	var req grouppb.FetchRequest
+	g, err := rpcServer{h}.replicaAsked(request, &req)
+	if err != nil {
+		return err
+	}
+	ref, err := grouplog.DecodeRef(req.Ref)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		var damage *snapshot.DamageError
+		if errors.As(err, &damage) || errno.Is(err, syscall.EIO) {
+			g.Post(replica.Refetch{Ref: ref, Cause: err})
+		}
+	}()
+	return h.rt.Files.Serve(ctx, g.Dir(), ref, req.Offset, to, w)
 }
 
-// groupKey tells which group a message names.
-func groupKey(m groupNamer) (id.Group, error) {
-	s, err := id.StructureFromBytes(m.GetStructure())
+// rpcServer answers the RPCs of other hosts.
+type rpcServer struct{ host *Host }
+
+// serveRead answers a read barrier on another node: at once if the question itself confirms that
+// this replica leads, and else see readStep.
+func (srv rpcServer) serveRead(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
+	var question grouppb.ReplicaRequest
+	g, err := srv.replicaAsked(request, &question)
 	if err != nil {
-		return id.Group{}, fmt.Errorf("%w: %w", errBadMessage, err)
+		return nil, err
 	}
-	return id.Group{Structure: s, Incarnation: id.Incarnation{Birth: m.GetBirth(), Recovery: m.GetRecovery()}}, nil
+	index, err := replica.Ask(ctx, g, replica.Read{Question: &question})
+	return &grouppb.ReadResponse{Index: index}, err
+}
+
+// serveHosting says whether this node has a replica. That it has not is for
+// good: a member was durable here before the group added it, nobody makes a
+// replica of an ID that was used, and one that was set aside stays so until an
+// operator says otherwise. Were it wrong, the group would have removed a
+// replica without need, which harms nothing: it hears of it when it asks.
+func (srv rpcServer) serveHosting(request []byte) (wire.ProtoMessage, error) {
+	h := srv.host
+	var req grouppb.ReplicaRequest
+	if err := wire.Decode(request, &req); err != nil {
+		return nil, err
+	}
+	key, err := wire.GroupKey(&req)
+	if err != nil {
+		return nil, err
+	}
+	g, r := h.registry.replica(key), id.Replica(req.Replica)
+	here := g != nil && g.ID() == r
+	resp := &grouppb.HostingResponse{Hosting: grouppb.HostingResponse_HELD}
+	switch {
+	case here && g.HasStopped(), h.offline.isRestarting(key, r):
+		resp.Hosting = grouppb.HostingResponse_STOPPED
+	case !here && !h.registry.isPrepared(key.Structure, r):
+		resp.Hosting = grouppb.HostingResponse_ABSENT
+	case h.env.LogHasFailed(), h.env.LogHangs(): // whether it was started or not
+		resp.Hosting = grouppb.HostingResponse_STOPPED
+	}
+	return resp, nil
+}
+
+// serveJoin answers a node that asks for a replica: see replica.Join.
+func (srv rpcServer) serveJoin(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
+	h := srv.host
+	var req grouppb.JoinRequest
+	s, err := wire.StructureAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	node, err := id.NodeFromBytes(req.Node)
+	if err != nil {
+		return nil, err
+	}
+	g, err := h.registry.groupOrWhy(s)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Ask(ctx, g, replica.Join{Request: &req, Node: node})
+}
+
+// serveReady answers a replica that is there: see replica.AddLearner.
+func (srv rpcServer) serveReady(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
+	var req grouppb.ReadyRequest
+	g, err := srv.replicaAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Ask(ctx, g, replica.AddLearner{Request: &req})
+}
+
+// servePlace answers a leader that asks this node to get a replica. It agrees only to what
+// it can begin now: the leader asks again, or asks another node.
+func (srv rpcServer) servePlace(from id.Node, request []byte) (wire.ProtoMessage, error) {
+	h := srv.host
+	var req grouppb.PlaceRequest
+	s, err := wire.StructureAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	if h.env.Leaving.Load() {
+		return nil, fmt.Errorf("structure %s: %w: this node leaves", s, wire.ErrRefused)
+	}
+	if h.env.LogHangs() {
+		return nil, fmt.Errorf("structure %s: %w: the disk here hangs", s, wire.ErrRefused)
+	}
+	if err := h.env.Log.Health(); err != nil {
+		return nil, fmt.Errorf("structure %s: %w: %w", s, wire.ErrRefused, err)
+	}
+	h.mu.Lock()
+	now := h.env.Clock.Now()
+	j, already := h.joins.joining[s]
+	var stuck error
+	if already {
+		stuck = j.stuck(now)
+	}
+	placed := 0
+	for _, j := range h.joins.joining {
+		if j.placed && j.stuck(now) == nil {
+			placed++
+		}
+	}
+	h.mu.Unlock()
+	if stuck != nil {
+		return nil, fmt.Errorf("structure %s: %w: none can be made: %w", s, wire.ErrRefused, stuck)
+	}
+	if !already && placed >= maxPlaced {
+		return nil, fmt.Errorf("structure %s: %w: %d replicas are being made", s, ErrBusy, placed) // the leader asks again
+	}
+	if err := h.joins.beginJoin(s, from, joinState{wanted: true, placed: true}); err != nil {
+		return nil, err
+	}
+	if len(h.joins.joinSlots) == cap(h.joins.joinSlots) { // the leader waits longer for who is busy
+		return nil, fmt.Errorf("structure %s: %w: the new replica waits for its turn", s, ErrBusy)
+	}
+	return &grouppb.PlaceResponse{}, nil
+}
+
+// serveStanding answers a replica that asks what it is: see replica.Standing.
+func (srv rpcServer) serveStanding(ctx context.Context, from id.Node, request []byte) (wire.ProtoMessage, error) {
+	var req grouppb.ReplicaRequest
+	g, err := srv.replicaAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	return replica.Ask(ctx, g, replica.Standing{Request: &req, From: from})
+}
+
+// serveEntries gives committed entries to a replica that cannot read its own.
+func (srv rpcServer) serveEntries(request []byte) (wire.ProtoMessage, error) {
+	var req grouppb.EntriesRequest
+	g, err := srv.replicaAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	return g.Entries(&req)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
 const (
@@ -67,12 +68,12 @@ func (e *VacateError) Unwrap() error { return e.Err }
 // It ends with nil, or with a *VacateError when ctx ends or the host closes: then
 // the node takes replicas again, and those that have moved stay where they are.
 func (h *Host) Vacate(ctx context.Context) error {
-	if !h.leaving.CompareAndSwap(false, true) {
+	if !h.env.Leaving.CompareAndSwap(false, true) {
 		return fmt.Errorf("vacate: %w", ErrLeaving)
 	}
 	err := h.vacate(ctx)
 	if err != nil {
-		h.leaving.Store(false)
+		h.env.Leaving.Store(false)
 	}
 	return err
 }
@@ -80,39 +81,39 @@ func (h *Host) Vacate(ctx context.Context) error {
 // vacate ends subscriptions, and then waits until the groups have taken all replicas away.
 func (h *Host) vacate(ctx context.Context) error {
 	h.mu.Lock()
-	ordered := h.replicasLocked()
-	var subs []*Subscription
-	for _, s := range h.inOrderLocked() {
-		if !s.cfg.Passive && !s.manual {
+	ordered := h.registry.replicasLocked()
+	var subs []*replica.Session
+	for _, s := range h.subscribers.inOrderLocked() {
+		if !s.Config().Passive && !s.IsManual() {
 			subs = append(subs, s)
 		}
 	}
 	h.mu.Unlock()
-	h.watch.wakeLeaders(ordered)
+	h.rt.Watch.WakeLeaders(ordered)
 	for _, s := range subs {
-		s.shut()
+		s.Shut()
 	}
 	for _, s := range subs {
-		if err := h.tasks.Await(ctx, s.ended); err != nil {
+		if err := h.env.Tasks.Await(ctx, s.Ended()); err != nil {
 			return &VacateError{Left: h.Groups(), Also: h.Unsettled(), Err: err}
 		}
 	}
-	asked, reported, turn, told := time.Time{}, h.cfg.Clock.Now(), 0, 0
+	asked, reported, turn, told := time.Time{}, h.env.Clock.Now(), 0, 0
 	for {
 		if h.isVacant() {
 			return nil
 		}
-		if now := h.cfg.Clock.Now(); now.Sub(asked) >= leavingPause {
+		if now := h.env.Clock.Now(); now.Sub(asked) >= replica.LeavingPause {
 			asked = now
 			h.askForStopped()
 			turn = h.askWaits(turn)
 		}
-		if now := h.cfg.Clock.Now(); now.Sub(reported) >= vacateReport {
+		if now := h.env.Clock.Now(); now.Sub(reported) >= vacateReport {
 			reported = now
 			told = h.reportLeft(h.Groups(), told)
 		}
-		err := h.sleep(ctx, vacateInterval)
-		if err == nil && h.ctx.Err() != nil {
+		err := h.env.Sleep(ctx, vacateInterval)
+		if err == nil && h.env.Ctx.Err() != nil {
 			err = ErrClosed
 		}
 		if err != nil {
@@ -126,21 +127,21 @@ func (h *Host) vacate(ctx context.Context) error {
 func (h *Host) isVacant() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.replicasLocked()) > 0 || len(h.creating) > 0 || h.offline.restarting() {
+	if len(h.registry.replicasLocked()) > 0 || len(h.registry.creating) > 0 || h.offline.anyRestarting() {
 		return false
 	}
 	// A disk that takes no writes cannot forget them; the groups have.
-	return len(h.offline) == 0 || h.log.Health() != nil
+	return len(h.offline.phases) == 0 || h.env.Log.Health() != nil
 }
 
 // askWaits asks the leaders of a few of the replicas here, in turn, what they wait
 // for before they take their replicas from a node that leaves.
 func (h *Host) askWaits(turn int) int {
-	ordered := h.replicas()
+	ordered := h.registry.replicas()
 	for range min(maxLeadersAsked, len(ordered)) {
 		turn++
 		if g := ordered[turn%len(ordered)]; !g.Status().IsLeader && !g.Status().Failed {
-			g.call(g.askStanding)
+			g.Post(replica.CheckStanding{})
 		}
 	}
 	return turn
@@ -149,24 +150,24 @@ func (h *Host) askWaits(turn int) int {
 // reportLeft says in the log what is still on a node that leaves, and of some of
 // its replicas, of others each time, why.
 func (h *Host) reportLeft(left []GroupStatus, turn int) int {
-	h.cfg.Logger.Info("leaving", "replicas still here", len(left), "also", h.Unsettled())
+	h.env.Logger.Info("leaving", "replicas still here", len(left), "also", h.Unsettled())
 	for range min(maxReported, len(left)) {
 		turn++
 		g := &left[turn%len(left)]
-		h.cfg.Logger.Info("leaving: a replica is still here", "group", g.Group.String(), "role", string(g.Role), "waits", g.Waits)
+		h.env.Logger.Info("leaving: a replica is still here", "group", g.Group.String(), "role", string(g.Role), "waits", g.Waits)
 	}
 	return turn
 }
 
 // Leaving reports whether Vacate runs, or has ended well.
-func (h *Host) Leaving() bool { return h.leaving.Load() }
+func (h *Host) Leaving() bool { return h.env.Leaving.Load() }
 
 // joinableLocked says why no replica of a structure can be got at present.
 func (h *Host) joinableLocked(s id.Structure) error {
 	switch {
 	case h.closed:
 		return fmt.Errorf("structure %s: %w", s, ErrClosed)
-	case h.leaving.Load():
+	case h.env.Leaving.Load():
 		return fmt.Errorf("structure %s: %w", s, ErrLeaving)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // ReplicaRecord is what a node keeps about its replica beside the log: the
@@ -30,7 +31,7 @@ type ReplicaRecord struct {
 
 // DecodeReplica reads the metadata of a group in the log store.
 func DecodeReplica(meta []byte) (ReplicaRecord, error) {
-	m, genesis, err := decodeReplica(meta)
+	m, genesis, err := wire.DecodeReplica(meta)
 	if err != nil {
 		return ReplicaRecord{}, err
 	}
@@ -39,7 +40,7 @@ func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 		First: genesis.Members, Options: genesis.Options, Created: time.Unix(0, m.Created),
 	}
 	if m.Phase == grouppb.Replica_SUPERSEDED && m.Quarantine != nil {
-		r.Phase, r.Quarantine = PhaseQuarantined, new(decodeQuarantine(r.Group, r.Replica, m.Quarantine))
+		r.Phase, r.Quarantine = PhaseQuarantined, new(wire.DecodeQuarantine(r.Group, r.Replica, m.Quarantine))
 	}
 	if r.Snapshot, err = grouplog.DecodeRef(m.Snapshot); err != nil {
 		return ReplicaRecord{}, fmt.Errorf("replica record: %w", err)

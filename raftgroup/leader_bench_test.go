@@ -1,10 +1,8 @@
 package raftgroup
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"runtime"
 	"slices"
 	"sync"
@@ -13,28 +11,10 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
-
-// alone is the world of a node that has no other: nobody to send to.
-type alone struct{}
-
-func (alone) Now() time.Time                            { return time.Now() }
-func (alone) Send(id.Node, Message) error               { return nil }
-func (alone) HasRoom(id.Node, id.Group, int, bool) bool { return true }
-func (alone) Flush()                                    {}
-func (alone) Nodes() []Node                             { return []Node{{ID: nodeN(1), Incarnation: 1}} }
-func (alone) Holders(id.Structure) []id.Node            { return nil }
-func (alone) Publish([]Hosted)                          {}
-
-func (alone) Call(context.Context, id.Node, uint16, []byte) ([]byte, error) {
-	return nil, errors.ErrUnsupported
-}
-
-func (alone) Fetch(context.Context, id.Node, []byte) (io.ReadCloser, error) {
-	return nil, errors.ErrUnsupported
-}
 
 // aloneHost starts a host on real files, and a group of which it has the only
 // replica.
@@ -49,7 +29,7 @@ func aloneHost(b *testing.B) (*Host, Genesis) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	h, err := NewHost(Config{Node: nodeN(1), Incarnation: 1, Log: log, Snapshots: snaps, Network: alone{}, Directory: alone{}, Clock: alone{}})
+	h, err := NewHost(Config{Node: fixture.NodeN(1), Incarnation: 1, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: fixture.Alone{}})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -59,7 +39,7 @@ func aloneHost(b *testing.B) (*Host, Genesis) {
 		}
 	})
 	h.Start()
-	g := Genesis{Group: id.Group{Structure: id.Structure{7}}, Token: Token{1}, Members: map[id.Replica]id.Node{1: nodeN(1)}}
+	g := Genesis{Group: id.Group{Structure: id.Structure{7}}, Token: Token{1}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
 	if err := h.Prepare(g); err != nil {
 		b.Fatal(err)
 	}
@@ -131,7 +111,7 @@ func BenchmarkNeighbour(b *testing.B) {
 			h, g := aloneHost(b)
 			probe := subscribeAlone(b, h, g)
 			if beside != "nobody" {
-				other := Genesis{Group: id.Group{Structure: id.Structure{8}}, Token: Token{2}, Members: map[id.Replica]id.Node{1: nodeN(1)}}
+				other := Genesis{Group: id.Group{Structure: id.Structure{8}}, Token: Token{2}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
 				foundAlone(b, h, other, 3)
 				disturb(b, h, beside, other)
 			}
@@ -224,7 +204,7 @@ func disturb(b *testing.B, h *Host, how string, g Genesis) {
 		work.Go(func() {
 			chunk := make([]byte, 256<<10)
 			for n := uint64(1); ; n++ {
-				w, err := h.snaps.Create(1<<40, snapshot.Head{Index: n})
+				w, err := h.env.Snapshots.Create(1<<40, snapshot.Head{Index: n})
 				if err != nil {
 					b.Error(err)
 					return

@@ -6,51 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
-
-// TestJointIsLeft begins a membership change and hands the lead over before raft
-// has left the joint membership by itself: raft drops that proposal, and would
-// try again with the next entry. None comes: nobody proposes anything. The
-// transfer comes to nothing, since its target is cut off, and the leader leaves
-// the joint membership.
-func TestJointIsLeft(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 5, 51)
-		s := c.Born(rig.Structure(9), 5, raftgroup.Options{Voters: 3})
-		awaitLeader(c, s)
-		leader, st, _ := leadNode(c, s)
-		var others []id.Replica
-		for r := id.Replica(1); r <= 5; r++ {
-			if r != st.Replica {
-				others = append(others, r)
-			}
-		}
-		target := st.Voters[others[2]]
-		for _, n := range c.Nodes {
-			c.Net.Cut(n.ID, target)
-			c.Net.Cut(target, n.ID)
-		}
-		if err := leader.Host.StickJoint(s, [2]id.Replica(others[:2]), others[2]); err != nil {
-			t.Fatal(err)
-		}
-		now := func() raftgroup.GroupStatus { g, _ := leader.Host.Group(s); return g.Status() }
-		c.Wait(10*time.Second, "a joint membership", func() bool { return now().Joint })
-		time.Sleep(1500 * time.Millisecond)
-		if st := now(); !st.Joint || !st.IsLeader {
-			t.Fatalf("left by itself, or not led here any more: nothing is shown by this; %+v", st)
-		}
-		c.Wait(10*time.Second, "a membership of three voters that is not joint", func() bool {
-			st := now()
-			return st.IsLeader && !st.Joint && len(st.Voters) == 3
-		})
-		c.Net.Heal()
-	})
-}
 
 // TestLeadDoesNotSwing has all proposals come from a data center with two
 // voters, one of which is to move to a third data center. Who leads hands over

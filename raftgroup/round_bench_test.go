@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -54,7 +55,7 @@ func (r *round) Now() time.Time { return r.now }
 
 func (n *roundNode) Send(to id.Node, m Message) error {
 	for _, o := range n.nodes {
-		if nodeN(o.number) == to {
+		if fixture.NodeN(o.number) == to {
 			n.sent = append(n.sent, roundMessage{n.number, o.number, m})
 		}
 	}
@@ -68,7 +69,7 @@ func (*roundNode) Publish([]Hosted)                          {}
 
 func (n *roundNode) Nodes() (all []Node) {
 	for _, o := range n.nodes {
-		all = append(all, Node{ID: nodeN(o.number), Incarnation: 1, DataCenter: fmt.Sprint(o.number), Capacity: 1})
+		all = append(all, Node{ID: fixture.NodeN(o.number), Incarnation: 1, DataCenter: fmt.Sprint(o.number), Capacity: 1})
 	}
 	return all
 }
@@ -95,7 +96,7 @@ func newRound(b testing.TB) *round {
 			b.Fatal(err)
 		}
 		r.nodes = append(r.nodes, n)
-		n.host, err = NewHost(Config{Node: nodeN(n.number), Incarnation: 1, Log: roundLog{n.log, n}, Snapshots: snaps, Network: n, Directory: n, Clock: r, QuietAfter: -1})
+		n.host, err = NewHost(Config{Node: fixture.NodeN(n.number), Incarnation: 1, Log: roundLog{n.log, n}, Snapshots: snaps, Network: n, Directory: n, Clock: r, QuietAfter: -1})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -117,7 +118,7 @@ func (r *round) settle() {
 			x := r.sent[0]
 			r.sent = r.sent[1:]
 			to := r.nodes[x.to-1]
-			to.host.HandleMessage(nodeN(x.from), x.m)
+			to.host.HandleMessage(fixture.NodeN(x.from), x.m)
 			to.work()
 			r.said++
 			again = true
@@ -170,7 +171,7 @@ func (r *round) found(structures int) (leaders []*Manual) {
 	leaders = make([]*Manual, structures)
 	var subs []*Manual
 	for i := range leaders {
-		g := Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: nodeN(1), 2: nodeN(2), 3: nodeN(3)}}
+		g := Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}}
 		for _, n := range r.nodes {
 			r.wait(func() error { return n.host.Prepare(g) })
 		}
@@ -203,7 +204,7 @@ func (r *round) found(structures int) (leaders []*Manual) {
 	}
 	for i := range leaders {
 		for k, n := range r.nodes {
-			if g := n.host.current[id.Structure{7, byte(i), byte(i >> 8)}]; g.isLeader() {
+			if g := n.host.registry.current[id.Structure{7, byte(i), byte(i >> 8)}]; g.Status().IsLeader {
 				leaders[i] = subs[3*i+k]
 			}
 		}

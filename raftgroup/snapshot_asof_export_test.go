@@ -18,28 +18,28 @@ type Fold struct {
 // FoldOf takes the log from its beginning to the place of the snapshot that a
 // node holds: it must not be compacted, and the replica one of the first.
 func (h *Host) FoldOf(structure id.Structure) (Fold, error) {
-	g, ok := h.Group(structure)
+	g, ok := h.registry.currentOf(structure)
 	if !ok {
 		return Fold{}, ErrUnknownGroup
 	}
-	at, err := h.loadPoint(g)
+	at, err := g.Source().OpenSnapshot()
 	if err != nil {
 		return Fold{}, err
 	}
-	if at.reader == nil {
-		return Fold{}, fmt.Errorf("group %s: no snapshot", g.key)
+	if at.Reader == nil {
+		return Fold{}, fmt.Errorf("group %s: no snapshot", g.Key())
 	}
-	if err := at.reader.Close(); err != nil {
+	if err := at.Reader.Close(); err != nil {
 		return Fold{}, err
 	}
-	f := Fold{Index: at.ref.Index, Voters: len(at.state.Conf.GetVoters())}
-	c := &grouplog.Cursor{State: grouplog.NewState(g.key, g.genesis.Members, g.genesis.Options)}
+	f := Fold{Index: at.Ref.Index, Voters: len(at.State.Conf.GetVoters())}
+	c := &grouplog.Cursor{State: grouplog.NewState(g.Key(), g.Genesis().Members, g.Genesis().Options)}
 	for ok := true; ok; {
-		if _, ok, err = c.Next(g.store, at.ref.Index); err != nil {
+		if _, ok, err = c.Next(g.Source().Log(false), at.Ref.Index); err != nil {
 			return Fold{}, err
 		}
 	}
-	if f.Held, err = at.state.Encode(); err != nil {
+	if f.Held, err = at.State.Encode(); err != nil {
 		return Fold{}, err
 	}
 	f.Folded, err = c.State.Encode()

@@ -1,37 +1,28 @@
 package raftgroup
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
-)
-
-var (
-	// ErrSnapshotLost says that the log refers to a snapshot whose file is missing or corrupt.
-	ErrSnapshotLost = errors.New("snapshot file is missing or corrupt")
-	// ErrForeignSnapshots says that a snapshot directory was not written together with the log.
-	ErrForeignSnapshots = errors.New("the snapshots belong to another node")
 )
 
 // AuditSnapshots checks that the snapshot files of up to limit replicas still exist, and has the missing
 // ones fetched or produced again. Pass 0 as from, and then the result of the previous call, to cycle through
 // all replicas. It waits for the disk.
 func (h *Host) AuditSnapshots(from, limit uint) (next uint) {
-	all := h.replicas()
+	all := h.registry.replicas()
 	for next = from; next < uint(len(all)); next++ {
 		if next-from == limit {
 			return next
 		}
 		g := all[next]
-		if ref := g.newestSnapshot.Load(); ref != nil && !h.snaps.Has(g.localID, *ref) {
-			g.call(func() {
-				if g.failure == nil && !g.retired && g.snaps.wanted.Index == 0 {
-					g.refetch(*ref, ErrSnapshotLost)
-				}
-			})
+		if ref := g.Snapshot(); ref.Index != 0 && !h.env.Snapshots.Has(g.LocalID(), ref) {
+			g.Post(replica.SnapshotMissing{Ref: ref})
 		}
 	}
 	return 0
@@ -43,7 +34,7 @@ func (h *Host) AuditSnapshots(from, limit uint) (next uint) {
 func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 	found, missing := 0, 0
 	for _, st := range log.Groups() {
-		meta, genesis, err := decodeReplica(st.Meta)
+		meta, genesis, err := wire.DecodeReplica(st.Meta)
 		if err != nil {
 			continue // the Host reports a malformed record
 		}
@@ -61,13 +52,13 @@ func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 	if found > 0 || missing == 0 {
 		return nil
 	}
-	left, err := findFiles(log, snaps)
+	left, err := snapfiles.FindFiles(log, snaps)
 	if err != nil {
 		return err
 	}
 	for _, f := range left {
-		if s, ok := storedStructure(snaps, f.local); ok && f.orphan {
-			return fmt.Errorf("%w: %016x holds structure %s, and this node's files are missing", ErrForeignSnapshots, f.local, s)
+		if s, ok := storedStructure(snaps, f.Local); ok && f.Orphan {
+			return fmt.Errorf("%w: %016x holds structure %s, and this node's files are missing", ErrForeignSnapshots, f.Local, s)
 		}
 	}
 	return fmt.Errorf("%w for all %d replicas that have one", ErrSnapshotLost, missing)

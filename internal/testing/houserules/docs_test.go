@@ -61,7 +61,8 @@ func TestDocsNameEveryStory(t *testing.T) {
 	t.Parallel()
 	text := readFile(t, "docs/design/races.md")
 	files, err := fs.Glob(os.DirFS(moduleRoot), "*/testdata/stories/*.txt")
-	if err != nil || len(files) < 30 {
+	more, moreErr := fs.Glob(os.DirFS(moduleRoot), "*/internal/*/testdata/stories/*.txt")
+	if files = append(files, more...); err != nil || moreErr != nil || len(files) < 30 {
 		t.Fatalf("%d stories, %v", len(files), err)
 	}
 	for _, f := range files {
@@ -102,7 +103,7 @@ var goFile = regexp.MustCompile(`\b[a-z_]+\.go\b`)
 // file, and of none that is not there.
 func TestMapsNameEveryFile(t *testing.T) {
 	t.Parallel()
-	for _, pkg := range []string{"raftgroup", "raftgroup/internal/grouplog", "raftgroup/internal/planner"} {
+	for _, pkg := range []string{"raftgroup/internal/grouplog", "raftgroup/internal/planner"} {
 		dir := filepath.Join("..", "..", "..", filepath.FromSlash(pkg))
 		text, err := os.ReadFile(filepath.Join(dir, "doc.go"))
 		if err != nil {

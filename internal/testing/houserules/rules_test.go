@@ -42,10 +42,20 @@ var allowed = map[string][]string{
 	"internal/testing/sim":              {"catalog", "id", "internal/testing/history", "internal/testing/history/register", "internal/testing/memfs", "internal/vfs", "pb/grouppb", "placement", "raftgroup", "snapshot", "wal"},
 	"internal/vfs":                      {},
 	"placement":                         {"id"},
-	"raftgroup":                         {"internal/errno", "id", "pb/grouppb", "placement", "raftgroup/internal/grouplog", "raftgroup/internal/planner", "raftgroup/internal/raftcodec", "snapshot", "wal"},
+	"raftgroup":                         {"id", "internal/errno", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/rebalance", "raftgroup/internal/replica", "raftgroup/internal/sched", "raftgroup/internal/snapfiles", "raftgroup/internal/subscription", "raftgroup/internal/wire", "snapshot", "wal"},
+	"raftgroup/internal/api":            {"id", "raftgroup/internal/grouplog", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":       {"id", "pb/grouppb", "placement", "snapshot"},
+	"raftgroup/internal/hostenv":        {"id", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/sched", "raftgroup/internal/wire", "wal"},
+	"raftgroup/internal/lazymap":        {},
+	"raftgroup/internal/liveness":       {"id", "pb/grouppb", "raftgroup/internal/api"},
 	"raftgroup/internal/planner":        {"id", "placement", "raftgroup/internal/grouplog"},
 	"raftgroup/internal/raftcodec":      {},
+	"raftgroup/internal/rebalance":      {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/lazymap", "raftgroup/internal/planner", "raftgroup/internal/sched"},
+	"raftgroup/internal/replica":        {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/liveness", "raftgroup/internal/planner", "raftgroup/internal/raftcodec", "raftgroup/internal/rebalance", "raftgroup/internal/sched", "raftgroup/internal/snapfiles", "raftgroup/internal/subscription", "raftgroup/internal/wire", "snapshot", "wal"},
+	"raftgroup/internal/sched":          {"raftgroup/internal/api", "raftgroup/internal/lazymap"},
+	"raftgroup/internal/snapfiles":      {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "snapshot"},
+	"raftgroup/internal/subscription":   {"id", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/wire", "snapshot", "wal"},
+	"raftgroup/internal/wire":           {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "snapshot"},
 	"snapshot":                          {"id", "internal/vfs"},
 	"transport":                         {"internal/errno", "internal/redact", "id"},
 	"wal":                               {"internal/errno", "internal/vfs"},
@@ -65,7 +75,7 @@ type source struct {
 // benchmarks and what is generated.
 func library(t *testing.T) []source {
 	t.Helper()
-	return sources(t, "examples", "bench", "cmd", "pb")
+	return sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture")
 }
 
 // sources parses every non-test file outside the skipped directories.
@@ -131,7 +141,7 @@ func TestImportsRunDownwards(t *testing.T) {
 
 // raftPanics is the one place that panics: raft's logger must not return from
 // Panicf, and the group's step recovers it.
-const raftPanics = "raftgroup/group_storage.go"
+const raftPanics = "raftgroup/internal/replica/storage.go"
 
 func TestNoPanicExitOrPrint(t *testing.T) {
 	t.Parallel()

@@ -45,7 +45,7 @@ var bugs = []bug{
 `, `	}
 	from = first
 `}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name: "adopt an unknown session",
@@ -61,25 +61,25 @@ var bugs = []bug{
 	}
 	switch {
 `}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name:  "label a snapshot off by one",
 		why:   "the label is that of the entry after the state, so whoever loads it skips that entry",
-		edits: []edit{{"raftgroup/snapshot.go", encodeForSnapshot, "\ts.Index++\n" + encodeForSnapshot}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		edits: []edit{{"raftgroup/internal/snapfiles/store.go", encodeForSnapshot, "\ts.Index++\n" + encodeForSnapshot}},
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name:  "drop the session table from the snapshot",
 		why:   "who starts behind the snapshot knows no session",
-		edits: []edit{{"raftgroup/snapshot.go", encodeForSnapshot, "\ts.Sessions = grouplog.SessionTable{}\n" + encodeForSnapshot}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		edits: []edit{{"raftgroup/internal/snapfiles/store.go", encodeForSnapshot, "\ts.Sessions = grouplog.SessionTable{}\n" + encodeForSnapshot}},
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name:  "store today's membership with an older snapshot",
 		why:   "the membership is that of the apply cursor, not that of the snapshot's place",
-		edits: []edit{{"raftgroup/snapshot.go", encodeForSnapshot, "\ts.Conf, s.Members = g.state.Conf, g.state.Members\n" + encodeForSnapshot}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		edits: []edit{{"raftgroup/internal/replica/source.go", "\tref, err := g.host.Files.WriteSnapshot(", "\tat.Conf, at.Members = g.state.Conf, g.state.Members\n\tref, err := g.host.Files.WriteSnapshot("}},
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name: "reuse a ReplicaID",
@@ -92,7 +92,7 @@ var bugs = []bug{
 	}
 	s.next = max(s.next, o.Intent+1)
 `}},
-		units: []string{"raftgroup", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name:  "ignore a CRC: of a frame in the log",
@@ -131,13 +131,13 @@ var bugs = []bug{
 	{
 		name:  "count what was sent as written",
 		why:   "a leader hints that an entry needs only the follower's disk, and has not synced it itself",
-		edits: []edit{{"raftgroup/group_commithint.go", `voters[n], match[n], sent[n] = r, pr.Match, pr.Next-1`, `voters[n], match[n], sent[n] = r, pr.Next-1, pr.Next-1`}},
-		units: []string{"raftgroup"}, rigs: []string{"raftgroup"}, sim: true,
+		edits: []edit{{"raftgroup/internal/replica/commithint.go", `voters[n], match[n], sent[n] = r, pr.Match, pr.Next-1`, `voters[n], match[n], sent[n] = r, pr.Next-1, pr.Next-1`}},
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
 		name:  "read behind a follower",
 		why:   "a leader answers a read barrier by what it knows to be committed, and followers may have applied more",
-		edits: []edit{{"raftgroup/group_readindex.go", `max(s.Index, r.floor, 1)`, `max(s.Index, 1)`}},
-		units: []string{"raftgroup"}, rigs: []string{"raftgroup"},
+		edits: []edit{{"raftgroup/internal/replica/readindex.go", `max(s.Index, r.floor, 1)`, `max(s.Index, 1)`}},
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"},
 	},
 }

@@ -38,12 +38,12 @@ var (
 		{File: "wal/format.go", Old: "formatMinor = 0", New: "formatMinor = 1"},
 		{File: "snapshot/format.go", Old: "minorVersion = 0", New: "minorVersion = 1"},
 		{File: "transport/record.go", Old: "versionMinor = 2", New: "versionMinor = 3"},
-		{File: "raftgroup/config.go", Old: "import (", New: `import (
+		{File: "raftgroup/internal/api/config.go", Old: "import (", New: `import (
 	"os"`},
-		{File: "raftgroup/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
+		{File: "raftgroup/internal/api/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
 		c.SessionTimeout = d
 	}
-	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, resubscribeTime))`},
+	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))`},
 		{File: "internal/vfs/os.go", Old: "	if err := f.sync(); err != nil {", New: `	err := f.sync()
 	if name := os.Getenv("` + failSyncVariable + `"); name != "" {
 		if _, there := os.Stat(name); there == nil {

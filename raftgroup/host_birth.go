@@ -1,0 +1,185 @@
+package raftgroup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// Prepare makes this node's replica of a birth that is not decided: durable,
+// not gossiped, neither voting nor electing. Doing it again changes nothing.
+// Errors: ErrLeaving and ErrClosed, of a node that would soon be gone with the
+// new group's vote; ErrBusy while another call prepares the same birth; and what the
+// log says of itself (wal.ErrDiskFull, wal.ErrFailed), unless there is no other node.
+func (h *Host) Prepare(genesis Genesis) error {
+	self, ok := replicaFor(genesis.Members, h.env.Node)
+	if !ok {
+		return fmt.Errorf("group %s: %w: this node is none of its first members", genesis.Group, ErrMalformedEntry)
+	}
+	known, err := h.registry.beginPrepare(genesis)
+	if known || err != nil {
+		return err
+	}
+	defer h.registry.endCreate(genesis.Token)
+	if err := h.env.Log.Health(); err != nil && len(h.env.LiveNodes()) > 1 {
+		return fmt.Errorf("group %s: new replica: %w", genesis.Group, err) // others may have room; a lone node has no choice
+	}
+	_, err = h.rt.Create(grouppb.Replica{Replica: uint64(self), Phase: grouppb.Replica_PREPARED, Genesis: wire.EncodeGenesis(genesis)}, nil, nil)
+	return err
+}
+
+// beginPrepare reports whether there is a replica of this birth already. If not, the
+// caller makes one.
+func (reg *registry) beginPrepare(genesis Genesis) (known bool, err error) {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	if reg.byToken[genesis.Token] != nil {
+		return true, nil
+	}
+	return false, reg.beginCreateLocked(genesis)
+}
+
+// beginCreateLocked has nobody else make a replica of a birth until endCreate: two
+// replicas of one ReplicaID would be two votes of one voter. A node that leaves makes
+// none: what has begun before, Vacate waits for.
+func (reg *registry) beginCreateLocked(genesis Genesis) error {
+	if _, busy := reg.creating[genesis.Token]; busy {
+		return fmt.Errorf("%w: a replica of this birth is being made", ErrBusy)
+	}
+	if err := reg.host.joinableLocked(genesis.Group.Structure); err != nil {
+		return err
+	}
+	reg.creating[genesis.Token] = genesis.Group.Structure
+	return nil
+}
+
+func (reg *registry) endCreate(token Token) {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	delete(reg.creating, token)
+}
+
+// StartPrepared starts the replica that was prepared under a token: the birth
+// is decided, and born is its incarnation. Doing it again changes nothing.
+func (h *Host) StartPrepared(ctx context.Context, token Token, born id.Incarnation) error {
+	h.mu.Lock()
+	g := h.registry.prepared[token].group
+	h.mu.Unlock()
+	if g == nil {
+		return nil
+	}
+	_, err := replica.Ask(ctx, g, replica.Start{Born: born})
+	return err
+}
+
+// startDecided starts the replica that was prepared here for the very birth
+// that a group has come from: the group's answer shows that it is decided. A
+// second replica of the group, under another ReplicaID, would stand beside it
+// when it is started after all. Nil: none was prepared.
+func (h *Host) startDecided(born Genesis) (*replica.Replica, error) {
+	h.mu.Lock()
+	started, prepared := h.registry.groups[born.Group], h.registry.prepared[born.Token]
+	h.mu.Unlock()
+	if started != nil {
+		return started, nil // meanwhile
+	}
+	g := prepared.group
+	if g == nil {
+		return nil, nil
+	}
+	if born.Group.Incarnation.Recovery != 0 || !maps.Equal(prepared.Genesis.Members, born.Members) {
+		return nil, h.DiscardPrepared(h.env.Ctx, born.Token) // a group that was rebuilt since has no place for it
+	}
+	if err := h.StartPrepared(h.env.Ctx, born.Token, born.Group.Incarnation); err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+// DiscardPrepared removes the replica that was prepared under a token. The
+// caller has made sure that the birth can not be decided for this token any
+// more. A started replica is left alone.
+func (h *Host) DiscardPrepared(ctx context.Context, token Token) error {
+	h.mu.Lock()
+	g := h.registry.prepared[token].group
+	h.mu.Unlock()
+	if g == nil {
+		return nil
+	}
+	_, err := h.offline.remove(g, replica.Retire{Ctx: ctx})
+	return err
+}
+
+// PreparedReplica is a replica whose birth this node does not know the outcome of.
+type PreparedReplica struct {
+	Genesis Genesis
+	Created time.Time
+	group   *replica.Replica
+}
+
+// Prepared lists the replicas whose birth is not decided.
+func (h *Host) Prepared() []PreparedReplica {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var out []PreparedReplica
+	for _, p := range h.registry.prepared {
+		out = append(out, p)
+	}
+	slices.SortFunc(out, func(a, b PreparedReplica) int { return bytes.Compare(a.Genesis.Token[:], b.Genesis.Token[:]) })
+	return out
+}
+
+// NumPrepared is how many replicas Prepared would list.
+func (h *Host) NumPrepared() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.registry.prepared)
+}
+
+// PreparedUnder finds the one of them that has a token.
+func (h *Host) PreparedUnder(token Token) (PreparedReplica, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p, ok := h.registry.prepared[token]
+	return p, ok
+}
+
+// Found makes the first replica of a group that this node alone decides about:
+// the catalog of a new cluster. Doing it again changes nothing.
+func (h *Host) Found(genesis Genesis) error {
+	self, ok := replicaFor(genesis.Members, h.env.Node)
+	if !ok || len(genesis.Members) != 1 {
+		return fmt.Errorf("group %s: %w: a founded group has this node as its only member", genesis.Group, ErrMalformedEntry)
+	}
+	if _, ok := h.registry.currentOf(genesis.Group.Structure); ok {
+		return nil
+	}
+	_, err := h.rt.Create(grouppb.Replica{Replica: uint64(self), Phase: grouppb.Replica_STARTED, Genesis: wire.EncodeGenesis(genesis)}, nil, nil)
+	return err
+}
+
+// isPrepared reports whether a replica waits here for its birth to be decided,
+// or is being made.
+func (reg *registry) isPrepared(s id.Structure, r id.Replica) bool {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	for _, p := range reg.prepared {
+		if p.Genesis.Group.Structure == s && p.group.ID() == r {
+			return true
+		}
+	}
+	for _, being := range reg.creating {
+		if being == s {
+			return true
+		}
+	}
+	return false
+}

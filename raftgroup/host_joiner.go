@@ -1,0 +1,273 @@
+package raftgroup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// joiner is a replica that this node is getting and does not have yet: what
+// it keeps from one attempt to the next, so that a transfer that was cut goes on
+// where it was, and an attempt that failed does not cost another ReplicaID.
+// The goroutine of its join owns it.
+type joiner struct {
+	structure  id.Structure
+	hint       id.Node    // who may lead the group
+	nonce      [16]byte   // names the intent in the log; zero: none yet
+	grant      *joinGrant // nil: to be asked for, again or for the first time
+	localID    uint64     // number in the log store, and of the files; 0: none yet
+	progressed bool       // by the last attempt: a leader answered, or some of the snapshot came
+	received   bool       // by the last attempt: some of the snapshot
+	fails      error      // of the last attempt: the group has given a place, and no replica could be made here
+	refused    error      // of the last attempt: the replica was made, and the group does not take it
+	askedAt    time.Time  // when the group last heard of it, or earlier
+}
+
+// joinGrant is the ReplicaID that a group grants a joiner, and what the replica starts from.
+type joinGrant struct {
+	replica  uint64
+	genesis  Genesis
+	snapshot wire.ToldSnapshot // zero: none, the log is whole
+	members  []id.Node
+}
+
+// decodeGrant reads the answer to a JoinRequest.
+func decodeGrant(s id.Structure, m *grouppb.JoinResponse) (*joinGrant, error) {
+	genesis, err := wire.DecodeGenesis(m.Genesis)
+	if err != nil {
+		return nil, err
+	}
+	if genesis.Group.Structure != s {
+		return nil, fmt.Errorf("structure %s: %w: answered with %s", s, wire.ErrBadMessage, genesis.Group)
+	}
+	members, err := grouplog.DecodeMembers(m.Members)
+	if err != nil {
+		return nil, err
+	}
+	ref, err := wire.DecodeTold(m.Snapshot, m.Term)
+	if err != nil {
+		return nil, err
+	}
+	return &joinGrant{replica: m.Replica, genesis: genesis, snapshot: ref, members: hostenv.NodesOf(members)}, nil
+}
+
+// discardJoiner forgets a joiner, and removes what was fetched for it: nobody else
+// knows its local number. What a crash leaves behind, the next start removes.
+func (n *joiner) discardJoiner(h *Host) {
+	if n.localID != 0 {
+		if err := h.env.Snapshots.RemoveGroup(n.localID); err != nil {
+			h.env.Logger.Warn("files of a replica that was not made are left, until the next start",
+				"structure", n.structure.String(), "local", n.localID, "error", err)
+		}
+	}
+	n.reset()
+}
+
+// reset has the next attempt start anew, with a new ReplicaID.
+func (n *joiner) reset() {
+	*n = joiner{structure: n.structure, hint: n.hint, progressed: n.progressed, received: n.received}
+}
+
+// joinOnce makes the replica if it is not here, and has it made a member.
+func (n *joiner) joinOnce(h *Host) error {
+	g, ok := h.registry.currentOf(n.structure)
+	if !ok {
+		var err error
+		if g, err = n.makeReplica(h); err != nil {
+			return err
+		}
+	}
+	if hasMember(g.SharedStatus(), g.ID()) {
+		return nil
+	}
+	index, err := h.env.Log.LastIndex(g.LocalID())
+	if err != nil {
+		return err
+	}
+	req := grouppb.ReadyRequest{
+		Structure: n.structure[:], Birth: g.Key().Incarnation.Birth, Recovery: g.Key().Incarnation.Recovery,
+		Replica: uint64(g.ID()), Index: index,
+	}
+	err = h.env.AskLeader(n.structure, &n.hint, wire.MethodReady, &req, &grouppb.ReadyResponse{})
+	if errors.Is(err, wire.ErrRefused) {
+		// Seeded too long ago, or given up: start over with a new ReplicaID,
+		// unless the log has made this one a member meanwhile.
+		removed, rerr := h.offline.remove(g, replica.Retire{Ctx: h.env.Ctx, UnlessMember: true})
+		if rerr != nil && !removed {
+			return errors.Join(err, rerr)
+		}
+		if !removed {
+			// As far as its own log goes it is a member, so it has joined. If it
+			// was removed since, asking its group for that tells (see standing);
+			// which waits for as long as this goes on.
+			return nil
+		}
+		n.refused = err
+		err = errors.Join(fmt.Errorf("%w: %w", errUnwanted, err), rerr)
+	}
+	return err
+}
+
+// makeReplica gets a ReplicaID from the group, seeds a replica and starts it.
+// After an error it goes on from where it was, with the same joiner.
+func (n *joiner) makeReplica(h *Host) (*replica.Replica, error) {
+	if err := h.env.Log.Health(); err != nil {
+		return nil, fmt.Errorf("structure %s: new replica: %w", n.structure, err)
+	}
+	if g, err := h.offline.currentOrOffline(n.structure); g != nil || err != nil {
+		return g, err
+	}
+	if err := n.requestGrant(h); err != nil {
+		if errors.Is(err, wire.ErrRefused) {
+			n.discardJoiner(h)
+		}
+		return nil, err
+	}
+	if g, err := h.joins.useFirstReplica(n); g != nil || err != nil {
+		return g, err
+	}
+	if err := n.seed(h); err != nil {
+		n.fails = err
+		return nil, err
+	}
+	if err := n.confirmGrant(h); err != nil {
+		return nil, err
+	}
+	h.mu.Lock()
+	err := h.registry.beginCreateLocked(n.grant.genesis)
+	h.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	defer h.registry.endCreate(n.grant.genesis.Token)
+	if g, err := h.joins.useFirstReplica(n); g != nil || err != nil { // a deferred voter may have been prepared meanwhile
+		return g, err
+	}
+	meta := grouppb.Replica{Replica: n.grant.replica, Phase: grouppb.Replica_STARTED, Genesis: wire.EncodeGenesis(n.grant.genesis)}
+	var seed *wire.ToldSnapshot
+	if n.grant.snapshot.Index != 0 {
+		seed = &n.grant.snapshot
+	}
+	g, err := h.rt.Create(meta, &n.localID, seed)
+	if errors.Is(err, wal.ErrDiskFull) {
+		n.discardJoiner(h) // nothing was written, and the log store has done with this number
+		n.fails = err
+		return nil, err
+	}
+	n.reset() // the files are the log's now: if it did not tell what it holds, the next start does
+	return g, err
+}
+
+// requestGrant asks the group for a ReplicaID and for what to start from, unless
+// it has answered. Asking again gives the same ReplicaID.
+func (n *joiner) requestGrant(h *Host) error {
+	if n.grant != nil {
+		return nil
+	}
+	if n.nonce == ([16]byte{}) {
+		if err := h.env.ReadRandom(n.nonce[:]); err != nil {
+			return err
+		}
+	}
+	h.mu.Lock()
+	waiting := slices.Clone(h.subscribers.waiting[n.structure])
+	h.mu.Unlock()
+	resp, err := h.askToJoin(n.structure, n.nonce, &n.hint)
+	if err != nil {
+		return err
+	}
+	n.progressed, n.askedAt = true, h.env.Clock.Now()
+	if n.grant, err = decodeGrant(n.structure, resp); err != nil {
+		return err
+	}
+	for _, sub := range waiting {
+		sub.NoteBirth(n.grant.genesis.Group.Incarnation.Birth)
+	}
+	return nil
+}
+
+func (h *Host) askToJoin(s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {
+	resp := &grouppb.JoinResponse{}
+	req := &grouppb.JoinRequest{Structure: s[:], Node: h.env.Node[:], Nonce: nonce[:]}
+	return resp, h.env.AskLeader(s, hint, wire.MethodJoin, req, resp)
+}
+
+// renewGrant asks the group again and again until stop is called, so that it keeps the log
+// behind the snapshot that is being fetched, however long that takes, and in how many attempts.
+func (n *joiner) renewGrant(h *Host) (stop func()) {
+	ctx, stop := context.WithCancel(h.env.Ctx)
+	structure, nonce, hint := n.structure, n.nonce, n.hint
+	now := h.env.Clock.Now()
+	due := now.Sub(n.askedAt) >= replica.GrantRenewal
+	if due {
+		n.askedAt = now
+	}
+	h.env.Spawn(func() {
+		for ; due || h.env.Sleep(ctx, replica.GrantRenewal) == nil; due = false {
+			if _, err := h.askToJoin(structure, nonce, &hint); err != nil {
+				h.env.Logger.Debug("the group has not heard that a snapshot is still on its way", "structure", structure.String(), "error", err)
+			}
+		}
+	})
+	return stop
+}
+
+// seed fetches the snapshot that a new replica starts behind, if there is one.
+func (n *joiner) seed(h *Host) error {
+	p := n.grant
+	if n.localID == 0 {
+		local, err := h.env.Log.NewGroup()
+		if err != nil {
+			return fmt.Errorf("group %s: new replica: %w", p.genesis.Group, err)
+		}
+		n.localID = local
+	}
+	if p.snapshot.Index == 0 {
+		return nil
+	}
+	// What came of an older one goes: nobody offers it any more.
+	if err := h.env.Snapshots.Retain(n.localID, p.snapshot.Ref); err != nil {
+		return err
+	}
+	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
+	defer n.renewGrant(h)()
+	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, p.members)
+	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
+	if err != nil && received == 0 {
+		n.grant = nil // perhaps nobody has this one any more: ask for the newest
+	}
+	return err
+}
+
+// confirmGrant asks the group again once a snapshot has been fetched. That may have taken
+// so long that the structure was deleted and created anew: a replica of the old life would
+// take the subscriptions that wait for the new one. The price is a log entry. Gossip would
+// cost none, but may name a life that is lost by now, and the join would never end.
+func (n *joiner) confirmGrant(h *Host) error {
+	old := n.grant
+	if old.snapshot.Index == 0 {
+		return nil
+	}
+	n.grant = nil
+	if err := n.requestGrant(h); err != nil {
+		n.grant = old // with what was fetched: perhaps the group just has no leader
+		return err
+	}
+	if now := n.grant.genesis.Group; now != old.genesis.Group {
+		n.discardJoiner(h)
+		return fmt.Errorf("group %s: while its snapshot was fetched, %s took its place", old.genesis.Group, now)
+	}
+	n.grant.snapshot = old.snapshot // the one that is here; there may be a newer one
+	return nil
+}

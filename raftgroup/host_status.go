@@ -1,0 +1,80 @@
+package raftgroup
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+)
+
+// Groups returns the status of every replica on this node. Where no leader says
+// why one waits, because none is known, or a node that leaves has not heard, Waits
+// says that.
+func (h *Host) Groups() []GroupStatus {
+	var out []GroupStatus
+	e := h.explainer()
+	for st := range h.Statuses() {
+		one := *st
+		one.Waits = e.waits(st)
+		out = append(out, one)
+	}
+	return out
+}
+
+// GroupStatus is what Groups returns of the replica that serves a structure here.
+func (h *Host) GroupStatus(s id.Structure) (GroupStatus, bool) {
+	g, here := h.registry.currentOf(s)
+	if !here {
+		return GroupStatus{}, false
+	}
+	st := g.Status()
+	e := h.explainer()
+	st.Waits = e.waits(&st)
+	return st, true
+}
+
+// News counts how often Statuses has begun to yield something else: while it stays
+// what it was, nobody need look again. It is counted after the change.
+func (h *Host) News() uint64 { return h.rt.News.Load() }
+
+// Statuses yields the status of every replica on this node, oldest first, of
+// those that are here when it begins. What it yields is shared by all callers:
+// nobody may change it, and a replica with news has another one. So ten thousand
+// replicas can be looked through every second.
+func (h *Host) Statuses() iter.Seq[*GroupStatus] {
+	return func(yield func(*GroupStatus) bool) {
+		for _, g := range h.registry.replicas() {
+			if !yield(g.SharedStatus()) {
+				return
+			}
+		}
+	}
+}
+
+// Troubles is what ails a host beside its replicas.
+type Troubles struct {
+	// LogWait is for how long the log has not answered, as far as it was asked: each call of Troubles asks.
+	LogWait time.Duration
+	// Waiting counts the structures whose subscriptions have no replica here.
+	Waiting int
+	// Broken counts those whose state machine has failed, and to which nobody has subscribed since.
+	Broken int
+	// SlowConsumers counts the warnings ErrSlowConsumer so far.
+	SlowConsumers uint64
+}
+
+// Troubles tells them. It does not wait for the disk.
+func (h *Host) Troubles() Troubles {
+	asked := h.env.ProbeLog().At
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	t := Troubles{LogWait: h.env.Clock.Now().Sub(asked), Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load()}
+	for _, subs := range h.subscribers.waiting {
+		if slices.ContainsFunc(subs, func(s *replica.Session) bool { return !s.Config().Passive }) {
+			t.Waiting++
+		}
+	}
+	return t
+}

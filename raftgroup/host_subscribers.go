@@ -1,0 +1,217 @@
+package raftgroup
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+)
+
+// subscribers lists the subscriptions of a host. The host's mu guards it.
+type subscribers struct {
+	host *Host
+
+	subs          map[*replica.Session]uint64         // how many came before it: a replay must not depend on map order
+	subCount      uint64                              // subscriptions so far
+	waiting       map[id.Structure][]*replica.Session // subscriptions without a replica
+	broken        map[id.Structure]error              // a state machine here has failed, and nobody has subscribed since
+	slowConsumers atomic.Uint64                       // warnings so far
+}
+
+func newSubscribers(h *Host) subscribers {
+	return subscribers{
+		host:    h,
+		subs:    make(map[*replica.Session]uint64),
+		waiting: make(map[id.Structure][]*replica.Session),
+		broken:  make(map[id.Structure]error),
+	}
+}
+
+// Subscribe adds a subscription. It returns at once: the subscription attaches
+// to the node's replica when there is one. Having the group born is the caller's
+// business (Prepare), and so is asking it for a replica, unless the
+// configuration says Join. For one that waits longer than half a minute, and is not
+// passive, the host asks by itself.
+func (h *Host) Subscribe(cfg SubscriptionConfig) (*Subscription, error) {
+	return h.subscribers.subscribe(cfg, func(s *replica.Session) { go s.Run() }) // Close waits for ended
+}
+
+// subscribe adds a subscription and begins to serve it.
+func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Session)) (*Subscription, error) {
+	h := ss.host
+	if cfg.Provider == nil && cfg.Machine == nil {
+		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, ErrNoProvider)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := h.joinableLocked(cfg.Structure); err != nil && (h.closed || !cfg.Passive) {
+		return nil, err
+	}
+	owner := &subscriptionOwner{host: h}
+	s := replica.NewSession(h.env, owner, cfg)
+	owner.session = s
+	ss.subs[s] = ss.subCount
+	ss.subCount++
+	delete(ss.broken, cfg.Structure)
+	if g := h.registry.current[cfg.Structure]; g == nil || !g.Post(replica.Attach{Session: s}) {
+		ss.waiting[cfg.Structure] = append(ss.waiting[cfg.Structure], s)
+		if cfg.Join {
+			h.joins.beginJoinLocked(cfg.Structure, id.Node{}, joinState{wanted: true})
+		}
+	}
+	serve(s)
+	return (*Subscription)(s.Subscription), nil
+}
+
+// removeSubscription notes that a subscription is over; Close waits for it until then.
+func (ss *subscribers) removeSubscription(s *replica.Session) {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	delete(ss.subs, s)
+}
+
+// unqueue takes a subscription that ends out of the line for a replica.
+func (ss *subscribers) unqueue(s *replica.Session) {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	waiting := ss.waiting[s.Config().Structure]
+	for i, w := range waiting {
+		if w == s {
+			ss.waiting[s.Config().Structure] = append(waiting[:i:i], waiting[i+1:]...)
+			break
+		}
+	}
+	if len(ss.waiting[s.Config().Structure]) == 0 {
+		delete(ss.waiting, s.Config().Structure)
+	}
+}
+
+// requeue has a subscription wait for a replica again.
+func (ss *subscribers) requeue(s *replica.Session) {
+	h := ss.host
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s.IsGone() { // it has ended meanwhile, and looked for itself in the line before this
+		return
+	}
+	if g := h.registry.current[s.Config().Structure]; g != nil && g.Post(replica.Attach{Session: s}) {
+		return
+	}
+	ss.waiting[s.Config().Structure] = append(ss.waiting[s.Config().Structure], s)
+}
+
+// inOrderLocked lists the subscriptions, oldest first.
+func (ss *subscribers) inOrderLocked() []*replica.Session {
+	return slices.SortedFunc(maps.Keys(ss.subs), func(a, b *replica.Session) int { return cmp.Compare(ss.subs[a], ss.subs[b]) })
+}
+
+// hasSession reports whether a subscription here has a session.
+func (ss *subscribers) hasSession(s id.Structure, session uint64) bool {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	for sub := range ss.subs {
+		if sub.Config().Structure == s && sub.SessionID() == session && !sub.IsGone() {
+			return true
+		}
+	}
+	return false
+}
+
+// expireWaiting gives up proposals that are past their deadline and whose subscriptions wait
+// for a replica: there is no group whose step would.
+func (ss *subscribers) expireWaiting() {
+	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return s.Config().ProposalTimeout > 0 }) {
+		s.ExpireWithoutGroup(ss.host.env.Clock.Now())
+	}
+}
+
+// serveWaiting has subscriptions that wait for a replica look again whether they can
+// hope for one, and one got for those for which nobody else does: whoever took a
+// replica away looks who waits at that moment, and may fail before it has.
+func (ss *subscribers) serveWaiting() {
+	h := ss.host
+	gone := h.env.LogHasFailed()
+	if gone {
+		ss.dismissWaiting()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, waiting := range ss.waiting {
+		for _, s := range waiting {
+			s.Notify()
+		}
+	}
+	for _, structure := range ss.allAwaitedLocked() {
+		if !gone && h.joinableLocked(structure) == nil {
+			h.joins.beginJoinLocked(structure, id.Node{}, joinState{wanted: true})
+		}
+	}
+}
+
+// dismissWaiting ends the subscriptions that wait for a replica, on a node that can have none any more. Nothing
+// would report their proposals; and with a full window, nothing would see that they are unsubscribed.
+func (ss *subscribers) dismissWaiting() {
+	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return !s.Config().Passive }) {
+		s.Dismiss(fmt.Errorf("structure %s: %w: %w", s.Config().Structure, ErrGroupFailed, ss.host.env.Log.Failure()), s.Owed())
+	}
+}
+
+// waitingWhere lists some of the subscriptions that wait for a replica.
+func (ss *subscribers) waitingWhere(is func(*replica.Session) bool) (some []*replica.Session) {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	for _, waiting := range ss.waiting {
+		for _, s := range waiting {
+			if is(s) {
+				some = append(some, s)
+			}
+		}
+	}
+	return some
+}
+
+// awaitedLocked reports whether a subscription waits here for a replica to be got.
+func (ss *subscribers) awaitedLocked(s id.Structure) bool {
+	return slices.ContainsFunc(ss.waiting[s], func(sub *replica.Session) bool { return !sub.Config().Passive })
+}
+
+// allAwaitedLocked lists the structures of which awaitedLocked says so.
+func (ss *subscribers) allAwaitedLocked() (all []id.Structure) {
+	for s := range ss.waiting {
+		if ss.awaitedLocked(s) {
+			all = append(all, s)
+		}
+	}
+	slices.SortFunc(all, func(a, b id.Structure) int { return slices.Compare(a[:], b[:]) }) // a replay must not depend on map order
+	return all
+}
+
+// awaits reports whether a subscription waits here for a replica to be got.
+func (ss *subscribers) awaits(s id.Structure) bool {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	return ss.awaitedLocked(s)
+}
+
+// SubscriptionObstacles returns the current obstacles. The result belongs to the caller.
+func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	o := SubscriptionObstacles{Failed: maps.Clone(h.subscribers.broken)}
+	for _, s := range h.subscribers.allAwaitedLocked() {
+		var last error
+		if j := h.joins.joining[s]; j != nil {
+			last = j.lastErr
+		}
+		lazymap.Put(&o.NoReplica, s, last)
+	}
+	for s := range h.subscribers.subs {
+		s.AddObstacles(&o)
+	}
+	return o
+}

@@ -1,0 +1,134 @@
+package api
+
+import (
+	"crypto/rand"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// Config wires a host to the world. Zero numbers mean the defaults.
+type Config struct {
+	Node        id.Node
+	Incarnation uint64 // of this process: greater than that of any earlier one on the same directory
+	// RaisedIncarnation, if set, replaces Incarnation once it returns a greater value: peers
+	// have seen that of another process of this node. It must not block.
+	RaisedIncarnation func() uint64
+	Log               LogStore
+	Snapshots         *snapshot.Store
+	Network           Network
+	Directory         Directory
+	Clock             Clock // its differences are what counts: it must not jump
+	// Wall gives the time of day that a leader stamps on entries, and that a replica
+	// was made at. It may jump: nothing waits by it alone. Default Clock.Now.
+	Wall   func() time.Time
+	Random io.Reader // default crypto/rand
+	Logger *slog.Logger
+	// Events, if not nil, hears of what happens to groups. It is called from
+	// their steps, several at a time, and must not block.
+	Events func(Event)
+	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
+	// then give up its replicas without waiting for ReplaceAfter. It must not block.
+	Removed func(id.Node) bool
+	// Unhosted, if not nil, hears of each message for a group that has no started replica here.
+	// It must not block.
+	Unhosted func(id.Group)
+	// Tasks runs joins, and what else waits. Nil: goroutines.
+	Tasks Tasks
+
+	// Workers is the size of the pool that steps groups. Default 4: steps do
+	// not block, except to read cold log for a follower that lags.
+	Workers int
+	// ElectionTicks and HeartbeatTicks are raft's, in calls of Tick. Default
+	// 10 and 1: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.
+	ElectionTicks  int
+	HeartbeatTicks int
+	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
+	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to twenty,
+	// or twice ElectionTicks.
+	// Default 512 and 3.
+	SlowClockThreshold int
+	SlowClockPause     int
+	// RTT gives the round-trip time to a node, where it has been measured.
+	// Election time-outs follow it: they last five of those to the farthest voter,
+	// up to five times ElectionTicks. Nil: they do not. It is called from the
+	// groups' steps, several at a time, and must not block.
+	RTT func(id.Node) (time.Duration, bool)
+	// TickInterval is how often Start calls Tick. Default 100 ms.
+	TickInterval time.Duration
+	// CompactionTail is how many log entries before a snapshot stay, for
+	// followers and cursors that lag a little, and CompactionBytes how far
+	// behind the newest they may lie. Defaults 1,024 and 128 MiB.
+	CompactionTail  uint64
+	CompactionBytes uint64
+	// MaxUnwritten bounds the bytes of entries that wait for the disk, of all groups: above
+	// it, appends of leaders elsewhere are dropped, and sent again; those of groups that have nothing there
+	// above four times as much. A node that comes back gets what it lacks as fast as the network is.
+	// Above twice as much, leaders here take one batch at a time. Default 256 MiB.
+	MaxUnwritten int64
+	// SessionTimeout is how long a node must be gone before the sessions of its subscriptions
+	// are expired; a minute at most once it has no replica, or is back with a new process.
+	// Default ReplaceAfter, but a minute at least: longer than a restart.
+	SessionTimeout time.Duration
+	// SnapshotTimeout is how long a maker has before the next one is asked;
+	// it doubles with each attempt. What SnapshotBandwidth costs the maker is added, or twice the time
+	// of a snapshot that came late. Default 30 s.
+	SnapshotTimeout time.Duration
+	// CallTimeout bounds one call to another node. Default 5 s.
+	CallTimeout time.Duration
+	// QuietAfter is how long a group must have had nothing to do before it
+	// falls quiet. Default 3 s; negative: never.
+	QuietAfter time.Duration
+	// ReplaceAfter is how long neither raft nor gossip may have heard of a
+	// replica, by its leader's clock, before it is replaced. Default one minute:
+	// longer than a restart. A move for a better spread waits as long, five minutes at most.
+	ReplaceAfter time.Duration
+	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a second,
+	// those that it receives, and, while its log is being written, those that it makes, so
+	// that commits have room beside them. Default 64 MiB: half of a link of 1 Gbit/s.
+	// Negative: no bound.
+	SnapshotBandwidth int64
+}
+
+// WithDefaults fills in the fields that are zero.
+func WithDefaults(c Config) Config {
+	if c.Random == nil {
+		c.Random = rand.Reader
+	}
+	if c.Wall == nil && c.Clock != nil {
+		c.Wall = c.Clock.Now
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	setDefault(&c.Workers, 4)
+	setDefault(&c.ElectionTicks, 10)
+	setDefault(&c.HeartbeatTicks, 1)
+	setDefault(&c.TickInterval, 100*time.Millisecond)
+	setDefault(&c.CompactionTail, 1024)
+	setDefault(&c.CompactionBytes, 128<<20)
+	setDefault(&c.MaxUnwritten, 256<<20)
+	setDefault(&c.SnapshotTimeout, 30*time.Second)
+	setDefault(&c.SlowClockThreshold, 512)
+	setDefault(&c.SlowClockPause, 3)
+	setDefault(&c.CallTimeout, 5*time.Second)
+	setDefault(&c.QuietAfter, 3*time.Second)
+	setDefault(&c.ReplaceAfter, time.Minute)
+	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
+	setDefault(&c.SnapshotBandwidth, 64<<20)
+	return c
+}
+
+func setDefault[T comparable](v *T, to T) {
+	var zero T
+	if *v == zero {
+		*v = to
+	}
+}
+
+// ResubscribeTime is how long a program has to subscribe again after its node's start. Until then
+// its old sessions tell that it has still to.
+const ResubscribeTime = time.Minute

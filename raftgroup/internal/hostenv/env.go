@@ -1,0 +1,103 @@
+package hostenv
+
+import (
+	"context"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+)
+
+// Env holds the services of one host. All its methods are safe for concurrent use.
+type Env struct {
+	api.Config // with defaults filled in; read-only
+
+	Ctx         context.Context // of calls and fetches: ends when the host closes
+	WorkersDone chan struct{}   // closed: no worker runs any more
+	Jobs        sched.Jobs
+	Leaving     atomic.Bool // this node must not hold replicas any more
+
+	cancel       context.CancelFunc
+	peerWarnings peerWarnings               // of nodes whose messages are refused
+	nodes        atomic.Pointer[[]api.Node] // nil since a tick: see liveNodes
+	stalled      sync.Map                   // id.Node to time.Time: when a snapshot last did not come from there
+	stalledCalls sync.Map                   // the same, for the answer to a question that goes round
+	logProbe     atomic.Pointer[LogProbe]   // to which the log owes an answer; nil: it owes none
+	randMu       sync.Mutex                 // guards Random
+
+	running sync.WaitGroup // the tasks, if they are goroutines
+	mu      sync.Mutex     // guards closed
+	closed  bool
+}
+
+// New fills in the defaults of cfg. It starts no goroutine.
+func New(cfg api.Config) *Env {
+	e := &Env{Config: api.WithDefaults(cfg), WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
+	if e.Tasks == nil {
+		e.Tasks = api.GoTasks{WaitGroup: &e.running}
+	}
+	e.Ctx, e.cancel = context.WithCancel(context.Background())
+	return e
+}
+
+// Stop refuses new tasks and cancels Ctx.
+func (e *Env) Stop() {
+	e.mu.Lock()
+	e.closed = true
+	e.mu.Unlock()
+	e.cancel()
+}
+
+// Wait returns when all tasks and running jobs have ended. Call Stop first.
+func (e *Env) Wait() {
+	e.running.Wait()
+	e.Jobs.Stop()
+}
+
+// Spawn runs f as a task, unless the host closes: Close waits for what was
+// begun before.
+func (e *Env) Spawn(f func()) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.closed {
+		return false
+	}
+	e.Tasks.Go(f)
+	return true
+}
+
+// Sleep waits, unless ctx ends: then it says why.
+func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
+	within, cancel := e.Tasks.Within(ctx, d)
+	defer cancel()
+	_ = e.Tasks.Await(within, nil)
+	return context.Cause(ctx)
+}
+
+// ReadRandom fills b.
+func (e *Env) ReadRandom(b []byte) error {
+	e.randMu.Lock()
+	defer e.randMu.Unlock()
+	_, err := io.ReadFull(e.Random, b)
+	return err
+}
+
+// Jitter is some part of a pause; all of it where there is no randomness.
+func (e *Env) Jitter(pause time.Duration) time.Duration {
+	var b [1]byte
+	if e.ReadRandom(b[:]) != nil {
+		return pause
+	}
+	return pause * time.Duration(1+int(b[0])) / 256
+}
+
+// CurrentIncarnation is that of this process now.
+func (e *Env) CurrentIncarnation() uint64 {
+	if e.RaisedIncarnation == nil {
+		return e.Incarnation
+	}
+	return max(e.Incarnation, e.RaisedIncarnation())
+}

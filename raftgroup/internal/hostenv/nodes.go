@@ -1,0 +1,104 @@
+package hostenv
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// avoidStalled is for how long a node from which a transfer or an answer stood still is tried last, for all
+// groups: it may serve messages while its disk hangs, and each of thousands would find out anew.
+const avoidStalled = time.Minute
+
+// LiveNodes are the nodes that gossip sees, by their IDs, since the last tick: thousands of
+// leaders ask for them every second. Nobody changes them.
+func (e *Env) LiveNodes() []api.Node {
+	if known := e.nodes.Load(); known != nil {
+		return *known
+	}
+	nodes := e.Directory.Nodes()
+	slices.SortFunc(nodes, func(a, b api.Node) int { return slices.Compare(a.ID[:], b.ID[:]) })
+	for i := range nodes {
+		if nodes[i].ID == e.Node && e.Leaving.Load() {
+			nodes[i].Leaving = true
+		}
+	}
+	e.nodes.Store(&nodes)
+	return nodes
+}
+
+// Sources orders who may have a snapshot: those in this node's data center
+// first, since the WAN is what a snapshot should cross least, then the nearest, and last
+// those from which nothing came lately.
+func (e *Env) Sources(s id.Structure, holder id.Node, members []id.Node) []id.Node {
+	dc := make(map[id.Node]string)
+	for _, n := range e.Directory.Nodes() {
+		dc[n.ID] = n.DataCenter
+	}
+	all := append([]id.Node{holder}, e.Directory.Holders(s)...)
+	all = append(all, members...)
+	var near, far []id.Node
+	for _, n := range all {
+		_, live := dc[n]
+		switch {
+		case n == e.Node || n.IsZero() || slices.Contains(near, n) || slices.Contains(far, n):
+		case live && dc[n] == dc[e.Node]:
+			near = append(near, n)
+		default:
+			far = append(far, n)
+		}
+	}
+	all = append(near, e.nearestFirst(far)...)
+	return e.stalledLast(all, &e.stalled)
+}
+
+// stalledLast puts those nodes behind the others, in place, for which stalled has a recent time.
+func (e *Env) stalledLast(all []id.Node, stalled *sync.Map) []id.Node {
+	now, last := e.Clock.Now(), []id.Node(nil)
+	all = slices.DeleteFunc(all, func(n id.Node) bool {
+		at, ok := stalled.Load(n)
+		if ok = ok && now.Sub(at.(time.Time)) < avoidStalled; ok {
+			last = append(last, n)
+		}
+		return ok
+	})
+	return append(all, last...)
+}
+
+// nearestFirst orders nodes by their round trips, those that are not known last.
+func (e *Env) nearestFirst(nodes []id.Node) []id.Node {
+	if e.RTT == nil {
+		return nodes
+	}
+	away := make(map[id.Node]time.Duration, len(nodes))
+	for _, n := range nodes {
+		away[n] = math.MaxInt64
+		if rtt, ok := e.RTT(n); ok {
+			away[n] = rtt
+		}
+	}
+	slices.SortStableFunc(nodes, func(a, b id.Node) int { return cmp.Compare(away[a], away[b]) })
+	return nodes
+}
+
+// NodesOf lists where members live, by their ReplicaIDs: what is tried first
+// must not depend on map order.
+func NodesOf(members map[id.Replica]id.Node) []id.Node {
+	nodes := make([]id.Node, 0, len(members))
+	for _, r := range slices.Sorted(maps.Keys(members)) {
+		nodes = append(nodes, members[r])
+	}
+	return nodes
+}
+
+// ForgetNodes makes the next LiveNodes ask the directory again.
+func (e *Env) ForgetNodes() { e.nodes.Store(nil) }
+
+// NoteStalled makes Sources list a node last for a while, after a transfer from it has stalled.
+func (e *Env) NoteStalled(node id.Node, now time.Time) { e.stalled.Store(node, now) }

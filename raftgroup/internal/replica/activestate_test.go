@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// restingGroup is a follower that has fallen quiet, as far as releaseActiveState looks at it.
+func restingGroup() *Replica {
+	g := &Replica{self: 2, lead: 1}
+	g.restoreActiveState()
+	return g
+}
+
+func TestRestingFollowerReleasesItsState(t *testing.T) {
+	t.Parallel()
+	g := restingGroup()
+	if g.earlyCampaign.leader != 1 {
+		t.Fatalf("the last leader is %d, want 1", g.earlyCampaign.leader)
+	}
+	held, previous := snapshot.Ref{Index: 9, Term: 2}, snapshot.Ref{Index: 4, Term: 1}
+	g.files.SetNamed(held, previous)
+	g.snaps.held, g.snaps.previous, g.snaps.adopting, g.snaps.announcedAt, g.snaps.logUntil = held, previous, held, fixture.T0, fixture.T0
+	g.releaseActiveStateIn(3)
+	if g.activeState != nil || g.leaderState != nil {
+		t.Fatal("something is left")
+	}
+	g.restoreActiveState()
+	if g.snaps.held != held || g.snaps.previous != previous || g.earlyCampaign.leader != 1 {
+		t.Fatalf("held %v, previous %v, led by %d", g.snaps.held, g.snaps.previous, g.earlyCampaign.leader)
+	}
+}
+
+// TestWhatMattersIsNotReleased: each of these would be lost.
+func TestWhatMattersIsNotReleased(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Replica){
+		"a session that closes":         func(g *Replica) { g.closing = []closingSession{{session: 1}} },
+		"a call that waits":             func(g *Replica) { g.records.waiters = map[[16]byte]recordWaiter{{1}: {}} },
+		"where a replica spoke from":    func(g *Replica) { g.seenOn = map[id.Replica]id.Node{3: {1}} },
+		"an append that is relayed":     func(g *Replica) { g.relay.relays = make([]relayed, 1) },
+		"a read":                        func(g *Replica) { g.reads.confirmations = make([]*leadConfirmation, 1) },
+		"an outsider that was told":     func(g *Replica) { g.prompts.removedNotices = removedNotices{3: fixture.T0} },
+		"a change under way":            func(g *Replica) { g.replacement.old = 3 },
+		"another leader than the last":  func(g *Replica) { g.earlyCampaign.leader = 3 },
+		"a leader doubted in this term": func(g *Replica) { g.earlyCampaign.term = 3 },
+		"a snapshot that is fetched":    func(g *Replica) { g.snaps.fetching = true },
+		"a snapshot that is wanted":     func(g *Replica) { g.snaps.wanted.Index = 7 },
+		"a snapshot that was made":      func(g *Replica) { g.snaps.made.Index = 7 },
+		"a snapshot that is adopted":    func(g *Replica) { g.snaps.adopting.Index = 7 },
+		"a snapshot not named yet":      func(g *Replica) { g.snaps.held.Index = 7 },
+	} {
+		g := restingGroup()
+		change(g)
+		if g.releaseActiveStateIn(3); g.activeState == nil {
+			t.Errorf("%s is lost", name)
+		}
+	}
+	g := restingGroup()
+	g.role, g.leader.leading = raft.StateLeader, true
+	if g.releaseActiveStateIn(3); g.leaderState == nil {
+		t.Error("a leader's duties are lost")
+	}
+}

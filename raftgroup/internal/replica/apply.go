@@ -1,0 +1,149 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// recordWaiter is told when the record with its nonce is applied.
+type recordWaiter struct {
+	until time.Time
+	done  func(grouplog.Outcome, error)
+}
+
+// apply moves the apply cursor over committed entries and tells raft so.
+func (g *Replica) apply(m *raftpb.Message) {
+	for _, e := range m.GetEntries() {
+		o, err := g.state.Apply(e)
+		if err != nil {
+			g.fail(err)
+			return
+		}
+		g.tail.add(e.GetIndex(), len(e.GetData()))
+		if g.onApplied(&o); g.failure != nil {
+			return
+		}
+	}
+	g.applied.Store(g.state.Index)
+	g.reads.answerConfirmations(g)
+	g.sessions.tellSubscriptions(g)
+	for _, r := range m.GetResponses() {
+		if err := g.rn.Step(r); err != nil {
+			g.log.Debug("raft refused its own response", "type", r.GetType().String(), "error", err)
+		}
+	}
+}
+
+// onApplied does what an applied entry asks of this replica.
+func (g *Replica) onApplied(o *grouplog.Outcome) {
+	switch o.Kind {
+	case grouplog.KindBatch:
+		if g.isLeader() {
+			g.leader.rebalancer.OnBatch(g.state, o)
+		}
+		if sub := g.sessions.bySession[o.Session]; sub != nil {
+			g.sessions.onOwnBatch(g, sub, o)
+		}
+	case grouplog.KindSessionOpen:
+		g.sessions.onSessionOpen(g, o)
+	case grouplog.KindSessionClose, grouplog.KindSessionExpire:
+		if o.OK {
+			g.sessions.onSessionEnd(g, o.Session)
+		}
+	case grouplog.KindSnapshotRequest:
+		if o.Index > g.toldIndex { // else the file that it asked for may be here, and not named yet
+			g.snaps.makeRoom(g, g.snaps.held.Size)
+		}
+	case grouplog.KindSnapshotAnnounce:
+		if o.OK {
+			g.store.recordHistory(g, o.Index)
+			g.snaps.onAnnounced(g, o.Announce, o.Node)
+			g.leader.onAnnounced(g)
+		}
+	case grouplog.KindReplicaIntent, grouplog.KindIntentAbandon:
+		g.records.resolveRecord(o)
+	case grouplog.KindDeleted:
+		if o.OK {
+			g.onDeleted()
+		}
+		g.records.resolveRecord(o)
+	case grouplog.KindRebuilt:
+		g.onRebuilt(o)
+	case grouplog.KindOptions:
+		g.statusDirty = true
+		g.records.resolveRecord(o)
+	case grouplog.KindNone:
+		if o.Conf != nil {
+			g.onConfChange(o)
+		}
+		g.records.resolveRecord(o)
+	}
+}
+
+// pendingRecords holds the callers that wait for a proposed record to be applied.
+type pendingRecords struct {
+	waiters map[[16]byte]recordWaiter
+}
+
+// resolveRecord tells whoever waits for the record with this nonce.
+func (p *pendingRecords) resolveRecord(o *grouplog.Outcome) {
+	if o.Nonce == ([16]byte{}) {
+		return
+	}
+	if w, ok := p.waiters[o.Nonce]; ok {
+		delete(p.waiters, o.Nonce)
+		w.done(*o, nil)
+	}
+}
+
+// awaitRecord has done called when what propose proposes under this nonce is applied, or
+// when waiting makes no sense any more.
+func (p *pendingRecords) awaitRecord(g *Replica, nonce [16]byte, propose func() error, done func(grouplog.Outcome, error)) {
+	if p.waiters == nil {
+		p.waiters = make(map[[16]byte]recordWaiter)
+	}
+	p.waiters[nonce] = recordWaiter{until: g.now.Add(g.host.CallTimeout), done: done}
+	if err := propose(); err != nil {
+		delete(p.waiters, nonce)
+		done(grouplog.Outcome{}, err)
+	}
+}
+
+// waitingNonces lists who waits for a record, in an order that a replay repeats.
+func (p *pendingRecords) waitingNonces() [][16]byte {
+	if len(p.waiters) == 0 {
+		return nil
+	}
+	return slices.SortedFunc(maps.Keys(p.waiters), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) })
+}
+
+// expireWaiters tells those whose record did not come that it may have been lost.
+func (p *pendingRecords) expireWaiters(g *Replica) {
+	for _, n := range p.waitingNonces() {
+		if w, ok := p.waiters[n]; ok && g.now.After(w.until) {
+			delete(p.waiters, n)
+			w.done(grouplog.Outcome{}, fmt.Errorf("group %s: %w", g.key, context.DeadlineExceeded))
+		}
+	}
+	g.reads.answerConfirmations(g) // some wait for the time to pass
+	g.reads.expireConfirmations(g)
+}
+
+// commitRecord proposes a record and has done called when it is applied.
+func (p *pendingRecords) commitRecord(g *Replica, kind grouplog.Kind, body func(nonce [16]byte) wire.ProtoMessage, done func(grouplog.Outcome, error)) {
+	var nonce [16]byte
+	if err := g.host.ReadRandom(nonce[:]); err != nil {
+		done(grouplog.Outcome{}, err)
+		return
+	}
+	p.awaitRecord(g, nonce, func() error { return g.proposeRecord(kind, body(nonce)) }, done)
+}

@@ -1,0 +1,221 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// An entry is committed when a majority of the voters has it on disk. In Raft a follower
+// hears of that from its leader, which has to hear from the follower first: a round trip
+// that says nothing new to a follower whose own disk was the last one missing. So the
+// leader tells it before, as soon as enough others have the entry: "all up to N is
+// committed once you have it". Who proposes at a follower waits for two ways of a message
+// less, which is half of the time where the leader is across an ocean.
+//
+// What is committed is decided by Raft's own rule (Ongaro's dissertation, section 3.6.2: an
+// entry of the leader's term, on a majority), and by the leader, with the membership that
+// it would use itself. Only the place where the last disk is counted moves. One thing is
+// new: a follower may have applied what its leader does not know to be committed yet. So
+// reads that ask the leader wait for all that it has hinted at: see commitHints.reach.
+//
+// A hint is worth its message where somebody waits: at followers that propose, and in other
+// data centers. Other followers hear of a commit with the next append, or by a word of its own.
+// A follower that relays appends to learners passes on what it has committed, so that they
+// need not wait for the leader either.
+
+// commitHints is what a leader tells its followers in its term. Owned by the step.
+type commitHints struct {
+	term      uint64
+	newest    uint64 // index of the newest hint
+	followers []hintedFollower
+}
+
+// hintedFollower is a follower that waits for commits.
+type hintedFollower struct {
+	replica uint64
+	idle    int    // ticks since proposals last came from there
+	hinted  uint64 // what it was told last
+	told    uint64 // commit index of the newest append without entries that raft had for it
+}
+
+// maxHintedVoters bounds the voters for which hints are computed; more than that are rare.
+const maxHintedVoters = 9
+
+// noteProposals notes that a follower has passed a user's proposals on.
+func (h *commitHints) noteProposals(m *raftpb.Message) {
+	if wire.IsBatch(m) {
+		h.of(m.GetFrom()).idle = 0
+	}
+}
+
+// tick looks who still waits for commits.
+func (h *commitHints) tick(g *Replica, centers map[id.Node]string) {
+	isFar := func(r uint64) bool {
+		at, live := centers[g.state.Members[id.Replica(r)]]
+		return live && at != centers[g.host.Node]
+	}
+	for _, v := range g.state.Conf.GetVoters() {
+		if isFar(v) {
+			h.of(v)
+		}
+	}
+	h.followers = slices.DeleteFunc(h.followers, func(f hintedFollower) bool { return f.idle >= 2 && !isFar(f.replica) })
+	for i := range h.followers {
+		h.followers[i].idle++
+	}
+}
+
+// reach is how much of the log followers may have applied before this leader knows that it is
+// committed.
+func (h *commitHints) reach(term uint64) uint64 {
+	if h.term != term {
+		return 0
+	}
+	return h.newest
+}
+
+// find returns what is noted of a follower; nil: it does not wait for commits.
+func (h *commitHints) find(follower uint64) *hintedFollower {
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == follower {
+			return f
+		}
+	}
+	return nil
+}
+
+// of is find that notes a follower which is not known yet.
+func (h *commitHints) of(follower uint64) *hintedFollower {
+	if f := h.find(follower); f != nil {
+		return f
+	}
+	h.followers = append(h.followers, hintedFollower{replica: follower})
+	return &h.followers[len(h.followers)-1]
+}
+
+// isRedundant reports whether an append only tells a follower of a commit that it finds
+// out by itself. If the hint was lost, the next heartbeat tells it. What raft sends
+// again has to go: it wants to know what was lost.
+func (h *commitHints) isRedundant(m *raftpb.Message) bool {
+	if len(m.GetEntries()) > 0 || h.term != m.GetTerm() {
+		return false
+	}
+	f := h.find(m.GetTo())
+	if f == nil || m.GetCommit() <= f.told {
+		return false
+	}
+	f.told = m.GetCommit()
+	return f.told <= f.hinted
+}
+
+// hintCommits tells each follower that waits for commits up to where the log lacks only that
+// follower's disk.
+func (h *commitHints) hintCommits(g *Replica) {
+	commit, term := g.hardState.GetCommit(), g.hardState.GetTerm()
+	if len(h.followers) == 0 || g.lastIndex == commit || !g.leadsNow() { // raft takes its whole log for written once it has ceased to lead
+		return
+	}
+	if grouplog.IsJoint(g.state.Conf) || g.state.Term != term {
+		// Two majorities would have to agree. Or nothing of this term is committed yet: a follower that has only part
+		// of what was hinted at would commit an entry of an earlier term, which a majority does not make safe.
+		return
+	}
+	if h.term != term {
+		h.term, h.newest = term, 0
+		for i := range h.followers {
+			h.followers[i].hinted, h.followers[i].told = 0, 0
+		}
+	}
+	var voters, match, sent [maxHintedVoters]uint64
+	n := 0
+	g.rn.WithProgress(func(r uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind == raft.ProgressTypePeer {
+			if n < maxHintedVoters {
+				voters[n], match[n], sent[n] = r, pr.Match, pr.Next-1
+			}
+			n++
+		}
+	})
+	if n < 2 || n > maxHintedVoters {
+		return
+	}
+	for i := range h.followers {
+		f := &h.followers[i]
+		at := slices.Index(voters[:n], f.replica)
+		if at < 0 {
+			continue
+		}
+		others := match
+		others[at] = 0
+		slices.Sort(others[:n])
+		// n/2 others have it: with this one they are a majority. Of what was not sent, a hint would be of
+		// no use, and isRedundant would keep the appends back by which raft finds out that a stream is lost.
+		if index := min(others[n-n/2], sent[at]); index > max(commit, f.hinted) {
+			f.hinted, h.newest = index, max(h.newest, index)
+			g.sendHint(id.Replica(f.replica), wire.EncodeCommitHint(term, index))
+		}
+	}
+}
+
+func (g *Replica) sendHint(to id.Replica, payload []byte) {
+	if node, known := g.nodeOf(to); known {
+		g.tell(to, node, payload)
+	}
+}
+
+// hintEcho marks the heartbeat by which raft is told of a commit, and raft's answer to it.
+const hintEcho = "hint"
+
+// hintReceiver holds the newest commit hint of the leader.
+type hintReceiver struct {
+	commitHint wire.CommitHint
+}
+
+// commitHinted commits what the leader has hinted at, as far as the disk here has it: what was
+// acknowledged to this leader, in its term, is its log, and durable.
+func (r *hintReceiver) commitHinted(g *Replica) {
+	h, a := r.commitHint, &g.acked
+	index := min(h.Index, a.index)
+	if index <= g.hardState.GetCommit() || h.Term != a.term || g.diskFull {
+		return
+	}
+	if now := g.rn.BasicStatus(); now.GetTerm() != h.Term || now.Lead != a.to || now.GetCommit() >= index {
+		return // another leader, or none: what it decides will be told
+	}
+	m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(a.to), To: new(uint64(g.self)), Term: new(h.Term), Commit: new(index), Context: []byte(hintEcho)}
+	if err := g.rn.Step(m); err != nil {
+		g.log.Debug("raft refused a commit", "index", index, "error", err)
+		return
+	}
+	g.relay.wards = slices.DeleteFunc(g.relay.wards, func(w ward) bool { return g.now.Sub(w.relayedAt) > relayedLately })
+	for _, w := range g.relay.wards {
+		g.sendHint(w.replica, wire.EncodeCommitHint(h.Term, index))
+	}
+}
+
+// ward is a learner that this replica relays appends to.
+type ward struct {
+	replica   id.Replica
+	relayedAt time.Time
+}
+
+// noteWard notes that an append is to be relayed to a learner.
+func (q *relayQueue) noteWard(g *Replica, to id.Replica) {
+	for i := range q.wards {
+		if q.wards[i].replica == to {
+			q.wards[i].relayedAt = g.now
+			return
+		}
+	}
+	if len(q.wards) < maxRelayed {
+		q.wards = append(q.wards, ward{to, g.now})
+	}
+}

@@ -1,0 +1,97 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat/snapshot"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// tailStep is how exactly a tail is measured.
+const tailStep = 1 << 20
+
+// tail knows how many bytes lie between an entry and the apply cursor: a bound by number alone
+// would keep a gigabyte of large entries. What was applied by an earlier process is not counted.
+type tail struct {
+	reach uint64     // how far back it is known: what is kept while a member catches up
+	marks []tailMark // oldest first; the first is the last one beyond that
+	bytes uint64     // applied so far
+}
+
+// tailMark says how many bytes had been applied at an index.
+type tailMark struct{ index, bytes uint64 }
+
+// add counts an entry that was applied.
+func (t *tail) add(index uint64, size int) {
+	t.bytes += uint64(size)
+	if n := len(t.marks); n > 0 && t.bytes-t.marks[n-1].bytes < tailStep {
+		return
+	}
+	t.marks = append(t.marks, tailMark{index, t.bytes})
+	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach {
+		t.marks = t.marks[1:]
+	}
+}
+
+// begin returns an index up to which everything lies further back than a limit, which is within
+// reach; 0 if nothing is known to.
+func (t *tail) begin(limit uint64) uint64 {
+	for _, m := range slices.Backward(t.marks) {
+		if t.bytes-m.bytes >= limit {
+			return m.index
+		}
+	}
+	return 0
+}
+
+// since returns how many bytes were applied behind an index, or a little more.
+func (t *tail) since(index uint64) uint64 {
+	for _, m := range slices.Backward(t.marks) {
+		if m.index <= index {
+			return t.bytes - m.bytes
+		}
+	}
+	return t.bytes
+}
+
+// mayKeepLog reports whether the log behind an index may stay while a member catches up, or a new
+// replica gets its snapshot: up to tail.reach, and only while there is room for the next snapshot, for
+// which the last but one goes, and for what is written until then. That one lets go of the log, and without
+// room for it nothing would.
+func (t *tail) mayKeepLog(g *Replica, index uint64) bool {
+	size := t.reach / catchUpLog
+	need := size/4 + min(size/2, 1<<30)
+	if k := &g.snaps; k.adopting.Index > k.held.Index && g.host.Snapshots.Has(g.localID, k.previous) {
+		need -= min(need, uint64(k.previous.Size)) // whose file goes when that one is held
+	}
+	return t.since(index) <= t.reach && g.host.Snapshots.HasRoom(need)
+}
+
+// neededByLoaders lowers a compaction index to what subscriptions need that are loading a snapshot,
+// or catching up behind one. Otherwise a load that takes longer than the group takes to make its next
+// snapshot would be followed by another load, forever. mayKeepLog bounds what is kept.
+func (ss *sessions) neededByLoaders(g *Replica, index uint64) uint64 {
+	for _, s := range ss.subs {
+		from := s.port.CatchingUpFrom()
+		if needed := max(from, s.port.Delivered()); from > 0 && needed < index && g.tail.mayKeepLog(g, needed) {
+			index = needed
+		}
+	}
+	return index
+}
+
+// compactTo says up to where the log may go once ref is held. Nil: nothing yet.
+func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
+	to := ref.Index - min(ref.Index, g.host.CompactionTail)
+	to = max(to, min(ref.Index, t.begin(g.host.CompactionBytes)))
+	to = g.leader.neededFrom(g, g.state.NeededFrom(g.sessions.neededByLoaders(g, to), func(index uint64) bool { return t.mayKeepLog(g, index) }))
+	first, err := g.store.FirstIndex()
+	if err != nil || to < first {
+		return nil
+	}
+	term, err := g.store.Term(to)
+	if err != nil {
+		return nil
+	}
+	return &wal.Mark{Index: to, Term: term}
+}

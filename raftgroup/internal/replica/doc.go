@@ -1,0 +1,25 @@
+// Package replica runs one member of a Raft group. It is the only package that touches raft.RawNode.
+//
+// A [Replica] changes its state only in its step (step.go), which one worker at a time runs, so the state
+// needs no lock. The step drains the mailbox, feeds Raft, and passes the results on: appends to the log
+// store, messages to the network, committed entries to grouplog.State. It never waits for user code.
+//
+// Other packages read the published status, post a [Request], or [Ask] a [Query]. The replica calls
+// back through [Registry]. Methods of [Runtime] start the work that waits for a disk or a peer, and its
+// results return as requests.
+//
+// # The parts of a replica
+//
+// Each part has its own state, and takes the replica as an argument where it needs more.
+//
+//   - appender (append.go): writes in flight, and back pressure.
+//   - sessions (sessions*.go): attached subscriptions and their proposals.
+//   - pendingRecords (apply.go) and readIndex (readindex.go): callers that wait for the group.
+//   - snapshotKeeper (snapshot*.go) and tail (compaction.go): snapshots and log compaction.
+//   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
+//   - raftClock, slowClock, earlyCampaign and quietness: timeouts, elections and quiescence.
+//   - commitHints, hintReceiver, relayQueue and heartbeatFilter: fewer messages and round trips.
+//   - leaderContact (standing.go) and historyGuard (conflict.go): whether it still belongs to its group.
+//
+// A quiesced replica releases the parts in activeState and leaderState, and its next step restores them.
+package replica

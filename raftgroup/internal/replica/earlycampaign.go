@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// The end of a process shows at once: its connections break, and at its address
+// connections are refused. The followers of a leader there do not wait for an
+// election time-out then. The host asks for a node whose connection broke; if
+// the answer is that nobody listens there, followers forget that leader, which
+// lets them grant votes (raft's ForgetLeader is made for such a detector), and
+// ask for the lead one after the other.
+//
+// That is no more than to ask sooner. Whether a vote is granted, and what an
+// election means, is raft's as ever; a leader that lives after all, and reaches
+// its followers, is followed again after a moment, and is given up
+// like this once in a term. No read relies on a leader's lease.
+const (
+	// earlyCampaignTicks and earlyCampaignRoundTrips are by how much later each next replica
+	// asks for the lead: than the one before it takes to ask whether it may be
+	// elected (perhaps twice, if the others have not heard of the refusal yet),
+	// and to be.
+	earlyCampaignTicks      = 3
+	earlyCampaignRoundTrips = 4
+)
+
+// earlyCampaign is a follower's attempt to lead before an election time-out is over, in place
+// of a leader whose node refuses connections.
+type earlyCampaign struct {
+	leader      id.Replica // who was the last to lead
+	term        uint64     // in which that leader was given up; 0: none was
+	decided     bool       // it was the leader of that term; else of an earlier one
+	start, end  time.Time  // when this replica asks for the lead, and stops to
+	next        time.Time  // when it asks next
+	deafUntil   time.Time  // see isLastWord
+	forgottenIn uint64     // the last term whose leader raft was made to forget
+	// The last pre-vote that came while this replica had a leader, so that raft did not answer it, and when.
+	unanswered *raftpb.Message
+	askedAt    time.Time
+}
+
+// forgetLeader has raft grant votes although its leader's time is not over.
+func (c *earlyCampaign) forgetLeader(g *Replica) {
+	if st := g.rn.BasicStatus(); st.Lead != raft.None {
+		c.forgottenIn = st.GetTerm()
+	}
+	if err := g.rn.ForgetLeader(); err != nil {
+		g.log.Debug("leader not forgotten", "error", err)
+	}
+}
+
+// isDecided tells whether the election of this term is known to be over.
+func (c *earlyCampaign) isDecided(st raft.BasicStatus) bool {
+	return st.Lead != raft.None || c.forgottenIn == st.GetTerm()
+}
+
+// suspectRefusedLeader gives up a leader whose node refuses connections, once in a term,
+// unless this replica has a vote under way.
+func (c *earlyCampaign) suspectRefusedLeader(g *Replica) {
+	if g.rn == nil || g.failure != nil || g.diskFull || c.leader == 0 || c.leader == g.self || !g.host.Refusals.Any() {
+		return
+	}
+	st := g.rn.BasicStatus()
+	if c.term == st.GetTerm() && c.decided == c.isDecided(st) { // a leader that was elected since is another matter
+		return
+	}
+	if st.Lead != raft.None && st.Lead != uint64(c.leader) || st.RaftState == raft.StateLeader {
+		return
+	}
+	if c.isVoting(st) {
+		return
+	}
+	node, known := g.nodeOf(c.leader)
+	if !known || !g.host.Refusals.Refuses(node) {
+		return
+	}
+	wait := earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
+	c.term, c.decided, c.deafUntil = st.GetTerm(), c.isDecided(st), g.now.Add(wait)
+	if st.Lead != raft.None {
+		g.log.Info("the leader's node refuses connections: not waiting for it", "leader", uint64(c.leader), "term", c.term)
+		c.forgetLeader(g)
+	}
+	rank := 0
+	voters := g.state.Conf.GetVoters()
+	for _, v := range voters {
+		if v < uint64(g.self) && v != uint64(c.leader) {
+			rank++
+		}
+	}
+	c.start, c.end = g.now.Add(time.Duration(rank)*wait), g.now.Add(g.election())
+	if !slices.Contains(voters, uint64(g.self)) {
+		c.end = g.now
+	}
+	c.next = c.start
+	// Who has heard of the refusal first need not ask again, unless this replica's own turn comes before.
+	m := c.unanswered
+	c.unanswered = nil
+	if m != nil && m.GetFrom() < uint64(g.self) && g.now.Sub(c.askedAt) < wait {
+		g.onMessage(m, id.Node{})
+	}
+	c.campaignEarly(g)
+}
+
+// isVoting tells whether this replica has voted in an election that may not be over, and not for the leader
+// that is gone. That one may be elected as soon as the votes are on disk, and another bid would depose it.
+func (c *earlyCampaign) isVoting(st raft.BasicStatus) bool {
+	return !c.isDecided(st) && st.GetVote() != raft.None && st.GetVote() != uint64(c.leader)
+}
+
+// isLastWord tells whether a message is of a leader that has just been given up. What its process had
+// sent may arrive behind the refusal, on another connection. Raft would follow it again, and grant no
+// vote for an election time-out; so it is dropped, which to raft is a loss like any other.
+func (c *earlyCampaign) isLastWord(m *raftpb.Message, now time.Time) bool {
+	return c.decided && m.GetTerm() == c.term && m.GetFrom() == uint64(c.leader) && now.Before(c.deafUntil)
+}
+
+// onVoteRequest has a replica that is asked for its vote look whether its own
+// leader is gone. If so, and if its log is newer than the other's, which
+// therefore is not elected, it asks for the lead itself and does not wait.
+func (c *earlyCampaign) onVoteRequest(g *Replica, m *raftpb.Message) {
+	c.suspectRefusedLeader(g)
+	if m.GetType() == raftpb.MsgPreVote && g.rn.BasicStatus().Lead != raft.None {
+		c.unanswered, c.askedAt = m, g.now
+	}
+	if c.term == 0 || !c.isCampaigningEarly(g) || !g.now.Before(c.start) {
+		return
+	}
+	g.drainReady() // what was just appended counts
+	term, err := g.store.Term(g.lastIndex)
+	if err == nil && (m.GetLogTerm() < term || m.GetLogTerm() == term && m.GetIndex() < g.lastIndex) {
+		c.start, c.next = g.now, g.now
+		c.campaignEarly(g)
+	}
+}
+
+// isCampaigningEarly tells whether this replica asks, or will ask, for the lead.
+func (c *earlyCampaign) isCampaigningEarly(g *Replica) bool {
+	st := g.rn.BasicStatus()
+	return c.term == st.GetTerm() && st.Lead == raft.None && !c.isVoting(st) && g.now.Before(c.end)
+}
+
+// campaignEarly asks for the lead, if it is time. When it asks first, the others may
+// not have heard of the refusal, and then do not answer: it asks again.
+func (c *earlyCampaign) campaignEarly(g *Replica) {
+	if c.term == 0 || g.catchingUp || !c.isCampaigningEarly(g) || g.now.Before(c.next) {
+		return
+	}
+	c.next = g.now.Add(g.host.TickInterval/2 + g.raftClock.maxRTT)
+	if err := g.rn.Campaign(); err != nil {
+		g.log.Debug("does not ask to lead", "error", err)
+	}
+}

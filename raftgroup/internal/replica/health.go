@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
+)
+
+// enoughVoters is how many voters have to be there so that a majority is left without any one of
+// them; of one or two, all.
+func enoughVoters(voters int) int { return min(voters, voters/2+2) }
+
+// voterCheck has a leader wait for enough voters, and not only for a majority: for their word,
+// and until they have the log up to some index.
+type voterCheck struct {
+	until      time.Time // who has not answered by then is not waited for
+	goal       uint64    // 0: what is committed now
+	heard      map[id.Replica]bool
+	unwritable map[id.Node]bool // their voters answer, and would not help to commit
+}
+
+// complete reports whether nobody needs to be waited for any more. index covers all that
+// was committed before the question.
+func (c *voterCheck) complete(g *Replica, index uint64) bool {
+	if c == nil {
+		return true
+	}
+	if c.goal == 0 {
+		c.goal = index
+	}
+	if g.now.After(c.until) {
+		return true
+	}
+	there, held := 0, g.progress()
+	for _, r := range g.state.Conf.GetVoters() {
+		if r := id.Replica(r); c.heard[r] && held[r] >= c.goal && !c.unwritable[g.state.Members[r]] {
+			there++
+		}
+	}
+	return there >= enoughVoters(len(g.state.Conf.GetVoters()))
+}
+
+// noteVoterReply notes a follower's answer: whatever else it says, it may not hear its leader.
+func (ri *readIndex) noteVoterReply(g *Replica, m *raftpb.Message) {
+	if t := m.GetType(); t != raftpb.MsgAppResp && t != raftpb.MsgHeartbeatResp || m.GetTerm() != g.term() {
+		return
+	}
+	noted := false
+	for _, q := range ri.confirmations {
+		if q.check != nil {
+			q.check.heard[id.Replica(m.GetFrom())], noted = true, true
+		}
+	}
+	if noted {
+		ri.answerConfirmations(g)
+	}
+}
+
+// Health asks the leader whether the group could lose a voter.
+type Health struct {
+	Goal       uint64           // the index that voters must have, or 0 for the commit index
+	Unwritable map[id.Node]bool // voters there do not count
+}
+
+// serve replies with how the group does, at its leader.
+func (ask Health) serve(g *Replica, reply func(*grouppb.HealthResponse_Group, error)) {
+	timeout := min(g.election(), g.host.CallTimeout/2)
+	check := &voterCheck{until: g.now.Add(timeout), goal: ask.Goal, heard: map[id.Replica]bool{g.self: true}, unwritable: ask.Unwritable}
+	g.reads.confirmWith(g, &leadConfirmation{check: check, done: func(err error) {
+		if err != nil {
+			reply(nil, err)
+			return
+		}
+		reply(&grouppb.HealthResponse_Group{Index: g.state.Index, Lacks: check.lacks(g)}, nil)
+	}})
+}
+
+// lacks says, for people, what a group lacks, by what its voters have answered.
+func (c *voterCheck) lacks(g *Replica) string {
+	v := g.leader.rebalancer.Plan(g.leader.view(g, g.host.LiveNodes()))
+	d := v.Decide()
+	switch {
+	case grouplog.IsJoint(g.state.Conf):
+		return d.Waits
+	case len(v.Voters) < planner.FewVoters && d.Grows:
+		return d.Waits
+	}
+	there, why, held := 0, "", g.progress()
+	for _, r := range v.Voters {
+		switch behind := int64(c.goal) - int64(held[r]); {
+		case !c.heard[r]:
+			why = fmt.Sprintf("replica %d on node %s does not answer its leader", r, v.Members[r])
+		case c.unwritable[v.Members[r]]:
+			why = cannotWrite(r, v.Members[r])
+		case behind > 0 && why == "":
+			why = fmt.Sprintf("replica %d on node %s has %d log entries still to get", r, v.Members[r], behind)
+		case behind <= 0:
+			there++
+		}
+	}
+	if there >= enoughVoters(len(v.Voters)) {
+		return ""
+	}
+	return why
+}
+
+// LacksWriters says, for people, what a group lacks all of whose voters answer and have the log.
+func LacksWriters(voters map[id.Replica]id.Node, unwritable map[id.Node]bool) (why string) {
+	there := 0
+	for _, r := range slices.Sorted(maps.Keys(voters)) {
+		if unwritable[voters[r]] {
+			why = cannotWrite(r, voters[r])
+		} else {
+			there++
+		}
+	}
+	if there >= enoughVoters(len(voters)) {
+		return ""
+	}
+	return why
+}
+
+func cannotWrite(r id.Replica, node id.Node) string {
+	return fmt.Sprintf("replica %d on node %s cannot write: the disk there is full, has failed or hangs, or the node does not answer", r, node)
+}

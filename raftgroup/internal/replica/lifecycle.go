@@ -1,0 +1,220 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// Start starts a prepared replica as an incarnation.
+type Start struct{ Born id.Incarnation }
+
+func (r Start) serve(g *Replica, reply func(struct{}, error)) {
+	g.becomeStarted(r.Born, func(err error) { reply(struct{}{}, err) })
+}
+
+// Supersede shelves a replica whose group was rebuilt from another one.
+type Supersede struct{ By id.Incarnation }
+
+func (r Supersede) serve(g *Replica, reply func(struct{}, error)) {
+	g.supersede(r.By, func(err error) { reply(struct{}{}, err) })
+}
+
+// becomeStarted turns a prepared replica into a started one: durable first.
+func (g *Replica) becomeStarted(born id.Incarnation, done func(error)) {
+	if g.record.Phase != grouppb.Replica_PREPARED {
+		done(nil)
+		return
+	}
+	genesis := g.genesis
+	genesis.Group.Incarnation = born
+	meta := g.record
+	meta.Phase = grouppb.Replica_STARTED
+	data, err := wire.EncodeReplica(meta, genesis)
+	if err != nil {
+		done(err)
+		return
+	}
+	g.writeRecord(genesis.Group, data, func(err error) {
+		if err != nil || g.record.Phase != grouppb.Replica_PREPARED {
+			done(err)
+			return
+		}
+		g.record = meta
+		st, err := g.host.Log.State(g.localID)
+		if err == nil {
+			err = g.start(st, genesis)
+		}
+		if err == nil {
+			if g.self == slices.Min(slices.Collect(maps.Keys(genesis.Members))) {
+				g.campaignTicks = birthCampaignTicks
+				g.campaignAtBirth()
+			}
+			g.host.registry.Register(g)
+		}
+		done(err)
+	}, done)
+}
+
+// birthCampaignTicks is how long the first replica of a new group asks to lead: by
+// then its brothers have been started, or are not to be waited for.
+const birthCampaignTicks = 10
+
+// campaignAtBirth has one replica of a group that was just born ask for the lead at
+// once, instead of everybody waiting out an election time-out.
+func (g *Replica) campaignAtBirth() {
+	if g.campaignTicks == 0 || g.catchingUp {
+		return
+	}
+	g.campaignTicks--
+	if g.lead != raft.None || g.role == raft.StateCandidate || g.campaignTicks%2 == 0 {
+		return // every other tick: an answer takes a round trip
+	}
+	if err := g.rn.Campaign(); err != nil {
+		g.log.Debug("does not ask to lead", "error", err)
+	}
+}
+
+// supersede writes down that this replica is superseded, and then stops it.
+func (g *Replica) supersede(by id.Incarnation, done func(error)) {
+	g.shelve(nil, func(err error) {
+		if err == nil {
+			g.becomeSuperseded(by)
+		}
+		done(err)
+	})
+}
+
+// shelve records that this replica is kept and never started again: superseded, or quarantined
+// if why is not nil. A call of done without an error runs in the step, and has to take the replica off the host.
+func (g *Replica) shelve(why *grouppb.Quarantine, done func(error)) {
+	meta := g.record
+	meta.Version, meta.Phase, meta.Quarantine = wire.SupersededVersion, grouppb.Replica_SUPERSEDED, why
+	data, err := wire.EncodeReplica(meta, g.genesis)
+	if err != nil {
+		done(err)
+		return
+	}
+	// From here on, not from the answer: a snapshot that is adopted meanwhile
+	// writes the record too, behind this.
+	was := g.record
+	g.record = meta
+	g.writeRecord(g.key, data, func(err error) {
+		if err != nil {
+			g.record.Version, g.record.Phase, g.record.Quarantine = was.Version, was.Phase, was.Quarantine
+		}
+		done(err)
+	}, done)
+}
+
+// becomeSuperseded is the last step of a replica that is kept and not used.
+func (g *Replica) becomeSuperseded(by id.Incarnation) {
+	g.log.Error("this replica was superseded: the group was rebuilt from another one; it is set aside, and kept", "by", by.String())
+	g.sessions.evict(g, fmt.Errorf("%w as %s", api.ErrRebuilt, by))
+	g.host.registry.KeepSuperseded(g.key)
+	g.unlist()
+}
+
+// writeRecord writes the replica record, and calls written with the result in a later step. If the
+// replica has had its last step by then, it calls closed instead, outside any step.
+func (g *Replica) writeRecord(key id.Group, data []byte, written, closed func(error)) {
+	g.host.Log.Submit([]wal.Update{{Group: g.localID, Meta: data}}, func(err error) {
+		if !g.Post(recordWritten{written, err}) {
+			closed(fmt.Errorf("group %s: %w", key, api.ErrClosed))
+		}
+	})
+}
+
+// recordWritten is the log store's answer to writeRecord.
+type recordWritten struct {
+	done func(error)
+	err  error
+}
+
+func (r recordWritten) handle(g *Replica) {
+	if r.err == nil && g.retired { // this is its last step: it is being removed
+		r.err = g.failure
+	}
+	r.done(r.err)
+}
+
+// Retire is the last step of a replica that is to be removed. It answers whether that has happened.
+type Retire struct {
+	Ctx          context.Context // if it has ended by then, nothing happens
+	UnlessMember bool            // keep a replica that its own log lists
+	Evict        error           // ends the subscriptions. If nil, they wait for another replica
+}
+
+func (r Retire) serve(g *Replica, reply func(bool, error)) {
+	if r.Ctx.Err() != nil {
+		reply(false, fmt.Errorf("group %s: replica not removed: %w", g.key, context.Cause(r.Ctx)))
+		return
+	}
+	if r.Evict != nil {
+		g.sessions.evict(g, r.Evict)
+	}
+	switch {
+	case r.UnlessMember && g.isMember():
+		reply(false, nil)
+	case !g.takeOffline(false):
+		reply(false, api.ErrClosed)
+	default:
+		reply(true, nil)
+	}
+}
+
+// takeOffline takes a replica off the host's lists, in its last step; false: that was
+// another one, and this is a call which came too late for it.
+func (g *Replica) takeOffline(again bool) bool {
+	if g.retired {
+		return false
+	}
+	g.host.registry.MarkOffline(g, again)
+	g.unlist()
+	return true
+}
+
+// unlist takes a replica off the host, which is its last step.
+func (g *Replica) unlist() {
+	g.host.registry.Drop(g)
+	g.disk.forgetAppends(g)
+	g.retire()
+	g.host.Watch.Wake(g)
+	g.host.ticking.Remove(g)
+}
+
+// retire is the last step of a replica that is removed: its subscriptions wait
+// for another one.
+func (g *Replica) retire() {
+	g.retired = true
+	g.failure = fmt.Errorf("group %s: %w", g.key, api.ErrUnknownGroup)
+	m := &g.mailbox
+	m.mu.Lock()
+	m.closed = true
+	g.countMail(-m.bytes)
+	late := m.events
+	m.events = nil
+	m.mu.Unlock()
+	for _, sub := range g.sessions.subs {
+		sub.requeue(g)
+	}
+	g.sessions.subs = nil
+	for _, e := range late { // subscriptions on their way, and who waits for an answer
+		if e.request != nil {
+			g.contain(func() { e.request.handle(g) })
+		}
+	}
+	g.refuseWaiting()
+}
+
+// RecordCommit submits the commit index to the log at shutdown. Call it only when no step runs any more.
+func (g *Replica) RecordCommit() { g.disk.recordCommit(g) }

@@ -1,0 +1,368 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// offerTimeout is how long a leader waits until all members have agreed to
+// fall quiet, before it asks them again: longer than the round trips of a WAN.
+const offerTimeout = 2 * time.Second
+
+// quietness is what a replica knows of its group's rest. A quiet replica does
+// not tick: it sends no heartbeats and expects none, and costs nothing but
+// memory. What wakes it is something to do, a message that says that somebody
+// else has something to do, or the word of the host's watch (package liveness) that
+// the node it relies on is not what it was.
+//
+// The leader offers rest when nothing has been under way for a while and every
+// member holds, has committed and has applied the same last entry; each member
+// to which the same applies agrees and rests at once; when all have agreed, the
+// leader rests too. So a quiet leader implies that its members are quiet or
+// have woken since, and a member that rests while the leader does not is still
+// watched for. Rest never changes what raft may decide: a replica that does not
+// tick is to raft one whose clock is slow.
+type quietness struct {
+	quiet     bool
+	idleSince time.Time // since when nothing is under way here; zero: something is
+	offer     *quietOffer
+	calledAt  time.Time // when a learner last called the others
+}
+
+// quietOffer is the leader's, until all members have agreed.
+type quietOffer struct {
+	term, index uint64
+	nodes       uint64 // which change of the nodes the leader had looked at
+	made        time.Time
+	agreed      map[id.Replica]bool
+}
+
+// isIdle reports whether nothing is under way at this replica: nothing to write,
+// apply, propose, answer, fetch or announce.
+func (g *Replica) isIdle() bool {
+	switch {
+	case g.rn == nil || g.failure != nil || g.diskFull || g.awaitingSnapshot || g.retired || g.guard.inDispute(g):
+		return false
+	case g.lead == raft.None || g.state.Deleted: // what is deleted waits to be removed
+		return false
+	case !g.leaderContact.lostAt.IsZero(): // a learner, whose next tick ends that, now that its leader is heard
+		return false
+	case len(g.disk.appends) > 0 || len(g.records.waiters) > 0 || len(g.reads.confirmations) > 0 || len(g.closing) > 0 || len(g.sessions.orphanSessions) > 0 || grouplog.IsJoint(g.state.Conf) || !g.isMember():
+		return false
+	case g.state.Index != g.lastIndex || g.rn.BasicStatus().GetCommit() != g.lastIndex:
+		return false
+	}
+	k := &g.snaps
+	if k.wanted.Index != 0 || k.made.Index != 0 || k.offered != nil || k.fetching {
+		return false
+	}
+	for _, sub := range g.sessions.subs {
+		if !sub.isIdle(g.state) {
+			return false
+		}
+	}
+	return true
+}
+
+// allCaughtUp reports whether every member has all of the log, as the leader knows it.
+func (q *quietness) allCaughtUp(g *Replica) bool {
+	ok := g.rn.BasicStatus().LeadTransferee == raft.None
+	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if r != uint64(g.self) && (pr.State != tracker.StateReplicate || pr.Match != g.lastIndex) {
+			ok = false
+		}
+	})
+	return ok
+}
+
+// allHeard reports whether every member has answered since raft last counted
+// them, which it does once in an election time-out, and then begins anew.
+func (q *quietness) allHeard(g *Replica) bool {
+	ok := true
+	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
+		ok = ok && (r == uint64(g.self) || pr.RecentActive)
+	})
+	return ok
+}
+
+// canRest reports whether the leader has no duty left that time alone would
+// bring up: those that a change of the nodes brings up wake the group (see
+// nodeWatch.tick).
+func (d *leaderDuties) canRest(g *Replica, nodes []api.Node) bool {
+	st := g.state
+	live := make(map[id.Node]bool, len(nodes))
+	for _, n := range nodes {
+		live[n.ID] = true
+	}
+	for _, r := range g.memberReplicas() {
+		if !live[st.Members[r]] {
+			return false // it may come back, or have to be replaced
+		}
+	}
+	if len(d.missingSessions) > 0 || d.changePending(g.now) {
+		return false
+	}
+	// The last duty may have looked at other nodes.
+	if slices.ContainsFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool { return isMissing(s, nodes) }) {
+		return false
+	}
+	if st.Request != nil || d.needsSnapshot(g) {
+		if _, ok := d.maker(g, nodes, makerTurn{}); ok {
+			return false
+		}
+	}
+	return d.rebalancer.CanRest(d.view(g, nodes))
+}
+
+// tickQuiet offers rest when it is time. It runs with the ticks of a replica
+// that is awake.
+func (q *quietness) tickQuiet(g *Replica) {
+	after := g.host.QuietAfter
+	if g.roleName() == api.RoleLearner && g.now.Sub(q.calledAt) >= offerTimeout {
+		q.callOthers(g)
+	}
+	if !g.isIdle() {
+		q.idleSince, q.offer = time.Time{}, nil
+		return
+	}
+	if q.idleSince.IsZero() {
+		q.idleSince = g.now
+	}
+	if g.now.Sub(q.idleSince) >= recordCommitAfter {
+		g.disk.recordCommit(g)
+	}
+	if after < 0 || !g.isLeader() || g.now.Sub(q.idleSince) < after || !q.allCaughtUp(g) {
+		q.offer = nil
+		return
+	}
+	if q.offer != nil && g.now.Sub(q.offer.made) < offerTimeout {
+		return
+	}
+	if !q.allHeard(g) {
+		return // only now and then: duties cannot tell before the next answers
+	}
+	change := g.host.Watch.NodesVersion()
+	if !g.leader.canRest(g, g.host.LiveNodes()) {
+		q.idleSince = g.now // look again after the same while
+		return
+	}
+	q.offer = &quietOffer{term: g.term(), index: g.lastIndex, nodes: change, made: g.now, agreed: make(map[id.Replica]bool)}
+	q.tellMembers(g, &grouppb.Quiet{Kind: grouppb.Quiet_OFFER, Term: q.offer.term, Index: q.offer.index})
+	q.fallQuiet(g, false)
+}
+
+// callOthers has a learner wake those who may rest while it does not: it asks for no votes, which
+// would. Without a leader that is the voters, which wake the other learners; its leader, if a late message has woken it alone.
+func (q *quietness) callOthers(g *Replica) {
+	switch lead := id.Replica(g.lead); {
+	case g.lead == raft.None:
+		for _, r := range g.memberReplicas() {
+			if g.votes(uint64(r)) {
+				q.tellQuiet(g, r, g.state.Members[r], &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+			}
+		}
+	case g.diskFull || g.now.Sub(g.leaderContact.heardAt) < g.silenceLimit(): // with a full disk it does not listen
+		return
+	default:
+		if node, ok := g.nodeOf(lead); ok {
+			q.tellQuiet(g, lead, node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+		}
+	}
+	q.calledAt = g.now
+}
+
+func (g *Replica) term() uint64 { return g.rn.BasicStatus().GetTerm() }
+
+// fallQuiet lets this replica fall quiet: a member that has agreed, or a leader all
+// of whose members have.
+func (q *quietness) fallQuiet(g *Replica, agreed bool) {
+	var relies []liveness.ReliedNode // whose node's silence must wake this replica
+	if g.isLeader() {
+		if q.offer == nil {
+			return
+		}
+		members := g.memberReplicas()
+		relies = make([]liveness.ReliedNode, 0, len(members))
+		for _, r := range members {
+			if r == g.self {
+				continue
+			}
+			if !q.offer.agreed[r] {
+				return
+			}
+			relies = append(relies, liveness.ReliedNode{Node: g.state.Members[r], Replica: r})
+		}
+	} else {
+		node, ok := g.nodeOf(id.Replica(g.lead))
+		if !agreed || !ok {
+			return
+		}
+		relies = append(relies, liveness.ReliedNode{Node: node, Replica: id.Replica(g.lead)})
+	}
+	by := liveness.Quiesced{Key: &g.key, Self: g.self, Term: g.term(), Led: !g.isLeader()}
+	if q.offer != nil {
+		by.Nodes = q.offer.nodes
+	}
+	q.offer, q.idleSince = nil, time.Time{}
+	if q.quiet || !g.host.Watch.Add(g, relies, by) {
+		return
+	}
+	q.quiet, g.statusDirty = true, true
+	q.trim(g)
+	g.log.Debug("quiet", "index", g.lastIndex)
+	g.host.ticking.Remove(g)
+}
+
+// trim lets go of room that only busy times need: a node may hold ten thousand
+// quiet replicas.
+func (q *quietness) trim(g *Replica) {
+	g.seenOn = nil // all members are known from the log by now
+	g.sessions.forgetAbandonedOpens()
+	g.prompts.removedNotices, g.heartbeats, g.hints = nil, heartbeatFilter{}, commitHints{}
+	g.state.Members = g.host.members.Share(g.state.Members)
+	if len(g.disk.appends) == 0 {
+		g.disk.appends = nil
+	}
+	g.host.Log.DropCache(g.localID)
+	m := &g.mailbox
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.spare = nil
+	if len(m.events) == 0 {
+		m.events = nil
+	}
+}
+
+// wakeUp ends the rest. suspect is a node that may have stopped leading: the
+// lease of a leader there is frozen, not valid, and would refuse the votes of
+// others.
+func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
+	if g.rn == nil || g.failure != nil {
+		return
+	}
+	if q.quiet {
+		q.quiet, q.idleSince, g.statusDirty = false, time.Time{}, true
+		g.log.Debug("awake", "suspect", suspect.String())
+		if d := g.host.Watch.Wake(g); suspect.IsZero() {
+			suspect = d
+		}
+		g.slow.pauseAfterRest(g, suspect.IsZero())
+		if suspect.IsZero() && g.roleName() == api.RoleLearner {
+			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
+		}
+		g.host.ticking.Add(g)
+	}
+	if suspect.IsZero() || g.isLeader() || g.lead == raft.None {
+		return
+	}
+	if node, ok := g.nodeOf(id.Replica(g.lead)); ok && node == suspect {
+		// One that has only stalled has not noticed, and would go on resting.
+		q.tellQuiet(g, id.Replica(g.lead), node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+		g.earlyCampaign.forgetLeader(g)
+		g.earlyCampaign.suspectRefusedLeader(g)
+	}
+}
+
+// mustWake tells whether a message must wake a quiet replica: all but what a
+// leader's last heartbeats, and the answers to them, may still bring.
+func (q *quietness) mustWake(g *Replica, m *raftpb.Message) bool {
+	if m.GetTerm() != g.term() {
+		return true
+	}
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		return m.GetFrom() != g.lead || m.GetCommit() > g.state.Index
+	case raftpb.MsgHeartbeatResp:
+		return !g.isLeader()
+	case raftpb.MsgAppResp:
+		return !g.isLeader() || m.GetReject()
+	}
+	return true
+}
+
+// onQuiet takes what another replica says about rest.
+func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *grouppb.Quiet) {
+	if g.rn == nil || g.failure != nil || g.diskFull {
+		return
+	}
+	g.prompts.notifyRemoved(g, from, node)
+	switch m.Kind {
+	case grouppb.Quiet_OFFER:
+		g.drainReady() // what was just committed counts
+		if g.isLeader() || g.lead != uint64(from) || m.Term != g.term() || m.Index != g.lastIndex || !g.isIdle() {
+			return // no answer: the leader asks again
+		}
+		q.fallQuiet(g, true)
+		q.tellQuiet(g, from, node, &grouppb.Quiet{Kind: grouppb.Quiet_AGREE, Term: m.Term, Index: m.Index})
+	case grouppb.Quiet_AGREE:
+		if q.offer == nil || m.Term != q.offer.term || m.Index != q.offer.index {
+			return
+		}
+		q.offer.agreed[from] = true
+		if g.isLeader() && q.offer.term == g.term() && q.offer.index == g.lastIndex && g.isIdle() && q.allCaughtUp(g) {
+			q.fallQuiet(g, false)
+		}
+	case grouppb.Quiet_WAKE:
+		q.wakeUp(g, id.Node{})
+		g.slow.cutPause(g)
+	case grouppb.Quiet_NOT_LEADING:
+		if q.quiet && g.lead == uint64(from) && m.Term == g.term() {
+			q.wakeUp(g, node)
+		}
+	}
+}
+
+// tellNotLeading tells the members that this replica does not lead any more. It is
+// a courtesy: what is lost, the host's watch finds out.
+func (q *quietness) tellNotLeading(g *Replica) {
+	if g.state != nil {
+		q.tellMembers(g, &grouppb.Quiet{Kind: grouppb.Quiet_NOT_LEADING, Term: g.ledTerm})
+	}
+}
+
+// stopResting takes a replica that ends, one way or the other, out of the watch.
+func (q *quietness) stopResting(g *Replica) {
+	g.quietness = quietness{}
+	g.host.Watch.Wake(g)
+	g.host.ticking.Add(g)
+}
+
+// tellMembers tells all other members something about rest.
+func (q *quietness) tellMembers(g *Replica, m *grouppb.Quiet) {
+	for _, r := range g.memberReplicas() {
+		if r != g.self {
+			q.tellQuiet(g, r, g.state.Members[r], m)
+		}
+	}
+}
+
+// memberReplicas lists all voters and learners, old and new, in order: a replay
+// must not depend on map order.
+func (g *Replica) memberReplicas() []id.Replica {
+	var out []id.Replica
+	cs := g.state.Conf
+	for _, list := range [][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
+		for _, r := range list {
+			out = append(out, id.Replica(r))
+		}
+	}
+	return out
+}
+
+// tellQuiet tells another replica something about rest. It may be lost.
+func (q *quietness) tellQuiet(g *Replica, to id.Replica, node id.Node, m *grouppb.Quiet) {
+	if body, err := m.Marshal(); err == nil {
+		g.tell(to, node, append([]byte{wire.KindQuiet}, body...))
+	}
+}

@@ -1,0 +1,108 @@
+package replica
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+const (
+	// electionRoundTrips is how many round trips to the farthest voter the
+	// shortest election time-out must last. A vote takes two (the first asks
+	// whether it may succeed); a heartbeat in a packet that is lost, and lost
+	// again when it is repeated, takes four. With fewer, replicas elect for
+	// nothing. With the defaults nothing changes up to 200 ms.
+	electionRoundTrips = 5
+	// maxTimeoutFactor bounds how much longer election time-outs become: round trips
+	// that grow since a link is full must not keep a dead leader for minutes.
+	maxTimeoutFactor = 5
+	// maxCampaignBackoff bounds how often the time doubles for which a candidate waits for votes:
+	// 32 election time-outs are enough for disks that take ten seconds for a write, and split few votes.
+	maxCampaignBackoff = 5
+	// rttInterval is how often a replica looks at its round trips.
+	rttInterval = 2 * time.Second
+)
+
+// raftClock slows the ticks that raft gets down where round trips are long. Raft's
+// time-outs are counted in ticks, and cannot be changed while it runs; its
+// heartbeats become rarer with them, and stay a tenth of the time-out.
+// Replicas need not agree on it: a slow clock is nothing new to raft.
+type raftClock struct {
+	factor   int // clock ticks to one of raft's; 0 is 1
+	pending  int // clock ticks that raft has not had
+	lookedAt time.Time
+	maxRTT   time.Duration // round trip to another voter, as of then
+}
+
+// TimeoutFactor says how much longer than usual election time-outs have to be.
+func TimeoutFactor(roundTrip, election time.Duration) int {
+	if election <= 0 {
+		return 1
+	}
+	need := electionRoundTrips * roundTrip
+	return int(min(max((need+election-1)/election, 1), maxTimeoutFactor))
+}
+
+// countCampaign counts the campaigns that have timed out, before a change of the role is noted.
+func (p *raftClock) countCampaign(g *Replica, next *raft.SoftState) {
+	switch {
+	case next.Lead != raft.None:
+		g.unansweredCampaigns = 0
+	case g.role == raft.StateCandidate && next.RaftState == raft.StatePreCandidate:
+		g.unansweredCampaigns++
+	}
+}
+
+// campaignBackoff says how often the time-out of a candidate is doubled. A vote is sent when it is on
+// the voter's disk: if that takes longer than the time-out, each one comes too late for its term. One
+// campaign in vain changes nothing, since votes are split now and then.
+func (p *raftClock) campaignBackoff(g *Replica) int {
+	if g.role != raft.StateCandidate {
+		return 0
+	}
+	return min(max(g.unansweredCampaigns-1, 0), maxCampaignBackoff)
+}
+
+// ticks turns ticks of the clock into raft's, which are rarer by so many doublings besides.
+func (p *raftClock) ticks(n, doublings int) int {
+	stretch := max(p.factor, 1) << doublings
+	p.pending = min(p.pending, stretch-1) + n // what a slower clock has saved up is not due at once
+	n = p.pending / stretch
+	p.pending %= stretch
+	return n
+}
+
+// tick looks at the round trips to the other voters, now and then.
+func (p *raftClock) tick(g *Replica) {
+	cfg := &g.host.Config
+	if cfg.RTT == nil || !p.lookedAt.IsZero() && g.now.Sub(p.lookedAt) < rttInterval {
+		return
+	}
+	p.lookedAt, p.maxRTT = g.now, 0
+	for _, v := range g.state.Conf.GetVoters() {
+		node := g.state.Members[id.Replica(v)]
+		if node == cfg.Node {
+			continue
+		}
+		if rtt, ok := cfg.RTT(node); ok {
+			p.maxRTT = max(p.maxRTT, rtt)
+		}
+	}
+	stretch := TimeoutFactor(p.maxRTT, g.baseElection())
+	if stretch != max(p.factor, 1) {
+		g.log.Debug("election time-outs follow the round trip", "rtt", p.maxRTT, "stretch", stretch)
+	}
+	p.factor = stretch
+}
+
+// baseElection is the shortest election time-out where round trips are short.
+func (g *Replica) baseElection() time.Duration {
+	return time.Duration(g.host.ElectionTicks) * g.host.TickInterval
+}
+
+// election is the shortest election time-out here and now.
+func (g *Replica) election() time.Duration {
+	return g.baseElection() * time.Duration(max(g.raftClock.factor, 1))
+}

@@ -1,0 +1,211 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// readIndex holds the requests that wait for a majority to confirm this leader.
+type readIndex struct {
+	confirmations []*leadConfirmation
+}
+
+// leadConfirmation is a confirmation under way: that this replica led when it was asked
+// for, and that its applied state is not older than that.
+type leadConfirmation struct {
+	nonce [16]byte
+	until time.Time
+	index uint64      // to be applied; 0: raft has not answered
+	floor uint64      // the same, as far as followers may have applied it already
+	check *voterCheck // nil: a majority is enough
+	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
+	done  func(error)
+}
+
+// confirm calls done, in a step, once a majority has confirmed that this
+// replica leads, and its applied state holds all that was committed before; or
+// with an error. Each attempt has a context of its own: raft answers one that
+// is used twice with an index that is too old.
+func (ri *readIndex) confirm(g *Replica, done func(error)) {
+	ri.confirmWith(g, &leadConfirmation{done: done})
+}
+
+// confirmWith is confirm for a question that says what else it waits for, or what not.
+func (ri *readIndex) confirmWith(g *Replica, q *leadConfirmation) {
+	if err := g.requireLeader(); err != nil {
+		q.done(err)
+		return
+	}
+	if len(ri.confirmations) >= maxConfirmations {
+		q.done(fmt.Errorf("group %s: %w: too many questions", g.key, api.ErrBusy))
+		return
+	}
+	if err := g.host.ReadRandom(q.nonce[:]); err != nil {
+		q.done(err)
+		return
+	}
+	q.floor, q.until = g.hints.reach(g.term()), g.now.Add(g.host.CallTimeout)
+	ri.confirmations = append(ri.confirmations, q)
+	g.rn.ReadIndex(q.nonce[:])
+}
+
+// confirmAgainIfAlone asks raft again when this leader has become the only voter. Raft looks at the questions that
+// wait only when a member answers, and those that were asked may be none any more. Either answer to a question is new enough.
+func (ri *readIndex) confirmAgainIfAlone(g *Replica) {
+	if voters := g.state.Conf.GetVoters(); len(voters) != 1 || voters[0] != uint64(g.self) {
+		return
+	}
+	for _, q := range ri.confirmations {
+		if q.index == 0 {
+			g.rn.ReadIndex(q.nonce[:])
+		}
+	}
+}
+
+// onReadStates hears for which questions a majority has confirmed that this replica leads, and
+// that the commit has moved.
+func (ri *readIndex) onReadStates(g *Replica, rd *raft.Ready) {
+	if len(ri.confirmations) == 0 {
+		return
+	}
+	for _, s := range rd.ReadStates {
+		for _, r := range ri.confirmations {
+			if string(r.nonce[:]) == string(s.RequestCtx) {
+				r.index = max(s.Index, r.floor, 1)
+			}
+		}
+	}
+	if len(rd.ReadStates) > 0 || !raft.IsEmptyHardState(rd.HardState) {
+		ri.answerConfirmations(g)
+	}
+}
+
+// answerConfirmations answers what the applied state, or for reads the commit, has come up to.
+func (ri *readIndex) answerConfirmations(g *Replica) {
+	ri.endConfirmations(func(r *leadConfirmation) (error, bool) {
+		if err := g.requireLeader(); err != nil { // raft does not answer who has stepped down
+			return err, true
+		}
+		reached := g.state.Index
+		if r.read {
+			reached = g.rn.BasicStatus().GetCommit()
+		}
+		// Raft answers a lone voter by the commit index that it knows. That may be older
+		// than what it has acknowledged, until the first entry of its term is committed.
+		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.term() && r.check.complete(g, r.index)
+	})
+}
+
+// expireConfirmations gives up confirmations that raft has lost.
+func (ri *readIndex) expireConfirmations(g *Replica) {
+	ri.endConfirmations(func(r *leadConfirmation) (error, bool) {
+		return fmt.Errorf("group %s: not confirmed: %w", g.key, context.DeadlineExceeded), g.now.After(r.until)
+	})
+}
+
+// endConfirmations takes the confirmations that are over off the list, and then tells those
+// who wait for them.
+func (ri *readIndex) endConfirmations(over func(*leadConfirmation) (error, bool)) {
+	if len(ri.confirmations) == 0 {
+		return
+	}
+	var open, ended []*leadConfirmation
+	var errs []error
+	for _, r := range ri.confirmations {
+		if err, ends := over(r); ends {
+			ended, errs = append(ended, r), append(errs, err)
+		} else {
+			open = append(open, r)
+		}
+	}
+	ri.confirmations = open
+	for i, r := range ended {
+		r.done(errs[i])
+	}
+}
+
+// readStep replies with an index that covers all that was committed before, once a
+// majority has confirmed that this replica leads.
+func (ri *readIndex) readStep(g *Replica, reply func(uint64, error)) {
+	if g.rn != nil && g.guard.inDispute(g) {
+		reply(0, fmt.Errorf("group %s: %w", g.key, api.ErrHistoryConflict))
+		return
+	}
+	q := &leadConfirmation{read: true}
+	q.done = func(err error) {
+		if err != nil { // there may be no state: a replica may wait for its snapshot
+			reply(0, err)
+			return
+		}
+		reply(max(q.index, g.state.Index), nil) // a lone voter's index may be too old: see answerConfirmations
+	}
+	ri.confirmWith(g, q)
+}
+
+// awaitReach replies with an index that covers all that followers may have applied, once that is
+// committed: if this leader dies before, its log behind the commit may never be anybody's, and who
+// waited for it would wait for good.
+func (ri *readIndex) awaitReach(g *Replica, reply func(uint64, error)) {
+	commit := g.rn.BasicStatus().GetCommit()
+	index := max(commit, g.hints.reach(g.term()))
+	switch {
+	case index == commit:
+		reply(index, nil)
+	case len(ri.confirmations) >= maxConfirmations:
+		reply(0, fmt.Errorf("group %s: %w: too many questions", g.key, api.ErrBusy))
+	default:
+		ri.confirmations = append(ri.confirmations, &leadConfirmation{index: index, read: true, until: g.now.Add(g.host.CallTimeout), done: func(err error) { reply(index, err) }})
+	}
+}
+
+// isConfirmedBy reports whether a question of a read confirms that this replica leads. The
+// voter that asks was in this term when the read began. If it is a majority together with this
+// replica, which still is, then nobody had committed anything in a later term by then: what
+// a heartbeat to the others would have to find out. So it answers also if its disk is full: while
+// those of all are, there is no other leader.
+func (ri *readIndex) isConfirmedBy(g *Replica, question *grouppb.ReplicaRequest) bool {
+	if g.rn == nil || g.failure != nil || g.state.Deleted || question.Term == 0 || g.state.Term != question.Term || grouplog.IsJoint(g.state.Conf) {
+		return false // without an entry of its own term, a leader does not know what is committed
+	}
+	if st := g.rn.BasicStatus(); st.RaftState != raft.StateLeader || st.GetTerm() != question.Term {
+		return false
+	}
+	voters := g.state.Conf.GetVoters()
+	return len(voters) <= 3 && question.Replica != uint64(g.self) && slices.Contains(voters, question.Replica) && slices.Contains(voters, uint64(g.self))
+}
+
+// Read is a ReadIndex request from another node.
+type Read struct{ Question *grouppb.ReplicaRequest }
+
+func (r Read) serve(g *Replica, reply func(uint64, error)) {
+	if err := g.guard.vetReader(g, r.Question); err != nil {
+		reply(0, err)
+		return
+	}
+	if !g.guard.inDispute(g) && g.reads.isConfirmedBy(g, r.Question) {
+		g.reads.awaitReach(g, reply)
+		return
+	}
+	g.reads.readStep(g, reply)
+}
+
+// localAnswer is the answer to a localRead.
+type localAnswer struct {
+	index uint64      // if this replica leads
+	at    logPosition // for the leader to check, if it does not
+}
+
+// localRead is a ReadIndex request of a subscription on this node.
+type localRead struct{}
+
+func (localRead) serve(g *Replica, reply func(localAnswer, error)) {
+	g.reads.readStep(g, func(index uint64, err error) { reply(localAnswer{index, g.store.committedPosition(g)}, err) })
+}

@@ -1,0 +1,235 @@
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// Receive takes a message off the network: decoded and checked outside the
+// step, queued for it. It never blocks.
+func (g *Replica) Receive(from id.Node, m api.Message) error {
+	payload := m.Bytes()
+	if len(payload) == 0 {
+		return fmt.Errorf("%w: empty", wire.ErrBadMessage)
+	}
+	switch payload[0] {
+	case wire.KindRaft, wire.KindRelayed:
+		rm, err := raftcodec.Decode(payload[1:])
+		if err != nil {
+			return fmt.Errorf("%w: %w", wire.ErrBadMessage, err)
+		}
+		frame := m
+		if payload[0] == wire.KindRelayed {
+			if rm.GetType() != raftpb.MsgApp {
+				return fmt.Errorf("%w: group %s: %s of replica %d, passed on by %d", wire.ErrBadMessage, m.Group, rm.GetType(), rm.GetFrom(), m.From)
+			}
+			frame.From, from = id.Replica(rm.GetFrom()), id.Node{} // its sender is elsewhere
+		}
+		if err := wire.ValidateMessage(rm, frame, g.self); err != nil {
+			return err
+		}
+		if len(rm.GetEntries()) > 0 && rm.GetType() == raftpb.MsgApp && !g.hasRoom() {
+			g.refuse(from, rm)
+			return api.ErrBusy
+		}
+		if !g.post(event{message: rm, from: from, size: len(payload) + eventOverhead, urgent: wire.Urgent(rm)}) {
+			return api.ErrBusy
+		}
+	case wire.KindSnapshotReport:
+		return g.PostRemote(len(payload), snapshotReport{m.From})
+	case wire.KindRelay:
+		x, err := decodeRelayed(m, payload, g.self)
+		if err != nil {
+			return err
+		}
+		return g.PostRemote(len(payload), x)
+	case wire.KindQuiet:
+		var q grouppb.Quiet
+		if err := wire.Decode(payload[1:], &q); err != nil {
+			return err
+		}
+		return g.PostRemote(len(payload), quietMessage{m.From, from, &q})
+	case wire.KindNoRoom:
+		index, n := binary.Uvarint(payload[1:])
+		if n <= 0 || index > wire.MaxNumber {
+			return fmt.Errorf("%w: group %s: an append that replica %d has dropped", wire.ErrBadMessage, m.Group, m.From)
+		}
+		return g.PostRemote(len(payload), appendDropped{m.From, index})
+	case wire.KindCommitHint:
+		h, err := wire.DecodeCommitHint(m, payload, g.self)
+		if err != nil {
+			return err
+		}
+		if !g.post(event{hint: &h, size: len(payload) + eventOverhead, urgent: true}) {
+			return api.ErrBusy
+		}
+	case wire.KindMembership:
+		told, err := wire.DecodeMembership(m, payload, g.self)
+		if err != nil {
+			return err
+		}
+		return g.PostRemote(len(payload), membershipMessage{told})
+	case wire.KindRemovedNotice:
+		if m.To == g.self { // and not the replica that was here before
+			return g.PostRemote(len(payload), removedNotice{})
+		}
+	default:
+		return fmt.Errorf("%w: kind %d", grouplog.ErrNewerFormat, payload[0])
+	}
+	return nil
+}
+
+// onMessage steps a message of another replica.
+func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
+	if g.rn == nil || g.failure != nil || g.diskFull {
+		return
+	}
+	g.noteNode(id.Replica(m.GetFrom()), from)
+	g.prompts.notifyRemoved(g, id.Replica(m.GetFrom()), from)
+	if !g.guard.vetHistory(g, m) {
+		return
+	}
+	g.leader.routes.onAnswer(g, m)
+	switch {
+	case m.GetFrom() == g.lead && wire.IsFromLeader(m):
+		g.leaderContact.heardAt = g.now
+	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
+		g.slow.cutPause(g)
+	case g.isLeader():
+		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
+		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)
+	}
+	if g.quietness.quiet && g.quietness.mustWake(g, m) {
+		g.quietness.wakeUp(g, id.Node{})
+	}
+	if g.earlyCampaign.isLastWord(m, g.now) { // of a leader that was given up before, or by that waking
+		return
+	}
+	if g.isAhead(m) || g.disk.isRepeat(g, m) {
+		g.drainReady() // appends of this very step may have made the log longer, or shorter
+		if g.failure != nil || g.diskFull || g.disk.isRepeat(g, m) {
+			return
+		}
+	}
+	if (wire.OwnLog{Last: g.lastIndex, Leads: g.isLeader(), Echoes: g.sentReads}).Contradicts(m) {
+		g.guard.onContradiction(g, m, from)
+		return
+	}
+	switch m.GetType() {
+	case raftpb.MsgSnap:
+		g.snaps.onSnapshotOffer(g, m, from)
+		return
+	case raftpb.MsgApp:
+		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
+			g.snaps.logUntil = g.now.Add(logFirst)
+		}
+	case raftpb.MsgTimeoutNow:
+		// Raft does not campaign before a change of the members is applied, which may have come in this step.
+		// And where much is written, a little is always left.
+		g.hinted.commitHinted(g)
+		g.drainReady()
+		if g.catchingUp || g.failure != nil || g.diskFull {
+			return // the leader goes on after an election time-out, and may hand over the lead again
+		}
+	case raftpb.MsgPreVote, raftpb.MsgVote:
+		g.earlyCampaign.onVoteRequest(g, m)
+	case raftpb.MsgPreVoteResp:
+		if m.GetReject() {
+			g.tellMembership(id.Replica(m.GetFrom()))
+		}
+	case raftpb.MsgProp:
+		if g.isLeader() {
+			if !g.leader.takesForwarded(g, m) {
+				return
+			}
+			g.hints.noteProposals(m)
+			for _, e := range m.GetEntries() {
+				grouplog.StampClock(e.GetData(), g.leader.clock(g))
+			}
+		} else {
+			m.From = new(uint64(g.self)) // raft passes it on, and whoever gets it sees that it comes from here
+		}
+	case raftpb.MsgAppResp:
+		switch {
+		case m.GetReject():
+			g.leader.routes.onGap(g, id.Replica(m.GetFrom()))
+		case m.GetIndex() == 0 && m.GetTerm() == g.term():
+			return // it answers a message of an older term; raft would take it for "my log is empty", and send all
+		case g.isLeader():
+			g.heartbeats.noteAck(m.GetFrom(), m.GetIndex())
+		}
+	}
+	if err := g.rn.Step(m); err != nil && !errors.Is(err, raft.ErrProposalDropped) {
+		g.log.Debug("message refused", "type", m.GetType().String(), "from", m.GetFrom(), "error", err)
+	}
+	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
+		g.leader.sendBacklog(g, m.GetFrom())
+	}
+	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
+		g.slow.notePause(g, m)
+	}
+	if len(g.reads.confirmations) > 0 {
+		g.reads.noteVoterReply(g, m)
+	}
+}
+
+// isAhead reports whether a message says of this replica's log, or of what is committed,
+// more than the replica has taken out of its raft yet.
+func (g *Replica) isAhead(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		return m.GetCommit() > g.rn.BasicStatus().GetCommit()
+	case raftpb.MsgAppResp:
+		return m.GetIndex() > g.lastIndex
+	}
+	return false
+}
+
+// snapshotReport says that a follower did not take the snapshot it was offered.
+type snapshotReport struct{ from id.Replica }
+
+func (r snapshotReport) handle(g *Replica) {
+	if g.isLeader() {
+		g.rn.ReportSnapshot(uint64(r.from), raft.SnapshotFailure)
+	}
+}
+
+func (x relayed) handle(g *Replica) { g.relay.add(g, x) }
+
+// quietMessage is a message of the quiescence protocol.
+type quietMessage struct {
+	from id.Replica
+	node id.Node
+	body *grouppb.Quiet
+}
+
+func (r quietMessage) handle(g *Replica) { g.quietness.onQuiet(g, r.from, r.node, r.body) }
+
+// appendDropped says that a follower dropped the append after an index.
+type appendDropped struct {
+	from  id.Replica
+	index uint64
+}
+
+func (r appendDropped) handle(g *Replica) { g.leader.onNoRoom(g, r.from, r.index) }
+
+// membershipMessage carries the membership that another replica has applied.
+type membershipMessage struct{ told wire.ToldMembership }
+
+func (r membershipMessage) handle(g *Replica) { g.onMembership(r.told) }
+
+// removedNotice prompts this replica to check its standing.
+type removedNotice struct{}
+
+func (removedNotice) handle(g *Replica) { g.leaderContact.onRemovedNotice(g) }

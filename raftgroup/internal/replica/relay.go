@@ -1,0 +1,353 @@
+package replica
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// An entry crosses the WAN once for each data center, and not for each replica
+// there. To the learners of another data center that has a voter (or to all of
+// its learners but one), the leader sends appends without their entries, by way
+// of that replica: the relay. It has the same entries from an append of its own,
+// puts them back, and passes the append on.
+//
+// What the learner gets is the leader's append, byte for byte: a range of a log
+// is the same wherever its last index has the same term. Its answers go to the
+// leader directly. To raft a relay is a network that delays, and may lose, what
+// goes to the learner: a learner with a gap says so, is sent directly what it
+// misses, and goes on without the relay for a while. Voters are never
+// relayed to: a commit must not wait for a third node.
+//
+// Appends without entries take the same way, or they would arrive before those
+// with entries, which raft takes for a gap.
+const (
+	// relayPause is how long a learner that had a gap is sent everything
+	// directly; it doubles with each gap.
+	relayPause    = 5 * time.Second
+	maxRelayPause = 5 * time.Minute
+	// relayTimeout is how long a relay waits for the entries of an append that
+	// it is to pass on: longer than a message may be behind another one.
+	relayTimeout = 3 * time.Second
+	// relayHold is how long a relay keeps appends at most while earlier ones are
+	// still on their direct way, which is long where a link is full: those shall
+	// arrive first. The leader lets go of them when they have been answered.
+	relayHold = 2500 * time.Millisecond
+	// relayedLately is for how long after the last relayed append a gap is
+	// thought to be the relay's.
+	relayedLately = 10 * time.Second
+	// maxRelayed bounds the appends that wait so, for one group; with many learners, maxRelayedEach for each.
+	maxRelayed, maxRelayedEach = 1024, maxInflight / 2
+)
+
+// routes says which learners a leader sends to by way of whom.
+type routes struct {
+	to    map[id.Replica]*route
+	heard map[id.Replica]time.Time // when each relay last answered anything
+	flows map[uint64]flow          // of the members that raft streams to, as of this Ready; empty: not looked at yet
+}
+
+// flow is how far raft has come with a member. Raft tells only of all members at once, sorted: for each of
+// 200 appends, that took longer than all else.
+type flow struct{ match, next uint64 }
+
+// flowOf tells how far raft has come with a member, if it streams to it.
+func (r *routes) flowOf(g *Replica, member uint64) (f flow, streams bool) {
+	if len(r.flows) == 0 {
+		g.rn.WithProgress(func(p uint64, _ raft.ProgressType, pr tracker.Progress) {
+			if pr.State == tracker.StateReplicate { // as the leader's own is
+				lazymap.Put(&r.flows, p, flow{pr.Match, pr.Next})
+			}
+		})
+	}
+	f, streams = r.flows[member]
+	return f, streams
+}
+
+// forgetFlows is called when raft may have gone on.
+func (r *routes) forgetFlows() { clear(r.flows) }
+
+// route is the way to one learner, by way of a relay.
+type route struct {
+	via     id.Replica
+	moved   time.Time // when the learner last answered an append, or had nothing left to answer
+	relayed time.Time // when an append last went this way
+	last    bool      // the last append went this way
+	fence   uint64    // the last index that went directly, until it is answered
+	gap     time.Time // when the learner last missed something
+	pause   time.Duration
+}
+
+// tick looks where the replicas are.
+func (r *routes) tick(g *Replica, centers map[id.Node]string) {
+	own := centers[g.host.Node]
+	relays := make(map[string]id.Replica) // by data center
+	for _, list := range [][]uint64{g.state.Conf.GetVoters(), g.state.Conf.GetLearners()} {
+		for _, v := range list { // in ascending order
+			if at, live := centers[g.state.Members[id.Replica(v)]]; live && at != own && relays[at] == 0 && !g.leader.rebalancer.IsUnwell(id.Replica(v)) {
+				relays[at] = id.Replica(v)
+			}
+		}
+	}
+	var found routes
+	for _, l := range g.state.Conf.GetLearners() {
+		to := id.Replica(l)
+		at, live := centers[g.state.Members[to]]
+		via := relays[at]
+		if !live || via == 0 || via == to {
+			continue
+		}
+		x := r.to[to]
+		if x == nil || x.via != via {
+			x = &route{via: via}
+		}
+		if x.pause > 0 && g.now.Sub(x.gap) > 2*maxRelayPause {
+			x.pause = 0
+		}
+		lazymap.Put(&found.to, to, x)
+		lazymap.Put(&found.heard, via, r.heard[via])
+	}
+	*r = found
+}
+
+// viaRelay sends an append by way of a relay. False: it has to go directly.
+func (r *routes) viaRelay(g *Replica, m *raftpb.Message) bool {
+	x := r.to[id.Replica(m.GetTo())]
+	if x == nil {
+		return false
+	}
+	x.last = g.isLeader() && g.now.Sub(r.heard[x.via]) < g.silenceLimit() && !x.paused(g) && x.send(g, m)
+	if x.last {
+		x.relayed = g.now
+	}
+	return x.last
+}
+
+// send sends an append by way of the relay, if both streams flow and the
+// relay's is not behind.
+func (x *route) send(g *Replica, m *raftpb.Message) bool {
+	last, lastTerm := m.GetIndex(), m.GetLogTerm()
+	if n := len(m.GetEntries()); n > 0 {
+		last, lastTerm = m.GetEntries()[n-1].GetIndex(), m.GetEntries()[n-1].GetTerm()
+	}
+	learner, streams := g.leader.routes.flowOf(g, m.GetTo())
+	switch {
+	case !streams:
+		return false
+	case learner.match >= m.GetIndex():
+		x.moved = g.now
+	case !x.last:
+		x.moved, x.fence = g.now, m.GetIndex()
+	case g.now.Sub(x.moved) >= g.silenceLimit(): // what was relayed does not come
+		x.onGap(g, id.Replica(m.GetTo()))
+		return false
+	}
+	relay, streams := g.leader.routes.flowOf(g, uint64(x.via))
+	_, behind := g.leader.backlogs[uint64(x.via)]
+	node, known := g.nodeOf(x.via)
+	if !streams || relay.next <= last || behind || !known {
+		return false
+	}
+	var hold time.Duration
+	if learner.match < x.fence {
+		hold = relayHold
+	}
+	payload := binary.AppendUvarint([]byte{wire.KindRelay}, uint64(hold/time.Millisecond))
+	payload = binary.AppendUvarint(payload, uint64(len(m.GetEntries())))
+	payload = binary.AppendUvarint(payload, lastTerm)
+	payload, err := proto.MarshalOptions{}.MarshalAppend(payload, withEntries(m, nil))
+	if err == nil {
+		err = g.host.Network.Send(node, api.Message{Group: g.key, From: g.self, To: x.via, Payload: payload})
+	}
+	if err != nil {
+		g.log.Debug("append not sent by way of a relay", "to", m.GetTo(), "relay", uint64(x.via), "error", err)
+		return false
+	}
+	return true
+}
+
+// onAnswer hears of a replica.
+func (r *routes) onAnswer(g *Replica, m *raftpb.Message) {
+	from := id.Replica(m.GetFrom())
+	if _, relays := r.heard[from]; relays {
+		r.heard[from] = g.now
+	}
+	if x := r.to[from]; x != nil && m.GetType() == raftpb.MsgAppResp {
+		x.moved = g.now
+	}
+}
+
+// onGap hears that a replica misses what comes before an append.
+func (r *routes) onGap(g *Replica, from id.Replica) {
+	if x := r.to[from]; x != nil && !x.relayed.IsZero() && g.now.Sub(x.relayed) <= relayedLately && !x.paused(g) {
+		x.onGap(g, from)
+	}
+}
+
+// paused tells whether a gap is too recent to try again.
+func (x *route) paused(g *Replica) bool { return x.pause > 0 && g.now.Sub(x.gap) < x.pause }
+
+func (x *route) onGap(g *Replica, from id.Replica) {
+	x.gap, x.pause = g.now, min(max(2*x.pause, relayPause), maxRelayPause)
+	g.log.Debug("relayed appends had a gap: sending directly for a while", "to", uint64(from), "relay", uint64(x.via), "pause", x.pause)
+}
+
+// withEntries is a copy of an append with other entries.
+func withEntries(m *raftpb.Message, entries []*raftpb.Entry) *raftpb.Message {
+	return &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), To: new(m.GetTo()), From: new(m.GetFrom()), Term: new(m.GetTerm()),
+		LogTerm: new(m.GetLogTerm()), Index: new(m.GetIndex()), Commit: new(m.GetCommit()), Entries: entries,
+	}
+}
+
+// relayed is an append that waits at its relay for its entries.
+type relayed struct {
+	append   *raftpb.Message // without them
+	count    uint64
+	lastTerm uint64
+	hold     uint64 // milliseconds
+	since    time.Time
+}
+
+// decodeRelayed reads what pass has written.
+func decodeRelayed(frame api.Message, payload []byte, self id.Replica) (relayed, error) {
+	bad := func(why string) (relayed, error) {
+		return relayed{}, fmt.Errorf("%w: group %s: append to be relayed from replica %d: %s", wire.ErrBadMessage, frame.Group, frame.From, why)
+	}
+	body := payload[1:]
+	var x relayed
+	for _, number := range []*uint64{&x.hold, &x.count, &x.lastTerm} {
+		v, n := binary.Uvarint(body)
+		if n <= 0 || v > wire.MaxNumber {
+			return bad("a number that makes no sense")
+		}
+		*number, body = v, body[n:]
+	}
+	m, err := raftcodec.Decode(body)
+	if err != nil {
+		return bad(err.Error())
+	}
+	x.append = m
+	switch {
+	case frame.To != self || m.GetTo() == uint64(self) || m.GetTo() == 0:
+		return bad("not for another replica")
+	case m.GetFrom() != uint64(frame.From) || frame.From == self || m.GetFrom() == m.GetTo():
+		return bad("sender is not who it says")
+	case m.GetType() != raftpb.MsgApp || len(m.GetEntries()) > 0:
+		return bad("not an append without entries")
+	case max(m.GetTerm(), m.GetIndex(), m.GetLogTerm(), m.GetCommit()) > wire.MaxNumber-x.count || x.hold > uint64(relayTimeout/time.Millisecond):
+		return bad("a number that no log reaches")
+	}
+	return x, nil
+}
+
+// relayQueue holds the appends that this replica forwards to learners in its data center.
+type relayQueue struct {
+	relays []relayed
+	wards  []ward
+}
+
+// add takes an append that is to be passed on. What does not fit is lost,
+// which raft makes good.
+func (q *relayQueue) add(g *Replica, x relayed) {
+	if g.rn == nil || g.failure != nil {
+		return
+	}
+	// Also if there is no room for this one: else there would be none until the hold is over.
+	for i := len(q.relays) - 1; i >= 0 && x.hold == 0; i-- {
+		if earlier := &q.relays[i]; earlier.append.GetTo() == x.append.GetTo() {
+			if earlier.hold == 0 { // and so are all before it
+				break
+			}
+			earlier.hold = 0
+		}
+	}
+	if len(q.relays) < max(maxRelayed, maxRelayedEach*len(g.state.Conf.GetLearners())) {
+		q.noteWard(g, id.Replica(x.append.GetTo()))
+		x.since = g.now
+		q.relays = append(q.relays, x)
+	}
+}
+
+// flushRelayed passes on the appends whose entries are here, to each learner in
+// order. It is called at the end of each step.
+func (q *relayQueue) flushRelayed(g *Replica) {
+	if len(q.relays) == 0 {
+		return
+	}
+	left, waits := q.relays[:0], make(map[uint64]bool)
+	for _, x := range q.relays {
+		to := x.append.GetTo()
+		ready, lost := false, false
+		if !waits[to] { // those behind one that waits must not overtake it
+			ready, lost = q.relayable(g, x)
+		}
+		switch {
+		case ready:
+			q.passOn(g, x)
+		case !lost && g.now.Sub(x.since) < relayTimeout:
+			waits[to] = true
+			left = append(left, x)
+		}
+	}
+	clear(q.relays[len(left):])
+	if q.relays = left; len(left) == 0 {
+		q.relays = nil
+	}
+}
+
+// relayable reports whether the entries of an append are here, or never will be.
+func (q *relayQueue) relayable(g *Replica, x relayed) (ready, lost bool) {
+	if g.failure != nil || g.rn == nil || x.append.GetTerm() != g.term() || x.append.GetFrom() != g.lead {
+		return false, true
+	}
+	if g.now.Sub(x.since) < time.Duration(x.hold)*time.Millisecond {
+		return false, false
+	}
+	if x.count == 0 {
+		return true, false
+	}
+	last := x.append.GetIndex() + x.count
+	if have, err := g.store.LastIndex(); err != nil || have < last {
+		return false, err != nil
+	}
+	term, err := g.store.Term(last)
+	return err == nil && term == x.lastTerm, err != nil || term != x.lastTerm
+}
+
+// passOn sends an append with its entries.
+func (q *relayQueue) passOn(g *Replica, x relayed) {
+	to := id.Replica(x.append.GetTo())
+	node, known := g.nodeOf(to)
+	if !known {
+		return
+	}
+	var entries []*raftpb.Entry
+	if x.count > 0 {
+		first := x.append.GetIndex() + 1
+		var err error
+		// The leader's own append was of at most that size, or of one entry.
+		if entries, err = g.store.Entries(first, first+x.count, 2*maxMessageBytes); err != nil || uint64(len(entries)) != x.count {
+			g.log.Debug("append not relayed", "to", uint64(to), "index", first, "count", x.count, "have", len(entries), "error", err)
+			return
+		}
+	}
+	payload, parts, err := raftcodec.Encode(wire.KindRelayed, withEntries(x.append, entries))
+	if err == nil {
+		err = g.host.Network.Send(node, api.Message{Group: g.key, From: g.self, To: to, Payload: payload, Parts: parts})
+	}
+	if err != nil {
+		g.log.Debug("append not relayed", "to", uint64(to), "error", err)
+	}
+}

@@ -1,0 +1,330 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+const (
+	// maxBatchBytes is the payload of one batch entry, unless one proposal is
+	// larger. Beyond some 100 KiB the cost per proposal does not fall any more,
+	// while the latency of what shares a link rises. With its header and lengths
+	// it fits into one of the transport's pieces of 256 KiB.
+	maxBatchBytes = 192 << 10
+	// maxAppendsInFlight is how many small batches a replica has on their way to
+	// its own disk before it holds proposals back: one being synced, one being
+	// collected. What comes meanwhile goes into the next batch; full batches do
+	// not wait.
+	maxAppendsInFlight = 2
+
+	maxMessageBytes   = 240 << 10 // of entries in one append message: it travels in one piece
+	maxInflightBytes  = 64 << 20  // 64 MiB at 300 ms is 200 MB/s for one follower
+	maxInflight       = 512       // messages
+	maxUncommitted    = 128 << 20
+	maxMailboxBytes   = 64 << 20 // from the network; above, messages are dropped and raft sends again
+	maxCommittedBytes = 1 << 20  // handed out to be applied at once; when a step has applied as many, it ends
+)
+
+// Replica is this node's replica of one raft group. Its state is worked on by
+// one worker at a time, from the host's pool, and needs no lock; everybody
+// else talks to it by posting events.
+type Replica struct {
+	host    *Runtime
+	key     id.Group // the incarnation is zero until a prepared replica is started
+	localID uint64   // number in the log store
+	self    id.Replica
+	log     *slog.Logger
+
+	mailbox mailbox
+
+	// Written by the step, read by anyone.
+	applied        atomic.Uint64                // apply cursor: all entries up to here are committed and durable here
+	newestSnapshot atomic.Pointer[snapshot.Ref] // newest snapshot held
+	status         atomic.Pointer[api.GroupStatus]
+	unwritten      atomic.Int64 // bytes of the entries in appends
+	first          atomic.Bool  // it is the catalog's: births wait for its commits, and give up after seconds
+
+	files snapfiles.Files
+
+	// Owned by the step, from here on.
+	now     time.Time // when the step began
+	record  grouppb.Replica
+	genesis api.Genesis
+	state   *grouplog.State // as of the apply cursor
+	failure error           // why this replica has stopped; nil: it has not
+
+	// Raft, and what it has said.
+	rn        *raft.RawNode // nil while prepared
+	store     *groupStorage
+	role      raft.StateType
+	lead      uint64
+	lastIndex uint64            // handed to the log store
+	hardState *raftpb.HardState // newest, perhaps not submitted
+
+	disk appender
+	tail tail // of the log, in bytes
+
+	sessions sessions
+
+	*activeState // nil between two steps of a replica that rests, most of the time
+	*leaderState // the same, of one that does not lead
+
+	// Clocks, elections, and rest.
+	raftClock     raftClock
+	sentReads     wire.SentReads
+	leaderContact leaderContact
+	ledTerm       uint64 // newest term in which this replica has led
+	quietness     quietness
+
+	// What GroupStatus shows.
+	lastError error
+	board     statusBoard
+	toldIndex uint64 // committed when raft began here: the log has told of it before
+
+	statusDirty      bool // something that GroupStatus shows has changed
+	retired          bool // removed from this node
+	awaitingSnapshot bool // the snapshot that the log starts after is not usable yet
+	diskFull         bool // appends wait, and raft stands still
+	quorumLost       bool // no leader was known for so long that it was said
+	catchingUp       bool // committed entries are left for the next step: raft would read them all before it asked to lead
+
+	slow          slowClock
+	campaignTicks uint8 // ticks for which this replica, of a group just born, asks to lead
+}
+
+// Key names the group.
+func (g *Replica) Key() id.Group { return g.key }
+
+// ID is the replica's ID in its group.
+func (g *Replica) ID() id.Replica { return g.self }
+
+// LocalID is the replica's number in the log store.
+func (g *Replica) LocalID() uint64 { return g.localID }
+
+// Genesis is what the group started from.
+func (g *Replica) Genesis() *api.Genesis { return &g.genesis }
+
+// Dir names the replica's snapshot files.
+func (g *Replica) Dir() snapfiles.Dir {
+	return snapfiles.Dir{Key: g.key, LocalID: g.localID, Files: &g.files}
+}
+
+// Logger returns a logger that names the replica.
+func (g *Replica) Logger() *slog.Logger { return g.log }
+
+// Snapshot returns the newest snapshot held, or the zero Ref.
+func (g *Replica) Snapshot() snapshot.Ref {
+	if ref := g.newestSnapshot.Load(); ref != nil {
+		return *ref
+	}
+	return snapshot.Ref{}
+}
+
+// Prepared reports whether the replica waits for Start, and when it was created. Only Registry.Register may call it.
+func (g *Replica) Prepared() (created time.Time, prepared bool) {
+	return time.Unix(0, g.record.Created), g.record.Phase == grouppb.Replica_PREPARED
+}
+
+// noteError has GroupStatus show what last went wrong, of what the replica survives.
+func (g *Replica) noteError(err error) { g.lastError, g.statusDirty = err, true }
+
+// fail stops this replica for good; the process and the other groups go on.
+func (g *Replica) fail(err error) {
+	if g.failure != nil {
+		return
+	}
+	if !errors.Is(err, api.ErrGroupFailed) {
+		err = fmt.Errorf("%w: %w", api.ErrGroupFailed, err)
+	}
+	g.failure, g.lastError, g.statusDirty = err, err, true
+	g.quorumLost = false // it would not hear when that ends
+	g.log.Error("replica stopped", "error", err)
+	g.disk.forgetAppends(g)
+	g.refuseWaiting()
+	if g.role == raft.StateLeader {
+		g.quietness.tellNotLeading(g)
+	}
+	g.quietness.stopResting(g)
+	if g.state != nil {
+		g.applied.Store(g.state.Index) // it may stop while it applies, and what is settled is to be delivered
+	}
+	g.board.publishStatus(g, false) // first: deliveries look there
+	for _, sub := range g.sessions.subs {
+		sub.Report(fmt.Errorf("group %s: %w", g.key, err))
+		sub.Notify()
+	}
+}
+
+// refuseWaiting tells all who wait for an answer of this replica why none comes.
+func (g *Replica) refuseWaiting() {
+	for _, n := range g.records.waitingNonces() {
+		if w, ok := g.records.waiters[n]; ok {
+			delete(g.records.waiters, n)
+			w.done(grouplog.Outcome{}, g.failure)
+		}
+	}
+	g.reads.answerConfirmations(g)
+}
+
+// isLeader reports whether this replica leads, as far as it knows. One that stands still for
+// want of room does not: others lead instead, and it hears nothing of them. That is as of the last
+// drainReady: who speaks as the leader past raft asks leadsNow.
+func (g *Replica) isLeader() bool {
+	return g.rn != nil && g.role == raft.StateLeader && g.failure == nil && !g.diskFull
+}
+
+// leadsNow is isLeader, unless a message or a tick of this very step has ended that.
+func (g *Replica) leadsNow() bool {
+	if !g.isLeader() {
+		return false
+	}
+	st := g.rn.BasicStatus()
+	return st.RaftState == raft.StateLeader && st.GetTerm() == g.ledTerm
+}
+
+// proposeRecord proposes a record of any kind but a batch. A nil error
+// promises nothing: whoever needs it to happen proposes again.
+func (g *Replica) proposeRecord(kind grouplog.Kind, body wire.ProtoMessage) error {
+	data, err := grouplog.EncodeRecord(kind, body)
+	if err != nil {
+		return err
+	}
+	return g.proposeData(data)
+}
+
+// proposeData proposes an encoded entry.
+func (g *Replica) proposeData(data []byte) error {
+	if g.isLeader() {
+		grouplog.StampClock(data, g.leader.clock(g))
+	}
+	if err := g.rn.Propose(data); err != nil {
+		return fmt.Errorf("group %s: propose: %w", g.key, err)
+	}
+	return nil
+}
+
+// clock is the leader's clock for the next entry: never behind the log's. Where that is
+// ahead, as after a leader whose clock was wrong, it goes on at half the speed until the
+// time has caught up: what the log keeps for new replicas, it keeps for minutes of its clock.
+func (d *leaderDuties) clock(g *Replica) int64 {
+	floor := d.clockBase + int64(g.now.Sub(d.clockBaseAt)/2)
+	if d.clockBaseAt.IsZero() || g.state.Clock > floor {
+		d.clockBase, d.clockBaseAt, floor = g.state.Clock, g.now, g.state.Clock
+	}
+	return max(g.host.Wall().UnixNano(), floor)
+}
+
+// HasStopped reports whether this replica has stopped, or cannot start without a snapshot that is lost.
+func (g *Replica) HasStopped() bool {
+	st := g.Status()
+	return st.Failed || st.Role == api.RoleAwaitingSnapshot && g.files.Lost.Load()
+}
+
+// requireLeader is nil at the leader.
+func (g *Replica) requireLeader() error {
+	switch {
+	case g.failure != nil:
+		return g.failure
+	case g.isLeader() && g.state.Deleted:
+		return fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)
+	case g.isLeader():
+		return nil
+	case g.state == nil || g.rn == nil:
+		return fmt.Errorf("group %s: %w", g.key, &wire.NotLeader{})
+	}
+	return &wire.NotLeader{Leader: g.state.Members[id.Replica(g.lead)], Term: g.term()}
+}
+
+// named is a request that names a replica of this group; 0: none.
+func (g *Replica) named(r id.Replica) *grouppb.ReplicaRequest {
+	return &grouppb.ReplicaRequest{
+		Structure: g.key.Structure[:], Birth: g.key.Incarnation.Birth, Recovery: g.key.Incarnation.Recovery, Replica: uint64(r),
+	}
+}
+
+// activeState is the part of a replica's state that is needed only while something is
+// under way. Nearly all of it is zero while the replica rests, and a node may hold ten
+// thousand that do: so it is released then, and restored by the next step. Owned by the
+// step, as the Replica is; nobody looks at it between two steps of a replica that rests.
+type activeState struct {
+	closing       []closingSession
+	records       pendingRecords
+	seenOn        map[id.Replica]id.Node // where replicas spoke from
+	relay         relayQueue
+	reads         readIndex
+	prompts       standingPrompts
+	replacement   replacement
+	acked         lastAck
+	hinted        hintReceiver
+	earlyCampaign earlyCampaign
+	snaps         snapshotKeeper
+	guard         historyGuard
+
+	unansweredCampaigns int // since it last knew a leader: see campaignBackoff
+}
+
+// leaderState is the part of a replica's state that only a leader needs: who becomes
+// leader begins without any.
+type leaderState struct {
+	leader     leaderDuties
+	heartbeats heartbeatFilter
+	hints      commitHints
+}
+
+// restoreActiveState makes a replica ready for a step.
+func (g *Replica) restoreActiveState() {
+	if g.leaderState == nil {
+		g.leaderState = new(leaderState)
+	}
+	if g.activeState != nil {
+		return
+	}
+	g.activeState = new(activeState)
+	if g.lead != raft.None {
+		g.earlyCampaign.leader = id.Replica(g.lead)
+	}
+	named := g.files.Names()
+	g.snaps.held, g.snaps.previous = named[0], named[1]
+}
+
+// releaseActiveState lets go of what a replica that rests does not need, where restoreActiveState
+// makes the same again.
+func (g *Replica) releaseActiveState() { g.releaseActiveStateIn(g.term()) }
+
+// releaseActiveStateIn is releaseActiveState in a term.
+func (g *Replica) releaseActiveStateIn(term uint64) {
+	if d := &g.leader; !d.leading && !d.confirmPending && d.changeProposedAt.IsZero() {
+		g.leaderState = nil
+	}
+	a := g.activeState
+	if len(a.closing) > 0 || len(a.records.waiters) > 0 || len(a.seenOn) > 0 || len(a.relay.relays) > 0 || len(a.reads.confirmations) > 0 || len(a.prompts.removedNotices) > 0 || a.replacement != (replacement{}) {
+		return
+	}
+	if a.earlyCampaign.leader != id.Replica(g.lead) || a.earlyCampaign.term == term {
+		return // it has given up its leader in this term, and is not to do so twice
+	}
+	k := a.snaps
+	if g.files.Names() != [2]snapshot.Ref{k.held, k.previous} || k.adopting.Index > k.held.Index {
+		return
+	}
+	// What is left are the times when something was done last: long ago, or it would not rest.
+	k.held, k.previous, k.adopting, k.wantedBy = snapshot.Ref{}, snapshot.Ref{}, snapshot.Ref{}, id.Node{}
+	k.nextFetch, k.announcedAt, k.logUntil = time.Time{}, time.Time{}, time.Time{}
+	if k == (snapshotKeeper{}) {
+		g.activeState = nil
+	}
+}

@@ -1,0 +1,225 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// Request is something for a replica to do in its step. Only this package declares requests, so all
+// code that runs in a step is here.
+type Request interface{ handle(g *Replica) }
+
+// Query is a request with an answer, which the same step or a later one gives.
+type Query[T any] interface {
+	serve(g *Replica, reply func(T, error))
+}
+
+// Post queues a request. It never blocks. False: the replica has had its last step.
+func (g *Replica) Post(r Request) bool { return g.post(event{request: r}) }
+
+// Ask posts a query and waits for the answer, or until ctx ends.
+func Ask[T any](ctx context.Context, g *Replica, q Query[T]) (T, error) {
+	return Begin(g, q).Await(ctx, g.host.Tasks)
+}
+
+// Begin posts a query without waiting. A replica that has had its last step answers ErrClosed.
+func Begin[T any](g *Replica, q Query[T]) *sched.Promise[T] {
+	p := pendingQuery[T]{q, sched.NewPromise[T]()}
+	if !g.Post(p) {
+		p.fail(fmt.Errorf("group %s: %w", g.key, api.ErrClosed))
+	}
+	return p.answer
+}
+
+// pendingQuery is a query in a mailbox. It is answered even if serving it panics.
+type pendingQuery[T any] struct {
+	query  Query[T]
+	answer *sched.Promise[T]
+}
+
+func (p pendingQuery[T]) handle(g *Replica) {
+	returned := false
+	defer func() {
+		if !returned {
+			p.fail(fmt.Errorf("group %s: %w: panic in a step", g.key, api.ErrGroupFailed))
+		}
+	}()
+	p.query.serve(g, p.answer.Resolve)
+	returned = true
+}
+
+func (p pendingQuery[T]) fail(err error) {
+	var zero T
+	p.answer.Resolve(zero, err)
+}
+
+// Attach attaches a session. A replica that has been removed returns it to the host.
+type Attach struct{ Session *Session }
+
+func (r Attach) handle(g *Replica) { g.sessions.attach(g, r.Session) }
+
+// Warn reports an error to the replica's subscriptions.
+type Warn struct{ Err error }
+
+func (r Warn) handle(g *Replica) {
+	for _, sub := range g.sessions.subs {
+		sub.Report(r.Err)
+	}
+}
+
+// Stop stops a running replica permanently.
+type Stop struct{ Cause error }
+
+func (r Stop) handle(g *Replica) {
+	if g.rn != nil {
+		g.fail(r.Cause)
+	}
+}
+
+// PeerUp says that a node has connected, perhaps as a new process.
+type PeerUp struct{ Node id.Node }
+
+func (r PeerUp) handle(g *Replica) { g.leader.onPeerUp(g, r.Node) }
+
+// PeerDown says that the connection to a node broke.
+type PeerDown struct{ Node id.Node }
+
+func (p PeerDown) handle(g *Replica) {
+	if g.rn == nil || g.failure != nil {
+		return
+	}
+	r, ok := g.state.ReplicaOn(p.Node)
+	switch {
+	case !ok:
+	case g.isLeader():
+		g.rn.ReportUnreachable(uint64(r))
+	case g.lead == uint64(r):
+		g.sessions.proposeAgain(g)
+	}
+}
+
+// PeerRefused says that some node refuses connections.
+type PeerRefused struct{}
+
+func (PeerRefused) handle(g *Replica) { g.earlyCampaign.suspectRefusedLeader(g) }
+
+// Wake ends quiescence. Suspect, unless it is zero, is a node that may have stopped leading.
+type Wake struct{ Suspect id.Node }
+
+func (r Wake) handle(g *Replica) { g.quietness.wakeUp(g, r.Suspect) }
+
+// AuditRefused says that a node does not see the quiesced group as this replica did in a term.
+type AuditRefused struct {
+	By   id.Node
+	Term uint64
+}
+
+func (r AuditRefused) handle(g *Replica) {
+	if g.quietness.quiet && g.rn != nil && g.term() == r.Term {
+		g.quietness.wakeUp(g, r.By)
+	}
+}
+
+// CheckStanding has the replica ask its group whether it is still a member.
+type CheckStanding struct{}
+
+func (CheckStanding) handle(g *Replica) { g.leaderContact.askStanding(g) }
+
+// Refetch says that the file of a snapshot could not be read.
+type Refetch struct {
+	Ref   snapshot.Ref
+	Cause error
+}
+
+func (r Refetch) handle(g *Replica) { g.snaps.refetch(g, r.Ref, r.Cause) }
+
+// SnapshotMissing says that the file of a snapshot has disappeared.
+type SnapshotMissing struct{ Ref snapshot.Ref }
+
+func (r SnapshotMissing) handle(g *Replica) {
+	if g.failure == nil && !g.retired && g.snaps.wanted.Index == 0 {
+		g.snaps.refetch(g, r.Ref, api.ErrSnapshotLost)
+	}
+}
+
+// Alter asks the leader to change the group's options.
+type Alter struct{ Change grouplog.OptionsChange }
+
+// serve has a change of options committed.
+func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+	if err := g.requireLeader(); err != nil {
+		reply(nil, err)
+		return
+	}
+	if err := ask.Change.Apply(g.state.Options).Check(); err != nil {
+		reply(nil, fmt.Errorf("group %s: %w", g.key, err))
+		return
+	}
+	g.records.commitRecord(g, grouplog.KindOptions, func(nonce [16]byte) wire.ProtoMessage { return ask.Change.Encode(nonce) }, func(o grouplog.Outcome, err error) {
+		switch {
+		case err != nil || o.OK:
+		case g.state.Deleted:
+			err = fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)
+		default:
+			err = fmt.Errorf("group %s: %w: they do not go with what was changed meanwhile", g.key, grouplog.ErrInvalidOptions)
+		}
+		reply(&grouppb.AlterResponse{Options: g.state.Options.Encode()}, err)
+	})
+}
+
+// Delete asks the leader to delete the structure.
+type Delete struct{}
+
+// serve has the end of the structure committed.
+func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+	if g.state != nil && g.state.Deleted {
+		reply(&grouppb.DeleteResponse{}, nil) // applied here, so it is committed, whoever leads
+		return
+	}
+	if err := g.requireLeader(); err != nil {
+		reply(nil, err)
+		return
+	}
+	g.records.commitRecord(g, grouplog.KindDeleted, func(nonce [16]byte) wire.ProtoMessage { return &grouppb.Deleted{Nonce: nonce[:]} }, func(_ grouplog.Outcome, err error) {
+		reply(&grouppb.DeleteResponse{}, err)
+	})
+}
+
+// onDeleted reacts to the end of the structure itself: what was committed is
+// delivered, and then its subscriptions end. The replica stays until its node
+// has made sure that the others know (Host.RemoveEnded).
+func (g *Replica) onDeleted() {
+	g.log.Info("data structure deleted", "index", g.state.Index)
+	for _, sub := range g.sessions.subs {
+		g.sessions.dismiss(g, sub, api.ErrDeleted)
+	}
+	g.statusDirty = true
+	g.host.registry.NotCurrent(g)
+}
+
+// onRebuilt follows a rebuilding that stands in the log.
+func (g *Replica) onRebuilt(o *grouplog.Outcome) {
+	for _, session := range o.Ended {
+		g.sessions.onSessionEnd(g, session)
+	}
+	got := g.state.Conf
+	for _, cc := range o.Rebuilt {
+		got = g.rn.ApplyConfChange(cc)
+	}
+	if got.Equivalent(g.state.Conf) != nil {
+		g.fail(fmt.Errorf("%w: membership of raft %v and of the log %v differ", api.ErrGroupFailed, got, g.state.Conf))
+		return
+	}
+	g.snaps.setWanted(g, snapshot.Ref{}) // who has what was announced may be lost
+	g.statusDirty, g.leader.changeProposedAt = true, time.Time{}
+	g.log.Warn("group was rebuilt from one replica", "index", o.Index, "node", o.Node.String())
+}

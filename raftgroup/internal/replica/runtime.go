@@ -1,0 +1,167 @@
+package replica
+
+import (
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
+	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// Runtime is what the replicas of one host share. It opens replicas, schedules their steps, and runs
+// the tasks that they start. It is safe for concurrent use.
+type Runtime struct {
+	*hostenv.Env
+	registry Registry
+
+	Files     *snapfiles.Store
+	ready     *sched.Queue[*Replica]    // the replicas that have work
+	ticking   sched.TickSet[*Replica]   // those that are not quiesced
+	Watch     *liveness.Watch[*Replica] // of the nodes that quiet groups rely on
+	Refusals  liveness.Refusals         // of nodes whose connections broke
+	Conflicts ConflictList              // with replicas on other nodes
+	unwritten atomic.Int64              // bytes that wait for the log store or in mailboxes, of all groups
+	News      atomic.Uint64             // changes of statuses, and of which replicas there are
+
+	placements  *rate.Limiter // replicas that leaders here have others get
+	repairSlots chan struct{} // one for each replica that fetches entries
+	members     id.MemberSets // of all groups; has a lock of its own
+	thaws       atomic.Uint32 // how often no tick came for frozenTime
+	tickedAt    atomic.Pointer[time.Time]
+}
+
+// Registry is the host, as its replicas see it. Steps call it, so only Remove and Restart may wait.
+type Registry interface {
+	// IdentityLock guards Key and Genesis, which change when a prepared replica starts.
+	IdentityLock() sync.Locker
+	// Register lists a replica that was opened or started, and attaches the sessions that wait for it.
+	Register(g *Replica)
+	// Has reports whether a started replica is still listed.
+	Has(g *Replica) bool
+	// NotCurrent stops giving new subscriptions to a replica whose structure was deleted.
+	NotCurrent(g *Replica)
+	// HostedChanged has the list of replicas published again.
+	HostedChanged()
+
+	// MarkOffline records that a replica is about to be removed, or restarted. Drop follows.
+	MarkOffline(g *Replica, restart bool)
+	// Drop unlists a replica, in its last step.
+	Drop(g *Replica)
+	// Remove removes a replica and its files, and reports whether it is gone.
+	Remove(g *Replica) (bool, error)
+	// Restart opens an offline replica again, after a snapshot if one is named.
+	Restart(g *Replica, behind wire.ToldSnapshot) error
+	// KeepSuperseded and KeepQuarantined record replicas that stay on disk, unused.
+	KeepSuperseded(key id.Group)
+	KeepQuarantined(q api.Quarantine)
+
+	// Join gets a new replica. JoinIfAwaited does so only if a subscription waits for one.
+	Join(s id.Structure, hint id.Node) error
+	JoinIfAwaited(s id.Structure, hint id.Node)
+	// ResumeJoin has an existing replica added to its group.
+	ResumeJoin(s id.Structure, hint id.Node) error
+	IsJoining(s id.Structure) bool
+
+	// Requeue takes back a session whose replica is gone.
+	Requeue(s *Session)
+	// HasSession reports whether a subscription on this node has a session ID.
+	HasSession(s id.Structure, session uint64) bool
+}
+
+// NewRuntime returns a runtime without replicas. It starts no goroutine.
+func NewRuntime(env *hostenv.Env, registry Registry) *Runtime {
+	return &Runtime{
+		Env: env, registry: registry, Files: snapfiles.NewStore(env), ready: sched.NewQueue[*Replica](),
+		Watch:      liveness.NewWatch(func(g *Replica) bool { return g.status.Load().Subscriptions > 0 }),
+		placements: newPlacementLimiter(), repairSlots: make(chan struct{}, maxRepairs),
+	}
+}
+
+// Tick ticks every replica that is not quiesced. Calls must not overlap.
+func (h *Runtime) Tick() {
+	active, missed := h.ticking.Members(), h.missedTicks()
+	for _, g := range active {
+		g.tick(missed)
+	}
+}
+
+// frozenTime is how long no tick must have come for the process to count as having stood still. What
+// gossip knew before that is old, and nobody had a chance to be heard meanwhile.
+const frozenTime = rebalance.SilenceTime
+
+// isFrozen reports whether the process has stood still, and had no tick since.
+func (h *Runtime) isFrozen(now time.Time) bool {
+	last := h.tickedAt.Load()
+	return last != nil && now.Sub(*last)-h.TickInterval >= frozenTime
+}
+
+// missedTicks is how many ticks were due since the last one and did not come, as on a node that is
+// short of processors; as far as that matters to a pause.
+func (h *Runtime) missedTicks() uint8 {
+	now := h.Clock.Now()
+	due := now.Sub(*cmp.Or(h.tickedAt.Load(), new(time.Time))) / h.TickInterval
+	if h.isFrozen(now) {
+		h.thaws.Add(1)
+	}
+	h.tickedAt.Store(&now) // behind that: see leaderDuties.tick
+	return uint8(min(max(due-1, 0), maxPause))
+}
+
+func (h *Runtime) enqueue(g *Replica) { h.ready.Put(g, g.first.Load()) }
+
+// stepsPerFlush is how many groups a worker steps before their messages go out:
+// they share writes, each of which costs as much as a step, and the first of them waits half a
+// millisecond. They go out sooner when no group is left to be stepped.
+const stepsPerFlush = 64
+
+// Work steps groups until the host closes.
+func (h *Runtime) Work() {
+	for g := h.ready.Take(true); g != nil; g = h.ready.Take(true) {
+		g.run(h.Clock.Now())
+		h.stepWaiting(stepsPerFlush - 1)
+		h.Network.Flush()
+	}
+}
+
+// stepWaiting steps up to n groups that wait.
+func (h *Runtime) stepWaiting(n int) {
+	for range n {
+		g := h.ready.Take(false)
+		if g == nil {
+			return
+		}
+		g.run(h.Clock.Now())
+	}
+}
+
+// Step steps one replica that has work, and reports whether there was one.
+func (h *Runtime) Step() bool {
+	g := h.ready.Take(false)
+	if g == nil {
+		return false
+	}
+	g.run(h.Clock.Now())
+	return true
+}
+
+// StopWorkers makes every Work return after its current steps.
+func (h *Runtime) StopWorkers() { h.ready.Close() }
+
+// Active counts the replicas that are not quiesced.
+func (h *Runtime) Active() int { return h.ticking.Len() }
+
+// StartTicking has a replica receive ticks.
+func (h *Runtime) StartTicking(g *Replica) { h.ticking.Add(g) }
+
+// Unwritten returns the bytes that count against Config.MaxUnwritten.
+func (h *Runtime) Unwritten() int64 { return h.unwritten.Load() }

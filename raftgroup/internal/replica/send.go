@@ -1,0 +1,285 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// send hands a raft message to the network. A message that is lost is raft's
+// normal case; what raft has to be told is that the follower is not reached,
+// or it would go on to stream into the void.
+func (g *Replica) send(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		pauses := g.slow.announcePause(g, m)
+		if len(m.Context) > 0 && !pauses && !g.votes(m.GetTo()) {
+			// A learner confirms no read: without the context, it gets heartbeats only on ticks. While
+			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
+			if !g.heartbeats.ticking {
+				return
+			}
+			m.Context = nil
+		}
+		if g.heartbeats.isRedundant(m) && (!pauses || g.votes(m.GetTo())) { // appends to a learner may wait for one: see route.send
+			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
+			return
+		}
+		g.sentReads.Sent(m)
+	case raftpb.MsgHeartbeatResp:
+		if string(m.GetContext()) == hintEcho {
+			return
+		}
+	case raftpb.MsgApp:
+		if g.hints.isRedundant(m) {
+			return
+		}
+		if g.isLargeProbe(m) {
+			m.Entries = nil
+		}
+		g.slow.repeatPause(g, m)
+	case raftpb.MsgPreVote:
+		if g.lastIndex < g.guard.hasLostUpTo(g) {
+			return // as the leader, it would overwrite committed entries
+		}
+	case raftpb.MsgPreVoteResp:
+		if m.GetReject() {
+			g.tellMembership(id.Replica(m.GetTo()))
+		}
+	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
+		return // only a leader asks, and only for itself: one that has stepped down meanwhile gets no answer
+	}
+	to := id.Replica(m.GetTo())
+	node, ok := g.nodeOf(to)
+	if !ok || g.acked.repeated(m, g.now, max(g.host.TickInterval, g.slow.pauseTime(g))) {
+		return
+	}
+	if m.GetType() == raftpb.MsgSnap {
+		listed := grouplog.InConf(m.GetSnapshot().GetMetadata().GetConfState(), m.GetTo())
+		g.leader.rebalancer.NoteUnserved(to, !listed)
+		if !listed {
+			// Raft would ignore it silently on the other side. This member was
+			// seeded, so it needs the log; if that is gone, only a newer snapshot helps.
+			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
+			g.leader.snapshotWanted = true
+			return
+		}
+		g.leader.noteOffer(m)
+	}
+	if m.GetType() == raftpb.MsgApp && (g.leader.backlogs.follow(m) || g.leader.routes.viaRelay(g, m)) {
+		return
+	}
+	if err := g.transmit(node, m); err != nil {
+		g.log.Debug("message not sent", "to", node, "type", m.GetType().String(), "error", err)
+		switch {
+		case m.GetType() == raftpb.MsgSnap:
+			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
+		case m.GetType() == raftpb.MsgApp && errors.Is(err, api.ErrBusy):
+			lazymap.Put(&g.leader.backlogs, m.GetTo(), backlog{next: m.GetIndex() + 1, last: m.GetIndex() + uint64(len(m.GetEntries()))})
+		case m.GetType() == raftpb.MsgApp:
+			g.rn.ReportUnreachable(m.GetTo())
+			delete(g.leader.routes.flows, m.GetTo())
+		case m.GetType() == raftpb.MsgProp && !errors.Is(err, api.ErrBusy):
+			for _, sub := range g.sessions.subs {
+				sub.prop.Refused()
+			}
+		case m.GetType() == raftpb.MsgProp:
+			g.sessions.onQueueFull(g, m)
+		}
+	}
+}
+
+// isLargeProbe reports whether an append with a large entry goes to a follower of which raft does not know how far
+// it is. Raft repeats that with each heartbeat until it is answered, and the copies fill the queue that all groups
+// share. One without entries finds out the same, but at the log's beginning: see onMessage.
+func (g *Replica) isLargeProbe(m *raftpb.Message) (probes bool) {
+	if len(m.GetEntries()) == 0 || len(m.GetEntries()[0].GetData()) <= maxMessageBytes || m.GetIndex() == 0 {
+		return false
+	}
+	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
+		probes = probes || r == m.GetTo() && pr.State == tracker.StateProbe
+	})
+	return probes
+}
+
+// onQueueFull has a batch that found no room on the way to the leader sent again.
+func (ss *sessions) onQueueFull(g *Replica, m *raftpb.Message) {
+	b, err := grouplog.DecodeBatch(m.GetEntries()[0].GetData())
+	if err != nil {
+		ss.onRecordDropped(g)
+		return
+	}
+	if sub := ss.bySession[b.Session]; sub != nil {
+		sub.prop.NoRoom(b.First)
+	}
+}
+
+// transmit gives a message to the network.
+func (g *Replica) transmit(node id.Node, m *raftpb.Message) error {
+	g.guard.showHistory(g, m)
+	payload, parts, err := raftcodec.Encode(wire.KindRaft, m)
+	if err != nil {
+		return err
+	}
+	err = g.host.Network.Send(node, api.Message{
+		Group: g.key, From: g.self, To: id.Replica(m.GetTo()), Payload: payload, Parts: parts, Urgent: wire.Urgent(m), Patient: g.isPatient(m),
+	})
+	if err == nil && m.GetType() == raftpb.MsgApp {
+		g.heartbeats.noteAppend(m.GetTo())
+	}
+	return err
+}
+
+// tell sends another replica what is no message of raft's. It may be lost.
+func (g *Replica) tell(to id.Replica, node id.Node, payload []byte) {
+	if err := g.host.Network.Send(node, api.Message{Group: g.key, From: g.self, To: to, Payload: payload, Urgent: true}); err != nil {
+		g.log.Debug("message not sent", "to", node, "kind", payload[0], "error", err)
+	}
+}
+
+// isPatient tells what only helps a member to catch up: what others have for its node,
+// changes above all, must not wait behind it for long.
+func (g *Replica) isPatient(m *raftpb.Message) bool {
+	n := len(m.GetEntries())
+	return n > 0 && m.GetType() == raftpb.MsgApp && m.GetEntries()[n-1].GetIndex() < g.lastIndex
+}
+
+// nodeOf finds the node of a replica: a member, one about to be, or one that
+// spoke to us. A new replica that is still far behind in the log knows its
+// leader only from the leader's messages.
+func (g *Replica) nodeOf(r id.Replica) (id.Node, bool) {
+	if n, ok := g.state.Members[r]; ok {
+		return n, true
+	}
+	for _, i := range g.state.Intents {
+		if i.Replica == r {
+			return i.Node, true
+		}
+	}
+	n, ok := g.seenOn[r]
+	return n, ok
+}
+
+// maxSeenOn bounds the replicas of which the log does not tell where they are: there
+// are as many as it gave out IDs for in the stretch that a new replica lacks.
+const maxSeenOn = 2 * grouplog.MaxIntents
+
+// noteNode notes where a replica speaks from, if the log does not tell.
+func (g *Replica) noteNode(r id.Replica, node id.Node) {
+	if g.state.Members[r] == node || node.IsZero() {
+		return
+	}
+	if g.seenOn == nil || len(g.seenOn) >= maxSeenOn { // who is real speaks again
+		g.seenOn = make(map[id.Replica]id.Node)
+	}
+	g.seenOn[r] = node
+}
+
+// Heartbeats and acknowledgements are left out where they say nothing new.
+
+// heartbeatFilter knows which of a leader's heartbeats say nothing new: those to a follower
+// that has acknowledged entries since the tick before. It has just heard of its
+// leader, and the leader of it. With many groups that all have a little work,
+// heartbeats and their answers would be every third message.
+//
+// What a heartbeat does besides is done by the next one at the latest, which goes
+// out when nothing was acknowledged for a tick: what was lost is sent anew, a
+// commit whose word was lost is told again. One that carries a read always goes to a voter.
+//
+// Owned by the step.
+type heartbeatFilter struct {
+	followers []followerAck
+	ticking   bool // the current step has a tick
+}
+
+// followerAck is what a follower has acknowledged.
+type followerAck struct {
+	replica  uint64
+	index    uint64 // newest that it has acknowledged
+	fresh    bool   // since the last tick
+	appended bool   // it was sent an append since then
+}
+
+// maxFollowerAcks bounds the followers that are remembered: those beyond get all heartbeats.
+const maxFollowerAcks = 64
+
+// noteAck notes an acknowledgement that raft is about to get.
+func (h *heartbeatFilter) noteAck(by, index uint64) {
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == by {
+			f.fresh = f.fresh || index > f.index
+			f.index = max(f.index, index)
+			return
+		}
+	}
+	if len(h.followers) < maxFollowerAcks {
+		h.followers = append(h.followers, followerAck{replica: by, index: index})
+	}
+}
+
+// noteAppend notes an append that is sent.
+func (h *heartbeatFilter) noteAppend(to uint64) {
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == to {
+			f.appended = true
+		}
+	}
+}
+
+// isRedundant reports whether a heartbeat can be left out. Where it would announce a pause (slowclock.go),
+// an acknowledgement may be late by seconds, and does not show that the follower has heard of its leader lately.
+func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
+	if len(m.GetContext()) > 0 {
+		return false
+	}
+	for i := range h.followers {
+		if f := &h.followers[i]; f.replica == m.GetTo() {
+			return f.fresh && (f.appended || m.GetIndex() == 0)
+		}
+	}
+	return false
+}
+
+// tick ends a step with a tick, whose heartbeats are out.
+func (h *heartbeatFilter) tick() {
+	for i := range h.followers {
+		h.followers[i].fresh, h.followers[i].appended = false, false
+	}
+}
+
+// lastAck is what this replica acknowledged last.
+type lastAck struct {
+	to, term, index uint64
+	at              time.Time
+}
+
+// repeated reports whether an acknowledgement says what one sent within an
+// interval has said, that of the leader's heartbeats. Raft acknowledges each append, also an empty one that only
+// tells of a commit; for every proposal that would be a message from each
+// follower that teaches the leader nothing. If the first one was lost, or the
+// leader probes, it asks again after the next heartbeat, and is answered.
+func (l *lastAck) repeated(m *raftpb.Message, now time.Time, interval time.Duration) bool {
+	if m.GetType() != raftpb.MsgAppResp {
+		return false
+	}
+	if m.GetReject() {
+		l.at = time.Time{} // the leader will ask how far this replica is
+		return false
+	}
+	ack := lastAck{to: m.GetTo(), term: m.GetTerm(), index: m.GetIndex(), at: now}
+	if ack.to == l.to && ack.term == l.term && ack.index == l.index && now.Sub(l.at) < interval {
+		return true
+	}
+	*l = ack
+	return false
+}

@@ -1,0 +1,113 @@
+package replica
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+)
+
+// Session is a subscription together with the state that steps keep for it. It outlives its replica:
+// when that is removed, the host attaches the session to the next one.
+type Session struct {
+	*subscription.Subscription
+	firstBirth atomic.Uint64 // of the life that first answered a join for it; 0: none has
+
+	// Owned by the step of the replica that it is attached to.
+	replica          *Replica // nil while it waits for one
+	port             subscription.Port
+	prop             *grouplog.Proposer // the port's window
+	incarnation      id.Incarnation     // of the group that it hung on first
+	nonce            [16]byte           // of the SessionOpen under way
+	abandonedSession uint64             // the last session that was given up, to be closed before another one opens; 0: none
+	opening          retry              // of the SessionOpen
+	refused          bool               // the structure had no room for its session
+	started          bool
+	finished         bool
+	kept             keptMaker
+	base             []byte
+	baseReady        bool
+	basing           retry // of the base
+}
+
+// NewSession creates a subscription that is not attached, and that nothing serves yet.
+func NewSession(env *hostenv.Env, owner subscription.Owner, cfg api.SubscriptionConfig) *Session {
+	sub, port := subscription.New(env, owner, cfg)
+	return &Session{Subscription: sub, port: port, prop: port.Window()}
+}
+
+// NoteBirth records which incarnation first answered a join for this session.
+func (s *Session) NoteBirth(birth uint64) { s.firstBirth.CompareAndSwap(0, birth) }
+
+// settle reports a proposal's outcome to the subscription.
+func (s *Session) settle(f grouplog.Settlement) {
+	applied, cause := uint64(0), s.replica.failure
+	if st := s.replica.state; st != nil {
+		if applied = st.Index; st.Deleted {
+			cause = api.ErrDeleted
+		}
+	}
+	s.port.Settle(f, applied, cause)
+}
+
+// requeue returns the session to the host, to wait for another replica.
+func (s *Session) requeue(g *Replica) {
+	s.replica = nil
+	if s.port.ClearGroup() && !s.Dismissed() {
+		g.host.registry.Requeue(s)
+	}
+}
+
+// isIdle reports whether a subscription waits for nothing from its group.
+func (s *Session) isIdle(st *grouplog.State) bool {
+	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) {
+		return false
+	}
+	proposals, sealed := s.port.Inbox()
+	switch {
+	case proposals > 0 || sealed && !s.finished:
+		return false
+	case s.finished:
+		return true
+	}
+	return s.prop.Session != 0 && st.BaseSet && !s.baseReady
+}
+
+// checkLife is not nil if a group is of another life of the structure than the
+// one that the subscription began with.
+func (s *Session) checkLife(g id.Group) error {
+	switch first := s.firstBirth.Load(); {
+	case s.incarnation == id.Incarnation{} && first != 0 && first < g.Incarnation.Birth:
+		return api.ErrDeleted
+	case s.incarnation == id.Incarnation{} || s.incarnation == g.Incarnation:
+		return nil
+	case s.incarnation.Birth == g.Incarnation.Birth:
+		return api.ErrRebuilt
+	}
+	return api.ErrDeleted
+}
+
+// maxRetryDoublings bounds the wait of a retry at eight times the first.
+const maxRetryDoublings = 3
+
+// retry says when a record is proposed again of which nothing was heard. The wait doubles: where thousands of
+// sessions open at once, records are more often slow than lost, and copies would make them slower. Zero: at once.
+type retry struct {
+	at    time.Time
+	tries uint8
+}
+
+// isDue reports whether the wait is over, which is first at first.
+func (r *retry) isDue(now time.Time, first time.Duration) bool {
+	return r.tries == 0 || now.Sub(r.at) >= first<<(r.tries-1)
+}
+
+// tried notes that the record was proposed.
+func (r *retry) tried(now time.Time) { r.at, r.tries = now, min(r.tries+1, maxRetryDoublings+1) }
+
+// dropped notes that it has not left this node, so that there is nothing to be patient with.
+func (r *retry) dropped() { r.tries = min(r.tries, 1) }

@@ -1,0 +1,420 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// openRetry is how long a subscription waits at first for its SessionOpen to be applied
+// before it proposes it again, under the same nonce: a second copy that makes
+// it opens a session that nobody knows, and is closed again.
+const openRetry = 2 * time.Second
+
+// sessions holds the subscriptions that are attached to a replica.
+type sessions struct {
+	subs           []*Session // in the order in which they came: a replay must not depend on map order
+	bySession      map[uint64]*Session
+	byNonce        map[[16]byte]*Session // of the SessionOpens under way; nil: who asked has gone
+	orphanSessions orphanSessions
+}
+
+// of returns the session of a subscription, or nil if it is not attached.
+func (ss *sessions) of(sub *subscription.Subscription) *Session {
+	for _, s := range ss.subs {
+		if s.Subscription == sub {
+			return s
+		}
+	}
+	return nil
+}
+
+// attach hangs a subscription on this replica. Runs in the step.
+func (ss *sessions) attach(g *Replica, sub *Session) {
+	if g.retired {
+		sub.requeue(g)
+		return
+	}
+	if cause := sub.checkLife(g.key); cause != nil {
+		// Its session, and what it has delivered, are those of another history. What it
+		// has in its window is reported when it ends: it does not hang here, and may be ending.
+		sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
+		return
+	}
+	if !sub.port.SetGroup(g.Source()) {
+		return
+	}
+	sub.replica, sub.incarnation = g, g.key.Incarnation
+	if ss.bySession == nil { // a detached replica needs neither
+		ss.bySession, ss.byNonce = make(map[uint64]*Session), make(map[[16]byte]*Session)
+	}
+	ss.subs = append(ss.subs, sub)
+	g.statusDirty = true
+	if g.failure != nil {
+		sub.Report(fmt.Errorf("group %s: %w", g.key, g.failure))
+	} else if g.diskFull {
+		sub.Report(fmt.Errorf("group %s: %w", g.key, wal.ErrDiskFull))
+	}
+	if sub.nonce != ([16]byte{}) {
+		ss.byNonce[sub.nonce] = sub
+	}
+	if g.state != nil { // else when it is here: see fetchAwaitedSnapshot
+		ss.resumeSubscription(g, sub)
+	}
+	sub.Notify()
+}
+
+// resumeSubscription has a subscription go on, with the session that it brings, from the
+// state of a replica on which it hangs.
+func (ss *sessions) resumeSubscription(g *Replica, sub *Session) {
+	if g.state.Deleted {
+		ss.dismiss(g, sub, api.ErrDeleted)
+		ss.maybeStartDelivery(g, sub)
+		return
+	}
+	if s := sub.prop.Session; s != 0 {
+		// It came from a replica that was removed; the session is the group's. The
+		// log from which this replica starts may have shown it its opening.
+		ss.bySession[s] = sub
+		g.closing = slices.DeleteFunc(g.closing, func(c closingSession) bool { return c.session == s })
+		if sub.finished {
+			ss.closeSession(g, s)
+		}
+		ss.reconcile(g, sub)
+	}
+	ss.maybeStartDelivery(g, sub)
+	if g.rn != nil && g.failure == nil {
+		if sub.abandonedSession != 0 {
+			ss.closeSession(g, sub.abandonedSession)
+		}
+		ss.openSession(g, sub)
+	}
+}
+
+// openSession asks the group for a session, again and again until it has one. One that was given up has to
+// be closed before: a batch of it that is still on its way would else be committed behind newer ones.
+func (ss *sessions) openSession(g *Replica, sub *Session) {
+	if g.rn == nil || g.failure != nil || ss.isClosing(g, sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
+		return
+	}
+	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
+		return // to ask again would only fill the log
+	}
+	if sub.nonce == ([16]byte{}) {
+		if err := g.host.ReadRandom(sub.nonce[:]); err != nil {
+			sub.Report(fmt.Errorf("group %s: open session: %w", g.key, err))
+			return
+		}
+		ss.byNonce[sub.nonce] = sub
+	}
+	if s := g.state.Sessions.Opened(g.host.Node, sub.nonce); s != nil {
+		// The entry that opened it was skipped here, by a snapshot that has the
+		// session: asking again would open nothing.
+		ss.sessionOpened(g, sub, s.ID)
+		return
+	}
+	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation()})
+	if err == nil {
+		sub.opening.tried(g.now)
+	} else if !errors.Is(err, raft.ErrProposalDropped) {
+		g.noteError(err)
+	}
+}
+
+// onSessionOpen matches an applied SessionOpen with who asked for it.
+func (ss *sessions) onSessionOpen(g *Replica, o *grouplog.Outcome) {
+	for _, ended := range o.Ended {
+		ss.onSessionEnd(g, ended)
+	}
+	if o.Node != g.host.Node || o.Repeated || g.state.Deleted {
+		return
+	}
+	sub, known := ss.byNonce[o.Nonce]
+	if sub == nil {
+		delete(ss.byNonce, o.Nonce)
+		if known && o.OK {
+			ss.closeSession(g, o.Session)
+		}
+		// Else known from a replica that this one replaces, or of the process before this one; or a
+		// late copy, which closeOrphanSessions ends.
+		return
+	}
+	if !o.OK {
+		delete(ss.byNonce, o.Nonce)
+		sub.nonce = [16]byte{}
+		sub.Report(fmt.Errorf("group %s: %w", g.key, api.ErrTooManySessions))
+		sub.refused, sub.opening = true, retry{at: g.now, tries: 1} // and ask again later
+		return
+	}
+	ss.sessionOpened(g, sub, o.Session)
+}
+
+// sessionOpened gives a subscription the session that it has asked for.
+func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
+	delete(ss.byNonce, sub.nonce)
+	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
+	sub.prop.Opened(session, g.now)
+	sub.port.SetSession(session)
+	ss.bySession[session] = sub
+	if sub.finished {
+		ss.closeSession(g, session)
+	}
+	if !g.state.BaseSet {
+		sub.WantBase()
+	}
+	ss.maybeStartDelivery(g, sub)
+}
+
+// maybeStartDelivery lets a subscription's delivery begin once the group has a
+// base: before that there is nothing to hand out, and the provider that brings
+// the base must have returned before anything is.
+func (ss *sessions) maybeStartDelivery(g *Replica, sub *Session) {
+	if !sub.started && g.state != nil && g.state.BaseSet {
+		sub.started = true
+		sub.port.Begin()
+	}
+}
+
+// onOwnBatch settles, or goes back, by what became of an own batch.
+func (ss *sessions) onOwnBatch(g *Replica, sub *Session, o *grouplog.Outcome) {
+	switch o.Verdict {
+	case grouplog.VerdictCounts:
+		sub.prop.Counted(&o.Batch, o.From, g.now, sub.settle)
+		ss.checkDrained(g, sub)
+	case grouplog.VerdictGap:
+		sub.prop.Dropped(o.Batch.Attempt)
+	case grouplog.VerdictUnknown:
+		ss.onSessionEnd(g, o.Session)
+	}
+}
+
+// onSessionEnd reacts to the end of a session that may be one of ours.
+func (ss *sessions) onSessionEnd(g *Replica, session uint64) {
+	g.closing = slices.DeleteFunc(g.closing, func(c closingSession) bool { return c.session == session })
+	sub := ss.bySession[session]
+	if sub == nil {
+		return
+	}
+	delete(ss.bySession, session)
+	last, _, known := g.state.Sessions.Last(session)
+	lost := sub.prop.InFlight()
+	sub.prop.Ended(last, known, g.now, sub.settle)
+	sub.port.SetSession(0)
+	sub.opening = retry{}
+	if !sub.finished {
+		g.log.Warn("session ended by the group", "session", session, "in_flight", lost)
+		sub.Report(fmt.Errorf("group %s: session %d: %w", g.key, session, api.ErrSessionEnded))
+		ss.openSession(g, sub)
+	}
+	ss.checkDrained(g, sub)
+}
+
+// reconcile settles by the session table what a subscription has proposed: this replica
+// has not seen the entries that did.
+func (ss *sessions) reconcile(g *Replica, sub *Session) {
+	session := sub.prop.Session
+	switch last, live, known := g.state.Sessions.Last(session); {
+	case live:
+		sub.prop.Reconcile(last, g.now, sub.settle)
+		ss.checkDrained(g, sub)
+	case known || session <= g.state.Index: // else the entry that opens it is still to come
+		ss.onSessionEnd(g, session)
+	}
+}
+
+// reconcileAll follows a jump of the apply cursor to a snapshot.
+func (ss *sessions) reconcileAll(g *Replica) {
+	for _, sub := range ss.subs {
+		if sub.prop.Session != 0 {
+			ss.reconcile(g, sub)
+		}
+	}
+	// SessionOpens of ours may stand in what was skipped.
+	for _, s := range g.state.Sessions.Sorted() {
+		if s.Node == g.host.Node && ss.bySession[s.ID] == nil {
+			ss.onSessionOpen(g, &grouplog.Outcome{Kind: grouplog.KindSessionOpen, Session: s.ID, Nonce: s.Nonce, Node: s.Node, OK: true})
+		}
+	}
+	for _, sub := range ss.subs {
+		ss.maybeStartDelivery(g, sub)
+	}
+}
+
+// proposeAgain has all proposed once more of which nothing was heard: it may be lost.
+func (ss *sessions) proposeAgain(g *Replica) {
+	g.leader.refusedAt = time.Time{}
+	for _, sub := range ss.subs {
+		sub.prop.Resend()
+		sub.basing, sub.opening = retry{}, retry{}
+	}
+	for i := range g.closing {
+		g.closing[i].retry = retry{}
+	}
+	ss.forgetAbandonedOpens() // which nobody repeats
+}
+
+// forgetAbandonedOpens forgets the SessionOpens of subscriptions that have gone. If one is committed after all,
+// closeOrphanSessions ends its session.
+func (ss *sessions) forgetAbandonedOpens() {
+	maps.DeleteFunc(ss.byNonce, func(_ [16]byte, sub *Session) bool { return sub == nil })
+}
+
+// expireProposals gives up what is past its deadline, whether the replica can propose or not.
+func (ss *sessions) expireProposals(g *Replica) {
+	for _, sub := range ss.subs {
+		sub.prop.Expire(g.now, sub.settle)
+	}
+}
+
+// tickSessions drives everything of sessions that waits for time to pass.
+func (ss *sessions) tickSessions(g *Replica) {
+	// What a leader has taken is not lost, and copies would make the queue longer.
+	queued := g.isLeader() && (g.state.Index < g.lastIndex || !g.hasRoomToLead())
+	for _, sub := range ss.subs {
+		if !queued || !sub.prop.Sending() {
+			sub.prop.Tick(g.now)
+		}
+		ss.openSession(g, sub)
+		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
+			sub.basing.tried(g.now)
+			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
+				sub.basing.dropped()
+				g.noteError(err)
+			}
+		}
+		if g.state.BaseSet {
+			sub.base, sub.baseReady = nil, false
+		}
+	}
+	ss.closeOrphanSessions(g)
+	ss.retryClosing(g)
+}
+
+// checkDrained lets a subscription whose propose channel was closed finish:
+// all it sent is settled, so its last commit is at or before the apply cursor.
+func (ss *sessions) checkDrained(g *Replica, sub *Session) {
+	if !sub.port.Draining() || sub.finished || sub.prop.Unsettled() > 0 || ss.keepsAsMaker(g, sub) {
+		return
+	}
+	sub.finished = true
+	if s := sub.prop.Session; s != 0 {
+		ss.closeSession(g, s)
+	}
+	// What it owes may lie ahead of this replica, if an earlier one has settled it.
+	owed := sub.Owed()
+	switch {
+	case g.failure != nil:
+		owed = max(owed, g.applied.Load()) // nothing more comes here
+	case g.state != nil:
+		owed = max(owed, g.state.Index)
+	}
+	sub.port.EndAt(owed)
+}
+
+// settleStopped serves subscriptions of a replica that does not run. One that
+// stopped will not settle anything any more: what is not known to be committed
+// is reported, and a subscription that leaves is let go.
+func (ss *sessions) settleStopped(g *Replica) {
+	for _, sub := range ss.subs {
+		sub.port.TakeInbox(g.now)
+		if g.failure != nil {
+			ss.abandonWindow(g, sub)
+		}
+		sub.prop.Expire(g.now, sub.settle)
+		ss.checkDrained(g, sub)
+	}
+}
+
+// abandonWindow reports all that a subscription of a replica that has stopped has in its
+// window. If there was anything, its session is of no use any more: the numbers
+// go on behind what was given up, and to the log that would be a gap for good.
+// The replica may be mended, or another one come, and then the session is closed.
+func (ss *sessions) abandonWindow(g *Replica, sub *Session) {
+	if sub.prop.Unsettled() == 0 {
+		return
+	}
+	sub.prop.Abandon(sub.settle)
+	if s := sub.prop.Session; s != 0 {
+		delete(ss.bySession, s)
+		sub.prop.Opened(0, g.now)
+		sub.port.SetSession(0)
+		sub.abandonedSession = s
+	}
+}
+
+// detach takes a subscription that is done off this replica. One that ends with the host leaves
+// its session: whoever restarts the node has to know that its program will subscribe again.
+func (ss *sessions) detach(g *Replica, sub *Session) {
+	g.statusDirty = true
+	ss.subs = slices.DeleteFunc(ss.subs, func(s *Session) bool { return s == sub })
+	delete(ss.byNonce, sub.nonce)
+	delete(ss.bySession, sub.prop.Session)
+	switch {
+	case g.host.Ctx.Err() != nil:
+	case sub.prop.Session != 0:
+		ss.closeSession(g, sub.prop.Session)
+	case sub.nonce != [16]byte{}:
+		ss.byNonce[sub.nonce] = nil // the session is to be closed as soon as it opens
+	}
+}
+
+// dismiss ends a subscription because of what became of its structure.
+func (ss *sessions) dismiss(g *Replica, sub *Session, cause error) {
+	sub.port.TakeInbox(g.now)
+	last, _, known := g.state.Sessions.Last(sub.prop.Session)
+	sub.prop.Ended(last, known, g.now, sub.settle)
+	sub.prop.Abandon(sub.settle)
+	sub.finished = true
+	sub.port.SetLastCommit(g.state.Commits)
+	sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), g.state.Index)
+}
+
+// evict ends all subscriptions here because of what became of the structure, and at once:
+// what they have not delivered yet is lost for them.
+func (ss *sessions) evict(g *Replica, cause error) {
+	for _, sub := range ss.subs {
+		if sub.Dismissed() {
+			continue
+		}
+		sub.port.TakeInbox(g.now)
+		sub.prop.Abandon(sub.settle)
+		sub.finished = true
+		sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
+	}
+}
+
+// tellSubscriptions wakes delivery after entries were applied.
+func (ss *sessions) tellSubscriptions(g *Replica) {
+	for _, sub := range ss.subs {
+		ss.maybeStartDelivery(g, sub)
+		sub.Notify()
+	}
+}
+
+// onRecordDropped hears that the queue to the leader had no room for a record, which may be of any subscription.
+func (ss *sessions) onRecordDropped(g *Replica) {
+	for _, sub := range ss.subs {
+		sub.opening.dropped()
+		sub.basing.dropped()
+	}
+	for i := range g.closing {
+		g.closing[i].dropped()
+	}
+}
+
+// onlyFollowed reports whether all who subscribe here take a replica as it comes:
+// the catalog's group is such a one, on all its nodes. What nodes have a replica
+// for no other reason than that they once had a voter, would keep a learner.
+func (ss *sessions) onlyFollowed() bool {
+	return len(ss.subs) > 0 && !slices.ContainsFunc(ss.subs, func(s *Session) bool { return !s.Config().Passive })
+}

@@ -1,0 +1,143 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+)
+
+// A subscription that ends while its node has no replica leaves its session open:
+// there is nobody who could close it. So does one whose replica is removed before
+// it has. As long as the process lives, the group takes the session for one in
+// use: it keeps a learner here, and may be asked for a snapshot. So the next
+// replica of the node closes it. It also closes those of a greater incarnation, which
+// the node had before its data directory was restored: nothing else would end them.
+
+// orphanSessions are the live sessions of this process that no subscription here is known
+// to have, and since when. One that is about to hang on this replica brings its own
+// within openRetry.
+type orphanSessions map[uint64]time.Time
+
+// closeOrphanSessions has sessions closed that nobody has any more.
+func (ss *sessions) closeOrphanSessions(g *Replica) {
+	var found []uint64
+	if here := g.state.Sessions.OfNode(g.host.Node); len(here) > len(ss.bySession) && !g.state.Deleted {
+		for nonce, s := range here {
+			if s.Incarnation >= g.host.CurrentIncarnation() && ss.bySession[s.ID] == nil && ss.byNonce[nonce] == nil && !ss.isClosing(g, s.ID) {
+				found = append(found, s.ID)
+			}
+		}
+	}
+	if len(found) == 0 {
+		ss.orphanSessions = nil
+		return
+	}
+	slices.Sort(found)
+	before := ss.orphanSessions
+	ss.orphanSessions = make(orphanSessions, len(found))
+	for _, session := range found {
+		since, known := before[session]
+		switch {
+		case !known || g.host.registry.HasSession(g.key.Structure, session):
+			ss.orphanSessions[session] = g.now
+		case g.now.Sub(since) < openRetry:
+			ss.orphanSessions[session] = since
+		default:
+			g.log.Info("closing a session that nobody here has any more", "session", session)
+			ss.closeSession(g, session)
+		}
+	}
+}
+
+// closingSession is a session of this node that nobody uses any more.
+type closingSession struct {
+	session uint64
+	retry
+}
+
+// closeSession has a session closed in the log, now or when that is possible.
+func (ss *sessions) closeSession(g *Replica, session uint64) {
+	if !ss.isClosing(g, session) {
+		g.closing = append(g.closing, closingSession{session: session})
+	}
+}
+
+func (ss *sessions) isClosing(g *Replica, session uint64) bool {
+	return slices.ContainsFunc(g.closing, func(c closingSession) bool { return c.session == session })
+}
+
+// retryClosing proposes again to close sessions, until the log has it.
+func (ss *sessions) retryClosing(g *Replica) {
+	g.closing = slices.DeleteFunc(g.closing, func(c closingSession) bool {
+		_, live, _ := g.state.Sessions.Last(c.session)
+		return !live && c.session <= g.state.Index // else this replica has not seen it open yet
+	})
+	for i := range g.closing {
+		c := &g.closing[i]
+		if g.lead == raft.None || !c.isDue(g.now, openRetry) || c.session > g.state.Index {
+			continue
+		}
+		c.tried(g.now)
+		if err := g.proposeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: c.session}); err != nil {
+			c.dropped()
+			g.log.Debug("session not closed, will try again", "session", c.session, "error", err)
+		}
+	}
+}
+
+// makerWait is how long a subscription that ends waits for the leader to name a maker, and then for its
+// snapshot to be fetched. A look of the leader's may come just too early for its next request.
+const makerWait = rebalance.ChangeRetry + 2*dutyInterval
+
+// keptMaker is how far a subscription has come that stays for a snapshot. It stays for one request: in a busy
+// group the next one is due at once.
+type keptMaker struct {
+	since   time.Time // makerWait counts from here
+	request uint64    // index of the one that has named it; 0: none has
+	namedAt time.Time
+}
+
+// keepsAsMaker reports whether a subscription that would end is to stay for the sake of a snapshot. Where
+// all subscriptions are short, no request would ever be in time for one; and where their processes end with
+// them, nobody could fetch what they have made.
+func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
+	if g.rn == nil || g.failure != nil || g.state.Deleted || sub.prop.Session == 0 || sub.port.FailedMake() == subscription.NeverMakes {
+		return false
+	}
+	request, asked := g.state.Request, false
+	if request != nil {
+		_, asked, _ = g.state.Sessions.Last(request.Session)
+	}
+	k := &sub.kept
+	if asked && request.Session == sub.prop.Session && k.request == 0 {
+		*k = keptMaker{since: g.now, request: request.Index, namedAt: g.now}
+	}
+	switch {
+	case k.request != 0 && k.request == sub.port.FailedMake():
+		return false
+	case asked && request.Index == k.request:
+		// Delivery has to come there as that session, and make it, in the time that any maker has.
+		if g.now.Sub(k.namedAt) < g.host.SnapshotTimeout {
+			k.since = g.now
+		}
+	case ss.isOnlyHolder(g, sub.prop.Session), k.request == 0 && !asked && g.state.SnapshotDue():
+	default:
+		return false
+	}
+	sched.TrackSince(&k.since, true, g.now)
+	return g.now.Sub(k.since) < makerWait
+}
+
+// isOnlyHolder reports whether the newest snapshot was made on this node, behind an index, and no other
+// member has fetched it yet.
+func (ss *sessions) isOnlyHolder(g *Replica, behind uint64) bool {
+	newest := g.state.Announced
+	return newest.Node == g.host.Node && newest.Ref.Index > behind && len(g.state.Members) > 1 && g.files.Sent.Load() != newest.Ref.Index
+}

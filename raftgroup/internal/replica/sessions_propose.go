@@ -1,0 +1,113 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// takeInboxes moves what subscriptions propose into their windows.
+func (ss *sessions) takeInboxes(g *Replica) {
+	for _, sub := range ss.subs {
+		sub.port.TakeInbox(g.now)
+		if g.state.Deleted {
+			sub.prop.Abandon(sub.settle)
+		}
+		ss.checkDrained(g, sub)
+	}
+}
+
+// propose sends what waits, batch by batch. When raft takes no more, it has a tick's time to work
+// off what it has: it may hold maxUncommitted.
+func (ss *sessions) propose(g *Replica) {
+	if g.lead == raft.None || g.diskFull || g.failure != nil || g.now.Sub(g.leader.refusedAt) < g.host.TickInterval {
+		return
+	}
+	synced := g.disk.synced
+	g.disk.synced = false
+	for i, sub := range ss.subs {
+		sub.prop.Horizon = ss.horizon(g)
+		for sub.prop.Unsent() > 0 && g.state.BaseSet {
+			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
+			if !ok || !ss.hasRoomToForward(g, sub.prop) {
+				break
+			}
+			// What others propose may keep the disk at work for good: who has nothing under way waits for one sync.
+			turn := synced && !sub.prop.Sending()
+			if len(g.disk.appends) >= maxAppendsInFlight && !turn && !sub.prop.Fills(maxBatchBytes) {
+				// The next batch collects while the disk works. A follower's does
+				// too: as much as it appends is under way already, and what it
+				// forwards meanwhile would be an entry for each few proposals.
+				break
+			}
+			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Sending() {
+				break // one batch at a time
+			}
+			n, err := ss.proposeNext(g, sub.prop, size)
+			if err != nil {
+				g.leader.refusedAt = g.now
+				ss.subs = slices.Concat(ss.subs[i+1:], ss.subs[:i+1]) // the others come first next time
+				return
+			}
+			if n == 0 {
+				break
+			}
+			sub.prop.Accepted(n, g.now)
+			if g.isLeader() && len(g.disk.appends) < maxAppendsInFlight {
+				break // let it out to the disk before the next is packed
+			}
+		}
+	}
+}
+
+// hasRoomToForward reports whether the queue to the leader takes a large change, which is not to be copied in vain.
+// A copy after a time-out does not wait for room: it would get the place that its original leaves.
+func (ss *sessions) hasRoomToForward(g *Replica, p *grouplog.Proposer) bool {
+	size := p.NextSize()
+	if size <= maxBatchBytes || g.isLeader() || p.NextIsCopy() {
+		return true
+	}
+	node, known := g.nodeOf(id.Replica(g.lead))
+	return !known || g.host.Network.HasRoom(node, g.key, size, false)
+}
+
+// horizon is how long a commit may take under any load: two round trips, for a proposer that is not
+// the leader, and a queue that keeps disks and links at work. All that is ahead in the log is waited for by
+// read barriers, changes of options and members, and the hand-over of the lead, which raft gives up
+// after an election time-out.
+func (ss *sessions) horizon(g *Replica) time.Duration {
+	return 2*g.raftClock.maxRTT + g.baseElection()/4
+}
+
+// batchBuffers are the buffers in which leaders lay out large batches: raft copies
+// what is proposed to its leader, so that they are free again at once.
+var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// minPooledBatch is the size from which a batch is laid out in such a buffer.
+const minPooledBatch = 16 << 10
+
+// proposeNext proposes the next batch of a proposer, of n proposals.
+func (ss *sessions) proposeNext(g *Replica, p *grouplog.Proposer, maxBytes int) (n int, err error) {
+	if !p.Fills(minPooledBatch) || !g.leadsNow() { // what is forwarded is kept by raft until it is sent
+		data, n := p.Next(nil, maxBytes)
+		if n == 0 {
+			return 0, nil
+		}
+		return n, g.proposeData(data)
+	}
+	box := batchBuffers.Get().(*[]byte)
+	data, n := p.Next(*box, maxBytes)
+	if n > 0 {
+		err = g.proposeData(data)
+		if cap(data) <= 2*maxBatchBytes {
+			*box = data[:0]
+		}
+	}
+	batchBuffers.Put(box)
+	return n, err
+}

@@ -1,0 +1,363 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+const (
+	announceRetry = 2 * time.Second
+	fetchRetry    = 2 * time.Second
+	roomRetry     = 10 * fetchRetry // each attempt costs the log the files that it keeps for new segments
+	// maxMisses is how often an announced snapshot is looked for in vain: for a minute or more.
+	maxMisses = 30
+	// busyRetry is the pause after a holder was too busy to send a snapshot: each attempt asks all members.
+	busyRetry = 10 * time.Second
+	// logFirst is how long an announced snapshot waits after an append that was not the last one.
+	logFirst = 10 * time.Second
+	// catchUpLog times the size of the newest snapshot, or Config.CompactionBytes if that is more,
+	// is kept of the log while a member catches up: by its leader, and by itself before it
+	// fetches a snapshot that was announced meanwhile.
+	catchUpLog = 4
+)
+
+// snapshotKeeper is what a group's step knows of snapshots: the one it holds,
+// the one that the log announced and it does not hold yet, the one that raft's
+// leader offered because the log before it is gone, and the one that was made
+// here and is not announced yet.
+type snapshotKeeper struct {
+	held     snapshot.Ref // named by a durable frame
+	previous snapshot.Ref
+	adopting snapshot.Ref // its frame is under way
+
+	wanted    snapshot.Ref // announced
+	wantedBy  id.Node
+	misses    int32 // how often in a row no other node had any of that one, although there was a leader
+	givenUp   int32 // how many were, since one was held; after the second, the fault is not with them
+	fetching  bool
+	nextFetch time.Time
+	logUntil  time.Time // until then, more of the log is taken to be on its way
+
+	failed *failedFetch // the last one; nil: none has
+
+	offered      *raftpb.Message // held back until the file is here
+	offeredRef   *snapshot.Ref   // what it refers to; nil most of the time, in most groups
+	offeredState *grouplog.State
+
+	made        snapshot.Ref // by a subscription here, to be announced
+	announcedAt time.Time
+}
+
+// failedFetch is a snapshot that a replica could not fetch or install.
+type failedFetch struct {
+	ref snapshot.Ref
+	err error
+}
+
+// noteFailure records why a snapshot was not fetched or installed.
+func (k *snapshotKeeper) noteFailure(g *Replica, ref snapshot.Ref, err error) {
+	if ref == k.held {
+		err = fmt.Errorf("%w: %w", api.ErrSnapshotLost, err)
+	}
+	k.failed = &failedFetch{ref, err}
+	g.noteError(err)
+}
+
+// fetchError returns the last failure, as long as that snapshot or a newer one is still missing.
+func (k *snapshotKeeper) fetchError() error {
+	if f := k.failed; f != nil && (k.held.Index < f.ref.Index || k.wanted == f.ref) {
+		return f.err
+	}
+	return nil
+}
+
+// onAnnounced reacts to a committed announcement: whoever lacks the file fetches it.
+func (k *snapshotKeeper) onAnnounced(g *Replica, ref snapshot.Ref, holder id.Node) {
+	if ref.Index > k.held.Index {
+		k.setWanted(g, ref)
+		k.wantedBy, k.nextFetch = holder, g.now
+	}
+	if k.made.Index <= ref.Index {
+		k.dropMade(g)
+	}
+	k.fetchWanted(g)
+}
+
+// fetchWanted gets the announced snapshot, or finds it here, and adopts it. That goes for
+// one that is not the newest any more, too: where each transfer takes longer than it takes
+// the group to make the next snapshot, there would never be one to adopt.
+func (k *snapshotKeeper) fetchWanted(g *Replica) {
+	ref := k.wanted
+	if ref.Index == 0 || k.fetching || g.now.Before(k.nextFetch) || k.offered != nil { // what is offered is newer
+		return
+	}
+	if ref.Index > k.held.Index && g.now.Before(k.logUntil) && g.tail.mayKeepLog(g, k.held.Index) {
+		return // both may share a narrow link, and the log would fall behind further
+	}
+	k.fetching = true
+	last := k.previous.Index == 0 // nothing is left to let go of for its room
+	g.files.Pin(ref)
+	g.host.fetchSnapshot(g, ref, k.wantedBy, func(s *grouplog.State, err error) {
+		defer g.files.Unpin(ref)
+		k.fetching = false
+		k.nextFetch = g.now.Add(fetchRetry)
+		switch {
+		case err == nil:
+			k.adopt(g, ref, s)
+			if k.wanted == ref {
+				k.setWanted(g, snapshot.Ref{})
+			}
+		case k.wanted == ref:
+			g.host.WarnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
+			k.noteFailure(g, ref, err)
+			switch {
+			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
+				k.misses = 0 // that is up to this node: others may have it
+				if last && errors.Is(err, snapshot.ErrNoSpace) {
+					k.nextFetch = g.now.Add(roomRetry)
+				}
+			case ref == k.held:
+				g.leader.snapshotWanted = true // if nobody has it any more, members that lag need another one
+			case !errors.Is(err, snapfiles.ErrNothingCame):
+				k.misses = 0
+			case errors.Is(err, api.ErrBusy): // that node may have it, and all of a large group want it
+				k.nextFetch = g.now.Add(busyRetry)
+			case g.lead != raft.None:
+				k.misses++
+			}
+			if k.misses == maxMisses {
+				k.setWanted(g, snapshot.Ref{}) // it was lost: the leader has another one made
+				k.givenUp++
+			}
+		}
+	})
+}
+
+// setWanted replaces what is wanted; its file stays, if it is here, until a frame names it.
+func (k *snapshotKeeper) setWanted(g *Replica, ref snapshot.Ref) {
+	if ref.Index != 0 {
+		g.files.Pin(ref)
+	}
+	if k.wanted.Index != 0 {
+		g.files.Unpin(k.wanted)
+	}
+	k.wanted, k.misses = ref, 0
+	g.statusDirty = g.statusDirty || k.failed != nil
+}
+
+// adopt commits a snapshot whose file is complete here: one frame names it,
+// and lets go of the log before it, less a tail for followers that lag a little.
+func (k *snapshotKeeper) adopt(g *Replica, ref snapshot.Ref, s *grouplog.State) {
+	if g.failure != nil || ref.Index <= k.held.Index || ref.Index <= k.adopting.Index || ref.Index > g.state.Index {
+		return
+	}
+	k.adopting = ref
+	g.files.Pin(ref)
+	a := &pendingAppend{ref: ref, adopt: s}
+	a.updates[0] = wal.Update{Group: g.localID, Compact: g.tail.compactTo(g, ref)}
+	meta := g.record
+	meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(ref)
+	data, err := wire.EncodeReplica(meta, g.genesis)
+	if err != nil {
+		g.fail(err)
+		return
+	}
+	g.record = meta
+	a.updates[0].Meta = data
+	g.disk.hardDirty = true // the frame of a snapshot carries the hard state too
+	g.disk.queueAppend(g, a)
+	g.disk.submitAppends(g)
+}
+
+// adopted runs when the frame is durable.
+func (k *snapshotKeeper) adopted(g *Replica, a *pendingAppend) {
+	k.previous, k.held, k.givenUp = k.held, a.ref, 0
+	k.offerSnapshot(g, a.ref, a.adopt)
+	g.log.Info("snapshot held", "index", a.ref.Index, "commits", a.ref.Commits, "bytes", a.ref.Size)
+	g.files.SetNamed(k.held, k.previous)
+	g.files.Unpin(a.ref)
+	g.host.retainSnapshots(g)
+}
+
+// offerSnapshot makes ref what raft sends to followers that need one.
+func (k *snapshotKeeper) offerSnapshot(g *Replica, ref snapshot.Ref, s *grouplog.State) {
+	offer := grouppb.SnapshotOffer{Ref: grouplog.EncodeRef(ref), Holder: g.host.Node[:]}
+	data, err := offer.Marshal()
+	if err != nil {
+		g.fail(fmt.Errorf("group %s: encode snapshot offer: %w", g.key, err))
+		return
+	}
+	g.newestSnapshot.Store(&ref)
+	g.statusDirty = true
+	g.tail.reach = catchUpLog * max(uint64(ref.Size), g.host.CompactionBytes)
+	g.store.offer = &raftpb.Snapshot{
+		Data:     data,
+		Metadata: &raftpb.SnapshotMetadata{Index: new(ref.Index), Term: new(ref.Term), ConfState: s.Conf},
+	}
+}
+
+// dropMade lets go of what was made here: it was announced, and is wanted by
+// now, or another one was instead, which needs its room.
+func (k *snapshotKeeper) dropMade(g *Replica) {
+	if k.made.Index != 0 {
+		g.files.Unpin(k.made)
+		k.made = snapshot.Ref{}
+		g.host.retainSnapshots(g)
+	}
+}
+
+// onMade hears of a snapshot that a subscription of this replica has stored.
+func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref) {
+	k.dropMade(g)
+	k.made, k.announcedAt = ref, time.Time{}
+	if g.state == nil {
+		k.dropMade(g) // the replica waits for another one, and can announce nothing
+		return
+	}
+	if ref.Index <= g.state.Announced.Ref.Index {
+		k.dropMade(g) // somebody else's was announced first
+		return
+	}
+	k.announce(g)
+}
+
+// announce proposes what was made here until the log has it, or a newer one.
+func (k *snapshotKeeper) announce(g *Replica) {
+	if k.made.Index == 0 || g.now.Sub(k.announcedAt) < announceRetry {
+		return
+	}
+	k.announcedAt = g.now
+	err := g.proposeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:]})
+	if err != nil && !errors.Is(err, raft.ErrProposalDropped) {
+		g.log.Warn("snapshot not announced, will try again", "snapshot", k.made.Index, "error", err)
+	}
+}
+
+func (k *snapshotKeeper) tick(g *Replica) {
+	k.announce(g)
+	k.fetchWanted(g)
+}
+
+// onSnapshotOffer holds raft's snapshot message back until the file that it
+// refers to is here and verified: raft must not believe in a state that this
+// replica cannot show.
+func (k *snapshotKeeper) onSnapshotOffer(g *Replica, m *raftpb.Message, from id.Node) {
+	ref, holder, err := wire.DecodeOffer(m)
+	if err != nil {
+		g.host.WarnPeer(g.log, from, "malformed snapshot offer", "from", m.GetFrom(), "error", err)
+		return
+	}
+	if ref.Index <= g.state.Index {
+		k.stepSnapshot(g, m) // nothing to install; raft answers with where it is
+		return
+	}
+	if k.offered != nil {
+		if *k.offeredRef == ref {
+			k.offered = m
+		}
+		return
+	}
+	k.offered, k.offeredRef = m, &ref
+	g.files.Pin(ref)
+	k.dropMade(g) // which is older
+	k.makeRoom(g, ref.Size)
+	g.host.fetchSnapshot(g, ref, holder, func(s *grouplog.State, err error) {
+		defer g.files.Unpin(ref)
+		m := k.offered
+		k.offered, k.offeredRef = nil, nil
+		if m == nil || g.rn == nil || g.failure != nil {
+			return
+		}
+		if err == nil && g.diskFull {
+			// Raft would take it, and the append could not be made. The file
+			// stays: the next offer finds it.
+			err = g.lastError
+		}
+		if err == nil {
+			err = wire.CheckOffer(m, s)
+		}
+		if err != nil {
+			g.host.WarnPeer(g.log, holder, "offered snapshot not taken", "snapshot", ref.Index, "error", err)
+			k.noteFailure(g, ref, err)
+			k.reportFailure(g, id.Replica(m.GetFrom()))
+			return
+		}
+		k.offeredState, k.offeredRef = s, &ref
+		k.stepSnapshot(g, m)
+		g.drainReady()
+		k.offeredState, k.offeredRef = nil, nil
+	})
+}
+
+func (k *snapshotKeeper) stepSnapshot(g *Replica, m *raftpb.Message) {
+	if err := g.rn.Step(m); err != nil {
+		g.log.Debug("snapshot refused", "error", err)
+	}
+}
+
+// installUpdate turns the snapshot that raft accepted into the frame that
+// makes it so: snapshot, log restarting after it, hard state, all in one.
+func (k *snapshotKeeper) installUpdate(g *Replica, a *pendingAppend, snap *raftpb.Snapshot) error {
+	if k.offeredState == nil || k.offeredRef.Index != snap.GetMetadata().GetIndex() {
+		return fmt.Errorf("%w: raft accepted snapshot %d, which was not fetched", api.ErrGroupFailed, snap.GetMetadata().GetIndex())
+	}
+	meta := g.record
+	meta.Snapshot, meta.Previous = grouplog.EncodeRef(*k.offeredRef), nil
+	data, err := wire.EncodeReplica(meta, g.genesis)
+	if err != nil {
+		return err
+	}
+	g.record = meta
+	a.updates[0].Meta = data
+	a.updates[0].Compact = &wal.Mark{Index: k.offeredRef.Index, Term: k.offeredRef.Term}
+	a.install, a.ref = k.offeredState, *k.offeredRef
+	k.adopting = a.ref // an older one that arrives meanwhile must not follow it
+	g.files.Pin(a.ref)
+	g.disk.hardDirty = true
+	if len(a.updates[0].Entries) == 0 {
+		g.lastIndex = k.offeredRef.Index
+	}
+	return nil
+}
+
+// installed runs when the frame of an offered snapshot is durable: the applied
+// state jumps, and everyone who hangs on it follows.
+func (k *snapshotKeeper) installed(g *Replica, a *pendingAppend) {
+	g.state = a.install
+	g.statusDirty = true
+	k.held, k.previous, k.givenUp = a.ref, snapshot.Ref{}, 0
+	if k.wanted.Index <= a.ref.Index {
+		k.setWanted(g, snapshot.Ref{})
+	}
+	k.offerSnapshot(g, a.ref, a.install)
+	g.log.Info("snapshot installed", "index", a.ref.Index, "commits", a.ref.Commits)
+	g.files.SetNamed(a.ref, snapshot.Ref{})
+	g.files.Unpin(a.ref)
+	g.host.retainSnapshots(g)
+	g.sessions.reconcileAll(g)
+	g.applied.Store(g.state.Index)
+	for _, sub := range g.sessions.subs {
+		sub.Notify()
+	}
+}
+
+// reportFailure tells the leader that a snapshot which it has offered was not taken: without it,
+// raft on the other side waits for good.
+func (k *snapshotKeeper) reportFailure(g *Replica, to id.Replica) {
+	if node, known := g.nodeOf(to); known {
+		g.tell(to, node, []byte{wire.KindSnapshotReport})
+	}
+}

@@ -1,0 +1,117 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// fetchSnapshot gets a snapshot's file onto this node, if it is not here yet,
+// and calls done in the group's step with the state that it holds. A group has
+// two under way at most: one that it wants, and one that its leader offers.
+func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, done func(*grouplog.State, error)) {
+	var members []id.Node
+	if g.state != nil {
+		members = hostenv.NodesOf(g.state.Members)
+	}
+	h.Jobs.Transfers.Add(func() {
+		s, err := h.fetch(g, ref, holder, members)
+		g.Post(snapshotFetched{done, s, err})
+	})
+}
+
+// loadPoint opens what a delivery starts from: the newest snapshot held, with
+// the state as of it, or without one the state before the first entry.
+func (h *Runtime) loadPoint(g *Replica) (*subscription.LoadPoint, error) {
+	for {
+		ref := g.newestSnapshot.Load()
+		if ref == nil {
+			return &subscription.LoadPoint{State: grouplog.NewState(g.key, g.genesis.Members, g.genesis.Options)}, nil
+		}
+		r, err := h.Snapshots.Open(g.localID, *ref)
+		if err != nil {
+			if newer := g.newestSnapshot.Load(); newer != nil && *newer != *ref {
+				continue // replaced meanwhile
+			}
+			g.Post(Refetch{Ref: *ref, Cause: err})
+			return nil, err
+		}
+		s, err := snapfiles.StateOf(g.Dir(), r)
+		if err != nil {
+			return nil, errors.Join(err, r.Close())
+		}
+		return &subscription.LoadPoint{State: s, Reader: r, Ref: *ref}, nil
+	}
+}
+
+// refetch gets a snapshot that is held in name, but whose file went bad, however long it
+// takes until another holder can be reached; unless a newer one is on its way.
+func (k *snapshotKeeper) refetch(g *Replica, ref snapshot.Ref, cause error) {
+	if k.held != ref || k.fetching {
+		return
+	}
+	g.noteError(cause)
+	if k.wanted.Index < ref.Index {
+		k.setWanted(g, ref)
+		k.wantedBy, k.nextFetch = g.state.Announced.Node, g.now
+	}
+	k.makeRoom(g, ref.Size) // the file stays until another copy is here
+	k.fetchWanted(g)
+}
+
+// retainSnapshots removes the files that no frame names any more.
+func (h *Runtime) retainSnapshots(g *Replica) {
+	h.Jobs.Files.AddOnce(g, func() { h.Files.RemoveOld(g.Dir()) })
+}
+
+// fetch gets a snapshot file for a replica. If the disk is full, the replica frees space for the next attempt.
+func (h *Runtime) fetch(g *Replica, ref snapshot.Ref, holder id.Node, members []id.Node) (*grouplog.State, error) {
+	s, _, err := h.Files.Fetch(g.Dir(), ref, holder, members)
+	g.makeRoomAfter(err)
+	return s, err
+}
+
+// snapshotFetched returns the result of fetchSnapshot to the step that began it.
+type snapshotFetched struct {
+	done  func(*grouplog.State, error)
+	state *grouplog.State
+	err   error
+}
+
+func (r snapshotFetched) handle(*Replica) { r.done(r.state, r.err) }
+
+// makeRoom lets go of all but the newest snapshot if the next one, of so many bytes or a quarter more,
+// will find no room beside them.
+func (k *snapshotKeeper) makeRoom(g *Replica, size int64) {
+	if !g.host.Snapshots.HasRoom(uint64(size + size/4)) {
+		k.dropPrevious(g)
+	}
+}
+
+// makeRoomAfter lets go of all but the newest snapshot if an error says that another one found no room: the next
+// attempt does. It is for others than the group's step.
+func (g *Replica) makeRoomAfter(err error) {
+	if errors.Is(err, snapshot.ErrNoSpace) {
+		g.Post(outOfSpace{})
+	}
+}
+
+// dropPrevious lets go of all but the newest snapshot: of the one before, which only those miss who are still
+// fetching it, and of files that no frame has come to name. Without the next one, the log would fill the disk
+// for good.
+func (k *snapshotKeeper) dropPrevious(g *Replica) {
+	k.previous = snapshot.Ref{}
+	g.files.SetNamed(g.files.Names()[0], k.previous) // held, also while the replica waits for that file
+	g.files.LetGo.Store(true)
+	g.host.retainSnapshots(g)
+}
+
+// outOfSpace says that a snapshot did not fit on the disk.
+type outOfSpace struct{}
+
+func (outOfSpace) handle(g *Replica) { g.snaps.dropPrevious(g) }

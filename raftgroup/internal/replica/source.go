@@ -1,0 +1,135 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// source is a replica as its subscriptions see it. Its methods run outside the step.
+type source struct{ g *Replica }
+
+// Source returns the replica as subscriptions see it.
+func (g *Replica) Source() subscription.Source { return source{g} }
+
+func (s source) Status() *api.GroupStatus                       { return s.g.status.Load() }
+func (s source) Key() id.Group                                  { return s.g.key }
+func (s source) Applied() uint64                                { return s.g.applied.Load() }
+func (s source) FirstIndex() (uint64, error)                    { return s.g.store.FirstIndex() }
+func (s source) SnapshotIndex() uint64                          { return s.g.Snapshot().Index }
+func (s source) OpenSnapshot() (*subscription.LoadPoint, error) { return s.g.host.loadPoint(s.g) }
+func (s source) Wake()                                          { s.g.schedule() }
+func (s source) NoteError(err error)                            { s.g.Post(providerFailed{err}) }
+
+func (s source) Log(once bool) grouplog.EntryReader {
+	if once {
+		return onceReader{s.g.store}
+	}
+	return s.g.store
+}
+
+func (s source) FetchRange(first, end, term uint64) ([]*raftpb.Entry, error) {
+	return s.g.host.fetchRange(s.g, first, end, term)
+}
+
+func (s source) Refetch(ref snapshot.Ref, cause error) { s.g.Post(Refetch{Ref: ref, Cause: cause}) }
+
+func (s source) OfferBase(sub *subscription.Subscription, data []byte) bool {
+	return s.g.Post(baseOffered{sub, data})
+}
+
+func (s source) Detach(sub *subscription.Subscription) <-chan struct{} {
+	done := make(chan struct{})
+	if !s.g.Post(detachRequest{sub, done}) {
+		close(done)
+	}
+	return done
+}
+
+func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error {
+	g := s.g
+	ref, err := g.host.Files.WriteSnapshot(g.Dir(), at, maker, write, paced)
+	if err != nil {
+		g.makeRoomAfter(err)
+		g.Post(snapshotFailed{at.Index})
+		return err
+	}
+	g.Post(snapshotMade{ref})
+	return nil
+}
+
+func (s source) ReadIndex(ctx context.Context) (uint64, error) {
+	g, h := s.g, s.g.host
+	within, cancel := h.Tasks.Within(ctx, h.CallTimeout)
+	defer cancel()
+	local, err := Ask(within, g, localRead{})
+	var nl *wire.NotLeader
+	if !errors.As(err, &nl) || nl.Leader.IsZero() {
+		return local.index, err
+	}
+	question := g.named(g.self)
+	question.Term, question.History = nl.Term, local.at.encode()
+	var resp grouppb.ReadResponse
+	err = h.Ask(within, nl.Leader, wire.MethodRead, question, &resp)
+	return resp.Index, err
+}
+
+// providerFailed shows a fault of user code in the status.
+type providerFailed struct{ err error }
+
+func (r providerFailed) handle(g *Replica) {
+	if g.failure == nil {
+		g.noteError(r.err)
+	}
+}
+
+// baseOffered brings the initial state from a subscription's provider.
+type baseOffered struct {
+	from *subscription.Subscription
+	data []byte
+}
+
+func (r baseOffered) handle(g *Replica) {
+	sub := g.sessions.of(r.from)
+	if sub == nil { // the subscription may be another replica's by now
+		r.from.WantBase()
+		return
+	}
+	sub.base, sub.baseReady, sub.basing = r.data, true, retry{}
+	if g.rn != nil { // else it waits for its snapshot, and then a tick does it
+		g.sessions.tickSessions(g)
+	}
+}
+
+// detachRequest takes a subscription that has ended off the replica.
+type detachRequest struct {
+	sub  *subscription.Subscription
+	done chan<- struct{}
+}
+
+func (r detachRequest) handle(g *Replica) {
+	defer close(r.done)
+	if sub := g.sessions.of(r.sub); sub != nil {
+		g.sessions.detach(g, sub)
+	}
+}
+
+// snapshotMade reports a snapshot that a subscription has stored and pinned.
+type snapshotMade struct{ ref snapshot.Ref }
+
+func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref) }
+
+// snapshotFailed reports that the snapshot requested at an index could not be stored.
+type snapshotFailed struct{ request uint64 }
+
+func (r snapshotFailed) handle(g *Replica) { g.leader.failedRequest = r.request }

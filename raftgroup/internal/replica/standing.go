@@ -1,0 +1,288 @@
+package replica
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+const (
+	// leaderlessTime is how long a replica does without a leader before it asks its
+	// group whether it is still wanted; the pause doubles with each answer that
+	// it is, or that nobody could tell, until other nodes are seen than before.
+	leaderlessTime    = 10 * time.Second
+	maxLeaderlessTime = 5 * time.Minute
+	// LeavingPause is the same on a node that leaves: it waits for nothing else.
+	LeavingPause = time.Second
+)
+
+// maxConfirmations bounds the confirmations that wait for raft at the same time.
+const maxConfirmations = 256
+
+// leaderContact watches whether a replica has a leader. One that has none for long, or
+// of which the log says that it is not a member, may have been removed while
+// it was away. Only its group can tell: see State.Standing of package grouplog.
+type leaderContact struct {
+	lostAt  time.Time // since when there is no leader; zero: there is one
+	heardAt time.Time // when the leader was last heard of
+	askedAt time.Time
+	pause   time.Duration
+}
+
+// found notes that a replica has just heard of its leader, or leads. The next tick may be
+// too late for that: it may rest by then, and would show for as long as it does that it
+// has no leader.
+func (l *leaderContact) found(now time.Time) { l.lostAt, l.heardAt, l.pause = time.Time{}, now, 0 }
+
+// unheardByLearner reports whether a learner has not heard of its leader for long. It never
+// asks for votes, and so its raft never forgets a leader by itself.
+func (l *leaderContact) unheardByLearner(g *Replica) bool {
+	return g.roleName() == api.RoleLearner && g.now.Sub(l.heardAt) >= leaderlessTime
+}
+
+// tick looks whether there is a leader, and asks for the standing when it is time.
+func (l *leaderContact) tick(g *Replica) {
+	silent := g.diskFull || l.unheardByLearner(g) // with a full disk it asks for no votes either
+	was := l.lostAt
+	sched.TrackSince(&l.lostAt, g.lead == raft.None || silent, g.now)
+	if l.lostAt.IsZero() {
+		l.pause = 0
+	}
+	g.statusDirty = g.statusDirty || was != l.lostAt
+	g.guard.pursueDispute(g)
+	if g.isLeader() || !l.due(g) {
+		return
+	}
+	l.askedAt = g.now
+	l.pause = min(max(2*l.pause, leaderlessTime), maxLeaderlessTime)
+	l.askStanding(g)
+	if g.roleName() == api.RoleLearner { // it may be the only one that has heard of the end of a membership change
+		for _, voter := range g.state.Conf.GetVoters() {
+			g.tellMembership(id.Replica(voter))
+		}
+	}
+}
+
+// due reports whether it is time to ask.
+func (l *leaderContact) due(g *Replica) bool {
+	outside := !g.isMember()
+	if l.lostAt.IsZero() && !outside {
+		return false
+	}
+	if g.host.Watch.NodesChangedSince(l.askedAt) {
+		l.pause = min(l.pause, leaderlessTime)
+	}
+	since := g.now.Sub(l.askedAt)
+	switch {
+	case g.host.Leaving.Load():
+		if since < LeavingPause {
+			return false
+		}
+	case since < l.pause, !outside && g.now.Sub(l.lostAt) < leaderlessTime:
+		return false
+	}
+	return !g.host.registry.IsJoining(g.key.Structure) // that asks by itself
+}
+
+// askedStanding names the call that asks what a replica is to its group.
+type askedStanding struct{ g *Replica }
+
+// askStanding asks for the standing of a replica, and has its log compared with the leader's.
+func (l *leaderContact) askStanding(g *Replica) {
+	req, members := g.named(g.self), []id.Node(nil)
+	if g.state != nil { // else it is prepared, or waits for its snapshot
+		members = hostenv.NodesOf(g.state.Members)
+	}
+	req.History = g.store.history.Encode(g.hardState.GetCommit())
+	var d dispute
+	if g.guard.inDispute(g) {
+		d, members = g.guard.dispute, append(members, g.guard.dispute.node)
+		req.LostIndex, req.LostTerm = g.guard.hasLostUpTo(g), d.term
+	}
+	g.host.askStanding(g, req, d, members)
+}
+
+// CheckStopped is CheckStanding for a replica whose steps do not run raft. members may know its leader.
+func (h *Runtime) CheckStopped(g *Replica, members []id.Node) {
+	h.askStanding(g, g.named(g.self), dispute{}, members)
+}
+
+// askStanding asks the group's leader what became of this replica, and removes
+// it, with its files, if that has confirmed with a majority that it was removed. One that
+// was never made a member becomes one. One that contradicts the group is quarantined instead.
+func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d dispute, members []id.Node) {
+	h.Jobs.Questions.AddAlone(askedStanding{g}, func() {
+		req.Release = h.Leaving.Load()
+		hint := g.Status().LeaderNode
+		var resp grouppb.StandingResponse
+		if err := h.AskLeader(g.key.Structure, &hint, wire.MethodStanding, req, &resp, members...); err != nil {
+			g.log.Debug("nobody can say whether this replica is still wanted", "error", err)
+			if h.Leaving.Load() {
+				g.Post(leaveExplained{noAnswer(err)})
+			}
+			return
+		}
+		if resp.Quarantine != nil || d != (dispute{}) {
+			agrees, err := Ask(h.Ctx, g, leaderRuling{d, hint, &resp})
+			if err != nil || !agrees {
+				return
+			}
+		}
+		if resp.Standing == grouppb.StandingResponse_INTENDED && !h.Leaving.Load() {
+			if err := h.registry.ResumeJoin(g.key.Structure, hint); err != nil { // the one that made it has given up
+				g.log.Debug("this replica is not made a member now", "error", err)
+			}
+		}
+		if resp.Standing != grouppb.StandingResponse_REMOVED {
+			g.Post(leaveExplained{resp.Waits})
+			return
+		}
+		g.log.Info("this replica was removed from its group while it was away; removing what it left here", "told by", hint.String())
+		removed, err := h.registry.Remove(g)
+		if err != nil {
+			g.log.Error("something of a removed replica is left on this node", "error", err)
+		}
+		if !removed {
+			return
+		}
+		h.registry.JoinIfAwaited(g.key.Structure, hint)
+	})
+}
+
+// Standing asks the leader whether a replica is still a member.
+type Standing struct {
+	Request *grouppb.ReplicaRequest
+	From    id.Node
+}
+
+// serve answers what a replica is to the group, from a state that a
+// majority has confirmed to be the newest.
+func (ask Standing) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+	g.reads.confirm(g, func(err error) {
+		if err != nil {
+			reply(nil, err)
+			return
+		}
+		standing, known := g.state.Standing(id.Replica(ask.Request.Replica))
+		resp := &grouppb.StandingResponse{Standing: standing, Voters: uint32(len(g.state.Conf.GetVoters())), Quarantine: g.guard.judge(g, ask.Request)}
+		switch {
+		case resp.Quarantine != nil:
+			g.guard.reportConflict(g, ask.From, resp.Quarantine.Index, resp.Quarantine.Lost, false)
+			reply(resp, nil)
+		case !known:
+			reply(nil, fmt.Errorf("group %s: %w: replica %d was never given out", g.key, wire.ErrBadMessage, ask.Request.Replica))
+		case standing == grouppb.StandingResponse_INTENDED && ask.Request.Release:
+			g.leader.refuseReplica(g, ask.Request.Replica, "its node leaves", func(_ wire.ProtoMessage, err error) {
+				reply(nil, fmt.Errorf("group %s: %w: it is being given up: %w", g.key, api.ErrBusy, err))
+			})
+		case standing == grouppb.StandingResponse_REMOVED:
+			g.reads.confirmChange(g, func(err error) {
+				if err != nil {
+					reply(nil, err)
+					return
+				}
+				reply(resp, nil)
+			})
+		default:
+			resp.Waits = g.leader.rebalancer.Waits()
+			reply(resp, nil)
+		}
+	})
+}
+
+// A replica that is removed from its group rarely reads so in its log: the entry
+// that removes it is the last that it is sent, and that it was committed comes
+// with the next one. It would do without a leader for leaderlessTime, and only then
+// ask what it is; for as long, the subscriptions on it could not propose.
+//
+// So who leads tells a replica that it has removed, once, when that is applied;
+// and whoever gets a message of a replica that its own log says was removed
+// answers with the same notice: one that was away calls for votes within an
+// election time-out of its return. The notice has no body and proves nothing: who
+// gets it asks its group for its standing at once, and only what comes of that counts.
+
+const (
+	// removedNoticePause is the pause between two such notices to one replica, and
+	// between two questions that they make one ask: longer than the answer takes.
+	removedNoticePause = time.Second
+	// maxRemovedNotices bounds the replicas of which a group knows when they were told.
+	maxRemovedNotices = 64
+)
+
+// removedNotices are replicas that this one has told that they were removed, and when.
+type removedNotices map[id.Replica]time.Time
+
+// standingPrompts limits how often other replicas are told to check their standing.
+type standingPrompts struct {
+	removedNotices removedNotices
+}
+
+// notifyRemoved tells a replica that is not of this group any more that it had
+// better ask, unless it has just been told. A replica that this log knows nothing
+// of, or that may still be added, is none.
+func (p *standingPrompts) notifyRemoved(g *Replica, r id.Replica, node id.Node) {
+	if !g.state.MayBeMember(r) {
+		p.promptStanding(g, r, node)
+	}
+}
+
+// promptStanding has a replica ask for its standing, unless it has just been told to.
+func (p *standingPrompts) promptStanding(g *Replica, r id.Replica, node id.Node) {
+	if node.IsZero() || g.now.Sub(p.removedNotices[r]) < removedNoticePause {
+		return
+	}
+	if p.removedNotices == nil || len(p.removedNotices) >= maxRemovedNotices {
+		p.removedNotices = make(removedNotices)
+	}
+	p.removedNotices[r] = g.now
+	g.tell(r, node, []byte{wire.KindRemovedNotice})
+}
+
+// notifyAllRemoved tells the replicas that a change has just removed.
+func (p *standingPrompts) notifyAllRemoved(g *Replica, o *grouplog.Outcome) {
+	if !g.isLeader() {
+		return
+	}
+	for _, m := range o.Removed {
+		p.notifyRemoved(g, m.Replica, m.Node)
+	}
+}
+
+// onRemovedNotice hears from another replica that this one was removed, or contradicts it. It asks.
+func (l *leaderContact) onRemovedNotice(g *Replica) {
+	if g.rn == nil || g.failure != nil || g.isLeader() || g.now.Sub(l.askedAt) < removedNoticePause || g.host.registry.IsJoining(g.key.Structure) {
+		return
+	}
+	l.askedAt = g.now
+	l.pause = max(l.pause, leaderlessTime)
+	l.askStanding(g)
+}
+
+// maxErrorText bounds what is kept of the errors of nodes that did not answer.
+const maxErrorText = 400
+
+// noAnswer says that nobody could tell a replica what becomes of it.
+func noAnswer(err error) string {
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if len(text) > maxErrorText {
+		text = strings.ToValidUTF8(text[:maxErrorText], "") + "…"
+	}
+	return "no leader of its group answers this node: " + text
+}
+
+// leaveExplained says why this replica is still on a node that leaves.
+type leaveExplained struct{ why string }
+
+func (r leaveExplained) handle(g *Replica) {
+	g.statusDirty, g.board.leaveWaits = g.statusDirty || g.board.leaveWaits != r.why, r.why
+}

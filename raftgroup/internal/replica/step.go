@@ -1,0 +1,218 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// run is the step: it takes what is in the mailbox, works it off and lets
+// raft's effects out. The host calls it from one worker at a time.
+func (g *Replica) run(now time.Time) {
+	m := &g.mailbox
+	m.mu.Lock()
+	events, ticks := m.events, int(m.ticks)
+	m.events, m.spare = m.spare[:0], nil
+	m.ticks, m.due, m.hinted = 0, false, false
+	g.countMail(-m.bytes)
+	m.mu.Unlock()
+
+	g.now = now
+	g.restoreActiveState()
+	g.contain(func() { g.step(events, ticks) })
+
+	worked := g.lead != raft.None && len(g.relay.relays) == 0 && (len(events) > 0 || ticks == 0)
+	skipTicks := g.slow.ticksToSkip(g)
+	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
+	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
+	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
+	if g.quietness.quiet {
+		g.releaseActiveState()
+	}
+	clear(events)
+	m.mu.Lock()
+	m.busy, m.skipTicks, m.awaitsCommit = worked && !pausing, skipTicks, awaitsCommit
+	if !g.quietness.quiet {
+		m.spare = events[:0]
+	}
+	again := m.wantsStep() && !m.closed
+	m.scheduled = again
+	m.mu.Unlock()
+	if again {
+		g.host.enqueue(g)
+	}
+}
+
+// contain turns a panic of raft into the failure of this replica alone.
+func (g *Replica) contain(f func()) {
+	defer func() {
+		r := recover()
+		if r == nil {
+			return
+		}
+		if g.failure != nil { // fail says nothing more
+			g.log.Error("panic in a replica that has stopped", "panic", r)
+		}
+		g.fail(fmt.Errorf("%w: %v", api.ErrGroupFailed, r))
+	}()
+	f()
+}
+
+// step works off events and ticks, in this order: what came in, raft's clock, what waits for
+// time to pass, and what subscriptions propose. Then drainReady lets out what raft makes of it.
+// A replica that has stopped, or that raft does not run on yet, only answers.
+func (g *Replica) step(events []event, ticks int) {
+	for i := range events {
+		g.contain(func() { g.handle(&events[i]) }) // somebody may wait for those behind it
+	}
+	if g.failure != nil || g.rn == nil {
+		g.snaps.fetchAwaitedSnapshot(g)
+		g.sessions.settleStopped(g)
+		g.board.publishStatus(g, ticks > 0)
+		return
+	}
+	g.hinted.commitHinted(g)
+	if g.quietness.quiet {
+		ticks = 0 // of before it fell quiet
+	}
+	switch {
+	case g.diskFull:
+	case g.disk.isWritingItsVote(g): // its time-out begins when it has asked or answered, or slow disks would never elect
+	case !g.catchingUp || g.isLeader(): // else an election might be due
+		for range g.slow.raftTicks(g, ticks) {
+			g.rn.Tick()
+		}
+	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.silenceLimit():
+		g.earlyCampaign.forgetLeader(g) // others may have this vote
+	}
+	g.heartbeats.ticking = ticks > 0
+	if ticks > 0 {
+		g.onTick()
+	}
+	g.sessions.takeInboxes(g)
+	g.sessions.propose(g)
+	g.drainReady()
+	g.hints.hintCommits(g)
+	g.relay.flushRelayed(g)
+	if ticks > 0 {
+		g.heartbeats.tick()
+		g.quietness.tickQuiet(g)
+	}
+	if g.quietness.quiet && !g.isIdle() {
+		g.quietness.wakeUp(g, id.Node{})
+	}
+	g.board.publishStatus(g, ticks > 0)
+}
+
+// handle takes one event.
+func (g *Replica) handle(e *event) {
+	switch {
+	case e.request != nil:
+		e.request.handle(g)
+	case e.appended != nil:
+		g.disk.onAppended(g, e.appended.err)
+	case e.hint != nil:
+		if e.hint.IsNewer(g.hinted.commitHint) {
+			g.hinted.commitHint = *e.hint
+		}
+	case e.message != nil:
+		g.onMessage(e.message, e.from)
+	}
+}
+
+// drainReady lets out what raft has decided, until it has nothing more to say, or much was
+// applied: then the groups that wait for a worker have their turn, and another step goes on.
+func (g *Replica) drainReady() {
+	g.catchingUp = false
+	for before := g.tail.bytes; g.failure == nil && !g.diskFull && g.rn.HasReady(); {
+		if g.tail.bytes-before >= maxCommittedBytes {
+			g.catchingUp = true
+			g.schedule()
+			g.host.Network.Flush() // what the worker's steps before this one have sent has waited long enough
+			return
+		}
+		rd := g.rn.Ready()
+		g.guard.extendHistory(g, &rd)
+		g.leader.routes.forgetFlows()
+		if rd.SoftState != nil {
+			g.onSoftState(rd.SoftState)
+		}
+		g.reads.onReadStates(g, &rd)
+		var applies, voteRequests []*raftpb.Message
+		for _, m := range rd.Messages {
+			switch {
+			case m.GetTo() == raft.LocalAppendThread:
+				g.disk.append(g, m)
+			case m.GetTo() == raft.LocalApplyThread:
+				applies = append(applies, m)
+			case m.GetType() == raftpb.MsgVote:
+				voteRequests = append(voteRequests, m)
+			default:
+				g.send(m)
+			}
+		}
+		g.disk.respondWhenDurable(g, voteRequests) // see isWritingItsVote
+		for _, m := range applies {
+			g.apply(m)
+		}
+		// Go runs first whom it has woken last. That is to be the log's committer: the disk then works while consumers do.
+		g.disk.submitAppends(g)
+		if g.failure == nil {
+			g.sessions.propose(g)
+		}
+	}
+}
+
+// onSoftState follows a change of the leader, or of this replica's role.
+func (g *Replica) onSoftState(s *raft.SoftState) {
+	changed := s.Lead != g.lead
+	if g.role == raft.StateLeader && s.RaftState != raft.StateLeader {
+		g.quietness.tellNotLeading(g)
+	}
+	if s.RaftState == raft.StateLeader {
+		g.ledTerm = g.term()
+	}
+	g.raftClock.countCampaign(g, s)
+	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
+	if s.Lead != raft.None {
+		g.earlyCampaign.leader = id.Replica(s.Lead)
+	}
+	g.leader.onRole(g, s.RaftState == raft.StateLeader)
+	if changed && s.Lead != raft.None {
+		g.log.Debug("leader changed", "leader", s.Lead, "role", s.RaftState.String())
+		g.sessions.proposeAgain(g)
+		for _, sub := range g.sessions.subs {
+			sub.port.RetryReads()
+		}
+	}
+	if changed {
+		g.slow.pause = 0
+		g.leaderContact.noteLeader(g)
+	}
+}
+
+// onTick does what waits for time to pass.
+func (g *Replica) onTick() {
+	g.sessions.expireProposals(g)
+	if g.diskFull {
+		g.disk.resumeAppends(g)
+		g.leaderContact.tick(g)
+		return
+	}
+	g.raftClock.tick(g)
+	g.earlyCampaign.suspectRefusedLeader(g)
+	g.earlyCampaign.campaignEarly(g)
+	g.leaderContact.watchQuorum(g)
+	g.campaignAtBirth()
+	g.records.expireWaiters(g)
+	g.sessions.tickSessions(g)
+	g.snaps.tick(g)
+	g.leader.tick(g)
+	g.leaderContact.tick(g)
+}

@@ -1,0 +1,140 @@
+package snapfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// fetchStall is how long a transfer may stand still before another holder is
+// tried. There is no limit on a whole transfer: one that moves is not given up.
+const fetchStall = 15 * time.Second
+
+// errStalled says that a transfer stood still for too long.
+var errStalled = errors.New("transfer stands still")
+
+// ErrNothingCame says that not a byte of a snapshot was to be had.
+var ErrNothingCame = errors.New("nothing came")
+
+// Fetch gets a snapshot's file from one holder after the other. What came in
+// vain stays for the next try; received tells how many bytes that is. What is left of
+// older ones makes room first: they may not come again.
+func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.Node) (_ *grouplog.State, received int64, _ error) {
+	cleared := dir.Files.clear(st.env.Snapshots, dir.LocalID)
+	s, err := st.SnapshotState(dir, ref)
+	if err == nil && ref == dir.Files.Names()[0] {
+		err = st.env.Snapshots.Verify(dir.LocalID, ref) // it could not be read; another copy may have replaced it since
+	}
+	if err == nil {
+		return s, 0, st.env.Snapshots.Confirm(dir.LocalID) // found, perhaps of a process that ended amid its commit
+	}
+	errs := []error{fmt.Errorf("group %s: snapshot %d: no holder reached", dir.Key, ref.Index), cleared}
+	var damage *snapshot.DamageError
+	if errors.As(err, &damage) {
+		st.env.Logger.Error("snapshot damaged: set aside, fetching it again", "group", dir.Key.String(), "snapshot", ref.Index, "error", err)
+		errs = append(errs, dir.Files.change(func() error { return st.env.Snapshots.SetAside(dir.LocalID, ref) }))
+	}
+	for _, node := range st.env.Sources(dir.Key.Structure, holder, members) {
+		began := st.env.Clock.Now()
+		n, err := st.fetchFrom(dir, ref, node)
+		received += n
+		if err == nil {
+			s, err := st.SnapshotState(dir, ref)
+			return s, received, err
+		}
+		if st.env.Ctx.Err() != nil || errors.Is(err, errReplicaRemoved) {
+			return nil, received, err
+		}
+		if now := st.env.Clock.Now(); errors.Is(err, errStalled) || n == 0 && now.Sub(began) >= st.env.CallTimeout {
+			st.env.NoteStalled(node, now)
+		}
+		errs = append(errs, fmt.Errorf("from node %s: %w", node, err))
+	}
+	if received == 0 {
+		errs = append(errs, ErrNothingCame)
+	}
+	return nil, received, errors.Join(errs...)
+}
+
+// fetchFrom gets a snapshot's file from one node. received is how many bytes that brought.
+func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node) (received int64, err error) {
+	var r *snapshot.Receiver
+	if err := dir.Files.change(func() (err error) { r, err = st.env.Snapshots.Receive(dir.LocalID, ref); return err }); err != nil {
+		return 0, err
+	}
+	received, err = st.receiveFrom(dir, r, ref, node)
+	if err != nil {
+		return received, errors.Join(withNewerFormat(err), r.Close()) // the part that came stays, for the next try
+	}
+	return received, errors.Join(dir.Files.change(r.Commit), r.Close())
+}
+
+// receiveFrom copies what another node streams, from where the file here ends. It gives up
+// when nothing has come for fetchStall.
+func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node) (received int64, err error) {
+	key := dir.Key
+	req := grouppb.FetchRequest{
+		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery,
+		Ref: grouplog.EncodeRef(ref), Offset: r.Offset(),
+	}
+	body, err := req.Marshal()
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithCancelCause(st.env.Ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(fetchStall, func() { cancel(fmt.Errorf("%w for %s", errStalled, fetchStall)) })
+	defer stall.Stop()
+	in, err := st.env.Network.Fetch(ctx, node, body)
+	if err != nil {
+		return 0, errors.Join(err, context.Cause(ctx))
+	}
+	defer in.Close() // again, perhaps: closing twice does nothing
+	// Not every stream hears of the context while it is read: closing it ends the read.
+	closed := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() { defer close(closed); in.Close() })
+	defer func() {
+		if !stop() {
+			<-closed
+		}
+	}()
+	moved := func() error {
+		dir.Files.Lost.Store(false)
+		if dir.Files.Gone.Load() {
+			return fmt.Errorf("group %s: %w", key, errReplicaRemoved)
+		}
+		return nil
+	}
+	received, err = io.Copy(r, &pacedReader{ctx, st, &movingReader{in, stall, moved}})
+	if err != nil {
+		err = errors.Join(err, context.Cause(ctx))
+	}
+	return received, err
+}
+
+// movingReader tells that a stream moves, and hears whether it is still wanted. What this
+// node does between two reads is no stall: it may have to wait for its share of the bandwidth.
+type movingReader struct {
+	io.Reader
+	stall *time.Timer
+	moved func() error
+}
+
+func (m *movingReader) Read(p []byte) (int, error) {
+	m.stall.Reset(fetchStall)
+	n, err := m.Reader.Read(p)
+	m.stall.Stop()
+	if n > 0 {
+		if merr := m.moved(); merr != nil {
+			return n, merr
+		}
+	}
+	return n, err
+}

@@ -1,0 +1,193 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// A read barrier asks the leader for an index that covers all that was committed
+// anywhere before the question (ReadIndex: Ongaro's dissertation, section 6.4), and
+// waits until the state machine here has applied that much. The leader has to know that
+// it still leads. With three voters or two, a question of one of them is all that it needs.
+// The question names the newest entry that is committed here, and a leader that lacks it refuses.
+
+const (
+	// A confirmation that failed is asked for again, as long as somebody waits:
+	// there is no leader, or it has just changed. The pauses double.
+	firstReadRetry = 10 * time.Millisecond
+	lastReadRetry  = time.Second
+)
+
+// readRounds has the reads of one subscription confirmed: what is asked for while a
+// round is under way shares the next one, so that a thousand readers cost what one does.
+type readRounds struct {
+	m       *machine
+	serving sync.WaitGroup
+
+	mu      sync.Mutex
+	next    *readRound // nil: nobody waits for one to begin
+	running bool
+	ended   bool
+	giveUp  context.CancelFunc // the question that was asked last; nil: none was
+}
+
+// readRound is one confirmation.
+type readRound struct {
+	waiting int // who wait for it, guarded by the rounds
+	index   uint64
+	err     error
+	done    chan struct{} // closed: index or err are there
+}
+
+// ReadBarrier implements raftgroup.Subscription.ReadBarrier, which has the contract.
+func (s *Subscription) ReadBarrier(ctx context.Context) error {
+	q := &s.machine.reads
+	r := q.join()
+	if r == nil {
+		return fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
+	}
+	defer q.leave(r)
+	var err error
+	select {
+	case <-r.done:
+		err = r.err
+	case <-ctx.Done():
+		err = s.owner.ExplainConflict(s.explainLeaderless(ctx.Err()))
+	}
+	if err == nil {
+		err = s.machine.awaitIndex(ctx, r.index)
+	}
+	if err != nil {
+		return fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
+	}
+	return nil
+}
+
+// join takes part in the next round; nil: there is none any more.
+func (q *readRounds) join() *readRound {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.ended {
+		return nil
+	}
+	if q.next == nil {
+		q.next = &readRound{done: make(chan struct{})}
+	}
+	q.next.waiting++
+	if !q.running {
+		q.running = true
+		q.serving.Go(q.serve)
+	}
+	return q.next
+}
+
+func (q *readRounds) leave(r *readRound) {
+	q.mu.Lock()
+	r.waiting--
+	q.mu.Unlock()
+}
+
+// serve makes rounds as long as somebody waits for one.
+func (q *readRounds) serve() {
+	for {
+		q.mu.Lock()
+		r := q.next
+		q.next = nil
+		q.running = r != nil
+		q.mu.Unlock()
+		if r == nil {
+			return
+		}
+		r.index, r.err = q.confirm(r)
+		close(r.done)
+	}
+}
+
+// confirm asks until there is an answer, or nobody waits for one.
+func (q *readRounds) confirm(r *readRound) (uint64, error) {
+	for {
+		ctx, cancel := context.WithCancel(q.m.ctx)
+		q.asking(cancel)
+		index, err := q.confirmUntil(ctx, r)
+		cancel()
+		if !errors.Is(err, errAskAgain) {
+			return index, err
+		}
+		if q.m.ctx.Err() != nil {
+			return 0, q.m.why()
+		}
+	}
+}
+
+var errAskAgain = errors.New("there is another leader")
+
+// confirmUntil is confirm until ctx ends: errAskAgain.
+func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (uint64, error) {
+	for pause := firstReadRetry; ; pause = min(2*pause, lastReadRetry) {
+		index, err := q.m.sub.readIndex(ctx)
+		switch {
+		case err == nil:
+			return index, nil
+		case errors.Is(err, wire.ErrGone):
+			return 0, fmt.Errorf("%w: %w", api.ErrDeleted, err)
+		}
+		q.mu.Lock()
+		wanted := r.waiting > 0
+		q.mu.Unlock()
+		if !wanted {
+			return 0, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return 0, errAskAgain
+		}
+	}
+}
+
+// asking notes how the question that begins is given up.
+func (q *readRounds) asking(giveUp context.CancelFunc) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.giveUp = giveUp
+}
+
+// askAgain gives up the question that is under way, or the pause behind it, since there is another leader: the old
+// one may be silent, and all later reads wait for this one.
+func (q *readRounds) askAgain() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.giveUp != nil {
+		q.giveUp()
+	}
+}
+
+// end refuses further reads, and waits for the goroutine.
+func (q *readRounds) end() {
+	q.mu.Lock()
+	q.ended = true
+	q.mu.Unlock()
+	q.serving.Wait()
+}
+
+// awaitIndex waits until the state machine has applied all up to an entry.
+func (w *applyWaiters) awaitIndex(ctx context.Context, index uint64) error {
+	if w.applied.Load() >= index {
+		return nil
+	}
+	done := make(chan error, 1)
+	w.awaitApplied(index, done)
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		w.forgetRead(done)
+		return ctx.Err()
+	}
+}

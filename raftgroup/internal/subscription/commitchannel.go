@@ -1,0 +1,111 @@
+package subscription
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+const (
+	// commitBuffer bounds what lies in a commit channel in number. It lets a
+	// consumer and its delivery run without a switch of goroutines for each commit.
+	commitBuffer = 64
+	// maxCommitBytes bounds it in bytes. 64 commits of 64 KiB are enough for both to
+	// run on; what lies there is a copy for one subscription alone, and a
+	// consumer that never reads keeps it for good.
+	maxCommitBytes = 4 << 20
+	// A channel does not tell that something was taken from it. So where bytes
+	// are what is short, the delivery looks again, after a pause that grows from
+	// firstPoll (4 MiB per millisecond is more than memory gives) to lastPoll
+	// (ten looks a second for a consumer that does not read cost nothing).
+	firstPoll = time.Millisecond
+	lastPoll  = 100 * time.Millisecond
+)
+
+// channelBytes knows how many bytes lie in a commit channel. The delivery is the
+// channel's only sender, so what lies there is the last that was sent.
+type channelBytes struct {
+	ch     chan []byte           // of at most commitBuffer places
+	count  uint                  // of commits sent
+	total  uint64                // of their bytes
+	before *[commitBuffer]uint64 // total as it was before each of the last commits; a ring
+}
+
+func newChannelBytes(ch chan []byte) channelBytes {
+	return channelBytes{ch: ch, before: new([commitBuffer]uint64)}
+}
+
+// fits reports whether a commit of so many bytes may be sent: one that is
+// larger than all the room goes alone.
+func (c *channelBytes) fits(size int) bool {
+	if c.ofLast(commitBuffer)+uint64(size) <= maxCommitBytes {
+		return true // without a look at the channel, whose memory the consumer's processor writes to
+	}
+	n := len(c.ch)
+	return n == 0 || c.ofLast(n)+uint64(size) <= maxCommitBytes
+}
+
+// ofLast returns the bytes of the last n commits, from 1 to commitBuffer.
+func (c *channelBytes) ofLast(n int) uint64 {
+	return c.total - c.before[(c.count-uint(n))%commitBuffer]
+}
+
+// sent notes that a commit was sent.
+func (c *channelBytes) sent(size int) {
+	c.before[c.count%commitBuffer] = c.total
+	c.count++
+	c.total += uint64(size)
+}
+
+// sendCommit hands over one commit or nil, and warns about a consumer that
+// does not read. False: the host shuts down.
+func (s *Subscription) sendCommit(p []byte) bool { return s.trySend(p) || s.awaitSend(p) }
+
+// awaitSend is sendCommit when there is no room.
+func (s *Subscription) awaitSend(p []byte) bool {
+	slow := s.startSlowTimer()
+	defer slow.Stop()
+	defer s.obstacles.consumerResumed()
+	for pause := firstPoll; ; pause = min(2*pause, lastPoll) {
+		to, again := s.commitCh, (<-chan time.Time)(nil)
+		if !s.commitBytes.fits(len(p)) {
+			to, again = nil, time.After(pause)
+		}
+		select {
+		case to <- p:
+			s.commitBytes.sent(len(p))
+			return true
+		case <-again:
+		case <-s.stop:
+			return false
+		case <-slow.C:
+			s.Report(fmt.Errorf("structure %s: %w for %s", s.cfg.Structure, api.ErrSlowConsumer, s.cfg.SlowConsumerAfter))
+		}
+	}
+}
+
+// trySend hands over one commit if there is room for it.
+func (s *Subscription) trySend(p []byte) bool {
+	if !s.commitBytes.fits(len(p)) {
+		return false
+	}
+	select {
+	case s.commitCh <- p:
+		s.commitBytes.sent(len(p))
+		return true
+	default:
+		return false
+	}
+}
+
+// startSlowTimer starts the delivery's one timer: a full commit channel is no
+// rare thing, and each of them would cost a timer.
+func (s *Subscription) startSlowTimer() *time.Timer {
+	if s.slowTimer == nil {
+		s.slowTimer = time.NewTimer(s.cfg.SlowConsumerAfter)
+	} else {
+		s.slowTimer.Reset(s.cfg.SlowConsumerAfter)
+	}
+	return s.slowTimer
+}

@@ -1,0 +1,359 @@
+package subscription
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// deliverer is a subscription's way through the committed log: it says what to
+// hand out next, and never waits itself. The subscription's goroutine drives
+// it, or a simulation does.
+type deliverer struct {
+	sub        *Subscription
+	group      Source // whose log it walks
+	cursor     grouplog.Cursor
+	ready      [][]byte          // to be handed out next
+	readyFrom  grouplog.Delivery // what ready was, when its entry was read
+	rendezvous *rendezvous       // the outstanding nil: nothing follows before it is served
+	switched   bool              // to another replica's log, and nothing was read there yet
+	backfill   *backfill         // what is missing before that log begins is on its way; nil: it is not
+	pauses     int               // since it last moved
+	aloneUpTo  uint64            // see reader
+}
+
+// step is what a deliverer wants its driver to do.
+type step uint8
+
+const (
+	stepDeliver step = iota + 1 // hand out the commit, or the nil
+	stepWait                    // until the subscription is notified, or the nil is served
+	stepPause                   // something failed and was reported: try again in a while
+	stepAsk                     // ask the provider whether the consumer holds something
+	stepEnd                     // all is delivered
+)
+
+// next says what to do; with stepDeliver, what to hand out.
+func (d *deliverer) next() ([]byte, step) {
+	st := d.poll()
+	if st != stepDeliver || d.rendezvous != nil {
+		return nil, st
+	}
+	p := d.ready[0]
+	d.ready[0] = nil
+	d.ready = d.ready[1:]
+	return p, st
+}
+
+// poll says what to do; with stepDeliver, ready has something, or a nil is due: rendezvous.
+func (d *deliverer) poll() step {
+	if d.rendezvous != nil {
+		select {
+		case <-d.rendezvous.done:
+		default:
+			return stepWait
+		}
+		if d.rendezvous.failed {
+			return d.end()
+		}
+		if d.rendezvous.rewind != nil {
+			d.seek(d.rendezvous.rewind) // delivery follows what the consumer has got
+		}
+		d.aloneUpTo = d.index() + 2*d.rendezvous.missed
+		d.rendezvous = nil
+	}
+	for len(d.ready) == 0 {
+		st := d.advance()
+		if d.pauses++; st != stepPause {
+			d.pauses = 0
+		}
+		if st == 0 {
+			continue
+		}
+		if (st == stepWait || d.pauses >= strandedTries) && d.sub.isStranded() {
+			return d.end()
+		}
+		return st
+	}
+	return stepDeliver
+}
+
+// advance moves over one entry, or to another place. 0: go on.
+func (d *deliverer) advance() step {
+	s := d.sub
+	if d.drained() {
+		return d.end()
+	}
+	switch now := s.source(); {
+	case now == nil: // the replica was removed; another one is being made
+		return stepWait
+	case d.group == nil:
+		return d.jump(now, true)
+	case now != d.group:
+		// Another replica has taken the place of the one before. The log is the
+		// same, and so is the cursor's place in it, if this replica's begins before.
+		d.group, d.cursor.Prefetched, d.switched, d.backfill = now, nil, true, nil
+	}
+	d.cursor.Session, d.cursor.ConsumerHolds = s.session.Load(), s.holdsState.Load()
+	e, ok, err := d.cursor.Next(d.reader(), d.group.Applied())
+	switch {
+	case errors.Is(err, wal.ErrCompacted):
+		return d.crossGap()
+	case errors.Is(err, wal.ErrDamage) && d.group.Status().Snapshot.Index > d.cursor.State.Index:
+		// The entry is being fetched from another replica; a snapshot is here.
+		return d.jump(d.group, false)
+	case err != nil:
+		s.Report(fmt.Errorf("group %s: delivery after %d: %w", d.group.Key(), d.cursor.State.Index, err))
+		return stepPause
+	case !ok:
+		if s.catchingUpFrom.Swap(0) != 0 {
+			s.obstacles.loads.Store(0)
+		}
+		return stepWait
+	}
+	d.switched = false
+	s.deliveredIndex.Store(d.cursor.State.Index)
+	switch e.Kind {
+	case grouplog.DeliverPayloads:
+		d.ready, d.readyFrom = e.Payloads, e
+	case grouplog.DeliverBase:
+		return d.beginRendezvous(&rendezvous{bytes: e.Base})
+	case grouplog.DeliverMake:
+		at, err := d.cursor.State.Clone()
+		if err != nil {
+			s.Report(err)
+			return 0
+		}
+		return d.beginRendezvous(&rendezvous{make: true, state: at, maker: d.cursor.Session})
+	}
+	return 0
+}
+
+// reader is what the log is read through. A consumer that has made a snapshot is behind all
+// others, by what was committed meanwhile and what comes while it reads that. For that it gets
+// as much again: if it has not caught up by then, it needs the faster way.
+func (d *deliverer) reader() grouplog.EntryReader { return d.group.Log(d.index() < d.aloneUpTo) }
+
+// index is that of the entry that delivery has come to.
+func (d *deliverer) index() uint64 {
+	if d.cursor.State == nil {
+		return 0
+	}
+	return d.cursor.State.Index
+}
+
+// drained reports whether a subscription that ends has been handed all that it
+// is to be handed.
+func (d *deliverer) drained() bool {
+	at := d.sub.drainAt.Load()
+	return at > 0 && d.index()+1 >= at
+}
+
+// end ends delivery, and says so if something is missing.
+func (d *deliverer) end() step {
+	s := d.sub
+	var commits uint64
+	if d.cursor.State != nil {
+		commits = d.cursor.State.Commits
+	}
+	if owed, come := s.owed.Load(), d.index(); come < owed {
+		s.errs.end(fmt.Errorf("structure %s: %w: the last is entry %d, delivery ended at %d", s.cfg.Structure, api.ErrUndelivered, owed, come))
+	} else if last := s.lastCommit.Load(); commits < last {
+		s.errs.end(fmt.Errorf("structure %s: %w: %d of the %d before its deletion", s.cfg.Structure, api.ErrUndelivered, commits, last))
+	}
+	return stepEnd
+}
+
+// beginRendezvous makes a nil due.
+func (d *deliverer) beginRendezvous(r *rendezvous) step {
+	r.done, r.sent, r.asked = make(chan struct{}), make(chan struct{}), make(chan struct{})
+	d.rendezvous = r
+	d.sub.mu.Lock()
+	d.sub.due = r
+	d.sub.mu.Unlock()
+	return stepDeliver
+}
+
+// jump puts the cursor where delivery can go on from: behind the newest
+// snapshot held, or at the beginning of the log. At the start of a
+// subscription, a snapshot of zero bytes holds nothing and gives no nil, unless
+// the consumer holds something: that has to go. Only its provider can tell.
+func (d *deliverer) jump(g Source, start bool) step {
+	s := d.sub
+	d.cursor.ConsumerHolds = s.holdsState.Load()
+	at, err := g.OpenSnapshot()
+	if err != nil {
+		s.Report(fmt.Errorf("group %s: load snapshot: %w", g.Key(), err))
+		return stepPause
+	}
+	empty := at.Reader == nil || at.Reader.UserSize() == 0
+	if at.Reader != nil {
+		s.closeReader(at.Reader) // see rendezvous.newest
+	}
+	switch {
+	case start && empty && !s.providerAsked.Load():
+		return stepAsk
+	case !start && (at.Reader == nil || at.State.Index <= d.index()):
+		// The log that is missing was let go of by the frame of a newer snapshot, of which the
+		// replica's step has not heard yet that it is durable. The consumer must not go back.
+		return stepPause
+	}
+	d.group = g
+	if at.Reader == nil || start && empty && !d.cursor.ConsumerHolds {
+		d.seek(at.State)
+		return 0
+	}
+	s.catchingUpFrom.Store(at.State.Index)
+	s.obstacles.loads.Add(1)
+	return d.beginRendezvous(&rendezvous{newest: true, rewind: at.State})
+}
+
+// seek puts the cursor behind another entry.
+func (d *deliverer) seek(at *grouplog.State) {
+	d.cursor.Reset(at)
+	d.sub.deliveredIndex.Store(at.Index)
+}
+
+// releaseRendezvous lets go of an outstanding nil when the host shuts down, if a snapshot
+// is to be loaded: no file can be read after that. If it is being served, that is waited
+// for, unless user code runs there. Any other nil can still be served.
+func (d *deliverer) releaseRendezvous() {
+	r := d.rendezvous
+	if r == nil || !r.newest {
+		return
+	}
+	s := d.sub
+	s.mu.Lock()
+	outstanding := s.due == r
+	if outstanding {
+		s.due = nil
+	}
+	s.mu.Unlock()
+	if !outstanding {
+		select {
+		case <-r.done:
+		case <-r.asked:
+		}
+	}
+}
+
+// deliver drives the subscription's delivery: first the base if it is this
+// one's to bring, then a load, then commit after commit.
+func (s *Subscription) deliver() {
+	if !s.awaitBegin() {
+		return
+	}
+	s.drive(&deliverer{sub: s})
+}
+
+// drive hands out until there is nothing more, or the host shuts down.
+func (s *Subscription) drive(d *deliverer) {
+	defer d.releaseRendezvous()
+	for {
+		st := d.poll()
+		if st != stepDeliver && s.machine != nil {
+			s.machine.caughtUp(d)
+		}
+		ok := true
+		switch st {
+		case stepDeliver:
+			ok = s.deliverReady(d)
+		case stepWait:
+			ok = s.awaitNews(d)
+		case stepPause:
+			ok = s.pause(baseRetry)
+		case stepAsk:
+			_, err, going := s.askProvider()
+			if err != nil {
+				s.Report(fmt.Errorf("structure %s: %w", s.cfg.Structure, err))
+			}
+			ok = going
+		case stepEnd:
+			return
+		}
+		if !ok {
+			return
+		}
+	}
+}
+
+// deliverReady hands out what delivery has come to. False: the host shuts down.
+func (s *Subscription) deliverReady(d *deliverer) bool {
+	if isClosed(s.stop) {
+		return false
+	}
+	if s.machine != nil {
+		return s.machine.deliverReady(d)
+	}
+	if d.rendezvous != nil {
+		ok := s.sendCommit(nil)
+		if ok {
+			close(d.rendezvous.sent)
+		}
+		return ok
+	}
+	for i, p := range d.ready {
+		if !s.sendCommit(p) {
+			return false
+		}
+		d.ready[i] = nil
+	}
+	d.ready = d.ready[:0]
+	return true
+}
+
+// awaitNews waits until something may have changed, or the consumer has answered
+// the outstanding nil. False: the host shuts down.
+func (s *Subscription) awaitNews(d *deliverer) bool {
+	if d.rendezvous != nil {
+		return s.awaitConsumer(d.rendezvous)
+	}
+	d.ready, d.readyFrom = nil, grouplog.Delivery{} // which pin a batch
+	d.cursor.ReleasePayloads()
+	select {
+	case <-s.news:
+		return true
+	case <-s.stop:
+		return false
+	}
+}
+
+// awaitConsumer is awaitNews behind a nil. It is a function of its own for the sake of the stack
+// on which a subscription waits for news, most of its life: 4 KiB instead of 8.
+func (s *Subscription) awaitConsumer(r *rendezvous) bool {
+	slow := s.startSlowTimer()
+	defer slow.Stop()
+	defer s.obstacles.consumerResumed()
+	for {
+		select {
+		case <-r.done:
+			return true
+		case <-s.stop:
+			return false
+		case <-slow.C:
+			s.mu.Lock()
+			called := s.due != r // and takes its time, as large snapshots do
+			s.mu.Unlock()
+			if called {
+				continue
+			}
+			s.Report(fmt.Errorf("structure %s: %w: the snapshot consumer has not been called since the nil on it", s.cfg.Structure, api.ErrSlowConsumer))
+		}
+	}
+}
+
+// pause waits, unless the subscription is stopped meanwhile.
+func (s *Subscription) pause(d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-s.stop:
+		return false
+	}
+}

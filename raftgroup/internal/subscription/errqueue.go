@@ -1,0 +1,215 @@
+package subscription
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	errorBuffer = 64
+	maxWarnings = 32
+	// errorGrace is how long an ending subscription waits for somebody to read
+	// its last errors; errorTimeout, how long for somebody who reads and is slow.
+	errorGrace   = time.Second
+	errorTimeout = 5 * time.Second
+)
+
+// errorQueue feeds the error channel. Errors about proposals are never dropped
+// while the subscription lives: each holds its place in the proposer's window
+// until it is handed over. Why the subscription ends, and that something was not
+// delivered, is never dropped either: that is one error each. Of warnings the
+// oldest go when nobody reads.
+type errorQueue struct {
+	out  chan error
+	done chan struct{} // closed: run has ended
+
+	served atomic.Bool // run begins with the next signal
+	begin  sync.Once
+
+	dropped atomic.Uint64 // errors that nobody got to see
+	taken   atomic.Uint64 // errors that have waited for room in out, and have got it
+
+	mu        sync.Mutex
+	proposals []proposalErr
+	ends      []error // at most two
+	warnings  []error
+	sealed    bool
+	more      chan struct{} // cap 1
+	emptied   chan struct{} // closed when all so far is handed over; nil: nobody waits for that
+	giveUp    chan struct{} // closed: nobody reads any more
+	lenient   chan struct{} // closed: what is no error of a proposal need not be read
+}
+
+// proposalErr is an error in line; read, if not nil, is called when it is handed over.
+type proposalErr struct {
+	err  error
+	read func()
+}
+
+func newErrorQueue() *errorQueue {
+	return &errorQueue{
+		out: make(chan error, errorBuffer), done: make(chan struct{}),
+		more: make(chan struct{}, 1), giveUp: make(chan struct{}), lenient: make(chan struct{}),
+	}
+}
+
+// proposal queues an error about a proposal; read is called when it is handed over.
+func (q *errorQueue) proposal(err error, read func()) {
+	q.mu.Lock()
+	q.proposals = append(q.proposals, proposalErr{err, read})
+	q.mu.Unlock()
+	q.signal()
+}
+
+// end queues an error that a subscription has once in its life.
+func (q *errorQueue) end(err error) {
+	q.mu.Lock()
+	q.ends = append(q.ends, err)
+	q.mu.Unlock()
+	q.signal()
+}
+
+// warn queues a warning.
+func (q *errorQueue) warn(err error) {
+	q.mu.Lock()
+	if len(q.warnings) == maxWarnings {
+		q.warnings = q.warnings[1:]
+		q.dropped.Add(1)
+	}
+	q.warnings = append(q.warnings, err)
+	q.mu.Unlock()
+	q.signal()
+}
+
+func (q *errorQueue) signal() {
+	if q.served.Load() {
+		q.begin.Do(func() { go q.run() })
+	}
+	select {
+	case q.more <- struct{}{}:
+	default:
+	}
+}
+
+// next takes the next error; last reports that nothing more will come.
+func (q *errorQueue) next() (e proposalErr, ok, last bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case len(q.proposals) > 0:
+		e, ok = q.proposals[0], true
+		q.proposals[0] = proposalErr{}
+		q.proposals = q.proposals[1:]
+	case len(q.ends) > 0:
+		e, ok = proposalErr{err: q.ends[0]}, true
+		q.ends = q.ends[1:]
+	case len(q.warnings) > 0:
+		e, ok = proposalErr{err: q.warnings[0]}, true
+		q.warnings = q.warnings[1:]
+	}
+	if !ok && q.emptied != nil {
+		close(q.emptied)
+		q.emptied = nil
+	}
+	return e, ok, !ok && q.sealed
+}
+
+// serve has errors handed over from now on, by a goroutine that begins with the first of them:
+// most subscriptions never have one.
+func (q *errorQueue) serve() {
+	q.served.Store(true)
+	q.mu.Lock()
+	waiting := len(q.proposals)+len(q.ends)+len(q.warnings) > 0
+	q.mu.Unlock()
+	if waiting {
+		q.signal()
+	}
+}
+
+// run hands errors over until the queue is sealed and empty, or nobody reads.
+func (q *errorQueue) run() {
+	defer close(q.done)
+	for {
+		e, ok, last := q.next()
+		switch {
+		case last:
+			return
+		case !ok:
+			<-q.more
+			continue
+		}
+		lenient := q.lenient
+		if e.read != nil { // it holds its place in the window
+			lenient = nil
+		}
+		select {
+		case q.out <- e.err: // as long as there is room, whoever reads
+		default:
+			select {
+			case <-lenient:
+				q.dropped.Add(1)
+			case q.out <- e.err:
+				q.taken.Add(1)
+			case <-q.giveUp:
+				q.dropped.Add(1)
+				return
+			}
+		}
+		if e.read != nil {
+			e.read()
+		}
+	}
+}
+
+// await waits for what has come so far to be handed over: a moment if nobody reads,
+// and longer for somebody who does. It reports whether all was.
+func (q *errorQueue) await() bool {
+	emptied := make(chan struct{})
+	q.mu.Lock()
+	q.emptied = emptied
+	q.mu.Unlock()
+	q.signal()
+	grace := time.NewTimer(errorGrace)
+	defer grace.Stop()
+	for waited, before := errorGrace, q.taken.Load(); ; waited += errorGrace {
+		select {
+		case <-emptied:
+			return true
+		case <-grace.C:
+		}
+		now := q.taken.Load()
+		if now == before || waited >= errorTimeout {
+			return false
+		}
+		before = now
+		grace.Reset(errorGrace)
+	}
+}
+
+// release has the queue end without a reader, if only errors are left that are not about
+// proposals. It is called once.
+func (q *errorQueue) release() { close(q.lenient) }
+
+// seal says that nothing more comes.
+func (q *errorQueue) seal() {
+	q.mu.Lock()
+	q.sealed = true
+	q.mu.Unlock()
+	q.signal()
+}
+
+// finish waits until all is read, or until the host shuts down, and closes the
+// channel. It returns how many errors nobody got to see.
+func (q *errorQueue) finish(stop <-chan struct{}) uint64 {
+	select {
+	case <-q.done:
+	case <-stop:
+		close(q.giveUp)
+		<-q.done
+	}
+	close(q.out)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.dropped.Load() + uint64(len(q.proposals)+len(q.ends)+len(q.warnings))
+}

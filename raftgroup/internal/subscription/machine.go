@@ -1,0 +1,389 @@
+package subscription
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// machine is the receiving end of a subscription with a state machine, in place of
+// the commit channel. The goroutine of the delivery calls the user's code itself, so a
+// nil needs no rendezvous: between two calls the state is exactly that of the cursor.
+type machine struct {
+	sub    *Subscription
+	user   api.StateMachine
+	ctx    context.Context // ends with the subscription
+	cancel context.CancelFunc
+	watch  *time.Timer // of the delivery's goroutine; nil before the first call
+	broken error       // its too: the state is not known, and nothing is applied any more
+	torn   bool        // its too: Restore was called, and no load has succeeded since
+
+	writing atomic.Bool    // a snapshot that was captured
+	writer  sync.WaitGroup // does that
+
+	applyWaiters
+	reads readRounds
+}
+
+func newMachine(s *Subscription, user api.StateMachine) *machine {
+	m := &machine{sub: s, user: user}
+	m.ctx, m.cancel = context.WithCancel(s.env.Ctx)
+	m.reads.m = m
+	return m
+}
+
+// provide is the provider of a subscription with a state machine: it is asked for
+// the base, before anything is delivered.
+func (m *machine) provide() (_ []byte, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: Capture: panic: %v\n%s", api.ErrStateMachine, p, debug.Stack())
+		}
+	}()
+	write, err := m.user.Capture()
+	if err == nil && write == nil {
+		err = errNoWriter
+	}
+	base := &baseBuffer{}
+	if err == nil {
+		err = write(base)
+	}
+	if err = errors.Join(err, base.err); err != nil {
+		return nil, fmt.Errorf("%w: Capture: %w", api.ErrStateMachine, err)
+	}
+	return base.taken.Bytes(), nil
+}
+
+// baseBuffer takes no more than a base may have, and keeps that in mind, since who
+// writes may ignore an error.
+type baseBuffer struct {
+	taken bytes.Buffer // not embedded: its ReadFrom and WriteString know no bound
+	err   error
+}
+
+// Write implements io.Writer.
+func (b *baseBuffer) Write(p []byte) (int, error) {
+	if b.err == nil && b.taken.Len()+len(p) > maxBase {
+		b.err = fmt.Errorf("%w: more than %d bytes", api.ErrBaseTooLarge, maxBase)
+	}
+	if b.err != nil {
+		return 0, b.err
+	}
+	return b.taken.Write(p)
+}
+
+// deliverReady has the user's state machine take what delivery has come to. False: the
+// subscription ends.
+func (m *machine) deliverReady(d *deliverer) bool {
+	s := m.sub
+	r := d.rendezvous
+	if r == nil {
+		m.apply(d)
+		return true
+	}
+	going := true
+	if r.make {
+		m.capture(r)
+	} else {
+		going = m.restore(d, r)
+	}
+	s.mu.Lock()
+	s.due = nil // it was served, and its bytes need not stay
+	s.mu.Unlock()
+	close(r.done)
+	return going
+}
+
+// apply hands over the payloads that are ready.
+func (m *machine) apply(d *deliverer) {
+	changes := d.ready
+	d.ready = d.ready[:0]
+	var results []any
+	if m.broken == nil {
+		_ = m.call("Apply", func() error { results = m.user.Apply(d.readyFrom.First, changes); return nil })
+	}
+	clear(changes)
+	if m.broken == nil {
+		m.advance(d.index(), &d.readyFrom, results)
+	}
+}
+
+// caughtUp notes that all is applied up to where delivery waits.
+func (m *machine) caughtUp(d *deliverer) {
+	if d.rendezvous == nil && m.broken == nil {
+		m.advance(d.index(), nil, nil)
+	}
+}
+
+// call runs the user's code, and says of an error where it came from. A panic in it, or
+// the end of the goroutine, leaves a state that nobody knows: no more is applied, and the
+// subscription ends.
+func (m *machine) call(what string, f func() error) (err error) {
+	m.startWatch()
+	returned := false
+	defer func() {
+		m.watch.Stop()
+		m.sub.obstacles.consumerResumed()
+		if returned && err == nil && what == "Restore" {
+			m.sub.obstacles.provider.Store(nil)
+		}
+		if returned {
+			return
+		}
+		why := "it ended its goroutine (runtime.Goexit)"
+		if p := recover(); p != nil {
+			why = fmt.Sprintf("panic: %v", p)
+		}
+		err = fmt.Errorf("structure %s: %w: %s: %s", m.sub.cfg.Structure, api.ErrStateMachine, what, why)
+		m.fail(err, debug.Stack())
+	}()
+	err = f()
+	returned = true
+	if err != nil {
+		return fmt.Errorf("%w: %s: %w", api.ErrStateMachine, what, err)
+	}
+	return nil
+}
+
+// startWatch has a warning given if the user's code does not return for long.
+func (m *machine) startWatch() {
+	s := m.sub
+	if m.watch == nil {
+		m.watch = time.AfterFunc(s.cfg.SlowConsumerAfter, func() {
+			s.Report(fmt.Errorf("structure %s: %w for %s: the state machine has not returned", s.cfg.Structure, api.ErrSlowConsumer, s.cfg.SlowConsumerAfter))
+		})
+		return
+	}
+	m.watch.Reset(s.cfg.SlowConsumerAfter)
+}
+
+// fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
+func (m *machine) fail(err error, stack []byte) {
+	m.sub.owner.NoteBroken(err) // first: who hears of it may subscribe again at once
+	m.broken = err
+	m.sub.failedMake.Store(NeverMakes)
+	m.applyWaiters.end(err)
+	m.sub.errs.end(fmt.Errorf("%w\n%s", err, stack))
+	m.sub.seal()
+}
+
+// capture takes hold of the state and has it written beside what goes on. One that
+// fails harms nothing: the leader asks the next subscription after a while.
+func (m *machine) capture(r *rendezvous) {
+	s := m.sub
+	if m.broken != nil || !m.writing.CompareAndSwap(false, true) {
+		return // the one before is being written still
+	}
+	var write func(io.Writer) error
+	err := m.call("Capture", func() (err error) {
+		if write, err = m.user.Capture(); err == nil && write == nil {
+			err = errNoWriter
+		}
+		return err
+	})
+	if err != nil {
+		m.writing.Store(false)
+		if m.broken == nil {
+			s.failedMake.Store(r.state.Index)
+			s.Report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
+		}
+		return
+	}
+	m.writer.Go(func() {
+		defer m.writing.Store(false)
+		err := errWriteEnded // unless it returns
+		defer func() {
+			if err != nil && s.env.Ctx.Err() == nil {
+				s.failedMake.Store(r.state.Index)
+				s.Report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
+			}
+		}()
+		if err = m.write(r, write); err == nil {
+			s.obstacles.provider.Store(nil)
+		}
+	})
+}
+
+var (
+	errNoWriter   = errors.New("it returned neither a function nor an error")
+	errWriteEnded = fmt.Errorf("%w: writing a snapshot: it ended its goroutine (runtime.Goexit)", api.ErrStateMachine)
+)
+
+// write stores a snapshot that was captured, and has it announced.
+func (m *machine) write(r *rendezvous, write func(io.Writer) error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("%w: writing a snapshot: panic: %v\n%s", api.ErrStateMachine, p, debug.Stack())
+		}
+	}()
+	g := m.sub.source()
+	if g == nil { // the replica was removed; the state machine lets go of what it holds all the same
+		return errors.Join(api.ErrUnknownGroup, write(noWriter{}))
+	}
+	called := false
+	err = g.StoreSnapshot(r.state, r.maker, func(w io.Writer) error {
+		called = true
+		if err := write(w); err != nil {
+			return fmt.Errorf("%w: writing a snapshot: %w", api.ErrStateMachine, err)
+		}
+		return nil
+	}, true)
+	if !called {
+		_ = write(noWriter{})
+	}
+	if err != nil {
+		return fmt.Errorf("group %s: %w", g.Key(), err)
+	}
+	return nil
+}
+
+// noWriter is for what nobody keeps.
+type noWriter struct{}
+
+// Write implements io.Writer.
+func (noWriter) Write([]byte) (int, error) { return 0, api.ErrUnknownGroup }
+
+// restore has the state replaced. What fails is tried again, from the newest snapshot
+// by then: a state machine that went on with the state that it has would be wrong. A
+// subscription that is to end waits for a file, and not for a state machine that takes none.
+// False: the host shuts down.
+func (m *machine) restore(d *deliverer, r *rendezvous) bool {
+	s := m.sub
+	was := m.applied.Swap(0) // nothing that was applied is there until this has succeeded
+	err := m.load(r)
+	for err != nil && m.broken == nil {
+		if isClosed(s.stop) {
+			return false
+		}
+		s.Report(fmt.Errorf("structure %s: load a snapshot, will try again: %w", s.cfg.Structure, err))
+		if s.expectsNoReplica() || s.leaving() && errors.Is(err, api.ErrStateMachine) {
+			r.failed = true
+			if owed := s.owed.Load(); was < owed && d.index() >= owed { // else end says it
+				s.errs.end(fmt.Errorf("structure %s: %w: the state could not be restored", s.cfg.Structure, api.ErrUndelivered))
+			}
+			return true
+		}
+		if !s.pause(baseRetry) {
+			return false
+		}
+		err = m.load(r)
+	}
+	m.torn = false
+	return true
+}
+
+// load has the state replaced by what r offers. If another replica has come since that was due, whose
+// snapshot is older than the state, the state stays; unless it is torn, and has to be made anew from whatever there is.
+func (m *machine) load(r *rendezvous) error {
+	switch {
+	case m.broken != nil:
+		return nil
+	case !r.newest:
+		return m.replaceState(bytes.NewReader(r.bytes))
+	}
+	g := m.sub.source()
+	if g == nil {
+		return api.ErrUnknownGroup
+	}
+	if !m.torn && m.sub.isAheadOfSnapshot(g) {
+		r.rewind = nil
+		return nil
+	}
+	at, err := g.OpenSnapshot()
+	if err != nil {
+		return err
+	}
+	if at.Reader == nil {
+		base, behind, err := findBase(g, at.State)
+		if err != nil {
+			return err
+		}
+		r.rewind = behind
+		return m.replaceState(bytes.NewReader(base))
+	}
+	r.rewind = at.State
+	defer m.sub.closeReader(at.Reader)
+	from := &watchedReader{from: at.Reader}
+	err = m.replaceState(from)
+	if err == nil && from.err == nil {
+		_, _ = io.Copy(io.Discard, from) // its end is where the whole file has been checked
+	}
+	if from.err == nil {
+		return err
+	}
+	// The file went bad under us. It is fetched again.
+	g.Refetch(at.Ref, from.err)
+	return from.err
+}
+
+// replaceState calls Restore.
+func (m *machine) replaceState(from io.Reader) error {
+	m.torn = true
+	return m.call("Restore", func() error { return m.user.Restore(from) })
+}
+
+// watchedReader keeps the error of what it reads from, which the user's code may
+// wrap, or hide.
+type watchedReader struct {
+	from io.Reader
+	err  error
+}
+
+// Read implements io.Reader.
+func (r *watchedReader) Read(p []byte) (int, error) {
+	n, err := r.from.Read(p)
+	if err != nil && err != io.EOF { //nolint:errorlint // io.Reader's contract
+		r.err = err
+	}
+	return n, err
+}
+
+// deliver returns when delivery has ended, and no snapshot is written any more. The state
+// machine is user code: a shutdown does not wait for it for long.
+func (m *machine) deliver() {
+	s := m.sub
+	idle := make(chan struct{})
+	go func() {
+		defer close(idle) // also if the user's code ends the goroutine
+		defer m.writer.Wait()
+		s.deliver()
+	}()
+	select {
+	case <-idle:
+		return
+	case <-s.stop:
+	}
+	grace := time.NewTimer(errorGrace)
+	defer grace.Stop()
+	select {
+	case <-idle:
+	case <-grace.C:
+		s.env.Logger.Error("state machine has not returned, it is left behind", "structure", s.cfg.Structure.String())
+	}
+}
+
+// why says why nothing is proposed or read any more.
+func (m *machine) why() error {
+	m.mu.Lock()
+	ended := m.ended
+	m.mu.Unlock()
+	if ended != nil {
+		return ended
+	}
+	return m.sub.why()
+}
+
+// end answers all who wait for something that does not happen any more.
+func (m *machine) end() {
+	m.cancel()
+	m.applyWaiters.end(m.sub.why())
+	m.reads.end()
+}

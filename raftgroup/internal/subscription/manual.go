@@ -1,0 +1,164 @@
+package subscription
+
+import (
+	"fmt"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// Manual is a subscription without goroutines: a simulation, which runs
+// everything on one thread, offers it proposals and takes commits from it. It
+// runs the same window, delivery and rendezvous as a Subscription.
+type Manual struct {
+	s       *Subscription
+	d       deliverer
+	begun   bool
+	offered Source // where the base was offered
+	base    []byte
+	based   bool
+	ended   bool
+}
+
+// NewManual drives a subscription in place of Run.
+func NewManual(s *Subscription) *Manual {
+	s.manual = true
+	return &Manual{s: s, d: deliverer{sub: s}}
+}
+
+// Offer implements raftgroup.Manual.Offer, which has the contract.
+func (m *Manual) Offer(p []byte) error {
+	select {
+	case <-m.s.proposalsEnded:
+		return m.s.why()
+	default:
+	}
+	if err := m.s.checkProposal(p); err != nil {
+		return err
+	}
+	next := grouplog.Proposal{Payload: p}
+	if !m.s.windowBytes.tryAcquire(next.Cost()) {
+		return fmt.Errorf("%w: the window is full", api.ErrBusy)
+	}
+	m.s.put([]grouplog.Proposal{next})
+	return nil
+}
+
+// Leave implements raftgroup.Manual.Leave, which has the contract.
+func (m *Manual) Leave() { m.s.seal() }
+
+// Poll implements raftgroup.Manual.Poll, which has the contract.
+func (m *Manual) Poll() (p []byte, ok, ended bool) {
+	if !m.Begin() {
+		ended = m.s.drainAt.Load() > 0 // nothing was ever delivered
+		if ended && !m.ended {
+			m.finish()
+		}
+		return nil, false, ended
+	}
+	p, st := m.d.next()
+	if st == stepAsk {
+		m.s.noteProviderAnswer(m.s.callProvider())
+		p, st = m.d.next()
+	}
+	if st == stepEnd && !m.ended {
+		m.finish()
+	}
+	return p, st == stepDeliver, st == stepEnd
+}
+
+// finish does what the end of Subscription.run does. Nothing steps the group
+// while the caller is here.
+func (m *Manual) finish() {
+	s := m.s
+	m.ended = true
+	s.owner.Unqueue()
+	s.mu.Lock()
+	s.gone = true
+	g := s.source()
+	s.mu.Unlock()
+	if g != nil {
+		g.Detach(s)
+	}
+	s.rejectRest()
+	s.owner.Remove()
+}
+
+// Begin brings the base if that is asked of this subscription, and reports
+// whether delivery may begin.
+func (m *Manual) Begin() bool {
+	if m.begun {
+		return true
+	}
+	select {
+	case <-m.s.baseDue:
+		data, err := m.s.callProvider()
+		m.s.noteProviderAnswer(data, err)
+		if err != nil {
+			m.s.Report(fmt.Errorf("structure %s: base: %w", m.s.cfg.Structure, err))
+			m.s.WantBase() // the next poll asks again
+			return false
+		}
+		m.base, m.based = data, true
+	default:
+	}
+	if g := m.s.source(); m.based && g != nil && g != m.offered {
+		m.offered = g
+		g.OfferBase(m.s, m.base)
+	}
+	select {
+	case <-m.s.begin:
+		m.begun = true
+	default:
+	}
+	return m.begun
+}
+
+// News implements raftgroup.Manual.News, which has the contract.
+func (m *Manual) News() bool {
+	select {
+	case <-m.s.news:
+		return true
+	default:
+		return false
+	}
+}
+
+// Consume implements raftgroup.Manual.Consume, which has the contract.
+func (m *Manual) Consume() ([]byte, error) { return m.s.Consume() }
+
+// NextError implements raftgroup.Manual.NextError, which has the contract.
+func (m *Manual) NextError() (error, bool) { //nolint:revive // the error is the value
+	e, ok, _ := m.s.errs.next()
+	if e.read != nil {
+		e.read()
+	}
+	return e.err, ok
+}
+
+// Group implements raftgroup.Manual.Group, which has the contract.
+func (m *Manual) Group() (id.Group, bool) {
+	g := m.s.source()
+	if g == nil {
+		return id.Group{}, false
+	}
+	return g.Key(), true
+}
+
+// Session implements raftgroup.Manual.Session, which has the contract.
+func (m *Manual) Session() uint64 { return m.s.session.Load() }
+
+// Describe implements raftgroup.Manual.Describe, which has the contract.
+func (m *Manual) Describe() string {
+	s := m.s
+	out := fmt.Sprintf("session %d, window: %s; inbox %d, begun %t, left %t", s.prop.Session, &s.prop, len(s.inbox), m.begun, s.drainAt.Load() > 0)
+	if g := s.source(); g != nil {
+		st := g.Status()
+		out += fmt.Sprintf("; group %s replica %d %s, lead %d, applied %d, cursor at", g.Key(), st.Replica, st.Role, st.Leader, g.Applied())
+	}
+	if c := m.d.cursor.State; c != nil {
+		out += fmt.Sprintf(" %d", c.Index)
+	}
+	return out
+}

@@ -1,0 +1,247 @@
+package subscription
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// reply is what a ProposeAndWait waits for: what became of its change.
+type reply struct {
+	session   uint64 // and number, under which it was committed
+	number    uint64
+	index     uint64 // of its entry, or of a later one behind which it is known to be committed
+	result    any
+	err       error
+	done      chan struct{} // closed: result and err are there
+	abandoned atomic.Bool   // nobody waits any more
+}
+
+func (r *reply) answer(result any, err error) {
+	r.result, r.err = result, err
+	close(r.done)
+}
+
+// applyWaiters knows who waits for the state machine to have come to some entry.
+//
+// Whoever begins to wait counts itself in count, and then looks at how far the state
+// machine is; delivery says how far it is, and then looks at count: so one of the two
+// sees the other. A reply is there before its entry may be delivered, unless another
+// replica has told what became of it: only then can the state machine be past it already.
+type applyWaiters struct {
+	count   atomic.Int32
+	applied atomic.Uint64 // index of the entry up to which all is applied
+
+	mu      sync.Mutex
+	replies []*reply     // of changes that are committed, in their order
+	reads   []readWaiter // of read barriers
+	ended   error        // nil: delivery goes on
+}
+
+// readWaiter is told when all up to an entry is applied.
+type readWaiter struct {
+	index uint64
+	done  chan<- error // has room
+}
+
+// committed notes that somebody waits for the result of a change that is committed.
+func (w *applyWaiters) committed(r *reply) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.count.Add(1)
+	switch {
+	case w.ended != nil:
+		r.answer(nil, noResult(w.ended))
+	case w.applied.Load() >= r.index:
+		r.answer(nil, api.ErrNoResult)
+	case !r.abandoned.Load():
+		w.replies = append(w.replies, r)
+		return
+	}
+	w.count.Add(-1)
+}
+
+// awaitApplied has done told when all up to an entry is applied.
+func (w *applyWaiters) awaitApplied(index uint64, done chan<- error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ended != nil {
+		done <- w.ended
+		return
+	}
+	w.count.Add(1)
+	w.reads = append(w.reads, readWaiter{index, done})
+	w.answerReadsLocked(w.applied.Load())
+}
+
+// advance notes that all up to an entry is applied. What was applied last, unless it is nil,
+// had these results.
+func (w *applyWaiters) advance(index uint64, last *grouplog.Delivery, results []any) {
+	w.applied.Store(index)
+	if w.count.Load() == 0 {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var at grouplog.PayloadFinder
+	if last != nil {
+		at = last.Finder()
+	}
+	for len(w.replies) > 0 {
+		r, i := w.replies[0], -1
+		if last != nil {
+			i = at.Find(r.session, r.number)
+		}
+		switch {
+		case i >= 0 && i < len(results):
+			r.answer(results[i], nil)
+		case i >= 0:
+			r.answer(nil, nil)
+		case r.index <= index || last != nil && last.IsBehind(r.session, r.number):
+			r.answer(nil, api.ErrNoResult)
+		default:
+			w.answerReadsLocked(index)
+			return
+		}
+		w.replies[0] = nil
+		w.replies = w.replies[1:]
+		w.count.Add(-1)
+	}
+	w.answerReadsLocked(index)
+}
+
+// forgetReply lets go of a reply that nobody waits for any more.
+func (w *applyWaiters) forgetReply(r *reply) {
+	r.abandoned.Store(true)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if i := slices.Index(w.replies, r); i >= 0 {
+		w.replies = slices.Delete(w.replies, i, i+1)
+		w.count.Add(-1)
+	}
+}
+
+// forgetRead does the same of a read.
+func (w *applyWaiters) forgetRead(done chan<- error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if i := slices.IndexFunc(w.reads, func(r readWaiter) bool { return r.done == done }); i >= 0 {
+		w.reads = slices.Delete(w.reads, i, i+1)
+		w.count.Add(-1)
+	}
+}
+
+// answerReadsLocked answers the read barriers that wait for an entry up to index.
+func (w *applyWaiters) answerReadsLocked(index uint64) {
+	open := w.reads[:0]
+	for _, r := range w.reads {
+		if r.index > index {
+			open = append(open, r)
+			continue
+		}
+		w.count.Add(-1)
+		r.done <- nil
+	}
+	clear(w.reads[len(open):])
+	w.reads = open
+}
+
+// end tells all who wait that nothing is applied any more.
+func (w *applyWaiters) end(why error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ended == nil {
+		w.ended = why
+	}
+	for _, r := range w.replies {
+		r.answer(nil, noResult(why))
+	}
+	for _, r := range w.reads {
+		r.done <- why
+	}
+	w.replies, w.reads = nil, nil
+	w.count.Store(0)
+	w.applied.Store(0) // what the state machine has is nothing to go by any more
+}
+
+func noResult(why error) error { return fmt.Errorf("%w: %w", api.ErrNoResult, why) }
+
+// Send implements raftgroup.Subscription.Send, which has the contract.
+func (s *Subscription) Send(ctx context.Context, change []byte) error {
+	return s.offer(ctx, grouplog.Proposal{Payload: change})
+}
+
+// ProposeAndWait implements raftgroup.Subscription.ProposeAndWait, which has the contract.
+func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
+	r := &reply{done: make(chan struct{})}
+	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r}); err != nil {
+		return nil, err
+	}
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		s.machine.forgetReply(r)
+		if !isClosed(r.done) { // what is known counts before the context does
+			// The error's bytes are its receiver's, and the change is still on its way. The context's cause is
+			// not wrapped: under an errgroup it says what became of another change.
+			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
+		}
+	}
+	return r.result, r.err
+}
+
+// offer puts a proposal into the inbox when there is room for it in the window.
+func (s *Subscription) offer(ctx context.Context, p grouplog.Proposal) error {
+	if err := s.checkProposal(p.Payload); err != nil {
+		return s.proposalError(p.Payload, err)
+	}
+	if ctx.Err() != nil || !s.windowBytes.tryAcquire(p.Cost()) && !s.awaitRoom(ctx, p.Cost()) {
+		why := s.machine.why()
+		if ctx.Err() != nil {
+			why = s.explainLeaderless(ctx.Err())
+		}
+		return s.proposalError(p.Payload, fmt.Errorf("%w: %w", api.ErrNeverCommitted, why))
+	}
+	s.mu.Lock()
+	if s.sealed || s.gone || s.stopped || s.cause != nil {
+		s.mu.Unlock()
+		s.windowBytes.release(p.Cost())
+		return s.proposalError(p.Payload, fmt.Errorf("%w: %w", api.ErrNeverCommitted, s.machine.why()))
+	}
+	first := len(s.inbox) == 0 // else a step is on its way already
+	s.inbox = append(s.inbox, p)
+	s.mu.Unlock()
+	if g := s.source(); first && g != nil {
+		g.Wake()
+	}
+	return nil
+}
+
+// awaitRoom waits for room in the window, until ctx or the subscription ends.
+func (s *Subscription) awaitRoom(ctx context.Context, n int64) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.machine.ctx, cancel)()
+	return s.windowBytes.acquire(n, s.proposalsEnded, ctx.Done())
+}
+
+func (s *Subscription) proposalError(change []byte, err error) error {
+	return &api.ProposalError{Structure: s.cfg.Structure, Proposal: change, Err: err}
+}
+
+// Unsubscribe implements raftgroup.Subscription.Unsubscribe, which has the contract.
+func (s *Subscription) Unsubscribe(ctx context.Context) error {
+	s.seal()
+	select {
+	case <-s.commitsClosed:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, ctx.Err())
+	}
+}

@@ -1,0 +1,100 @@
+package subscription
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// Source is the replica that a subscription reads from and proposes through. Its methods are safe for
+// concurrent use. Two values are equal if they stand for the same replica.
+type Source interface {
+	// Status returns the last published status, which the caller must not change.
+	Status() *api.GroupStatus
+	Key() id.Group
+
+	// Applied is the index up to which the log is committed and can be read.
+	Applied() uint64
+	FirstIndex() (uint64, error)
+	// Log reads the log. With once, the entries are not cached for other readers.
+	Log(once bool) grouplog.EntryReader
+	// FetchRange gets the committed entries [first, end) from other replicas. The one before is of term.
+	FetchRange(first, end, term uint64) ([]*raftpb.Entry, error)
+	// ReadIndex returns an index that covers everything committed before the call.
+	ReadIndex(ctx context.Context) (uint64, error)
+
+	// SnapshotIndex is the index of the newest snapshot, or 0.
+	SnapshotIndex() uint64
+	// OpenSnapshot opens the newest snapshot. The caller closes its reader.
+	OpenSnapshot() (*LoadPoint, error)
+	// StoreSnapshot calls write on the caller's goroutine, and has the result announced to the group.
+	StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error
+	// Refetch replaces a snapshot file that could not be read.
+	Refetch(ref snapshot.Ref, cause error)
+
+	// Wake schedules a step, which takes the subscription's inbox.
+	Wake()
+	// NoteError shows an error in the replica's status.
+	NoteError(err error)
+	// OfferBase proposes the initial state until one is committed. False: the replica was removed.
+	OfferBase(s *Subscription, data []byte) bool
+	// Detach takes a subscription off the replica. The channel is closed when no step uses its Port any more.
+	Detach(s *Subscription) <-chan struct{}
+}
+
+// Owner is the host's record of one subscription.
+type Owner interface {
+	// Unqueue stops looking for a replica for the subscription, which is ending.
+	Unqueue()
+	// Remove is called when it has ended.
+	Remove()
+	// NoteBroken records that its state machine has failed.
+	NoteBroken(err error)
+	// NoteSlowConsumer counts an ErrSlowConsumer warning.
+	NoteSlowConsumer()
+	// ExplainLeaderless adds to err which voters are missing, if the status shows no leader.
+	ExplainLeaderless(st *api.GroupStatus, err error) error
+	// ExplainConflict adds to err that the replica contradicts another one, if it does.
+	ExplainConflict(err error) error
+}
+
+// LoadPoint is a place from which delivery can go on.
+type LoadPoint struct {
+	State  *grouplog.State
+	Reader *snapshot.Reader // nil: the place before the first entry
+	Ref    snapshot.Ref
+}
+
+// source returns the replica that the subscription is attached to, or nil.
+func (s *Subscription) source() Source {
+	if g := s.group.Load(); g != nil {
+		return *g
+	}
+	return nil
+}
+
+// readIndex asks the leader up to where the log was committed when it was asked.
+func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
+	g := s.source()
+	if g == nil {
+		return 0, fmt.Errorf("structure %s: %w", s.cfg.Structure, api.ErrUnknownGroup)
+	}
+	return g.ReadIndex(ctx)
+}
+
+// explainLeaderless is an error with, where the subscription's group has no leader, who is
+// missing for one.
+func (s *Subscription) explainLeaderless(err error) error {
+	g := s.source()
+	if g == nil {
+		return err
+	}
+	return s.owner.ExplainLeaderless(g.Status(), err)
+}

@@ -1,0 +1,45 @@
+package subscription
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+)
+
+// unattached returns a subscription without a host or a replica.
+func unattached(cfg api.SubscriptionConfig) *Subscription {
+	s, _ := New(hostenv.New(api.Config{}), quietOwner{}, cfg)
+	return s
+}
+
+type quietOwner struct{ Owner }
+
+func (quietOwner) NoteSlowConsumer() {}
+
+// logSource serves a fixed log, without snapshots.
+type logSource struct {
+	Source
+	log     []*raftpb.Entry
+	applied atomic.Uint64
+}
+
+func (l *logSource) Key() id.Group                 { return id.Group{} }
+func (l *logSource) Status() *api.GroupStatus      { return &api.GroupStatus{} }
+func (l *logSource) Applied() uint64               { return l.applied.Load() }
+func (l *logSource) Log(bool) grouplog.EntryReader { return l }
+func (l *logSource) NoteError(error)               {}
+
+func (l *logSource) OpenSnapshot() (*LoadPoint, error) {
+	return &LoadPoint{State: fixture.NewTestState()}, nil
+}
+
+func (l *logSource) ReadEntries(lo, hi, _ uint64) ([]*raftpb.Entry, error) {
+	return slices.Clone(l.log[lo-1 : min(hi-1, lo+9)]), nil // the cursor clears what it has read
+}
