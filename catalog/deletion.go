@@ -198,17 +198,17 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool
 func (s *Service) checkLeaderless(g id.Group) (deleted bool, err error) {
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
-	rec, _, err := s.lookup(ctx, g.Structure)
+	rec, index, err := s.lookup(ctx, g.Structure)
 	switch born := rec.Incarnation.Birth; {
 	case err != nil:
 		return false, err
 	case rec.Lives() && isLater(rec.Incarnation, g.Incarnation):
 		return false, s.yieldToRecord(ctx, g, rec)
-	case rec.Ends(g.Incarnation.Birth):
+	case rec.provesDeleted(g.Incarnation.Birth, index):
 		err := s.removeEnded(ctx, g)
 		return err == nil, err
 	case born > g.Incarnation.Birth:
-		// The catalog was rebuilt in between, and may have lost that this one
+		// The catalog was rebuilt or rolled back in between, and may have lost that this one
 		// lives: that another one was born is no proof of its deletion.
 		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, raftgroup.ErrOtherLife, born)
 		s.cfg.Engine.Warn(g, err)

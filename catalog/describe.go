@@ -175,11 +175,11 @@ func (s *Service) sendDescription(g *raftgroup.GroupStatus, d description, uncon
 func (s *Service) endDeleted(g id.Group, refused error) error {
 	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
 	defer cancel()
-	rec, err := s.Record(ctx, g.Structure)
+	now, err := s.command(ctx, barrierCommand{g.Structure})
 	if err != nil {
 		return err
 	}
-	if !rec.Ends(g.Incarnation.Birth) {
+	if !now.Record.provesDeleted(g.Incarnation.Birth, now.Index) {
 		return refused
 	}
 	s.log.Error("ending a group that is led here: its structure was deleted, and this replica had not heard of it", "group", g.String())

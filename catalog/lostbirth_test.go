@@ -202,7 +202,9 @@ func TestBirthInTheLostTailIsKept(t *testing.T) {
 		if _, err := s.checkLeaderless(lost); err == nil || len(e.removed) > 0 {
 			t.Errorf("born at %d, and again at %d: %v, removed %v", lost.Incarnation.Birth, res.Index, err, e.removed)
 		}
-		ended := id.Group{Structure: structure(5), Incarnation: id.Incarnation{Birth: res.Index - 1}}
+		ended := res.Record.Group()
+		mustCommit(t, rebuilt, deleteCommand{structure: structure(5), birth: res.Index})
+		mustCommit(t, rebuilt, create(5, 2, rebuilt.machine.Index()))
 		if _, err := s.checkLeaderless(ended); err != nil || !slices.Equal(e.removed, []id.Group{ended}) {
 			t.Errorf("what was deleted before: %v, removed %v", err, e.removed)
 		}

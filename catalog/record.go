@@ -61,6 +61,14 @@ func (r Record) Ends(birth uint64) bool {
 	return after(r.Incarnation.Birth) || after(r.Follows)
 }
 
+// provesDeleted is Ends for a caller that is about to destroy data, with the catalog at an index. A later
+// incarnation names the deleted one that it follows, unless the catalog was rebuilt since. If it does
+// not, the catalog's disks went back in time, and the ID was created twice.
+func (r Record) provesDeleted(birth, index uint64) bool {
+	rebuiltSince := index >= r.Incarnation.Birth+recoveryGap/2
+	return r.Ends(birth) && (r.Incarnation.Birth == birth || r.Follows >= birth || rebuiltSince)
+}
+
 // Group names the group that the record is about.
 func (r Record) Group() id.Group {
 	return id.Group{Structure: r.Structure, Incarnation: r.Incarnation}

@@ -157,6 +157,7 @@ type sweepState struct {
 	unconfirmed map[id.Structure]bool              // what the rebuilt catalog has to be told by a commit
 	budget      int                                // of commits and hints left for this sweep
 	news        uint64                             // of the engine, as of the last sweep
+	outdated    bool                               // the catalog's replica here had no leader in the last sweep
 	settled     bool                               // it found nothing to do, or to wait for
 	sweeps      uint64                             // so far: knownDescription.sweep is of the last that saw it led here
 }
@@ -209,12 +210,13 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 	var alone []id.Group       // nobody leads them, as far as is known here
 	var ended []*raftgroup.GroupStatus
 	led := make(map[id.Group]bool)
+	outdated := false
 	for g := range groups {
 		switch {
 		case g.Group.Incarnation.Birth == 0:
 		case g.Group.Structure == ID:
 			if catalog.Less(g.Group.Incarnation) {
-				catalog = g.Group.Incarnation
+				catalog, outdated = g.Group.Incarnation, g.Leader == 0
 			}
 		case g.Deleted:
 			st.settled, ended = false, append(ended, g)
@@ -224,6 +226,10 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 			led[g.Group] = true
 		}
 	}
+	if st.outdated && !outdated {
+		clear(st.described) // that replica may have confirmed groups whose deletion it had missed
+	}
+	st.outdated = outdated
 	if err := s.finishDeletions(st, ended, now); err != nil {
 		return err
 	}
