@@ -25,6 +25,7 @@
 //
 //	go run ./bench all -quick
 //
+// internal/driver runs CopyCat's nodes, and internal/scenario holds failover, wan and all.
 // The load generator (internal/load), the readings of the machine
 // (internal/measure), the form of the results (internal/report), a node in a process of its own
 // (internal/remote) and the command line (internal/cli) know nothing of CopyCat: other systems are

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -10,89 +9,20 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
-	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/bench/internal/driver"
+	"github.com/copycat-replication/copycat/bench/internal/scenario"
 )
 
 func main() {
 	if len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-") {
-		os.Exit(command().Main())
+		os.Exit(driver.Command().Main())
 	}
 	run, known := map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
-		"compare": compare.Run, "report": compare.Report, "failover": runFailover, "wan": runWAN, "all": runAll,
+		"compare": compare.Run, "report": compare.Report, "failover": scenario.RunFailover, "wan": scenario.RunWAN, "all": scenario.RunAll,
 	}[os.Args[1]]
 	if !known {
 		fmt.Fprintf(os.Stderr, "no such command: %q; there are compare, report, failover, wan and all, and bench itself, which takes flags alone: bench -h\n", os.Args[1])
 		os.Exit(2)
 	}
 	os.Exit(cli.Main(run, os.Args[2:]))
-}
-
-const about = `bench measures CopyCat, through its public API. Beside that:
-
-  bench compare -h    CopyCat and its peers side by side, in named scenarios
-  bench report -h     tables and plots of earlier comparisons
-  bench failover -h   how long a SIGKILL of the leader's process stops commits
-  bench wan -h        CopyCat or a peer over emulated links between data centers
-  bench all -h        all of that one after the other, into a document`
-
-func command() *cli.Command {
-	s := &settings{}
-	return &cli.Command{
-		Name:        "copycat",
-		About:       about,
-		Subscribers: true,
-		Flags: func(f *flag.FlagSet) {
-			f.Uint64Var(&s.snapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; 0: the default")
-			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
-			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, or machine (a StateMachine that CopyCat calls)", apiChannels, apiMachine)
-			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
-			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB), snapshots (again and again,\nfor which it is sent 50 MB a second) or both (stuck, and snapshot in another one); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots, besideBoth)
-			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
-			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
-		},
-		Settings: s.String,
-		Open:     s.open,
-		Join:     s.join,
-	}
-}
-
-// settings are CopyCat's own flags.
-type settings struct {
-	snapshotEntries, snapshotBytes uint64
-	logLevel                       string
-	api                            string // apiChannels or apiMachine
-	detached                       bool
-	beside                         string // "", or what goes on there: besideStuck and its like
-	besideBytes                    int64
-}
-
-// String names what is not the default.
-func (s *settings) String() string {
-	var parts []string
-	if s.snapshotEntries > 0 {
-		parts = append(parts, fmt.Sprintf("snapshot after %d commits", s.snapshotEntries))
-	}
-	if s.snapshotBytes > 0 {
-		parts = append(parts, fmt.Sprintf("snapshot after %d bytes", s.snapshotBytes))
-	}
-	if s.api != apiChannels {
-		parts = append(parts, "subscriptions with a state machine")
-	}
-	if s.detached {
-		parts = append(parts, "no subscriptions")
-	}
-	switch size := report.Size(float64(s.besideBytes)); s.beside {
-	case besideStuck:
-		parts = append(parts, "beside a structure with a consumer that does not read")
-	case besideSnapshot:
-		parts = append(parts, "beside a structure with one snapshot of "+size)
-	case besideBoth:
-		parts = append(parts, "beside a structure with a consumer that does not read, and one with a snapshot of "+size)
-	case besideSnapshots:
-		parts = append(parts, "beside a structure with snapshots of "+size)
-	}
-	if s.logLevel != "" {
-		parts = append(parts, "log "+s.logLevel)
-	}
-	return strings.Join(parts, ", ")
 }

@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ func TestKilledLeader(t *testing.T) {
 	long.Only(t)
 	file := filepath.Join(t.TempDir(), "results.jsonl")
 	var out, progress bytes.Buffer
-	if code := runFailover(t.Context(), []string{"-runs", "1", "-dir", t.TempDir(), "-json", file}, &out, &progress); code != 0 {
+	if code := RunFailover(t.Context(), []string{"-runs", "1", "-dir", t.TempDir(), "-json", file}, &out, &progress); code != 0 {
 		t.Fatalf("exit code %d\n%s", code, &progress)
 	}
 	results, err := report.Read[report.Result](file)
@@ -37,7 +37,7 @@ func TestFailoverCommandLine(t *testing.T) {
 		code int
 	}{{[]string{"-h"}, 0}, {[]string{"-runs", "0"}, 2}, {[]string{"-payload", "1"}, 2}, {[]string{"-unknown"}, 2}, {[]string{"stray"}, 2}, {[]string{"-dir", "/nonexistent"}, 1}} {
 		var out, progress bytes.Buffer
-		if code := runFailover(t.Context(), c.args, &out, &progress); code != c.code || progress.Len() == 0 {
+		if code := RunFailover(t.Context(), c.args, &out, &progress); code != c.code || progress.Len() == 0 {
 			t.Errorf("%v: exit code %d, %s", c.args, code, &progress)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"context"
@@ -227,8 +227,8 @@ func (o *wanOptions) plan(c wanCase) load.Plan {
 	return p
 }
 
-// runWAN is the command "bench wan".
-func runWAN(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+// RunWAN is the command "bench wan".
+func RunWAN(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	stderr = &lockedWriter{w: stderr}
 	o, code, done := parseWAN(args, stderr)
 	if done {

@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"bufio"
@@ -52,6 +52,9 @@ func limit(ctx context.Context, p load.Plan) (context.Context, context.CancelFun
 
 // askTimeout bounds the wait for a leader, for subscribers that are behind, and for the end of a process.
 const askTimeout = 2 * time.Minute
+
+// look is the pause between two polls of the nodes' status.
+const look = 20 * time.Millisecond
 
 // launch says how a cluster is started.
 type launch struct {

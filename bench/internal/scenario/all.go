@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"context"
@@ -63,7 +63,8 @@ var (
 	}
 )
 
-func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+// RunAll is the command "bench all".
+func RunAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var o allOptions
 	f := flag.NewFlagSet("bench all", flag.ContinueOnError)
 	f.StringVar(&o.systems, "systems", "", "`names` of the systems, with commas; empty: those that each part is meant for")
@@ -114,7 +115,7 @@ func runAll(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 // allCommands are those that the parts are made of.
 var allCommands = map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
-	"compare": compare.Run, "wan": runWAN,
+	"compare": compare.Run, "wan": RunWAN,
 }
 
 // throwAway has everything written into a new directory, with a copy of the document.

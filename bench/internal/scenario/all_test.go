@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ func TestAllCommandLine(t *testing.T) {
 		{[]string{"-rounds", "0"}, 2, "rounds"},
 	} {
 		var out, progress bytes.Buffer
-		if code := runAll(t.Context(), c.args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
+		if code := RunAll(t.Context(), c.args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
 			t.Errorf("%v: exit code %d, says %s", c.args, code, &progress)
 		}
 	}
@@ -46,7 +46,7 @@ func TestAllParts(t *testing.T) {
 			}
 		}
 	}
-	err := report.Places(filepath.Join("results", "tables.md"),
+	err := report.Places(filepath.Join("..", "..", "results", "tables.md"),
 		"lan", "curve", "groups", "rate", "idle", "subscribers", "failover", "recovery", "backpressure", "soak", "limits", "centers", wanPart)
 	if err != nil {
 		t.Error(err)

@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"context"
@@ -35,8 +35,8 @@ type failoverOptions struct {
 	dir, json string
 }
 
-// runFailover is the command "bench failover".
-func runFailover(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+// RunFailover is the command "bench failover".
+func RunFailover(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	stderr = &lockedWriter{w: stderr}
 	o := failoverOptions{plan: load.Plan{Nodes: 3, Structures: 1, Proposers: load.AtFollower}}
 	f := flag.NewFlagSet("bench failover", flag.ContinueOnError)

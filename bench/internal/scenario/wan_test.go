@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ func TestWANSmoke(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "wan.jsonl")
 			var out, progress bytes.Buffer
 			args := []string{"-rtt", "10ms,14ms,20ms", "-nodes", "1", "-seconds", smoke.Window, "-warmup", "0.5", "-outstanding", "64", "-mode", string(mode), "-dir", t.TempDir(), "-json", file}
-			if code := runWAN(t.Context(), args, &out, &progress); code != 0 {
+			if code := RunWAN(t.Context(), args, &out, &progress); code != 0 {
 				t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 			}
 			results, err := report.Read[wanResult](file)
@@ -74,7 +74,7 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-proposer", "4"}, 2, "proposer"},
 		{[]string{"-runs", "0"}, 2, "runs"},
 		{[]string{"-runs", "-1", "-json", "x", "-doc", "y"}, 2, "runs"},
-		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "results/tables.md"}, 1, "nonexistent"},
+		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "../../results/tables.md"}, 1, "nonexistent"},
 		{[]string{"-payload", "1024"}, 2, "payload: need -rtt"},
 		{[]string{"-case", "matrix", "-rtt", "1ms,2ms,3ms"}, 2, "case"},
 		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashicorp"},
@@ -83,7 +83,7 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"stray"}, 2, "stray"},
 	} {
 		var out, progress bytes.Buffer
-		if code := runWAN(t.Context(), c.args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
+		if code := RunWAN(t.Context(), c.args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
 			t.Errorf("%v: exit code %d, says %s", c.args, code, &progress)
 		}
 	}
@@ -96,7 +96,7 @@ func TestWANInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("somebody was in a hurry"))
 	var out, progress bytes.Buffer
-	code := runWAN(ctx, []string{"-runs", "3", "-rtt", "1ms,1ms,1ms", "-mode", "proxies", "-dir", t.TempDir()}, &out, &progress)
+	code := RunWAN(ctx, []string{"-runs", "3", "-rtt", "1ms,1ms,1ms", "-mode", "proxies", "-dir", t.TempDir()}, &out, &progress)
 	if code != 1 || strings.Count(progress.String(), "run ") != 1 || !strings.Contains(progress.String(), "in a hurry") {
 		t.Errorf("exit code %d, says %s", code, &progress)
 	}
@@ -107,7 +107,7 @@ func TestWANLossNeedsNamespaces(t *testing.T) {
 	t.Parallel()
 	needEmulation(t, wan.Proxies)
 	var out, progress bytes.Buffer
-	code := runWAN(t.Context(), []string{"-case", "lossy", "-mode", "proxies", "-dir", t.TempDir()}, &out, &progress)
+	code := RunWAN(t.Context(), []string{"-case", "lossy", "-mode", "proxies", "-dir", t.TempDir()}, &out, &progress)
 	if code != 1 || !strings.Contains(progress.String(), errLossless.Error()) || out.Len() > 0 {
 		t.Errorf("exit code %d, says %s%s", code, &out, &progress)
 	}

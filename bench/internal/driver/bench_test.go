@@ -1,4 +1,4 @@
-package main
+package driver
 
 import (
 	"bytes"
@@ -17,14 +17,14 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv(remote.Variable) != "" {
-		os.Exit(command().Main())
+		os.Exit(Command().Main())
 	}
 	os.Exit(leaks.Run(m))
 }
 
 // TestSmoke loads three nodes for some seconds.
 func TestSmoke(t *testing.T) {
-	r := smoke.Run(t.Context(), t, command(), "-seconds", smoke.Window, "-warmup", "0.2", "-outstanding", "64", "-structures", "2")
+	r := smoke.Run(t.Context(), t, Command(), "-seconds", smoke.Window, "-warmup", "0.2", "-outstanding", "64", "-structures", "2")
 	if r.Ops == 0 || r.Latency.P50 <= 0 || r.Errors.Any() {
 		t.Errorf("result %+v", r)
 	}
@@ -36,7 +36,7 @@ func TestSmokeProfile(t *testing.T) {
 		t.Skip("the short form is TestSmoke alone")
 	}
 	profile := filepath.Join(t.TempDir(), "cpu")
-	r := smoke.Run(t.Context(), t, command(), "-seconds", smoke.Window, "-warmup", "0.2", "-proposers", "all", "-snapshot-entries", "2000", "-cpuprofile", profile)
+	r := smoke.Run(t.Context(), t, Command(), "-seconds", smoke.Window, "-warmup", "0.2", "-proposers", "all", "-snapshot-entries", "2000", "-cpuprofile", profile)
 	if r.Ops == 0 || r.Errors.Any() || r.Settings != "snapshot after 2000 commits" {
 		t.Errorf("result %+v", r)
 	}
@@ -50,7 +50,7 @@ func TestAllMeasures(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the short form is TestSmoke alone")
 	}
-	smoke.All(t, command())
+	smoke.All(t, Command())
 }
 
 // TestRecoveryOfSnapshot closes the nodes when all have a snapshot of a state
@@ -60,7 +60,7 @@ func TestRecoveryOfSnapshot(t *testing.T) {
 		t.Skip("the short form is TestSmoke alone")
 	}
 	const state = 33 << 20
-	r := smoke.Run(t.Context(), t, command(), "-measure", "recovery", "-fill", "200000", "-outstanding", "32", "-state", strconv.Itoa(state), "-snapshot-entries", "1000", "-seconds", "0.2")
+	r := smoke.Run(t.Context(), t, Command(), "-measure", "recovery", "-fill", "200000", "-outstanding", "32", "-state", strconv.Itoa(state), "-snapshot-entries", "1000", "-seconds", "0.2")
 	if r.Recovery == nil || r.Recovery.FirstCommit <= 0 || r.Recovery.Disk < 3*state || r.Errors.Any() {
 		t.Errorf("recovery %+v, errors %+v", r.Recovery, r.Errors)
 	}
@@ -72,12 +72,12 @@ func TestBeside(t *testing.T) {
 		t.Skip("the short form is TestSmoke alone")
 	}
 	for _, what := range []string{besideBoth, besideSnapshots} {
-		r := smoke.Run(t.Context(), t, command(), "-beside", what, "-beside-bytes", "1000000", "-snapshot-entries", "100", "-seconds", smoke.Window, "-warmup", "0.2", "-subscribers", "5")
+		r := smoke.Run(t.Context(), t, Command(), "-beside", what, "-beside-bytes", "1000000", "-snapshot-entries", "100", "-seconds", smoke.Window, "-warmup", "0.2", "-subscribers", "5")
 		if r.Ops == 0 || r.Errors.Any() || r.Errors.Warnings > 0 {
 			t.Errorf("%v: %d operations, errors %+v", what, r.Ops, r.Errors)
 		}
 	}
-	if r := smoke.Run(t.Context(), t, command(), "-measure", "idle", "-detached", "-structures", "5", "-seconds", "0.5", "-warmup", "0.2", "-wake", "3"); r.Idle == nil {
+	if r := smoke.Run(t.Context(), t, Command(), "-measure", "idle", "-detached", "-structures", "5", "-seconds", "0.5", "-warmup", "0.2", "-wake", "3"); r.Idle == nil {
 		t.Error("nothing was measured of detached replicas")
 	}
 }
@@ -87,7 +87,7 @@ func TestScenarioFlags(t *testing.T) {
 	t.Parallel()
 	sets := compare.Arguments("copycat")
 	for _, args := range sets {
-		if err := command().Check(args); err != nil {
+		if err := Command().Check(args); err != nil {
 			t.Errorf("%v: %v", args, err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestCommandLine(t *testing.T) {
 		if c.args[0] == "-log" {
 			args = append([]string{"-dir", t.TempDir()}, args...)
 		}
-		if code := command().Run(t.Context(), args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
+		if code := Command().Run(t.Context(), args, &out, &progress); code != c.code || !strings.Contains(progress.String(), c.says) {
 			t.Errorf("%v: exit code %d, says %s", c.args, code, &progress)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package scenario
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ func TestWANFaults(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "wan.jsonl")
 			var out, progress bytes.Buffer
 			args := []string{"-rtt", "10ms,14ms,20ms", "-nodes", "1", "-outstanding", "16", "-fault", string(f), "-dir", t.TempDir(), "-json", file}
-			if code := runWAN(t.Context(), args, &out, &progress); code != 0 {
+			if code := RunWAN(t.Context(), args, &out, &progress); code != 0 {
 				t.Fatalf("exit code %d\n%s%s", code, &out, &progress)
 			}
 			results, err := report.Read[wanResult](file)
