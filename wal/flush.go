@@ -20,8 +20,6 @@ type writer struct {
 	tooLate  bool // Close has written for long enough
 	unsealed bool // the last batch is not a seal
 
-	load load
-
 	// What head and seals need to know.
 	nextNumber uint64 // of the next segment
 	lastEnd    int64  // of the segment before, if active is nil
@@ -33,8 +31,7 @@ type writer struct {
 	look      bool
 	sinceLook uint64
 
-	buf     []byte // staged by the active segment's file, or else in heap
-	heap    []byte
+	buf     []byte
 	frames  uint32
 	changes []change
 	places  []place // of the entries of all changes
@@ -78,7 +75,6 @@ func (l *Log) flushLocked() (int, error) {
 	w := &l.writer
 	w.taken, _ = l.queue.collect(w.taken[:0], int(l.opts.GroupQuota), l.opts.batchLimit())
 	n := len(w.taken)
-	w.load.note(w.taken)
 	if n == 0 {
 		l.mu.RLock()
 		defer l.mu.RUnlock()
@@ -154,7 +150,6 @@ func (l *Log) flushTaken() error {
 	if w.frames == 0 && !l.shortOfNumbers() {
 		return nil
 	}
-	vfs.SetBusy(w.active.file, w.load.isBusy() || areCrowded(int(committers.Load())))
 	return l.writeLocked(0)
 }
 
@@ -169,10 +164,7 @@ func (l *Log) beginLocked(size int) error {
 		}
 	}
 	room := int(need) + vfs.DirectBlock // see padded
-	if w.buf = vfs.Stage(w.active.file, w.active.end, room); w.buf == nil {
-		w.heap = slices.Grow(w.heap, room)
-		w.buf = w.heap
-	}
+	w.buf = slices.Grow(w.buf[:0], room)
 	w.buf = append(w.buf, make([]byte, batchHeaderSize)...)
 	w.frames, w.ceiling = 0, 0
 	clear(w.changes)
@@ -254,8 +246,8 @@ func (l *Log) writeLocked(flags uint32) error {
 	l.count.frames.Add(uint64(w.frames))
 	l.count.bytes.Add(uint64(len(w.buf)))
 	err := l.publish()
-	if cap(w.heap) > 4*maxBatchBytes {
-		w.buf, w.heap = nil, nil
+	if cap(w.buf) > 4*maxBatchBytes {
+		w.buf = nil
 	}
 	return err
 }

@@ -94,8 +94,6 @@ func (l *Log) Start() {
 }
 
 func (l *Log) commitLoop() {
-	committers.Add(1)
-	defer committers.Add(-1)
 	r := &l.run
 	idle := time.NewTimer(idleSeal)
 	defer idle.Stop()

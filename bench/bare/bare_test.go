@@ -22,7 +22,7 @@ func plan() load.Plan {
 }
 
 // small is how tests set it up: their files go round many times.
-var small = settings{wait: inPoller, batches: 2, ringBytes: 1 << 20}
+var small = settings{batches: 2, ringBytes: 1 << 20}
 
 func TestAllComesBackInOrder(t *testing.T) {
 	t.Parallel()

@@ -11,14 +11,7 @@ import (
 
 func main() { os.Exit(command().Main()) }
 
-// Where a goroutine waits for the disk.
-const (
-	inPoller = "poller"
-	inCall   = "call"
-)
-
 type settings struct {
-	wait      string
 	batches   int
 	ringBytes int64
 }
@@ -29,11 +22,11 @@ func command() *cli.Command {
 		Name:  report.Yardstick,
 		About: "Measures synced copies over TCP, without consensus: what this machine allows. Only node 0 proposes.",
 		Flags: func(f *flag.FlagSet) {
-			cli.Choice(f, &s.wait, "wait", "`where` small writes wait for the disk: in Go's poller, or in the system call", inPoller, inCall)
+			cli.Choice(f, new(string), "wait", "deprecated: writes wait in the system call with either `value`", "call", "poller")
 			f.IntVar(&s.batches, "batches", 1, "`number` of batches under way at most, which share what is outstanding")
 		},
 		Settings: func() string {
-			return fmt.Sprintf("proposers always at the leader, batches under way %d, waits in the %s", s.batches, s.wait)
+			return fmt.Sprintf("proposers always at the leader, batches under way %d", s.batches)
 		},
 		Open: s.open,
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -10,7 +11,7 @@ import (
 type ring struct {
 	file     vfs.File
 	size, at int64
-	heap     []byte // in place of staged memory, where the file has none
+	blocks   []byte
 }
 
 // newRing makes the file, and writes all of it once: the first write to a block takes longer.
@@ -20,7 +21,6 @@ func (s *settings) newRing(files vfs.FS, name string) (*ring, error) {
 		return nil, err
 	}
 	vfs.WriteDirectly(f)
-	vfs.SetBusy(f, s.wait == inPoller)
 	r := &ring{file: f, size: s.ringBytes}
 	for piece := make([]byte, 1<<20); r.at < r.size; {
 		if err := r.append(piece); err != nil {
@@ -36,14 +36,8 @@ func (r *ring) append(p []byte) error {
 	if r.at+int64(size) > r.size {
 		r.at = 0
 	}
-	blocks := vfs.Stage(r.file, r.at, size)
-	if blocks == nil {
-		if cap(r.heap) < size {
-			r.heap = make([]byte, 0, size)
-		}
-		blocks = r.heap
-	}
-	if _, err := r.file.WriteAt(append(blocks, p...)[:size], r.at); err != nil {
+	r.blocks = slices.Grow(r.blocks[:0], size)
+	if _, err := r.file.WriteAt(append(r.blocks, p...)[:size], r.at); err != nil {
 		return err
 	}
 	r.at += int64(size)

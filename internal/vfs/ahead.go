@@ -4,7 +4,6 @@ import (
 	"io"
 	"os"
 	"sync"
-	"sync/atomic"
 )
 
 const (
@@ -49,17 +48,10 @@ func writePieces(to io.WriterAt, off, end, size int64) (zeros int, err error) {
 }
 
 // plain is a file that is written through the page cache.
-type plain struct {
-	file    *os.File
-	written *atomic.Int64 // that of the osFile
-}
+type plain struct{ file *os.File }
 
 // WriteAt implements io.WriterAt.
-func (p plain) WriteAt(b []byte, off int64) (int, error) {
-	n, err := p.file.WriteAt(b, off)
-	p.written.Add(int64(n))
-	return n, err
-}
+func (p plain) WriteAt(b []byte, off int64) (int, error) { return p.file.WriteAt(b, off) }
 
 // writeZeros implements target. Linux keeps what one call writes as one
 // piece in the page cache, and counts the whole piece as written by the process

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"errors"
-	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -42,29 +41,6 @@ func EndDirectWrites(f File) error {
 	return nil
 }
 
-// Stage returns an empty slice with room for n bytes, in which to lay out what is written to f at
-// off next: the disk reads that where it is, and all else is copied first. It returns nil if
-// nothing is gained, since f is not written directly or n is large. The memory is the caller's
-// until the next Stage, EndDirectWrites or Close; after a write that failed it must not be changed.
-func Stage(f File, off int64, n int) []byte {
-	if f, ok := f.(*osFile); ok && f.direct != nil {
-		return f.direct.stage(off, n)
-	}
-	return nil
-}
-
-// SetBusy says whether the process has other work while f is written directly. If so, even small
-// writes are waited for beside the goroutine (see besideBytes), which takes each of them longer.
-//
-// A goroutine that makes one short system call after the other never loses its P: the runtime's
-// monitor takes that only from one that it finds in the same call twice, and sleeps for up to
-// 10 ms in between. Whom that goroutine wakes waits for another P to steal it.
-func SetBusy(f File, busy bool) {
-	if f, ok := f.(*osFile); ok && f.direct != nil {
-		f.direct.busy.Store(busy)
-	}
-}
-
 type directWriter interface {
 	writeDirectly()
 	endDirectWrites() error
@@ -80,10 +56,6 @@ type direct struct {
 	last int64 // where the block in tail begins; -1: nothing is known
 	tail [DirectBlock]byte
 
-	staged *blockBuffer // lent by Stage; nil: none
-
-	busy atomic.Bool // see SetBusy
-
 	// zerosFailed is why zeros were not written ahead. The system tells of it only
 	// once, and nobody hears that, so each sync says it.
 	zerosFailed atomic.Pointer[error]
@@ -94,30 +66,9 @@ var _ target = (*direct)(nil)
 // directMost is how much one write hands to the disk.
 const directMost = 4 << 20
 
-// stage leaves room for what the block at off holds already.
-func (d *direct) stage(off int64, n int) []byte {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.unstage()
-	head := int(off % DirectBlock)
-	if d.off || head+n > directMost {
-		return nil
-	}
-	d.staged = takeBlockBuffer(head + n)
-	return d.staged.bytes[head:head]
-}
-
-func (d *direct) unstage() {
-	if d.staged != nil {
-		d.staged.release()
-		d.staged = nil
-	}
-}
-
 func (d *direct) close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.unstage()
 	return d.file.Close()
 }
 
@@ -133,7 +84,7 @@ func (d *direct) WriteAt(p []byte, off int64) (int, error) {
 		return d.plain.WriteAt(p, off)
 	}
 	n, err := d.write(p, start, head)
-	if refused(err) && !errors.Is(err, errUnderWay) {
+	if refused(err) {
 		d.off = true
 		return d.plain.WriteAt(p, off)
 	}
@@ -153,48 +104,18 @@ func (d *direct) WriteAt(p []byte, off int64) (int, error) {
 // write writes the first head bytes of the tail and p, from start on, and returns how
 // much of p was written.
 func (d *direct) write(p []byte, start int64, head int) (n int, err error) {
-	if b := d.staged; b != nil && &b.bytes[head] == &p[0] {
-		copy(b.bytes, d.tail[:head])
-		if n, err = d.put(b.bytes[:head+len(p)], start); errors.Is(err, errUnderWay) {
-			d.staged = nil // and never released
-		}
-		return max(n-head, 0), err
-	}
 	b := takeBlockBuffer(min(head+len(p), directMost))
+	defer b.release()
 	for filled := copy(b.bytes, d.tail[:head]); n < len(p); filled = 0 {
 		take := copy(b.bytes[filled:min(filled+len(p)-n, directMost)], p[n:])
-		wrote, err := d.put(b.bytes[:filled+take], start)
+		wrote, err := d.file.WriteAt(b.bytes[:filled+take], start)
 		n += max(wrote-filled, 0)
 		if err != nil {
-			b.releaseAfter(err)
 			return n, err
 		}
 		start += int64(wrote)
 	}
-	b.release()
 	return n, nil
-}
-
-// put writes whole blocks: all of p, or there is an error. Many of them are durable then:
-// the disk is waited for once, and not for the write and for the sync, and not in a system
-// call that keeps a processor of the Go runtime.
-func (d *direct) put(p []byte, off int64) (n int, err error) {
-	for len(p)-n >= besideBytes || d.busy.Load() {
-		done, wrote, err := writeBeside(d.file, p[n:], off+int64(n))
-		if !done {
-			break
-		}
-		n += wrote
-		if err == nil && wrote == 0 {
-			err = io.ErrShortWrite
-		}
-		if err != nil || n == len(p) {
-			return n, err
-		}
-	}
-	wrote, err := d.file.WriteAt(p[n:], off+int64(n))
-	d.written.Add(int64(wrote))
-	return n + wrote, err
 }
 
 // writeZeros implements target. The tail stays what it is: the next write may begin there.
@@ -204,7 +125,6 @@ func (d *direct) writeZeros(off, end int64) (int, error) {
 		defer d.mu.Unlock()
 		if !d.off {
 			n, err := writePieces(blocks{d.file}, off, end, int64(len(manyZeros)))
-			d.written.Add(int64(n))
 			if !refused(err) {
 				if err != nil && !isNoSpace(err) {
 					d.zerosFailed.Store(&err)

@@ -19,7 +19,7 @@ func (f *osFile) writeDirectly() {
 	if err != nil {
 		return // it is as good as the page cache, but for speed
 	}
-	f.direct = &direct{plain: plain{f.File, &f.written}, file: file, last: -1}
+	f.direct = &direct{plain: plain{f.File}, file: file, last: -1}
 }
 
 // endDirectWrites implements directWriter.

@@ -17,15 +17,11 @@ type appended struct {
 	file File
 	at   int64
 	want []byte
-	room int // that is staged for the next write; 0: none
 }
 
 func (a *appended) append(p []byte) {
 	a.t.Helper()
 	whole := append(p[:len(p):len(p)], make([]byte, -(a.at+int64(len(p)))&(DirectBlock-1))...)
-	if a.room > 0 {
-		whole = append(Stage(a.file, a.at, a.room), whole...)
-	}
 	n, err := a.file.WriteAt(whole, a.at)
 	if err != nil || n != len(whole) {
 		a.t.Fatalf("%d of %d bytes at %d: %v", n, len(whole), a.at, err)
@@ -88,8 +84,6 @@ func TestWriteDirectly(t *testing.T) {
 			for i := range p {
 				p[i] = byte(random.Uint32())
 			}
-			a.room = []int{0, n / 4, n + DirectBlock, 2 * directMost}[random.IntN(4)]
-			SetBusy(f, random.IntN(2) == 0)
 			a.append(p)
 			if random.IntN(30) == 0 { // by no rule
 				off := random.Int64N(size - 100)
@@ -129,9 +123,9 @@ func TestWriteDirectlyRefused(t *testing.T) {
 		t.Skip(err)
 	}
 	o := f.(*osFile)
-	o.direct = &direct{plain: plain{o.File, &o.written}, file: refuses, last: -1}
+	o.direct = &direct{plain: plain{o.File}, file: refuses, last: -1}
 	a := &appended{t: t, file: f, want: make([]byte, 1<<20)}
-	for _, n := range []int{100, 2 * besideBytes, 5000} {
+	for _, n := range []int{100, 128 << 10, 5000} {
 		a.append(bytes.Repeat([]byte{'x'}, n))
 		if !o.direct.off {
 			t.Fatal("it was not refused")
@@ -166,8 +160,7 @@ func TestSyncsOfAFileWrittenDirectly(t *testing.T) {
 	o := f.(*osFile)
 	other, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	must(t, err)
-	o.direct = &direct{plain: plain{o.File, &o.written}, file: other, last: -1}
-	must(t, f.SyncData()) // of nothing
+	o.direct = &direct{plain: plain{o.File}, file: other, last: -1}
 	_, err = f.WriteAt(make([]byte, DirectBlock), 0)
 	must(t, err)
 	var syncs sync.WaitGroup
@@ -183,35 +176,6 @@ func TestSyncsOfAFileWrittenDirectly(t *testing.T) {
 	}
 	syncs.Wait()
 	must(t, f.Close())
-}
-
-// What was staged is written from where it is, and a small write of a busy file leaves nothing to a sync.
-func TestStagedAndBusyWrites(t *testing.T) {
-	// Not parallel: other tests use up the kernel's asynchronous I/O.
-	f, err := OS{}.Create(filepath.Join(t.TempDir(), "f"))
-	must(t, err)
-	defer f.Close()
-	WriteDirectly(f)
-	o := f.(*osFile)
-	if done, _ := syncBeside(o.File); o.direct == nil || !done {
-		t.Skip("not on this system, or file system")
-	}
-	a := &appended{t: t, file: f, want: make([]byte, DirectBlock)}
-	SetBusy(f, true)
-	a.append([]byte("first"))
-	if n := o.written.Load(); n != 0 {
-		t.Errorf("busy: %d bytes wait for a sync", n)
-	}
-	SetBusy(f, false)
-	a.room = DirectBlock
-	clear(Stage(f, 0, DirectBlock)[:DirectBlock]) // it may be the buffer of the first write
-	a.append([]byte("second"))
-	if o.written.Load() == 0 {
-		t.Error("not busy: nothing waits for a sync")
-	}
-	if !bytes.HasPrefix(o.direct.staged.bytes, a.want) {
-		t.Error("the block was put together elsewhere")
-	}
 }
 
 // A size that has changed is synced too.
@@ -257,7 +221,7 @@ func TestZerosThatFailDirectly(t *testing.T) {
 		if err != nil {
 			t.Skip(err)
 		}
-		o.direct = &direct{plain: plain{o.File, &o.written}, file: refuses, last: -1}
+		o.direct = &direct{plain: plain{o.File}, file: refuses, last: -1}
 		// Through the page cache, since it begins within an unknown block; zeros are due behind it.
 		_, err = f.WriteAt(make([]byte, DirectBlock-100), 100)
 		must(t, err)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"syscall"
 )
 
@@ -32,21 +31,9 @@ var _ FS = OS{}
 // osFile is a File on an *os.File.
 type osFile struct {
 	*os.File
-	written atomic.Int64 // counts bytes, and changes of the size, that take a sync to be durable
-	synced  atomic.Int64 // what written was when the last SyncData began that succeeded
-	ahead   ahead
-	direct  *direct // nil: writes go through the page cache
+	ahead  ahead
+	direct *direct // nil: writes go through the page cache
 }
-
-// besideBytes is how much must have been written for a sync, or a write past the page
-// cache, beside the goroutine. In fdatasync it keeps its P until the runtime's monitor takes that
-// away, often after the sync only: where as many logs sync as there are Ps,
-// nothing else of the process runs meanwhile. A sync beside it costs two changes
-// of threads more. With three nodes in a process on two processors it made 4,096
-// proposals under way 1.7 times as fast, and 64 structures 1.6 times. For less than this
-// the changes of threads cost more than they gain: with 256 proposals under way, which
-// make batches of up to 40 KiB, it cost a tenth of the operations. But see SetBusy.
-const besideBytes = 64 << 10
 
 var _ File = (*osFile)(nil)
 
@@ -148,7 +135,7 @@ func (OS) Free(dir string) (uint64, error) {
 
 // WriteAt implements io.WriterAt.
 func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
-	var to target = plain{f.File, &f.written}
+	var to target = plain{f.File}
 	if f.direct != nil {
 		to = f.direct
 	}
@@ -165,7 +152,6 @@ func (f *osFile) Preallocate(n int64) error {
 	if err != nil {
 		return wrapOS(err)
 	}
-	defer f.written.Add(1)
 	unwritten, err := preallocate(f.File, n)
 	if err != nil {
 		return wrapOS(&fs.PathError{Op: "preallocate", Path: f.Name(), Err: err})
@@ -187,7 +173,6 @@ func (f *osFile) Close() error {
 
 // Truncate implements File.
 func (f *osFile) Truncate(n int64) error {
-	defer f.written.Add(1)
 	return wrapOS(f.File.Truncate(n))
 }
 
@@ -211,30 +196,13 @@ func (f *osFile) SyncData() error {
 	return nil
 }
 
-func (f *osFile) sync() (err error) {
-	written, synced := f.written.Load(), f.synced.Load()
+func (f *osFile) sync() error {
 	if f.direct != nil {
 		if failed := f.direct.zerosFailed.Load(); failed != nil {
 			return *failed
 		}
-		if written <= synced {
-			return nil
-		}
 	}
-	done := false
-	if written-synced >= besideBytes {
-		done, err = syncBeside(f.File)
-	}
-	if !done {
-		err = syncData(f.File)
-	}
-	if err != nil {
-		return err // asked again, the system is asked again
-	}
-	for synced < written && !f.synced.CompareAndSwap(synced, written) {
-		synced = f.synced.Load()
-	}
-	return nil
+	return syncData(f.File)
 }
 
 // preallocateZeros extends f to n bytes by writing zeros, which reserves the

@@ -12,9 +12,8 @@ import (
 // uncachedFrom is the size below which a read gains more by what the kernel reads ahead.
 const uncachedFrom = 128 << 10
 
-// uncachedReads holds one for each that is under way. Those beyond go through the page cache: the
-// rest of the huge buffers and of the kernel's asynchronous I/O is for the logs.
-var uncachedReads = semaphore.NewWeighted(maxHugeBuffers / 2)
+// uncachedReads bounds the direct reads in flight, and so their buffers. Further reads use the page cache.
+var uncachedReads = semaphore.NewWeighted(4)
 
 type uncachedReader struct{ file *os.File }
 
@@ -47,10 +46,7 @@ func (r uncachedReader) readDirectly(p []byte, off int64) bool {
 	}
 	defer file.Close() // nothing was written
 	b := takeBlockBuffer(size)
-	done, n, err := readBeside(file, b.bytes[:size], off-int64(head))
-	if !done {
-		n, err = file.ReadAt(b.bytes[:size], off-int64(head))
-	}
-	defer b.releaseAfter(err)
+	defer b.release()
+	n, _ := file.ReadAt(b.bytes[:size], off-int64(head)) // the caller repeats a short read and reports its error
 	return n >= head+len(p) && copy(p, b.bytes[head:]) == len(p)
 }

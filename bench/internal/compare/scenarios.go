@@ -94,7 +94,7 @@ func lan(*options) []preset {
 
 // limits has the yardstick as it was fastest for each row: few proposals in one batch, many in two.
 func limits(o *options) []preset {
-	few := variant{report.Yardstick, report.Yardstick, []string{"-proposers", "leader", "-wait", "call"}}
+	few := variant{report.Yardstick, report.Yardstick, []string{"-proposers", "leader"}}
 	many := variant{report.Yardstick, report.Yardstick, []string{"-batches", "2"}}
 	hashicorp, dragonboat := variant{"hashicorp", "hashicorp", nil}, variant{"dragonboat", "dragonboat", nil}
 	rows := lan(o)
