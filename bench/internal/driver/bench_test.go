@@ -10,15 +10,12 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
-	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
 	"github.com/copycat-replication/copycat/internal/testing/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(remote.Variable) != "" {
-		os.Exit(Command().Main())
-	}
 	os.Exit(leaks.Run(m))
 }
 
@@ -32,9 +29,7 @@ func TestSmoke(t *testing.T) {
 
 // TestSmokeProfile has snapshots, and a profile.
 func TestSmokeProfile(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the short form is TestSmoke alone")
-	}
+	long.Only(t)
 	profile := filepath.Join(t.TempDir(), "cpu")
 	r := smoke.Run(t.Context(), t, Command(), "-seconds", smoke.Window, "-warmup", "0.2", "-proposers", "all", "-snapshot-entries", "2000", "-cpuprofile", profile)
 	if r.Ops == 0 || r.Errors.Any() || r.Settings != "snapshot after 2000 commits" {
@@ -47,18 +42,14 @@ func TestSmokeProfile(t *testing.T) {
 
 // TestAllMeasures measures everything that the scenarios ask of each system.
 func TestAllMeasures(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the short form is TestSmoke alone")
-	}
+	long.Only(t)
 	smoke.All(t, Command())
 }
 
 // TestRecoveryOfSnapshot closes the nodes when all have a snapshot of a state
 // that is larger than what a structure may begin with.
 func TestRecoveryOfSnapshot(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the short form is TestSmoke alone")
-	}
+	long.Only(t)
 	const state = 33 << 20
 	r := smoke.Run(t.Context(), t, Command(), "-measure", "recovery", "-fill", "200000", "-outstanding", "32", "-state", strconv.Itoa(state), "-snapshot-entries", "1000", "-seconds", "0.2")
 	if r.Recovery == nil || r.Recovery.FirstCommit <= 0 || r.Recovery.Disk < 3*state || r.Errors.Any() {
@@ -68,9 +59,7 @@ func TestRecoveryOfSnapshot(t *testing.T) {
 
 // TestBeside has a structure in trouble beside those that are measured.
 func TestBeside(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the short form is TestSmoke alone")
-	}
+	long.Only(t)
 	for _, what := range []string{besideBoth, besideSnapshots} {
 		r := smoke.Run(t.Context(), t, Command(), "-beside", what, "-beside-bytes", "1000000", "-snapshot-entries", "100", "-seconds", smoke.Window, "-warmup", "0.2", "-subscribers", "5")
 		if r.Ops == 0 || r.Errors.Any() || r.Errors.Warnings > 0 {

@@ -11,15 +11,14 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // TestWANSmoke measures three nodes in three data centers, each in a process of
 // its own, for some seconds, in each way in which this can be emulated here.
 func TestWANSmoke(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the short form is TestSmoke alone")
-	}
+	long.Only(t)
 	for _, mode := range []wan.Mode{wan.Namespaces, wan.Proxies} {
 		t.Run(string(mode), func(t *testing.T) {
 			needEmulation(t, mode)

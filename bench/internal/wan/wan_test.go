@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestMain(m *testing.M) {
@@ -70,6 +72,7 @@ func report(t *testing.T, n *Net, probes int) *Report {
 
 // TestRoundTrips: three data centers have the round trips that were asked for.
 func TestRoundTrips(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	matrix := [][]time.Duration{{0, 30 * ms, 70 * ms}, {30 * ms, 0, 100 * ms}, {70 * ms, 100 * ms, 0}}
