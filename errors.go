@@ -104,6 +104,8 @@ var (
 	ErrConfig = errors.New("invalid configuration")
 	// ErrMalformedID: not the text of an ID.
 	ErrMalformedID = id.ErrMalformed
+	// ErrMalformedPosition: the bytes or text are not an encoded Position.
+	ErrMalformedPosition = raftgroup.ErrMalformedPosition
 	// ErrDataDir: the data directory cannot be used.
 	ErrDataDir = datadir.ErrUnusable
 	// ErrLocked: another node uses the data directory, of another process or of this one.

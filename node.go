@@ -139,7 +139,8 @@ func (n *node) start() error {
 
 func (n *node) startEngine(self datadir.Identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
-		Node: self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
+		Cluster: n.dir.Identity().Cluster,
+		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,

@@ -75,7 +75,15 @@ func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
 	}
-	sub, err := n.subscribe(id, raftgroup.SubscriptionConfig{Machine: machine})
+	req, ok := machine.(*subscribeRequest)
+	if !ok {
+		req = newSubscribeRequest(context.Background(), machine)
+	}
+	creation, err := collect(req.allocation)
+	if err != nil {
+		return nil, err
+	}
+	sub, err := n.subscribe(req.ctx, id, req.config, creation)
 	if err != nil {
 		return nil, err
 	}

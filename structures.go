@@ -30,7 +30,7 @@ func (n *node) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s, n.birth(*s, change) // the ID also with an error: nobody else knows it
+	return s, n.birth(context.Background(), *s, change) // the ID also with an error: nobody else knows it
 }
 
 // CreateDataStructure implements CopyCat.

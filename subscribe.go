@@ -14,12 +14,12 @@ import (
 // not wait for the catalog any longer once the directory names a holder: a node
 // that has just come up may be asked for a structure before gossip has told it
 // of any, and the catalog may have no quorum.
-func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
+func (n *node) birth(caller context.Context, s id.Structure, change raftgroup.OptionsChange) error {
 	opt, err := n.newOptions(s, change)
 	if err != nil {
 		return err
 	}
-	_, err, _ = n.births.Do(s.String(), func() (any, error) {
+	created := n.births.DoChan(s.String(), func() (any, error) {
 		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.JoinTimeout)
 		defer cancel()
 		found := n.watchHolder(ctx, cancel, s)
@@ -34,7 +34,12 @@ func (n *node) birth(s id.Structure, change raftgroup.OptionsChange) error {
 		}
 		return nil, n.joinCreated(s, opt, holder)
 	})
-	return n.explain(n.explainPlacement(err, opt))
+	select {
+	case result := <-created:
+		return n.explain(n.explainPlacement(result.Err, opt))
+	case <-caller.Done(): // the creation continues, since other callers may share it
+		return fmt.Errorf("structure %s: %w", s, caller.Err())
+	}
 }
 
 // joinCreated has a replica of a new structure come here, if there is none, since a subscription is likely to
@@ -99,7 +104,7 @@ func (n *node) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
-	sub, err := n.subscribe(s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider)})
+	sub, err := n.subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider)}, raftgroup.OptionsChange{})
 	if err != nil {
 		return nil, nil, nil, nil, err
 	}
@@ -108,7 +113,7 @@ func (n *node) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<
 
 // subscribe has a structure created that nobody knows, and subscribes with cfg's
 // provider or state machine.
-func (n *node) subscribe(s *ID, cfg raftgroup.SubscriptionConfig) (*raftgroup.Subscription, error) {
+func (n *node) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionConfig, creation raftgroup.OptionsChange) (*raftgroup.Subscription, error) {
 	if err := n.named(s); err != nil {
 		return nil, err
 	}
@@ -116,7 +121,7 @@ func (n *node) subscribe(s *ID, cfg raftgroup.SubscriptionConfig) (*raftgroup.Su
 	// What is here may be removed at any moment, and the directory may err: where
 	// there is no replica, the subscription itself has one got.
 	if _, here := h.Group(*s); !here && len((directory{n.gossip.Load()}).Holders(*s)) == 0 {
-		if err := n.birth(*s, raftgroup.OptionsChange{}); err != nil {
+		if err := n.birth(ctx, *s, creation); err != nil {
 			return nil, err
 		}
 	}

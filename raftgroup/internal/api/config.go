@@ -12,6 +12,7 @@ import (
 
 // Config wires a host to the world. Zero numbers mean the defaults.
 type Config struct {
+	Cluster     id.Cluster // part of every Position
 	Node        id.Node
 	Incarnation uint64 // of this process: greater than that of any earlier one on the same directory
 	// RaisedIncarnation, if set, replaces Incarnation once it returns a greater value: peers

@@ -63,7 +63,11 @@ type Delivery struct {
 	from     uint64 // the first number of it that counted
 	Base     []byte
 	request  SnapshotRequest
+	Sessions []SessionEvent // of an entry of any kind
 }
+
+// Proposer is the session that proposed the payloads.
+func (d *Delivery) Proposer() uint64 { return d.batch.Session }
 
 // PayloadFinder finds payloads by the numbers under which their session has proposed them,
 // which are asked for in their order.
@@ -121,11 +125,20 @@ func (c *Cursor) Next(r EntryReader, limit uint64) (d Delivery, ok bool, err err
 
 // Apply advances over an entry, which is the next one.
 func (c *Cursor) Apply(e *raftpb.Entry) (Delivery, error) {
+	hadBase := c.State.BaseSet
 	o, err := c.State.Apply(e)
 	if err != nil {
 		return Delivery{}, err
 	}
-	return c.interpret(o), nil
+	d := c.interpret(o)
+	switch {
+	case !c.State.BaseSet || c.State.Deleted:
+	case !hadBase:
+		d.Sessions = c.State.InitialSessionEvents()
+	case o.Kind != KindBatch:
+		d.Sessions = o.sessionEvents()
+	}
+	return d, nil
 }
 
 // interpret says what an entry means to this subscription.

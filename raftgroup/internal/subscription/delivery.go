@@ -117,11 +117,14 @@ func (d *deliverer) advance() step {
 	}
 	d.switched = false
 	s.deliveredIndex.Store(d.cursor.State.Index)
+	if s.machine != nil && e.Kind != grouplog.DeliverBase {
+		s.machine.beginEntry(d.cursor.State, &e)
+	}
 	switch e.Kind {
 	case grouplog.DeliverPayloads:
 		d.ready, d.readyFrom = e.Payloads, e
 	case grouplog.DeliverBase:
-		return d.beginRendezvous(&rendezvous{bytes: e.Base})
+		return d.beginRendezvous(&rendezvous{bytes: e.Base, state: d.cursor.State})
 	case grouplog.DeliverMake:
 		at, err := d.cursor.State.Clone()
 		if err != nil {

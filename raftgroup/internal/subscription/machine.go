@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // machine is the receiving end of a subscription with a state machine, in place of
@@ -29,12 +30,13 @@ type machine struct {
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
 
+	extensions
 	applyWaiters
 	reads readRounds
 }
 
 func newMachine(s *Subscription, user api.StateMachine) *machine {
-	m := &machine{sub: s, user: user}
+	m := &machine{sub: s, user: user, extensions: extensionsOf(user)}
 	m.ctx, m.cancel = context.WithCancel(s.env.Ctx)
 	m.reads.m = m
 	return m
@@ -108,7 +110,7 @@ func (m *machine) apply(d *deliverer) {
 	d.ready = d.ready[:0]
 	var results []any
 	if m.broken == nil {
-		_ = m.call("Apply", func() error { results = m.user.Apply(d.readyFrom.First, changes); return nil })
+		_ = m.call("Apply", func() error { results = m.applyChanges(d.cursor.State, &d.readyFrom); return nil })
 	}
 	clear(changes)
 	if m.broken == nil {
@@ -287,7 +289,7 @@ func (m *machine) load(r *rendezvous) error {
 	case m.broken != nil:
 		return nil
 	case !r.newest:
-		return m.replaceState(bytes.NewReader(r.bytes))
+		return m.loadBase(r.bytes, r.state)
 	}
 	g := m.sub.source()
 	if g == nil {
@@ -307,7 +309,7 @@ func (m *machine) load(r *rendezvous) error {
 			return err
 		}
 		r.rewind = behind
-		return m.replaceState(bytes.NewReader(base))
+		return m.loadBase(base, behind)
 	}
 	r.rewind = at.State
 	defer m.sub.closeReader(at.Reader)
@@ -322,6 +324,15 @@ func (m *machine) load(r *rendezvous) error {
 	// The file went bad under us. It is fetched again.
 	g.Refetch(at.Ref, from.err)
 	return from.err
+}
+
+// loadBase restores the base. at is the state after the base's entry.
+func (m *machine) loadBase(base []byte, at *grouplog.State) error {
+	if err := m.replaceState(bytes.NewReader(base)); err != nil {
+		return err
+	}
+	m.beginHistory(at)
+	return nil
 }
 
 // replaceState calls Restore.

@@ -19,7 +19,7 @@ type rendezvous struct {
 	// then: it would keep its room on the disk for as long as the consumer does not come.
 	newest bool
 	bytes  []byte
-	// make: the state as of the nil, and the session that was asked.
+	// make: the state as of the nil, and the session that was asked. A base has its state too.
 	state *grouplog.State
 	maker uint64
 

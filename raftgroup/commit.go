@@ -1,0 +1,25 @@
+package raftgroup
+
+import "github.com/copycat-replication/copycat/raftgroup/internal/api"
+
+// Position identifies one call to a state machine. See copycat.Position.
+type Position = api.Position
+
+// ErrMalformedPosition means that bytes or text are not an encoded Position.
+var ErrMalformedPosition = api.ErrMalformedPosition
+
+// Commit is the context of one call to a state machine. See copycat.Commit.
+type Commit = api.Commit
+
+// SessionID identifies a session within its structure.
+type SessionID = api.SessionID
+
+// SessionChange says what happened to a session.
+type SessionChange = api.SessionChange
+
+// The changes of a session.
+const (
+	SessionOpened  = api.SessionOpened
+	SessionClosed  = api.SessionClosed
+	SessionExpired = api.SessionExpired
+)

@@ -1,0 +1,84 @@
+package subscription
+
+import (
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// The calls for one entry are, in order: OnTimer, OnSession for each event, and then Apply or Capture.
+// They depend only on the entry, the cursor's state and the machine's state. A snapshot holds both states,
+// so a restored copy gets the same calls as one that replayed the log.
+
+// extensions holds the optional interfaces that a state machine implements.
+type extensions struct {
+	applier  api.CommitApplier
+	observer api.SessionObserver
+	timers   api.TimerHandler
+}
+
+func extensionsOf(user api.StateMachine) (x extensions) {
+	x.applier, _ = user.(api.CommitApplier)
+	x.observer, _ = user.(api.SessionObserver)
+	x.timers, _ = user.(api.TimerHandler)
+	return x
+}
+
+// position names a call for the entry that a state has applied last.
+func (m *machine) position(at *grouplog.State, call uint32) api.Position {
+	return api.NewPosition(api.PositionParts{Cluster: m.sub.env.Cluster, Group: at.Group, Index: at.Index, Call: call})
+}
+
+// commit is the context of a call for the delivery e, which led to the state at.
+func (m *machine) commit(at *grouplog.State, e *grouplog.Delivery, call uint32, session uint64) api.Commit {
+	return api.Commit{
+		First:    at.Commits + 1 - uint64(len(e.Payloads)),
+		Time:     time.Unix(0, at.Clock).UTC(),
+		Session:  api.SessionID(session),
+		Position: m.position(at, call),
+	}
+}
+
+// beginEntry makes the calls that precede an entry's changes.
+func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
+	if m.timers != nil && m.broken == nil && at.BaseSet && !at.Deleted {
+		c := m.commit(at, e, api.CallTimer, 0)
+		_ = m.call("OnTimer", func() error {
+			if deadline := m.timers.NextDeadline(); !deadline.IsZero() && !deadline.After(c.Time) {
+				m.timers.OnTimer(c)
+			}
+			return nil
+		})
+	}
+	for i, event := range e.Sessions {
+		if m.observer == nil || m.broken != nil {
+			return
+		}
+		c := m.commit(at, e, api.CallFirstSession+uint32(i), event.Session)
+		_ = m.call("OnSession", func() error { m.observer.OnSession(c, sessionChange(event.Kind)); return nil })
+	}
+}
+
+// beginHistory is beginEntry for the base, once the machine has restored it.
+func (m *machine) beginHistory(at *grouplog.State) {
+	m.beginEntry(at, &grouplog.Delivery{Sessions: at.InitialSessionEvents()})
+}
+
+// applyChanges calls ApplyCommit or Apply.
+func (m *machine) applyChanges(at *grouplog.State, e *grouplog.Delivery) []any {
+	if m.applier == nil {
+		return m.user.Apply(e.First, e.Payloads)
+	}
+	return m.applier.ApplyCommit(m.commit(at, e, api.CallLast, e.Proposer()), e.Payloads)
+}
+
+func sessionChange(kind grouplog.Kind) api.SessionChange {
+	switch kind {
+	case grouplog.KindSessionOpen:
+		return api.SessionOpened
+	case grouplog.KindSessionClose:
+		return api.SessionClosed
+	}
+	return api.SessionExpired
+}
