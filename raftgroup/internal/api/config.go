@@ -12,7 +12,9 @@ import (
 
 // Config wires a host to the world. Zero numbers mean the defaults.
 type Config struct {
-	Cluster     id.Cluster // part of every Position
+	// Cluster returns the cluster's ID, which is part of every Position. A state machine's
+	// subscription reads it once, when it begins. Default: the zero ID.
+	Cluster     func() id.Cluster
 	Node        id.Node
 	Incarnation uint64 // of this process: greater than that of any earlier one on the same directory
 	// RaisedIncarnation, if set, replaces Incarnation once it returns a greater value: peers
@@ -96,6 +98,9 @@ type Config struct {
 
 // WithDefaults fills in the fields that are zero.
 func WithDefaults(c Config) Config {
+	if c.Cluster == nil {
+		c.Cluster = func() id.Cluster { return id.Cluster{} }
+	}
 	if c.Random == nil {
 		c.Random = rand.Reader
 	}

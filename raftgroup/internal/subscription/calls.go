@@ -27,7 +27,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 
 // position names a call for the entry that a state has applied last.
 func (m *machine) position(at *grouplog.State, call uint32) api.Position {
-	return api.NewPosition(api.PositionParts{Cluster: m.sub.env.Cluster, Group: at.Group, Index: at.Index, Call: call})
+	return api.NewPosition(api.PositionParts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call})
 }
 
 // commit is the context of a call for the delivery e, which led to the state at.

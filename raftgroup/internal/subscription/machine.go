@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -30,13 +31,14 @@ type machine struct {
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
 
+	cluster id.Cluster
 	extensions
 	applyWaiters
 	reads readRounds
 }
 
 func newMachine(s *Subscription, user api.StateMachine) *machine {
-	m := &machine{sub: s, user: user, extensions: extensionsOf(user)}
+	m := &machine{sub: s, user: user, cluster: s.env.Cluster(), extensions: extensionsOf(user)}
 	m.ctx, m.cancel = context.WithCancel(s.env.Ctx)
 	m.reads.m = m
 	return m
