@@ -17,6 +17,7 @@ type subscribeRequest struct {
 	ctx        context.Context
 	config     raftgroup.SubscriptionConfig
 	allocation []AllocationOption
+	feed       *feedBinding
 }
 
 // WithAllocation sets the options of the structure if this call creates it. An existing one keeps its own.
@@ -43,6 +44,9 @@ func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("structure %s: %w", id, err)
+	}
+	if req.feed != nil {
+		return req.feed.bind(func() (*Subscription, error) { return cc.Subscribe(id, req) })
 	}
 	return cc.Subscribe(id, req)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
 // subscribers lists the subscriptions of a host. The host's mu guards it.
@@ -47,6 +48,10 @@ func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Ses
 	if cfg.Provider == nil && cfg.Machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, ErrNoProvider)
 	}
+	stored, err := subscription.StoredPosition(h.env.Cluster(), cfg)
+	if err != nil {
+		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, err)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.joinableLocked(cfg.Structure); err != nil && (h.closed || !cfg.Passive) {
@@ -55,6 +60,7 @@ func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Ses
 	owner := &subscriptionOwner{host: h}
 	s := replica.NewSession(h.env, owner, cfg)
 	owner.session = s
+	s.ResumeAt(stored)
 	ss.subs[s] = ss.subCount
 	ss.subCount++
 	delete(ss.broken, cfg.Structure)

@@ -18,7 +18,7 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/datadir", "internal/errno", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/datadir", "internal/errno", "internal/feed", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
 	"catalog":                           {"id", "raftgroup", "pb/catalogpb", "pb/grouppb"},
 	"gossip":                            {"internal/errno", "internal/redact", "id", "pb/gossippb"},
@@ -27,6 +27,7 @@ var allowed = map[string][]string{
 	"internal/testing/compat":           {},
 	"internal/datadir":                  {"id", "internal/vfs", "raftgroup"},
 	"internal/errno":                    {},
+	"internal/feed":                     {"raftgroup"},
 	"internal/redact":                   {},
 	"internal/testing/history":          {},
 	"internal/testing/history/register": {"internal/testing/history"},

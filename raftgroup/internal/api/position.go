@@ -26,6 +26,7 @@ type PositionParts struct {
 	Group   id.Group
 	Index   uint64
 	Call    uint32
+	Time    int64 // log time, which tells apart two histories that have reached the same index
 }
 
 // One entry can cause several calls. PositionParts.Call orders them.
@@ -75,7 +76,7 @@ func (p Position) String() string {
 // An encoded position is a version byte, the big-endian fields of PositionParts and a CRC-32.
 const (
 	positionVersion = 1
-	positionSize    = 1 + 16 + 16 + 8 + 4 + 8 + 4 + crc32.Size
+	positionSize    = 1 + 16 + 16 + 8 + 4 + 8 + 4 + 8 + crc32.Size
 )
 
 // MarshalBinary encodes the position. The zero value has no bytes. It never fails.
@@ -90,6 +91,7 @@ func (p Position) MarshalBinary() ([]byte, error) {
 	data = binary.BigEndian.AppendUint32(data, p.parts.Group.Incarnation.Recovery)
 	data = binary.BigEndian.AppendUint64(data, p.parts.Index)
 	data = binary.BigEndian.AppendUint32(data, p.parts.Call)
+	data = binary.BigEndian.AppendUint64(data, uint64(p.parts.Time))
 	return binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)), nil
 }
 

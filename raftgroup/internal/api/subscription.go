@@ -20,6 +20,8 @@ type SubscriptionConfig struct {
 	// Machine takes the place of provider, propose channel and commit channel, if it
 	// is not nil: the subscription calls it, and is proposed to by Send and ProposeAndWait.
 	Machine StateMachine
+	// Progress, if not nil, follows the Machine.
+	Progress Progress
 	// MaxProposal bounds one proposal, in bytes. Default 8 MiB.
 	MaxProposal int
 	// Window bounds the proposals whose fate is not known yet, in bytes (each

@@ -84,7 +84,7 @@ func (s *Session) checkLife(g id.Group) error {
 	case s.incarnation == id.Incarnation{} && first != 0 && first < g.Incarnation.Birth:
 		return api.ErrDeleted
 	case s.incarnation == id.Incarnation{} || s.incarnation == g.Incarnation:
-		return nil
+		return s.port.CheckGroup(g)
 	case s.incarnation.Birth == g.Incarnation.Birth:
 		return api.ErrRebuilt
 	}

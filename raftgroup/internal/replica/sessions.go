@@ -166,6 +166,10 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	sub.prop.Opened(session, g.now)
 	sub.port.SetSession(session)
 	ss.bySession[session] = sub
+	if err := sub.port.CheckSession(session, g.state.BaseSet); err != nil {
+		ss.evictOne(g, sub, err)
+		return
+	}
 	if sub.finished {
 		ss.closeSession(g, session)
 	}
@@ -383,14 +387,18 @@ func (ss *sessions) dismiss(g *Replica, sub *Session, cause error) {
 // what they have not delivered yet is lost for them.
 func (ss *sessions) evict(g *Replica, cause error) {
 	for _, sub := range ss.subs {
-		if sub.Dismissed() {
-			continue
-		}
-		sub.port.TakeInbox(g.now)
-		sub.prop.Abandon(sub.settle)
-		sub.finished = true
-		sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
+		ss.evictOne(g, sub, cause)
 	}
+}
+
+func (ss *sessions) evictOne(g *Replica, sub *Session, cause error) {
+	if sub.Dismissed() {
+		return
+	}
+	sub.port.TakeInbox(g.now)
+	sub.prop.Abandon(func(f grouplog.Settlement) { sub.port.Settle(f, 0, cause) })
+	sub.finished = true
+	sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
 }
 
 // tellSubscriptions wakes delivery after entries were applied.

@@ -27,8 +27,7 @@ const (
 // readRounds has the reads of one subscription confirmed: what is asked for while a
 // round is under way shares the next one, so that a thousand readers cost what one does.
 type readRounds struct {
-	m       *machine
-	serving sync.WaitGroup
+	m *machine
 
 	mu      sync.Mutex
 	next    *readRound // nil: nobody waits for one to begin
@@ -47,43 +46,45 @@ type readRound struct {
 
 // ReadBarrier implements raftgroup.Subscription.ReadBarrier, which has the contract.
 func (s *Subscription) ReadBarrier(ctx context.Context) error {
+	_, err := s.barrier(ctx)
+	return err
+}
+
+// barrier is ReadBarrier, and returns the index that it has waited for.
+func (s *Subscription) barrier(ctx context.Context) (uint64, error) {
 	q := &s.machine.reads
 	r := q.join()
 	if r == nil {
-		return fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
+		return 0, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
 	}
 	defer q.leave(r)
 	var err error
-	select {
-	case <-r.done:
+	if s.env.Tasks.Await(ctx, r.done) == nil {
 		err = r.err
-	case <-ctx.Done():
+	} else {
 		err = s.owner.ExplainConflict(s.explainLeaderless(ctx.Err()))
 	}
 	if err == nil {
 		err = s.machine.awaitIndex(ctx, r.index)
 	}
 	if err != nil {
-		return fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
+		return 0, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
 	}
-	return nil
+	return r.index, nil
 }
 
 // join takes part in the next round; nil: there is none any more.
 func (q *readRounds) join() *readRound {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended {
+	if q.ended || !q.running && !q.m.sub.env.Spawn(q.serve) {
 		return nil
 	}
+	q.running = true
 	if q.next == nil {
 		q.next = &readRound{done: make(chan struct{})}
 	}
 	q.next.waiting++
-	if !q.running {
-		q.running = true
-		q.serving.Go(q.serve)
-	}
 	return q.next
 }
 
@@ -143,9 +144,7 @@ func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (uint64, er
 		if !wanted {
 			return 0, err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if q.m.sub.env.Sleep(ctx, pause) != nil {
 			return 0, errAskAgain
 		}
 	}
@@ -168,26 +167,23 @@ func (q *readRounds) askAgain() {
 	}
 }
 
-// end refuses further reads, and waits for the goroutine.
+// end refuses further reads.
 func (q *readRounds) end() {
 	q.mu.Lock()
 	q.ended = true
 	q.mu.Unlock()
-	q.serving.Wait()
 }
 
 // awaitIndex waits until the state machine has applied all up to an entry.
-func (w *applyWaiters) awaitIndex(ctx context.Context, index uint64) error {
-	if w.applied.Load() >= index {
+func (m *machine) awaitIndex(ctx context.Context, index uint64) error {
+	if m.applied.Load() >= index {
 		return nil
 	}
-	done := make(chan error, 1)
-	w.awaitApplied(index, done)
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		w.forgetRead(done)
+	r := &readWaiter{index: index, done: make(chan struct{})}
+	m.awaitApplied(r)
+	if m.sub.env.Tasks.Await(ctx, r.done) != nil {
+		m.forgetRead(r)
 		return ctx.Err()
 	}
+	return r.err
 }

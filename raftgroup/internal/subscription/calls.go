@@ -16,18 +16,20 @@ type extensions struct {
 	applier  api.CommitApplier
 	observer api.SessionObserver
 	timers   api.TimerHandler
+	durable  api.Durable
 }
 
 func extensionsOf(user api.StateMachine) (x extensions) {
 	x.applier, _ = user.(api.CommitApplier)
 	x.observer, _ = user.(api.SessionObserver)
 	x.timers, _ = user.(api.TimerHandler)
+	x.durable, _ = user.(api.Durable)
 	return x
 }
 
 // position names a call for the entry that a state has applied last.
 func (m *machine) position(at *grouplog.State, call uint32) api.Position {
-	return api.NewPosition(api.PositionParts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call})
+	return api.NewPosition(api.PositionParts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call, Time: at.Clock})
 }
 
 // commit is the context of a call for the delivery e, which led to the state at.
@@ -42,7 +44,7 @@ func (m *machine) commit(at *grouplog.State, e *grouplog.Delivery, call uint32, 
 
 // beginEntry makes the calls that precede an entry's changes.
 func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
-	if m.timers != nil && m.broken == nil && at.BaseSet && !at.Deleted {
+	if m.timers != nil && m.broken == nil && at.BaseSet && !at.Deleted && !m.resume.covers(at.Index, api.CallTimer) {
 		c := m.commit(at, e, api.CallTimer, 0)
 		_ = m.call("OnTimer", func() error {
 			if deadline := m.timers.NextDeadline(); !deadline.IsZero() && !deadline.After(c.Time) {
@@ -55,7 +57,11 @@ func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
 		if m.observer == nil || m.broken != nil {
 			return
 		}
-		c := m.commit(at, e, api.CallFirstSession+uint32(i), event.Session)
+		call := api.CallFirstSession + uint32(i)
+		if m.resume.covers(at.Index, call) {
+			continue
+		}
+		c := m.commit(at, e, call, event.Session)
 		_ = m.call("OnSession", func() error { m.observer.OnSession(c, sessionChange(event.Kind)); return nil })
 	}
 }

@@ -117,8 +117,8 @@ func (d *deliverer) advance() step {
 	}
 	d.switched = false
 	s.deliveredIndex.Store(d.cursor.State.Index)
-	if s.machine != nil && e.Kind != grouplog.DeliverBase {
-		s.machine.beginEntry(d.cursor.State, &e)
+	if s.machine != nil {
+		s.machine.enter(d.cursor.State, &e)
 	}
 	switch e.Kind {
 	case grouplog.DeliverPayloads:
@@ -206,8 +206,15 @@ func (d *deliverer) jump(g Source, start bool) step {
 		return stepPause
 	}
 	d.group = g
-	if at.Reader == nil || start && empty && !d.cursor.ConsumerHolds {
+	if at.Reader == nil || s.machine != nil && s.machine.resumesAfter(at.State) {
 		d.seek(at.State)
+		return 0
+	}
+	if start && empty && !d.cursor.ConsumerHolds {
+		d.seek(at.State)
+		if s.machine != nil {
+			s.machine.jumped(at.State)
+		}
 		return 0
 	}
 	s.catchingUpFrom.Store(at.State.Index)

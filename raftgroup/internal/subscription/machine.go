@@ -34,7 +34,10 @@ type machine struct {
 	cluster id.Cluster
 	extensions
 	applyWaiters
-	reads readRounds
+	reads   readRounds
+	fresh   freshness
+	reached highWater
+	resume  resumption
 }
 
 func newMachine(s *Subscription, user api.StateMachine) *machine {
@@ -122,7 +125,7 @@ func (m *machine) apply(d *deliverer) {
 
 // caughtUp notes that all is applied up to where delivery waits.
 func (m *machine) caughtUp(d *deliverer) {
-	if d.rendezvous == nil && m.broken == nil {
+	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, api.CallTimer) {
 		m.advance(d.index(), nil, nil)
 	}
 }
@@ -175,7 +178,10 @@ func (m *machine) fail(err error, stack []byte) {
 	m.broken = err
 	m.sub.failedMake.Store(NeverMakes)
 	m.applyWaiters.end(err)
-	m.sub.errs.end(fmt.Errorf("%w\n%s", err, stack))
+	if stack != nil {
+		err = fmt.Errorf("%w\n%s", err, stack)
+	}
+	m.sub.errs.end(err)
 	m.sub.seal()
 }
 
@@ -316,11 +322,15 @@ func (m *machine) load(r *rendezvous) error {
 	r.rewind = at.State
 	defer m.sub.closeReader(at.Reader)
 	from := &watchedReader{from: at.Reader}
+	m.reach(at.State)
 	err = m.replaceState(from)
 	if err == nil && from.err == nil {
 		_, _ = io.Copy(io.Discard, from) // its end is where the whole file has been checked
 	}
 	if from.err == nil {
+		if err == nil {
+			m.jumped(at.State)
+		}
 		return err
 	}
 	// The file went bad under us. It is fetched again.
@@ -330,6 +340,7 @@ func (m *machine) load(r *rendezvous) error {
 
 // loadBase restores the base. at is the state after the base's entry.
 func (m *machine) loadBase(base []byte, at *grouplog.State) error {
+	m.reach(at)
 	if err := m.replaceState(bytes.NewReader(base)); err != nil {
 		return err
 	}
@@ -339,7 +350,7 @@ func (m *machine) loadBase(base []byte, at *grouplog.State) error {
 
 // replaceState calls Restore.
 func (m *machine) replaceState(from io.Reader) error {
-	m.torn = true
+	m.torn, m.resume.skipping = true, false
 	return m.call("Restore", func() error { return m.user.Restore(from) })
 }
 
@@ -399,4 +410,7 @@ func (m *machine) end() {
 	m.cancel()
 	m.applyWaiters.end(m.sub.why())
 	m.reads.end()
+	if p := m.sub.cfg.Progress; p != nil {
+		p.Ended(m.why())
+	}
 }

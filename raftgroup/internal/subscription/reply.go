@@ -39,15 +39,21 @@ type applyWaiters struct {
 	applied atomic.Uint64 // index of the entry up to which all is applied
 
 	mu      sync.Mutex
-	replies []*reply     // of changes that are committed, in their order
-	reads   []readWaiter // of read barriers
-	ended   error        // nil: delivery goes on
+	replies []*reply      // of changes that are committed, in their order
+	reads   []*readWaiter // of read barriers
+	ended   error         // nil: delivery goes on
 }
 
 // readWaiter is told when all up to an entry is applied.
 type readWaiter struct {
 	index uint64
-	done  chan<- error // has room
+	err   error
+	done  chan struct{} // closed: err is set
+}
+
+func (r *readWaiter) answer(err error) {
+	r.err = err
+	close(r.done)
 }
 
 // committed notes that somebody waits for the result of a change that is committed.
@@ -67,16 +73,16 @@ func (w *applyWaiters) committed(r *reply) {
 	w.count.Add(-1)
 }
 
-// awaitApplied has done told when all up to an entry is applied.
-func (w *applyWaiters) awaitApplied(index uint64, done chan<- error) {
+// awaitApplied has r answered when all up to its entry is applied.
+func (w *applyWaiters) awaitApplied(r *readWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ended != nil {
-		done <- w.ended
+		r.answer(w.ended)
 		return
 	}
 	w.count.Add(1)
-	w.reads = append(w.reads, readWaiter{index, done})
+	w.reads = append(w.reads, r)
 	w.answerReadsLocked(w.applied.Load())
 }
 
@@ -128,10 +134,10 @@ func (w *applyWaiters) forgetReply(r *reply) {
 }
 
 // forgetRead does the same of a read.
-func (w *applyWaiters) forgetRead(done chan<- error) {
+func (w *applyWaiters) forgetRead(r *readWaiter) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if i := slices.IndexFunc(w.reads, func(r readWaiter) bool { return r.done == done }); i >= 0 {
+	if i := slices.Index(w.reads, r); i >= 0 {
 		w.reads = slices.Delete(w.reads, i, i+1)
 		w.count.Add(-1)
 	}
@@ -146,7 +152,7 @@ func (w *applyWaiters) answerReadsLocked(index uint64) {
 			continue
 		}
 		w.count.Add(-1)
-		r.done <- nil
+		r.answer(nil)
 	}
 	clear(w.reads[len(open):])
 	w.reads = open
@@ -163,7 +169,7 @@ func (w *applyWaiters) end(why error) {
 		r.answer(nil, noResult(why))
 	}
 	for _, r := range w.reads {
-		r.done <- why
+		r.answer(why)
 	}
 	w.replies, w.reads = nil, nil
 	w.count.Store(0)

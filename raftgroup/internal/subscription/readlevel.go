@@ -1,0 +1,120 @@
+package subscription
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// Bounded staleness needs no leader lease. A completed barrier covers all that was committed before it
+// began, so the copy is never staler than the age of that beginning, by this node's monotonic clock.
+
+const (
+	// idleRenewals is how many renewals without a read end the renewing, so that the group can quiesce.
+	idleRenewals = 8
+	// minRenewalPause keeps a bound below the round-trip time from causing a busy loop.
+	minRenewalPause = time.Millisecond
+)
+
+// freshness is what a subscription knows of how stale its copy is.
+type freshness struct {
+	newest  atomic.Pointer[confirmation]
+	renewer atomic.Pointer[renewer] // nil: none runs
+}
+
+// confirmation says that index covers all that was committed before began.
+type confirmation struct {
+	began time.Time
+	index uint64
+}
+
+// renewer is the task that repeats barriers for the tightest bound in use.
+type renewer struct {
+	bound time.Duration
+	used  atomic.Bool // a read has needed it since its last renewal
+	stop  context.CancelFunc
+}
+
+// ReadFresh implements raftgroup.Subscription.ReadFresh, which has the contract.
+func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error {
+	if bound <= 0 {
+		return s.ReadBarrier(ctx)
+	}
+	m := s.machine
+	if c := m.fresh.newest.Load(); c == nil || s.env.Clock.Now().Sub(c.began) >= bound || m.applied.Load() < c.index {
+		if err := m.fresh.confirm(ctx, s); err != nil {
+			return err
+		}
+	}
+	m.fresh.keep(s, bound)
+	return nil
+}
+
+// confirm runs a barrier and records it.
+func (f *freshness) confirm(ctx context.Context, s *Subscription) (err error) {
+	c := &confirmation{began: s.env.Clock.Now()}
+	if c.index, err = s.barrier(ctx); err != nil {
+		return err
+	}
+	for {
+		if old := f.newest.Load(); old != nil && old.began.After(c.began) || f.newest.CompareAndSwap(old, c) {
+			return nil
+		}
+	}
+}
+
+// keep has the confirmation renewed before it is as old as bound.
+func (f *freshness) keep(s *Subscription, bound time.Duration) {
+	old := f.renewer.Load()
+	if old != nil && old.bound <= bound {
+		if bound/2 < old.bound && !old.used.Load() { // a much looser bound does not keep a fast renewer going
+			old.used.Store(true)
+		}
+		return
+	}
+	ctx, stop := context.WithCancel(s.machine.ctx)
+	r := &renewer{bound: bound, stop: stop}
+	if !f.renewer.CompareAndSwap(old, r) || !s.env.Spawn(func() { f.renew(ctx, s, r) }) {
+		stop()
+	} else if old != nil {
+		old.stop()
+	}
+}
+
+func (f *freshness) renew(ctx context.Context, s *Subscription, r *renewer) {
+	defer r.stop()
+	defer f.renewer.CompareAndSwap(r, nil)
+	for idle := 0; idle < idleRenewals; idle++ {
+		age := s.env.Clock.Now().Sub(f.newest.Load().began)
+		if s.env.Sleep(ctx, max(r.bound/2-age, minRenewalPause)) != nil {
+			return
+		}
+		within, cancel := s.env.Tasks.Within(ctx, s.env.CallTimeout)
+		_ = f.confirm(within, s) // a reader whose bound runs out gets the error from its own barrier
+		cancel()
+		if r.used.Swap(false) {
+			idle = 0
+		}
+	}
+}
+
+// ReadAtLeast implements raftgroup.Subscription.ReadAtLeast, which has the contract.
+func (s *Subscription) ReadAtLeast(ctx context.Context, p api.Position) error {
+	if p.IsZero() {
+		return nil
+	}
+	err := s.machine.awaitIndex(ctx, 1) // only then is the incarnation known
+	if err == nil {
+		err = api.CheckHistory(api.PartsOf(p), api.PartsOf(s.Position()))
+	}
+	if err == nil {
+		err = s.machine.awaitIndex(ctx, p.Index())
+	}
+	if err != nil {
+		return fmt.Errorf("structure %s: read at least %s: %w", s.cfg.Structure, p, err)
+	}
+	return nil
+}

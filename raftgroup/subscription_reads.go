@@ -1,0 +1,30 @@
+package raftgroup
+
+import (
+	"context"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// ErrForeignPosition means that a Position is not part of a structure's history.
+var ErrForeignPosition = api.ErrForeignPosition
+
+// Progress is told which calls a state machine does not get. See SubscriptionConfig.
+type Progress = api.Progress
+
+// CheckHistory returns ErrForeignPosition unless p is of the same cluster, structure and incarnation as own.
+func CheckHistory(p, own Position) error { return api.CheckHistory(api.PartsOf(p), api.PartsOf(own)) }
+
+// Position covers everything that the state machine has applied or is applying. It is zero at first.
+func (s *Subscription) Position() Position { return s.inner().Position() }
+
+// ReadFresh returns when the state machine has applied all that was committed more than bound before the call.
+func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error {
+	return s.inner().ReadFresh(ctx, bound)
+}
+
+// ReadAtLeast returns when the state machine has applied the entry of p. It needs no quorum.
+func (s *Subscription) ReadAtLeast(ctx context.Context, p Position) error {
+	return s.inner().ReadAtLeast(ctx, p)
+}

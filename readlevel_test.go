@@ -1,0 +1,61 @@
+package copycat
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+func TestBoundedStaleness(t *testing.T) {
+	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
+		c.Net.SetLatency(40 * time.Millisecond)
+		far, copied := (c.leader()+1)%3, &wordList{}
+		writer, reader := c.subscribe(c.leader(), &wordList{}), c.subscribe(far, copied)
+		level := BoundedStaleness(time.Second)
+		c.expect(reader.Read(c.ctx(), BoundedStaleness(time.Hour)), nil) // the tighter bound has to take over
+		for i := range 15 {
+			began := time.Now()
+			c.expect(reader.Read(c.ctx(), level), nil)
+			if waited := time.Since(began); waited > 0 {
+				t.Fatalf("read %d waited %s", i, waited)
+			}
+			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
+		}
+
+		c.isolate(far)
+		c.propose(writer, "a")
+		time.Sleep(time.Second)
+		c.expect(reader.Read(c.timeout(time.Second), level), context.DeadlineExceeded)
+		c.expect(reader.Read(c.timeout(time.Second), Linearizable), context.DeadlineExceeded)
+		c.expect(reader.Read(c.ctx(), LocalRead), nil)
+		c.Net.Heal()
+		c.expect(reader.Read(c.ctx(), level), nil)
+		copied.expect(t, "a")
+
+		c.Wait(time.Minute, "quiescence without readers", func() bool { return c.status(far).Quiet })
+		c.expect(reader.Unsubscribe(c.ctx()), nil)
+		c.expect(reader.Read(c.ctx(), BoundedStaleness(time.Hour)), ErrClosed)
+	})
+}
+
+func TestReadYourWritesOnAnotherNode(t *testing.T) {
+	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
+		far, copied := (c.leader()+1)%3, &wordList{}
+		writer, reader := c.subscribe(c.leader(), &wordList{}), c.subscribe(far, copied)
+		c.isolate(far)
+		c.propose(writer, "a")
+		written := AtLeast(writer.Position())
+		c.expect(reader.Read(c.timeout(time.Second), written), context.DeadlineExceeded)
+		c.Net.Heal()
+		c.expect(reader.Read(c.ctx(), written), nil)
+		copied.expect(t, "a")
+		c.isolate(far)
+		c.expect(reader.Read(c.ctx(), written), nil)
+
+		c.id = c.Born(rig.Structure(2), 1, raftgroup.Options{})
+		c.expect(c.subscribe(0, &wordList{}).Read(c.ctx(), written), ErrForeignPosition)
+	})
+}
