@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 var cycles = flag.Int("cycles", 0, "how often TestSubscribeAndClose subscribes and closes; 0: as often as fits into CI")
@@ -153,6 +155,7 @@ func settled(t testing.TB, commits int, nodes ...CopyCat) {
 // and a bounded number of ended ones. It does not run beside other tests, since
 // it looks at the process.
 func TestSubscribeAndClose(t *testing.T) {
+	long.Only(t)
 	cfg := testConfig(t, "")
 	cfg.SnapshotEntries = 200
 	n := 1000
@@ -165,6 +168,7 @@ func TestSubscribeAndClose(t *testing.T) {
 // TestSubscribeAndCloseOnThreeNodes is the same over three nodes, some
 // hundreds of times.
 func TestSubscribeAndCloseOnThreeNodes(t *testing.T) {
+	long.Only(t)
 	cfgs := []*Config{testConfig(t, "dc1"), testConfig(t, "dc2"), testConfig(t, "dc3")}
 	for _, c := range cfgs {
 		c.SnapshotEntries = 200

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -22,9 +23,7 @@ var (
 )
 
 func manySeeds(few int) (from, to uint64) {
-	if testing.Short() {
-		few = max(few/4, 1)
-	}
+	few = long.Size(max(few/4, 1), few)
 	if *seeds > 0 {
 		few = *seeds
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // tableBytes is what Badger's tables take.
@@ -41,6 +43,7 @@ func (r *rig) writeCold(group uint64, bytes int64) {
 // What is deleted from Badger gives its room back, though nothing is written behind it that would
 // have Badger compact its tables; and what is needed stays.
 func TestColdSpaceComesBack(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	r, kept, open := badgerLog(t)
 	r.opts.SegmentSize = 4 << 20
@@ -67,6 +70,7 @@ func TestColdSpaceComesBack(t *testing.T) {
 // Badger that compacts writes what is left once more, for which there may be no room, no descriptors, and
 // no time. So much must not be left, also of a group that the log has just given up, and not deleted yet.
 func TestColdCompactionIsBounded(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	r, _, open := badgerLog(t)
 	r.opts.SegmentSize = 4 << 20

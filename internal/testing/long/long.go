@@ -1,7 +1,8 @@
 // Package long selects the tests that are too slow for a plain "go test ./...".
 //
-// They run if COPYCAT_LONG is set, as by "make test-long". A test binary that imports this package
-// also accepts -long, which runs them too and extends the process tests to soak length.
+// They run if COPYCAT_LONG is set, as by "make test-long", or if -run selects them. A test binary
+// that imports this package also accepts -long, which runs them too and extends the process tests
+// to soak length.
 package long
 
 import (
@@ -23,10 +24,10 @@ func enabled() bool {
 	return Soak() || (value != "" && value != "0")
 }
 
-// Only skips the test unless long tests are enabled.
+// Only skips the test unless long tests are enabled or -run selected it.
 func Only(t testing.TB) {
 	t.Helper()
-	if !enabled() {
+	if !enabled() && flag.Lookup("test.run").Value.String() == "" {
 		t.Skip("long test: run make test-long, or set " + Variable + "=1")
 	}
 }

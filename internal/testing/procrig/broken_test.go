@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/history"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestLeaderWithADeadDisk has the syncs of the leader's disk fail while its
 // network works: it says so and stops, another one leads, nobody is misled by
 // it; started again on a disk that works, it is what it was.
 func TestLeaderWithADeadDisk(t *testing.T) {
+	long.Only(t)
 	binary := minor.must(t)
 	dir := t.TempDir()
 	fails := func(n *Node) string { return filepath.Join(dir, fmt.Sprint("fails", n.Number)) }
@@ -74,6 +76,7 @@ func TestLeaderWithADeadDisk(t *testing.T) {
 // aside, and where the damage is; it gets a new one from the group, which votes in the end; the other nodes do
 // not notice.
 func TestFlippedBitInTheLog(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{ReplaceAfter: "3s", Complaints: []string{"wal: damage", "set aside"}})
 	second := r.Structure()
 	for _, n := range r.Nodes {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestDataCenterGoneAndBackEmpty kills both nodes of one of three data centers
@@ -16,6 +18,7 @@ import (
 // of nothing. With -long: fifty structures, snapshots of a megabyte, and a grace
 // of twenty seconds, for the figures.
 func TestDataCenterGoneAndBackEmpty(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestWipedDirectory kills a follower, removes its data directory, and starts
@@ -17,6 +19,7 @@ import (
 // one never comes back, so it counts as a dead voter: with one more node
 // killed, nobody may lead until that one is back.
 func TestWipedDirectory(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	leader := r.Leader(s)
 	victim, other := r.Others(leader)[0], r.Others(leader)[1]
@@ -124,6 +127,7 @@ func fill(t *testing.T, dir string, leave int64) (free func()) {
 // so, its process lives, the others go on; when there is room again it goes on
 // by itself.
 func TestDiskFull(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -178,6 +182,7 @@ func TestDiskFull(t *testing.T) {
 // says that its disk is full, or is refused with an error that says so; with
 // room it is what it was.
 func TestKillOnFullDisk(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -237,6 +242,7 @@ func TestKillOnFullDisk(t *testing.T) {
 // TestDiskTooSmall starts a node on 64 MB, less than what it keeps in reserve:
 // it says that its disk is full, and does not crash.
 func TestDiskTooSmall(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -31,9 +31,8 @@
 //
 // # Running it
 //
-// The tests are named after the rows of the fault matrix. By default they take
-// about two minutes on two cores, and half as long again under the race
-// detector; with
+// The tests are named after the rows of the fault matrix. A few run by default, and all
+// with COPYCAT_LONG=1. With
 //
 //	go test ./internal/testing/procrig -long -timeout 0 -run TestMixedFaults
 //

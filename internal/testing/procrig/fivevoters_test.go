@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -14,6 +15,7 @@ import (
 // ring, in which everybody sees a majority and no two see the same one. In each,
 // somebody goes on.
 func TestPartitionShapesOfFive(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/history"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestNodeGoneForGood kills a node for good, under load on several structures:
@@ -16,6 +17,7 @@ import (
 // took. With -long: six nodes in three data centers, fifty structures, snapshots
 // of a megabyte.
 func TestNodeGoneForGood(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // TestKillFollower kills followers with SIGKILL while everybody writes: the
 // others do not stop, and it comes back with all that it missed.
 func TestKillFollower(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	for range pick(2, 30) {
 		leader := r.Leader(s)
@@ -53,6 +55,7 @@ func TestKillLeader(t *testing.T) {
 // from another: in the middle of the file, since the process is stopped first.
 // Other kills come at a seeded place in the log, whatever goes on there.
 func TestKillDuringSnapshot(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{SnapshotEntries: 25, Padding: 2 << 20})
 	for round := range pick(6, 30) {
 		victim := r.Leader(s) // its own session is asked first
@@ -119,6 +122,7 @@ func stopAmidSnapshot(r *Rig, n *Node) (file string) {
 // killed, and comes back: at a seeded time; or amid joint consensus, when the
 // membership is the old one and the new one at the same time.
 func TestKillDuringMembershipChange(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
@@ -242,6 +246,7 @@ func TestKillEverybody(t *testing.T) {
 // TestKillDataCenter kills all nodes of one data center at once, where that is
 // no majority: the other ones go on.
 func TestKillDataCenter(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2", "dc3"}})
 	// A node that was slow at the birth is left out, and another data center has two voters until one is moved.
 	r.Wait(4*time.Minute, "voters in three data centers", func() (bool, string) { return spread(r, 3) })

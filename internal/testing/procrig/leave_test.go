@@ -19,6 +19,7 @@ import (
 // lost. With -long: six nodes, fifty structures, and two nodes of one data
 // center, one after the other.
 func TestLeaveUnderLoad(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

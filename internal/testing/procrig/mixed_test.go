@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // TestMixedFaults breaks whatever the seed says, several things at a time, the
 // majority too: in the end everything is mended, and the history must hold.
 func TestMixedFaults(t *testing.T) {
+	long.Only(t)
 	r, s, _ := begin(t, Options{SnapshotEntries: 150, Padding: 200 << 10})
 	second := r.Structure()
 	for _, n := range r.Nodes {
@@ -62,6 +64,7 @@ func TestMixedFaults(t *testing.T) {
 // and again, while the others go on: everything they had proposed is in the
 // order or was reported.
 func TestShutdownAndUnsubscribe(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	for round := range pick(3, 30) {
 		n := r.Nodes[r.Random.IntN(3)]

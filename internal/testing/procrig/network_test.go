@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -20,6 +21,7 @@ func hold(r *Rig, d time.Duration, subs ...*Subscription) {
 // follower for longer than an election: connections to it stay open and say nothing. The others
 // go on; what wakes up finds itself deposed, and loses nothing.
 func TestStopProcess(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	for round := range pick(2, 6) {
 		victim, stopped := r.Leader(s), 30*time.Second
@@ -70,6 +72,7 @@ func TestPartitionLeader(t *testing.T) {
 // alone (nothing goes on), a bridge (two nodes see a third one, not each other),
 // a ring of one-way links.
 func TestPartitionShapes(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	for range pick(1, 10) {
 		r.Leader(s)
@@ -120,6 +123,7 @@ func TestPartitionShapes(t *testing.T) {
 // not speak. The first is the harder one: its heartbeats go on, and only
 // CheckQuorum makes it give up.
 func TestOneWayCut(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{})
 	for range pick(1, 10) {
 		for _, deaf := range []bool{true, false} {
@@ -149,6 +153,7 @@ func TestOneWayCut(t *testing.T) {
 // TestFlappingLink runs over a slow, lossy network on which links come and go,
 // and connections are reset.
 func TestFlappingLink(t *testing.T) {
+	long.Only(t)
 	r, _, subs := begin(t, Options{Link: netproxy.Link{
 		Delay: 5 * time.Millisecond, Jitter: 5 * time.Millisecond, Loss: 0.05, Duplicate: 0.05, Rate: 20 << 20,
 	}})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/history/register"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -17,6 +18,7 @@ const registerPatience = 2 * time.Minute
 // history is checked for, porcupine must find an order of each register's
 // operations that fits their times.
 func TestRegisters(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{Registers: true, SnapshotEntries: 300})
 	faults := []func(victim *Node){
 		func(victim *Node) {

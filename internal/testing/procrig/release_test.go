@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -16,6 +17,7 @@ import (
 // each mix of versions, both lead, take snapshots, and create and delete structures. One node is
 // rolled back on the way.
 func TestReleaseRollingUpgrade(t *testing.T) {
+	long.Only(t)
 	old := releaseBinary(t)
 	r, s, subs := begin(t, Options{SnapshotEntries: 100}, func(r *Rig) {
 		for _, n := range r.Nodes {
@@ -60,6 +62,7 @@ func TestReleaseRollingUpgrade(t *testing.T) {
 // TestReleaseSnapshotTransfer has an empty node join a cluster of the other version, which is
 // the only source of its snapshot, and then lead it.
 func TestReleaseSnapshotTransfer(t *testing.T) {
+	long.Only(t)
 	old := releaseBinary(t)
 	t.Parallel()
 	for name, binary := range map[string]struct{ cluster, joiner string }{"from the release": {cluster: old}, "to the release": {joiner: old}} {

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // maxPause is the longest that writes may pause while nodes are restarted: two
@@ -19,6 +21,7 @@ const maxPause = 2 * ElectionTimeout
 // time-outs. With -long: six nodes, fifty structures, and a second time around
 // with SIGKILL.
 func TestRollingRestart(t *testing.T) {
+	long.Only(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -102,6 +102,7 @@ func knowsAll(t *testing.T, report *history.Report, rounds int) {
 // so, knows exactly what counted (the history is checked), and goes on in a new
 // session.
 func TestStopLongerThanASession(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{}, shortSessions(t))
 	for _, lead := range []bool{false, true} {
 		victim := r.Leader(s)
@@ -124,6 +125,7 @@ func TestStopLongerThanASession(t *testing.T) {
 // TestSlowProposerExpires cuts off only the network of a proposer's node, for
 // longer than its session lives; its process goes on and proposes all the time.
 func TestSlowProposerExpires(t *testing.T) {
+	long.Only(t)
 	r, s, subs := begin(t, Options{}, shortSessions(t))
 	victim := r.Others(r.Leader(s))[0]
 	own, rest := of(subs, victim), of(subs, r.Others(victim)...)

@@ -7,12 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestNewerMinor takes a cluster to the next minor version node by node, the
 // leader last, and one node back: nothing stops, and each directory is read by
 // both.
 func TestNewerMinor(t *testing.T) {
+	long.Only(t)
 	binary := minor.must(t)
 	r, s, subs := begin(t, Options{SnapshotEntries: 100})
 	change := func(n *Node, binary string) {
@@ -39,6 +42,7 @@ func TestNewerMinor(t *testing.T) {
 // one, on a new directory and on that of a stopped node: it is refused, it says
 // why, the others go on, and the present version goes on from the directory.
 func TestNewerMajor(t *testing.T) {
+	long.Only(t)
 	binary := major.must(t)
 	r, s, subs := begin(t, Options{})
 	victim := r.Leader(s)

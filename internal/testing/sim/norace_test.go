@@ -2,8 +2,12 @@
 
 package sim
 
-import "testing"
+import (
+	"testing"
 
-const defaultSeeds = 20
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+func defaultSeeds() uint64 { return long.Size[uint64](4, 20) }
 
 func skipRaced(*testing.T) {}

@@ -3,11 +3,14 @@ package sim
 import (
 	"fmt"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestWhereRunsPart is for when TestReplay fails: it says what the first thing
 // is that two runs of a seed do not have in common.
 func TestWhereRunsPart(t *testing.T) {
+	long.Only(t)
 	skipRaced(t)
 	var first []string
 	record := func(what string, values ...uint64) { first = append(first, fmt.Sprint(what, values)) }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -53,6 +54,7 @@ func shrunk(t *testing.T, p Plan, budget int, opt Options) Plan {
 // TestShrink plants a bug: disks that do not sync. It takes the power from
 // nodes; whatever else a failing seed has among its faults can go.
 func TestShrink(t *testing.T) {
+	long.Only(t)
 	skipRaced(t)
 	lying := Options{Disk: func(m *memfs.FS) vfs.FS { return lyingDisk{m} }}
 	// Some ten faults; with more of them each run that fails waits longer for what never comes.

@@ -11,7 +11,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("sim.seed", 1, "first seed to run")
-	seeds     = flag.Uint64("sim.seeds", defaultSeeds, "how many seeds to run")
+	seeds     = flag.Uint64("sim.seeds", defaultSeeds(), "how many seeds to run")
 	soak      = flag.Duration("sim.soak", 0, "run seeds for so long instead")
 	verbose   = flag.Bool("sim.log", false, "print the nodes' logs")
 )

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 var (
@@ -17,6 +19,7 @@ var (
 // fails is run again by: go test ./internal/testing/sim -run TestTown -sim.seed N -sim.towns 1
 // with the same -sim.town, and made smaller with -sim.shrink 20 in addition.
 func TestTown(t *testing.T) {
+	long.Only(t)
 	skipRaced(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	begin := time.Now()
@@ -41,6 +44,7 @@ func TestTown(t *testing.T) {
 // TestTownReplays lives through a small town twice: the same events, in the same
 // order.
 func TestTownReplays(t *testing.T) {
+	long.Only(t)
 	skipRaced(t)
 	var before *Result
 	for range 2 {
