@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 // converge after a change, bytes on the wire, and memory. It is not parallel,
 // since it measures memory.
 func TestTown(t *testing.T) {
+	long.Only(t)
 	var before runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
@@ -262,6 +264,7 @@ func TestMissedBroadcast(t *testing.T) {
 // Nodes with the slower time-outs of a WAN hear of a change in time, too: here
 // some hundred moves, so that the ones are among them that the broadcasts miss.
 func TestTownWAN(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, townNodes, WAN)
@@ -302,6 +305,7 @@ func TestTownWAN(t *testing.T) {
 // sides find each other again by themselves, also those that were restarted in
 // between with nothing but the addresses that they remember.
 func TestPartitionOfHours(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	for profile, limit := range map[Profile]time.Duration{LAN: time.Minute, WAN: 2 * time.Minute} {
 		t.Run(profile.String(), func(t *testing.T) {
