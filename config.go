@@ -68,6 +68,9 @@ type Config struct {
 	// Hostname to resolve), and a subscription for the birth of a structure. Default 30 s.
 	JoinTimeout time.Duration
 
+	// NodeName is an optional label that Status and node events show beside the NodeID. It need not
+	// be unique, and may change between starts. At most 64 bytes of text.
+	NodeName string
 	// DataCenter and Rack say where the node stands; replicas are spread over
 	// data centers first, then over racks. At most 64 bytes of text. DataCenter is compared without
 	// case and surrounding white space, Rack exactly. Both may change from one start to the next. Default "default".
@@ -222,6 +225,7 @@ func (c *Config) validate() error {
 	check(ip == nil || !ip.IsUnspecified(), "Hostname %s is no address that other nodes can reach: it is for BindAddress", c.Hostname)
 	check(isPlace(c.DataCenter), "DataCenter %q: %s", c.DataCenter, placeRule)
 	check(isPlace(c.Rack), "Rack %q: %s", c.Rack, placeRule)
+	check(isPlace(c.NodeName), "NodeName %q: %s", c.NodeName, placeRule)
 	check(c.Profile <= Local, "Profile %d is not known", c.Profile)
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %q is not an IP address", c.BindAddress)
 	faults = append(faults, tlsFaults(c.TLS)...)

@@ -2,6 +2,7 @@ package copycat
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
@@ -42,6 +43,7 @@ type Event struct {
 	At          time.Time
 	Node        string // NodeID: the leader's, or that of the replica lost or replaced; empty if not known here
 	ByNode      string // NodeID of the replacement
+	NodeName    string // Config.NodeName of Node, in events about nodes
 }
 
 // EventSubscription hands out events. It never slows anything: when nobody
@@ -52,8 +54,9 @@ type EventSubscription struct {
 	// of the node.
 	C <-chan Event
 
-	bus *eventBus
-	ch  chan Event
+	bus   *eventBus
+	ch    chan Event
+	nodes atomic.Bool // WithNodes was called
 
 	mu      sync.Mutex // guards sending on ch, closing it, and the rest
 	closed  bool

@@ -36,7 +36,7 @@ func (n *node) listen(self datadir.Identity, own string) error {
 		g, err := gossip.Start(gossip.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
 			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own, TransportPort: port,
-			DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, NonVoting: n.cfg.NonVoting, Version: protocolVersion,
+			Name: n.cfg.NodeName, DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, NonVoting: n.cfg.NonVoting, Version: protocolVersion,
 			Peers: n.cfg.PeersToContact, Remembered: self.Peers, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys, Profile: n.cfg.Profile, Logger: n.log,
 			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
 		})

@@ -58,6 +58,8 @@ func (n *node) startMonitor() {
 	m.running.Go(func() { n.repeat(nil, func() { log.report(n.conditions()) }) })
 	m.running.Go(func() { n.repeat(m.probeNow, n.probePeers) }) // apart, because a probe can take seconds
 	m.running.Go(func() { n.repeat(nil, n.readmitRemoved) })
+	known := n.liveNames()
+	m.running.Go(func() { n.watchNodes(known) })
 	m.probeSoon()
 }
 

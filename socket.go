@@ -70,14 +70,14 @@ func (n *node) forget(ctx context.Context, structure string, birth uint64) error
 // publicStatus is a Status as the command gets it.
 func publicStatus(s Status) nodestatus.Status {
 	out := nodestatus.Status{
-		Version: nodestatus.Version, NodeID: s.NodeID, ClusterID: s.ClusterID, Incarnation: s.Incarnation,
+		Version: nodestatus.Version, NodeID: s.NodeID, Name: s.NodeName, ClusterID: s.ClusterID, Incarnation: s.Incarnation,
 		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
 		Storage: text(s.Storage), WrongCluster: text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
 	}
 	out.Conditions = publicConditions(s.Conditions)
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
-			NodeID: o.NodeID, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
+			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Since: o.Since,
 		})
 	}

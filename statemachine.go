@@ -25,11 +25,7 @@ type StateMachine interface {
 	// Apply takes the next committed changes, in their order: first is the number of
 	// the first one, and the others follow without a gap. It is the same on every node, and never
 	// used twice in the life of a structure, which begins with 1 (also when it is created
-	// anew after it was deleted). A program that keeps its state in a database of its own can
-	// store the number with it, and pass over what it has. It must also store the ClusterID (Status)
-	// and the structure's Incarnation (DataStructureStatus), and discard what the database has if
-	// either differs: in a new cluster, or a structure that was created anew or rebuilt by copycat
-	// recover, the same numbers are other changes.
+	// anew after it was deleted). A program that keeps its state in a database of its own implements Durable.
 	//
 	// The bytes of the changes belong to the state machine, which may keep and change them;
 	// the slice that holds them does not, and is used again. Small changes share allocations of up to 14 KiB,

@@ -13,6 +13,7 @@ import (
 // Status is what a node knows of itself, of the others, and of its replicas.
 type Status struct {
 	NodeID      string
+	NodeName    string // see Config.NodeName
 	ClusterID   string
 	Incarnation uint64 // how often this data directory was started
 	// CopyCatAddress and GossipAddress are host:port, as others are told.
@@ -66,6 +67,7 @@ type SetAsideStatus struct {
 // NodeStatus is one node, as gossip sees it.
 type NodeStatus struct {
 	NodeID         string
+	NodeName       string // see Config.NodeName
 	CopyCatAddress string
 	GossipAddress  string
 	DataCenter     string
@@ -179,7 +181,7 @@ func publicOptions(o raftgroup.Options) Options {
 func (n *node) Status() Status {
 	self := n.dir.Identity()
 	s := Status{
-		NodeID: self.NodeID, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
+		NodeID: self.NodeID, NodeName: n.cfg.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
 		CopyCatAddress: n.advertised(self.CopyCatPort), GossipAddress: n.advertised(self.GossipPort),
 		DataDir: n.cfg.CopyCatDataDir, DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Storage: n.explain(n.wal.Health()),
 		WrongCluster: n.gossip.Load().WrongCluster(), Leaving: n.leaving.Load(),
@@ -214,7 +216,7 @@ func (n *node) DataStructureStatus(id *ID) (StructureStatus, bool) {
 func (n *node) nodeStatuses() (all []NodeStatus) {
 	for _, o := range n.gossip.Load().Nodes() {
 		all = append(all, NodeStatus{
-			NodeID: o.ID.String(), CopyCatAddress: o.Transport, GossipAddress: o.Address,
+			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Since: o.Since,
 		})
 	}

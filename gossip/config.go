@@ -46,6 +46,8 @@ type Config struct {
 	// NonVoting tells the others that this node is never to be made a voter. They
 	// do not look for such a node once it is gone.
 	NonVoting bool
+	// Name is an optional label for people: at most 64 bytes, and 253 together with AdvertiseHost.
+	Name string
 
 	// Peers are gossip addresses, host:port, given by the user. A host name may
 	// stand for many nodes; it is resolved anew at every attempt.
@@ -134,6 +136,9 @@ func (c *Config) check() error {
 	}
 	if len(c.DataCenter) > maxLocation || len(c.Rack) > maxLocation {
 		fault("DataCenter has %d bytes and Rack %d, at most %d each", len(c.DataCenter), len(c.Rack), maxLocation)
+	}
+	if limit := min(maxLocation, max(maxHost-len(c.AdvertiseHost), 0)); len(c.Name) > limit {
+		fault("the node's name has %d bytes, at most %d with this host name", len(c.Name), limit)
 	}
 	if len(c.Key) == 0 && len(c.OtherKeys) > 0 {
 		fault("OtherKeys without a Key")

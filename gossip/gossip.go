@@ -251,7 +251,7 @@ func (g *Gossip) self() Node {
 		ID: c.Node, Incarnation: g.incarnation(), Address: g.address().String(),
 		Transport:  net.JoinHostPort(g.host, strconv.Itoa(c.TransportPort)),
 		DataCenter: c.DataCenter, Rack: c.Rack, Capacity: c.Capacity, Version: c.Version, Alive: true, Left: g.says.Load().leaving, Since: g.since,
-		NonVoting: c.NonVoting,
+		NonVoting: c.NonVoting, Name: c.Name,
 	}
 }
 
@@ -265,7 +265,7 @@ func (m *member) node(node id.Node) Node {
 		Transport:  net.JoinHostPort(host, strconv.Itoa(m.identity.transportPort)),
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
 		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
-		NonVoting: m.identity.nonVoting,
+		NonVoting: m.identity.nonVoting, Name: m.identity.name,
 	}
 }
 

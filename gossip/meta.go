@@ -11,8 +11,8 @@ import (
 // Bounds of the texts in the metadata. With the other fields at their longest
 // they fill 468 of memberlist's 512 bytes, which panics beyond that.
 const (
-	maxHost     = 253 // the longest DNS name
-	maxLocation = 64  // data center, rack
+	maxHost     = 253 // the longest DNS name; the node's name shares this space
+	maxLocation = 64  // data center, rack, name
 )
 
 // identity is what a node's memberlist metadata says.
@@ -27,13 +27,14 @@ type identity struct {
 	version       uint32
 	leaving       bool
 	nonVoting     bool
+	name          string
 }
 
 func (m identity) encode() ([]byte, error) {
 	w := gossippb.Identity{
 		Cluster: clusterBytes(m.cluster), Incarnation: m.incarnation, TransportPort: uint32(m.transportPort), Host: m.host,
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
-		NonVoting: m.nonVoting,
+		NonVoting: m.nonVoting, Name: m.name,
 	}
 	b := make([]byte, 1+w.Size())
 	b[0] = formatVersion
@@ -61,12 +62,12 @@ func decodeIdentity(b []byte) (identity, error) {
 	if err != nil {
 		return identity{}, fmt.Errorf("%w: metadata: %w", ErrMalformed, err)
 	}
-	if w.TransportPort > 65535 || len(w.Host) > maxHost || len(w.DataCenter) > maxLocation || len(w.Rack) > maxLocation {
+	if w.TransportPort > 65535 || len(w.Host) > maxHost || len(w.DataCenter) > maxLocation || len(w.Rack) > maxLocation || len(w.Name) > maxLocation {
 		return identity{}, fmt.Errorf("%w: metadata out of bounds", ErrMalformed)
 	}
 	return identity{
 		cluster: cluster, incarnation: w.Incarnation, transportPort: int(w.TransportPort), host: w.Host,
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
-		nonVoting: w.NonVoting,
+		nonVoting: w.NonVoting, name: w.Name,
 	}, nil
 }

@@ -17,7 +17,8 @@ type Node struct {
 	Rack        string
 	Capacity    uint32
 	Version     uint32
-	NonVoting   bool // see Config.NonVoting
+	NonVoting   bool   // see Config.NonVoting
+	Name        string // see Config.Name
 	// Alive is gossip's opinion: a hint, wrong for a while after a crash, a
 	// partition, or on a loaded machine.
 	Alive bool

@@ -56,6 +56,10 @@ const (
 	EventQuorumLost = api.EventQuorumLost
 	// EventQuorumRegained: there is a leader again.
 	EventQuorumRegained = api.EventQuorumRegained
+	// EventNodeJoined comes from gossip, never from a Host.
+	EventNodeJoined = api.EventNodeJoined
+	// EventNodeDown comes from gossip, never from a Host.
+	EventNodeDown = api.EventNodeDown
 )
 
 // Event is something that happened to a group, as one of its replicas saw it.

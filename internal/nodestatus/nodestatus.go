@@ -61,6 +61,7 @@ type Status struct {
 	Address      string      `json:"address"`
 	Gossip       string      `json:"gossip_address"`
 	DataDir      string      `json:"data_dir"`
+	Name         string      `json:"name,omitempty"`
 	DataCenter   string      `json:"data_center"`
 	Rack         string      `json:"rack"`
 	Conditions   []Condition `json:"conditions,omitempty"`
@@ -123,6 +124,7 @@ type Node struct {
 	NodeID     string    `json:"node_id"`
 	Address    string    `json:"address"`
 	Gossip     string    `json:"gossip_address"`
+	Name       string    `json:"name,omitempty"`
 	DataCenter string    `json:"data_center"`
 	Rack       string    `json:"rack"`
 	Alive      bool      `json:"alive"`

@@ -25,11 +25,14 @@ const (
 	EventQuorumLost
 	// EventQuorumRegained: there is a leader again.
 	EventQuorumRegained
+	// EventNodeJoined and EventNodeDown come from gossip, never from a Host.
+	EventNodeJoined
+	EventNodeDown
 )
 
 // String names the kind.
 func (k EventKind) String() string {
-	names := [...]string{"", "leader changed", "replica lost", "replica replaced", "quorum lost", "quorum regained"}
+	names := [...]string{"", "leader changed", "replica lost", "replica replaced", "quorum lost", "quorum regained", "node joined", "node down"}
 	if k > 0 && int(k) < len(names) {
 		return names[k]
 	}

@@ -1,0 +1,185 @@
+package copycat
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+)
+
+// ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
+var ErrCodec = errors.New("codec failed")
+
+// TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
+// A snapshot encodes the whole state while changes wait, so implement StateMachine for a large one.
+type TypedMachine[S, C, R any] struct {
+	// Apply makes one change, under the rules of StateMachine.Apply. c.First is the change's number.
+	Apply func(state *S, change C, c Commit) R
+	// Initial returns the state of a new structure. The default is the zero value.
+	Initial func() S
+	// StateCodec must keep all of the state. The default is DefaultCodec, which skips unexported fields.
+	StateCodec Codec[S]
+	// ChangeCodec is DefaultCodec by default. Every copy skips a change that it cannot decode.
+	ChangeCodec Codec[C]
+	// Digest, if set, enables divergence detection. See Digester.
+	Digest func(state *S) []byte
+}
+
+// Typed is the subscription of a TypedMachine. It is safe for concurrent use.
+type Typed[S, C, R any] struct {
+	*Subscription
+	machine *typedCopy[S, C, R]
+}
+
+// Subscribe is SubscribeWith for a new copy of the state.
+func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID, opts ...SubscribeOption) (*Typed[S, C, R], error) {
+	if m.Apply == nil {
+		return nil, fmt.Errorf("structure %s: TypedMachine.Apply: %w", id, ErrNoProvider)
+	}
+	if m.Initial == nil {
+		m.Initial = func() (zero S) { return zero }
+	}
+	m.StateCodec, m.ChangeCodec = cmp.Or(m.StateCodec, DefaultCodec[S]()), cmp.Or(m.ChangeCodec, DefaultCodec[C]())
+	machine := &typedCopy[S, C, R]{spec: m, state: m.Initial()}
+	sub, err := SubscribeWith(ctx, cc, id, machine, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return &Typed[S, C, R]{sub, machine}, nil
+}
+
+// Propose is Subscription.Propose. After ErrCodec the change has had no effect.
+func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err error) {
+	data, err := t.encode(change)
+	if err != nil {
+		return result, err
+	}
+	applied, err := t.Subscription.Propose(ctx, data)
+	r, _ := applied.(typedResult[R])
+	return r.value, cmp.Or(err, r.err)
+}
+
+// Send is Subscription.Send. After ErrCodec the change was not proposed.
+func (t *Typed[S, C, R]) Send(ctx context.Context, change C) error {
+	data, err := t.encode(change)
+	if err != nil {
+		return err
+	}
+	if _, err := t.machine.decode(data); err != nil { // later there is no caller to tell
+		return err
+	}
+	return t.Subscription.Send(ctx, data)
+}
+
+func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
+	data, err := t.machine.spec.ChangeCodec.Encode(change)
+	if err != nil {
+		return nil, fmt.Errorf("%w: encode change: %w", ErrCodec, err)
+	}
+	if data == nil {
+		return []byte{}, nil
+	}
+	return data, nil
+}
+
+// View calls read once the state is as current as level requires. Changes wait meanwhile. read must
+// not change the state, keep references into it, or call t. The errors are those of Subscription.Read.
+func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) error {
+	if err := t.Read(ctx, level); err != nil {
+		return err
+	}
+	t.machine.mu.RLock()
+	defer t.machine.mu.RUnlock()
+	read(t.machine.state)
+	return nil
+}
+
+// typedCopy is the StateMachine behind a Typed.
+type typedCopy[S, C, R any] struct {
+	spec TypedMachine[S, C, R]
+
+	mu    sync.RWMutex // guards state against View
+	state S
+}
+
+type typedResult[R any] struct {
+	value R
+	err   error
+}
+
+// typedHeader begins each snapshot. It tells a state that encodes to no bytes from no state at all.
+const typedHeader = "typed/1\n"
+
+func (m *typedCopy[S, C, R]) decode(data []byte) (C, error) {
+	change, err := m.spec.ChangeCodec.Decode(data)
+	if err != nil {
+		err = fmt.Errorf("%w: decode change: %w", ErrCodec, err)
+	}
+	return change, err
+}
+
+func (m *typedCopy[S, C, R]) Apply(first uint64, changes [][]byte) []any {
+	return m.ApplyCommit(Commit{First: first}, changes)
+}
+
+func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	results := make([]any, len(changes))
+	for i, data := range changes {
+		change, err := m.decode(data)
+		r := typedResult[R]{err: err}
+		if err == nil {
+			r.value = m.spec.Apply(&m.state, change, c)
+		}
+		results[i] = r
+		c.First++
+	}
+	return results
+}
+
+func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
+	data, err := m.spec.StateCodec.Encode(m.state)
+	if err != nil {
+		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
+	}
+	return func(w io.Writer) error {
+		if _, err := io.WriteString(w, typedHeader); err != nil {
+			return err
+		}
+		_, err := w.Write(data)
+		return err
+	}, nil
+}
+
+func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
+	data, err := io.ReadAll(from)
+	if err != nil {
+		return err
+	}
+	var state S
+	switch encoded, ok := bytes.CutPrefix(data, []byte(typedHeader)); {
+	case len(data) == 0:
+		state = m.spec.Initial()
+	case !ok:
+		return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
+	default:
+		if state, err = m.spec.StateCodec.Decode(encoded); err != nil {
+			return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.state = state
+	return nil
+}
+
+func (m *typedCopy[S, C, R]) StateDigest() []byte {
+	if m.spec.Digest == nil {
+		return nil
+	}
+	return m.spec.Digest(&m.state)
+}

@@ -1,0 +1,98 @@
+package copycat
+
+import (
+	"errors"
+	"math"
+	"math/big"
+	"reflect"
+	"testing"
+)
+
+func TestTypedMachine(t *testing.T) {
+	inVirtualCluster(t, 3, func(t *testing.T, c virtualCluster) {
+		machine := TypedMachine[map[uint64]float64, float64, int]{
+			Initial: func() map[uint64]float64 { return map[uint64]float64{} },
+			Apply: func(byNumber *map[uint64]float64, value float64, c Commit) int {
+				(*byNumber)[c.First] = value
+				return len(*byNumber)
+			},
+		}
+		first, err := machine.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, nil)
+		c.expect(first.Send(c.ctx(), 0.5), nil)
+		c.expect(first.Subscription.Send(c.ctx(), []byte("no number")), nil)
+		if n, err := first.Propose(c.ctx(), 7); n != 2 || err != nil {
+			t.Fatalf("Propose returned %d, %v", n, err)
+		}
+		_, err = first.Propose(c.ctx(), math.NaN())
+		c.expect(err, ErrCodec)
+
+		c.awaitSnapshot(1, 3)
+		machine.ChangeCodec = oneWayCodec{}
+		second, err := machine.Subscribe(c.ctx(), c.node(1), &c.id)
+		c.expect(err, nil)
+		c.expect(second.Send(c.ctx(), 1), ErrCodec)
+		_, err = second.Propose(c.ctx(), 1)
+		c.expect(err, ErrCodec)
+		c.expect(second.View(c.ctx(), Linearizable, func(got map[uint64]float64) {
+			if !reflect.DeepEqual(got, map[uint64]float64{1: 0.5, 3: 7}) {
+				t.Errorf("the restored copy has %v", got)
+			}
+		}), nil)
+
+		_, err = TypedMachine[int, int, int]{}.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, ErrNoProvider)
+	})
+}
+
+type oneWayCodec struct{}
+
+func (oneWayCodec) Encode(float64) ([]byte, error) { return nil, nil }
+func (oneWayCodec) Decode([]byte) (float64, error) { return 0, errors.ErrUnsupported }
+
+func TestTypedStateOfNoBytesIsNotTheInitialState(t *testing.T) {
+	inVirtualCluster(t, 1, func(t *testing.T, c virtualCluster) {
+		swap := TypedMachine[string, string, string]{
+			Initial: func() string { return "initial" },
+			Apply:   func(s *string, next string, _ Commit) (old string) { old, *s = *s, next; return old },
+		}
+		for node, want := range []string{"initial", ""} {
+			typed, err := swap.Subscribe(c.ctx(), c.node(node), &c.id)
+			c.expect(err, nil)
+			if old, err := typed.Propose(c.ctx(), ""); old != want || err != nil {
+				t.Fatalf("node %d had %q, %v; want %q", node, old, err, want)
+			}
+			c.awaitSnapshot(1, 1)
+		}
+	})
+}
+
+func checkCodec[T any](t *testing.T, value T, want string) {
+	t.Helper()
+	data, err := DefaultCodec[T]().Encode(value)
+	if err != nil || data == nil || string(data) != want {
+		t.Fatalf("%v encodes to %q, %v", value, data, err)
+	}
+	back, err := DefaultCodec[T]().Decode(data)
+	clear(data)
+	if again, _ := DefaultCodec[T]().Encode(value); err != nil || !reflect.DeepEqual(back, value) || string(again) != want {
+		t.Fatalf("%v came back as %v, %v", value, back, err)
+	}
+}
+
+func TestDefaultCodec(t *testing.T) {
+	checkCodec(t, []byte("\xff"), "\xff")
+	checkCodec(t, []byte{}, "")
+	checkCodec(t, "\xff", "\xff")
+	checkCodec(t, "", "")
+	checkCodec(t, map[string]int{"a": 1}, `{"a":1}`)
+	checkCodec(t, *big.NewInt(7), "7")
+}
+
+// Stored structures are found by these IDs, so they must never change.
+func TestNamedIDIsStable(t *testing.T) {
+	want, err := ParseID("2SVYGCEFJM0RX810AARAKZ71K5")
+	if got := NamedID("accounts"); err != nil || *got != *want || *got == *NamedID("Accounts") {
+		t.Fatalf("got %s, want %s (%v)", got, want, err)
+	}
+}
