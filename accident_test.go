@@ -2,7 +2,6 @@ package copycat
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
@@ -39,43 +37,7 @@ func TestLoneNodeRefusesALostLog(t *testing.T) {
 			if err := os.WriteFile(segments[0], whole, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			newList(t, start(t, cfg), sampleID).waitFor(1)
-		})
-	}
-}
-
-func TestFreshMountPointsAndDeletionWhileRunning(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t, "")
-	for _, dir := range []string{".", "wal", "snapshots"} {
-		if err := os.MkdirAll(filepath.Join(cfg.CopyCatDataDir, dir, "lost+found"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
-	n := startWatched(t, cfg)
-	if err := os.Rename(cfg.CopyCatDataDir, filepath.Join(t.TempDir(), "moved")); err != nil {
-		t.Fatal(err)
-	}
-	n.reports(t, ConditionStorageFailed, ErrStorageFailed)
-}
-
-func TestNodeFromAnotherCAIsRefused(t *testing.T) {
-	t.Parallel()
-	for name, auth := range map[string]tls.ClientAuthType{"no ClientAuth": tls.NoClientCert, "no ClientCAs": tls.RequireAndVerifyClientCert} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			ours, _ := revocableTLS(t, new(atomic.Bool))
-			theirs, _ := revocableTLS(t, new(atomic.Bool))
-			ours.ClientCAs, ours.ClientAuth, ours.Renegotiation, theirs.RootCAs = nil, auth, tls.RenegotiateFreelyAsClient, ours.RootCAs
-			cfg := testConfig(t, "")
-			cfg.TLS = ours
-			peer := start(t, cfg).Status().GossipAddress
-			member, outsider := testConfig(t, "", peer), testConfig(t, "", peer)
-			member.TLS, outsider.TLS = ours, theirs
-			if _, err := start(t, member).DataStructures(t.Context()); err != nil {
-				t.Errorf("a member: %v", err)
-			}
-			startWatched(t, outsider).reports(t, ConditionIsolated, ErrUnreachable)
+			newList(t, start(t, cfg), sampleID).WaitFor(1)
 		})
 	}
 }
@@ -92,8 +54,8 @@ func TestNonVotingNodesAndCreationWithOne(t *testing.T) {
 	waitStatus(t, client, "four nodes", func(s Status) bool { return alive(s) == 4 })
 	waitStatus(t, first, "four nodes", func(s Status) bool { return alive(s) == 4 })
 	l := newList(t, client, sampleID)
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
 	waitStatus(t, first, "three voters in both groups, none on the client", func(s Status) bool {
 		return len(s.Structures) == 2 && !slices.ContainsFunc(s.Structures, func(g StructureStatus) bool {
 			return !hasVoters(g, 3) || slices.Contains(g.Voters, client.Status().NodeID)
@@ -108,26 +70,6 @@ func TestNonVotingNodesAndCreationWithOne(t *testing.T) {
 	if picked := first.(*node).picker(ID{1}, raftgroup.Options{})(silent); len(picked) == 0 {
 		t.Error("a structure with default options would not be created")
 	}
-}
-
-func TestFailingProviderIsReported(t *testing.T) {
-	t.Parallel()
-	n := startWatched(t, testConfig(t, ""))
-	var fixed atomic.Bool
-	if _, _, _, _, err := n.SubscribeToDataStructure(&ID{1}, func() ([]byte, error) {
-		if !fixed.Load() {
-			panic("empty state")
-		}
-		return nil, nil
-	}); err != nil {
-		t.Fatal(err)
-	}
-	n.reports(t, ConditionProviderFailed, ErrProvider)
-	if s, _ := n.DataStructureStatus(&ID{1}); !errors.Is(s.LastError, ErrProvider) {
-		t.Errorf("LastError: %v", s.LastError)
-	}
-	fixed.Store(true)
-	n.recovers(t, ConditionProviderFailed)
 }
 
 func TestInputAsTyped(t *testing.T) {

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
-	"runtime"
 	"testing"
 	"testing/synctest"
 
@@ -120,15 +118,6 @@ func TestHostnameOfThisMachineAlone(t *testing.T) {
 			t.Errorf("%s with the peer %s: %v", c.host, c.peer, err)
 		}
 	}
-}
-
-// ownHost is a loopback address on which nobody else takes a port, where the
-// system has more than one: for tests that give ports back, and take them again.
-func ownHost() string {
-	if runtime.GOOS != "linux" {
-		return "127.0.0.1"
-	}
-	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(63), rand.IntN(256), 1+rand.IntN(254))
 }
 
 // onLowPort listens on a free port below those of outgoing connections: of

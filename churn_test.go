@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 var cycles = flag.Int("cycles", 0, "how often TestSubscribeAndClose subscribes and closes; 0: as often as fits into CI")
@@ -125,7 +126,7 @@ func steady(t testing.TB, cc CopyCat) (leave func() int) {
 func churn(t testing.TB, n int, nodes ...CopyCat) int {
 	t.Helper()
 	var proposed atomic.Int64
-	inParallel(8, n, func(i int) {
+	nodetest.InParallel(8, n, func(i int) {
 		c := &cycle{t: t}
 		if i%3 > 0 {
 			proposed.Add(1)

@@ -205,14 +205,14 @@ func TestConfigAtItsBounds(t *testing.T) {
 			cc := start(t, cfg)
 			l := newList(t, cc, sampleID)
 			for range 20 {
-				l.propose <- []byte("x")
+				l.Propose <- []byte("x")
 			}
-			l.waitFor(20)
-			if errs := l.errors(); len(errs) > 0 {
+			l.WaitFor(20)
+			if errs := l.Errors(); len(errs) > 0 {
 				t.Errorf("errors: %v", errs)
 			}
 			cc.Shutdown()
-			<-l.done
+			<-l.Done
 		})
 	}
 }

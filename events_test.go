@@ -50,8 +50,8 @@ func TestEvents(t *testing.T) {
 	}
 	waitStatus(t, nodes[0], "three nodes", func(s Status) bool { return len(s.Nodes) == 3 })
 	l := newList(t, nodes[0], sampleID)
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
 	waitStatus(t, nodes[0], "three voters that have everything", func(s Status) bool {
 		r, ok := structure(s, sampleID)
 		return ok && hasVoters(r, 3) && len(r.Members) == 3 && r.Leader != "" && r.LeaderDataCenter != ""

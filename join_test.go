@@ -14,11 +14,12 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // deadPeer is an address where nobody listens.
 func deadPeer(t testing.TB) string {
-	host := ownHost()
+	host := nodetest.OwnHost()
 	return fmt.Sprintf("%s:%d", host, freePort(t, host))
 }
 
@@ -80,7 +81,7 @@ func TestNobodyStartsTheCluster(t *testing.T) {
 	t.Parallel()
 	cfgs := []*Config{testConfig(t, ""), testConfig(t, "")}
 	for i, c := range cfgs {
-		c.Hostname, c.JoinTimeout = ownHost(), time.Second
+		c.Hostname, c.JoinTimeout = nodetest.OwnHost(), time.Second
 		c.GossipPort = freePort(t, c.Hostname)
 		cfgs[1-i].PeersToContact = []string{fmt.Sprintf("%s:%d", c.Hostname, c.GossipPort)}
 	}
@@ -152,7 +153,7 @@ func TestComeBack(t *testing.T) {
 	t.Parallel()
 	cfgs := []*Config{testConfig(t, ""), testConfig(t, ""), testConfig(t, "")}
 	for _, c := range cfgs {
-		c.Hostname = ownHost() // where its ports are free when it comes back
+		c.Hostname = nodetest.OwnHost() // where its ports are free when it comes back
 	}
 	nodes := []CopyCat{start(t, cfgs[0]), nil, nil}
 	for i := 1; i < 3; i++ {
@@ -165,12 +166,12 @@ func TestComeBack(t *testing.T) {
 		before = append(before, n.Status())
 	}
 	l := newList(t, nodes[0], sampleID)
-	l.propose <- []byte("before")
-	l.waitFor(1)
+	l.Propose <- []byte("before")
+	l.WaitFor(1)
 	for _, n := range nodes {
 		n.Shutdown()
 	}
-	<-l.done
+	<-l.Done
 	cfgs[0].PeersToContact = nil
 	cfgs[1].PeersToContact = nil
 	cfgs[2].PeersToContact = []string{deadPeer(t), silentPeer(t)}
@@ -193,9 +194,9 @@ func TestComeBack(t *testing.T) {
 		waitStatus(t, n, fmt.Sprintf("three nodes alive at %d", i), func(s Status) bool { return alive(s) == 3 && len(s.Nodes) == 3 })
 	}
 	l = newList(t, nodes[1], sampleID)
-	l.propose <- []byte("after")
-	l.waitFor(2)
-	if got := l.all(); got[0] != "before" || got[1] != "after" {
+	l.Propose <- []byte("after")
+	l.WaitFor(2)
+	if got := l.All(); got[0] != "before" || got[1] != "after" {
 		t.Errorf("lines %q", got)
 	}
 }
@@ -241,20 +242,20 @@ func TestForeignCluster(t *testing.T) {
 		t.Errorf("a node without peers: %v", s.WrongCluster)
 	}
 	la, lb := newList(t, a, sampleID), newList(t, b, sampleID)
-	la.propose <- []byte("a")
-	lb.propose <- []byte("b")
-	la.waitFor(1)
-	lb.waitFor(2)
+	la.Propose <- []byte("a")
+	lb.Propose <- []byte("b")
+	la.WaitFor(1)
+	lb.WaitFor(2)
 	for i, n := range []CopyCat{a, b} {
 		now := n.Status()
 		if before := []Status{sa, sb}[i]; now.ClusterID != before.ClusterID || len(now.Nodes) != 1 {
 			t.Errorf("node %d: %+v became %+v", i, before, now)
 		}
 	}
-	if got := la.all(); len(got) != 1 || got[0] != "a" {
+	if got := la.All(); len(got) != 1 || got[0] != "a" {
 		t.Errorf("lines of a: %q", got)
 	}
-	if got := lb.all(); len(got) != 2 || got[0] != "works" || got[1] != "b" {
+	if got := lb.All(); len(got) != 2 || got[0] != "works" || got[1] != "b" {
 		t.Errorf("lines of b: %q", got)
 	}
 }
@@ -264,9 +265,9 @@ func TestForeignCluster(t *testing.T) {
 func TestWipedNode(t *testing.T) {
 	t.Parallel()
 	cfgs := []*Config{testConfig(t, "dc1"), testConfig(t, "dc2"), testConfig(t, "dc3")}
-	cfgs[2].Hostname = ownHost()
+	cfgs[2].Hostname = nodetest.OwnHost()
 	nodes := []CopyCat{start(t, cfgs[0]), nil, nil}
-	var lists []*list
+	var lists []*nodetest.List
 	for i := 1; i < 3; i++ {
 		cfgs[i].PeersToContact = []string{nodes[0].Status().GossipAddress}
 		nodes[i] = start(t, cfgs[i])
@@ -276,10 +277,10 @@ func TestWipedNode(t *testing.T) {
 		lists = append(lists, newList(t, n, sampleID))
 	}
 	for i, l := range lists {
-		l.propose <- fmt.Appendf(nil, "from %d", i)
+		l.Propose <- fmt.Appendf(nil, "from %d", i)
 	}
 	for _, l := range lists {
-		l.waitFor(3)
+		l.WaitFor(3)
 	}
 	waitStatus(t, nodes[0], "three voters", func(s Status) bool {
 		st, ok := structure(s, sampleID)
@@ -287,23 +288,23 @@ func TestWipedNode(t *testing.T) {
 	})
 	old := nodes[2].Status()
 	nodes[2].Shutdown()
-	<-lists[2].done
+	<-lists[2].Done
 	if err := os.RemoveAll(cfgs[2].CopyCatDataDir); err != nil {
 		t.Fatal(err)
 	}
-	cfgs[2].CopyCatPort, cfgs[2].GossipPort = portIn(t, old.CopyCatAddress), portIn(t, old.GossipAddress)
+	cfgs[2].CopyCatPort, cfgs[2].GossipPort = nodetest.PortIn(t, old.CopyCatAddress), nodetest.PortIn(t, old.GossipAddress)
 	nodes[2] = start(t, cfgs[2])
 	now := nodes[2].Status()
 	if now.NodeID == old.NodeID || now.ClusterID != old.ClusterID || now.GossipAddress != old.GossipAddress {
 		t.Fatalf("it was %+v and is %+v", old, now)
 	}
 	lists[2] = newList(t, nodes[2], sampleID)
-	lists[2].waitFor(3)
-	lists[2].propose <- []byte("from the new one")
+	lists[2].WaitFor(3)
+	lists[2].Propose <- []byte("from the new one")
 	for _, l := range lists {
-		l.waitFor(4)
+		l.WaitFor(4)
 	}
-	sameLists(t, lists...)
+	nodetest.SameLists(t, lists...)
 	for i, n := range nodes {
 		waitStatus(t, n, fmt.Sprintf("three nodes alive at %d", i), func(s Status) bool { return alive(s) == 3 })
 	}
@@ -311,18 +312,6 @@ func TestWipedNode(t *testing.T) {
 		st, _ := structure(s, sampleID)
 		return strings.Contains(fmt.Sprint(st.Voters, st.Learners), now.NodeID)
 	})
-}
-
-func portIn(t testing.TB, address string) (port int) {
-	t.Helper()
-	_, text, err := net.SplitHostPort(address)
-	if err == nil {
-		_, err = fmt.Sscan(text, &port)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
 }
 
 // TestSubscribeWhenTheDirectoryCatchesUp subscribes at a node that has not yet

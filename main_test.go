@@ -1,13 +1,12 @@
 package copycat
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/testing/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // holdDirEnv makes this binary a second process that holds a data directory:
@@ -18,17 +17,7 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(holdDirEnv); dir != "" {
 		os.Exit(holdDir(dir))
 	}
-	// Most tests wait for elections and time-outs, not for a CPU.
-	flag.Parse()
-	chosen := false
-	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
-	if !chosen {
-		if err := flag.Set("test.parallel", "8"); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-	}
-	os.Exit(leaks.Run(m))
+	os.Exit(nodetest.Run(m))
 }
 
 func holdDir(dir string) int {

@@ -7,61 +7,27 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
-
-// sample is a line of the text format: a name, perhaps a label, and a value.
-var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\})? ([0-9]+)$`)
-
-// samples reads what WriteMetrics writes, and fails for what is not in its format.
-func samples(t *testing.T, cc CopyCat) map[string]string {
-	t.Helper()
-	var text strings.Builder
-	if err := cc.WriteMetrics(&text); err != nil {
-		t.Fatal(err)
-	}
-	out := make(map[string]string)
-	typed := ""
-	for line := range strings.Lines(text.String()) {
-		line = strings.TrimSuffix(line, "\n")
-		if name, ok := strings.CutPrefix(line, "# TYPE "); ok {
-			typed, _, _ = strings.Cut(name, " ")
-			continue
-		}
-		if strings.HasPrefix(line, "# HELP copycat_") {
-			continue
-		}
-		m := sample.FindStringSubmatch(line)
-		if m == nil || m[1] != typed {
-			t.Fatalf("line %q behind the type of %s", line, typed)
-		}
-		if _, twice := out[m[1]+m[2]+m[3]]; twice {
-			t.Errorf("%s is there twice", line)
-		}
-		out[m[1]+m[2]+m[3]] = m[4]
-	}
-	return out
-}
 
 func TestWriteMetrics(t *testing.T) {
 	t.Parallel()
 	cc := start(t, testConfig(t, "dc1"))
 	l := newList(t, cc, sampleID)
 	for range 7 {
-		l.propose <- []byte("x")
+		l.Propose <- []byte("x")
 	}
-	l.waitFor(7)
+	l.WaitFor(7)
 	waitStatus(t, cc, "seven commits in the status", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Commits == 7
 	})
-	got := samples(t, cc)
+	got := nodetest.Samples(t, cc)
 	for name, want := range map[string]string{
 		"copycat_nodes_alive": "1", "copycat_replicas": "2", "copycat_replicas_leading": "2", "copycat_replicas_without_quorum": "0", "copycat_disk_full": "0",
 		"copycat_structures_without_replica": "0", "copycat_state_machines_failed": "0", "copycat_slow_consumers_total": "0", "copycat_replicas_awaiting_snapshot": "0",
@@ -79,7 +45,7 @@ func TestWriteMetrics(t *testing.T) {
 		t.Errorf("a writer that fails: %v", err)
 	}
 	cc.Shutdown()
-	samples(t, cc) // still works
+	nodetest.Samples(t, cc) // still works
 }
 
 // TestOneSeriesForEachStructure: Prometheus refuses a page that has one twice.
@@ -111,7 +77,7 @@ func TestCertificateExpiry(t *testing.T) {
 	}
 	cfg := testConfig(t, "")
 	cfg.TLS = &tls.Config{Certificates: []tls.Certificate{chain}}
-	if got := samples(t, start(t, cfg))["copycat_certificate_expiry_timestamp_seconds"]; got != "1900000000" {
+	if got := nodetest.Samples(t, start(t, cfg))["copycat_certificate_expiry_timestamp_seconds"]; got != "1900000000" {
 		t.Errorf("got %q, want the end of the one that expires first", got)
 	}
 }

@@ -209,6 +209,32 @@ func TestCreatorOutsideThePins(t *testing.T) {
 		}
 	}
 	l := newList(t, outside, created.String()) // a subscription gets one
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
+}
+
+func TestAllocationOptions(t *testing.T) {
+	t.Parallel()
+	cc := start(t, testConfig(t, ""))
+	for _, n := range []int{-1, 0, maxDataCenters + 1} {
+		if _, err := cc.AllocateNewDataStructure(WithDataCenterReplicas(n)); !errors.Is(err, ErrInvalidOptions) {
+			t.Errorf("WithDataCenterReplicas(%d): got %v, want ErrInvalidOptions", n, err)
+		}
+	}
+	a, err := cc.AllocateNewDataStructure()
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := cc.AllocateNewDataStructure(WithDataCenterReplicas(9))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if *a == *b {
+		t.Errorf("both are %s", a)
+	}
+	for _, id := range []*ID{a, b} { // one node, one voter: it works at once
+		l := newList(t, cc, id.String())
+		l.Propose <- []byte("x")
+		l.WaitFor(1)
+	}
 }

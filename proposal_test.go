@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // TestRefusedProposals wants a proposal above the limit, and a nil, back with
@@ -16,20 +18,20 @@ func TestRefusedProposals(t *testing.T) {
 	cc := start(t, cfg)
 	l := newList(t, cc, sampleID)
 	large := bytes.Repeat([]byte("x"), 1001)
-	l.propose <- []byte("before")
-	l.propose <- large
-	l.propose <- nil
-	l.propose <- large[:1000]
-	l.propose <- []byte("after")
-	l.waitFor(3)
-	close(l.propose)
-	<-l.done
+	l.Propose <- []byte("before")
+	l.Propose <- large
+	l.Propose <- nil
+	l.Propose <- large[:1000]
+	l.Propose <- []byte("after")
+	l.WaitFor(3)
+	close(l.Propose)
+	<-l.Done
 	for i, want := range []string{"before", string(large[:1000]), "after"} {
-		if got := l.all(); len(got) != 3 || got[i] != want {
+		if got := l.All(); len(got) != 3 || got[i] != want {
 			t.Fatalf("delivered %q", got)
 		}
 	}
-	errs := l.errors()
+	errs := l.Errors()
 	if len(errs) != 2 {
 		t.Fatalf("errors %v, want two", errs)
 	}
@@ -47,14 +49,14 @@ func TestDefaultLimit(t *testing.T) {
 	t.Parallel()
 	cc := start(t, testConfig(t, ""))
 	l := newList(t, cc, sampleID)
-	l.propose <- bytes.Repeat([]byte("x"), 8<<20+1)
-	l.propose <- bytes.Repeat([]byte("y"), 8<<20)
-	l.waitFor(1)
-	if got := l.all(); len(got) != 1 || len(got[0]) != 8<<20 || got[0][0] != 'y' {
+	l.Propose <- bytes.Repeat([]byte("x"), 8<<20+1)
+	l.Propose <- bytes.Repeat([]byte("y"), 8<<20)
+	l.WaitFor(1)
+	if got := l.All(); len(got) != 1 || len(got[0]) != 8<<20 || got[0][0] != 'y' {
 		t.Fatalf("%d delivered", len(got))
 	}
 	var pe *ProposalError
-	if err := l.waitError(ErrProposalTooLarge); !errors.As(err, &pe) || len(pe.Proposal) != 8<<20+1 {
+	if err := l.WaitError(ErrProposalTooLarge); !errors.As(err, &pe) || len(pe.Proposal) != 8<<20+1 {
 		t.Errorf("%v does not carry the bytes", err)
 	}
 }
@@ -122,14 +124,14 @@ func TestCommitsBelongToTheConsumer(t *testing.T) {
 			p[:cap(p)][i] = '!'
 		}
 	}
-	l.waitFor(n)
+	l.WaitFor(n)
 	cc.Shutdown()
-	<-l.done
+	<-l.Done
 	again := newList(t, start(t, cfg), sampleID)
-	again.waitFor(n)
+	again.WaitFor(n)
 	for i := range n {
-		if want := fmt.Sprintf("%03d", i); l.all()[i] != want || again.all()[i] != want {
-			t.Fatalf("commit %d is %q, and %q after the restart", i, l.all()[i], again.all()[i])
+		if want := fmt.Sprintf("%03d", i); l.All()[i] != want || again.All()[i] != want {
+			t.Fatalf("commit %d is %q, and %q after the restart", i, l.All()[i], again.All()[i])
 		}
 	}
 }
@@ -141,18 +143,18 @@ func TestTwoSubscriptions(t *testing.T) {
 	cc := start(t, testConfig(t, ""))
 	a, b := newList(t, cc, sampleID), newList(t, cc, sampleID)
 	const n = 300
-	for _, l := range []*list{a, b} {
+	for _, l := range []*nodetest.List{a, b} {
 		go func() {
 			for i := range n {
-				l.propose <- fmt.Appendf(nil, "%p %d", l, i)
+				l.Propose <- fmt.Appendf(nil, "%p %d", l, i)
 			}
 		}()
 	}
-	a.waitFor(2 * n)
-	b.waitFor(2 * n)
-	sameLists(t, a, b)
-	for _, l := range []*list{a, b} {
-		inOrder(t, a.all(), fmt.Sprintf("%p ", l), n)
+	a.WaitFor(2 * n)
+	b.WaitFor(2 * n)
+	nodetest.SameLists(t, a, b)
+	for _, l := range []*nodetest.List{a, b} {
+		inOrder(t, a.All(), fmt.Sprintf("%p ", l), n)
 	}
 	sessions := func(n int) func(Status) bool {
 		return func(s Status) bool {
@@ -161,18 +163,18 @@ func TestTwoSubscriptions(t *testing.T) {
 		}
 	}
 	waitStatus(t, cc, "two sessions", sessions(2))
-	close(a.propose)
-	<-a.done
+	close(a.Propose)
+	<-a.Done
 	waitStatus(t, cc, "one session", sessions(1))
-	b.propose <- []byte("alone")
-	b.waitFor(2*n + 1)
-	close(b.propose)
-	<-b.done
+	b.Propose <- []byte("alone")
+	b.WaitFor(2*n + 1)
+	close(b.Propose)
+	<-b.Done
 	waitStatus(t, cc, "a detached replica", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Sessions == 0 && !st.Interactive
 	})
-	if errs := append(a.errors(), b.errors()...); len(errs) > 0 {
+	if errs := append(a.Errors(), b.Errors()...); len(errs) > 0 {
 		t.Errorf("errors: %v", errs)
 	}
 }

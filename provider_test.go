@@ -44,8 +44,8 @@ func TestProviderFailsForBase(t *testing.T) {
 				}
 				return nil
 			}))
-			l.propose <- []byte("a")
-			err := l.waitError(ErrProvider)
+			l.Propose <- []byte("a")
+			err := l.WaitError(ErrProvider)
 			if fault == nil && !errors.Is(err, errProvider) {
 				t.Errorf("%v does not wrap the provider's error", err)
 			}
@@ -55,9 +55,9 @@ func TestProviderFailsForBase(t *testing.T) {
 			if !strings.Contains(err.Error(), sampleID) {
 				t.Errorf("%v does not name the structure", err)
 			}
-			l.waitFor(1)
-			close(l.propose)
-			<-l.done
+			l.WaitFor(1)
+			close(l.Propose)
+			<-l.Done
 		})
 	}
 }
@@ -85,7 +85,7 @@ func TestProviderFailsAtMake(t *testing.T) {
 			n := 0
 			proposeSome := func() {
 				for range 100 {
-					l.propose <- fmt.Appendf(nil, "n %d", n)
+					l.Propose <- fmt.Appendf(nil, "n %d", n)
 					n++
 				}
 			}
@@ -95,24 +95,22 @@ func TestProviderFailsAtMake(t *testing.T) {
 				return ok && st.Snapshot >= 100
 			})
 			proposeSome()
-			l.waitError(ErrProvider)
+			l.WaitError(ErrProvider)
 			proposeSome()
-			l.waitFor(n)
-			inOrder(t, l.all(), "n ", n)
-			l.mu.Lock()
-			if l.loads != 2 {
-				t.Errorf("%d loads, want one of the snapshot made, and one of the same again", l.loads)
+			l.WaitFor(n)
+			inOrder(t, l.All(), "n ", n)
+			if loads := l.Loads(); loads != 2 {
+				t.Errorf("%d loads, want one of the snapshot made, and one of the same again", loads)
 			}
-			l.mu.Unlock()
 			waitStatus(t, cc, "no more than the first snapshot", func(s Status) bool {
 				st, ok := structure(s, sampleID)
 				return ok && st.Commits == uint64(n) && st.Snapshot < 200
 			})
 			cc.Shutdown()
-			<-l.done
+			<-l.Done
 			l = newList(t, start(t, cfg), sampleID)
-			l.waitFor(n)
-			inOrder(t, l.all(), "n ", n)
+			l.WaitFor(n)
+			inOrder(t, l.All(), "n ", n)
 		})
 	}
 }
@@ -163,8 +161,8 @@ func TestProviderBlocks(t *testing.T) {
 			cc.Shutdown()
 			mustBeClosed(t, cfg.CopyCatDataDir)
 			l := newList(t, start(t, cfg), sampleID)
-			l.propose <- []byte("works")
-			l.wait("the proposal", func(lines []string) bool { return len(lines) > 0 && lines[len(lines)-1] == "works" })
+			l.Propose <- []byte("works")
+			l.Wait("the proposal", func(lines []string) bool { return len(lines) > 0 && lines[len(lines)-1] == "works" })
 		})
 	}
 }
@@ -223,13 +221,13 @@ func TestProviderNeverAnswers(t *testing.T) {
 	t.Parallel()
 	cc := start(t, testConfig(t, ""))
 	l := newListBy(t, cc, sampleID, atCall(func(int64) error { return errProvider }))
-	l.waitError(ErrProvider)
-	close(l.propose)
-	<-l.done
+	l.WaitError(ErrProvider)
+	close(l.Propose)
+	<-l.Done
 	// The next one brings the base.
 	l = newList(t, cc, sampleID)
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
 }
 
 // TestProviderFailsLate has the provider return, with an error, only when
@@ -248,19 +246,19 @@ func TestProviderFailsLate(t *testing.T) {
 	}))
 	<-called
 	other := newList(t, cc, sampleID)
-	late.propose <- []byte("late")
-	close(late.propose)
-	other.waitFor(1)
+	late.Propose <- []byte("late")
+	close(late.Propose)
+	other.WaitFor(1)
 	waitStatus(t, cc, "the end of the late one's session", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Sessions == 1
 	})
-	if got := late.all(); len(got) > 0 {
+	if got := late.All(); len(got) > 0 {
 		t.Errorf("delivered while the provider runs: %q", got)
 	}
 	close(release)
-	<-late.done
-	if got := late.all(); len(got) != 1 || got[0] != "late" {
+	<-late.Done
+	if got := late.All(); len(got) != 1 || got[0] != "late" {
 		t.Errorf("delivered %q", got)
 	}
 }
@@ -279,7 +277,7 @@ func TestBaseTooLarge(t *testing.T) {
 			return p()
 		}
 	})
-	l.waitError(ErrBaseTooLarge)
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.WaitError(ErrBaseTooLarge)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
 }

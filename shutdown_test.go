@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // TestUnsubscribe closes the propose channel: what was sent is delivered, then
@@ -53,14 +55,14 @@ func TestUnsubscribeAtOnce(t *testing.T) {
 	for i := range 20 {
 		l := newList(t, cc, sampleID)
 		if i%2 == 0 {
-			l.propose <- fmt.Appendf(nil, "%d", i)
+			l.Propose <- fmt.Appendf(nil, "%d", i)
 		}
-		close(l.propose)
-		<-l.done
-		if want := i/2 + 1; len(l.all()) != want && i%2 == 0 {
-			t.Errorf("subscription %d: %d lines, want %d", i, len(l.all()), want)
+		close(l.Propose)
+		<-l.Done
+		if want := i/2 + 1; len(l.All()) != want && i%2 == 0 {
+			t.Errorf("subscription %d: %d lines, want %d", i, len(l.All()), want)
 		}
-		if errs := l.errors(); len(errs) > 0 {
+		if errs := l.Errors(); len(errs) > 0 {
 			t.Errorf("subscription %d: %v", i, errs)
 		}
 	}
@@ -71,13 +73,13 @@ func TestUnsubscribeAtOnce(t *testing.T) {
 func TestShutdownFreesAll(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t, "")
-	cfg.Hostname, cfg.SnapshotEntries = ownHost(), 10
+	cfg.Hostname, cfg.SnapshotEntries = nodetest.OwnHost(), 10
 	cc := start(t, cfg)
 	l := newList(t, cc, sampleID)
 	for i := range 40 {
-		l.propose <- fmt.Appendf(nil, "%d", i)
+		l.Propose <- fmt.Appendf(nil, "%d", i)
 	}
-	l.waitFor(40)
+	l.WaitFor(40)
 	waitStatus(t, cc, "a snapshot", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Snapshot > 0
@@ -96,7 +98,7 @@ func TestShutdownFreesAll(t *testing.T) {
 	}
 	before := cc.Status()
 	cc.Shutdown()
-	<-l.done
+	<-l.Done
 	mustBeFree(t, before.CopyCatAddress)
 	mustBeFree(t, before.GossipAddress)
 	mustBeClosed(t, cfg.CopyCatDataDir)
@@ -168,14 +170,14 @@ func TestClosed(t *testing.T) {
 	t.Parallel()
 	cc := start(t, testConfig(t, ""))
 	l := newList(t, cc, sampleID)
-	l.propose <- []byte("x")
-	l.waitFor(1)
+	l.Propose <- []byte("x")
+	l.WaitFor(1)
 	var both sync.WaitGroup
 	for range 2 {
 		both.Go(cc.Shutdown)
 	}
 	both.Wait()
-	<-l.done
+	<-l.Done
 	other, err := cc.NewDataStructureID()
 	if err != nil {
 		t.Fatal(err)
@@ -199,8 +201,8 @@ func TestShutdownAmidSubscribers(t *testing.T) {
 		cc := start(t, cfg)
 		// Some subscribe to what exists, some give birth.
 		l := newList(t, cc, sampleID)
-		l.propose <- []byte("x")
-		l.waitFor(1)
+		l.Propose <- []byte("x")
+		l.WaitFor(1)
 		var subscribers sync.WaitGroup
 		const each = 8
 		begun := make(chan struct{}, 2*each)
@@ -242,7 +244,7 @@ func TestShutdownAmidSubscribers(t *testing.T) {
 		}
 		cc.Shutdown()
 		subscribers.Wait()
-		<-l.done
+		<-l.Done
 		mustBeClosed(t, cfg.CopyCatDataDir)
 	}
 }
@@ -278,8 +280,8 @@ func TestUnresolvedProposals(t *testing.T) {
 	}
 	waitStatus(t, nodes[0], "three nodes alive", func(s Status) bool { return alive(s) == 3 })
 	l := newList(t, nodes[0], sampleID)
-	l.propose <- []byte("settled")
-	l.waitFor(1)
+	l.Propose <- []byte("settled")
+	l.WaitFor(1)
 	waitStatus(t, nodes[0], "three voters", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && hasVoters(st, 3)
@@ -288,7 +290,7 @@ func TestUnresolvedProposals(t *testing.T) {
 	nodes[2].Shutdown()
 	const n = 50
 	for i := range n {
-		l.propose <- fmt.Appendf(nil, "open %d", i)
+		l.Propose <- fmt.Appendf(nil, "open %d", i)
 		if i == n/2 {
 			waitStatus(t, nodes[0], "the loss of the leader", func(s Status) bool {
 				st, ok := structure(s, sampleID)
@@ -301,12 +303,12 @@ func TestUnresolvedProposals(t *testing.T) {
 	if took := time.Since(began); took > time.Minute {
 		t.Errorf("Shutdown took %s", took)
 	}
-	<-l.done
-	if got := l.all(); len(got) != 1 {
+	<-l.Done
+	if got := l.All(); len(got) != 1 {
 		t.Errorf("delivered without a quorum: %q", got[1:])
 	}
 	fates := make(map[string]error)
-	for _, err := range l.errors() {
+	for _, err := range l.Errors() {
 		var pe *ProposalError
 		if !errors.As(err, &pe) {
 			t.Logf("warning: %v", err)
@@ -327,9 +329,9 @@ func TestUnresolvedProposals(t *testing.T) {
 		nodes[i] = start(t, cfgs[i])
 	}
 	l = newList(t, nodes[1], sampleID)
-	l.propose <- []byte("whole again")
-	l.wait("the new proposal", func(lines []string) bool { return slices.Contains(lines, "whole again") })
-	for _, line := range l.all() {
+	l.Propose <- []byte("whole again")
+	l.Wait("the new proposal", func(lines []string) bool { return slices.Contains(lines, "whole again") })
+	for _, line := range l.All() {
 		if errors.Is(fates[line], ErrNeverCommitted) {
 			t.Errorf("%q was committed, and reported as %v", line, fates[line])
 		}

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 var passing = flag.Int("passing", 256, "how many MiB TestConsumerThatNeverReads lets go by")
@@ -68,7 +70,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := max(*passing<<20/neverReadSize, 64)
-	before, most := heapInUse(), 0
+	before, most := nodetest.HeapInUse(), 0
 	began := time.Now()
 	for all.count < uint64(n) {
 		for i := range neverReadRound {
@@ -91,7 +93,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 				all.apply(p)
 			}
 		}
-		most = max(most, heapInUse()-before)
+		most = max(most, nodetest.HeapInUse()-before)
 	}
 	t.Logf("%d MiB went by in %s, the heap grew by up to %d MiB, the bound is %d MiB", n*neverReadSize>>20, time.Since(began), most>>20, neverReadLimit>>20)
 	if most > neverReadLimit {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -49,11 +50,11 @@ func works(t testing.TB, cfg *Config) CopyCat {
 	t.Helper()
 	cc := start(t, cfg)
 	l := newList(t, cc, sampleID)
-	before := len(l.all())
-	l.propose <- []byte("works")
-	l.wait("the proposal", func(lines []string) bool { return len(lines) > before && lines[len(lines)-1] == "works" })
-	close(l.propose)
-	<-l.done
+	before := len(l.All())
+	l.Propose <- []byte("works")
+	l.Wait("the proposal", func(lines []string) bool { return len(lines) > before && lines[len(lines)-1] == "works" })
+	close(l.Propose)
+	<-l.Done
 	return cc
 }
 
@@ -84,7 +85,7 @@ func TestPortInUse(t *testing.T) {
 		t.Run(which, func(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, "")
-			cfg.Hostname = ownHost()
+			cfg.Hostname = nodetest.OwnHost()
 			var taken, other int
 			var release func() error
 			if which == "GossipPort over UDP" {
@@ -157,10 +158,10 @@ func TestDirectoryLockedInProcess(t *testing.T) {
 		t.Errorf("%v speaks of another process alone, and it is this one that has the directory", err)
 	}
 	l := newList(t, cc, sampleID)
-	l.propose <- []byte("unharmed")
-	l.waitFor(1)
+	l.Propose <- []byte("unharmed")
+	l.WaitFor(1)
 	cc.Shutdown()
-	<-l.done
+	<-l.Done
 	works(t, cfg)
 }
 
@@ -433,9 +434,9 @@ func TestWorkingDirectoryChanges(t *testing.T) {
 	l := newList(t, cc, sampleID)
 	const n = 50
 	for i := range n {
-		l.propose <- fmt.Append(nil, i)
+		l.Propose <- fmt.Append(nil, i)
 	}
-	l.waitFor(n)
+	l.WaitFor(n)
 	waitStatus(t, cc, "a snapshot", func(s Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Snapshot > 0
@@ -445,11 +446,11 @@ func TestWorkingDirectoryChanges(t *testing.T) {
 		t.Errorf("Status().DataDir is %q", dir)
 	}
 	cc.Shutdown()
-	<-l.done
+	<-l.Done
 	if names, err := os.ReadDir(elsewhere); err != nil || len(names) > 0 {
 		t.Errorf("files in another directory: %v, %v", names, err)
 	}
 	cfg.CopyCatDataDir = dir
 	l = newList(t, start(t, cfg), sampleID)
-	l.waitFor(n)
+	l.WaitFor(n)
 }

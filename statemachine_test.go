@@ -5,52 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"sync"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
-
-// counter is a state machine that adds numbers up; a result is the sum so far.
-type counter struct {
-	mu  sync.Mutex
-	sum uint64
-}
-
-func (c *counter) Apply(_ uint64, changes [][]byte) (results []any) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, change := range changes {
-		n, _ := binary.Uvarint(change)
-		c.sum += n
-		results = append(results, c.sum)
-	}
-	return results
-}
-
-func (c *counter) Capture() (func(io.Writer) error, error) {
-	state := binary.AppendUvarint(nil, c.sum)
-	return func(w io.Writer) error {
-		_, err := w.Write(state)
-		return err
-	}, nil
-}
-
-func (c *counter) Restore(from io.Reader) error {
-	state, err := io.ReadAll(from)
-	if err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.sum, _ = binary.Uvarint(state)
-	return nil
-}
-
-func (c *counter) value() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.sum
-}
 
 // TestSubscribeWithStateMachines: three nodes on real sockets and disks count together.
 // No sum is handed out twice, and behind a barrier each node has what all have counted.
@@ -63,11 +22,11 @@ func TestSubscribeWithStateMachines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	counters := make([]*counter, len(nodes))
+	counters := make([]*nodetest.Counter, len(nodes))
 	subs := make([]*Subscription, len(nodes))
 	var subscribing sync.WaitGroup
 	for i, n := range nodes {
-		counters[i] = &counter{}
+		counters[i] = &nodetest.Counter{}
 		subscribing.Go(func() {
 			var err error
 			if subs[i], err = n.Subscribe(id, counters[i]); err != nil {
@@ -111,7 +70,7 @@ func TestSubscribeWithStateMachines(t *testing.T) {
 		if err := sub.ReadBarrier(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if got, want := counters[i].value(), uint64(len(nodes)*workers*each); got != want {
+		if got, want := counters[i].Value(), uint64(len(nodes)*workers*each); got != want {
 			t.Errorf("node %d has counted to %d, want %d", i, got, want)
 		}
 		if err := sub.Unsubscribe(t.Context()); err != nil {
@@ -133,7 +92,7 @@ func TestSubscribeRefusesNoStateMachine(t *testing.T) {
 	if _, err := cc.Subscribe(id, nil); !errors.Is(err, ErrNoProvider) {
 		t.Errorf("got %v, want ErrNoProvider", err)
 	}
-	if _, err := cc.Subscribe(nil, &counter{}); !errors.Is(err, ErrMalformedID) {
+	if _, err := cc.Subscribe(nil, &nodetest.Counter{}); !errors.Is(err, ErrMalformedID) {
 		t.Errorf("got %v, want ErrMalformedID", err)
 	}
 }
@@ -145,8 +104,8 @@ func TestCauseOfAContext(t *testing.T) {
 	cc := start(t, testConfig(t, "dc1"))
 	structure, _ := cc.NewDataStructureID()
 	sibling, fail := context.WithCancelCause(t.Context())
-	m := &failing{fail: func() { fail(errors.Join(ErrProposalExpired, ErrExists)) }, goesOn: make(chan struct{})}
-	defer close(m.goesOn)
+	m := &nodetest.Failing{Fail: func() { fail(errors.Join(ErrProposalExpired, ErrExists)) }, GoesOn: make(chan struct{})}
+	defer close(m.GoesOn)
 	sub, err := cc.Subscribe(structure, m)
 	if err != nil {
 		t.Fatal(err)
@@ -165,12 +124,3 @@ func TestCauseOfAContext(t *testing.T) {
 		t.Errorf("Propose: %v", underWay)
 	}
 }
-
-// failing is a state machine that calls fail when it gets a change, and waits.
-type failing struct {
-	counter
-	fail   func()
-	goesOn chan struct{}
-}
-
-func (f *failing) Apply(uint64, [][]byte) []any { f.fail(); <-f.goesOn; return nil }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -68,7 +69,7 @@ type memNode struct {
 	disk *memfs.FS
 	cold *wal.MemCold
 	log  *record
-	l    *list
+	l    *nodetest.List
 }
 
 func (m *memNode) start(t testing.TB) {
@@ -102,10 +103,10 @@ func memNodes(t testing.TB) []*memNode {
 		m.l = newList(t, m, sampleID)
 	}
 	for i, m := range nodes {
-		m.l.propose <- fmt.Append(nil, "first ", i)
+		m.l.Propose <- fmt.Append(nil, "first ", i)
 	}
 	for _, m := range nodes {
-		m.l.waitFor(3)
+		m.l.WaitFor(3)
 		waitStatus(t, m, "three voters", func(s Status) bool {
 			st, ok := structure(s, sampleID)
 			return ok && hasVoters(st, 3) && st.Leader != ""
@@ -161,20 +162,20 @@ func TestFailedFsync(t *testing.T) {
 			})
 			for i, m := range others {
 				for k := range 20 {
-					m.l.propose <- fmt.Append(nil, "meanwhile ", i, k)
+					m.l.Propose <- fmt.Append(nil, "meanwhile ", i, k)
 				}
 			}
 			for _, m := range others {
-				m.l.waitFor(43)
+				m.l.WaitFor(43)
 			}
 			waitStatus(t, victim, "storage has failed", func(s Status) bool { return s.Storage != nil })
-			delivered := victim.l.all()
+			delivered := victim.l.All()
 			for k := range 5 {
-				victim.l.propose <- fmt.Append(nil, "lost ", k)
+				victim.l.Propose <- fmt.Append(nil, "lost ", k)
 			}
 			saysSo(t, victim)
 			heldBack(t, victim, 5)
-			if got := victim.l.all(); !slices.Equal(got, delivered) {
+			if got := victim.l.All(); !slices.Equal(got, delivered) {
 				t.Errorf("it delivered %q after its disk had failed", got[len(delivered):])
 			}
 			if !failed.Load() {
@@ -184,22 +185,22 @@ func TestFailedFsync(t *testing.T) {
 			// Power goes, what was not synced is lost, and the disk is mended.
 			after := victim.disk.CrashClone(memfs.LoseAll)
 			victim.Shutdown()
-			<-victim.l.done
+			<-victim.l.Done
 			victim.disk = after
 			victim.start(t)
 			if st := victim.Status(); st.NodeID != id || st.Storage != nil {
 				t.Errorf("node %s is %s now, storage %v", id, st.NodeID, st.Storage)
 			}
-			fates := victim.l.errors()
+			fates := victim.l.Errors()
 			victim.l = newList(t, victim, sampleID)
-			victim.l.propose <- []byte("back")
+			victim.l.Propose <- []byte("back")
 			for _, m := range nodes {
-				m.l.wait("the change after the restart", func(lines []string) bool { return slices.Contains(lines, "back") })
+				m.l.Wait("the change after the restart", func(lines []string) bool { return slices.Contains(lines, "back") })
 			}
-			sameLists(t, nodes[0].l, nodes[1].l, nodes[2].l)
+			nodetest.SameLists(t, nodes[0].l, nodes[1].l, nodes[2].l)
 			for _, err := range fates {
 				var p *ProposalError
-				if errors.As(err, &p) && errors.Is(err, ErrNeverCommitted) && slices.Contains(nodes[0].l.all(), string(p.Proposal)) {
+				if errors.As(err, &p) && errors.Is(err, ErrNeverCommitted) && slices.Contains(nodes[0].l.All(), string(p.Proposal)) {
 					t.Errorf("%q was reported as never committed, and is", p.Proposal)
 				}
 			}
@@ -217,7 +218,7 @@ func saysSo(t testing.TB, m *memNode) {
 	if !strings.Contains(fmt.Sprint(st.Storage), "wal/") && !strings.Contains(fmt.Sprint(st.Storage), ".seg") {
 		t.Errorf("Status().Storage names no file: %v", st.Storage)
 	}
-	err := m.l.waitError(ErrReplicaStopped)
+	err := m.l.WaitError(ErrReplicaStopped)
 	if !errors.Is(err, ErrStorageFailed) || !strings.Contains(err.Error(), sampleID) {
 		t.Errorf("on the error channel: %v", err)
 	}
@@ -237,9 +238,9 @@ func saysSo(t testing.TB, m *memNode) {
 // heldBack wants so many proposals to come back with what is known of them.
 func heldBack(t testing.TB, m *memNode, n int) {
 	t.Helper()
-	m.l.wait("all proposals have a fate", func([]string) bool {
+	m.l.Wait("all proposals have a fate", func([]string) bool {
 		fates := 0
-		for _, err := range m.l.errors() {
+		for _, err := range m.l.Errors() {
 			var p *ProposalError
 			if errors.As(err, &p) && (errors.Is(err, ErrNeverCommitted) || errors.Is(err, ErrOutcomeUnknown)) && strings.HasPrefix(string(p.Proposal), "lost ") {
 				fates++

@@ -35,11 +35,11 @@ func withSnapshot(t *testing.T, id string) (cc CopyCat, cfg *Config, snapshots s
 	cc = start(t, cfg)
 	l := newList(t, cc, id)
 	for range 120 {
-		l.propose <- []byte("line")
+		l.Propose <- []byte("line")
 	}
 	waitStatus(t, cc, "a snapshot", hasSnapshot(id))
-	close(l.propose)
-	<-l.done
+	close(l.Propose)
+	<-l.Done
 	return cc, cfg, filepath.Join(cfg.CopyCatDataDir, "snapshots")
 }
 
@@ -59,7 +59,7 @@ func TestLoneNodeRefusesEmptiedSnapshots(t *testing.T) {
 	cc.Shutdown()
 	_ = refused(t, cfg, raftgroup.ErrSnapshotLost)
 	noErrors(t, os.RemoveAll(dir), os.Rename(dir+".away", dir))
-	newList(t, start(t, cfg), sampleID).waitFor(120)
+	newList(t, start(t, cfg), sampleID).WaitFor(120)
 }
 
 func TestEmptiedSnapshotsAreFetchedFromPeers(t *testing.T) {
@@ -67,13 +67,13 @@ func TestEmptiedSnapshotsAreFetchedFromPeers(t *testing.T) {
 	first, _, _ := withSnapshot(t, sampleID)
 	cfg := testConfig(t, "", first.Status().GossipAddress)
 	second := start(t, cfg)
-	newList(t, second, sampleID).waitFor(120)
+	newList(t, second, sampleID).WaitFor(120)
 	waitStatus(t, second, "a snapshot and a stored peer", func(s Status) bool {
 		return hasSnapshot(sampleID)(s) && len(second.(*node).dir.Identity().Peers) > 0
 	})
 	second.Shutdown()
 	noErrors(t, os.RemoveAll(filepath.Join(cfg.CopyCatDataDir, "snapshots")))
-	newList(t, start(t, cfg), sampleID).waitFor(120)
+	newList(t, start(t, cfg), sampleID).WaitFor(120)
 }
 
 func TestForeignSnapshotsAreRefusedAndKept(t *testing.T) {
@@ -89,7 +89,7 @@ func TestForeignSnapshotsAreRefusedAndKept(t *testing.T) {
 	noErrors(t, os.Remove(filepath.Join(dir, ownerFile))) // as the first release wrote the directory
 	_ = refused(t, cfg, raftgroup.ErrForeignSnapshots)
 	noErrors(t, os.Rename(dir, otherDir))
-	newList(t, start(t, otherCfg), ID{7}.String()).waitFor(120)
+	newList(t, start(t, otherCfg), ID{7}.String()).WaitFor(120)
 }
 
 func TestSnapshotsChangeWhileRunning(t *testing.T) {
@@ -148,14 +148,14 @@ func TestHungLogIsACondition(t *testing.T) {
 		}
 		return nil
 	})
-	l.propose <- []byte("line")
+	l.Propose <- []byte("line")
 	stalled := func(Status) bool { // as WaitHealthy sees it, without the grace period
 		return hasKind(ConditionLogStalled)(Status{Conditions: critical(cc.(*node).observeConditions())})
 	}
 	waitStatus(t, cc, "the stall", stalled)
 	close(thaw)
 	waitStatus(t, cc, "its end", func(s Status) bool { return !stalled(s) })
-	l.waitFor(1)
+	l.WaitFor(1)
 }
 
 func TestDataDirWithTilde(t *testing.T) {

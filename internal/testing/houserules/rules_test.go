@@ -32,6 +32,8 @@ var allowed = map[string][]string{
 	"internal/testing/history":          {},
 	"internal/testing/history/register": {"internal/testing/history"},
 	"internal/testing/memfs":            {"internal/vfs"},
+	"internal/testing/integration":      {},
+	"internal/testing/nodetest":         {"internal/testing/leaks", "raftgroup"},
 	"internal/testing/leaks":            {},
 	"internal/testing/mutation":         {"internal/testing/long", "internal/testing/overlay"},
 	"internal/testing/long":             {},

@@ -1,4 +1,4 @@
-package copycat
+package integration
 
 import (
 	"context"
@@ -15,16 +15,19 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // watchedNode is a node whose log a test can read.
 type watchedNode struct {
-	CopyCat
+	copycat.CopyCat
 	mu  sync.Mutex
 	log strings.Builder
 }
 
-func startWatched(t *testing.T, cfg *Config) *watchedNode {
+func startWatched(t *testing.T, cfg *copycat.Config) *watchedNode {
 	t.Helper()
 	n := &watchedNode{}
 	cfg.Logger = slog.New(slog.NewTextHandler(n, nil))
@@ -45,10 +48,10 @@ func (n *watchedNode) hasLogged(text string) bool {
 }
 
 // reports waits for a condition, and checks that Status, the log, the metrics and WaitHealthy agree on it.
-func (n *watchedNode) reports(t *testing.T, kind ConditionKind, cause error) (found Condition) {
+func (n *watchedNode) reports(t *testing.T, kind copycat.ConditionKind, cause error) (found copycat.Condition) {
 	t.Helper()
-	isKind := func(c Condition) bool { return c.Kind == kind }
-	waitStatus(t, n, "condition "+string(kind), func(s Status) bool {
+	isKind := func(c copycat.Condition) bool { return c.Kind == kind }
+	waitStatus(t, n, "condition "+string(kind), func(s copycat.Status) bool {
 		i := slices.IndexFunc(s.Conditions, isKind)
 		if i >= 0 {
 			found = s.Conditions[i]
@@ -58,16 +61,16 @@ func (n *watchedNode) reports(t *testing.T, kind ConditionKind, cause error) (fo
 	if !errors.Is(found.Cause, cause) || found.Remedy == "" || found.Since.IsZero() {
 		t.Errorf("got %+v, want the cause %v", found, cause)
 	}
-	metrics := samples(t, n)
+	metrics := nodetest.Samples(t, n)
 	if metrics["copycat_conditions"+string(kind)] == "" {
 		t.Errorf("no metric for %s", kind)
 	}
-	if found.Severity != SeverityCritical {
+	if found.Severity != copycat.SeverityCritical {
 		return found
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	var unhealthy *UnhealthyError
+	var unhealthy *copycat.UnhealthyError
 	if err := n.WaitHealthy(ctx); !errors.As(err, &unhealthy) || !slices.ContainsFunc(unhealthy.Conditions, isKind) || !errors.Is(err, cause) {
 		t.Errorf("WaitHealthy: %v", err)
 	}
@@ -78,10 +81,10 @@ func (n *watchedNode) reports(t *testing.T, kind ConditionKind, cause error) (fo
 }
 
 // recovers waits until the node is healthy, and a condition has cleared.
-func (n *watchedNode) recovers(t *testing.T, kind ConditionKind) {
+func (n *watchedNode) recovers(t *testing.T, kind copycat.ConditionKind) {
 	t.Helper()
-	waitStatus(t, n, "end of "+string(kind), func(s Status) bool {
-		return n.hasLogged(`cleared" self=`+s.NodeID+" kind="+string(kind)) && !slices.ContainsFunc(s.Conditions, func(c Condition) bool { return c.Kind == kind })
+	waitStatus(t, n, "end of "+string(kind), func(s copycat.Status) bool {
+		return n.hasLogged(`cleared" self=`+s.NodeID+" kind="+string(kind)) && !slices.ContainsFunc(s.Conditions, func(c copycat.Condition) bool { return c.Kind == kind })
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -145,18 +148,18 @@ func TestNodeThatCannotConnectIsUnhealthy(t *testing.T) {
 	founder, cutOff := nodes[0], nodes[2]
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := cutOff.WaitHealthy(ctx); !errors.Is(err, ErrUnreachable) {
+	if err := cutOff.WaitHealthy(ctx); !errors.Is(err, copycat.ErrUnreachable) {
 		t.Errorf("WaitHealthy within the grace period: %v", err)
 	}
-	if c := cutOff.reports(t, ConditionIsolated, ErrUnreachable); !errors.Is(c.Cause, errRevoked) {
+	if c := cutOff.reports(t, copycat.ConditionIsolated, copycat.ErrUnreachable); !errors.Is(c.Cause, errRevoked) {
 		t.Errorf("the cause does not name the failed handshake: %v", c)
 	}
-	if c := founder.reports(t, ConditionPeerUnreachable, ErrUnreachable); c.Peer != cutOff.Status().NodeID {
+	if c := founder.reports(t, copycat.ConditionPeerUnreachable, copycat.ErrUnreachable); c.Peer != cutOff.Status().NodeID {
 		t.Errorf("wrong peer: %+v", c)
 	}
 	revoked.Store(false)
-	cutOff.recovers(t, ConditionIsolated)
-	founder.recovers(t, ConditionPeerUnreachable)
+	cutOff.recovers(t, copycat.ConditionIsolated)
+	founder.recovers(t, copycat.ConditionPeerUnreachable)
 }
 
 // TestLostQuorumAndLostStructureAreReported stops the two nodes that hold a pinned structure and the catalog's majority.
@@ -164,26 +167,26 @@ func TestLostQuorumAndLostStructureAreReported(t *testing.T) {
 	t.Parallel()
 	survivor := startWatched(t, testConfig(t, "here"))
 	peer := survivor.Status().GossipAddress
-	cfgs := []*Config{testConfig(t, "there", peer), testConfig(t, "elsewhere", peer)}
-	others := []CopyCat{start(t, cfgs[0]), start(t, cfgs[1])}
-	waitStatus(t, survivor, "three voters", func(s Status) bool { return len(s.Structures) == 1 && hasVoters(s.Structures[0], 3) })
-	pinned, err := survivor.AllocateNewDataStructure(WithVoters(1), WithPinnedDataCenters("there"))
+	cfgs := []*copycat.Config{testConfig(t, "there", peer), testConfig(t, "elsewhere", peer)}
+	others := []copycat.CopyCat{start(t, cfgs[0]), start(t, cfgs[1])}
+	waitStatus(t, survivor, "three voters", func(s copycat.Status) bool { return len(s.Structures) == 1 && hasVoters(s.Structures[0], 3) })
+	pinned, err := survivor.AllocateNewDataStructure(copycat.WithVoters(1), copycat.WithPinnedDataCenters("there"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	others[0].Shutdown()
-	if _, err := survivor.Subscribe(pinned, &counter{}); err != nil {
+	if _, err := survivor.Subscribe(pinned, &nodetest.Counter{}); err != nil {
 		t.Fatal(err)
 	}
 	others[1].Shutdown()
-	if c := survivor.reports(t, ConditionNoReplica, ErrNoReplica); c.Structure != *pinned {
+	if c := survivor.reports(t, copycat.ConditionNoReplica, copycat.ErrNoReplica); c.Structure != *pinned {
 		t.Errorf("wrong structure: %+v", c)
 	}
-	survivor.reports(t, ConditionNoQuorum, ErrNoQuorum)
-	survivor.reports(t, ConditionVoterDown, ErrUnderReplicated)
+	survivor.reports(t, copycat.ConditionNoQuorum, copycat.ErrNoQuorum)
+	survivor.reports(t, copycat.ConditionVoterDown, copycat.ErrUnderReplicated)
 	start(t, cfgs[0])
 	start(t, cfgs[1])
-	for _, kind := range []ConditionKind{ConditionNoReplica, ConditionNoQuorum, ConditionVoterDown} {
+	for _, kind := range []copycat.ConditionKind{copycat.ConditionNoReplica, copycat.ConditionNoQuorum, copycat.ConditionVoterDown} {
 		survivor.recovers(t, kind)
 	}
 }
@@ -194,9 +197,9 @@ func TestStalledAndFailedStateMachinesAreReported(t *testing.T) {
 	if got := n.Status().Conditions; len(got) != 0 {
 		t.Errorf("a fresh node has conditions: %v", got)
 	}
-	stalled, broken := &failing{fail: func() {}, goesOn: make(chan struct{})}, &failing{fail: func() { panic("bug") }}
-	for i, machine := range []StateMachine{stalled, broken} {
-		sub, err := n.Subscribe(&ID{1, byte(i)}, machine)
+	stalled, broken := &nodetest.Failing{Fail: func() {}, GoesOn: make(chan struct{})}, &nodetest.Failing{Fail: func() { panic("bug") }}
+	for i, machine := range []copycat.StateMachine{stalled, broken} {
+		sub, err := n.Subscribe(&copycat.ID{1, byte(i)}, machine)
 		if err == nil {
 			err = sub.Send(t.Context(), []byte{1})
 		}
@@ -204,12 +207,12 @@ func TestStalledAndFailedStateMachinesAreReported(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n.reports(t, ConditionStateMachineFailed, ErrStateMachine)
-	if _, err := n.Subscribe(&ID{1, 1}, &counter{}); err != nil {
+	n.reports(t, copycat.ConditionStateMachineFailed, copycat.ErrStateMachine)
+	if _, err := n.Subscribe(&copycat.ID{1, 1}, &nodetest.Counter{}); err != nil {
 		t.Fatal(err)
 	}
-	n.recovers(t, ConditionStateMachineFailed)
-	n.reports(t, ConditionSlowConsumer, ErrSlowConsumer)
-	close(stalled.goesOn)
-	n.recovers(t, ConditionSlowConsumer)
+	n.recovers(t, copycat.ConditionStateMachineFailed)
+	n.reports(t, copycat.ConditionSlowConsumer, copycat.ErrSlowConsumer)
+	close(stalled.GoesOn)
+	n.recovers(t, copycat.ConditionSlowConsumer)
 }

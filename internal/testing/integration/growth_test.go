@@ -1,15 +1,17 @@
-package copycat
+package integration
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // grow starts another node that contacts the first.
-func grow(t testing.TB, first CopyCat, dc string) CopyCat {
+func grow(t testing.TB, first copycat.CopyCat, dc string) copycat.CopyCat {
 	t.Helper()
 	return start(t, testConfig(t, dc, first.Status().GossipAddress))
 }
@@ -22,21 +24,21 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 	first := start(t, testConfig(t, "dc1"))
 	l := newList(t, first, sampleID)
 	for i := range 100 {
-		l.propose <- fmt.Appendf(nil, "n %d", i)
+		l.Propose <- fmt.Appendf(nil, "n %d", i)
 	}
-	l.waitFor(100)
-	nodes := []CopyCat{first, grow(t, first, "dc2"), grow(t, first, "dc3")}
-	waitStatus(t, first, "three voters", func(s Status) bool {
+	l.WaitFor(100)
+	nodes := []copycat.CopyCat{first, grow(t, first, "dc2"), grow(t, first, "dc3")}
+	waitStatus(t, first, "three voters", func(s copycat.Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && hasVoters(st, 3) && len(st.Learners) == 0
 	})
 	for i, n := range nodes {
-		waitStatus(t, n, "a voter that has everything", func(s Status) bool {
+		waitStatus(t, n, "a voter that has everything", func(s copycat.Status) bool {
 			st, ok := structure(s, sampleID)
 			return ok && slices.Contains(st.Voters, s.NodeID) && st.Leader != "" && st.Commits == 100 && st.Interactive == (i == 0)
 		})
 	}
-	waitStatus(t, first, "a leader and two followers", func(Status) bool {
+	waitStatus(t, first, "a leader and two followers", func(copycat.Status) bool {
 		roles := make(map[string]int)
 		for _, n := range nodes {
 			st, _ := structure(n.Status(), sampleID)
@@ -47,21 +49,21 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 
 	fourth := grow(t, first, "dc4")
 	l4 := newList(t, fourth, sampleID)
-	l4.waitFor(100)
-	l4.propose <- []byte("from the fourth")
-	l.waitFor(101)
-	l4.waitFor(101)
-	sameLists(t, l, l4)
-	waitStatus(t, fourth, "a learner", func(s Status) bool {
+	l4.WaitFor(100)
+	l4.Propose <- []byte("from the fourth")
+	l.WaitFor(101)
+	l4.WaitFor(101)
+	nodetest.SameLists(t, l, l4)
+	waitStatus(t, fourth, "a learner", func(s copycat.Status) bool {
 		st, ok := structure(s, sampleID)
 		return ok && st.Role == "learner" && st.Interactive && slices.Contains(st.Learners, s.NodeID) && hasVoters(st, 3)
 	})
 
 	// The first node, which began alone, is not needed any more.
 	first.Shutdown()
-	<-l.done
-	l4.propose <- []byte("without the first")
-	l4.waitFor(102)
+	<-l.Done
+	l4.Propose <- []byte("without the first")
+	l4.WaitFor(102)
 }
 
 // TestDataCenterReplicas wants a voter in each of three data centers, although
@@ -69,7 +71,7 @@ func TestGrowthOfALoneStructure(t *testing.T) {
 // only after the structure.
 func TestDataCenterReplicas(t *testing.T) {
 	t.Parallel()
-	var nodes []CopyCat
+	var nodes []copycat.CopyCat
 	add := func(dc string) {
 		cfg := testConfig(t, dc)
 		cfg.ReplaceAfter = 3 * time.Second
@@ -82,35 +84,35 @@ func TestDataCenterReplicas(t *testing.T) {
 		add(dc)
 	}
 	first := nodes[0]
-	waitStatus(t, first, "four nodes alive", func(s Status) bool { return alive(s) == 4 })
-	early, err := first.AllocateNewDataStructure(WithDataCenterReplicas(3))
+	waitStatus(t, first, "four nodes alive", func(s copycat.Status) bool { return alive(s) == 4 })
+	early, err := first.AllocateNewDataStructure(copycat.WithDataCenterReplicas(3))
 	if err != nil {
 		t.Fatal(err)
 	}
 	add("dc3")
-	waitStatus(t, nodes[3], "five nodes alive", func(s Status) bool { return alive(s) == 5 })
-	late, err := nodes[3].AllocateNewDataStructure(WithDataCenterReplicas(3))
+	waitStatus(t, nodes[3], "five nodes alive", func(s copycat.Status) bool { return alive(s) == 5 })
+	late, err := nodes[3].AllocateNewDataStructure(copycat.WithDataCenterReplicas(3))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// If a node was taken for dead at that moment, healing takes a while.
-	waitStatus(t, nodes[3], "a voter in each data center", func(s Status) bool {
+	waitStatus(t, nodes[3], "a voter in each data center", func(s copycat.Status) bool {
 		return slices.Equal(voterCenters(s, late.String()), []string{"dc1", "dc2", "dc3"})
 	})
 	// It is of use: from a node that holds a voter, and from one that does not.
-	lists := []*list{newList(t, nodes[0], late.String()), newList(t, nodes[1], late.String()), newList(t, nodes[4], late.String())}
+	lists := []*nodetest.List{newList(t, nodes[0], late.String()), newList(t, nodes[1], late.String()), newList(t, nodes[4], late.String())}
 	for i, l := range lists {
-		l.propose <- fmt.Appendf(nil, "from %d", i)
+		l.Propose <- fmt.Appendf(nil, "from %d", i)
 	}
 	for _, l := range lists {
-		l.waitFor(3)
+		l.WaitFor(3)
 	}
-	sameLists(t, lists...)
+	nodetest.SameLists(t, lists...)
 	// Three voters were found in two data centers, as they are for a structure
 	// that is created while gossip takes a node for dead; healing moves the third.
 	// The node that asked for it may lose its replica by that.
-	waitStatus(t, first, "voters of the early structure in all data centers", func(Status) bool {
-		return slices.ContainsFunc(nodes, func(n CopyCat) bool {
+	waitStatus(t, first, "voters of the early structure in all data centers", func(copycat.Status) bool {
+		return slices.ContainsFunc(nodes, func(n copycat.CopyCat) bool {
 			return slices.Equal(voterCenters(n.Status(), early.String()), []string{"dc1", "dc2", "dc3"})
 		})
 	})
@@ -118,7 +120,7 @@ func TestDataCenterReplicas(t *testing.T) {
 
 // voterCenters are the data centers of a structure's voters, sorted, as a node
 // that has a replica sees them.
-func voterCenters(s Status, id string) (dcs []string) {
+func voterCenters(s copycat.Status, id string) (dcs []string) {
 	st, _ := structure(s, id)
 	for _, v := range st.Voters {
 		for _, n := range s.Nodes {
@@ -129,30 +131,4 @@ func voterCenters(s Status, id string) (dcs []string) {
 	}
 	slices.Sort(dcs)
 	return dcs
-}
-
-func TestAllocationOptions(t *testing.T) {
-	t.Parallel()
-	cc := start(t, testConfig(t, ""))
-	for _, n := range []int{-1, 0, maxDataCenters + 1} {
-		if _, err := cc.AllocateNewDataStructure(WithDataCenterReplicas(n)); !errors.Is(err, ErrInvalidOptions) {
-			t.Errorf("WithDataCenterReplicas(%d): got %v, want ErrInvalidOptions", n, err)
-		}
-	}
-	a, err := cc.AllocateNewDataStructure()
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, err := cc.AllocateNewDataStructure(WithDataCenterReplicas(9))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if *a == *b {
-		t.Errorf("both are %s", a)
-	}
-	for _, id := range []*ID{a, b} { // one node, one voter: it works at once
-		l := newList(t, cc, id.String())
-		l.propose <- []byte("x")
-		l.waitFor(1)
-	}
 }

@@ -1,4 +1,4 @@
-package copycat
+package integration
 
 import (
 	"encoding/json"
@@ -8,35 +8,37 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // imagedCluster is three subscribed nodes, each on an address of its own, with one committed line.
 type imagedCluster struct {
 	t     *testing.T
-	cfgs  []*Config
-	nodes []CopyCat
-	lists []*list
+	cfgs  []*copycat.Config
+	nodes []copycat.CopyCat
+	lists []*nodetest.List
 }
 
 func newImagedCluster(t *testing.T) *imagedCluster {
-	c := &imagedCluster{t: t, nodes: make([]CopyCat, 3), lists: make([]*list, 3)}
+	c := &imagedCluster{t: t, nodes: make([]copycat.CopyCat, 3), lists: make([]*nodetest.List, 3)}
 	for i := range c.nodes {
 		cfg := testConfig(t, "")
-		if cfg.Hostname = ownHost(); i > 0 {
+		if cfg.Hostname = nodetest.OwnHost(); i > 0 {
 			cfg.PeersToContact = []string{c.nodes[0].Status().GossipAddress}
 		}
 		c.cfgs = append(c.cfgs, cfg)
 		c.nodes[i] = start(t, cfg)
 	}
 	for i, n := range c.nodes {
-		waitStatus(t, n, "three nodes alive", func(s Status) bool { return alive(s) == 3 })
+		waitStatus(t, n, "three nodes alive", func(s copycat.Status) bool { return alive(s) == 3 })
 		c.lists[i] = newList(t, n, sampleID)
 	}
 	c.write(0, "first")
 	for _, n := range c.nodes {
-		waitStatus(t, n, "three voters everywhere", func(s Status) bool {
-			return len(s.Structures) == 2 && !slices.ContainsFunc(s.Structures, func(g StructureStatus) bool { return !hasVoters(g, 3) })
+		waitStatus(t, n, "three voters everywhere", func(s copycat.Status) bool {
+			return len(s.Structures) == 2 && !slices.ContainsFunc(s.Structures, func(g copycat.StructureStatus) bool { return !hasVoters(g, 3) })
 		})
 	}
 	return c
@@ -45,17 +47,17 @@ func newImagedCluster(t *testing.T) *imagedCluster {
 // write commits a line through node i, and waits until all running nodes have it.
 func (c *imagedCluster) write(i int, line string) {
 	c.t.Helper()
-	c.lists[i].propose <- []byte(line)
+	c.lists[i].Propose <- []byte(line)
 	for _, l := range c.lists {
 		if l != nil {
-			l.wait(line, func(lines []string) bool { return slices.Contains(lines, line) })
+			l.Wait(line, func(lines []string) bool { return slices.Contains(lines, line) })
 		}
 	}
 }
 
 func (c *imagedCluster) stop(i int) {
 	c.nodes[i].Shutdown()
-	<-c.lists[i].done
+	<-c.lists[i].Done
 	c.lists[i] = nil
 }
 
@@ -65,9 +67,9 @@ func (c *imagedCluster) start(i int) {
 }
 
 // image copies the directory of a stopped node, for another address.
-func (c *imagedCluster) image(i int) *Config {
+func (c *imagedCluster) image(i int) *copycat.Config {
 	cfg := testConfig(c.t, "")
-	cfg.Hostname = ownHost()
+	cfg.Hostname = nodetest.OwnHost()
 	if err := os.CopyFS(cfg.CopyCatDataDir, os.DirFS(c.cfgs[i].CopyCatDataDir)); err != nil {
 		c.t.Fatal(err)
 	}
@@ -75,7 +77,7 @@ func (c *imagedCluster) image(i int) *Config {
 	return cfg
 }
 
-func editIdentity(t *testing.T, cfg *Config, edit func(*datadir.Identity)) {
+func editIdentity(t *testing.T, cfg *copycat.Config, edit func(*datadir.Identity)) {
 	t.Helper()
 	name := filepath.Join(cfg.CopyCatDataDir, datadir.IdentityFile)
 	var i datadir.Identity
@@ -94,8 +96,8 @@ func editIdentity(t *testing.T, cfg *Config, edit func(*datadir.Identity)) {
 	}
 }
 
-func conflicted(s Status, kind ConditionKind, severity Severity, cause error) bool {
-	return slices.ContainsFunc(s.Conditions, func(c Condition) bool {
+func conflicted(s copycat.Status, kind copycat.ConditionKind, severity copycat.Severity, cause error) bool {
+	return slices.ContainsFunc(s.Conditions, func(c copycat.Condition) bool {
 		return c.Kind == kind && c.Severity == severity && errors.Is(c.Cause, cause)
 	})
 }
@@ -103,7 +105,7 @@ func conflicted(s Status, kind ConditionKind, severity Severity, cause error) bo
 func TestCopiesAreRefused(t *testing.T) {
 	t.Parallel()
 	c := newImagedCluster(t)
-	var images []*Config
+	var images []*copycat.Config
 	for i := range c.nodes {
 		c.stop(i)
 		images = append(images, c.image(i))
@@ -114,20 +116,20 @@ func TestCopiesAreRefused(t *testing.T) {
 		func(i *datadir.Identity) { i.Incarnation = 0 },
 		func(i *datadir.Identity) { i.Addresses = nil }, // as the first release wrote it
 	} {
-		waitStatus(t, c.nodes[i], "three nodes alive", func(s Status) bool { return alive(s) == 3 })
+		waitStatus(t, c.nodes[i], "three nodes alive", func(s copycat.Status) bool { return alive(s) == 3 })
 		editIdentity(t, images[i], edit)
-		copied, err := NewCopyCat(images[i])
+		copied, err := copycat.NewCopyCat(images[i])
 		switch {
 		case err == nil: // the machine was too slow for the check at the start
 			t.Cleanup(copied.Shutdown)
-			waitStatus(t, copied, "the copy is refused", func(s Status) bool {
-				return conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+			waitStatus(t, copied, "the copy is refused", func(s copycat.Status) bool {
+				return conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityCritical, copycat.ErrDuplicateNode)
 			})
-		case !errors.Is(err, ErrDuplicateNode):
+		case !errors.Is(err, copycat.ErrDuplicateNode):
 			t.Fatal(err)
 		}
-		waitStatus(t, c.nodes[i], "the original reports the copy", func(s Status) bool {
-			return conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode)
+		waitStatus(t, c.nodes[i], "the original reports the copy", func(s copycat.Status) bool {
+			return conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityWarning, copycat.ErrDuplicateNode)
 		})
 		c.write(i, "after copy "+images[i].Hostname+images[i].CopyCatDataDir)
 		if got := c.nodes[i].Status().Incarnation; got != 2 {
@@ -146,8 +148,8 @@ func TestOriginalIsReadmitted(t *testing.T) {
 	copied := start(t, image)
 	at := copied.Status().GossipAddress
 	for _, n := range c.nodes[:2] {
-		waitStatus(t, n, "the copy is admitted", func(s Status) bool {
-			return slices.ContainsFunc(s.Nodes, func(o NodeStatus) bool { return o.Alive && o.GossipAddress == at })
+		waitStatus(t, n, "the copy is admitted", func(s copycat.Status) bool {
+			return slices.ContainsFunc(s.Nodes, func(o copycat.NodeStatus) bool { return o.Alive && o.GossipAddress == at })
 		})
 	}
 	if err := copied.WaitHealthy(t.Context()); err != nil {
@@ -156,19 +158,19 @@ func TestOriginalIsReadmitted(t *testing.T) {
 	c.lists[2] = newList(t, copied, sampleID)
 	c.write(2, "acknowledged by the copy") // the original's replica will lack it
 	original := start(t, c.cfgs[2])
-	waitStatus(t, original, "the original is refused", func(s Status) bool {
-		return conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+	waitStatus(t, original, "the original is refused", func(s copycat.Status) bool {
+		return conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityCritical, copycat.ErrDuplicateNode)
 	})
-	waitStatus(t, copied, "the copy reports the original", func(s Status) bool {
-		return conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode)
+	waitStatus(t, copied, "the copy reports the original", func(s copycat.Status) bool {
+		return conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityWarning, copycat.ErrDuplicateNode)
 	})
 	copied.Shutdown()
-	waitStatus(t, original, "the original is readmitted", func(s Status) bool {
-		return s.Incarnation > 12 && !conflicted(s, ConditionDuplicateNode, SeverityCritical, ErrDuplicateNode)
+	waitStatus(t, original, "the original is readmitted", func(s copycat.Status) bool {
+		return s.Incarnation > 12 && !conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityCritical, copycat.ErrDuplicateNode)
 	})
 	c.lists[2] = newList(t, original, sampleID)
 	c.write(2, "readmitted")
-	sameLists(t, c.lists...)
+	nodetest.SameLists(t, c.lists...)
 }
 
 // A node whose incarnation went backwards moves past what its peers have seen, durably.
@@ -183,11 +185,11 @@ func TestIncarnationIsRaised(t *testing.T) {
 	editIdentity(t, c.cfgs[2], func(i *datadir.Identity) { i.Incarnation = 1 })
 	c.start(2)
 	c.write(2, "restored")
-	waitStatus(t, c.nodes[0], "the session of incarnation 41 has ended", func(s Status) bool {
+	waitStatus(t, c.nodes[0], "the session of incarnation 41 has ended", func(s copycat.Status) bool {
 		g, _ := structure(s, sampleID)
 		return g.Sessions == 3
 	})
-	if s := c.nodes[2].Status(); s.Incarnation != 42 || conflicted(s, ConditionDuplicateNode, SeverityWarning, ErrDuplicateNode) {
+	if s := c.nodes[2].Status(); s.Incarnation != 42 || conflicted(s, copycat.ConditionDuplicateNode, copycat.SeverityWarning, copycat.ErrDuplicateNode) {
 		t.Errorf("incarnation %d, conditions %v", s.Incarnation, s.Conditions)
 	}
 	c.stop(2)
@@ -200,7 +202,7 @@ func TestIncarnationIsRaised(t *testing.T) {
 func TestNodesRotateAddresses(t *testing.T) {
 	t.Parallel()
 	c := newImagedCluster(t)
-	hosts, before := make([]string, 3), make([]Status, 3)
+	hosts, before := make([]string, 3), make([]copycat.Status, 3)
 	for i, n := range c.nodes {
 		hosts[i], before[i] = c.cfgs[i].Hostname, n.Status()
 	}
@@ -209,13 +211,16 @@ func TestNodesRotateAddresses(t *testing.T) {
 	}
 	for i, cfg := range c.cfgs {
 		next := (i + 1) % 3
-		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort = hosts[next], portIn(t, before[next].CopyCatAddress), portIn(t, before[next].GossipAddress)
+		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort = hosts[next], nodetest.PortIn(t, before[next].CopyCatAddress), nodetest.PortIn(t, before[next].GossipAddress)
 		cfg.PeersToContact = []string{before[0].GossipAddress, before[1].GossipAddress, before[2].GossipAddress}
 		c.start(i)
 	}
 	for i, n := range c.nodes {
 		c.write(i, "moved "+before[i].NodeID)
-		if found := n.(*node).conflictConditions(); len(found) > 0 {
+		found := slices.DeleteFunc(n.Status().Conditions, func(c copycat.Condition) bool {
+			return c.Kind != copycat.ConditionDuplicateNode && c.Kind != copycat.ConditionWrongCluster && c.Kind != copycat.ConditionWrongNode
+		})
+		if len(found) > 0 {
 			t.Errorf("node %d reports %v", i, found)
 		}
 	}
@@ -228,12 +233,12 @@ func TestBothSidesReportWrongCluster(t *testing.T) {
 	contacted := start(t, testConfig(t, ""))
 	cfg.PeersToContact = []string{contacted.Status().GossipAddress}
 	dialer := start(t, cfg)
-	waitStatus(t, dialer, "the dialer reports it", func(s Status) bool {
-		return conflicted(s, ConditionWrongCluster, SeverityWarning, ErrWrongCluster) && s.WrongCluster != nil
+	waitStatus(t, dialer, "the dialer reports it", func(s copycat.Status) bool {
+		return conflicted(s, copycat.ConditionWrongCluster, copycat.SeverityWarning, copycat.ErrWrongCluster) && s.WrongCluster != nil
 	})
-	waitStatus(t, contacted, "the other side reports it", func(s Status) bool {
-		return conflicted(s, ConditionWrongCluster, SeverityWarning, ErrWrongCluster)
+	waitStatus(t, contacted, "the other side reports it", func(s copycat.Status) bool {
+		return conflicted(s, copycat.ConditionWrongCluster, copycat.SeverityWarning, copycat.ErrWrongCluster)
 	})
 	contacted.Shutdown()
-	waitStatus(t, dialer, "the condition clears", func(s Status) bool { return len(s.Conditions) == 0 })
+	waitStatus(t, dialer, "the condition clears", func(s copycat.Status) bool { return len(s.Conditions) == 0 })
 }

@@ -1,10 +1,12 @@
-package copycat
+package integration
 
 import (
 	"context"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat"
 )
 
 // TestClusterKeyChanges changes the key of a running cluster with three rolling
@@ -13,8 +15,8 @@ import (
 func TestClusterKeyChanges(t *testing.T) {
 	t.Parallel()
 	before, after := []byte("0123456789abcdef"), []byte("fedcba9876543210")
-	configs := make([]*Config, 3)
-	nodes := make([]CopyCat, 3)
+	configs := make([]*copycat.Config, 3)
+	nodes := make([]copycat.CopyCat, 3)
 	for i := range nodes {
 		configs[i] = testConfig(t, fmt.Sprint("dc", i))
 		configs[i].ClusterKey = before
@@ -24,8 +26,8 @@ func TestClusterKeyChanges(t *testing.T) {
 		nodes[i] = start(t, configs[i])
 	}
 	l := newList(t, nodes[0], sampleID)
-	l.propose <- []byte("begin")
-	l.waitFor(1)
+	l.Propose <- []byte("begin")
+	l.WaitFor(1)
 	changes := 1
 	for _, keys := range []struct {
 		own   []byte
@@ -42,11 +44,11 @@ func TestClusterKeyChanges(t *testing.T) {
 			nodes[i].Shutdown()
 			cfg.ClusterKey, cfg.OtherClusterKeys = keys.own, keys.other
 			nodes[i] = start(t, cfg)
-			waitStatus(t, nodes[i], "three nodes alive", func(s Status) bool { return alive(s) == len(nodes) })
+			waitStatus(t, nodes[i], "three nodes alive", func(s copycat.Status) bool { return alive(s) == len(nodes) })
 			l := newList(t, nodes[i], sampleID)
-			l.propose <- fmt.Append(nil, changes)
+			l.Propose <- fmt.Append(nil, changes)
 			changes++
-			l.waitFor(changes)
+			l.WaitFor(changes)
 		}
 	}
 }

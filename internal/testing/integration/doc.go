@@ -1,0 +1,3 @@
+// Package integration tests cluster scenarios through the public API. Its nodes run in one process,
+// on real sockets, disks and clocks.
+package integration
