@@ -29,7 +29,7 @@ func startExampleNode() (cc copycat.CopyCat, stop func()) {
 	}
 	return cc, func() {
 		cc.Shutdown()
-		os.RemoveAll(dir)
+		_ = os.RemoveAll(dir)
 	}
 }
 
@@ -39,7 +39,7 @@ func ExampleNewCopyCat() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 
 	berlin, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir + "/berlin", DataCenter: "berlin"})
 	if err != nil {
@@ -138,7 +138,7 @@ func ExampleSubscription_Propose() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer sub.Unsubscribe(ctx)
+	defer func() { _ = sub.Unsubscribe(ctx) }()
 
 	for range 2 {
 		count, err := sub.Propose(ctx, []byte("increment"))
@@ -165,7 +165,7 @@ func ExampleSubscription_ReadBarrier() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer writer.Unsubscribe(ctx)
+	defer func() { _ = writer.Unsubscribe(ctx) }()
 	if _, err := writer.Propose(ctx, []byte("increment")); err != nil {
 		log.Fatal(err)
 	}
@@ -175,7 +175,7 @@ func ExampleSubscription_ReadBarrier() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer reader.Unsubscribe(ctx)
+	defer func() { _ = reader.Unsubscribe(ctx) }()
 	if err := reader.ReadBarrier(ctx); err != nil {
 		log.Fatal(err)
 	}

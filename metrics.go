@@ -51,12 +51,12 @@ func writeConditionMetrics(out io.Writer, conditions []Condition) {
 	for _, c := range conditions {
 		counts[fmt.Sprintf("kind=%q,severity=%q", c.Kind, c.Severity)]++
 	}
-	fmt.Fprint(out, "# HELP copycat_conditions Health conditions of this node, by kind and severity.\n# TYPE copycat_conditions gauge\n")
+	_, _ = fmt.Fprint(out, "# HELP copycat_conditions Health conditions of this node, by kind and severity.\n# TYPE copycat_conditions gauge\n")
 	for _, labels := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(out, "copycat_conditions{%s} %d\n", labels, counts[labels])
+		_, _ = fmt.Fprintf(out, "copycat_conditions{%s} %d\n", labels, counts[labels])
 	}
-	fmt.Fprint(out, "# HELP copycat_critical_conditions Critical health conditions of this node: 0 is healthy.\n# TYPE copycat_critical_conditions gauge\n")
-	fmt.Fprintf(out, "copycat_critical_conditions %d\n", len(critical(conditions)))
+	_, _ = fmt.Fprint(out, "# HELP copycat_critical_conditions Critical health conditions of this node: 0 is healthy.\n# TYPE copycat_critical_conditions gauge\n")
+	_, _ = fmt.Fprintf(out, "copycat_critical_conditions %d\n", len(critical(conditions)))
 }
 
 // subscribed picks one replica of each structure that has a subscription here: the newest. An older one may

@@ -95,7 +95,7 @@ func TestProviderFailsAtMake(t *testing.T) {
 				return ok && st.Snapshot >= 100
 			})
 			proposeSome()
-			l.WaitError(ErrProvider)
+			_ = l.WaitError(ErrProvider)
 			proposeSome()
 			l.WaitFor(n)
 			inOrder(t, l.All(), "n ", n)
@@ -221,7 +221,7 @@ func TestProviderNeverAnswers(t *testing.T) {
 	t.Parallel()
 	cc := start(t, testConfig(t, ""))
 	l := newListBy(t, cc, sampleID, atCall(func(int64) error { return errProvider }))
-	l.WaitError(ErrProvider)
+	_ = l.WaitError(ErrProvider)
 	close(l.Propose)
 	<-l.Done
 	// The next one brings the base.
@@ -277,7 +277,7 @@ func TestBaseTooLarge(t *testing.T) {
 			return p()
 		}
 	})
-	l.WaitError(ErrBaseTooLarge)
+	_ = l.WaitError(ErrBaseTooLarge)
 	l.Propose <- []byte("x")
 	l.WaitFor(1)
 }

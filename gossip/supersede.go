@@ -57,7 +57,7 @@ func (g *Gossip) moveList(to epoch) {
 
 // neverPublished reports whether v, a version of the own list, is ahead of it.
 func (d *directory) neverPublished(v version) bool {
-	c := v.epoch.compare(d.own.current.epoch)
+	c := v.compare(d.own.current.epoch)
 	return c > 0 || c == 0 && v.sequence > d.own.current.head
 }
 

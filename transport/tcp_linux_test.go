@@ -13,17 +13,17 @@ func TestBothEndsLimitUnsentBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	defer func() { _ = l.Close() }()
 	dialed, err := tcp{}.Dial(t.Context(), l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer dialed.Close()
+	defer func() { _ = dialed.Close() }()
 	accepted, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer accepted.Close()
+	defer func() { _ = accepted.Close() }()
 	for name, c := range map[string]net.Conn{"dialed": dialed, "accepted": accepted} {
 		socket, err := c.(*net.TCPConn).SyscallConn()
 		if err != nil {

@@ -78,7 +78,7 @@ func printGroup(out io.Writer, g operator.Group) {
 		fmt.Fprintln(out, "  superseded: the group was rebuilt from another replica; this one is not used, and stays until copycat purge removes it")
 	}
 	if g.Quarantined != "" {
-		fmt.Fprintf(out, "  QUARANTINED: %s; it is not used, and stays until copycat purge removes it\n", g.Quarantined)
+		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s; it is not used, and stays until copycat purge removes it\n", g.Quarantined)
 	}
 	if g.Deleted {
 		fmt.Fprintln(out, "  deleted: the replica waits to be removed")

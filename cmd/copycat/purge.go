@@ -116,7 +116,7 @@ func printLeftover(out io.Writer, l operator.Leftover) {
 		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
 	}
 	if g.Quarantined != "" {
-		fmt.Fprintf(out, "  QUARANTINED: %s\n", g.Quarantined)
+		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s\n", g.Quarantined)
 	}
 	if l.Used {
 		fmt.Fprintf(out, "  IN USE: its group has %d members, and counts on it. What only this replica holds is lost by this.\n", len(g.Members))

@@ -62,7 +62,7 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 		}
 	}
 	if len(s.Conditions) > 0 {
-		fmt.Fprint(out, "\n", describeConditions(s.Conditions))
+		_, _ = fmt.Fprint(out, "\n", describeConditions(s.Conditions))
 	}
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -245,7 +245,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 	if g.Leader != "" {
 		lag = strconv.FormatUint(g.Lag, 10)
 	}
-	fmt.Fprintf(out, "  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d\n", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
+	_, _ = fmt.Fprintf(out, "  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d\n", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
 	if g.Waits != "" {
 		fine := ""
 		if voters, dead := countVoters(g); g.Catalog && voters >= 3 && voters == alive && dead == 0 && strings.HasSuffix(g.Waits, "too few nodes") {
@@ -254,7 +254,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 		fmt.Fprintf(out, "  waits: %s%s\n", g.Waits, fine)
 	}
 	if g.LastError != "" {
-		fmt.Fprintf(out, "  last error: %s\n", printable(g.LastError))
+		_, _ = fmt.Fprintf(out, "  last error: %s\n", printable(g.LastError))
 	}
 	places := make(map[string][]nodestatus.Member)
 	for _, m := range g.Members {

@@ -75,7 +75,7 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	if err != nil {
 		return // what was waited for is true all the same
 	}
-	fmt.Fprint(out, describeConditions(s.Conditions))
+	_, _ = fmt.Fprint(out, describeConditions(s.Conditions))
 	if s.WrongCluster != "" {
 		fmt.Fprintln(out, s.WrongCluster)
 	}

@@ -13,7 +13,7 @@ func TestSystemErrorsMatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	defer func() { _ = l.Close() }()
 	_, inUse := net.Listen("tcp", l.Addr().String())
 	if !Is(inUse, syscall.EIO, syscall.EADDRINUSE) || Is(inUse, syscall.ECONNREFUSED) {
 		t.Fatalf("Is: %v", inUse)

@@ -40,7 +40,7 @@ func NewGuard(fsys FS) *Guard { return &Guard{FS: fsys} }
 
 // Anchor makes an existing file the anchor of its directory. Only Rename may replace it afterwards.
 func (g *Guard) Anchor(name string) error {
-	f, err := g.FS.Open(name)
+	f, err := g.Open(name)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (g *Guard) check(a *anchor) error {
 	case a.file != nil:
 		err = CheckName(a.file, a.name)
 	default:
-		a.file, err = g.FS.Open(a.name)
+		a.file, err = g.Open(a.name)
 		err = displacement(a.name, true, err)
 	}
 	if errors.Is(err, ErrDisplaced) {
@@ -172,7 +172,7 @@ func (g *Guard) Rename(oldname, newname string) error {
 	_ = a.release() // it was only read; Windows does not replace an open file
 	err := g.FS.Rename(oldname, newname)
 	if !a.closed {
-		a.file, _ = g.FS.Open(a.name) // the next check tries again
+		a.file, _ = g.Open(a.name) // the next check tries again
 	}
 	return err
 }

@@ -66,7 +66,7 @@ func TestDeleteDataStructure(t *testing.T) {
 		t.Fatalf("deleted again: %v", err)
 	}
 	for _, l := range []*nodetest.List{la, lb} {
-		l.WaitError(copycat.ErrDeleted)
+		_ = l.WaitError(copycat.ErrDeleted)
 		<-l.Done
 		if len(l.All()) != 50 {
 			t.Errorf("a subscriber has %d lines", len(l.All()))

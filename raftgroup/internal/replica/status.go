@@ -28,7 +28,7 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 	if g.state != nil {
 		position += g.state.Index
 	}
-	if !g.statusDirty && !(ticked && position != b.shownAt) {
+	if !g.statusDirty && (!ticked || position == b.shownAt) {
 		return
 	}
 	g.statusDirty, b.shownAt = false, position
