@@ -1,0 +1,7 @@
+# Run through .ci/golangci, which reports only on code written after the first release.
+version: "2"
+linters:
+  default: standard
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
