@@ -2,9 +2,14 @@ package main
 
 import (
 	"bytes"
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
+
+func TestMain(m *testing.M) { os.Exit(nodetest.Run(m)) }
 
 // TestUsage has the command typed as people do who need help with it.
 func TestUsage(t *testing.T) {

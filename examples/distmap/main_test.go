@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/testing/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 // childVariable has the test binary be the program itself: a node in a process
@@ -21,5 +21,5 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	os.Exit(leaks.Run(m))
+	os.Exit(nodetest.Run(m))
 }

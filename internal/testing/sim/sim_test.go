@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 var (
@@ -83,7 +85,7 @@ func TestRegisters(t *testing.T) {
 // TestReplay runs a seed twice: the same events, in the same order.
 func TestReplay(t *testing.T) {
 	skipRaced(t)
-	for seed := uint64(1); seed <= 3; seed++ {
+	for seed := uint64(1); seed <= long.Size[uint64](1, 3); seed++ {
 		a, err := Run(Plan{Seed: seed}, Options{})
 		if err != nil {
 			t.Fatal(err)
@@ -102,6 +104,7 @@ func TestReplay(t *testing.T) {
 // and begins again before it has ended, and checks all that is always checked.
 func ofOneKind(t *testing.T, kind string) {
 	t.Helper()
+	long.Only(t)
 	skipRaced(t)
 	happened := 0
 	for seed := range min(*seeds, 2) {
