@@ -62,6 +62,11 @@ var (
 	// ErrSessionEnded: the group took this node for dead and ended the
 	// subscription's session; a new one is opened.
 	ErrSessionEnded = raftgroup.ErrSessionEnded
+	// ErrUpgradeRequired: a state machine needs a feature that a member of its structure's group is
+	// too old for. The error is an *UpgradeError.
+	ErrUpgradeRequired = raftgroup.ErrUpgradeRequired
+	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks.
+	ErrClockSkew = errors.New("clock skew")
 	// ErrTooManySessions: the structure has as many subscriptions as it may have.
 	ErrTooManySessions = raftgroup.ErrTooManySessions
 	// ErrDeleted: the data structure was deleted.

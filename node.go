@@ -26,9 +26,6 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// protocolVersion is told to other nodes; it counts what they must know of.
-const protocolVersion = 1
-
 // node is the one implementation of CopyCat. It wires the layers, and has no
 // logic of its own beyond their life cycle.
 type node struct {
@@ -145,7 +142,7 @@ func (n *node) startEngine(self datadir.Identity) error {
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,
-		SessionTimeout: n.env.sessionTimeout,
+		SessionTimeout: n.env.sessionTimeout, FeatureLevel: n.featureLevel,
 	})
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDataDir, n.cfg.CopyCatDataDir, err)

@@ -29,6 +29,10 @@ func WithAllocation(opts ...AllocationOption) SubscribeOption {
 }
 
 // SubscribeWith is CopyCat.Subscribe with a context and options. ctx bounds the call, not the subscription.
+//
+// Log time, timers and sessions need support from every member of the structure's group. SubscribeWith
+// waits until that is established, or returns an *UpgradeError. Subscribe does not wait: its subscription
+// ends with that error instead.
 func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine, opts ...SubscribeOption) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
@@ -48,7 +52,15 @@ func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine
 	if req.feed != nil {
 		return req.feed.bind(func() (*Subscription, error) { return cc.Subscribe(id, req) })
 	}
-	return cc.Subscribe(id, req)
+	sub, err := cc.Subscribe(id, req)
+	if err != nil || sub == nil || sub.sub == nil { // cc may be a mock
+		return sub, err
+	}
+	if err := sub.sub.AwaitLevel(ctx); err != nil {
+		_ = sub.Unsubscribe(ctx) // it ends even if ctx has
+		return nil, fmt.Errorf("subscribe: %w", err)
+	}
+	return sub, nil
 }
 
 func newSubscribeRequest(ctx context.Context, machine StateMachine) *subscribeRequest {

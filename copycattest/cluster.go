@@ -20,8 +20,9 @@ type Cluster struct {
 	// Nodes are those of StartCluster. A test may call anything of theirs, Shutdown as well.
 	Nodes []copycat.CopyCat
 
-	t       testing.TB
-	configs []*copycat.Config
+	t        testing.TB
+	configs  []*copycat.Config
+	advanced time.Duration // by AdvanceTime
 }
 
 // StartCluster starts a cluster of real nodes for a test. Each has a data center of its own
@@ -70,6 +71,7 @@ func (c *Cluster) Start(node int) copycat.CopyCat {
 	}
 	c.t.Cleanup(n.Shutdown)
 	c.Nodes[node] = n
+	c.controls(node).AdvanceLogTime(c.advanced)
 	return n
 }
 

@@ -101,7 +101,8 @@ func (h *Host) ReadIndex(ctx context.Context, s id.Structure) (uint64, error) {
 	if !ok {
 		return 0, ErrUnknownGroup
 	}
-	return replica.Ask(ctx, g, replica.Read{Question: &grouppb.ReplicaRequest{}})
+	point, err := replica.Ask(ctx, g, replica.Read{Question: &grouppb.ReplicaRequest{}})
+	return point.Index, err
 }
 
 // Panic has this node's replica of a structure panic in a step.

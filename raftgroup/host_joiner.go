@@ -199,7 +199,7 @@ func (n *joiner) requestGrant(h *Host) error {
 
 func (h *Host) askToJoin(s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {
 	resp := &grouppb.JoinResponse{}
-	req := &grouppb.JoinRequest{Structure: s[:], Node: h.env.Node[:], Nonce: nonce[:]}
+	req := &grouppb.JoinRequest{Structure: s[:], Node: h.env.Node[:], Nonce: nonce[:], Level: FeatureLevel}
 	return resp, h.env.AskLeader(s, hint, wire.MethodJoin, req, resp)
 }
 

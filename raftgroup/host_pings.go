@@ -34,7 +34,7 @@ func (pg pinger) tickWatch() {
 	}
 	pings, wakes := w.Next()
 	for _, p := range pings {
-		pg.sendNode(p.To, wire.KindPing, &p.Asks)
+		h.env.SendNode(p.To, wire.KindPing, &p.Asks)
 	}
 	if len(pings) > 0 {
 		h.env.Network.Flush() // no worker does it for the ticker
@@ -57,18 +57,6 @@ func (pg pinger) silenceLimit(node id.Node) int {
 	return h.env.ElectionTicks * factor
 }
 
-// sendNode sends what is said from host to host: it belongs to no group.
-func (pg pinger) sendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
-	h := pg.host
-	body, err := m.Marshal()
-	if err == nil {
-		err = h.env.Network.Send(to, Message{Payload: append([]byte{kind}, body...), Urgent: true})
-	}
-	if err != nil {
-		h.env.Logger.Debug("node not pinged", "node", to.String(), "error", err)
-	}
-}
-
 // handleNode takes what another host says to this one.
 func (pg pinger) handleNode(from id.Node, payload []byte) error {
 	h := pg.host
@@ -76,6 +64,10 @@ func (pg pinger) handleNode(from id.Node, payload []byte) error {
 		return fmt.Errorf("%w: %d bytes from host to host", wire.ErrBadMessage, len(payload))
 	}
 	switch body := payload[1:]; payload[0] {
+	case wire.KindClockProbe, wire.KindClockReply:
+		return h.rt.Time.Handle(from, payload[0], body)
+	case wire.KindKeepAlive, wire.KindKeepAliveAck:
+		return h.rt.Leases.Handle(from, payload[0], body)
 	case wire.KindPing:
 		var m grouppb.NodePing
 		if err := wire.Decode(body, &m); err != nil {
@@ -143,7 +135,7 @@ func (pg pinger) answerPing(from id.Node, m *grouppb.NodePing) error {
 		}
 		pong.Refused = append(pong.Refused, l)
 	}
-	pg.sendNode(from, wire.KindPong, &pong)
+	h.env.SendNode(from, wire.KindPong, &pong)
 	h.env.Network.Flush()
 	return nil
 }
@@ -162,7 +154,7 @@ const maxPing = 64 << 10
 // probe asks for a node: a ping has the network connect.
 func (pg pinger) probe(node id.Node) {
 	h := pg.host
-	pg.sendNode(node, wire.KindPing, &grouppb.NodePing{})
+	h.env.SendNode(node, wire.KindPing, &grouppb.NodePing{})
 	h.env.Network.Flush()
 }
 

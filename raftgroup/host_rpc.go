@@ -117,8 +117,8 @@ func (srv rpcServer) serveRead(ctx context.Context, request []byte) (wire.ProtoM
 	if err != nil {
 		return nil, err
 	}
-	index, err := replica.Ask(ctx, g, replica.Read{Question: &question})
-	return &grouppb.ReadResponse{Index: index}, err
+	point, err := replica.Ask(ctx, g, replica.Read{Question: &question})
+	return &grouppb.ReadResponse{Index: point.Index, Time: point.Time}, err
 }
 
 // serveHosting says whether this node has a replica. That it has not is for

@@ -48,6 +48,11 @@ func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Ses
 	if cfg.Provider == nil && cfg.Machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, ErrNoProvider)
 	}
+	if cfg.Machine == nil {
+		cfg.SessionTTL = 0 // nothing would renew it
+	} else if err := CheckSessionTTL(cfg.SessionTTL); err != nil && cfg.SessionTTL != 0 {
+		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, err)
+	}
 	stored, err := subscription.StoredPosition(h.env.Cluster(), cfg)
 	if err != nil {
 		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, err)

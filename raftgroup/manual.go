@@ -21,8 +21,12 @@ func (m *Manual) Offer(p []byte) error { return m.inner().Offer(p) }
 func (m *Manual) Leave() { m.inner().Leave() }
 
 // Poll returns the next commit, or nil for a nil; ok is false if there is
-// nothing now, ended true if there never will be.
+// nothing now, ended true if there never will be. With a state machine, it makes all calls
+// that are due instead, and ok is false.
 func (m *Manual) Poll() (p []byte, ok, ended bool) { return m.inner().Poll() }
+
+// Subscription gives access to the methods for a state machine. Those that wait must be called from a task.
+func (m *Manual) Subscription() *Subscription { return (*Subscription)(m.inner().Subscription()) }
 
 // News reports whether something was committed, or ended, since it was last
 // asked: without that, Poll has nothing that it did not have then, but for a

@@ -22,6 +22,8 @@ type SubscriptionConfig struct {
 	Machine StateMachine
 	// Progress, if not nil, follows the Machine.
 	Progress Progress
+	// SessionTTL is the TTL of a Machine's sessions. Zero leaves their expiry to Config.SessionTimeout.
+	SessionTTL time.Duration
 	// MaxProposal bounds one proposal, in bytes. Default 8 MiB.
 	MaxProposal int
 	// Window bounds the proposals whose fate is not known yet, in bytes (each

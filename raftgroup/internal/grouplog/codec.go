@@ -8,7 +8,8 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
-const stateVersion = 1
+// A state's version is one more than its feature level, so an older binary refuses fields that it would drop.
+const stateVersion = 1 + uint32(MaxLevel)
 
 // Clone returns an independent copy, for a delivery cursor to run on with.
 func (s *State) Clone() (*State, error) {
@@ -22,7 +23,7 @@ func (s *State) Clone() (*State, error) {
 // Encode is what a snapshot has in its head.
 func (s *State) Encode() ([]byte, error) {
 	m := grouppb.State{
-		Version: stateVersion, Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
+		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
 		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
 		Options: s.Options.Encode(), Deleted: s.Deleted,
 	}
@@ -57,7 +58,7 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 	}
 	s := &State{
 		Group: group, Index: m.Index, Term: m.Term, Commits: m.Commits, bytes: m.Bytes, Clock: m.Clock, BaseSet: m.BaseSet,
-		Conf: decodeConf(m.Conf), next: id.Replica(m.NextReplica), Options: decodeOptions(m.Options), Deleted: m.Deleted,
+		Conf: decodeConf(m.Conf), next: id.Replica(m.NextReplica), Options: decodeOptions(m.Options), Deleted: m.Deleted, Level: Level(m.Version - 1),
 	}
 	err := CheckConf(s.Conf)
 	if err != nil {

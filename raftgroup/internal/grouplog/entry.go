@@ -14,7 +14,7 @@ import (
 //
 //	0  u8   format version
 //	1  u8   kind
-//	2  u16  reserved, zero
+//	2  u16  flags: flagVerified, or zero
 //	4  i64  leader's clock, Unix nanoseconds, stamped by the leader at append
 //
 // A batch continues:
@@ -54,8 +54,10 @@ const (
 	KindDeleted          Kind = 10
 	KindOptions          Kind = 11
 	KindRebuilt          Kind = 12
+	KindFeatureLevel     Kind = 13
+	KindTick             Kind = 14
 
-	lastKind = KindRebuilt
+	lastKind = KindTick
 )
 
 // Errors of the entry format.
@@ -139,6 +141,7 @@ func EncodeRecord(kind Kind, body Record) ([]byte, error) {
 // StampClock writes the leader's clock into an entry that is about to be appended.
 func StampClock(data []byte, clock int64) {
 	if len(data) >= fixedHeaderSize {
+		data[2] &^= flagVerified
 		binary.LittleEndian.PutUint64(data[4:], uint64(clock))
 	}
 }

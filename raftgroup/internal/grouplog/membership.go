@@ -68,6 +68,9 @@ func (s *State) applyIntent(kind Kind, data []byte, o *Outcome) error {
 	}
 	copy(o.Nonce[:], m.Nonce)
 	o.Node = node
+	if Level(m.Level) < s.Level {
+		return nil
+	}
 	for k := range s.Intents {
 		if i := &s.Intents[k]; i.nonce == o.Nonce && i.Node == node {
 			// A retry: the same answer, and the log stays for it as long again.
@@ -101,7 +104,9 @@ func (s *State) applyConf(e *raftpb.Entry, o *Outcome) error {
 		return fmt.Errorf("%w: context of a configuration change: %w", ErrMalformedEntry, err)
 	}
 	copy(o.Nonce[:], ctx.Nonce)
-	s.Clock = max(s.Clock, ctx.Clock)
+	if s.Level == LevelBase { // see trustsStamp
+		s.Clock = max(s.Clock, ctx.Clock)
+	}
 	for _, c := range cc.Changes {
 		if c.GetType() != raftpb.ConfChangeRemoveNode && !s.MayAdd(c.GetNodeId()) {
 			return nil

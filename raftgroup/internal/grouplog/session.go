@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -20,7 +21,8 @@ type Session struct {
 	Last        uint64 // last number that counted
 	Node        id.Node
 	Incarnation uint64
-	Nonce       [16]byte // of the SessionOpen
+	Nonce       [16]byte      // of the SessionOpen
+	TTL         time.Duration // 0: it expires when gossip has lost its node
 }
 
 // tombstone says how far an ended session had come.
@@ -136,10 +138,10 @@ func (t *SessionTable) end(id uint64) bool {
 	return true
 }
 
-// expire ends a session if it has not moved on from last.
+// expire ends a session if it has not moved on from last. Proposals do not renew a TTL.
 func (t *SessionTable) expire(id, last uint64) bool {
 	s := t.Live[id]
-	return s != nil && s.Last == last && t.end(id)
+	return s != nil && (s.Last == last || s.TTL > 0) && t.end(id)
 }
 
 // Verdict is what became of a batch.
@@ -194,7 +196,7 @@ func (t *SessionTable) Sorted() []*Session {
 
 func (t *SessionTable) encode(into *grouppb.State) {
 	for _, s := range t.Sorted() {
-		into.Sessions = append(into.Sessions, &grouppb.Session{Id: s.ID, Last: s.Last, Node: s.Node[:], Incarnation: s.Incarnation, Nonce: s.Nonce[:]})
+		into.Sessions = append(into.Sessions, &grouppb.Session{Id: s.ID, Last: s.Last, Node: s.Node[:], Incarnation: s.Incarnation, Nonce: s.Nonce[:], Ttl: int64(s.TTL)})
 	}
 	for _, b := range t.Tombstones {
 		into.Tombstones = append(into.Tombstones, &grouppb.Tombstone{Session: b.session, Last: b.last})
@@ -208,7 +210,7 @@ func (t *SessionTable) decode(from *grouppb.State) error {
 		if err != nil {
 			return err
 		}
-		live := &Session{ID: s.Id, Last: s.Last, Node: node, Incarnation: s.Incarnation}
+		live := &Session{ID: s.Id, Last: s.Last, Node: node, Incarnation: s.Incarnation, TTL: time.Duration(s.Ttl)}
 		copy(live.Nonce[:], s.Nonce)
 		if t.Live[live.ID] != nil || t.Opened(node, live.Nonce) != nil {
 			return fmt.Errorf("%w: session %d is there twice", ErrMalformedEntry, live.ID)

@@ -3,6 +3,7 @@ package grouplog
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -36,6 +37,7 @@ type State struct {
 	Request   *SnapshotRequest // the snapshot that is due and not yet announced
 	Options   Options
 	Deleted   bool
+	Level     Level
 }
 
 // Announcement is the newest snapshot that the log knows.
@@ -120,7 +122,9 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 	if err != nil {
 		return err
 	}
-	s.Clock = max(s.Clock, clock)
+	if s.trustsStamp(data) {
+		s.Clock = max(s.Clock, clock)
+	}
 	o.Kind = kind
 	switch kind {
 	case KindBatch:
@@ -137,6 +141,8 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 		return s.applyDeleted(data, o)
 	case KindOptions:
 		return s.applyOptions(data, o)
+	case KindFeatureLevel:
+		return s.applyLevel(data, clock, o)
 	case KindRebuilt:
 		return s.applyRebuilt(data, o)
 	}
@@ -152,6 +158,10 @@ func (s *State) applyBatch(data []byte, o *Outcome) error {
 	o.Batch, o.Session = b, b.Session
 	if s.Deleted {
 		o.Verdict = VerdictUnknown
+		return nil
+	}
+	if !s.trustsStamp(data) {
+		o.Verdict = VerdictGap // its time would be stale, so the proposer sends it again
 		return nil
 	}
 	o.From, o.Verdict = s.Sessions.count(b.Session, b.First, b.Count)
@@ -190,6 +200,9 @@ func (s *State) applySession(kind Kind, data []byte, o *Outcome) error {
 			return nil
 		}
 		o.Ended, o.OK = s.Sessions.open(o.Index, node, m.Incarnation, o.Nonce, int(s.Options.MaxSessions))
+		if o.OK && s.Level >= LevelExtended {
+			s.Sessions.Live[o.Index].TTL = time.Duration(max(m.Ttl, 0))
+		}
 	case KindSessionClose:
 		var m grouppb.SessionClose
 		if err := DecodeRecord(data, &m); err != nil {

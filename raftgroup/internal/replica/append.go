@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -55,6 +56,9 @@ func (w *appender) append(g *Replica, m *raftpb.Message) {
 	}
 	if n := len(m.GetEntries()); n > 0 {
 		g.lastIndex = m.GetEntries()[n-1].GetIndex()
+		if g.leader.leading && slices.ContainsFunc(m.GetEntries(), func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal }) {
+			g.leader.lastConfEntry = g.lastIndex
+		}
 		if g.leader.leading && g.leader.changeIndex == 0 {
 			g.leader.changeIndex = g.lastIndex // its first entry, and perhaps some of others before it
 		}

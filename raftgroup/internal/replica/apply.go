@@ -55,6 +55,11 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 	case grouplog.KindSessionOpen:
 		g.sessions.onSessionOpen(g, o)
+		if g.timing != nil {
+			g.timing.leases.Opened()
+		}
+	case grouplog.KindFeatureLevel:
+		g.schedule() // subscriptions may be waiting for it
 	case grouplog.KindSessionClose, grouplog.KindSessionExpire:
 		if o.OK {
 			g.sessions.onSessionEnd(g, o.Session)

@@ -54,6 +54,7 @@ type leaderDuties struct {
 	lateMake         time.Duration // how long a snapshot has taken that came after its time-out
 	failedRequest    uint64        // index of the last one whose maker, on this node, could not store it
 	changeIndex      uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
+	lastConfEntry    uint64        // this leader has appended no membership change after it
 	confirmPending   bool          // the end of a joint change is to be written by a majority: see confirmEnd
 	changeProposedAt time.Time     // a membership change was proposed then, and nothing was heard of it
 	transferredAt    time.Time     // when it last began to hand over the lead
@@ -419,7 +420,7 @@ func (d *leaderDuties) expireSessions(g *Replica, nodes []api.Node) {
 		if _, member := g.state.ReplicaOn(s.Node); m.back || !member {
 			timeout = min(timeout, api.ResubscribeTime)
 		}
-		if g.now.Sub(m.since) < timeout {
+		if g.now.Sub(m.since) < timeout || s.TTL > 0 && !m.back { // its owner may still rely on the TTL
 			continue
 		}
 		m.since = g.now // if it is void, start over

@@ -29,13 +29,17 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, err)
 		return
 	}
+	if grouplog.Level(ask.Request.Level) < g.state.Level {
+		reply(nil, fmt.Errorf("%w: %w", wire.ErrRefused, &api.UpgradeError{Structure: g.key.Structure, Nodes: []string{ask.Node.String()}}))
+		return
+	}
 	var nonce [16]byte
 	copy(nonce[:], ask.Request.Nonce)
 	if !g.leader.admitsJoiner(g, ask.Node, nonce) {
 		reply(nil, fmt.Errorf("group %s: %w: many nodes are getting a replica", g.key, api.ErrBusy))
 		return
 	}
-	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: g.snaps.held.Index}
+	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: g.snaps.held.Index, Level: ask.Request.Level}
 	g.records.awaitRecord(g, nonce, func() error { return g.proposeRecord(grouplog.KindReplicaIntent, intent) }, func(o grouplog.Outcome, err error) {
 		if err == nil && !o.OK {
 			err = fmt.Errorf("group %s: %w: no replica for node %s", g.key, wire.ErrRefused, ask.Node)

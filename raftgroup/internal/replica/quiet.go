@@ -58,7 +58,7 @@ func (g *Replica) isIdle() bool {
 		return false
 	case !g.leaderContact.lostAt.IsZero(): // a learner, whose next tick ends that, now that its leader is heard
 		return false
-	case len(g.disk.appends) > 0 || len(g.records.waiters) > 0 || len(g.reads.confirmations) > 0 || len(g.closing) > 0 || len(g.sessions.orphanSessions) > 0 || grouplog.IsJoint(g.state.Conf) || !g.isMember():
+	case len(g.disk.appends) > 0 || len(g.records.waiters) > 0 || g.reads.isWaiting() || len(g.closing) > 0 || len(g.sessions.orphanSessions) > 0 || grouplog.IsJoint(g.state.Conf) || !g.isMember():
 		return false
 	case g.state.Index != g.lastIndex || g.rn.BasicStatus().GetCommit() != g.lastIndex:
 		return false
@@ -334,6 +334,7 @@ func (q *quietness) tellNotLeading(g *Replica) {
 // stopResting takes a replica that ends, one way or the other, out of the watch.
 func (q *quietness) stopResting(g *Replica) {
 	g.quietness = quietness{}
+	g.host.alarms.Set(g, time.Time{})
 	g.host.Watch.Wake(g)
 	g.host.ticking.Add(g)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
 // readIndex holds the requests that wait for a majority to confirm this leader.
@@ -28,6 +29,13 @@ type leadConfirmation struct {
 	check *voterCheck // nil: a majority is enough
 	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
 	done  func(error)
+
+	keepAlive bool // it does not keep the group from quiescing
+}
+
+// isWaiting reports whether anything but keep-alives waits for a confirmation.
+func (ri *readIndex) isWaiting() bool {
+	return slices.ContainsFunc(ri.confirmations, func(q *leadConfirmation) bool { return !q.keepAlive })
 }
 
 // confirm calls done, in a step, once a majority has confirmed that this
@@ -185,7 +193,8 @@ func (ri *readIndex) isConfirmedBy(g *Replica, question *grouppb.ReplicaRequest)
 // Read is a ReadIndex request from another node.
 type Read struct{ Question *grouppb.ReplicaRequest }
 
-func (r Read) serve(g *Replica, reply func(uint64, error)) {
+func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
+	reply := withLogTime(g, answer)
 	if err := g.guard.vetReader(g, r.Question); err != nil {
 		reply(0, err)
 		return
@@ -199,13 +208,15 @@ func (r Read) serve(g *Replica, reply func(uint64, error)) {
 
 // localAnswer is the answer to a localRead.
 type localAnswer struct {
-	index uint64      // if this replica leads
-	at    logPosition // for the leader to check, if it does not
+	point subscription.ReadPoint // if this replica leads
+	at    logPosition            // for the leader to check, if it does not
 }
 
 // localRead is a ReadIndex request of a subscription on this node.
 type localRead struct{}
 
 func (localRead) serve(g *Replica, reply func(localAnswer, error)) {
-	g.reads.readStep(g, func(index uint64, err error) { reply(localAnswer{index, g.store.committedPosition(g)}, err) })
+	g.reads.readStep(g, withLogTime(g, func(point subscription.ReadPoint, err error) {
+		reply(localAnswer{point, g.store.committedPosition(g)}, err)
+	}))
 }

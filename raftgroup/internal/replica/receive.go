@@ -154,11 +154,13 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 				return
 			}
 			g.hints.noteProposals(m)
-			for _, e := range m.GetEntries() {
-				grouplog.StampClock(e.GetData(), g.leader.clock(g))
-			}
 		} else {
 			m.From = new(uint64(g.self)) // raft passes it on, and whoever gets it sees that it comes from here
+		}
+		for _, e := range m.GetEntries() {
+			if !g.leader.admitEntry(g, e.GetData()) {
+				return
+			}
 		}
 	case raftpb.MsgAppResp:
 		switch {

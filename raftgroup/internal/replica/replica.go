@@ -79,6 +79,7 @@ type Replica struct {
 	tail tail // of the log, in bytes
 
 	sessions sessions
+	timing   *timing // nil until the group or a subscription needs a feature level
 
 	*activeState // nil between two steps of a replica that rests, most of the time
 	*leaderState // the same, of one that does not lead
@@ -208,8 +209,8 @@ func (g *Replica) proposeRecord(kind grouplog.Kind, body wire.ProtoMessage) erro
 
 // proposeData proposes an encoded entry.
 func (g *Replica) proposeData(data []byte) error {
-	if g.isLeader() {
-		grouplog.StampClock(data, g.leader.clock(g))
+	if !g.leader.admitEntry(g, data) {
+		return fmt.Errorf("group %s: propose: %w", g.key, raft.ErrProposalDropped)
 	}
 	if err := g.rn.Propose(data); err != nil {
 		return fmt.Errorf("group %s: propose: %w", g.key, err)
@@ -221,6 +222,10 @@ func (g *Replica) proposeData(data []byte) error {
 // ahead, as after a leader whose clock was wrong, it goes on at half the speed until the
 // time has caught up: what the log keeps for new replicas, it keeps for minutes of its clock.
 func (d *leaderDuties) clock(g *Replica) int64 {
+	if g.state.Level > grouplog.LevelBase {
+		now, _ := timingOf(g).now(g)
+		return now
+	}
 	floor := d.clockBase + int64(g.now.Sub(d.clockBaseAt)/2)
 	if d.clockBaseAt.IsZero() || g.state.Clock > floor {
 		d.clockBase, d.clockBaseAt, floor = g.state.Clock, g.now, g.state.Clock

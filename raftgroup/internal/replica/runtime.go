@@ -10,7 +10,9 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/clustertime"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
@@ -32,6 +34,10 @@ type Runtime struct {
 	Conflicts ConflictList              // with replicas on other nodes
 	unwritten atomic.Int64              // bytes that wait for the log store or in mailboxes, of all groups
 	News      atomic.Uint64             // changes of statuses, and of which replicas there are
+
+	Time   *clustertime.Clock
+	Leases *lease.Keeper
+	alarms sched.Alarms[*Replica] // steps that are due at a time, also while quiesced
 
 	placements  *rate.Limiter // replicas that leaders here have others get
 	repairSlots chan struct{} // one for each replica that fetches entries
@@ -76,6 +82,7 @@ type Registry interface {
 	Requeue(s *Session)
 	// HasSession reports whether a subscription on this node has a session ID.
 	HasSession(s id.Structure, session uint64) bool
+	lease.Server
 }
 
 // NewRuntime returns a runtime without replicas. It starts no goroutine.
@@ -84,11 +91,16 @@ func NewRuntime(env *hostenv.Env, registry Registry) *Runtime {
 		Env: env, registry: registry, Files: snapfiles.NewStore(env), ready: sched.NewQueue[*Replica](),
 		Watch:      liveness.NewWatch(func(g *Replica) bool { return g.status.Load().Subscriptions > 0 }),
 		placements: newPlacementLimiter(), repairSlots: make(chan struct{}, maxRepairs),
+		Time: clustertime.New(env), Leases: lease.NewKeeper(env, registry),
 	}
 }
 
 // Tick ticks every replica that is not quiesced. Calls must not overlap.
 func (h *Runtime) Tick() {
+	h.Leases.Tick()
+	for _, g := range h.alarms.Take(h.Clock.Now(), h.Time.Tick()) {
+		g.schedule()
+	}
 	active, missed := h.ticking.Members(), h.missedTicks()
 	for _, g := range active {
 		g.tick(missed)

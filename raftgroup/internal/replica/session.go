@@ -24,8 +24,10 @@ type Session struct {
 	incarnation      id.Incarnation     // of the group that it hung on first
 	nonce            [16]byte           // of the SessionOpen under way
 	abandonedSession uint64             // the last session that was given up, to be closed before another one opens; 0: none
-	opening          retry              // of the SessionOpen
-	refused          bool               // the structure had no room for its session
+	opening          retry              // of the SessionOpen, and then of the expiry of a lost lease
+	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before
+	level            levelRequest
+	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool
 	kept             keptMaker
@@ -64,7 +66,7 @@ func (s *Session) requeue(g *Replica) {
 
 // isIdle reports whether a subscription waits for nothing from its group.
 func (s *Session) isIdle(st *grouplog.State) bool {
-	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) {
+	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() {
 		return false
 	}
 	proposals, sealed := s.port.Inbox()

@@ -59,6 +59,9 @@ func (ss *sessions) attach(g *Replica, sub *Session) {
 		ss.bySession, ss.byNonce = make(map[uint64]*Session), make(map[[16]byte]*Session)
 	}
 	ss.subs = append(ss.subs, sub)
+	if sub.Level() > grouplog.LevelBase {
+		timingOf(g)
+	}
 	g.statusDirty = true
 	if g.failure != nil {
 		sub.Report(fmt.Errorf("group %s: %w", g.key, g.failure))
@@ -107,6 +110,9 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if g.rn == nil || g.failure != nil || ss.isClosing(g, sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
 		return
 	}
+	if g.state.Level < sub.Level() {
+		return // see requestLevel
+	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
 		return // to ask again would only fill the log
 	}
@@ -115,7 +121,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 			sub.Report(fmt.Errorf("group %s: open session: %w", g.key, err))
 			return
 		}
-		ss.byNonce[sub.nonce] = sub
+		ss.byNonce[sub.nonce], sub.firstAsked = sub, g.now
 	}
 	if s := g.state.Sessions.Opened(g.host.Node, sub.nonce); s != nil {
 		// The entry that opened it was skipped here, by a snapshot that has the
@@ -123,7 +129,9 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 		ss.sessionOpened(g, sub, s.ID)
 		return
 	}
-	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation()})
+	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{
+		Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation(), Ttl: int64(sub.Config().SessionTTL),
+	})
 	if err == nil {
 		sub.opening.tried(g.now)
 	} else if !errors.Is(err, raft.ErrProposalDropped) {
@@ -164,13 +172,14 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	delete(ss.byNonce, sub.nonce)
 	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
 	sub.prop.Opened(session, g.now)
-	sub.port.SetSession(session)
+	sub.port.OpenSession(g.host.Leases, g.key, session, sub.firstAsked)
 	ss.bySession[session] = sub
 	if err := sub.port.CheckSession(session, g.state.BaseSet); err != nil {
 		ss.evictOne(g, sub, err)
 		return
 	}
 	if sub.finished {
+		sub.port.Closing()
 		ss.closeSession(g, session)
 	}
 	if !g.state.BaseSet {
@@ -183,7 +192,7 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 // base: before that there is nothing to hand out, and the provider that brings
 // the base must have returned before anything is.
 func (ss *sessions) maybeStartDelivery(g *Replica, sub *Session) {
-	if !sub.started && g.state != nil && g.state.BaseSet {
+	if !sub.started && g.state != nil && g.state.BaseSet && g.state.Level >= sub.Level() {
 		sub.started = true
 		sub.port.Begin()
 	}
@@ -213,7 +222,7 @@ func (ss *sessions) onSessionEnd(g *Replica, session uint64) {
 	last, _, known := g.state.Sessions.Last(session)
 	lost := sub.prop.InFlight()
 	sub.prop.Ended(last, known, g.now, sub.settle)
-	sub.port.SetSession(0)
+	sub.port.EndSession(api.ErrSessionEnded)
 	sub.opening = retry{}
 	if !sub.finished {
 		g.log.Warn("session ended by the group", "session", session, "in_flight", lost)
@@ -289,6 +298,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 			sub.prop.Tick(g.now)
 		}
 		ss.openSession(g, sub)
+		sub.expireLostLease(g)
 		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
 			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
@@ -311,6 +321,7 @@ func (ss *sessions) checkDrained(g *Replica, sub *Session) {
 		return
 	}
 	sub.finished = true
+	sub.port.Closing()
 	if s := sub.prop.Session; s != 0 {
 		ss.closeSession(g, s)
 	}
@@ -351,7 +362,7 @@ func (ss *sessions) abandonWindow(g *Replica, sub *Session) {
 	if s := sub.prop.Session; s != 0 {
 		delete(ss.bySession, s)
 		sub.prop.Opened(0, g.now)
-		sub.port.SetSession(0)
+		sub.port.EndSession(g.failure)
 		sub.abandonedSession = s
 	}
 }
@@ -363,6 +374,7 @@ func (ss *sessions) detach(g *Replica, sub *Session) {
 	ss.subs = slices.DeleteFunc(ss.subs, func(s *Session) bool { return s == sub })
 	delete(ss.byNonce, sub.nonce)
 	delete(ss.bySession, sub.prop.Session)
+	sub.port.Closing()
 	switch {
 	case g.host.Ctx.Err() != nil:
 	case sub.prop.Session != 0:

@@ -68,20 +68,20 @@ func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Wr
 	return nil
 }
 
-func (s source) ReadIndex(ctx context.Context) (uint64, error) {
+func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 	g, h := s.g, s.g.host
 	within, cancel := h.Tasks.Within(ctx, h.CallTimeout)
 	defer cancel()
 	local, err := Ask(within, g, localRead{})
 	var nl *wire.NotLeader
 	if !errors.As(err, &nl) || nl.Leader.IsZero() {
-		return local.index, err
+		return local.point, err
 	}
 	question := g.named(g.self)
 	question.Term, question.History = nl.Term, local.at.encode()
 	var resp grouppb.ReadResponse
 	err = h.Ask(within, nl.Leader, wire.MethodRead, question, &resp)
-	return resp.Index, err
+	return subscription.ReadPoint{Index: resp.Index, Time: resp.Time}, err
 }
 
 // providerFailed shows a fault of user code in the status.

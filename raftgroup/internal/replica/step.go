@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // run is the step: it takes what is in the mailbox, works it off and lets
@@ -94,6 +95,9 @@ func (g *Replica) step(events []event, ticks int) {
 	g.heartbeats.ticking = ticks > 0
 	if ticks > 0 {
 		g.onTick()
+	}
+	if g.timing != nil || g.state.Level > grouplog.LevelBase {
+		timingOf(g).step(g)
 	}
 	g.sessions.takeInboxes(g)
 	g.sessions.propose(g)

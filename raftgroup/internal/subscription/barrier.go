@@ -39,9 +39,9 @@ type readRounds struct {
 // readRound is one confirmation.
 type readRound struct {
 	waiting int // who wait for it, guarded by the rounds
-	index   uint64
+	point   ReadPoint
 	err     error
-	done    chan struct{} // closed: index or err are there
+	done    chan struct{} // closed: point or err are there
 }
 
 // ReadBarrier implements raftgroup.Subscription.ReadBarrier, which has the contract.
@@ -65,12 +65,16 @@ func (s *Subscription) barrier(ctx context.Context) (uint64, error) {
 		err = s.owner.ExplainConflict(s.explainLeaderless(ctx.Err()))
 	}
 	if err == nil {
-		err = s.machine.awaitIndex(ctx, r.index)
+		err = s.machine.awaitIndex(ctx, r.point.Index)
+	}
+	var index uint64
+	if err == nil {
+		index, err = s.machine.awaitTimers(ctx, r.point)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
 	}
-	return r.index, nil
+	return index, nil
 }
 
 // join takes part in the next round; nil: there is none any more.
@@ -105,23 +109,23 @@ func (q *readRounds) serve() {
 		if r == nil {
 			return
 		}
-		r.index, r.err = q.confirm(r)
+		r.point, r.err = q.confirm(r)
 		close(r.done)
 	}
 }
 
 // confirm asks until there is an answer, or nobody waits for one.
-func (q *readRounds) confirm(r *readRound) (uint64, error) {
+func (q *readRounds) confirm(r *readRound) (ReadPoint, error) {
 	for {
 		ctx, cancel := context.WithCancel(q.m.ctx)
 		q.asking(cancel)
-		index, err := q.confirmUntil(ctx, r)
+		point, err := q.confirmUntil(ctx, r)
 		cancel()
 		if !errors.Is(err, errAskAgain) {
-			return index, err
+			return point, err
 		}
 		if q.m.ctx.Err() != nil {
-			return 0, q.m.why()
+			return ReadPoint{}, q.m.why()
 		}
 	}
 }
@@ -129,23 +133,23 @@ func (q *readRounds) confirm(r *readRound) (uint64, error) {
 var errAskAgain = errors.New("there is another leader")
 
 // confirmUntil is confirm until ctx ends: errAskAgain.
-func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (uint64, error) {
+func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (ReadPoint, error) {
 	for pause := firstReadRetry; ; pause = min(2*pause, lastReadRetry) {
-		index, err := q.m.sub.readIndex(ctx)
+		point, err := q.m.sub.readIndex(ctx)
 		switch {
 		case err == nil:
-			return index, nil
+			return point, nil
 		case errors.Is(err, wire.ErrGone):
-			return 0, fmt.Errorf("%w: %w", api.ErrDeleted, err)
+			return ReadPoint{}, fmt.Errorf("%w: %w", api.ErrDeleted, err)
 		}
 		q.mu.Lock()
 		wanted := r.waiting > 0
 		q.mu.Unlock()
 		if !wanted {
-			return 0, err
+			return ReadPoint{}, err
 		}
 		if q.m.sub.env.Sleep(ctx, pause) != nil {
-			return 0, errAskAgain
+			return ReadPoint{}, errAskAgain
 		}
 	}
 }

@@ -27,6 +27,11 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	return x
 }
 
+// needsLevel reports whether the machine depends on anything that the first release lacks.
+func (x *extensions) needsLevel() bool {
+	return x.applier != nil || x.observer != nil || x.timers != nil
+}
+
 // position names a call for the entry that a state has applied last.
 func (m *machine) position(at *grouplog.State, call uint32) api.Position {
 	return api.NewPosition(api.PositionParts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call, Time: at.Clock})

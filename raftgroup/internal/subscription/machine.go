@@ -34,10 +34,12 @@ type machine struct {
 	cluster id.Cluster
 	extensions
 	applyWaiters
-	reads   readRounds
-	fresh   freshness
-	reached highWater
-	resume  resumption
+	deadline deadlines
+	slot     sessionSlot
+	reads    readRounds
+	fresh    freshness
+	reached  highWater
+	resume   resumption
 }
 
 func newMachine(s *Subscription, user api.StateMachine) *machine {
@@ -102,6 +104,9 @@ func (m *machine) deliverReady(d *deliverer) bool {
 	} else {
 		going = m.restore(d, r)
 	}
+	if !going && s.manual {
+		return false // the next poll tries again
+	}
 	s.mu.Lock()
 	s.due = nil // it was served, and its bytes need not stay
 	s.mu.Unlock()
@@ -118,6 +123,7 @@ func (m *machine) apply(d *deliverer) {
 		_ = m.call("Apply", func() error { results = m.applyChanges(d.cursor.State, &d.readyFrom); return nil })
 	}
 	clear(changes)
+	m.publishDeadline(d.cursor.State)
 	if m.broken == nil {
 		m.advance(d.index(), &d.readyFrom, results)
 	}
@@ -125,6 +131,9 @@ func (m *machine) apply(d *deliverer) {
 
 // caughtUp notes that all is applied up to where delivery waits.
 func (m *machine) caughtUp(d *deliverer) {
+	if d.rendezvous == nil {
+		m.publishDeadline(d.cursor.State)
+	}
 	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, api.CallTimer) {
 		m.advance(d.index(), nil, nil)
 	}
@@ -207,7 +216,7 @@ func (m *machine) capture(r *rendezvous) {
 		}
 		return
 	}
-	m.writer.Go(func() {
+	m.goWrite(func() {
 		defer m.writing.Store(false)
 		err := errWriteEnded // unless it returns
 		defer func() {
@@ -220,6 +229,15 @@ func (m *machine) capture(r *rendezvous) {
 			s.obstacles.provider.Store(nil)
 		}
 	})
+}
+
+// goWrite runs the writer of a snapshot. A simulation has only one thread.
+func (m *machine) goWrite(write func()) {
+	if m.sub.manual {
+		write()
+		return
+	}
+	m.writer.Go(write)
 }
 
 var (
@@ -281,7 +299,7 @@ func (m *machine) restore(d *deliverer, r *rendezvous) bool {
 			}
 			return true
 		}
-		if !s.pause(baseRetry) {
+		if s.manual || !s.pause(baseRetry) {
 			return false
 		}
 		err = m.load(r)
@@ -410,6 +428,7 @@ func (m *machine) end() {
 	m.cancel()
 	m.applyWaiters.end(m.sub.why())
 	m.reads.end()
+	m.endSessions()
 	if p := m.sub.cfg.Progress; p != nil {
 		p.Ended(m.why())
 	}

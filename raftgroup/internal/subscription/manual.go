@@ -57,6 +57,9 @@ func (m *Manual) Poll() (p []byte, ok, ended bool) {
 		}
 		return nil, false, ended
 	}
+	if m.s.machine != nil {
+		return nil, false, m.driveMachine()
+	}
 	p, st := m.d.next()
 	if st == stepAsk {
 		m.s.noteProviderAnswer(m.s.callProvider())
@@ -67,6 +70,36 @@ func (m *Manual) Poll() (p []byte, ok, ended bool) {
 	}
 	return p, st == stepDeliver, st == stepEnd
 }
+
+// driveMachine is Subscription.drive without the waits. It reports whether the subscription has ended.
+func (m *Manual) driveMachine() (ended bool) {
+	machine, d := m.s.machine, &m.d
+	for !m.ended {
+		st := stepDeliver // a failed restore is still due
+		if d.rendezvous == nil || isClosed(d.rendezvous.done) {
+			st = d.poll()
+		}
+		if st != stepDeliver {
+			machine.caughtUp(d)
+		}
+		switch st {
+		case stepDeliver:
+			if !machine.deliverReady(d) {
+				return false
+			}
+		case stepAsk:
+			m.s.noteProviderAnswer(m.s.callProvider())
+		case stepEnd:
+			m.finish()
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// Subscription returns the subscription that m drives.
+func (m *Manual) Subscription() *Subscription { return m.s }
 
 // finish does what the end of Subscription.run does. Nothing steps the group
 // while the caller is here.

@@ -30,9 +30,6 @@ func (p Port) Settle(f grouplog.Settlement, applied uint64, cause error) {
 	p.s.settleAt(f, applied, cause)
 }
 
-// SetSession records the session ID; 0 means none.
-func (p Port) SetSession(session uint64) { p.s.session.Store(session) }
-
 // Begin starts delivery. It must be called at most once.
 func (p Port) Begin() { close(p.s.begin) }
 

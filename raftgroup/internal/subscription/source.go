@@ -28,7 +28,7 @@ type Source interface {
 	// FetchRange gets the committed entries [first, end) from other replicas. The one before is of term.
 	FetchRange(first, end, term uint64) ([]*raftpb.Entry, error)
 	// ReadIndex returns an index that covers everything committed before the call.
-	ReadIndex(ctx context.Context) (uint64, error)
+	ReadIndex(ctx context.Context) (ReadPoint, error)
 
 	// SnapshotIndex is the index of the newest snapshot, or 0.
 	SnapshotIndex() uint64
@@ -65,6 +65,12 @@ type Owner interface {
 	ExplainConflict(err error) error
 }
 
+// ReadPoint is the leader's answer to a ReadIndex request.
+type ReadPoint struct {
+	Index uint64
+	Time  int64 // the log time then; 0 at the base feature level
+}
+
 // LoadPoint is a place from which delivery can go on.
 type LoadPoint struct {
 	State  *grouplog.State
@@ -81,10 +87,10 @@ func (s *Subscription) source() Source {
 }
 
 // readIndex asks the leader up to where the log was committed when it was asked.
-func (s *Subscription) readIndex(ctx context.Context) (uint64, error) {
+func (s *Subscription) readIndex(ctx context.Context) (ReadPoint, error) {
 	g := s.source()
 	if g == nil {
-		return 0, fmt.Errorf("structure %s: %w", s.cfg.Structure, api.ErrUnknownGroup)
+		return ReadPoint{}, fmt.Errorf("structure %s: %w", s.cfg.Structure, api.ErrUnknownGroup)
 	}
 	return g.ReadIndex(ctx)
 }

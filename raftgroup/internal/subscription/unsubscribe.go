@@ -107,6 +107,7 @@ func (s *Subscription) Dismiss(cause error, index uint64) {
 	}
 	s.mu.Unlock()
 	if first {
+		s.EndLease(cause)
 		s.errs.end(cause)
 		s.drained(index)
 	}

@@ -19,6 +19,12 @@ const (
 	KindNoRoom         = 9  // the index behind which an append was dropped (replica/leader_backlog.go)
 	KindCommitHint     = 10 // a term and an index: what is committed once the receiver has it (replica/commithint.go)
 	KindMembership     = 11 // a term and a raftpb.SnapshotMetadata: what the sender has applied (replica/confchange.go)
+
+	// From host to host, and only to nodes of feature level 1.
+	KindClockProbe   = 12 // a grouppb.ClockProbe
+	KindClockReply   = 13 // the same, with the sender's time of day
+	KindKeepAlive    = 14 // a grouppb.KeepAlives
+	KindKeepAliveAck = 15 // the same, with the sessions that were renewed
 )
 
 // Urgent tells what must not wait behind bulk: elections, heartbeats, acknowledgements.

@@ -1,0 +1,189 @@
+package clustertime
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+const (
+	// maxPeers is how many peers are probed: those with the lowest IDs, so that all hosts use the same clocks.
+	maxPeers      = 6
+	probeInterval = 2 * time.Second
+	// settleTime is how long a host waits at first for clocks that would break a tie.
+	settleTime = time.Second
+	// maxRoundTrip discards replies that say too little, such as those that waited in a paused process.
+	maxRoundTrip = 5 * time.Second
+	// maxAge is how long the clock of a silent peer keeps its vote.
+	maxAge = 10 * time.Minute
+	// minStep is the smallest change of cluster time, against the monotonic clock, that Tick reports.
+	minStep = 20 * time.Millisecond
+)
+
+// Clock is one host's view of cluster time. It is safe for concurrent use.
+type Clock struct {
+	env *hostenv.Env
+
+	mu        sync.Mutex
+	startedAt time.Time // zero: nothing has needed it yet
+	probedAt  time.Time
+	hasPeers  bool      // at the last probe
+	consult   []id.Node // to be probed at the next tick
+	readings  []reading
+	advance   time.Duration
+	reported  reading // the middle values when Tick last reported a step
+}
+
+// New returns a clock that sends nothing before Start.
+func New(env *hostenv.Env) *Clock { return &Clock{env: env} }
+
+// Start begins probing, unless it has begun.
+func (c *Clock) Start() {
+	now := c.env.Clock.Now()
+	c.mu.Lock()
+	first := c.startedAt.IsZero()
+	if first {
+		c.startedAt, c.hasPeers = now, true
+	}
+	c.mu.Unlock()
+	if first {
+		c.probe(now)
+	}
+}
+
+// Now returns cluster time in Unix nanoseconds, and whether it may be written to a log. logged is that
+// log's time, which breaks ties: the earlier clock wins unless the log has already passed it. A sole
+// voter does not depend on its peers' answers.
+func (c *Clock) Now(logged int64, soleVoter bool) (_ int64, verified bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, lower, upper := c.middleLocked()
+	settled := !c.startedAt.IsZero() && (!c.hasPeers || now.Sub(c.startedAt) >= settleTime)
+	if len(c.readings) == 0 {
+		return lower, settled && soleVoter
+	}
+	verified = settled || upper-lower <= int64(Tolerance)
+	if lower < logged-int64(Tolerance) && upper-logged < logged-lower {
+		return upper, verified
+	}
+	return lower, verified
+}
+
+func (c *Clock) middleLocked() (now time.Time, lower, upper int64) {
+	now = c.env.Clock.Now()
+	lower, upper = middle(c.readings, now, c.env.Wall().UnixNano())
+	return now, lower + int64(c.advance), upper + int64(c.advance)
+}
+
+// Skew returns how far the local clock is ahead of the other nodes' clocks. If they are evenly split,
+// it is the distance to the half that disagrees.
+func (c *Clock) Skew() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	own := c.env.Wall().UnixNano()
+	lower, upper := middle(c.readings, c.env.Clock.Now(), own)
+	if own-lower >= upper-own {
+		return time.Duration(own - lower)
+	}
+	return time.Duration(own - upper)
+}
+
+// Advance adds d to all later results of Now.
+func (c *Clock) Advance(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advance += d
+}
+
+// Consult has the next tick probe these nodes too. After a restart, Raft may reach them before gossip does.
+func (c *Clock) Consult(nodes []id.Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.consult = nodes
+}
+
+// Tick sends the probes that are due. It reports whether cluster time has stepped, which invalidates
+// wake-up times that were derived from it.
+func (c *Clock) Tick() (stepped bool) {
+	c.mu.Lock()
+	if c.startedAt.IsZero() {
+		c.mu.Unlock()
+		return false
+	}
+	now, lower, upper := c.middleLocked()
+	elapsed := now.Sub(c.reported.at)
+	moved := func(from, to int64) bool { return (time.Duration(to-from) - elapsed).Abs() >= minStep }
+	if stepped = moved(c.reported.lo, lower) || moved(c.reported.hi, upper); stepped {
+		c.reported = reading{at: now, lo: lower, hi: upper}
+	}
+	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0
+	c.mu.Unlock()
+	if due {
+		c.probe(now)
+	}
+	return stepped
+}
+
+func (c *Clock) probe(now time.Time) {
+	var peers []id.Node
+	for _, n := range c.env.LiveNodes() {
+		if level, _ := c.env.LevelOf(n.ID); n.ID != c.env.Node && level >= grouplog.LevelExtended && len(peers) < maxPeers {
+			peers = append(peers, n.ID)
+		}
+	}
+	c.mu.Lock()
+	for _, node := range c.consult {
+		if node != c.env.Node && !slices.Contains(peers, node) {
+			peers = append(peers, node)
+		}
+	}
+	c.probedAt, c.consult, c.hasPeers = now, nil, len(peers) > 0
+	c.readings = slices.DeleteFunc(c.readings, func(r reading) bool { return now.Sub(r.at) > maxAge })
+	request := grouppb.ClockProbe{Incarnation: c.env.Incarnation, Sent: int64(now.Sub(c.startedAt))}
+	c.mu.Unlock()
+	for _, node := range peers {
+		c.env.SendNode(node, wire.KindClockProbe, &request)
+	}
+	c.env.Network.Flush()
+}
+
+// Handle takes a message of KindClockProbe or KindClockReply.
+func (c *Clock) Handle(from id.Node, kind byte, body []byte) error {
+	var m grouppb.ClockProbe
+	if err := wire.Decode(body, &m); err != nil {
+		return err
+	}
+	if kind == wire.KindClockReply {
+		c.record(from, &m)
+		return nil
+	}
+	m.Wall = c.env.Wall().UnixNano()
+	c.env.SendNode(from, wire.KindClockReply, &m)
+	c.env.Network.Flush()
+	c.Start() // this clock has a vote now, so its skew is worth reporting
+	return nil
+}
+
+func (c *Clock) record(from id.Node, m *grouppb.ClockProbe) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.env.Clock.Now()
+	roundTrip := now.Sub(c.startedAt.Add(time.Duration(m.Sent)))
+	if m.Incarnation != c.env.Incarnation || roundTrip < 0 || roundTrip > maxRoundTrip {
+		return
+	}
+	r := reading{node: from, at: now, lo: m.Wall, hi: m.Wall + int64(roundTrip)}
+	if i := slices.IndexFunc(c.readings, func(r reading) bool { return r.node == from }); i >= 0 {
+		r = r.narrowed(c.readings[i])
+		c.readings = slices.Delete(c.readings, i, i+1)
+	}
+	if c.readings = append(c.readings, r); len(c.readings) > maxPeers {
+		c.readings = slices.Delete(c.readings, 0, 1)
+	}
+}

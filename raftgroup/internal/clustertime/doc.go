@@ -1,0 +1,8 @@
+// Package clustertime gives leaders a time of day that one wrong clock cannot move.
+//
+// A host asks a few peers for their time and carries each answer forward on its own monotonic clock.
+// Cluster time is the median of those readings and its own time of day. A jump of the local clock is
+// therefore outvoted at once, without a message. Probing starts when a structure first needs it.
+//
+// Log time is cluster time, unless the log is ahead of it. Then a [Holdover] keeps it running.
+package clustertime

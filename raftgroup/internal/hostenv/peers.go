@@ -1,0 +1,27 @@
+package hostenv
+
+import (
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// LevelOf returns the feature level that a node advertised last.
+func (e *Env) LevelOf(node id.Node) (_ grouplog.Level, known bool) {
+	if e.FeatureLevel == nil || node == e.Node {
+		return grouplog.MaxLevel, true
+	}
+	level, known := e.FeatureLevel(node)
+	return grouplog.Level(level), known
+}
+
+// SendNode queues a message from host to host, which belongs to no group. It may be lost.
+func (e *Env) SendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
+	body, err := m.Marshal()
+	if err == nil {
+		err = e.Network.Send(to, api.Message{Payload: append([]byte{kind}, body...), Urgent: true})
+	}
+	if err != nil {
+		e.Logger.Debug("message to node not sent", "node", to.String(), "kind", kind, "error", err)
+	}
+}

@@ -1,0 +1,116 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+)
+
+// A replica stops at an entry kind that its binary does not know. So the replica of a subscription that
+// needs a higher feature level lists the nodes that advertise it, and proposes the raise. The leader appends
+// that only if the list covers every member and no membership change is in flight. After the raise, the
+// log refuses to give a replica ID to an older node.
+
+// unknownLevelWait is how long gossip has to learn the version of a member.
+const unknownLevelWait = 10 * time.Second
+
+// levelRequest is a subscription's wait for its feature level.
+type levelRequest struct {
+	granted      bool
+	raising      retry
+	unknownSince time.Time
+}
+
+// requestLevel admits a subscription once the group has its level, or ends it with an UpgradeError.
+func (ss *sessions) requestLevel(g *Replica, sub *Session) {
+	r, want := &sub.level, sub.Level()
+	switch {
+	case want == grouplog.LevelBase || r.granted || sub.finished:
+		return
+	case g.state.Level >= want:
+		r.granted = true
+		sub.port.Admit()
+		ss.openSession(g, sub)
+		return
+	case g.lead == raft.None || !g.isMember() || g.state.Term != g.term() || g.catchingUp:
+		return // the applied membership may be long out of date
+	case !r.raising.isDue(g.now, g.host.TickInterval/2):
+		return
+	}
+	r.raising.tried(g.now)
+	raise, blocked := surveyLevel(g, want)
+	sched.TrackSince(&r.unknownSince, len(blocked.Unknown) > 0, g.now)
+	switch {
+	case len(blocked.Nodes) > 0 || len(blocked.Unknown) > 0 && g.now.Sub(r.unknownSince) >= unknownLevelWait:
+		sub.finished = true
+		sub.Dismiss(blocked, 0)
+	case len(blocked.Unknown) == 0:
+		proposeOrRetry(g, grouplog.KindFeatureLevel, raise)
+	}
+}
+
+// surveyLevel sorts the group's nodes by whether they support a level.
+func surveyLevel(g *Replica, want grouplog.Level) (*grouppb.FeatureLevel, *api.UpgradeError) {
+	raise, blocked := &grouppb.FeatureLevel{Level: uint32(want)}, &api.UpgradeError{Structure: g.key.Structure}
+	for _, node := range hostenv.NodesOf(g.state.Members) {
+		switch level, known := g.host.LevelOf(node); {
+		case !known:
+			blocked.Unknown = append(blocked.Unknown, node.String())
+		case level < want:
+			blocked.Nodes = append(blocked.Nodes, node.String())
+		default:
+			raise.Nodes = append(raise.Nodes, node[:])
+		}
+	}
+	for _, intent := range g.state.Intents {
+		if level, _ := g.host.LevelOf(intent.Node); level >= want {
+			raise.Nodes = append(raise.Nodes, intent.Node[:])
+		}
+	}
+	return raise, blocked
+}
+
+// admitEntry decides whether a proposal goes to Raft, and stamps it if this replica leads.
+func (d *leaderDuties) admitEntry(g *Replica, data []byte) bool {
+	kind, _, _ := grouplog.EntryKind(data) // proposals were checked on arrival
+	switch {
+	case !g.isLeader(): // Raft forwards it, unless this step has just won an election
+		return kind < grouplog.KindFeatureLevel || g.rn.BasicStatus().RaftState != raft.StateLeader
+	case kind.Level() > g.state.Level:
+		return false
+	case kind == grouplog.KindFeatureLevel:
+		return d.mayRaise(g, data) && timingOf(g).stamp(g, kind, data)
+	case g.state.Level > grouplog.LevelBase:
+		return timingOf(g).stamp(g, kind, data)
+	}
+	grouplog.StampClock(data, d.clock(g))
+	return true
+}
+
+// mayRaise reports whether every replica that would receive a raise can read it.
+func (d *leaderDuties) mayRaise(g *Replica, data []byte) bool {
+	var m grouppb.FeatureLevel
+	stable := g.state.Term == g.term() && g.state.Index >= d.lastConfEntry && !d.changePending(g.now)
+	return stable && grouplog.DecodeRecord(data, &m) == nil && g.state.MayRaise(&m)
+}
+
+// eligibleNodes marks the nodes that are too old for the group, so that placement passes over them.
+func eligibleNodes(g *Replica, nodes []api.Node) []api.Node {
+	if g.state.Level == grouplog.LevelBase {
+		return nodes
+	}
+	nodes = slices.Clone(nodes)
+	for i, n := range nodes {
+		if level, known := g.host.LevelOf(n.ID); known && level < g.state.Level {
+			nodes[i].NonVoting = true
+		}
+	}
+	return nodes
+}

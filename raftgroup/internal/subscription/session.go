@@ -1,0 +1,162 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
+)
+
+// sessionSlot holds the lease of a state machine's latest session.
+type sessionSlot struct {
+	mu       sync.Mutex
+	lease    *lease.Lease
+	ended    error         // why no session follows; nil: one may
+	admitted bool          // the group has the feature level that the machine needs
+	changed  chan struct{} // closed at the next change; nil while nobody waits
+}
+
+func (t *sessionSlot) update(change func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if change(); t.changed != nil {
+		close(t.changed)
+		t.changed = nil
+	}
+}
+
+// awaitSlot waits until ready, which is called under the slot's lock, returns true.
+func (s *Subscription) awaitSlot(ctx context.Context, ready func(*sessionSlot) bool) error {
+	for t := &s.machine.slot; ; {
+		t.mu.Lock()
+		if t.changed == nil {
+			t.changed = make(chan struct{})
+		}
+		ok, ended, changed := ready(t), t.ended, t.changed
+		t.mu.Unlock()
+		switch {
+		case ok:
+			return nil
+		case ended != nil:
+			return ended
+		case s.env.Tasks.Await(ctx, changed) != nil:
+			return s.explainLeaderless(ctx.Err())
+		}
+	}
+}
+
+// Session implements raftgroup.Subscription.Session, which has the contract.
+func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
+	for {
+		var l *lease.Lease
+		err := s.awaitSlot(ctx, func(t *sessionSlot) bool { l = t.lease; return l != nil && l.Err() == nil })
+		if err == nil && s.env.Tasks.Await(ctx, l.Settled()) != nil {
+			err = s.explainLeaderless(ctx.Err())
+		}
+		if err != nil {
+			return nil, fmt.Errorf("structure %s: wait for a session: %w", s.cfg.Structure, err)
+		}
+		if l.Err() == nil {
+			return l, nil
+		}
+	}
+}
+
+// AwaitLevel implements raftgroup.Subscription.AwaitLevel, which has the contract.
+func (s *Subscription) AwaitLevel(ctx context.Context) error {
+	if s.Level() == grouplog.LevelBase {
+		return nil
+	}
+	return s.awaitSlot(ctx, func(t *sessionSlot) bool { return t.admitted })
+}
+
+// Level is the feature level that the group needs before it serves this subscription.
+func (s *Subscription) Level() grouplog.Level {
+	if s.machine != nil && (s.cfg.SessionTTL > 0 || s.machine.needsLevel()) {
+		return grouplog.LevelExtended
+	}
+	return grouplog.LevelBase
+}
+
+// Lease returns the lease of the latest session, or nil. Only state machines have leases.
+func (s *Subscription) Lease() *lease.Lease {
+	if s.machine == nil {
+		return nil
+	}
+	s.machine.slot.mu.Lock()
+	defer s.machine.slot.mu.Unlock()
+	return s.machine.slot.lease
+}
+
+// EndLease tells the owner that its session has ended, or is about to.
+func (s *Subscription) EndLease(cause error) {
+	if !errors.Is(cause, api.ErrSessionEnded) {
+		cause = fmt.Errorf("%w: %w", api.ErrSessionEnded, cause)
+	}
+	if l := s.Lease(); l != nil {
+		l.End(cause)
+	}
+}
+
+// endSessions ends the last lease of a subscription.
+func (m *machine) endSessions() {
+	why := m.why()
+	m.slot.update(func() { m.slot.ended = why })
+	m.sub.EndLease(why)
+}
+
+// Admit notes that the group has the subscription's Level, which is above the base level.
+func (p Port) Admit() {
+	t := &p.s.machine.slot
+	t.update(func() { t.admitted = true })
+}
+
+// OpenSession records a session that was first proposed at asked, and has it kept alive.
+func (p Port) OpenSession(keeper *lease.Keeper, group id.Group, session uint64, asked time.Time) {
+	s := p.s
+	if s.session.Store(session); s.machine == nil {
+		return
+	}
+	l := lease.New(s.env, leaseHolder{s}, group, session, s.cfg.SessionTTL, asked)
+	if s.cfg.SessionTTL > 0 {
+		keeper.Keep(l)
+	}
+	s.machine.slot.update(func() { s.machine.slot.lease = l })
+}
+
+// EndSession records that the subscription has no session.
+func (p Port) EndSession(cause error) {
+	p.s.session.Store(0)
+	p.s.EndLease(cause)
+}
+
+// Closing ends the lease of a subscription that is ending. It precedes the proposal to close the session.
+func (p Port) Closing() {
+	if m := p.s.machine; m != nil {
+		m.endSessions()
+	}
+}
+
+// leaseHolder implements lease.Holder.
+type leaseHolder struct{ s *Subscription }
+
+func (h leaseHolder) Leader() id.Node {
+	if g := h.s.source(); g != nil {
+		return g.Status().LeaderNode
+	}
+	return id.Node{}
+}
+
+func (h leaseHolder) Wake() { h.s.wakeSource() }
+
+func (s *Subscription) wakeSource() {
+	if g := s.source(); g != nil {
+		g.Wake()
+	}
+}

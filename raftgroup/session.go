@@ -1,0 +1,66 @@
+package raftgroup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+)
+
+// Session is one session of a subscription, as its owner sees it. See copycat.Session.
+type Session lease.Lease
+
+// ID returns the ID under which state machines see the session.
+func (s *Session) ID() SessionID { return (*lease.Lease)(s).ID() }
+
+// Done is closed when the session is lost or closed.
+func (s *Session) Done() <-chan struct{} { return (*lease.Lease)(s).Done() }
+
+// Err is nil until Done is closed, and then wraps ErrSessionEnded.
+func (s *Session) Err() error { return (*lease.Lease)(s).Err() }
+
+// Session waits until a subscription with a state machine has a live session, and returns it.
+func (s *Subscription) Session(ctx context.Context) (*Session, error) {
+	l, err := s.inner().Session(ctx)
+	return (*Session)(l), err
+}
+
+// CheckSessionTTL returns ErrInvalidOptions if ttl is out of range.
+func CheckSessionTTL(ttl time.Duration) error {
+	if ttl < lease.MinTTL || ttl > lease.MaxTTL {
+		return fmt.Errorf("%w: session TTL %s, want %s to %s", ErrInvalidOptions, ttl, lease.MinTTL, lease.MaxTTL)
+	}
+	return nil
+}
+
+// ExpireSessions expires the sessions of the state machines on this host, as if they had timed out. It
+// returns when each has a new session or has ended.
+func (h *Host) ExpireSessions(ctx context.Context) error {
+	h.mu.Lock()
+	subs := h.subscribers.inOrderLocked()
+	h.mu.Unlock()
+	var expired []*replica.Session
+	for _, s := range subs {
+		if s.Lease() != nil && !s.Config().Passive {
+			s.EndLease(ErrSessionEnded)
+			expired = append(expired, s)
+		}
+	}
+	for _, s := range expired {
+		if _, err := s.Session(ctx); err != nil && ctx.Err() != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// KeepAlive implements replica.Registry.
+func (r replicaRegistry) KeepAlive(from id.Node, group id.Group, m *grouppb.KeepAlive) {
+	if g := r.host.registry.replica(group); g != nil && g.SharedStatus().IsLeader {
+		_ = g.PostRemote(m.Size(), replica.KeepAlive{From: from, Request: m}) // the holder repeats it
+	}
+}

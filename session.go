@@ -1,0 +1,45 @@
+package copycat
+
+import (
+	"context"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// WithSessionTTL makes the subscription's session expire when its node cannot reach the leader for ttl,
+// which ranges from one second to one year. An outage shorter than ttl does not end the session. Without
+// this option, a session expires when its node has been down for Config.ReplaceAfter, one minute at least.
+func WithSessionTTL(ttl time.Duration) SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.SessionTTL = ttl
+		return raftgroup.CheckSessionTTL(ttl)
+	}
+}
+
+// Session is one session of a subscription, as its owner sees it. It is safe for concurrent use.
+type Session raftgroup.Session
+
+// Session waits until the subscription has a live session, and returns it. After a session is lost, the
+// subscription opens another one and proposes through that. A change that must belong to a particular
+// session should therefore carry its ID, for ApplyCommit to compare with Commit.Session.
+//
+// The error wraps that of ctx, or the reason why the subscription has ended.
+func (s *Subscription) Session(ctx context.Context) (*Session, error) {
+	session, err := s.sub.Session(ctx)
+	return (*Session)(session), err
+}
+
+// ID returns the ID under which state machines see the session.
+func (s *Session) ID() SessionID { return (*raftgroup.Session)(s).ID() }
+
+// Done is closed when the session is lost or closed. With WithSessionTTL, that happens before any state
+// machine sees the end, even in a partition. A paused process cannot react in time, so guard external
+// resources with a fencing token, such as Commit.First.
+func (s *Session) Done() <-chan struct{} { return (*raftgroup.Session)(s).Done() }
+
+// Err is nil until Done is closed. Then it wraps ErrSessionEnded, and ErrClosed after Unsubscribe or Shutdown.
+func (s *Session) Err() error { return (*raftgroup.Session)(s).Err() }
+
+// ExpireSessions serves copycattest, which finds it by a type assertion.
+func (n *node) ExpireSessions(ctx context.Context) error { return n.host.Load().ExpireSessions(ctx) }
