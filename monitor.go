@@ -22,6 +22,7 @@ func (n *node) collectConditions() []Condition {
 		n.conflictConditions(),
 		n.connectionConditions(),
 		n.voterConditions(),
+		n.clockConditions(),
 		n.catalogConditions(),
 		n.placementConditions(),
 		n.replicaConditions(),

@@ -189,9 +189,7 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r}); err != nil {
 		return nil, err
 	}
-	select {
-	case <-r.done:
-	case <-ctx.Done():
+	if s.env.Tasks.Await(ctx, r.done) != nil {
 		s.machine.forgetReply(r)
 		if !isClosed(r.done) { // what is known counts before the context does
 			// The error's bytes are its receiver's, and the change is still on its way. The context's cause is
