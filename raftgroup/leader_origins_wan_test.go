@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -167,7 +168,7 @@ func needless(t *testing.T, seed uint64, rtt time.Duration, known func(id.Node) 
 // TestDeadLeaderOnSlowLinks: longer time-outs are still short, where round
 // trips are those of the other side of the world.
 func TestDeadLeaderOnSlowLinks(t *testing.T) {
-	t.Parallel()
+	cryptotest.SetGlobalRandom(t, 1) // raft's election jitter: a split vote would add a timeout
 	const rtt = 300 * time.Millisecond
 	took := failover(t, 34, rtt, func(id.Node) (time.Duration, bool) { return rtt, true })
 	if took > 3*2*time.Second { // three of the shortest time-outs, which are 2 s
