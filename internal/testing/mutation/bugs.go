@@ -18,7 +18,7 @@ type edit struct {
 
 const encodeForSnapshot = `	encoded, err := s.Encode()
 	if err != nil {
-		return SnapshotRef{}, err
+		return snapshot.Ref{}, err
 	}
 	var w *snapshot.Writer
 `
