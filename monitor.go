@@ -28,6 +28,7 @@ func (n *node) collectConditions() []Condition {
 		n.replicaConditions(),
 		n.quarantineConditions(),
 		n.subscriptionConditions(),
+		n.divergenceConditions(),
 	)
 }
 

@@ -84,3 +84,9 @@ var (
 	// ErrForeignSnapshots says that a snapshot directory was not written together with the log.
 	ErrForeignSnapshots = api.ErrForeignSnapshots
 )
+
+// ErrDiverged means that copies of a structure had different digests at the same log position.
+var ErrDiverged = api.ErrDiverged
+
+// DivergenceError names the nodes whose copies disagree. See copycat.DivergenceError.
+type DivergenceError = api.DivergenceError

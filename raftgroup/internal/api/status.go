@@ -56,7 +56,8 @@ type GroupStatus struct {
 	Quiet         bool      // it rests: nothing is to be done
 	Clock         time.Time // leader's clock as of the last applied entry
 	LastError     error
-	SnapshotError error // why it lacks a snapshot that it has tried to fetch; nil: it does not
+	SnapshotError error            // why it lacks a snapshot that it has tried to fetch; nil: it does not
+	Divergence    *DivergenceError // nil: no copies are known to disagree
 	// Waits says, at the leader and for people, why the membership is not as
 	// wished. Empty: it is. On a node that leaves, it is what the leader has said.
 	// See Host.Groups for what it says where no leader is known.

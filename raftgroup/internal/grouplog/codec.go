@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 )
 
 // A state's version is one more than its feature level, so an older binary refuses fields that it would drop.
@@ -25,7 +26,7 @@ func (s *State) Encode() ([]byte, error) {
 	m := grouppb.State{
 		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
 		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
-		Options: s.Options.Encode(), Deleted: s.Deleted,
+		Options: s.Options.Encode(), Deleted: s.Deleted, Digests: s.Digests.Encode(),
 	}
 	s.Sessions.encode(&m)
 	for _, i := range s.Intents {
@@ -66,6 +67,9 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 	}
 	if err = s.Sessions.decode(&m); err != nil {
 		return nil, fmt.Errorf("group %s: applied state: %w", group, err)
+	}
+	if s.Digests, err = divergence.DecodeTally(m.Digests); err != nil {
+		return nil, fmt.Errorf("%w: group %s: applied state: %w", ErrMalformedEntry, group, err)
 	}
 	if s.Members, err = DecodeMembers(m.Members); err != nil {
 		return nil, fmt.Errorf("group %s: applied state: %w", group, err)

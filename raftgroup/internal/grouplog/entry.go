@@ -56,8 +56,9 @@ const (
 	KindRebuilt          Kind = 12
 	KindFeatureLevel     Kind = 13
 	KindTick             Kind = 14
+	KindDigest           Kind = 15
 
-	lastKind = KindTick
+	lastKind = KindDigest
 )
 
 // Errors of the entry format.

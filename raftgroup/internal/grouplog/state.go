@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 )
 
 // State is what the log says, as of one index: the applied state of a group.
@@ -38,6 +39,7 @@ type State struct {
 	Options   Options
 	Deleted   bool
 	Level     Level
+	Digests   *divergence.Tally // nil until a copy has voted
 }
 
 // Announcement is the newest snapshot that the log knows.
@@ -143,6 +145,8 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 		return s.applyOptions(data, o)
 	case KindFeatureLevel:
 		return s.applyLevel(data, clock, o)
+	case KindDigest:
+		return s.applyDigest(data, o)
 	case KindRebuilt:
 		return s.applyRebuilt(data, o)
 	}
@@ -266,6 +270,9 @@ func (s *State) applySnapshot(kind Kind, data []byte, o *Outcome) error {
 	if ref.Index <= s.Announced.Ref.Index || ref.Index >= o.Index || ref.Commits > s.Commits {
 		return nil
 	}
+	if s.Digests.Rejects(ref.Maker, ref.Index) {
+		return nil
+	}
 	o.OK, o.Announce, o.Node = true, ref, node
 	s.Announced = Announcement{Ref: ref, Node: node, bytes: s.bytes}
 	if s.Request != nil && s.Request.Index == ref.Index {
@@ -292,6 +299,9 @@ const maxLogBehind = 1 << 30
 // maxLogBehind: the next one writes and sends all of the state again, and may hold up its
 // maker for that long.
 func (s *State) SnapshotDue() bool {
+	if s.Digests.Rejects(s.Announced.Ref.Maker, s.Announced.Ref.Index) {
+		return true // late digests contradict it
+	}
 	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes
 	commits := s.Commits - s.Announced.Ref.Commits
 	logged := bytes + 4*commits + entries*batchHeaderSize // with the length of each change: they may be empty

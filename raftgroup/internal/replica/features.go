@@ -39,21 +39,31 @@ func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 		sub.port.Admit()
 		ss.openSession(g, sub)
 		return
+	}
+	if blocked := r.raise(g, want); blocked != nil {
+		sub.finished = true
+		sub.Dismiss(blocked, 0)
+	}
+}
+
+// raise proposes a level from time to time, or returns the nodes that prevent it.
+func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError {
+	switch {
 	case g.lead == raft.None || !g.isMember() || g.state.Term != g.term() || g.catchingUp:
-		return // the applied membership may be long out of date
+		return nil // the applied membership may be long out of date
 	case !r.raising.isDue(g.now, g.host.TickInterval/2):
-		return
+		return nil
 	}
 	r.raising.tried(g.now)
 	raise, blocked := surveyLevel(g, want)
 	sched.TrackSince(&r.unknownSince, len(blocked.Unknown) > 0, g.now)
 	switch {
 	case len(blocked.Nodes) > 0 || len(blocked.Unknown) > 0 && g.now.Sub(r.unknownSince) >= unknownLevelWait:
-		sub.finished = true
-		sub.Dismiss(blocked, 0)
+		return blocked
 	case len(blocked.Unknown) == 0:
 		proposeOrRetry(g, grouplog.KindFeatureLevel, raise)
 	}
+	return nil
 }
 
 // surveyLevel sorts the group's nodes by whether they support a level.

@@ -52,7 +52,7 @@ type leaderDuties struct {
 	requestSince     time.Time
 	requestWaited    time.Duration // for the requests before that one, since the last announcement
 	lateMake         time.Duration // how long a snapshot has taken that came after its time-out
-	failedRequest    uint64        // index of the last one whose maker, on this node, could not store it
+	failedRequest    uint64        // index of the last one whose maker, on this node, could not store it, or whose digest lost
 	changeIndex      uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
 	lastConfEntry    uint64        // this leader has appended no membership change after it
 	confirmPending   bool          // the end of a joint change is to be written by a majority: see confirmEnd
@@ -211,6 +211,9 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 			d.requestIndex, d.requestSince = r.Index, g.now
 			g.files.Paced.Store(0)
 		}
+		if g.state.Digests.Rejects(r.Session, r.Index) && (g.state.Digests.IsOutvoted(r.Session) || !g.state.AwaitsDigests(r.Index)) {
+			d.failedRequest = r.Index
+		}
 		// By this leader's own clock: the log's may stand still for long, after
 		// a leader whose clock was ahead.
 		if live && g.now.Sub(d.requestSince) < d.makerTimeout(g, r.Index, r.Attempt) {
@@ -278,7 +281,8 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n api.Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
 	unwell := func(n id.Node) bool { r, _ := g.state.ReplicaOn(n); return d.rebalancer.IsUnwell(r) }
 	lag := func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(g, session) }
-	return chooseMaker(g.state.Sessions.Sorted(), nodes, g.host.Node, turn, lag, unwell)
+	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool { return g.state.Digests.IsOutvoted(s.ID) })
+	return chooseMaker(trusted, nodes, g.host.Node, turn, lag, unwell)
 }
 
 // chooseMaker picks a live session: those on the leader's own node that keep up

@@ -27,6 +27,7 @@ type Session struct {
 	opening          retry              // of the SessionOpen, and then of the expiry of a lost lease
 	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before
 	level            levelRequest
+	voter            digestVoter
 	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool
@@ -66,7 +67,7 @@ func (s *Session) requeue(g *Replica) {
 
 // isIdle reports whether a subscription waits for nothing from its group.
 func (s *Session) isIdle(st *grouplog.State) bool {
-	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() {
+	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() || len(s.voter.pending(s, st)) > 0 {
 		return false
 	}
 	proposals, sealed := s.port.Inbox()

@@ -268,7 +268,7 @@ func (ss *sessions) proposeAgain(g *Replica) {
 	g.leader.refusedAt = time.Time{}
 	for _, sub := range ss.subs {
 		sub.prop.Resend()
-		sub.basing, sub.opening = retry{}, retry{}
+		sub.basing, sub.opening, sub.voter.proposing = retry{}, retry{}, retry{}
 	}
 	for i := range g.closing {
 		g.closing[i].retry = retry{}
@@ -299,6 +299,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 		}
 		ss.openSession(g, sub)
 		sub.expireLostLease(g)
+		sub.voter.tick(g, sub)
 		if sub.baseReady && !g.state.BaseSet && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
 			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {

@@ -59,6 +59,7 @@ type snapshotKeeper struct {
 
 	made        snapshot.Ref // by a subscription here, to be announced
 	announcedAt time.Time
+	check       *digestCheck // of made
 }
 
 // failedFetch is a snapshot that a replica could not fetch or install.
@@ -222,7 +223,7 @@ func (k *snapshotKeeper) dropMade(g *Replica) {
 // onMade hears of a snapshot that a subscription of this replica has stored.
 func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref) {
 	k.dropMade(g)
-	k.made, k.announcedAt = ref, time.Time{}
+	k.made, k.announcedAt, k.check = ref, time.Time{}, newDigestCheck(g, ref)
 	if g.state == nil {
 		k.dropMade(g) // the replica waits for another one, and can announce nothing
 		return
@@ -237,6 +238,14 @@ func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref) {
 // announce proposes what was made here until the log has it, or a newer one.
 func (k *snapshotKeeper) announce(g *Replica) {
 	if k.made.Index == 0 || g.now.Sub(k.announcedAt) < announceRetry {
+		return
+	}
+	switch wait, ok := k.check.verdict(g, k.made); {
+	case wait:
+		return
+	case !ok:
+		g.log.Warn("snapshot discarded: the digests do not confirm it", "snapshot", k.made.Index)
+		k.dropMade(g)
 		return
 	}
 	k.announcedAt = g.now

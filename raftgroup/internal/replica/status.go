@@ -77,6 +77,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Deleted, st.Options = g.state.Deleted, g.state.Options
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.SnapshotError = g.snaps.fetchError()
+	st.Divergence = api.DivergenceOf(g.state)
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())
 	switch before := g.status.Load(); {

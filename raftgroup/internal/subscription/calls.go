@@ -17,6 +17,7 @@ type extensions struct {
 	observer api.SessionObserver
 	timers   api.TimerHandler
 	durable  api.Durable
+	digester api.Digester
 }
 
 func extensionsOf(user api.StateMachine) (x extensions) {
@@ -24,6 +25,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.observer, _ = user.(api.SessionObserver)
 	x.timers, _ = user.(api.TimerHandler)
 	x.durable, _ = user.(api.Durable)
+	x.digester, _ = user.(api.Digester)
 	return x
 }
 

@@ -118,7 +118,7 @@ func (d *deliverer) advance() step {
 	d.switched = false
 	s.deliveredIndex.Store(d.cursor.State.Index)
 	if s.machine != nil {
-		s.machine.enter(d.cursor.State, &e)
+		s.machine.enter(d.cursor.State, &e, d.cursor.Session)
 	}
 	switch e.Kind {
 	case grouplog.DeliverPayloads:

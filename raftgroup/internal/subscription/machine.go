@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -40,6 +41,7 @@ type machine struct {
 	fresh    freshness
 	reached  highWater
 	resume   resumption
+	digests  atomic.Pointer[[]divergence.Vote]
 }
 
 func newMachine(s *Subscription, user api.StateMachine) *machine {

@@ -37,7 +37,7 @@ func (s *Subscription) Position() api.Position {
 }
 
 // enter prepares the machine for the delivery e, which led to the state at, and may reduce e.
-func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery) {
+func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64) {
 	m.reach(at)
 	if m.resume.skipping {
 		m.skipEntry(at, e)
@@ -47,6 +47,7 @@ func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery) {
 	}
 	if at.Request != nil && at.Request.Index == at.Index && !m.resume.covers(at.Index, api.CallLast) {
 		m.savePosition(at)
+		m.takeDigest(at.Index, session)
 	}
 }
 

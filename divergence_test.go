@@ -1,0 +1,199 @@
+package copycat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// digestList is a wordList with a digest. A test corrupts it with add.
+type digestList struct {
+	wordList
+	gate chan struct{} // StateDigest waits for it, unless it is nil
+}
+
+func (l *digestList) StateDigest() []byte {
+	if l.gate != nil {
+		<-l.gate
+	}
+	return fmt.Append(nil, l.all())
+}
+
+// subscribeWrong subscribes on the leader's node, which is asked for snapshots first.
+func (c virtualCluster) subscribeWrong() (node int, sub *Subscription) {
+	node, wrong := c.leader(), &digestList{}
+	sub = c.subscribe(node, wrong)
+	wrong.add(Commit{}, "wrong")
+	return node, sub
+}
+
+// awaitDivergence reads errors until one names just this node as outvoted.
+func (c virtualCluster) awaitDivergence(sub *Subscription, outvoted int) *DivergenceError {
+	c.T.Helper()
+	for ctx := c.ctx(); ; {
+		select {
+		case err := <-sub.Errors():
+			if e, ok := errors.AsType[*DivergenceError](err); ok && slices.Equal(e.Outvoted, []string{c.Nodes[outvoted].ID.String()}) {
+				c.expect(err, ErrDiverged)
+				return e
+			}
+		case <-ctx.Done():
+			c.T.Fatal("no divergence was reported")
+		}
+	}
+}
+
+// expectFresh checks what a new copy gets.
+func (c virtualCluster) expectFresh(t *testing.T, node int, want ...string) {
+	t.Helper()
+	fresh := &wordList{}
+	c.expect(c.subscribe(node, fresh).Unsubscribe(c.ctx()), nil)
+	fresh.expect(t, want...)
+}
+
+func TestOutvotedSnapshotIsNotAdopted(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		odd, wrong := c.subscribeWrong()
+		right := []*Subscription{c.subscribe((odd+1)%3, &digestList{}), c.subscribe((odd+2)%3, &digestList{})}
+		c.propose(wrong, "a", "b")
+		c.awaitSnapshot(odd, 2)
+		c.expectFresh(t, odd, "a", "b")
+		if own, other := c.awaitDivergence(wrong, odd), c.awaitDivergence(right[0], odd); !own.Own || other.Own || len(own.Agreeing) != 2 {
+			t.Fatalf("the wrong copy got %#v, a right one %#v", own, other)
+		}
+
+		c.expect(errors.Join(right[0].Unsubscribe(c.ctx()), right[1].Unsubscribe(c.ctx())), nil)
+		c.propose(wrong, "c", "d")
+		c.Wait(time.Minute, "quiescence", func() bool { return c.status(odd).Quiet })
+		c.expectFresh(t, odd, "a", "b", "c", "d")
+
+		c.expect(wrong.Unsubscribe(c.ctx()), nil)
+		c.Wait(time.Minute, "the report to clear", func() bool { return c.status(odd).Divergence == nil })
+	})
+}
+
+func TestOutvotedCopyStaysOutvotedInItsNextSession(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		odd, wrong := c.leader(), &digestList{}
+		sub := c.subscribe(odd, wrong, WithSessionTTL(time.Second))
+		wrong.add(Commit{}, "wrong")
+		right := []*Subscription{c.subscribe((odd+1)%3, &digestList{}), c.subscribe((odd+2)%3, &digestList{})}
+		c.propose(sub, "a", "b")
+		c.awaitSnapshot(odd, 2)
+		c.expect(errors.Join(right[0].Unsubscribe(c.ctx()), right[1].Unsubscribe(c.ctx())), nil)
+		c.isolate(odd)
+		c.Wait(time.Minute, "the expiry", func() bool { return c.status((odd+1)%3).Sessions == 0 })
+		c.Net.Heal()
+		time.Sleep(10 * time.Second)
+		c.propose(sub, "c", "d")
+		time.Sleep(20 * time.Second)
+		c.expectFresh(t, odd, "a", "b", "c", "d")
+	})
+}
+
+func TestTiedCopiesKeepTheLog(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		odd, wrong := c.subscribeWrong()
+		right := c.subscribe((odd+1)%3, &digestList{})
+		c.propose(wrong, "a", "b")
+		time.Sleep(30 * time.Second)
+		if st := c.status(odd); st.Snapshot.Index != 0 || st.Divergence == nil || len(st.Divergence.Tied) != 2 || len(right.Errors()) != 1 {
+			t.Fatalf("snapshot %v, report %v, %d errors", st.Snapshot, st.Divergence, len(right.Errors()))
+		}
+		c.expect(wrong.Unsubscribe(c.ctx()), nil)
+		c.awaitSnapshot(odd, 2)
+		c.expectFresh(t, odd, "a", "b")
+		if e := c.status(odd).Divergence; e != nil {
+			t.Fatal(e)
+		}
+	})
+}
+
+func TestAbsentCopiesDoNotBlockCompaction(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		lead, stalled := c.leader(), &digestList{gate: make(chan struct{})}
+		defer close(stalled.gate)
+		sub := c.subscribe(lead, &digestList{})
+		c.subscribe((lead+1)%3, stalled)
+		c.subscribe((lead+1)%3, &wordList{})
+		c.subscribe((lead+2)%3, &digestList{})
+		c.Nodes[(lead+2)%3].Crash(1)
+		c.propose(sub, "a", "b")
+		c.Wait(7*time.Second, "a snapshot", func() bool { return c.status(lead).Snapshot.Commits == 2 })
+	})
+}
+
+func TestLateDigestsReplaceASnapshot(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		odd, wrong := c.subscribeWrong()
+		gate := make(chan struct{})
+		c.subscribe((odd+1)%3, &digestList{gate: gate})
+		c.subscribe((odd+2)%3, &digestList{gate: gate})
+		c.propose(wrong, "a", "b")
+		c.awaitSnapshot(odd, 2)
+		unchecked := c.status(odd).Snapshot
+		close(gate)
+		c.awaitDivergence(wrong, odd)
+		c.Wait(time.Minute, "another snapshot", func() bool { return c.status(odd).Snapshot != unchecked })
+		c.expectFresh(t, odd, "a", "b")
+	})
+}
+
+// digestOnly has no other optional method, so it needs no feature level until it returns a digest.
+type digestOnly struct {
+	StateMachine
+	digest []byte
+}
+
+func (d digestOnly) StateDigest() []byte { return d.digest }
+
+func TestDigestsBesideOlderNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := virtualCluster{Cluster: rig.New(t, 3, 1)}
+		c.Tune = func(cfg *raftgroup.Config) { cfg.FeatureLevel = func(id.Node) (uint32, bool) { return 0, true } }
+		c.id = c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 1})
+		sub := c.subscribe(0, digestOnly{&wordList{}, []byte{1}})
+		c.propose(sub, "a")
+		c.awaitSnapshot(1, 1)
+		c.expect(<-sub.Errors(), ErrUpgradeRequired)
+		c.Wait(time.Minute, "quiescence", func() bool { return c.status(0).Quiet })
+	})
+}
+
+func TestDivergenceCondition(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t, "dc1")
+	cfg.SnapshotEntries = 4
+	cc := start(t, cfg)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var wrong *Subscription
+	for _, digest := range [][]byte{nil, {1}, {1}, {2}} {
+		var err error
+		if wrong, err = cc.Subscribe(NamedID("words"), digestOnly{&wordList{}, digest}); err == nil {
+			_, err = wrong.Propose(ctx, []byte("a"))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	reported := func(s Status) bool {
+		return slices.ContainsFunc(s.Conditions, func(c Condition) bool {
+			e, ok := errors.AsType[*DivergenceError](c.Cause)
+			return ok && c.Kind == ConditionDiverged && c.Severity == SeverityCritical && slices.Equal(e.Outvoted, []string{s.NodeID})
+		})
+	}
+	waitStatus(t, cc, "the condition", reported)
+	if err := wrong.Unsubscribe(ctx); err != nil {
+		t.Fatal(err)
+	}
+	waitStatus(t, cc, "the condition to clear", func(s Status) bool { return !reported(s) })
+}

@@ -1,0 +1,76 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// Digester is an optional interface of a StateMachine. See copycat.Digester.
+type Digester interface {
+	StateDigest() []byte
+}
+
+// ErrDiverged means that copies of a structure had different digests at the same log position.
+var ErrDiverged = errors.New("copies of the state have diverged")
+
+// DivergenceError names the nodes whose copies disagree. It wraps ErrDiverged. The lists hold
+// sorted node IDs, and a node with several subscriptions can be in more than one.
+type DivergenceError struct {
+	Structure id.Structure
+	Index     uint64   // the newest log index at which they disagreed
+	Outvoted  []string // these copies differ from most others
+	Tied      []string // these differ from each other, and no digest had the most votes
+	Agreeing  []string // the other copies that were compared
+	Own       bool     // the subscription that gets this error is outvoted or tied
+}
+
+// Error lists the nodes.
+func (e *DivergenceError) Error() string {
+	text := fmt.Sprintf("structure %s: %v at entry %d", e.Structure, ErrDiverged, e.Index)
+	list := func(title string, nodes []string) {
+		if len(nodes) > 0 {
+			text += "; " + title + ": " + strings.Join(nodes, ", ")
+		}
+	}
+	list("outvoted", e.Outvoted)
+	list("tied", e.Tied)
+	list("agreeing", e.Agreeing)
+	return text
+}
+
+// Unwrap returns ErrDiverged.
+func (e *DivergenceError) Unwrap() error { return ErrDiverged }
+
+// DivergenceOf describes the suspects among a state's live sessions, or returns nil if there are none.
+func DivergenceOf(st *grouplog.State) *DivergenceError {
+	suspects := st.Digests.Suspects()
+	if len(suspects) == 0 {
+		return nil
+	}
+	e := &DivergenceError{Structure: st.Group.Structure}
+	for _, s := range st.Sessions.Live {
+		suspect, accused := suspects[s.ID]
+		e.Index = max(e.Index, suspect.Index)
+		switch {
+		case suspect.Outvoted:
+			e.Outvoted = append(e.Outvoted, s.Node.String())
+		case accused:
+			e.Tied = append(e.Tied, s.Node.String())
+		case st.Digests.Agrees(s.ID):
+			e.Agreeing = append(e.Agreeing, s.Node.String())
+		}
+	}
+	if e.Index == 0 {
+		return nil
+	}
+	for _, nodes := range []*[]string{&e.Outvoted, &e.Tied, &e.Agreeing} {
+		slices.Sort(*nodes)
+		*nodes = slices.Compact(*nodes)
+	}
+	return e
+}

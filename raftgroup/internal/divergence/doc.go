@@ -1,0 +1,10 @@
+// Package divergence compares the state digests of a structure's copies. It is pure: a [Tally] is part
+// of the applied state, so every replica reaches the same verdict.
+//
+// Each snapshot request starts a round. A copy computes its digest at that entry and commits it as a
+// vote. The digest with the most votes wins, and the other copies are outvoted. If none has the most,
+// all are tied. A snapshot is rejected if its producer has voted and not won.
+//
+// The votes of an outvoted copy are discounted until it agrees with a winner again. It therefore cannot
+// win while the other copies are away.
+package divergence
