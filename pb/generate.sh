@@ -9,7 +9,7 @@ trap 'rm -rf "$bin"' EXIT
 GOBIN="$bin" go install "github.com/gogo/protobuf/protoc-gen-gogofaster@v1.3.2"
 # Paths below the module's root are the registered file names: qualified enough
 # never to clash with another package's raft.proto.
-for proto in pb/*/*.proto examples/distmap/*/*.proto; do
+for proto in pb/*/*.proto structures/internal/*/*.proto examples/distmap/*/*.proto; do
   [ -e "$proto" ] || continue
   PATH="$bin:$PATH" protoc -I. --gogofaster_out=paths=source_relative:. "$proto"
 done

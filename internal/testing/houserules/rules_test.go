@@ -64,6 +64,9 @@ var allowed = map[string][]string{
 	"raftgroup/internal/subscription":   {"id", "raftgroup/internal/divergence", "raftgroup/internal/api", "raftgroup/internal/lease", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/wire", "snapshot", "wal"},
 	"raftgroup/internal/wire":           {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "snapshot"},
 	"snapshot":                          {"id", "internal/vfs"},
+	"structures":                        {},
+	"structures/internal/base":          {"structures"},
+	"structures/kv":                     {"structures", "structures/internal/base", "structures/internal/kvpb"},
 	"transport":                         {"internal/errno", "internal/redact", "id"},
 	"wal":                               {"internal/errno", "internal/vfs"},
 }
@@ -82,7 +85,8 @@ type source struct {
 // benchmarks and what is generated.
 func library(t *testing.T) []source {
 	t.Helper()
-	return sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture")
+	all := sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture")
+	return slices.DeleteFunc(all, func(s source) bool { return ast.IsGenerated(s.file) })
 }
 
 // sources parses every non-test file outside the skipped directories.

@@ -1,0 +1,19 @@
+// Package base connects a ready-made structure's state machine to a CopyCat subscription.
+//
+// A structure implements [Machine] as plain single-threaded code. [Replica] adds locking, the envelope
+// and kind detection, and is the copycat.StateMachine. [Handle] adds the subscription. Each structure's
+// package declares its own Option type, with WithPlacement and, where it has values, WithCodec.
+//
+// # Format
+//
+// Commands and snapshots start with four bytes: 0xC5, 0x7C, the [Kind] and the kind's format version.
+// A command continues with one protobuf message. A snapshot continues with protobuf messages, each
+// preceded by its length plus one as a uvarint, and ends with a zero byte.
+//
+// # Kinds
+//
+// The first subscriber's empty snapshot becomes the structure's base, which fixes the kind before any
+// command. A replica that is given another kind's snapshot, or a newer format version, stops: it applies
+// nothing more and offers no snapshot, digest or deadline, so it cannot affect other subscribers. All
+// replicas skip a command that lacks their kind's header.
+package base

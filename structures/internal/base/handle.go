@@ -1,0 +1,165 @@
+package base
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// Config describes the structure to open.
+type Config struct {
+	Format     Format
+	Name       string
+	Placement  []copycat.AllocationOption // used only if Open creates the structure
+	SessionTTL time.Duration              // zero: the session lasts until its node is considered dead
+	Subscribe  []copycat.SubscribeOption  // further options, such as a feed
+}
+
+// Handle is a Replica with its subscription. Only Open and Close name the structure in their errors;
+// pass the others through Wrap.
+type Handle[R any] struct {
+	*Replica[R]
+	name  string
+	sub   *copycat.Subscription
+	ended chan struct{} // closed when supervise returns
+}
+
+// Open subscribes an empty machine to the named structure, which it creates if the name is new, and waits
+// until the machine is current.
+func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[R]) (*Handle[R], error) {
+	if err := CheckKey("name", cfg.Name); err != nil {
+		return nil, fmt.Errorf("%s: open: %w", cfg.Format.Kind, err)
+	}
+	h := &Handle[R]{Replica: NewReplica(cfg.Format, m), name: cfg.Name, ended: make(chan struct{})}
+	var err error
+	if h.sub, err = subscribe(ctx, cc, cfg, h.Replica); err != nil {
+		return nil, h.Wrap("open", err)
+	}
+	go h.supervise()
+	if err := h.Read(ctx, copycat.Linearizable, func() {}); err != nil {
+		_ = h.Close(ctx) // finishes in the background if ctx has ended
+		return nil, h.Wrap("open", err)
+	}
+	return h, nil
+}
+
+func subscribe(ctx context.Context, cc copycat.CopyCat, cfg Config, m copycat.StateMachine) (*copycat.Subscription, error) {
+	if cc == nil {
+		return nil, fmt.Errorf("%w: nil node", structures.ErrInvalid)
+	}
+	opts := append([]copycat.SubscribeOption{copycat.WithAllocation(cfg.Placement...)}, cfg.Subscribe...)
+	if cfg.SessionTTL != 0 {
+		opts = append(opts, copycat.WithSessionTTL(cfg.SessionTTL))
+	}
+	return copycat.SubscribeWith(ctx, cc, copycat.NamedID(cfg.Name), m, opts...)
+}
+
+// supervise ends the subscription when the replica stops, and stops the replica when the subscription ends.
+func (h *Handle[R]) supervise() {
+	defer close(h.ended)
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	for stopped := h.Done(); ; {
+		select {
+		case <-stopped:
+			stopped = nil
+			_ = h.sub.Unsubscribe(expired) // only starts it; the error channel closes at the end
+		case err, open := <-h.sub.Errors():
+			if !open {
+				h.stop(structures.ErrClosed)
+				return
+			}
+			if isFatal(err) {
+				h.stop(err)
+			}
+		}
+	}
+}
+
+// isFatal reports whether err means that the local copy must not be used any more. The node's health
+// report covers the warnings.
+func isFatal(err error) bool {
+	if d, ok := errors.AsType[*copycat.DivergenceError](err); ok {
+		return d.Own && len(d.Tied) == 0 // a tie does not say which copy is wrong
+	}
+	for _, fatal := range []error{
+		copycat.ErrDeleted, copycat.ErrRebuilt, copycat.ErrHistoryConflict, copycat.ErrStorageFailed,
+	} {
+		if errors.Is(err, fatal) {
+			return true
+		}
+	}
+	return false
+}
+
+// Subscription gives access to the session, the position and Send.
+func (h *Handle[R]) Subscription() *copycat.Subscription { return h.sub }
+
+// Propose commits a command and returns the local machine's result. The command has had no effect unless
+// the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,
+// the command is committed, typically inside a snapshot, and the state may tell its result.
+func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
+	var none R
+	data, err := h.format.Command(command)
+	if err != nil {
+		return none, err
+	}
+	select {
+	case <-h.Done():
+		return none, h.Err()
+	default:
+	}
+	answer, err := h.sub.Propose(ctx, data)
+	if result, ok := answer.(R); ok && err == nil {
+		return result, nil
+	}
+	switch {
+	case err == nil: // the replica stopped before the command
+		return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, h.Err())
+	case errors.Is(err, copycat.ErrNoResult):
+		return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, err)
+	case errors.Is(err, copycat.ErrProposalTooLarge):
+		return none, fmt.Errorf("%w: %w", structures.ErrTooLarge, err)
+	}
+	return none, err
+}
+
+// Sync waits until the local state satisfies level.
+func (h *Handle[R]) Sync(ctx context.Context, level copycat.ReadLevel) error {
+	err := h.sub.Read(ctx, level)
+	if err != nil && h.Err() != nil {
+		return h.Err()
+	}
+	return err
+}
+
+// Read is Sync followed by View.
+func (h *Handle[R]) Read(ctx context.Context, level copycat.ReadLevel, read func()) error {
+	if err := h.Sync(ctx, level); err != nil {
+		return err
+	}
+	return h.View(read)
+}
+
+// Close settles pending commands and ends the session. If ctx ends first, that continues in the background.
+// Either way the replica has stopped when Close returns. Close may be called again.
+func (h *Handle[R]) Close(ctx context.Context) error {
+	err := h.sub.Unsubscribe(ctx)
+	h.stop(structures.ErrClosed)
+	if err == nil {
+		<-h.ended
+	}
+	return h.Wrap("close", err)
+}
+
+// Wrap adds the structure and the operation to err. It returns nil for nil.
+func (h *Handle[R]) Wrap(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %q: %s: %w", h.format.Kind, h.name, op, err)
+}

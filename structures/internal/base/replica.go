@@ -1,0 +1,208 @@
+package base
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// Machine is a structure's deterministic state, whose commands have results of type R. It needs no lock
+// of its own. It may also implement copycat.TimerHandler and copycat.SessionObserver.
+type Machine[R any] interface {
+	// Apply executes one protobuf command, whose number is c.First. It must skip a malformed command.
+	Apply(c copycat.Commit, command []byte) R
+	// Capture returns a function that writes the present state while Apply continues.
+	Capture() func(*Writer) error
+	// Restore builds a new state from all records, while readers still use the old one. The returned
+	// function installs it, and is called only if the snapshot is complete.
+	Restore(*Reader) (install func(), err error)
+	// Digest summarizes the state.
+	Digest() Digest
+}
+
+// Replica guards a Machine and adapts it to CopyCat. Tests can drive one without a cluster.
+type Replica[R any] struct {
+	format   Format
+	timers   copycat.TimerHandler    // the machine, or nil
+	sessions copycat.SessionObserver // the machine, or nil
+	done     chan struct{}
+	awaited  atomic.Bool // a waiter has taken changed
+
+	mu      sync.RWMutex
+	machine Machine[R]
+	changed chan struct{}
+	err     error // why the replica has stopped
+}
+
+// NewReplica wraps an empty machine.
+func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
+	r := &Replica[R]{format: f, machine: m, done: make(chan struct{}), changed: make(chan struct{})}
+	r.timers, _ = m.(copycat.TimerHandler)
+	r.sessions, _ = m.(copycat.SessionObserver)
+	return r
+}
+
+// View calls read while the state cannot change. Calls may overlap. read must not block or run user code.
+func (r *Replica[R]) View(read func()) error {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if r.err == nil {
+		read()
+	}
+	return r.err
+}
+
+// Exclusive is View without overlap, as cloning a B-tree requires.
+func (r *Replica[R]) Exclusive(read func()) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err == nil {
+		read()
+	}
+	return r.err
+}
+
+// Watch is View, and also returns a channel that closes when the state next changes or the replica stops.
+func (r *Replica[R]) Watch(read func()) (changed <-chan struct{}, err error) {
+	err = r.View(func() {
+		read()
+		changed = r.changed
+		r.awaited.Store(true)
+	})
+	return changed, err
+}
+
+// Wait calls ready as View does, now and after changes, until it returns true. It may miss brief states.
+func (r *Replica[R]) Wait(ctx context.Context, ready func() bool) error {
+	for {
+		var ok bool
+		changed, err := r.Watch(func() { ok = ready() })
+		if ok || err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Done closes when the replica has stopped.
+func (r *Replica[R]) Done() <-chan struct{} { return r.done }
+
+// Err returns why the replica has stopped, or nil.
+func (r *Replica[R]) Err() error { return r.View(func() {}) }
+
+// update runs change and wakes the waiters, unless the replica has stopped. An error stops it.
+func (r *Replica[R]) update(change func() error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err != nil {
+		return
+	}
+	r.err = copycat.ErrStateMachine // stays if change panics, so that nobody reads a torn state
+	defer func() {
+		if r.err != nil {
+			close(r.done)
+		}
+		if r.awaited.Swap(false) {
+			close(r.changed)
+			r.changed = make(chan struct{})
+		}
+	}()
+	r.err = change()
+}
+
+func (r *Replica[R]) stop(cause error) { r.update(func() error { return cause }) }
+
+// Apply implements copycat.StateMachine. A subscription calls ApplyCommit instead.
+func (r *Replica[R]) Apply(first uint64, changes [][]byte) []any {
+	return r.ApplyCommit(copycat.Commit{First: first}, changes)
+}
+
+// ApplyCommit implements copycat.CommitApplier. A result is an R, or nil for a command that was not applied.
+func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
+	results := make([]any, len(changes))
+	r.update(func() error {
+		for i, change := range changes {
+			command, err := r.format.open(change)
+			if err == nil {
+				results[i] = r.machine.Apply(c, command)
+			} else if errors.Is(err, structures.ErrNewerVersion) {
+				return err
+			}
+			c.First++
+		}
+		return nil
+	})
+	return results
+}
+
+// Capture implements copycat.StateMachine.
+func (r *Replica[R]) Capture() (func(io.Writer) error, error) {
+	var records func(*Writer) error
+	if err := r.Exclusive(func() { records = r.machine.Capture() }); err != nil {
+		return nil, err
+	}
+	return func(to io.Writer) error { return writeSnapshot(to, r.format, records) }, nil
+}
+
+// Restore implements copycat.StateMachine.
+func (r *Replica[R]) Restore(from io.Reader) error {
+	records, err := openSnapshot(from, r.format)
+	if errors.Is(err, structures.ErrWrongKind) || errors.Is(err, structures.ErrNewerVersion) {
+		r.stop(err)
+		return nil // an error would make CopyCat retry
+	}
+	if err != nil {
+		return err
+	}
+	install, err := r.machine.Restore(records)
+	if err != nil {
+		return err
+	}
+	if err := records.finish(); err != nil {
+		return err
+	}
+	r.update(func() error { install(); return nil })
+	return nil
+}
+
+// StateDigest implements copycat.Digester.
+func (r *Replica[R]) StateDigest() []byte {
+	var d Digest
+	if r.Exclusive(func() { d = r.machine.Digest() }) != nil {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(nil, uint64(d))
+}
+
+// NextDeadline implements copycat.TimerHandler.
+func (r *Replica[R]) NextDeadline() (deadline time.Time) {
+	if r.timers != nil {
+		_ = r.View(func() { deadline = r.timers.NextDeadline() }) // a stopped replica has none
+	}
+	return deadline
+}
+
+// OnTimer implements copycat.TimerHandler.
+func (r *Replica[R]) OnTimer(c copycat.Commit) {
+	if r.timers != nil {
+		r.update(func() error { r.timers.OnTimer(c); return nil })
+	}
+}
+
+// OnSession implements copycat.SessionObserver.
+func (r *Replica[R]) OnSession(c copycat.Commit, change copycat.SessionChange) {
+	if r.sessions != nil {
+		r.update(func() error { r.sessions.OnSession(c, change); return nil })
+	}
+}

@@ -1,0 +1,77 @@
+package base
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// CheckSize returns a *structures.SizeError if size exceeds limit.
+func CheckSize(what string, size, limit int) error {
+	if size > limit {
+		return &structures.SizeError{What: what, Size: size, Limit: limit}
+	}
+	return nil
+}
+
+// CheckKey rejects an empty or oversized key or name.
+func CheckKey(what, key string) error {
+	if key == "" {
+		return fmt.Errorf("%w: empty %s", structures.ErrInvalid, what)
+	}
+	return CheckSize(what, len(key), structures.MaxKeyBytes)
+}
+
+// CodecOption carries a codec through an option list, which has no type parameter. Nil selects the default.
+type CodecOption interface{ valueType() reflect.Type }
+
+// WithCodec wraps a codec for [NewValues].
+func WithCodec[T any](c copycat.Codec[T]) CodecOption { return Values[T]{codec: c, custom: true} }
+
+// Values converts between a caller's values and stored bytes, with typed errors.
+type Values[T any] struct {
+	codec  copycat.Codec[T]
+	custom bool
+}
+
+func (Values[T]) valueType() reflect.Type { return reflect.TypeFor[T]() }
+
+// NewValues checks that the option's codec is one for T.
+func NewValues[T any](option CodecOption) (Values[T], error) {
+	if option == nil {
+		return Values[T]{codec: copycat.DefaultCodec[T]()}, nil
+	}
+	v, ok := option.(Values[T])
+	switch {
+	case !ok:
+		return v, fmt.Errorf("%w: codec for %v, values of type %v", structures.ErrInvalid, option.valueType(), v.valueType())
+	case v.codec == nil:
+		return v, fmt.Errorf("%w: nil codec", structures.ErrInvalid)
+	}
+	return v, nil
+}
+
+// Encode encodes value and checks its size.
+func (v Values[T]) Encode(value T) ([]byte, error) {
+	data, err := v.codec.Encode(value)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", structures.ErrEncode, err)
+	}
+	return data, CheckSize("value", len(data), structures.MaxValueBytes)
+}
+
+// Decode decodes stored bytes. It runs user code: call it outside View and Wait.
+func (v Values[T]) Decode(stored []byte) (T, error) {
+	if v.custom {
+		stored = bytes.Clone(stored) // a codec that works in place must not alter replicated state
+	}
+	value, err := v.codec.Decode(stored)
+	if err != nil {
+		var zero T
+		return zero, fmt.Errorf("%w as %v: %w", structures.ErrDecode, v.valueType(), err)
+	}
+	return value, nil
+}

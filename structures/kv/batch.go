@@ -1,0 +1,55 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Batch collects writes that take effect together, in order, or not at all. Commit reports the first
+// invalid argument. A Batch is not safe for concurrent use.
+type Batch[T any] struct {
+	m   *Map[T]
+	cmd kvpb.Command
+	err error
+}
+
+// Batch returns an empty batch.
+func (m *Map[T]) Batch() *Batch[T] { return &Batch[T]{m: m} }
+
+// Put adds a put of a copy of value.
+func (b *Batch[T]) Put(key string, value T, opts ...PutOption) *Batch[T] {
+	return b.add(b.m.newPut(key, value, opts))
+}
+
+// Delete adds the deletion of a key.
+func (b *Batch[T]) Delete(key string) *Batch[T] { return b.add(newDelete(key)) }
+
+// DeleteRange adds the deletion of all keys in span.
+func (b *Batch[T]) DeleteRange(span Span) *Batch[T] { return b.add(newDeleteRange(span), nil) }
+
+// Require makes Commit return [ErrConflict] unless the key has this revision before the batch. Revision 0
+// requires that the key does not exist.
+func (b *Batch[T]) Require(key string, revision uint64) *Batch[T] {
+	b.err = cmp.Or(b.err, base.CheckKey("key", key))
+	b.cmd.Keys = append(b.cmd.Keys, &kvpb.KeyCondition{Key: []byte(key), Revision: revision})
+	return b
+}
+
+// Commit applies the batch and returns the map's revision after it.
+func (b *Batch[T]) Commit(ctx context.Context) (uint64, error) {
+	if b.err != nil {
+		return 0, b.m.handle.Wrap("batch", b.err)
+	}
+	out, err := b.m.commit(ctx, "batch", &b.cmd)
+	return out.revision, err
+}
+
+func (b *Batch[T]) add(w *kvpb.Write, err error) *Batch[T] {
+	if b.err = cmp.Or(b.err, err); b.err == nil {
+		b.cmd.Writes = append(b.cmd.Writes, w)
+	}
+	return b
+}

@@ -1,0 +1,58 @@
+package kv_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/kv"
+)
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func Example() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "kv-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir}) // no peers: a one-node cluster
+	check(err)
+	defer cc.Shutdown()
+
+	m, err := kv.Open[int](ctx, cc, "accounts") // the same map on every node
+	check(err)
+	_, err = m.Put(ctx, "a", 10, kv.WithTTL(time.Minute))
+	check(err)
+	e, err := m.Get(ctx, "a") // linearizable, from local memory
+	check(err)
+	fmt.Println(e.Value, e.Revision)
+
+	err = m.Txn(ctx, func(tx *kv.Txn[int]) error {
+		e, err := tx.Get("a")
+		if err != nil {
+			return err
+		}
+		return tx.Put("a", e.Value+1)
+	})
+	check(err)
+
+	for event, err := range m.Watch(ctx, kv.Key("a"), e.Revision+1) {
+		check(err)
+		fmt.Println(event.Type, event.Old.Value, event.New.Value)
+		if event.New.Value > 10 {
+			break
+		}
+	}
+	check(m.Close(ctx))
+	// Output:
+	// 10 1
+	// put 10 11
+}

@@ -1,0 +1,66 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Map is a handle on a replicated map with values of type T. It is safe for concurrent use.
+type Map[T any] struct {
+	handle *base.Handle[outcome]
+	state  *machine // guarded by handle
+	values base.Values[T]
+	bound  atomic.Bool // keys may be bound to the session
+}
+
+// Open opens the named map, creating it if necessary, and returns once the local copy is current.
+// ctx bounds only this call.
+func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Map[T], error) {
+	o := options{Config: base.Config{Format: format, Name: name}}
+	for _, opt := range opts {
+		if opt == nil {
+			return nil, fmt.Errorf("kv %q: open: %w", name, errNilOption)
+		}
+		opt(&o)
+	}
+	values, err := base.NewValues[T](o.codec)
+	if err != nil {
+		return nil, fmt.Errorf("kv %q: open: %w", name, err)
+	}
+	m := &Map[T]{state: newMachine(), values: values}
+	if m.handle, err = base.Open(ctx, cc, o.Config, m.state); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Close waits for pending writes and ends the handle's watches and session-bound keys. If ctx ends first,
+// closing continues in the background. Later calls on the handle return structures.ErrClosed.
+func (m *Map[T]) Close(ctx context.Context) error {
+	var err error
+	// A session closes asynchronously, which a Shutdown right after this call could prevent.
+	if m.bound.Swap(false) && m.handle.Err() == nil {
+		_, err = m.commit(ctx, "close", &kvpb.Command{Release: true})
+	}
+	if errors.Is(err, copycat.ErrNoResult) {
+		err = nil
+	}
+	return errors.Join(err, m.handle.Close(ctx))
+}
+
+// Position covers everything that this handle has written or read. Pass it to copycat.AtLeast on another
+// node to read at least the same state there.
+func (m *Map[T]) Position() copycat.Position { return m.handle.Subscription().Position() }
+
+// Session returns the handle's current session. After its Done channel closes, the keys put [WithSession]
+// expire and the handle continues with a new session.
+func (m *Map[T]) Session(ctx context.Context) (*copycat.Session, error) {
+	s, err := m.handle.Subscription().Session(ctx)
+	return s, m.handle.Wrap("session", err)
+}

@@ -1,0 +1,59 @@
+package kv
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Option configures [Open].
+type Option func(*options)
+
+type options struct {
+	base.Config
+	codec base.CodecOption
+}
+
+// WithPlacement places the map if Open creates it. An existing map keeps its placement.
+func WithPlacement(placement ...copycat.AllocationOption) Option {
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
+}
+
+// WithCodec replaces copycat.DefaultCodec for this handle.
+func WithCodec[T any](codec copycat.Codec[T]) Option {
+	return func(o *options) { o.codec = base.WithCodec(codec) }
+}
+
+// WithSessionTTL sets how long keys put [WithSession] outlive this handle's process or connection: one
+// second or more. By default they stay until the cluster considers the node dead or the node restarts.
+func WithSessionTTL(ttl time.Duration) Option {
+	return func(o *options) { o.SessionTTL = ttl }
+}
+
+// PutOption limits the lifetime of a key. Each put replaces the key's earlier options.
+type PutOption func(*kvpb.Write) error
+
+// maxTTL keeps deadlines within the range of Unix nanoseconds.
+const maxTTL = 100 * 365 * 24 * time.Hour
+
+// WithTTL makes the key expire after ttl, counted in log time from the put.
+func WithTTL(ttl time.Duration) PutOption {
+	return func(w *kvpb.Write) error {
+		if ttl <= 0 || ttl > maxTTL {
+			return fmt.Errorf("%w: TTL %v must be positive and at most 100 years", structures.ErrInvalid, ttl)
+		}
+		w.Ttl = int64(ttl)
+		return nil
+	}
+}
+
+// WithSession makes the key expire when this handle is closed or loses its session. See [Map.Session].
+func WithSession() PutOption {
+	return func(w *kvpb.Write) error { w.Session = true; return nil }
+}
+
+var errNilOption = fmt.Errorf("%w: nil option", structures.ErrInvalid)

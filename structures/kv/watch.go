@@ -1,0 +1,109 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// EventType says how a key changed.
+type EventType uint8
+
+// The types of events.
+const (
+	EventPut    EventType = iota + 1
+	EventDelete           // a call removed the key
+	EventExpire           // the key's TTL or session ended
+)
+
+// String returns "put", "delete" or "expire".
+func (t EventType) String() string {
+	switch t {
+	case EventPut:
+		return "put"
+	case EventDelete:
+		return "delete"
+	case EventExpire:
+		return "expire"
+	}
+	return fmt.Sprintf("EventType(%d)", uint8(t))
+}
+
+// Event is one change of a key.
+type Event[T any] struct {
+	Type     EventType
+	Key      string
+	Revision uint64
+	Old      *Entry[T] // nil if the key did not exist
+	New      *Entry[T] // nil unless Type is EventPut
+}
+
+// Watch iterates over the changes in span from a revision on, in order and without gaps, and waits for
+// more. Revision 0 means the one after the local copy's at the time of this call.
+//
+// The loop may continue after structures.ErrDecode. Any other error is the last element, and comes only
+// between revisions: ctx's error, the reason why the handle stopped, or [ErrCompacted] if the watch is behind
+// the retained history. A slow loop delays nobody else.
+func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Event[T], error] {
+	if from == 0 {
+		_ = m.handle.View(func() { from = m.state.revision + 1 }) // the loop reports a stopped handle
+	}
+	return func(yield func(Event[T], error) bool) {
+		for next := from; ; {
+			events, err := m.await(ctx, next)
+			if err != nil {
+				yield(Event[T]{}, m.handle.Wrap("watch", err))
+				return
+			}
+			for _, e := range events {
+				if e.revision == next && ctx.Err() != nil {
+					break
+				}
+				next = e.revision + 1
+				if span.contains(e.key) && !yield(m.event(e)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// await waits for a revision and returns the events from it on.
+func (m *Map[T]) await(ctx context.Context, revision uint64) ([]event, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var h history
+	if err := m.handle.Wait(ctx, func() bool { h = m.state.history; return m.state.revision >= revision }); err != nil {
+		return nil, err
+	}
+	return h.since(revision)
+}
+
+func (m *Map[T]) event(e event) (Event[T], error) {
+	var failed error
+	decode := func(r *record) *Entry[T] {
+		if r == nil {
+			return nil
+		}
+		entry, err := m.entry(e.key, r)
+		failed = errors.Join(failed, err)
+		return &entry
+	}
+	out := Event[T]{Type: e.kind, Key: e.key, Revision: e.revision, Old: decode(e.before), New: decode(e.after)}
+	return out, failed
+}
+
+// SetHistory sets, for all handles, how many events the map retains for watches and how many bytes of keys
+// and values they may hold. A new map retains 32,768 events and 16 MiB. The newest revision always stays.
+func (m *Map[T]) SetHistory(ctx context.Context, events, bytes int) error {
+	if events <= 0 || bytes <= 0 {
+		return m.handle.Wrap("set history", fmt.Errorf("%w: %d events and %d bytes must be positive", structures.ErrInvalid, events, bytes))
+	}
+	_, err := m.commit(ctx, "set history", &kvpb.Command{Retention: &kvpb.Retention{Events: uint64(events), Bytes: uint64(bytes)}})
+	return err
+}

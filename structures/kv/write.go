@@ -1,0 +1,112 @@
+package kv
+
+import (
+	"context"
+
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Result describes a successful write to one key.
+type Result[T any] struct {
+	// Revision is the map's revision after the write.
+	Revision uint64
+
+	m        *Map[T]
+	key      string
+	previous *record
+}
+
+// Previous returns the entry that the write replaced or deleted, or [ErrNotFound]. It decodes on demand,
+// so an undecodable old value never fails a write.
+func (r Result[T]) Previous() (Entry[T], error) { return r.m.entry(r.key, r.previous) }
+
+// Put sets the key's value.
+func (m *Map[T]) Put(ctx context.Context, key string, value T, opts ...PutOption) (Result[T], error) {
+	w, err := m.newPut(key, value, opts)
+	if err != nil {
+		return Result[T]{}, m.handle.Wrap("put", err)
+	}
+	return m.write(ctx, "put", key, w)
+}
+
+// CompareAndSwap is Put if the key has the given revision, and [ErrConflict] otherwise. Revision 0 requires
+// that the key does not exist.
+func (m *Map[T]) CompareAndSwap(ctx context.Context, key string, revision uint64, value T, opts ...PutOption) (Result[T], error) {
+	w, err := m.newPut(key, value, opts)
+	if err != nil {
+		return Result[T]{}, m.handle.Wrap("compare and swap", err)
+	}
+	return m.write(ctx, "compare and swap", key, w, &kvpb.KeyCondition{Key: w.Key, Revision: revision})
+}
+
+// Delete removes the key. Deleting an absent key succeeds and changes nothing.
+func (m *Map[T]) Delete(ctx context.Context, key string) (Result[T], error) {
+	w, err := newDelete(key)
+	if err != nil {
+		return Result[T]{}, m.handle.Wrap("delete", err)
+	}
+	return m.write(ctx, "delete", key, w)
+}
+
+// CompareAndDelete is Delete if the key has the given revision, and [ErrConflict] otherwise.
+func (m *Map[T]) CompareAndDelete(ctx context.Context, key string, revision uint64) (Result[T], error) {
+	w, err := newDelete(key)
+	if err != nil {
+		return Result[T]{}, m.handle.Wrap("compare and delete", err)
+	}
+	return m.write(ctx, "compare and delete", key, w, &kvpb.KeyCondition{Key: w.Key, Revision: revision})
+}
+
+// DeleteRange removes all keys in span atomically and returns their number.
+func (m *Map[T]) DeleteRange(ctx context.Context, span Span) (int, error) {
+	out, err := m.commit(ctx, "delete range", &kvpb.Command{Writes: []*kvpb.Write{newDeleteRange(span)}})
+	return out.deleted, err
+}
+
+func (m *Map[T]) write(ctx context.Context, op, key string, w *kvpb.Write, conditions ...*kvpb.KeyCondition) (Result[T], error) {
+	out, err := m.commit(ctx, op, &kvpb.Command{Writes: []*kvpb.Write{w}, Keys: conditions})
+	if err != nil {
+		return Result[T]{}, err
+	}
+	return Result[T]{Revision: out.revision, m: m, key: key, previous: out.previous}, nil
+}
+
+func (m *Map[T]) commit(ctx context.Context, op string, cmd *kvpb.Command) (outcome, error) {
+	out, err := m.handle.Propose(ctx, cmd)
+	if err == nil && !out.applied {
+		return outcome{}, m.handle.Wrap(op, ErrConflict)
+	}
+	return out, m.handle.Wrap(op, err)
+}
+
+func (m *Map[T]) newPut(key string, value T, opts []PutOption) (*kvpb.Write, error) {
+	if err := base.CheckKey("key", key); err != nil {
+		return nil, err
+	}
+	data, err := m.values.Encode(value)
+	if err != nil {
+		return nil, err
+	}
+	w := &kvpb.Write{Key: []byte(key), Value: data}
+	for _, opt := range opts {
+		if opt == nil {
+			return nil, errNilOption
+		}
+		if err := opt(w); err != nil {
+			return nil, err
+		}
+	}
+	if w.Session {
+		m.bound.Store(true)
+	}
+	return w, nil
+}
+
+func newDelete(key string) (*kvpb.Write, error) {
+	return &kvpb.Write{Type: kvpb.Write_DELETE, Key: []byte(key)}, base.CheckKey("key", key)
+}
+
+func newDeleteRange(span Span) *kvpb.Write {
+	return &kvpb.Write{Type: kvpb.Write_DELETE_RANGE, Key: []byte(span.Start), End: []byte(span.End)}
+}
