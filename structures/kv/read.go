@@ -38,17 +38,6 @@ func (m *Map[T]) entry(key string, r *record) (e Entry[T], err error) {
 }
 
 // sync waits until the local copy satisfies every level, or is linearizable if there is none.
-func (m *Map[T]) sync(ctx context.Context, levels []copycat.ReadLevel) error {
-	if len(levels) == 0 {
-		return m.handle.Sync(ctx, copycat.Linearizable)
-	}
-	for _, level := range levels {
-		if err := m.handle.Sync(ctx, level); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // Get returns the key's entry or [ErrNotFound]. The read satisfies all given levels, and is linearizable
 // without one.
@@ -56,7 +45,7 @@ func (m *Map[T]) Get(ctx context.Context, key string, level ...copycat.ReadLevel
 	var r *record
 	err := base.CheckKey("key", key)
 	if err == nil {
-		err = m.sync(ctx, level)
+		err = m.handle.Sync(ctx, level)
 	}
 	if err == nil {
 		err = m.handle.View(func() { r = m.state.entries.get(key) })
@@ -91,7 +80,7 @@ type View[T any] struct {
 // View captures the map without copying it. Levels are as for [Map.Get].
 func (m *Map[T]) View(ctx context.Context, level ...copycat.ReadLevel) (*View[T], error) {
 	v := &View[T]{m: m}
-	err := m.sync(ctx, level)
+	err := m.handle.Sync(ctx, level)
 	if err == nil {
 		err = m.handle.Exclusive(func() { v.entries, v.revision = m.state.entries.clone(), m.state.revision })
 	}

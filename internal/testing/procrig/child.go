@@ -26,11 +26,11 @@ const childVariable = "COPYCAT_PROCRIG_CHILD"
 
 // Child runs a node if this process was started as one: TestMain calls it
 // first, and ends the process with the code if isChild.
-func Child() (code int, isChild bool) {
+func Child(services ...Service) (code int, isChild bool) {
 	if os.Getenv(childVariable) == "" {
 		return 0, false
 	}
-	c := &child{out: os.Stdout, subs: make(map[uint32]*subscriber), left: make(chan struct{})}
+	c := &child{out: os.Stdout, services: services, subs: make(map[uint32]*subscriber), left: make(chan struct{})}
 	if err := c.serve(os.Stdin); err != nil {
 		fmt.Fprintln(os.Stderr, "child:", err)
 		return 1, true
@@ -41,6 +41,7 @@ func Child() (code int, isChild bool) {
 // child is one node in a process of its own.
 type child struct {
 	requests sync.WaitGroup
+	services []Service
 
 	outMu sync.Mutex
 	out   io.Writer
@@ -161,7 +162,7 @@ func (c *child) do(r request) (any, error) {
 	case "status":
 		return c.status()
 	}
-	return nil, fmt.Errorf("unknown request %q", r.Do)
+	return c.callService(r)
 }
 
 // with decodes what a request comes with.

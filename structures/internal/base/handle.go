@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[
 		return nil, h.Wrap("open", err)
 	}
 	go h.supervise()
-	if err := h.Read(ctx, copycat.Linearizable, func() {}); err != nil {
+	if err := h.Read(ctx, nil, func() {}); err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
 		return nil, h.Wrap("open", err)
 	}
@@ -128,18 +129,22 @@ func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
 	return none, err
 }
 
-// Sync waits until the local state satisfies level.
-func (h *Handle[R]) Sync(ctx context.Context, level copycat.ReadLevel) error {
-	err := h.sub.Read(ctx, level)
-	if err != nil && h.Err() != nil {
-		return h.Err()
+// Sync waits until the local state satisfies all levels. None means linearizable.
+func (h *Handle[R]) Sync(ctx context.Context, levels []copycat.ReadLevel) error {
+	if len(levels) == 0 {
+		levels = []copycat.ReadLevel{copycat.Linearizable}
 	}
-	return err
+	for _, level := range levels {
+		if err := h.sub.Read(ctx, level); err != nil {
+			return cmp.Or(h.Err(), err)
+		}
+	}
+	return nil
 }
 
 // Read is Sync followed by View.
-func (h *Handle[R]) Read(ctx context.Context, level copycat.ReadLevel, read func()) error {
-	if err := h.Sync(ctx, level); err != nil {
+func (h *Handle[R]) Read(ctx context.Context, levels []copycat.ReadLevel, read func()) error {
+	if err := h.Sync(ctx, levels); err != nil {
 		return err
 	}
 	return h.View(read)

@@ -200,7 +200,7 @@ func TestHandle(t *testing.T) {
 		expect(t, older.Subscription().Send(t.Context(), other), nil)
 		increment(t, older, 1)
 		increment(t, newer, 2)
-		expect(t, older.Read(t.Context(), copycat.Linearizable, func() {}), structures.ErrNewerVersion)
+		expect(t, older.Read(t.Context(), nil, func() {}), structures.ErrNewerVersion)
 		<-older.ended
 		increment(t, newer, 3)
 	})

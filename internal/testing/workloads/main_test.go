@@ -1,0 +1,23 @@
+package workloads
+
+import (
+	"os"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/procrig"
+)
+
+func TestMain(m *testing.M) {
+	code, child := procrig.Child(
+		electionWorkload.service(),
+		eventlogWorkload.service(),
+		groupWorkload.service(),
+		lockWorkload.service(),
+		queueWorkload.service(),
+		valueWorkload.service(),
+	)
+	if !child {
+		code = m.Run()
+	}
+	os.Exit(code)
+}

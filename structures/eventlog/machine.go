@@ -1,0 +1,223 @@
+package eventlog
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/google/btree"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
+)
+
+var format = base.Format{Kind: base.EventLog, Version: 1}
+
+type record struct {
+	offset    uint64
+	unixNanos int64
+	value     []byte
+}
+
+func (r record) digest() base.Digest { return base.Hash("", r.value, r.offset, uint64(r.unixNanos)) }
+func (r record) size() int64         { return int64(len(r.value)) + EventOverhead }
+func (r record) time() time.Time     { return time.Unix(0, r.unixNanos) }
+
+type consumer struct {
+	name   string
+	offset uint64
+}
+
+func (c consumer) digest() base.Digest { return base.Hash(c.name, nil, c.offset) }
+
+type result struct {
+	offset uint64
+	err    error
+}
+
+type machine struct {
+	retention Retention
+	next      uint64
+	records   *btree.BTreeG[record] // consecutive, up to next
+	consumers *btree.BTreeG[consumer]
+	bytes     int64
+	sum       base.Digest
+}
+
+func newMachine() *machine {
+	const degree = 32
+	return &machine{
+		retention: Retention{MaxBytes: DefaultMaxBytes},
+		next:      1,
+		records:   btree.NewG(degree, func(a, b record) bool { return a.offset < b.offset }),
+		consumers: btree.NewG(degree, func(a, b consumer) bool { return a.name < b.name }),
+	}
+}
+
+func (m *machine) oldest() uint64 { return m.next - uint64(m.records.Len()) }
+
+func (m *machine) Apply(c copycat.Commit, data []byte) result {
+	var cmd eventlogpb.Command
+	if cmd.Unmarshal(data) != nil {
+		return result{err: structures.ErrInvalid}
+	}
+	named := consumer{string(cmd.Consumer.GetName()), cmd.Consumer.GetOffset()}
+	switch cmd.Op {
+	case eventlogpb.Command_APPEND:
+		return m.append(c.Time, cmd.Values)
+	case eventlogpb.Command_SET_OFFSET:
+		return result{err: m.setOffset(named)}
+	case eventlogpb.Command_DELETE_CONSUMER:
+		if old, ok := m.consumers.Delete(named); ok {
+			m.sum -= old.digest()
+		}
+		return result{}
+	case eventlogpb.Command_SET_RETENTION:
+		return result{err: m.setRetention(c.Time, decodeRetention(cmd.Retention))}
+	}
+	return result{err: structures.ErrInvalid}
+}
+
+// append refuses a batch that retention would cut before anyone could read it.
+func (m *machine) append(now time.Time, values [][]byte) result {
+	size := 0
+	for _, value := range values {
+		if err := base.CheckSize("value", len(value), structures.MaxValueBytes); err != nil {
+			return result{err: err}
+		}
+		size += len(value) + EventOverhead
+	}
+	if err := base.CheckSize("batch", size, int(min(m.retention.MaxBytes, math.MaxInt32))); err != nil {
+		return result{err: fmt.Errorf("retention: %w", err)}
+	}
+	first := m.next
+	for _, value := range values {
+		m.push(now.UnixNano(), value)
+	}
+	m.trim(now)
+	return result{offset: first}
+}
+
+func (m *machine) push(unixNanos int64, value []byte) {
+	r := record{m.next, unixNanos, value}
+	m.records.ReplaceOrInsert(r)
+	m.next++
+	m.bytes += r.size()
+	m.sum += r.digest()
+}
+
+func (m *machine) setOffset(c consumer) error {
+	if err := base.CheckKey("consumer name", c.name); err != nil {
+		return err
+	}
+	if c.offset > m.next {
+		return fmt.Errorf("%w: offset %d is beyond the next offset, %d", structures.ErrInvalid, c.offset, m.next)
+	}
+	if m.consumers.Len() >= MaxConsumers && !m.consumers.Has(c) {
+		return fmt.Errorf("%w: %d consumers", structures.ErrFull, MaxConsumers)
+	}
+	if old, ok := m.consumers.ReplaceOrInsert(c); ok {
+		m.sum -= old.digest()
+	}
+	m.sum += c.digest()
+	return nil
+}
+
+func (m *machine) setRetention(now time.Time, r Retention) error {
+	if r.MaxBytes == 0 { // a handle always resolves the default
+		return structures.ErrInvalid
+	}
+	if err := r.check(); err != nil {
+		return err
+	}
+	m.retention = r
+	m.trim(now)
+	return nil
+}
+
+func (m *machine) trim(now time.Time) {
+	for r, ok := m.records.Min(); ok; r, ok = m.records.Min() {
+		expired := m.retention.MaxAge > 0 && now.Sub(r.time()) >= m.retention.MaxAge
+		if !expired && m.bytes <= m.retention.MaxBytes {
+			return
+		}
+		m.records.DeleteMin()
+		m.bytes -= r.size()
+		m.sum -= r.digest()
+	}
+}
+
+// NextDeadline rounds up to a second, so that expiry costs at most one log entry a second.
+func (m *machine) NextDeadline() time.Time {
+	r, ok := m.records.Min()
+	if !ok || m.retention.MaxAge == 0 {
+		return time.Time{}
+	}
+	return r.time().Add(m.retention.MaxAge + time.Second - 1).Truncate(time.Second)
+}
+
+func (m *machine) OnTimer(c copycat.Commit) { m.trim(c.Time) }
+
+// pageRecords bounds how long a reader blocks Apply, and how many dropped events it keeps in memory.
+const pageRecords = 64
+
+// page returns the first records from an offset up to, but excluding, end.
+func (m *machine) page(from, end uint64) (page []record, err error) {
+	if from < m.oldest() {
+		return nil, &TruncatedError{Offset: from, Oldest: m.oldest()}
+	}
+	m.records.AscendRange(record{offset: from}, record{offset: end}, func(r record) bool {
+		page = append(page, r)
+		return len(page) < pageRecords
+	})
+	return page, nil
+}
+
+func (m *machine) Digest() base.Digest {
+	return m.sum + base.Hash("", nil, m.next, uint64(m.retention.MaxAge), uint64(m.retention.MaxBytes))
+}
+
+func (m *machine) Capture() func(*base.Writer) error {
+	header := eventlogpb.Header{Oldest: m.oldest(), Next: m.next, Consumers: uint64(m.consumers.Len()), Retention: m.retention.encode()}
+	records, consumers := m.records.Clone(), m.consumers.Clone()
+	return func(w *base.Writer) error {
+		err := w.Write(&header)
+		write := func(message base.Message) bool {
+			if err == nil {
+				err = w.Write(message)
+			}
+			return err == nil
+		}
+		records.Ascend(func(r record) bool { return write(&eventlogpb.Event{UnixNanos: r.unixNanos, Value: r.value}) })
+		consumers.Ascend(func(c consumer) bool { return write(&eventlogpb.Consumer{Name: []byte(c.name), Offset: c.offset}) })
+		return err
+	}
+}
+
+func (m *machine) Restore(r *base.Reader) (func(), error) {
+	var header eventlogpb.Header
+	if err := r.Read(&header); err != nil {
+		return nil, err
+	}
+	restored := newMachine()
+	restored.next, restored.retention = header.Oldest, decodeRetention(header.Retention)
+	for restored.next < header.Next {
+		var e eventlogpb.Event
+		if err := r.Read(&e); err != nil {
+			return nil, err
+		}
+		restored.push(e.UnixNanos, e.Value)
+	}
+	for range header.Consumers {
+		var c eventlogpb.Consumer
+		if err := r.Read(&c); err != nil {
+			return nil, err
+		}
+		if err := restored.setOffset(consumer{string(c.Name), c.Offset}); err != nil {
+			return nil, err
+		}
+	}
+	return func() { *m = *restored }, nil
+}

@@ -1,0 +1,155 @@
+package claims
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/changes"
+	"github.com/copycat-replication/copycat/structures/internal/claimspb"
+	"github.com/copycat-replication/copycat/structures/internal/lease"
+)
+
+const formatVersion = 1
+
+// List is a handle on a list of claims. Pass its errors through Wrap, except those of Open and Close.
+type List struct {
+	handle  *base.Handle[result]
+	machine *machine
+	leases  *lease.Keeper
+}
+
+// Open opens the named list as a structure of the given kind.
+func Open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, ttl time.Duration, placement []copycat.AllocationOption) (*List, error) {
+	if err := lease.CheckTTL(ttl); err != nil {
+		return nil, fmt.Errorf("%s: open: %w", kind, err)
+	}
+	m := newMachine()
+	h, err := base.Open(ctx, cc, base.Config{
+		Format: base.Format{Kind: kind, Version: formatVersion}, Name: name,
+		Placement: placement, SessionTTL: ttl, Subscribe: m.events.Options(),
+	}, m)
+	if err != nil {
+		return nil, err
+	}
+	l := &List{handle: h, machine: m}
+	l.leases = lease.NewKeeper(h, func(ctx context.Context, id lease.ID, _ lease.Reason) error {
+		_, err := l.propose(ctx, id, claimspb.Command{Op: claimspb.Command_REMOVE})
+		return err
+	})
+	return l, nil
+}
+
+func (l *List) propose(ctx context.Context, id lease.ID, cmd claimspb.Command) (token uint64, err error) {
+	cmd.Session, cmd.Serial = id.Session, id.Serial
+	r, err := l.handle.Propose(ctx, &cmd)
+	return r.token, cmp.Or(err, r.err)
+}
+
+// Owned is a claim of this handle.
+type Owned struct {
+	*lease.Lease
+	Token uint64
+}
+
+// Add appends a claim.
+func (l *List) Add(ctx context.Context, name string, value []byte) (Owned, error) {
+	return l.add(ctx, claimspb.Command{Op: claimspb.Command_ADD, Name: []byte(name), Value: value})
+}
+
+// TryLead adds a claim only if it would be the head, and returns ErrLocked otherwise.
+func (l *List) TryLead(ctx context.Context) (Owned, error) {
+	return l.add(ctx, claimspb.Command{Op: claimspb.Command_ADD_IF_EMPTY})
+}
+
+func (l *List) add(ctx context.Context, cmd claimspb.Command) (own Owned, err error) {
+	own.Lease, err = l.leases.Acquire(ctx, func(id lease.ID) (err error) {
+		own.Token, err = l.propose(ctx, id, cmd)
+		if errors.Is(err, copycat.ErrNoResult) {
+			// If the lookup fails, the outcome stays unknown and Acquire starts over.
+			_ = l.handle.Read(ctx, nil, func() {
+				if c, ok := l.machine.find(id); ok {
+					own.Token, err = c.Token, nil
+				}
+			})
+		}
+		return err
+	})
+	return own, err
+}
+
+// Lead appends a claim and waits until it is the head. After a lost session it appends another.
+func (l *List) Lead(ctx context.Context, value []byte) (Owned, error) {
+	for {
+		own, err := l.Add(ctx, "", value)
+		if err != nil {
+			return Owned{}, err
+		}
+		if err = l.awaitHead(ctx, own); err == nil {
+			return own, nil
+		}
+		own.Abort()
+		if !errors.Is(err, structures.ErrSessionLost) {
+			return Owned{}, err
+		}
+	}
+}
+
+func (l *List) awaitHead(ctx context.Context, own Owned) error {
+	var turn <-chan struct{}
+	err := l.handle.View(func() {
+		if l.machine.head().ID != own.ID() {
+			turn = l.machine.waiters.add(own.ID())
+		}
+	})
+	if turn != nil {
+		defer l.machine.waiters.wake(own.ID())
+		select {
+		case <-turn:
+		case <-own.Done():
+		case <-ctx.Done():
+		}
+	}
+	return cmp.Or(err, ctx.Err(), own.Err())
+}
+
+// Update replaces a claim's value.
+func (l *List) Update(ctx context.Context, own Owned, value []byte) error {
+	if err := own.Err(); err != nil {
+		return err
+	}
+	_, err := l.propose(ctx, own.ID(), claimspb.Command{Op: claimspb.Command_UPDATE, Value: value})
+	return err
+}
+
+// First returns the first claims, up to limit, and the length of the list.
+func (l *List) First(ctx context.Context, level []copycat.ReadLevel, limit int) (claims []Claim, length int, err error) {
+	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.byToken.Len() })
+	return claims, length, err
+}
+
+// Watch is changes.Watch. A state is the first claims, up to limit.
+func (l *List) Watch(ctx context.Context, limit int, onState func([]Claim) bool, onEvent func(Event) bool) error {
+	err := changes.Watch(ctx, l.machine.events, changes.Watcher[[]Claim, Event]{
+		Load: func() (claims []Claim, revision uint64, err error) {
+			err = l.handle.View(func() { claims, revision = l.machine.first(limit), l.machine.revision })
+			return claims, revision, err
+		},
+		OnState: onState, OnEvent: onEvent,
+	})
+	if err != nil {
+		return cmp.Or(l.handle.Err(), err)
+	}
+	return nil
+}
+
+// Close removes this handle's claims and closes it.
+func (l *List) Close(ctx context.Context) error { return l.leases.Close(ctx) }
+
+// Wrap adds the structure and the operation to err. It returns nil for nil.
+func (l *List) Wrap(op string, err error) error { return l.handle.Wrap(op, err) }

@@ -1,0 +1,123 @@
+// Package lease is the owner's side of replicated state that is bound to a session, such as a lock hold
+// or a queue delivery. It ensures that no such state is left without an owner: after a cancelled request,
+// an unknown outcome or a lost session, it proposes the release until that commits or the handle closes.
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// ID identifies a lease. Serials start at 1.
+type ID struct{ Session, Serial uint64 }
+
+// Less orders IDs by session, then by serial.
+func (a ID) Less(b ID) bool {
+	return a.Session < b.Session || a.Session == b.Session && a.Serial < b.Serial
+}
+
+// Grantable reports whether a state machine may grant the lease in c. A request that commits in a later
+// session is refused, since the end of its own session has passed and would never release it.
+func (a ID) Grantable(c copycat.Commit) bool { return a.Serial != 0 && a.Session == uint64(c.Session) }
+
+// CheckTTL validates the argument of a WithTTL option.
+func CheckTTL(ttl time.Duration) error {
+	if ttl < time.Second {
+		return fmt.Errorf("%w: TTL %s is less than 1s", structures.ErrInvalid, ttl)
+	}
+	return nil
+}
+
+// Handle is the part of a base.Handle that a Keeper uses.
+type Handle interface {
+	Subscription() *copycat.Subscription
+	Done() <-chan struct{}
+	Err() error
+	Close(context.Context) error
+}
+
+// Release proposes the end of a lease. It returns structures.ErrSessionLost if the lease does not exist.
+type Release func(context.Context, ID, Reason) error
+
+// Keeper owns the leases of one handle, and one goroutine for each.
+type Keeper struct {
+	handle  Handle
+	release Release
+	ctx     context.Context // ends with Close
+	cancel  context.CancelCauseFunc
+	serial  atomic.Uint64
+	slots   *semaphore.Weighted // one for each request or lease
+}
+
+// NewKeeper takes over closing h.
+func NewKeeper(h Handle, release Release) *Keeper {
+	k := &Keeper{handle: h, release: release, slots: semaphore.NewWeighted(structures.MaxLeases)}
+	k.ctx, k.cancel = context.WithCancelCause(context.Background())
+	return k
+}
+
+// Acquire calls request, which proposes the grant of a lease. After a lost session or an unknown outcome
+// it starts over with a new ID. After an error the caller owns nothing.
+func (k *Keeper) Acquire(ctx context.Context, request func(ID) error) (*Lease, error) {
+	for {
+		if err := cmp.Or(k.err(), ctx.Err()); err != nil {
+			return nil, err
+		}
+		l, err := k.attempt(ctx, request)
+		if !errors.Is(err, structures.ErrOutcomeUnknown) && !errors.Is(err, structures.ErrSessionLost) &&
+			!errors.Is(err, copycat.ErrProposalExpired) {
+			return l, err
+		}
+	}
+}
+
+func (k *Keeper) attempt(ctx context.Context, request func(ID) error) (*Lease, error) {
+	session, err := k.handle.Subscription().Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !k.slots.TryAcquire(1) {
+		return nil, cmp.Or(k.err(), fmt.Errorf("%w: %d leases on one handle", structures.ErrFull, structures.MaxLeases))
+	}
+	id := ID{uint64(session.ID()), k.serial.Add(1)}
+	if err = request(id); err != nil && !errors.Is(err, structures.ErrOutcomeUnknown) {
+		k.slots.Release(1)
+		return nil, err
+	}
+	// A subscription's proposals keep their order, so a release from here on cannot overtake the request.
+	l := &Lease{keeper: k, id: id, session: session, settled: make(chan struct{})}
+	l.ctx, l.cancel = context.WithCancelCause(k.ctx)
+	if err = cmp.Or(err, l.loss()); err != nil {
+		l.Abort()
+	}
+	go l.keep()
+	if err != nil {
+		_ = l.wait(ctx) // a retry must not find this lease in its way
+		return nil, err
+	}
+	return l, nil
+}
+
+func (k *Keeper) err() error { return cmp.Or(context.Cause(k.ctx), k.handle.Err()) }
+
+// Close signals the end of all leases to their owners, and then closes the handle, whose session releases them.
+func (k *Keeper) Close(ctx context.Context) error {
+	k.cancel(structures.ErrClosed)
+	if err := k.handle.Close(ctx); err != nil {
+		return err
+	}
+	if err := k.slots.Acquire(ctx, structures.MaxLeases); err != nil {
+		return err
+	}
+	k.slots.Release(structures.MaxLeases)
+	return nil
+}

@@ -1,0 +1,140 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// Reason says why a lease is released.
+type Reason int
+
+// The reasons.
+const (
+	Failed    Reason = iota // the owner gave up, or lost its session
+	Completed               // the owner finished
+	Unused                  // the application never received the lease
+)
+
+// retryPause separates the attempts to release a lease on a replica that refuses proposals.
+const retryPause = 50 * time.Millisecond
+
+// Lease is one grant. It is safe for concurrent use.
+type Lease struct {
+	keeper  *Keeper
+	id      ID
+	session *copycat.Session
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+
+	ending sync.Once
+	reason Reason // set by ending
+
+	settled chan struct{}
+	result  error // of the release; set before settled closes
+}
+
+// ID returns the lease's identity in the state machine.
+func (l *Lease) ID() ID { return l.id }
+
+// Done closes when the lease ends, before its release is proposed.
+func (l *Lease) Done() <-chan struct{} {
+	l.refresh()
+	return l.ctx.Done()
+}
+
+// Err returns why the lease has ended, or nil.
+func (l *Lease) Err() error {
+	l.refresh()
+	return context.Cause(l.ctx)
+}
+
+// End releases the lease and waits for the commit. If ctx ends first, the release continues in the
+// background. If the lease had already ended, End returns why.
+func (l *Lease) End(ctx context.Context, reason Reason) error {
+	if l.Err() != nil || !l.end(reason, structures.ErrReleased) {
+		return l.Err()
+	}
+	return l.wait(ctx)
+}
+
+// Abort releases an unused lease in the background.
+func (l *Lease) Abort() { l.end(Unused, structures.ErrReleased) }
+
+func (l *Lease) end(reason Reason, cause error) (first bool) {
+	l.ending.Do(func() {
+		l.reason, first = reason, true
+		l.cancel(cause)
+	})
+	return first
+}
+
+// refresh notices a loss without waiting for keep to be scheduled.
+func (l *Lease) refresh() {
+	if err := l.loss(); err != nil {
+		l.end(Failed, err)
+	}
+}
+
+// loss returns why the handle or the session has ended, or nil.
+func (l *Lease) loss() error {
+	if err := l.keeper.err(); err != nil {
+		return err
+	}
+	if err := l.session.Err(); err != nil {
+		return fmt.Errorf("%w: %w", structures.ErrSessionLost, err)
+	}
+	return nil
+}
+
+func (l *Lease) wait(ctx context.Context) error {
+	select {
+	case <-l.settled:
+		return l.result
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, ctx.Err())
+	}
+}
+
+// keep waits for the lease to end, and releases it. It does so after a lost session too, because the
+// owner gives a session up earlier than the leader does.
+func (l *Lease) keep() {
+	defer l.keeper.slots.Release(1)
+	select {
+	case <-l.ctx.Done():
+	case <-l.session.Done():
+	case <-l.keeper.handle.Done():
+	}
+	l.end(Failed, l.loss())
+	l.result = l.release()
+	close(l.settled)
+}
+
+func (l *Lease) release() error {
+	k, uncertain := l.keeper, false
+	for k.err() == nil {
+		err := k.release(k.ctx, l.id, l.reason)
+		switch gone := errors.Is(err, structures.ErrSessionLost); {
+		case err == nil, gone && !uncertain:
+			return err
+		case gone && l.session.Err() == nil:
+			return nil // only an earlier attempt can have removed it
+		case gone:
+			return fmt.Errorf("%w: the session ended during the release", structures.ErrOutcomeUnknown)
+		}
+		uncertain = uncertain || errors.Is(err, structures.ErrOutcomeUnknown)
+		select {
+		case <-time.After(retryPause):
+		case <-k.ctx.Done():
+		}
+	}
+	if uncertain {
+		return fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, k.err())
+	}
+	return k.err()
+}

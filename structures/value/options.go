@@ -1,0 +1,34 @@
+package value
+
+import (
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+)
+
+// Option configures Open.
+type Option func(*options)
+
+type options struct {
+	placement []copycat.AllocationOption
+	codec     base.CodecOption
+}
+
+func newOptions(opts []Option) options {
+	var o options
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	return o
+}
+
+// WithPlacement sets where the replicas go, if Open creates the structure.
+func WithPlacement(placement ...copycat.AllocationOption) Option {
+	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithCodec replaces copycat.DefaultCodec.
+func WithCodec[T any](codec copycat.Codec[T]) Option {
+	return func(o *options) { o.codec = base.WithCodec(codec) }
+}
