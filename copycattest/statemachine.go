@@ -46,6 +46,9 @@ const (
 // the state too: a newer version of the program may propose what this one does not
 // understand, and a panic would end the subscription on every node.
 //
+// ApplyCommit, OnTimer and OnSession are called if they exist, with invented times and sessions and a
+// zero Position.
+//
 // What is looked for:
 //   - results and states that depend on more than the changes: on time, on chance, on the
 //     order of a map, or on how many changes one call of Apply gets;
@@ -310,7 +313,7 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 			err = fmt.Errorf("its Apply panicked at one of these changes: %q: %v\n%s", c.history[from:to], r, debug.Stack())
 		}
 	}()
-	results = slices.Clone(m.Apply(uint64(from+1), changes))
+	results = slices.Clone(deliver(m, uint64(from+1), changes))
 	for i := range changes {
 		c.used++
 		changes[i] = fmt.Appendf(nil, "%d: Apply has returned, and this slice is used again", c.used)

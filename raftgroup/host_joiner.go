@@ -199,7 +199,8 @@ func (n *joiner) requestGrant(h *Host) error {
 
 func (h *Host) askToJoin(s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {
 	resp := &grouppb.JoinResponse{}
-	req := &grouppb.JoinRequest{Structure: s[:], Node: h.env.Node[:], Nonce: nonce[:], Level: FeatureLevel}
+	level, _ := h.env.LevelOf(h.env.Node)
+	req := &grouppb.JoinRequest{Structure: s[:], Node: h.env.Node[:], Nonce: nonce[:], Level: uint32(level)}
 	return resp, h.env.AskLeader(s, hint, wire.MethodJoin, req, resp)
 }
 

@@ -159,6 +159,8 @@ func (c *child) do(r request) (any, error) {
 		return with(r, c.waitHealthy)
 	case "catalog":
 		return with(r, c.catalog)
+	case "timed":
+		return with(r, func(q timedRequest) (any, error) { return c.timed(q) })
 	case "status":
 		return c.status()
 	}

@@ -117,7 +117,7 @@ func (e endpoint) Call(ctx context.Context, to id.Node, method uint16, request [
 	return answer, e.travel(ctx, target, e.from)
 }
 
-func closed(c chan struct{}) bool {
+func closed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

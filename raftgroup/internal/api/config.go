@@ -36,7 +36,7 @@ type Config struct {
 	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
 	// then give up its replicas without waiting for ReplaceAfter. It must not block.
 	Removed func(id.Node) bool
-	// FeatureLevel returns the feature level that another node advertised last. It must not block.
+	// FeatureLevel returns the feature level that a node advertised last. It must not block.
 	// Nil means that all nodes run this build.
 	FeatureLevel func(id.Node) (level uint32, known bool)
 	// Unhosted, if not nil, hears of each message for a group that has no started replica here.

@@ -18,6 +18,8 @@ const (
 	probeInterval = 2 * time.Second
 	// settleTime is how long a host waits at first for clocks that would break a tie.
 	settleTime = time.Second
+	// maxLeap is how far a host without peers advances a log before settleTime has passed.
+	maxLeap = time.Minute
 	// maxRoundTrip discards replies that say too little, such as those that waited in a paused process.
 	maxRoundTrip = 5 * time.Second
 	// maxAge is how long the clock of a silent peer keeps its vote.
@@ -64,7 +66,9 @@ func (c *Clock) Now(logged int64, soleVoter bool) (_ int64, verified bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, lower, upper := c.middleLocked()
-	settled := !c.startedAt.IsZero() && (!c.hasPeers || now.Sub(c.startedAt) >= settleTime)
+	// Gossip may not have found the peers yet, so a lone host waits too before it makes a leap.
+	alone := !c.hasPeers && (logged == 0 || lower-logged < int64(maxLeap))
+	settled := !c.startedAt.IsZero() && (alone || now.Sub(c.startedAt) >= settleTime)
 	if len(c.readings) == 0 {
 		return lower, settled && soleVoter
 	}
@@ -122,7 +126,7 @@ func (c *Clock) Tick() (stepped bool) {
 	if stepped = moved(c.reported.lo, lower) || moved(c.reported.hi, upper); stepped {
 		c.reported = reading{at: now, lo: lower, hi: upper}
 	}
-	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0
+	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0 || !c.hasPeers
 	c.mu.Unlock()
 	if due {
 		c.probe(now)

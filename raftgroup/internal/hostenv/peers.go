@@ -8,7 +8,7 @@ import (
 
 // LevelOf returns the feature level that a node advertised last.
 func (e *Env) LevelOf(node id.Node) (_ grouplog.Level, known bool) {
-	if e.FeatureLevel == nil || node == e.Node {
+	if e.FeatureLevel == nil {
 		return grouplog.MaxLevel, true
 	}
 	level, known := e.FeatureLevel(node)

@@ -1,0 +1,71 @@
+package procrig
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+// TestReleaseFeatureLevel asks for timers and a session TTL at each stage of a rolling upgrade, while
+// plain subscribers write. Afterwards a node of the release asks for a replica of the raised structure.
+func TestReleaseFeatureLevel(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t)
+	t.Parallel()
+	r := New(t, Options{Nodes: 4, Seed: newSeed()})
+	voters, late := r.Nodes[:3], r.Nodes[3]
+	for _, n := range r.Others(voters[2]) {
+		n.Binary = old
+	}
+	for _, n := range voters {
+		n.Start()
+	}
+	r.AwaitAlive(3)
+	plain, raised := r.Allocate(voters[0], 3), r.Allocate(voters[0], 3)
+	r.AwaitVoters(plain, 3)
+	r.AwaitVoters(raised, 3)
+	for _, n := range voters {
+		n.Subscribe(plain).Load(pace)
+	}
+	expect := func(s *Structure, fired int, outdated ...*Node) {
+		t.Helper()
+		r.Wait(time.Minute, "gossip to have the versions", func() (bool, string) {
+			var got timedResult
+			if err := voters[2].call("timed", timedRequest{ID: s.ID}, &got); err != nil {
+				t.Fatal(err)
+			}
+			named := !slices.ContainsFunc(outdated, func(n *Node) bool { return !slices.Contains(got.Upgrade, n.ID) })
+			if !named {
+				t.Fatalf("an old node is not named: %+v", got)
+			}
+			return got.Fired == fired && len(got.Upgrade) == len(outdated), fmt.Sprintf("%+v", got)
+		})
+	}
+	for i, n := range voters[:2] {
+		expect(plain, 0, voters[i:2]...)
+		expect(raised, 0, voters[i:2]...)
+		r.More(20, r.subscriptions()...)
+		n.WaitHealthy(2 * time.Minute) // no old replica has stopped
+		n.Terminate()
+		n.Binary = ""
+		back(r, n, plain)
+	}
+	expect(raised, 1)
+
+	r.More(20, back(r, late, plain))
+	late.Subscribe(raised)
+	r.Wait(time.Minute, "the old node to log why it gets no replica", func() (bool, string) {
+		log := late.Log()
+		return strings.Contains(log, "upgrade nodes ["+late.ID+"]"), log
+	})
+	if got := members(r, raised); len(got) != 3 {
+		t.Errorf("members %v", got)
+	}
+	expect(raised, 2)
+	late.Kill()
+	finish(t, r)
+}

@@ -1,0 +1,38 @@
+package api
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+func TestPositionOrderAndEncoding(t *testing.T) {
+	t.Parallel()
+	at := func(recovery uint32, index uint64, call uint32) Position {
+		group := id.Group{Structure: id.Structure{2}, Incarnation: id.Incarnation{Birth: 3, Recovery: recovery}}
+		return NewPosition(PositionParts{Cluster: id.Cluster{1}, Group: group, Index: index, Call: call, Time: 4})
+	}
+	ordered := []Position{{}, at(0, 5, CallTimer), at(0, 5, CallFirstSession), at(0, 5, CallLast), at(0, 6, CallTimer), at(1, 2, CallLast)}
+	for i, p := range ordered {
+		if i > 0 && (p.Compare(ordered[i-1]) != 1 || ordered[i-1].Compare(p) != -1) {
+			t.Errorf("%s is not after %s", p, ordered[i-1])
+		}
+		got := at(9, 9, 9)
+		text, _ := p.MarshalText()
+		if err := got.UnmarshalText(text); err != nil || got != p {
+			t.Errorf("%s came back as %s, %v", p, got, err)
+		}
+		data, _ := p.MarshalBinary()
+		for n := range data {
+			flipped := bytes.Clone(data)
+			flipped[n] ^= 1
+			for _, bad := range [][]byte{flipped, data[:max(n, 1)]} {
+				if err := got.UnmarshalBinary(bad); !errors.Is(err, ErrMalformedPosition) || got != p {
+					t.Errorf("%x gives %s, %v", bad, got, err)
+				}
+			}
+		}
+	}
+}
