@@ -14,10 +14,8 @@ import (
 //
 // All programs that subscribe to a structure must come to the same state by the same
 // changes, whichever way they subscribe: what Apply does depends on nothing but state and
-// changes, not on the clock, on chance or on the order of a Go map. Time comes in as a change: to
-// let a lock expire, any node proposes that after a timer of its own, and names the
-// holder that it means, so that it is passed over if there is another one by then.
-// The package copycattest has a test for it.
+// changes, not on the clock, on chance or on the order of a Go map. The package copycattest has a test
+// for it. For time and sessions, implement CommitApplier, TimerHandler or SessionObserver.
 //
 // A program that starts again hands over an empty state machine, and gets all of the
 // structure: a snapshot, if there is one, and the changes since.

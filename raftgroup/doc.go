@@ -11,7 +11,7 @@
 //     Others reach a step through typed requests.
 //   - internal/subscription has everything that calls user code or waits for it.
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
-//   - internal/snapfiles, liveness, hostenv and sched are services that the groups of a node share.
+//   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
 //   - internal/api declares the types and errors that this package exports as aliases.
 //

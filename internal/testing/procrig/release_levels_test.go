@@ -16,7 +16,7 @@ func TestReleaseFeatureLevel(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t)
 	t.Parallel()
-	r := New(t, Options{Nodes: 4, Seed: newSeed()})
+	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1"}, Complaints: []string{"written by a newer version"}, Seed: newSeed()})
 	voters, late := r.Nodes[:3], r.Nodes[3]
 	for _, n := range r.Others(voters[2]) {
 		n.Binary = old
@@ -58,8 +58,8 @@ func TestReleaseFeatureLevel(t *testing.T) {
 
 	r.More(20, back(r, late, plain))
 	late.Subscribe(raised)
-	r.Wait(time.Minute, "the old node to log why it gets no replica", func() (bool, string) {
-		log := late.Log()
+	r.Wait(time.Minute, "the leader to log why the old node gets no replica", func() (bool, string) {
+		log := r.Leader(raised).Log()
 		return strings.Contains(log, "upgrade nodes ["+late.ID+"]"), log
 	})
 	if got := members(r, raised); len(got) != 3 {
@@ -67,5 +67,20 @@ func TestReleaseFeatureLevel(t *testing.T) {
 	}
 	expect(raised, 2)
 	late.Kill()
+	back(r, late, plain)
+
+	// A downgrade stops only the raised structure's replica, and an upgrade brings it back.
+	voters[0].Terminate()
+	voters[0].Binary = old
+	r.More(20, back(r, voters[0], plain))
+	r.Wait(time.Minute, "the downgraded replica to stop", func() (bool, string) {
+		log := voters[0].Log()
+		return strings.Contains(log, "written by a newer version"), log
+	})
+	voters[0].Terminate()
+	voters[0].Binary = ""
+	back(r, voters[0], plain)
+	expect(raised, 3)
+	voters[0].WaitHealthy(2 * time.Minute)
 	finish(t, r)
 }

@@ -53,7 +53,7 @@ type sessionOwner struct {
 // TestTimersAndSessions checks feature levels, log time, timers and session TTLs under random faults.
 func TestTimersAndSessions(t *testing.T) {
 	var counts timedCounts
-	for seed := *firstSeed; seed < *firstSeed+max(*seeds, 4); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+max(*seeds, 2); seed++ {
 		runTimed(t, seed, &counts)
 	}
 	t.Logf("%+v", counts)

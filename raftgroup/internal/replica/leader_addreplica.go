@@ -30,7 +30,9 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		return
 	}
 	if grouplog.Level(ask.Request.Level) < g.state.Level {
-		reply(nil, fmt.Errorf("%w: %w", wire.ErrRefused, &api.UpgradeError{Structure: g.key.Structure, Nodes: []string{ask.Node.String()}}))
+		err := &api.UpgradeError{Structure: g.key.Structure, Nodes: []string{ask.Node.String()}}
+		g.host.WarnPeer(g.log, ask.Node, "replica refused", "error", err) // the first release does not report it
+		reply(nil, fmt.Errorf("%w: %w", wire.ErrRefused, err))
 		return
 	}
 	var nonce [16]byte
