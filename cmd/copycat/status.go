@@ -47,7 +47,7 @@ func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 func printStatus(out io.Writer, s nodestatus.Status) {
 	fmt.Fprintf(out, "node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s, gossip %s\n", s.NodeID, s.Incarnation, s.ClusterID, s.DataCenter, s.Rack, s.Address, s.Gossip)
 	if s.Name != "" {
-		fmt.Fprintf(out, "name     %s\n", printable(s.Name))
+		_, _ = fmt.Fprintf(out, "name     %s\n", printable(s.Name))
 	}
 	if s.Storage != "" {
 		fmt.Fprintf(out, "storage  %s\n", s.Storage)
@@ -72,7 +72,7 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s%s%s\n", n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), n.Address, quotedName(n), remark(n))
+		_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s%s%s\n", n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), n.Address, quotedName(n), remark(n))
 	}
 	_ = w.Flush() // errors of out show when it is closed
 	printPlaces(out, s)
