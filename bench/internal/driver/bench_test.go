@@ -135,3 +135,8 @@ func TestUnready(t *testing.T) {
 		}
 	}
 }
+
+func TestCalls(t *testing.T) {
+	long.Only(t)
+	smoke.Calls(t, Command())
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
@@ -25,6 +26,7 @@ func Command() *cli.Command {
 		About:       about,
 		Subscribers: true,
 		Flags: func(f *flag.FlagSet) {
+			s.call.Flag(f)
 			f.Uint64Var(&s.snapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; 0: the default")
 			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
 			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, or machine (a StateMachine that CopyCat calls)", apiChannels, apiMachine)
@@ -41,6 +43,7 @@ func Command() *cli.Command {
 
 // settings are CopyCat's own flags.
 type settings struct {
+	call                           calls.Kind
 	snapshotEntries, snapshotBytes uint64
 	logLevel                       string
 	api                            string // apiChannels or apiMachine
@@ -52,6 +55,9 @@ type settings struct {
 // String names what is not the default.
 func (s *settings) String() string {
 	var parts []string
+	if s.call != "" {
+		parts = append(parts, string(s.call)+" calls")
+	}
 	if s.snapshotEntries > 0 {
 		parts = append(parts, fmt.Sprintf("snapshot after %d commits", s.snapshotEntries))
 	}

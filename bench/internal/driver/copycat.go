@@ -68,6 +68,9 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 		return nil, err
 	}
 	l.NodesReady()
+	if s.call != "" {
+		return c.startCalls(ctx, s.call)
+	}
 	if s.detached {
 		err = c.allocateAll(ctx, restart)
 	} else {

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
@@ -25,6 +26,9 @@ func (m member) Leader(structure int) (int, error) {
 
 // join is a remote.Join.
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (_ load.System, err error) {
+	if s.call != "" {
+		return nil, calls.ErrOneProcess
+	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	id, err := structureID(0)

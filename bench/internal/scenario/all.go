@@ -44,6 +44,7 @@ var (
 		"compare -scenario rate -systems copycat,etcd -rounds %d -seconds 6 -warmup 2",
 		"compare -scenario idle -systems copycat,etcd,dragonboat -match 1000 -rounds %d -seconds 5",
 		"compare -scenario subscribers -rounds %d -seconds 1.5 -warmup 3",
+		"compare -scenario structures -systems copycat,etcd,nats -rounds %d -seconds 2 -warmup 3",
 		"compare -scenario failover -rounds %d",
 		"compare -scenario recovery -systems copycat,hashicorp,dragonboat -rounds %d",
 		"compare -scenario backpressure -systems copycat -rounds %d -seconds 3 -warmup 6",

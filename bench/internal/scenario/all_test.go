@@ -47,7 +47,7 @@ func TestAllParts(t *testing.T) {
 		}
 	}
 	err := report.Places(filepath.Join("..", "..", "results", "tables.md"),
-		"lan", "curve", "groups", "rate", "idle", "subscribers", "failover", "recovery", "backpressure", "soak", "limits", "centers", wanPart)
+		"lan", "curve", "groups", "rate", "idle", "subscribers", "structures", "failover", "recovery", "backpressure", "soak", "limits", "centers", wanPart)
 	if err != nil {
 		t.Error(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 
+	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
@@ -86,6 +87,9 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.Sys
 }
 
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	if s.call != "" {
+		return nil, calls.ErrOneProcess
+	}
 	at, _ := place.Endpoints()
 	return s.start(ctx, place.Dir, l, at)
 }
@@ -107,6 +111,9 @@ func (s *settings) start(ctx context.Context, dir string, l *load.Load, at []por
 		return nil, err
 	}
 	l.NodesReady()
+	if s.call != "" {
+		return calls.Start(ctx, s.call, l, store{c})
+	}
 	for st := range p.Structures {
 		for n := range p.Nodes {
 			c.lanes = append(c.lanes, &lane{})

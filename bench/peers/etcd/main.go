@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 )
 
@@ -17,6 +18,7 @@ func command() *cli.Command {
 		About:       "Measures etcd, embedded, with a client in its process.",
 		Subscribers: true,
 		Flags: func(f *flag.FlagSet) {
+			s.call.Flag(f)
 			f.Uint64Var(&s.snapshot, "snapshot-entries", 10_000, "SnapshotCount, in `entries`: etcd's default")
 			f.BoolVar(&s.watch, "watch", true, "hand every change to a watcher on each member; without that, nothing is checked")
 			f.StringVar(&s.retention, "retention", "", "`how long` old values of a key are kept, such as 1m (AutoCompactionRetention); empty: for ever")
@@ -28,12 +30,16 @@ func command() *cli.Command {
 }
 
 type settings struct {
+	call      calls.Kind
 	snapshot  uint64
 	retention string
 	watch     bool
 }
 
 func (s *settings) String() string {
+	if s.call != "" {
+		return fmt.Sprintf("%s calls, embedded, in-process client, no watchers, SnapshotCount %d", s.call, s.snapshot)
+	}
 	watchers := "watchers"
 	if !s.watch {
 		watchers = "no watchers"

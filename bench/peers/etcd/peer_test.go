@@ -10,6 +10,8 @@ import (
 // TestPeer measures all that the scenarios ask, for a second each.
 func TestPeer(t *testing.T) { smoke.All(t, command()) }
 
+func TestCalls(t *testing.T) { smoke.Calls(t, command()) }
+
 func TestApart(t *testing.T) { smoke.Apart(t, command()) }
 
 // TestScenarioFlags: the flags that the scenarios give this peer are its own.

@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
@@ -82,6 +83,9 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.Sys
 }
 
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
+	if s.call != "" {
+		return nil, calls.ErrOneProcess
+	}
 	at, _ := place.Endpoints()
 	return s.start(ctx, place.Dir, l, at)
 }
@@ -108,6 +112,9 @@ func (s *settings) start(ctx context.Context, dir string, l *load.Load, at []por
 		return nil, err
 	}
 	l.NodesReady()
+	if s.call != "" {
+		return c.startCalls(ctx, s.call)
+	}
 	return c, c.createStreams(ctx)
 }
 
