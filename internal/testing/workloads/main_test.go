@@ -9,9 +9,11 @@ import (
 
 func TestMain(m *testing.M) {
 	code, child := procrig.Child(
+		bankWorkload.service(),
 		electionWorkload.service(),
 		eventlogWorkload.service(),
 		groupWorkload.service(),
+		kvWorkload.service(),
 		lockWorkload.service(),
 		queueWorkload.service(),
 		valueWorkload.service(),
