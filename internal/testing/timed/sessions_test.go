@@ -16,9 +16,8 @@ func TestOwnerLearnsOfTheLossFirst(t *testing.T) {
 			t.Run(fmt.Sprint(ttl, " leads=", leads), func(t *testing.T) {
 				run(t, func(t *testing.T, c *cluster) {
 					leader, node, other := c.roles()
-					limit := ttl + time.Second
 					if leads {
-						node, limit = leader, limit+4*time.Second // for the election
+						node = leader
 					}
 					owner, observer := c.subscribe(node, ttl), c.subscribe(other, 0)
 					session := owner.session()
@@ -30,7 +29,11 @@ func TestOwnerLearnsOfTheLossFirst(t *testing.T) {
 					if took := time.Since(cut); took < ttl || observer.State().Expired != 0 || !errors.Is(session.Err(), raftgroup.ErrSessionEnded) {
 						t.Errorf("lost after %s with %v; the observer has %+v", took, session.Err(), observer.State())
 					}
-					c.Wait(limit-time.Since(cut), "the expiry", func() bool { return observer.State().Expired == 1 })
+					if leads { // the count starts again after the election
+						c.Wait(time.Minute, "a new leader", func() bool { return c.status((node+1)%3).IsLeader || c.status((node+2)%3).IsLeader })
+						cut = time.Now()
+					}
+					c.Wait(ttl+time.Second-time.Since(cut), "the expiry", func() bool { return observer.State().Expired == 1 })
 					c.Net.Heal()
 					if next := owner.session(); next.ID() <= session.ID() || owner.after(0).Session != next.ID() {
 						t.Errorf("session %d follows %d", next.ID(), session.ID())
@@ -55,11 +58,11 @@ func TestOutageShorterThanTheTTLExpiresNobody(t *testing.T) {
 		c.must(session.Err())
 		c.must(short.Unsubscribe(c.ctx()))
 
-		x, y := c.subscribe(a, 5*time.Second), c.subscribe(b, 5*time.Second)
+		x, y := c.subscribe(a, 15*time.Second), c.subscribe(b, 15*time.Second)
 		sx, sy := x.session(), y.session()
 		c.Wait(time.Minute, "quiescence", c.isQuiesced)
 		c.Nodes[leader].Crash(1)
-		time.Sleep(20 * time.Second)
+		time.Sleep(40 * time.Second)
 		c.must(errors.Join(sx.Err(), sy.Err()))
 		if s := x.read(); s.Expired != 0 {
 			t.Errorf("%+v", s)
