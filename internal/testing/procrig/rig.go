@@ -41,6 +41,9 @@ type Options struct {
 	Registers bool
 	// ReplaceAfter is Config.ReplaceAfter, as text. Default: that of Config.
 	ReplaceAfter string
+	// Direct connects the nodes without the proxies, so Rig.Net has no effect. A killed node then refuses
+	// connections, as in production, which speeds up elections.
+	Direct bool
 	// Link is how all links behave without a fault.
 	Link netproxy.Link
 	// Complaints are texts that the nodes may log as errors, since the test
@@ -123,6 +126,9 @@ func New(t testing.TB, opt Options) *Rig {
 		n.back.ip = fmt.Sprintf("127.%d.%d.%d", 64+chance[0]%64, chance[1], i+1)
 		if err := r.addFronts(n); err != nil {
 			t.Fatal(err)
+		}
+		if opt.Direct {
+			n.front.ip = n.back.ip
 		}
 	}
 	r.Net.SetAll(opt.Link)

@@ -43,10 +43,15 @@ type operation[Q, A any] struct {
 
 // start starts a cluster and waits until the workload's structure has three voters.
 func start[H, Q, A any](t *testing.T, w workload[H, Q, A]) *cluster[Q, A] {
+	return startWith(t, w, procrig.Options{})
+}
+
+func startWith[H, Q, A any](t *testing.T, w workload[H, Q, A], opt procrig.Options) *cluster[Q, A] {
 	long.Only(t)
 	t.Parallel()
+	opt.Seed, opt.SnapshotEntries = cmp.Or(*seed, rand.Uint64()), 50
 	c := &cluster[Q, A]{
-		Rig: procrig.New(t, procrig.Options{Seed: cmp.Or(*seed, rand.Uint64()), SnapshotEntries: 50}),
+		Rig: procrig.New(t, opt),
 		t:   t, name: w.name, structure: &procrig.Structure{ID: copycat.NamedID(w.name).String()}, began: time.Now(),
 	}
 	c.StartAll()

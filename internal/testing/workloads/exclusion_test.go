@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/procrig"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/lock"
@@ -129,8 +130,16 @@ func checkExclusion(t *testing.T, history []operation[string, holdAnswer]) {
 
 // TestLockPassesOn fails a holder in each way, and logs how long the next one waits.
 func TestLockPassesOn(t *testing.T) {
-	c := start(t, lockWorkload)
-	for _, fault := range faults(c.Rig) {
+	t.Parallel()
+	t.Run("direct", func(t *testing.T) { passOn(t, startWith(t, lockWorkload, procrig.Options{Direct: true}), kill) })
+	t.Run("proxied", func(t *testing.T) {
+		c := start(t, lockWorkload)
+		passOn(t, c, faults(c.Rig)...)
+	})
+}
+
+func passOn(t *testing.T, c *cluster[string, holdAnswer], faults ...fault) {
+	for _, fault := range faults {
 		for _, role := range []string{"follower", "leader"} {
 			c.AwaitVoters(c.structure, len(c.Nodes))
 			victim := c.Leader(c.structure)

@@ -29,9 +29,11 @@ type fault struct {
 	inject, heal func(*procrig.Node)
 }
 
+var kill = fault{"SIGKILL", (*procrig.Node).Kill, (*procrig.Node).Start}
+
 func faults(r *procrig.Rig) []fault {
 	return []fault{
-		{"SIGKILL", (*procrig.Node).Kill, (*procrig.Node).Start},
+		kill,
 		{"SIGSTOP", (*procrig.Node).Stop, (*procrig.Node).Continue},
 		{"partition", func(n *procrig.Node) { r.Net.Isolate(netproxy.Node(n.Number)) }, func(*procrig.Node) { r.Net.Heal() }},
 	}
