@@ -91,6 +91,30 @@ func TestLostSession(t *testing.T) {
 	rig.Is(t, next.Unlock(ctx), nil)
 }
 
+// Requests that are in flight when their session ends start over.
+func TestLockOutlastsSessions(t *testing.T) {
+	ctx, c := rig.Start(t, 1)
+	l := open(ctx, t, c.Nodes[0])
+	var stop atomic.Bool
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	defer stop.Store(true)
+	for range 8 {
+		callers.Go(func() {
+			for !stop.Load() {
+				if _, err := l.TryLock(ctx); err != nil && !errors.Is(err, lock.ErrLocked) {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	for range 3 {
+		rig.Eventually(t, func() bool { return rig.Must(l.Status(ctx))(t).Token != 0 })
+		c.ExpireSessions(0)
+	}
+}
+
 func TestCloseAndDelete(t *testing.T) {
 	ctx, c := rig.Start(t, 1)
 	a, b := open(ctx, t, c.Nodes[0]), open(ctx, t, c.Nodes[0])

@@ -125,9 +125,7 @@ func checkLinearizable[S comparable, Q, A any](t *testing.T, history []operation
 		if op.Outcome == unknown {
 			op.Return = math.MaxInt64
 		}
-		if op.Outcome != refused {
-			operations = append(operations, porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Call), Return: int64(op.Return)})
-		}
+		operations = append(operations, porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Call), Return: int64(op.Return)})
 	}
 	model := porcupine.NondeterministicModel{
 		Init: func() []any { return []any{initial} },

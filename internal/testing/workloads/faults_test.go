@@ -113,6 +113,6 @@ func (c *cluster[Q, A]) run(step func(*client[Q, A]) bool) (clients []*client[Q,
 	for _, op := range c.history {
 		outcomes[op.Outcome]++
 	}
-	c.t.Logf("%d operations succeeded, %d refused, %d unknown", outcomes[succeeded], outcomes[refused], outcomes[unknown])
+	c.t.Logf("%d operations succeeded, %d unknown", outcomes[succeeded], outcomes[unknown])
 	return slices.DeleteFunc(clients, func(c *client[Q, A]) bool { return c.gone })
 }

@@ -20,7 +20,7 @@ type workload[H, Q, A any] struct {
 	name string
 	open func(ctx context.Context, cc copycat.CopyCat, name string) (H, error)
 	// do reports expected failures, such as a missing key, in its answer. An error fails the test,
-	// unless it says that the outcome is unknown or that nothing was committed.
+	// unless it says that the outcome is unknown.
 	do func(ctx context.Context, handle H, q Q) (A, error)
 }
 
@@ -29,7 +29,6 @@ type outcome int
 const (
 	unknown    outcome = iota // may take effect, at any later time
 	succeeded                 // the answer is valid
-	refused                   // had no effect
 	unexpected                // fails the test
 )
 
@@ -39,10 +38,8 @@ func outcomeOf(err error) outcome {
 		return succeeded
 	case errors.Is(err, context.DeadlineExceeded):
 		return unexpected
-	case errors.Is(err, copycat.ErrOutcomeUnknown), errors.Is(err, copycat.ErrNoResult):
+	case errors.Is(err, copycat.ErrOutcomeUnknown):
 		return unknown
-	case errors.Is(err, copycat.ErrNeverCommitted), errors.Is(err, copycat.ErrProposalExpired):
-		return refused
 	}
 	return unexpected
 }

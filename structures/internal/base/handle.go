@@ -115,6 +115,9 @@ func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
 	default:
 	}
 	answer, err := h.sub.Propose(ctx, data)
+	for isDropped(err) {
+		answer, err = h.sub.Propose(ctx, data)
+	}
 	if result, ok := answer.(R); ok && err == nil {
 		return result, nil
 	}
@@ -127,6 +130,13 @@ func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
 		return none, fmt.Errorf("%w: %w", structures.ErrTooLarge, err)
 	}
 	return none, err
+}
+
+// isDropped reports whether a proposal was discarded with no lasting cause, as when its session expired.
+// It can be proposed again. A refusal, or the end of the context, is wrapped with its cause.
+func isDropped(err error) bool {
+	p, ok := errors.AsType[*copycat.ProposalError](err)
+	return ok && (p.Err == copycat.ErrNeverCommitted || p.Err == copycat.ErrProposalExpired)
 }
 
 // Sync waits until the local state satisfies all levels. None means linearizable.

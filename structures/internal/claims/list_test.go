@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
@@ -40,4 +43,34 @@ func TestUnknownOutcomes(t *testing.T) {
 	rig.Is(t, held.End(ctx, lease.Completed), nil)
 	rig.Must(l.TryLead(ctx))(t)
 	rig.Is(t, keeper.Close(ctx), nil)
+}
+
+func TestGrantInsideASnapshot(t *testing.T) {
+	long.Only(t)
+	ctx, cc := t.Context(), copycattest.StartCluster(t, 1, func(c *copycat.Config) { c.SnapshotEntries = 50 }).Nodes[0]
+	fast := rig.Must(Open(ctx, cc, base.Lock, "l", time.Minute, nil))(t)
+	slow := rig.Must(Open(ctx, cc, base.Lock, "l", time.Minute, nil))(t)
+	rig.Must(slow.handle.Subscription().Session(ctx))(t)
+	holder := rig.Must(fast.Lead(ctx, nil))(t)
+	advance := func(entries int) {
+		for range entries {
+			rig.Is(t, fast.Update(ctx, holder, nil), nil)
+		}
+	}
+	var wait func() (Owned, error)
+	var queued []Claim
+	rig.Is(t, slow.handle.Exclusive(func() { // stalls its subscription
+		advance(100)
+		wait = rig.Go(func() (Owned, error) { return slow.Lead(ctx, nil) })
+		rig.Is(t, fast.handle.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
+		const logTail = 1024
+		compacted := fast.handle.Subscription().Position().Index() + logTail
+		rig.Eventually(t, func() bool {
+			advance(5)
+			s, _ := cc.DataStructureStatus(copycat.NamedID("l"))
+			return s.Snapshot > compacted
+		})
+		rig.Is(t, holder.End(ctx, lease.Completed), nil)
+	}), nil)
+	rig.Equal(t, rig.Must(wait())(t).Token, queued[1].Token) // it kept its place
 }

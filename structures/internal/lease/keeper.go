@@ -73,8 +73,7 @@ func (k *Keeper) Acquire(ctx context.Context, request func(ID) error) (*Lease, e
 			return nil, err
 		}
 		l, err := k.attempt(ctx, request)
-		if !errors.Is(err, structures.ErrOutcomeUnknown) && !errors.Is(err, structures.ErrSessionLost) &&
-			!errors.Is(err, copycat.ErrProposalExpired) {
+		if !errors.Is(err, structures.ErrOutcomeUnknown) && !errors.Is(err, structures.ErrSessionLost) {
 			return l, err
 		}
 	}
@@ -107,7 +106,15 @@ func (k *Keeper) attempt(ctx context.Context, request func(ID) error) (*Lease, e
 	return l, nil
 }
 
-func (k *Keeper) err() error { return cmp.Or(context.Cause(k.ctx), k.handle.Err()) }
+// err does not wait for the replica's lock while it runs, so a slow Apply cannot delay the signal of a loss.
+func (k *Keeper) err() error {
+	select {
+	case <-k.handle.Done():
+		return k.handle.Err()
+	default:
+		return context.Cause(k.ctx)
+	}
+}
 
 // Close signals the end of all leases to their owners, and then closes the handle, whose session releases them.
 func (k *Keeper) Close(ctx context.Context) error {
