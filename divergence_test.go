@@ -141,7 +141,7 @@ func TestLateDigestsReplaceASnapshot(t *testing.T) {
 		c.awaitSnapshot(odd, 2)
 		unchecked := c.status(odd).Snapshot
 		close(gate)
-		c.awaitDivergence(wrong, odd)
+		c.expect(c.awaitDivergence(wrong, odd), ErrDiverged)
 		c.Wait(time.Minute, "another snapshot", func() bool { return c.status(odd).Snapshot != unchecked })
 		c.expectFresh(t, odd, "a", "b")
 	})

@@ -53,6 +53,7 @@ const (
 //   - results and states that depend on more than the changes: on time, on chance, on the
 //     order of a map, or on how many changes one call of Apply gets;
 //   - results that change after they were returned;
+//   - a StateDigest that differs between equal states;
 //   - a snapshot that does not hold all of the state, or that has changed with what Apply
 //     did after Capture; with -race, such a race itself;
 //   - a Restore that keeps something of the state before, or that takes half a snapshot
@@ -69,7 +70,7 @@ func CheckStateMachine[M copycat.StateMachine](create func() M, view func(M) any
 	}
 	for _, garbled := range []bool{false, true} {
 		random := rand.New(rand.NewPCG(1, 2)) // each call does the same, apart from what the state machine leaves to chance
-		c := &check[M]{create: create, view: view, random: random, history: vary(changes, garbled, random)}
+		c := &check[M]{create: create, view: withDigest(view), random: random, history: vary(changes, garbled, random)}
 		for _, part := range []func() error{c.record, c.repeat, c.snapshots} {
 			if err := part(); err != nil && garbled {
 				return fmt.Errorf("copycattest: with changes that are cut short, or have a bit flipped: %w", err)

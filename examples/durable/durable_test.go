@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -211,7 +212,7 @@ func TestRestartReadsOnlyTheLogTail(t *testing.T) {
 		}
 	}
 	send(lines)
-	awaitStatus(t, cc, "the snapshot", func(st copycat.StructureStatus) bool { return st.Snapshot == lines })
+	awaitStatus(t, cc, "compaction", func(st copycat.StructureStatus) bool { return st.Snapshot == lines && logBytes(t, cc) <= retainedLog })
 	send(tailLines)
 	check(t, sub.Unsubscribe(t.Context()))
 	cc.Shutdown()
@@ -228,11 +229,23 @@ func TestRestartReadsOnlyTheLogTail(t *testing.T) {
 	if number != lines+tailLines+1 {
 		t.Errorf("the next line has number %d, want %d", number, lines+tailLines+1)
 	}
-	if byNode > retainedLog || byResume > 4*tailLines*lineSize {
+	if byNode > retainedLog+segmentSize || byResume > 4*tailLines*lineSize {
 		t.Error("the restart read more than the log's tail")
 	}
 }
 
-// retainedLog bounds the log segments that a node keeps after a snapshot and checks when it starts.
-// It does not depend on the size of the state.
-const retainedLog = 256 << 20
+// After a snapshot a node keeps 128 MiB of log, in whole segments, and checks them when it starts.
+// That does not depend on the size of the state.
+const (
+	segmentSize = 64 << 20
+	retainedLog = 4 * segmentSize
+)
+
+func logBytes(t *testing.T, cc copycat.CopyCat) (n float64) {
+	var metrics strings.Builder
+	check(t, cc.WriteMetrics(&metrics))
+	_, value, _ := strings.Cut(metrics.String(), "\ncopycat_log_bytes ")
+	_, err := fmt.Sscan(value, &n)
+	check(t, err)
+	return n
+}
