@@ -46,6 +46,10 @@ var queueWorkload = workload[*consumer, queueOp, queueAnswer]{
 			if c.taken, err = c.TryTake(ctx); err == nil {
 				a.delivery = delivery{c.taken.Value, c.taken.Attempt}
 			}
+		case "wait":
+			if c.taken, err = c.Take(ctx); err == nil {
+				a.delivery = delivery{c.taken.Value, c.taken.Attempt}
+			}
 		case "ack":
 			err = c.taken.Ack(ctx)
 		case "nack":
@@ -95,6 +99,30 @@ func TestQueueIsLinearizable(t *testing.T) {
 		}
 	}
 	checkLinearizable(t, history, queueState{}, model.step)
+}
+
+// TestQueueRedelivers fails a consumer in each way while it has an item.
+func TestQueueRedelivers(t *testing.T) {
+	c := start(t, queueWorkload)
+	for _, fault := range faults(c.Rig) {
+		leader := c.Leader(c.structure)
+		victim := c.Others(leader)[0]
+		first, second := c.connect(victim), c.connect(leader)
+		first.must(queueOp{"put", delivery{Value: first.unique()}})
+		taken := first.must(queueOp{Do: "wait"})
+		fault.inject(victim)
+		if again := second.must(queueOp{Do: "wait"}); again.Value != taken.Value || again.Attempt <= taken.Attempt {
+			t.Fatalf("%s: %+v came back as %+v", fault.name, taken, again)
+		}
+		fault.heal(victim)
+		if late, ok := first.call(queueOp{Do: "ack"}); ok && !late.Refused {
+			t.Fatalf("%s: the ack of a lost delivery succeeded", fault.name)
+		}
+		for second.must(queueOp{Do: "ack"}).Refused {
+			second.must(queueOp{Do: "wait"})
+		}
+		victim.WaitHealthy(operationTimeout)
+	}
 }
 
 type slot struct {
