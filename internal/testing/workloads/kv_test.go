@@ -116,10 +116,16 @@ var bankWorkload = workload[*kv.Map[int], transfer, audit]{
 			if q.Receipt != "" {
 				return errors.Join(add("account/"+strconv.Itoa(q.From), -q.Amount), add("account/"+strconv.Itoa(q.To), q.Amount), add("receipt/"+q.Receipt, 1))
 			}
-			for e := range tx.Range(kv.Prefix("account/")) {
+			for e, err := range tx.Range(kv.Prefix("account/")) {
+				if err != nil {
+					return err
+				}
 				a.Total += e.Value
 			}
-			for e := range tx.Range(kv.Prefix("receipt/")) {
+			for e, err := range tx.Range(kv.Prefix("receipt/")) {
+				if err != nil {
+					return err
+				}
 				a.Receipts, a.Repeated = a.Receipts+1, a.Repeated+e.Value-1
 			}
 			return nil
