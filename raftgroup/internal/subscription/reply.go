@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ func (r *reply) answer(result any, err error) {
 // replica has told what became of it: only then can the state machine be past it already.
 type applyWaiters struct {
 	count   atomic.Int32
+	callers atomic.Int32  // goroutines inside ProposeAndWait
 	applied atomic.Uint64 // index of the entry up to which all is applied
 
 	mu      sync.Mutex
@@ -185,6 +187,8 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 
 // ProposeAndWait implements raftgroup.Subscription.ProposeAndWait, which has the contract.
 func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
+	s.machine.callers.Add(1)
+	defer s.machine.callers.Add(-1)
 	r := &reply{done: make(chan struct{})}
 	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r}); err != nil {
 		return nil, err
@@ -221,6 +225,11 @@ func (s *Subscription) offer(ctx context.Context, p grouplog.Proposal) error {
 	first := len(s.inbox) == 0 // else a step is on its way already
 	s.inbox = append(s.inbox, p)
 	s.mu.Unlock()
+	if first && p.Waiter != nil && s.machine.callers.Load() > 1 {
+		// One commit releases many callers, but Go would run the woken worker before them, and each of their
+		// next changes would become an entry of its own. Let them reach the inbox first.
+		runtime.Gosched()
+	}
 	if g := s.source(); first && g != nil {
 		g.Wake()
 	}
