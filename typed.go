@@ -88,6 +88,9 @@ func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
 // View calls read once the state is as current as level requires. Changes wait meanwhile. read must
 // not change the state, keep references into it, or call t. The errors are those of Subscription.Read.
 func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) error {
+	if read == nil {
+		return fmt.Errorf("%w: View needs a function", ErrInvalidOptions)
+	}
 	if err := t.Read(ctx, level); err != nil {
 		return err
 	}

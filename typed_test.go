@@ -27,6 +27,8 @@ func TestTypedMachine(t *testing.T) {
 		_, err = first.Propose(c.ctx(), math.NaN())
 		c.expect(err, ErrCodec)
 
+		c.expect(first.View(c.ctx(), LocalRead, nil), ErrInvalidOptions)
+
 		c.awaitSnapshot(1, 3)
 		machine.ChangeCodec = oneWayCodec{}
 		second, err := machine.Subscribe(c.ctx(), c.node(1), &c.id)
