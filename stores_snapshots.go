@@ -71,8 +71,29 @@ func (n *node) openSnapshots(empty bool) (err error) {
 	if owner, err := n.snapshotOwner(); err != nil || owner == self.Node {
 		return err
 	}
+	if err := n.keepUnclaimedSnapshots(); err != nil {
+		return err
+	}
 	if err := datadir.WriteFile(n.files, n.snapshotDir(), ownerFile, []byte(self.NodeID+"\n")); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return nil // a node starts on a full disk too, and a later start writes the file
+}
+
+// keepUnclaimedSnapshots renames what the host would remove from a directory without an owner. Such files
+// may be another node's. A crash of the first release leaves them too, so they must not prevent a start.
+func (n *node) keepUnclaimedSnapshots() error {
+	locals, err := raftgroup.UnclaimedSnapshots(n.wal, n.snapshots)
+	if err != nil || len(locals) == 0 {
+		return err
+	}
+	for _, local := range locals {
+		dir := path.Join(n.snapshotDir(), fmt.Sprintf("%016x", local))
+		kept := dir + ".unclaimed"
+		if err := n.files.Rename(dir, kept); err != nil {
+			return fmt.Errorf("keep snapshots that belong to no replica here: %w", err)
+		}
+		n.log.Warn("snapshots belong to no replica here; remove them unless another node needs them", "dir", kept)
+	}
+	return n.files.SyncDir(n.snapshotDir())
 }

@@ -173,3 +173,25 @@ func TestDataDirWithTilde(t *testing.T) {
 		t.Errorf("node %s became %s, with conditions %v", first.Status().NodeID, s.NodeID, s.Conditions)
 	}
 }
+
+func TestUnmarkedSnapshotsAreKeptWhenNoneIsMissing(t *testing.T) {
+	t.Parallel()
+	other, _, otherDir := withSnapshot(t, ID{7}.String())
+	other.Shutdown()
+	cfg := testConfig(t, "")
+	works(t, cfg).Shutdown()
+	dir := filepath.Join(cfg.CopyCatDataDir, "snapshots")
+	noErrors(t, os.RemoveAll(dir), os.Rename(otherDir, dir), os.Remove(filepath.Join(dir, ownerFile)))
+	_ = refused(t, cfg, raftgroup.ErrForeignSnapshots)
+
+	// Under a number that no replica has, the files could also be this node's own leftovers.
+	files, err := filepath.Glob(filepath.Join(dir, "*", "*.snap"))
+	noErrors(t, err)
+	orphan := filepath.Join(dir, "0000000000000000")
+	noErrors(t, os.Rename(filepath.Dir(files[0]), orphan))
+	for range 2 {
+		start(t, cfg).Shutdown()
+		_, err = os.Stat(filepath.Join(orphan+".unclaimed", filepath.Base(files[0])))
+		noErrors(t, err)
+	}
+}

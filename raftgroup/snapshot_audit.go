@@ -30,7 +30,7 @@ func (h *Host) AuditSnapshots(from, limit uint) (next uint) {
 
 // MatchSnapshots checks that a snapshot store belongs to a log. Call it before starting a Host, which
 // removes the files that its log does not refer to. It returns ErrForeignSnapshots if other replicas' files
-// stand in place of the expected ones, and ErrSnapshotLost if all expected files are missing. It changes nothing.
+// are in a replica's directory, and ErrSnapshotLost if all expected files are missing. It changes nothing.
 func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 	found, missing := 0, 0
 	for _, st := range log.Groups() {
@@ -42,11 +42,12 @@ func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 		case err != nil || ref.Index == 0:
 		case snaps.Has(st.Group, ref):
 			found++
+			continue
 		default:
 			missing++
-			if s, ok := storedStructure(snaps, st.Group); ok && s != genesis.Group.Structure {
-				return fmt.Errorf("%w: %016x holds structure %s instead of %s", ErrForeignSnapshots, st.Group, s, genesis.Group.Structure)
-			}
+		}
+		if s, ok := storedStructure(snaps, st.Group); ok && s != genesis.Group.Structure {
+			return fmt.Errorf("%w: %016x holds structure %s instead of %s", ErrForeignSnapshots, st.Group, s, genesis.Group.Structure)
 		}
 	}
 	if found > 0 || missing == 0 {
@@ -62,6 +63,21 @@ func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 		}
 	}
 	return fmt.Errorf("%w for all %d replicas that have one", ErrSnapshotLost, missing)
+}
+
+// UnclaimedSnapshots returns the local numbers that have a complete snapshot but no replica in the log.
+// A Host removes their files when it starts.
+func UnclaimedSnapshots(log LogStore, snaps *snapshot.Store) (locals []uint64, _ error) {
+	left, err := snapfiles.FindFiles(log, snaps)
+	for _, f := range left {
+		if !f.Orphan {
+			continue
+		}
+		if _, ok := storedStructure(snaps, f.Local); ok {
+			locals = append(locals, f.Local)
+		}
+	}
+	return locals, err
 }
 
 // storedStructure returns the structure of the newest readable snapshot in a replica's directory.
