@@ -20,3 +20,18 @@ func (n *node) catalogConditions() []Condition {
 		Remedy: "start or reconnect the catalog's voters; if all their disks are lost, restore a backup or start a new cluster",
 	}}
 }
+
+// ConditionDuplicateStructure says that this node leads one incarnation of a structure while the catalog
+// records another. They do not share changes. The cause is ErrOtherLife.
+const ConditionDuplicateStructure ConditionKind = "duplicate_structure"
+
+func (n *node) duplicateStructureConditions() (found []Condition) {
+	for g, recorded := range n.catalog.Load().Duplicates() {
+		found = append(found, Condition{
+			Kind: ConditionDuplicateStructure, Severity: SeverityCritical, Structure: g.Structure,
+			Cause:  fmt.Errorf("%w: incarnation %s is led here, and the catalog has %s", ErrOtherLife, g.Incarnation, recorded),
+			Remedy: "stop writing here and save the data you need, then remove this incarnation's replicas with copycat purge -used",
+		})
+	}
+	return found
+}

@@ -80,7 +80,7 @@ var (
 	// of the structure any more: subscribe again, and load. The replica is quarantined with its data.
 	ErrHistoryConflict = raftgroup.ErrHistoryConflict
 	// ErrOtherLife: the catalog was rebuilt, and knows another life of the structure
-	// than this node's replica, which has no leader. The subscription goes on waiting
+	// than this node's replica. Without a leader, the subscription goes on waiting
 	// for one; an operator decides, see docs/operations/backup-and-recovery.md.
 	ErrOtherLife = raftgroup.ErrOtherLife
 	// ErrUndelivered: the subscription ended before all of its own committed

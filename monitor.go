@@ -24,6 +24,7 @@ func (n *node) collectConditions() []Condition {
 		n.voterConditions(),
 		n.clockConditions(),
 		n.catalogConditions(),
+		n.duplicateStructureConditions(),
 		n.placementConditions(),
 		n.replicaConditions(),
 		n.quarantineConditions(),

@@ -180,6 +180,7 @@ func (s *Service) endDeleted(g id.Group, refused error) error {
 		return err
 	}
 	if !now.Record.provesDeleted(g.Incarnation.Birth, now.Index) {
+		s.duplicates.note(g, now.Record)
 		return refused
 	}
 	s.log.Error("ending a group that is led here: its structure was deleted, and this replica had not heard of it", "group", g.String())

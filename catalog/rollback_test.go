@@ -41,6 +41,12 @@ func TestRolledBackCatalogDeletesNothing(t *testing.T) {
 				if !kept || st.Deleted || st.Commits != 1 {
 					t.Fatalf("the earlier incarnation is lost: %+v", st)
 				}
+				if _, reported := w.on(1).svc.Duplicates()[st.Group]; reported != (len(holders) == 1) {
+					t.Errorf("reported as a duplicate with a leader: %v", reported)
+				}
+				if got := w.on(0).svc.Duplicates(); len(got) > 0 {
+					t.Errorf("the recorded incarnation is reported: %v", got)
+				}
 				late.mu.Lock()
 				defer late.mu.Unlock()
 				if !st.IsLeader && !errors.Is(errors.Join(late.errs...), raftgroup.ErrOtherLife) {

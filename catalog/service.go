@@ -93,7 +93,8 @@ type Service struct {
 	served    chan struct{} // one for each request of another node
 	more      chan struct{} // cap 1: there is something in outbox
 
-	unhosted unhostedGroups
+	unhosted   unhostedGroups
+	duplicates duplicateGroups
 
 	randMu sync.Mutex // guards cfg.Random
 

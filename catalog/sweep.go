@@ -192,6 +192,7 @@ func (s *Service) sweepGroups(st *sweepState) error {
 	}
 	st.budget, st.news, st.settled = perSweep, news, quiet
 	err := s.lookAtAll(st, now, waiting, aside)
+	s.duplicates.retain(st.refused)
 	if err != nil || st.pending() {
 		st.settled = false
 	}

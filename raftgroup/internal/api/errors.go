@@ -25,7 +25,7 @@ var (
 	ErrDeleted         = errors.New("data structure was deleted")
 	ErrRebuilt         = errors.New("data structure was rebuilt from one of its replicas")
 	ErrHistoryConflict = errors.New("replicas have conflicting histories")
-	ErrOtherLife       = errors.New("the catalog has another life of the data structure than this node's replica, which has no leader")
+	ErrOtherLife       = errors.New("the catalog has another life of the data structure than this node's replica")
 	ErrClosed          = errors.New("closed")
 	ErrNoSnapshotDue   = errors.New("no snapshot is due: call the consumer once for each nil on the commit channel")
 	ErrProvider        = errors.New("snapshot provider failed")
