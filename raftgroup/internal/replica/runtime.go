@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -145,10 +146,17 @@ func (h *Runtime) Work() {
 	}
 }
 
-// stepWaiting steps up to n groups that wait.
+// stepWaiting steps up to n groups that wait. Go runs a goroutine that was just woken before those that
+// were ready earlier, so a worker often finds no second group although connections are about to bring
+// more. While several groups take turns, it yields to them once, and more messages share a write.
 func (h *Runtime) stepWaiting(n int) {
+	yielded := false
 	for range n {
 		g := h.ready.Take(false)
+		if g == nil && !yielded && h.ready.IsMixed() {
+			runtime.Gosched()
+			g, yielded = h.ready.Take(false), true
+		}
 		if g == nil {
 			return
 		}

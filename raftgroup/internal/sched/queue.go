@@ -15,6 +15,9 @@ type Queue[T comparable] struct {
 	first     []T  // who goes before the others
 	tookFirst bool // the last that was taken is of those
 	closed    bool
+
+	last  T    // the group that was taken last
+	mixed bool // the one before was another
 }
 
 // NewQueue returns an empty queue.
@@ -60,6 +63,7 @@ func (q *Queue[T]) Take(wait bool) (none T) {
 	q.tookFirst = false
 	g := q.groups[q.head]
 	q.groups[q.head] = none
+	q.last, q.mixed = g, g != q.last
 	if q.head++; q.head == len(q.groups) {
 		q.groups, q.head = q.groups[:0], 0
 	}
@@ -74,4 +78,11 @@ func (q *Queue[T]) Close() {
 	q.closed = true
 	q.mu.Unlock()
 	q.wake.Broadcast()
+}
+
+// IsMixed reports whether several groups are taking turns.
+func (q *Queue[T]) IsMixed() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mixed
 }
