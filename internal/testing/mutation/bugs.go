@@ -140,4 +140,10 @@ var bugs = []bug{
 		edits: []edit{{"raftgroup/internal/replica/readindex.go", `max(s.Index, r.floor, 1)`, `max(s.Index, 1)`}},
 		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"},
 	},
+	{
+		name:  "lose what a full commit channel refuses",
+		why:   "a step that delivers directly does not leave the rest of the batch to the subscription",
+		edits: []edit{{"raftgroup/internal/subscription/direct.go", `d.ready = got.Payloads[i:]`, `d.ready = nil`}},
+		units: []string{"raftgroup/internal/subscription"}, sim: true,
+	},
 }

@@ -35,7 +35,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 	}
 	g.applied.Store(g.state.Index)
 	g.reads.answerConfirmations(g)
-	g.sessions.tellSubscriptions(g)
+	g.sessions.tellSubscriptions(g, m.GetEntries())
 	for _, r := range m.GetResponses() {
 		if err := g.rn.Step(r); err != nil {
 			g.log.Debug("raft refused its own response", "type", r.GetType().String(), "error", err)

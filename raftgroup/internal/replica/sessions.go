@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
@@ -415,10 +416,13 @@ func (ss *sessions) evictOne(g *Replica, sub *Session, cause error) {
 }
 
 // tellSubscriptions wakes delivery after entries were applied.
-func (ss *sessions) tellSubscriptions(g *Replica) {
+func (ss *sessions) tellSubscriptions(g *Replica, entries []*raftpb.Entry) {
+	direct := subscription.CanDeliverDirect(len(ss.subs), entries)
 	for _, sub := range ss.subs {
 		ss.maybeStartDelivery(g, sub)
-		sub.Notify()
+		if !direct || !sub.port.DeliverDirect(g.Source(), entries) {
+			sub.Notify()
+		}
 	}
 }
 

@@ -324,6 +324,10 @@ func (s *Subscription) awaitNews(d *deliverer) bool {
 	}
 	d.ready, d.readyFrom = nil, grouplog.Delivery{} // which pin a batch
 	d.cursor.ReleasePayloads()
+	if s.machine == nil {
+		s.direct.lend(d)
+		defer s.direct.reclaim()
+	}
 	select {
 	case <-s.news:
 		return true

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -17,6 +19,7 @@ import (
 // gets each commit of the log once and in order.
 func TestDeliveryKeepsTheOrder(t *testing.T) {
 	t.Parallel()
+	direct, notified := 0, 0
 	fixture.Seeds(t, 30, func(t *testing.T, rng *rand.Rand) {
 		log := fixture.MakeLog(t, rng, 400)
 		var want []string
@@ -69,7 +72,12 @@ func TestDeliveryKeepsTheOrder(t *testing.T) {
 					synctest.Wait() // delivery rests, if the consumer lets it
 				}
 				g.applied.Store(at - 1 + n)
-				s.Notify()
+				if entries := log[at-1 : at-1+n]; CanDeliverDirect(1, entries) && (Port{s}).DeliverDirect(g, entries) {
+					direct++
+				} else {
+					notified++
+					s.Notify()
+				}
 				at += n
 				for rng.IntN(3) > 0 && read() {
 				}
@@ -83,4 +91,29 @@ func TestDeliveryKeepsTheOrder(t *testing.T) {
 			}
 		})
 	})
+	if direct == 0 || notified == 0 {
+		t.Errorf("%d direct deliveries and %d others, want both", direct, notified)
+	}
+}
+
+// TestWhatIsDeliveredDirectly: what a step hands out itself is small, and changes alone.
+func TestWhatIsDeliveredDirectly(t *testing.T) {
+	t.Parallel()
+	entry := func(size int) *raftpb.Entry {
+		data := grouplog.EncodeBatch(nil, 1, 1, 1, []grouplog.Item{{Payload: make([]byte, size)}})
+		return &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Data: data}
+	}
+	if e := entry(100); !CanDeliverDirect(1, []*raftpb.Entry{e, e}) {
+		t.Error("two small batches are not")
+	}
+	for name, entries := range map[string][]*raftpb.Entry{
+		"nothing":      nil,
+		"a large one":  {entry(maxDirectBytes)},
+		"raft's own":   {entry(1), {Type: raftpb.EntryNormal.Enum()}},
+		"a membership": {entry(1), {Type: raftpb.EntryConfChangeV2.Enum(), Data: entry(1).Data}},
+	} {
+		if CanDeliverDirect(1, entries) {
+			t.Errorf("%s is", name)
+		}
+	}
 }

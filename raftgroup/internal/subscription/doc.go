@@ -3,7 +3,8 @@
 // Proposals pass from the propose channel (pump.go) or from Send (reply.go) into an inbox. The replica's
 // step takes them from there through a [Port]. Commits pass from a [Source] through a delivery cursor
 // (delivery.go) to the commit channel or the state machine (machine.go). A subscription outlives its
-// source: when a replica is replaced, delivery continues on the next one.
+// source: when a replica is replaced, delivery continues on the next one. While a cursor waits, the step
+// may put small batches into the commit channel itself (direct.go).
 //
 // # Why a cursor has its own state
 //

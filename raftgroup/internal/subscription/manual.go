@@ -19,6 +19,7 @@ type Manual struct {
 	base    []byte
 	based   bool
 	ended   bool
+	noted   uint // commits that steps had delivered directly at the last News
 }
 
 // NewManual drives a subscription in place of Run.
@@ -60,10 +61,17 @@ func (m *Manual) Poll() (p []byte, ok, ended bool) {
 	if m.s.machine != nil {
 		return nil, false, m.driveMachine()
 	}
+	if len(m.s.commitCh) > 0 { // a step has delivered it directly
+		return <-m.s.commitCh, true, false
+	}
+	m.s.direct.reclaim()
 	p, st := m.d.next()
 	if st == stepAsk {
 		m.s.noteProviderAnswer(m.s.callProvider())
 		p, st = m.d.next()
+	}
+	if st == stepWait && m.d.rendezvous == nil { // as in awaitNews
+		m.s.direct.lend(&m.d)
 	}
 	if st == stepEnd && !m.ended {
 		m.finish()
@@ -150,11 +158,13 @@ func (m *Manual) Begin() bool {
 
 // News implements raftgroup.Manual.News, which has the contract.
 func (m *Manual) News() bool {
+	delivered := m.noted != m.s.commitBytes.count
+	m.noted = m.s.commitBytes.count
 	select {
 	case <-m.s.news:
 		return true
 	default:
-		return false
+		return delivered
 	}
 }
 

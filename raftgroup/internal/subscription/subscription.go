@@ -75,9 +75,10 @@ type Subscription struct {
 	unsettled bool  // while it has no group: the fate of some proposals in its window is open
 	ending    bool  // the commit channel is closed, or about to be
 
-	manual      bool         // driven by a Manual: nothing may wait
-	slowTimer   *time.Timer  // of the delivery's goroutine
-	commitBytes channelBytes // its too: what lies in commitCh
+	manual      bool           // driven by a Manual: nothing may wait
+	slowTimer   *time.Timer    // of the delivery's goroutine
+	commitBytes channelBytes   // its too: what lies in commitCh
+	direct      directDelivery // which lends that, and its deliverer, to a step
 
 	failedMake atomic.Uint64 // index of the last request for a snapshot that it has failed at
 
