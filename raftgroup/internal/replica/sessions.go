@@ -415,7 +415,7 @@ func (ss *sessions) evictOne(g *Replica, sub *Session, cause error) {
 	sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
 }
 
-// tellSubscriptions wakes delivery after entries were applied.
+// tellSubscriptions has entries delivered that were just applied.
 func (ss *sessions) tellSubscriptions(g *Replica, entries []*raftpb.Entry) {
 	direct := subscription.CanDeliverDirect(len(ss.subs), entries)
 	for _, sub := range ss.subs {
