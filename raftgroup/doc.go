@@ -15,6 +15,19 @@
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
 //   - internal/api declares the types and errors that this package exports as aliases.
 //
+// # Where to look
+//
+//   - Exported names of the internal packages: commit.go, errors.go, features.go, group.go, options.go,
+//     session.go, subscription.go, subscription_reads.go, types.go.
+//   - The host and its lists: host.go, host_registry.go, host_subscribers.go, host_callbacks.go.
+//   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
+//   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,
+//     host_setaside.go, host_supersede.go, rebuild.go, snapshot_audit.go.
+//   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_admin.go, host_time.go.
+//   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,
+//     inspect.go.
+//   - For simulations: manual.go.
+//
 // # What is not here
 //
 // Package catalog decides the creation of a group. This package only prepares, starts and discards

@@ -103,7 +103,7 @@ var goFile = regexp.MustCompile(`\b[a-z_]+\.go\b`)
 // file, and of none that is not there.
 func TestMapsNameEveryFile(t *testing.T) {
 	t.Parallel()
-	for _, pkg := range []string{"raftgroup/internal/grouplog", "raftgroup/internal/planner"} {
+	for _, pkg := range []string{"raftgroup", "raftgroup/internal/grouplog", "raftgroup/internal/planner"} {
 		dir := filepath.Join("..", "..", "..", filepath.FromSlash(pkg))
 		text, err := os.ReadFile(filepath.Join(dir, "doc.go"))
 		if err != nil {
