@@ -81,7 +81,7 @@ var (
 	ErrHistoryConflict = raftgroup.ErrHistoryConflict
 	// ErrOtherLife: the catalog was rebuilt, and knows another life of the structure
 	// than this node's replica. Without a leader, the subscription goes on waiting
-	// for one; an operator decides, see docs/operations/backup-and-recovery.md.
+	// for one; an operator decides, see docs/operations/recovery.md.
 	ErrOtherLife = raftgroup.ErrOtherLife
 	// ErrUndelivered: the subscription ended before all of its own committed
 	// changes were delivered to it: the structure was deleted or rebuilt, or this

@@ -47,7 +47,7 @@ func wantLines(t *testing.T, cc copycat.CopyCat, id *copycat.ID) *subscriber {
 }
 
 // TestRestore brings a cluster back from the copy of one stopped node's directory, as
-// docs/operations/backup-and-recovery.md has it: the structure is there, without what was committed after
+// docs/operations/recovery.md has it: the structure is there, without what was committed after
 // the copy was made, takes changes, and grows as new nodes join. Once all old nodes are
 // gone; and once, as a drill, beside them, which do not notice: the key keeps them apart.
 func TestRestore(t *testing.T) {

@@ -52,5 +52,5 @@ func TestForget(t *testing.T) {
 	if err := nodes[0].CreateDataStructure(t.Context(), s); err != nil {
 		t.Errorf("created anew: %v", err)
 	}
-	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/backup-and-recovery.md; shown with -v
+	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/recovery.md; shown with -v
 }

@@ -20,7 +20,7 @@ func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader
 	which := flags.String("structure", "", "ID of the structure, \"catalog\", \"unknown\" (nothing tells which), or \"all\"")
 	reason := flags.String("reason", "", "why, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
-	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations/backup-and-recovery.md")
+	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations/recovery.md")
 	force := flags.Bool("force", false, "also what is set aside or quarantined, and has no other replica in DIR")
 	explain(flags, "-structure ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: those whose log is damaged (set aside),\n"+
 		"those that contradict their group (quarantined), and those of structures that were rebuilt from another replica (superseded).\n"+

@@ -130,7 +130,7 @@ func TestRecoverWithCare(t *testing.T) {
 	if printed := lookInto(t, berlin); strings.Contains(printed, kept.String()) {
 		t.Errorf("inspect:\n%s", printed)
 	}
-	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/backup-and-recovery.md; shown with -v
+	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/recovery.md; shown with -v
 }
 
 // forward makes a directory with nothing but a socket that leads to that of a node, as

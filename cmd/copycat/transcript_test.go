@@ -20,7 +20,7 @@ import (
 
 var update = flag.Bool("update", false, "write the transcripts anew")
 
-// transcript is a session at the prompt, as docs/operations/backup-and-recovery.md shows it.
+// transcript is a session at the prompt, as docs/operations/recovery.md shows it.
 type transcript struct {
 	t     *testing.T
 	out   bytes.Buffer
@@ -334,7 +334,7 @@ func TestTranscript(t *testing.T) {
 	}
 	tr.say("", "inspect", dirs[0])
 	purgeLisbon(tr, cfgs[1], id, ids[1])
-	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/backup-and-recovery.md; shown with -v
+	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/recovery.md; shown with -v
 	tr.compare("transcript.txt")
 }
 
