@@ -18,8 +18,10 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/datadir", "internal/errno", "internal/feed", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/clusterstatus", "internal/datadir", "internal/errno", "internal/feed", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
+	"admin":                             {"internal/clusterstatus"},
+	"internal/clusterstatus":            {"id", "internal/nodestatus", "placement"},
 	"catalog":                           {"id", "raftgroup", "pb/catalogpb", "pb/grouppb"},
 	"gossip":                            {"internal/errno", "internal/redact", "id", "pb/gossippb"},
 	"id":                                {},
