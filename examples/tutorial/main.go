@@ -1,0 +1,44 @@
+// Command tutorial is the key-value store that docs/guide/tutorial.md builds.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+)
+
+func main() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "tutorial")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir})
+	check(err)
+	defer cc.Shutdown()
+
+	s, err := open(ctx, cc)
+	check(err)
+	watch, err := s.feed.Listen(ctx)
+	check(err)
+
+	check(s.write(ctx, change{Op: "put", Key: "cat", Value: []byte("asleep")}))
+	check(s.write(ctx, change{Op: "put", Key: "mouse", Value: []byte("here"), TTL: 200 * time.Millisecond}))
+	for range 3 {
+		event, err := watch.Next(ctx)
+		check(err)
+		fmt.Println(event.Value.Op, event.Value.Key)
+	}
+	value, _, err := s.get(ctx, "cat")
+	check(err)
+	fmt.Println("cat is", value)
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

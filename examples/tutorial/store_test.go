@@ -1,0 +1,51 @@
+package main
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/copycattest"
+)
+
+func TestCopiesAgree(t *testing.T) {
+	must(t, copycattest.CheckStateMachine(newStore, func(s *store) any { return maps.Clone(s.Items) },
+		[]byte(`{"Op":"put","Key":"a","TTL":1000000000}`),
+		[]byte(`{"Op":"put","Key":"b","Value":"bWVvdw=="}`),
+		[]byte(`{"Op":"put","Key":"b","TTL":60000000000}`),
+		[]byte(`{"Op":"delete","Key":"a"}`)))
+}
+
+func TestKeyExpiresAfterItsWriterStops(t *testing.T) {
+	ctx, cluster := t.Context(), copycattest.StartCluster(t, 3)
+	writer, err := open(ctx, cluster.Nodes[0])
+	must(t, err)
+	reader, err := open(ctx, cluster.Nodes[1])
+	must(t, err)
+	must(t, writer.write(ctx, change{Op: "put", Key: "mouse", TTL: time.Hour}))
+	must(t, cluster.Nodes[0].WaitHealthy(ctx))
+	cluster.Nodes[0].Shutdown()
+
+	for _, want := range []bool{true, false} {
+		if _, found, err := reader.get(ctx, "mouse"); err != nil || found != want {
+			t.Fatalf("found = %v, %v; want %v", found, err, want)
+		}
+		cluster.AdvanceTime(time.Hour)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func Example() {
+	main()
+	// Output:
+	// put cat
+	// put mouse
+	// expire mouse
+	// cat is asleep
+}
