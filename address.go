@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -74,9 +75,9 @@ func (n *node) checkReach(own string) error {
 	return nil
 }
 
-// advertised is the address by which other nodes reach a port of this one.
-func (n *node) advertised(port int) string {
-	return net.JoinHostPort(n.cfg.Hostname, strconv.Itoa(port))
+// advertised is the address by which other nodes reach a bound port. forwarded is 0 if they use it directly.
+func (n *node) advertised(forwarded, bound int) string {
+	return net.JoinHostPort(n.cfg.Hostname, strconv.Itoa(cmp.Or(forwarded, bound)))
 }
 
 // isOfThisMachine reports whether an IP address may be one of this machine.

@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -47,6 +48,11 @@ type Config struct {
 	// for restarts; another one if it is taken by then. Status tells which.
 	CopyCatPort int
 	GossipPort  int
+	// AdvertiseCopyCatPort and AdvertiseGossipPort are the ports at Hostname that other nodes use, where
+	// NAT or a container runtime forwards them to CopyCatPort and GossipPort. Those must not be 0 then.
+	// Default: the ports that the node listens on.
+	AdvertiseCopyCatPort int
+	AdvertiseGossipPort  int
 	// CopyCatDataDir holds everything that must survive: the node's identity,
 	// its log, its snapshots. It is made if it does not exist, and belongs to
 	// one node: moved to another machine, the node moves; copied, it breaks.
@@ -55,7 +61,7 @@ type Config struct {
 	CopyCatDataDir string
 	// PeersToContact are gossip addresses (host:port) of other nodes; one that
 	// answers is enough. An element may hold several, separated by spaces, commas
-	// or semicolons. A scheme is ignored, and a missing port is this node's GossipPort (12983 if that is 0). A
+	// or semicolons. A scheme is ignored, and a missing port is this node's advertised gossip port (12983 if that is 0). A
 	// node without peers (empty elements are none) starts a new cluster, unless its
 	// data directory knows one already. That the node itself is among them does no
 	// harm, but it is no answer either.
@@ -187,7 +193,7 @@ func (c *Config) withDefaults() *Config {
 	}
 	d.PeersToContact = nil
 	for _, p := range c.PeersToContact {
-		d.PeersToContact = append(d.PeersToContact, splitPeers(p, c.GossipPort)...)
+		d.PeersToContact = append(d.PeersToContact, splitPeers(p, cmp.Or(c.AdvertiseGossipPort, c.GossipPort))...)
 	}
 	return &d
 }
@@ -212,6 +218,14 @@ func (c *Config) validate() error {
 	check(validPort(c.CopyCatPort), "CopyCatPort %d is not a port", c.CopyCatPort)
 	check(validPort(c.GossipPort), "GossipPort %d is not a port", c.GossipPort)
 	check(c.CopyCatPort == 0 || c.CopyCatPort != c.GossipPort, "CopyCatPort and GossipPort are both %d", c.CopyCatPort)
+	check(validPort(c.AdvertiseCopyCatPort), "AdvertiseCopyCatPort %d is not a port", c.AdvertiseCopyCatPort)
+	check(validPort(c.AdvertiseGossipPort), "AdvertiseGossipPort %d is not a port", c.AdvertiseGossipPort)
+	check(c.AdvertiseCopyCatPort == 0 || c.CopyCatPort != 0, "AdvertiseCopyCatPort needs a fixed CopyCatPort to be forwarded to")
+	check(c.AdvertiseGossipPort == 0 || c.GossipPort != 0, "AdvertiseGossipPort needs a fixed GossipPort to be forwarded to")
+	if c.AdvertiseCopyCatPort != 0 || c.AdvertiseGossipPort != 0 {
+		port := cmp.Or(c.AdvertiseCopyCatPort, c.CopyCatPort)
+		check(port != cmp.Or(c.AdvertiseGossipPort, c.GossipPort), "both advertised ports are %d", port)
+	}
 	check(!c.NonVoting || !c.Bootstrap, "NonVoting and Bootstrap are both set: the node that starts a cluster has to vote")
 	check(c.JoinTimeout > 0, "JoinTimeout %s is not positive", c.JoinTimeout)
 	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)

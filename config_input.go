@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -20,6 +21,14 @@ import (
 // alphabet, padded or not). Surrounding white space is ignored. Text that is valid as both is
 // read as hex. The error is ErrConfig, and does not contain the text.
 func ParseClusterKey(text string) ([]byte, error) {
+	key, err := decodeClusterKey(text)
+	if err != nil {
+		return nil, configFault("%w", err)
+	}
+	return key, nil
+}
+
+func decodeClusterKey(text string) ([]byte, error) {
 	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	key, err := hex.DecodeString(text)
 	if err != nil {
@@ -27,9 +36,9 @@ func ParseClusterKey(text string) ([]byte, error) {
 	}
 	switch {
 	case err != nil:
-		return nil, configFault("the cluster key is neither hex nor base64")
+		return nil, errors.New("the cluster key is neither hex nor base64")
 	case !isClusterKey(key):
-		return nil, configFault("the cluster key has %d bytes, not 16, 24 or 32", len(key))
+		return nil, fmt.Errorf("the cluster key has %d bytes, not 16, 24 or 32", len(key))
 	}
 	return key, nil
 }

@@ -32,10 +32,13 @@ func (n *node) listen(self datadir.Identity, own string) error {
 		return err
 	}
 	port := n.transport.Addr().(*net.TCPAddr).Port
-	err = listenOnPort(n.cfg.GossipPort, self.GossipPort, func(gossipPort int) error {
+	var gossipPort int
+	err = listenOnPort(n.cfg.GossipPort, self.GossipPort, func(candidate int) error {
+		gossipPort = candidate
 		g, err := gossip.Start(gossip.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
-			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own, TransportPort: port,
+			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.cfg.Hostname, AdvertiseAddress: own,
+			AdvertisePort: n.cfg.AdvertiseGossipPort, TransportPort: cmp.Or(n.cfg.AdvertiseCopyCatPort, port),
 			Name: n.cfg.NodeName, DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Capacity: n.cfg.Capacity, NonVoting: n.cfg.NonVoting, Version: protocolVersion,
 			Peers: n.cfg.PeersToContact, Remembered: self.Peers, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys, Profile: n.cfg.Profile, Logger: n.log,
 			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
@@ -48,7 +51,6 @@ func (n *node) listen(self datadir.Identity, own string) error {
 	if err != nil {
 		return err
 	}
-	_, gossipPort := n.gossip.Load().Addr()
 	if self.CopyCatPort == port && self.GossipPort == gossipPort {
 		return nil
 	}

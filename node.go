@@ -131,7 +131,7 @@ func (n *node) start() error {
 	n.serveStatus(self)
 	self = n.dir.Identity() // with cluster and ports
 	n.log.Info("node started", "cluster", self.ClusterID, "incarnation", self.Incarnation,
-		"address", n.advertised(self.CopyCatPort), "gossip", n.advertised(self.GossipPort), "dir", n.cfg.CopyCatDataDir)
+		"address", n.advertised(n.cfg.AdvertiseCopyCatPort, self.CopyCatPort), "gossip", n.advertised(n.cfg.AdvertiseGossipPort, self.GossipPort), "dir", n.cfg.CopyCatDataDir)
 	return nil
 }
 

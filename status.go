@@ -182,7 +182,7 @@ func (n *node) Status() Status {
 	self := n.dir.Identity()
 	s := Status{
 		NodeID: self.NodeID, NodeName: n.cfg.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
-		CopyCatAddress: n.advertised(self.CopyCatPort), GossipAddress: n.advertised(self.GossipPort),
+		CopyCatAddress: n.advertised(n.cfg.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: n.advertised(n.cfg.AdvertiseGossipPort, self.GossipPort),
 		DataDir: n.cfg.CopyCatDataDir, DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Storage: n.explain(n.wal.Health()),
 		WrongCluster: n.gossip.Load().WrongCluster(), Leaving: n.leaving.Load(),
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	// AdvertiseAddress is the IP address that AdvertiseHost stands for now. Empty: Start
 	// looks it up.
 	AdvertiseAddress string
+	// AdvertisePort is the port that others use, if it is forwarded to BindPort. 0: the bound port.
+	AdvertisePort int
 	// TransportPort is the node-to-node port that others should use.
 	TransportPort int
 
@@ -127,6 +129,9 @@ func (c *Config) check() error {
 	}
 	if c.BindPort < 0 || c.BindPort > 65535 {
 		fault("BindPort %d is no port", c.BindPort)
+	}
+	if c.AdvertisePort < 0 || c.AdvertisePort > 65535 {
+		fault("AdvertisePort %d is not a port", c.AdvertisePort)
 	}
 	if c.TransportPort < 0 || c.TransportPort > 65535 {
 		fault("TransportPort %d is no port", c.TransportPort)

@@ -210,7 +210,7 @@ func (g *Gossip) hello() []byte {
 }
 
 // Addr returns the host and the port at which others reach this node's gossip:
-// the advertised host, and the port that was bound.
+// the advertised host and port.
 func (g *Gossip) Addr() (host string, port int) { return g.host, int(g.address().Port()) }
 
 // address is where others reach this node's gossip.

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -159,7 +160,7 @@ func (g *Gossip) moveFrom(former *net.TCPAddr) (displaced bool) {
 // isHere reports whether an address of this node's port is one of this machine, and so
 // leads to this very process.
 func (g *Gossip) isHere(address *net.TCPAddr) bool {
-	if address.Port != int(g.address().Port()) {
+	if address.Port != cmp.Or(g.config.BindPort, int(g.address().Port())) {
 		return false
 	}
 	local, err := net.InterfaceAddrs()

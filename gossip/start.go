@@ -130,6 +130,7 @@ func (g *Gossip) bind() error {
 		}
 		g.network, home = s, netip.AddrPortFrom(addr, uint16(s.port))
 	}
+	home = netip.AddrPortFrom(home.Addr(), cmp.Or(uint16(g.config.AdvertisePort), home.Port()))
 	g.home.Store(&home)
 	g.host = g.config.AdvertiseHost
 	if g.host == "" {

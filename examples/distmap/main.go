@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -34,11 +35,15 @@ func main() {
 
 // run is the program: the demonstration, or with -node one node.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	o, level, err := parse(args, stderr)
+	o, err := parse(args, stderr)
 	if err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
+	level := slog.LevelWarn
+	if o.node == "" {
+		level = slog.LevelError // the demonstration stops nodes on purpose
+	}
+	log := cmp.Or(o.config.Logger, slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level})))
 	if o.node == "" {
 		ctx, cancel := context.WithTimeout(ctx, demoLimit)
 		defer cancel()
@@ -48,58 +53,33 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return runNode(ctx, o, stdout, log)
 }
 
-func parse(args []string, stderr io.Writer) (options, slog.Level, error) {
+func parse(args []string, stderr io.Writer) (options, error) {
 	c := copycat.DefaultConfig()
 	o := options{config: c}
-	var peers, profile string
-	level := slog.LevelWarn
+	c.CopyCatDataDir, c.CopyCatPort, c.GossipPort = "", 0, 0 // several nodes can share a machine
 	f := flag.NewFlagSet("distmap", flag.ContinueOnError)
 	f.SetOutput(stderr)
-	f.StringVar(&o.node, "node", "", "`name` of this node; without it, three nodes run in this process as a demonstration")
-	f.StringVar(&c.CopyCatDataDir, "dir", "", "data `directory`; default ./distmap-<name>")
-	f.StringVar(&peers, "peers", "", "gossip `addresses` of other nodes, separated by spaces or commas; none: start a new cluster, unless the directory knows one")
-	f.StringVar(&c.Hostname, "host", c.Hostname, "`name` or address by which other nodes reach this one")
-	f.StringVar(&c.BindAddress, "bind", "", "`address` to listen on; default: that of -host")
-	f.IntVar(&c.CopyCatPort, "port", 0, "`port` for other nodes; 0: a free one, which the directory keeps")
-	f.IntVar(&c.GossipPort, "gossip-port", 0, "`port` for gossip; 0: a free one, which the directory keeps")
-	f.StringVar(&c.DataCenter, "dc", c.DataCenter, "`name` of the data center")
-	f.StringVar(&profile, "profile", "lan", "time-outs of gossip: lan, wan or local")
-	f.DurationVar(&c.JoinTimeout, "join-timeout", 30*time.Second, "how long to wait for a peer at start, and for the birth of the map")
+	f.StringVar(&o.node, "node", "", "`name` of this node, whose -dir defaults to ./distmap-<name>; without it, three nodes run in this process as a demonstration")
 	f.StringVar(&o.http, "http", "127.0.0.1:0", "`address` of the HTTP interface")
 	f.DurationVar(&o.timeout, "timeout", 5*time.Second, "how long a PUT or DELETE waits for its commit")
-	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; goes with the map when it is created; 0: CopyCat's default")
-	f.TextVar(&level, "log", level, "`level` of the log: debug, info, warn or error; the demonstration, which stops nodes on purpose, has error")
-	if err := f.Parse(args); err != nil {
-		return o, level, err
+	if err := c.ParseFlags(f, args); err != nil {
+		return o, err
 	}
 	if f.NArg() > 0 {
-		return o, level, fmt.Errorf("unexpected argument %q", f.Arg(0))
+		return o, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
 	if o.node == "" {
 		var err error
-		asked := slog.LevelError
 		f.Visit(func(f *flag.Flag) {
-			if f.Name == "log" {
-				asked = level
-			} else {
+			if !strings.HasPrefix(f.Name, "log") {
 				err = fmt.Errorf("-%s needs -node", f.Name)
 			}
 		})
-		return o, asked, err
+		return o, err
 	}
-	c.PeersToContact = strings.FieldsFunc(peers, func(r rune) bool { return r == ' ' || r == ',' })
+	c.PeersToContact = strings.FieldsFunc(strings.Join(c.PeersToContact, " "), func(r rune) bool { return r == ' ' || r == ',' }) // "," is no peer
 	if c.CopyCatDataDir == "" {
 		c.CopyCatDataDir = "./distmap-" + o.node
 	}
-	switch strings.ToLower(strings.TrimSpace(profile)) {
-	case "lan":
-		c.Profile = copycat.LAN
-	case "wan":
-		c.Profile = copycat.WAN
-	case "local":
-		c.Profile = copycat.Local
-	default:
-		return o, level, fmt.Errorf("-profile %q is none of lan, wan, local", profile)
-	}
-	return o, level, nil
+	return o, nil
 }

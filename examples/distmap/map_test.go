@@ -354,7 +354,7 @@ func TestFlags(t *testing.T) {
 			t.Errorf("%s: error is %v, want %q", c.args, err, c.want)
 		}
 	}
-	o, _, err := parse([]string{"-node", "a", "-peers", "h:1, h:2 h:3"}, t.Output())
+	o, err := parse([]string{"-node", "a", "-peers", "h:1, h:2 h:3"}, t.Output())
 	if err != nil || len(o.config.PeersToContact) != 3 || o.config.CopyCatDataDir != "./distmap-a" {
 		t.Errorf("options are %+v, %v", o.config, err)
 	}

@@ -18,7 +18,7 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/clusterstatus", "internal/datadir", "internal/errno", "internal/feed", "internal/redact", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/clusterstatus", "internal/datadir", "internal/errno", "internal/feed", "internal/redact", "internal/setting", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
 	"admin":                             {"internal/clusterstatus"},
 	"internal/clusterstatus":            {"id", "internal/nodestatus", "placement"},
@@ -30,6 +30,8 @@ var allowed = map[string][]string{
 	"internal/datadir":                  {"id", "internal/vfs", "raftgroup"},
 	"internal/errno":                    {},
 	"internal/feed":                     {"raftgroup"},
+	"internal/setting":                  {},
+	"internal/pki":                      {"internal/setting"},
 	"internal/redact":                   {},
 	"internal/testing/history":          {},
 	"internal/testing/history/register": {"internal/testing/history"},

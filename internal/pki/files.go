@@ -1,0 +1,123 @@
+package pki
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/setting"
+)
+
+// Issued is what Issue did.
+type Issued struct {
+	NewAuthority bool
+	Expiry       time.Time // of the nodes' certificates
+}
+
+// Issue writes a directory below dir for each node, signed by the authority in dir, which it creates
+// if there is none. The certificates last until expiry, or the authority's if that is earlier.
+// An existing node is fs.ErrExist. After an error, dir holds what it held before.
+func Issue(dir string, nodes []Node, now, expiry time.Time) (issued Issued, err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return issued, err
+	}
+	var made created
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, made.remove())
+		}
+	}()
+	root, found, err := readAuthority(dir)
+	if err == nil && !found {
+		if root, err = newAuthority(now); err == nil {
+			err = made.pair(dir, "ca", root)
+		}
+	}
+	if err != nil {
+		return issued, err
+	}
+	ca, err := parseAuthority(root, now)
+	if err != nil {
+		return issued, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.crt"), err)
+	}
+	if expiry.After(ca.cert.NotAfter) {
+		expiry = ca.cert.NotAfter
+	}
+	for _, n := range nodes {
+		own, err := ca.issue(n, now, expiry)
+		if err == nil {
+			err = made.node(filepath.Join(dir, n.Name), own, root.cert)
+		}
+		if err != nil {
+			return issued, fmt.Errorf("node %s: %w", n.Name, err)
+		}
+	}
+	return Issued{NewAuthority: !found, Expiry: expiry}, nil
+}
+
+func readAuthority(dir string) (p pair, found bool, err error) {
+	cert, certErr := setting.ReadFile(filepath.Join(dir, "ca.crt"))
+	key, keyErr := setting.ReadFile(filepath.Join(dir, "ca.key"))
+	switch {
+	case errors.Is(certErr, fs.ErrNotExist) && errors.Is(keyErr, fs.ErrNotExist):
+		if issued, _ := fs.Glob(os.DirFS(dir), "*/ca.crt"); len(issued) > 0 { // the pattern is valid
+			return p, false, fmt.Errorf("%s has node certificates, but not their ca.crt and ca.key: restore those, or use a new directory", dir)
+		}
+		return p, false, nil
+	case certErr != nil:
+		return p, false, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.crt"), certErr)
+	case keyErr != nil:
+		return p, false, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.key"), keyErr)
+	}
+	return pair{cert, key}, true, nil
+}
+
+// created lists the paths that one call has made, oldest first.
+type created []string
+
+func (c *created) node(dir string, own pair, caCert []byte) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	*c = append(*c, dir)
+	return errors.Join(c.pair(dir, "tls", own), c.file(filepath.Join(dir, "ca.crt"), caCert, 0o644))
+}
+
+func (c *created) pair(dir, name string, p pair) error {
+	if err := c.file(filepath.Join(dir, name+".key"), p.key, 0o600); err != nil {
+		return err
+	}
+	return c.file(filepath.Join(dir, name+".crt"), p.cert, 0o644)
+}
+
+func (c *created) file(path string, content []byte, mode fs.FileMode) error {
+	err := WriteNew(path, content, mode)
+	if err == nil {
+		*c = append(*c, path)
+	}
+	return err
+}
+
+func (c *created) remove() (err error) {
+	for _, path := range slices.Backward(*c) {
+		err = errors.Join(err, os.Remove(path))
+	}
+	return err
+}
+
+// WriteNew writes and syncs a file that must not exist. After an error it leaves no new file.
+func WriteNew(path string, content []byte, mode fs.FileMode) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}

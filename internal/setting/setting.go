@@ -1,0 +1,140 @@
+package setting
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"strings"
+)
+
+// Setting is one value with a flag and an environment variable.
+type Setting struct {
+	Name, Usage string
+	Default     string // shown by -h
+	Parse       func(text string) error
+	// Secret adds a flag NAME-file and its variable, which name a file that holds the value.
+	// The errors of Parse must not contain the text.
+	Secret bool
+
+	isBool bool
+	// ignored reports whether a variable's text counts as unset. By default an empty one does, unless
+	// the setting is secret: a secret that failed to arrive must not turn security off.
+	ignored func(text string) bool
+}
+
+func (s Setting) ignores(text string) bool {
+	if s.ignored != nil {
+		return s.ignored(text)
+	}
+	return text == "" && !s.Secret
+}
+
+// source is a flag and its variable.
+type source struct {
+	flag, variable      string
+	text                string
+	given               bool
+	isBool, file, quiet bool
+}
+
+// String implements flag.Value.
+func (s *source) String() string {
+	if s == nil || s.quiet {
+		return ""
+	}
+	return s.text
+}
+
+// Set implements flag.Value.
+func (s *source) Set(text string) error {
+	s.text, s.given = text, true
+	return nil
+}
+
+// IsBoolFlag tells the flag package whether the flag stands without a value.
+func (s *source) IsBoolFlag() bool { return s.isBool }
+
+type binding struct {
+	Setting
+	sources []*source
+}
+
+// Set is a list of settings whose flags are defined.
+type Set struct{ bindings []binding }
+
+// Register defines the settings' flags, except those that fs already has. A variable's name is
+// prefix and the flag's name in upper case, with underscores.
+func Register(fs *flag.FlagSet, prefix string, settings []Setting) Set {
+	var set Set
+	for _, s := range settings {
+		b := binding{Setting: s}
+		define := func(name, usage string, file bool) {
+			if fs.Lookup(name) != nil {
+				return
+			}
+			src := &source{
+				flag: "-" + name, variable: prefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_")),
+				text: s.Default, isBool: s.isBool, file: file, quiet: s.Secret,
+			}
+			fs.Var(src, name, usage+" [$"+src.variable+"]")
+			b.sources = append(b.sources, src)
+		}
+		define(s.Name, s.Usage, false)
+		if s.Secret {
+			define(s.Name+"-file", "`file` with the value of -"+s.Name+", which keeps it out of process listings", true)
+		}
+		set.bindings = append(set.bindings, b)
+	}
+	return set
+}
+
+// Apply parses each setting from its flag, or else from its variable, and reports every failure.
+func (s Set) Apply(lookupEnv func(string) (string, bool)) error {
+	var faults []error
+	for _, b := range s.bindings {
+		switch given := b.inputs(lookupEnv); len(given) {
+		case 0:
+		case 1:
+			if err := given[0].parse(b.Parse); err != nil {
+				faults = append(faults, fmt.Errorf("%s: %w", given[0].origin, err))
+			}
+		default:
+			faults = append(faults, fmt.Errorf("%s and %s are both set", given[0].origin, given[1].origin))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+type input struct {
+	origin, text string
+	file         bool
+}
+
+// inputs returns the flags that were given or, without any, the variables that are set.
+func (b binding) inputs(lookupEnv func(string) (string, bool)) []input {
+	var flags, variables []input
+	for _, s := range b.sources {
+		if s.given {
+			flags = append(flags, input{s.flag, s.text, s.file})
+		}
+		text, set := lookupEnv(s.variable)
+		if text = strings.TrimSpace(text); set && !b.ignores(text) { // environment files may have CRLF line ends
+			variables = append(variables, input{s.variable, text, s.file})
+		}
+	}
+	if len(flags) > 0 {
+		return flags
+	}
+	return variables
+}
+
+func (in input) parse(parse func(string) error) error {
+	if !in.file {
+		return parse(in.text)
+	}
+	content, err := ReadFile(in.text)
+	if err != nil {
+		return err
+	}
+	return parse(string(content))
+}

@@ -1,0 +1,102 @@
+package setting
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+)
+
+// String is a setting for any text.
+func String(name string, to *string, usage string) Setting {
+	return Setting{Name: name, Usage: usage, Default: *to, Parse: func(text string) error {
+		*to = text
+		return nil
+	}}
+}
+
+// Path is a setting for the path of a credential, which it makes absolute. An empty one is an error.
+func Path(name string, to *string, usage string) Setting {
+	return Setting{Name: name, Usage: usage, ignored: func(string) bool { return false }, Parse: func(text string) (err error) {
+		switch {
+		case text == "":
+			return errors.New("the path is empty")
+		case strings.Contains(text, "-----BEGIN"):
+			return errors.New("expected a path, not PEM text")
+		}
+		*to, err = filepath.Abs(expandHome(text))
+		return err
+	}}
+}
+
+// Bool is a setting whose flag needs no value.
+func Bool(name string, to *bool, usage string) Setting {
+	s := typed(name, to, usage, "true or false", strconv.ParseBool)
+	s.isBool = true
+	return s
+}
+
+// Duration is a setting for a time with a unit.
+func Duration(name string, to *time.Duration, usage string) Setting {
+	return typed(name, to, usage, "a duration such as 30s", time.ParseDuration)
+}
+
+// Port is a setting for a port number.
+func Port(name string, to *int, usage string) Setting {
+	s := typed(name, to, usage, "a port from 0 to 65535", func(text string) (int, error) {
+		return narrow[int](strconv.ParseUint(text, 0, 16))
+	})
+	// Kubernetes sets NAME_PORT=tcp://address in every pod, for each Service of the namespace.
+	s.ignored = func(text string) bool {
+		return text == "" || strings.HasPrefix(text, "tcp://") || strings.HasPrefix(text, "udp://")
+	}
+	return s
+}
+
+type integer interface{ int | int64 | uint32 | uint64 }
+
+// Number is a setting for an integer that is not negative.
+func Number[T integer](name string, to *T, usage string) Setting {
+	return typed(name, to, usage, "a non-negative integer", func(text string) (T, error) {
+		return narrow[T](strconv.ParseUint(text, 0, 64))
+	})
+}
+
+// Size is a setting for a number of bytes with an optional unit.
+func Size[T integer](name string, to *T, usage string) Setting {
+	return typed(name, to, usage, "a size such as 64MiB", func(text string) (T, error) {
+		if strings.Contains(text, ",") { // humanize would read 1,5MB as 15MB
+			return 0, strconv.ErrSyntax
+		}
+		return narrow[T](humanize.ParseBytes(text))
+	})
+}
+
+func narrow[T integer](n uint64, err error) (T, error) {
+	if T(n) < 0 || uint64(T(n)) != n {
+		return 0, strconv.ErrRange
+	}
+	return T(n), err
+}
+
+func typed[T comparable](name string, to *T, usage, expected string, parse func(string) (T, error)) Setting {
+	s := Setting{Name: name, Usage: usage, Parse: func(text string) error {
+		value, err := parse(strings.TrimSpace(text))
+		switch {
+		case errors.Is(err, strconv.ErrRange):
+			return fmt.Errorf("%q is too large", text)
+		case err != nil:
+			return fmt.Errorf("%q is not %s", text, expected)
+		}
+		*to = value
+		return nil
+	}}
+	if *to != *new(T) {
+		s.Default = fmt.Sprint(*to)
+	}
+	return s
+}
