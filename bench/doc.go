@@ -10,6 +10,11 @@
 //	go run ./bench compare -h
 //	go run ./bench report -h
 //
+// With a process for each node, as in the headline table:
+//
+//	go run ./bench compare -scenario headline
+//	go run ./bench cluster -blocking -outstanding 4096 -profiles profiles
+//
 // With a process for each node, of which the leader's is killed:
 //
 //	go run ./bench failover -h
@@ -25,7 +30,7 @@
 //
 //	go run ./bench all -quick
 //
-// internal/driver runs CopyCat's nodes, and internal/scenario holds failover, wan and all.
+// internal/driver runs CopyCat's nodes, and internal/scenario holds cluster, failover, wan and all.
 // The load generator (internal/load), the readings of the machine
 // (internal/measure), the form of the results (internal/report), a node in a process of its own
 // (internal/remote) and the command line (internal/cli) know nothing of CopyCat: other systems are

@@ -65,6 +65,9 @@ For example, each behind the name of this program:
   -measure idle -structures 1000              what structures cost that nobody uses
 `
 
+// BlockingUsage describes the flag -blocking.
+const BlockingUsage = "use the system's blocking call, from as many goroutines as -outstanding says"
+
 // parse reads the command line; done says that the command ends with it, and with
 // this exit code.
 func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, done bool) {
@@ -74,6 +77,7 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	f.IntVar(&o.plan.Structures, "structures", 1, "`number` of data structures")
 	f.IntVar(&o.plan.Payload, "payload", 128, "`bytes` of a proposal, 8 at least")
 	f.IntVar(&o.plan.Outstanding, "outstanding", 256, "`number` of proposals under way at any time, over all proposers together;\nwith fewer than proposers, only as many structures are active and the rest idles")
+	f.BoolVar(&o.plan.Blocking, "blocking", false, BlockingUsage)
 	f.Float64Var(&o.plan.Rate, "rate", 0, "`number` of proposals in a second over all proposers together, as long as -outstanding has room; 0: as many\nas it has room for. Latency counts from when each was due")
 	f.Float64Var(&o.plan.Overload, "overload", 0, "in place of -rate: this `number` of times what the system has taken in the second half of the warm-up; what is\noverdue by "+load.Patience.String()+" is left out. With a large -outstanding it is the system's own window that pushes back")
 	Choice(f, &o.plan.Proposers, "proposers", "`where` the proposers are: leader, follower (one for each structure) or all (one on each node)", load.AtLeader, load.AtFollower, load.AtAll)
@@ -104,6 +108,9 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	}
 	if o.plan.Overload > 0 && o.mode != modeLoad {
 		err = errors.Join(err, fmt.Errorf("overload: need -measure %s", modeLoad))
+	}
+	if o.plan.Blocking && o.mode != modeLoad {
+		err = errors.Join(err, fmt.Errorf("blocking: need -measure %s", modeLoad))
 	}
 	if o.runs < 1 {
 		err = errors.Join(err, fmt.Errorf("runs: %d, need 1 or more", o.runs))

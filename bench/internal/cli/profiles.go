@@ -92,3 +92,13 @@ func (p *profiles) note(err error) {
 		p.err = errors.Join(p.err, fmt.Errorf("profile: %w", err))
 	}
 }
+
+// profileNode implements remote.Server.Profile.
+func profileNode(prefix string) (stop func() error) {
+	p := &profiles{o: &options{cpuProfile: prefix + ".cpu", memProfile: prefix + ".heap"}, on: true}
+	p.start()
+	return func() error {
+		p.stop()
+		return p.err
+	}
+}

@@ -52,7 +52,7 @@ func (c *Command) Server(args []string) (*remote.Server, error) {
 	if _, done := Flags(f, c.About, args, &said); done {
 		return nil, fmt.Errorf("%s: %s", c.Name, &said)
 	}
-	s := &remote.Server{System: c.Name, Join: c.Join}
+	s := &remote.Server{System: c.Name, Join: c.Join, Profile: profileNode}
 	if c.Settings != nil {
 		s.Settings = c.Settings()
 	}

@@ -141,7 +141,11 @@ func plan(o *options) (n int) {
 	for i := range o.scenarios {
 		for _, p := range chosen(o, &o.scenarios[i]) {
 			c, _ := contenders(&p, o.systems)
-			n += len(c) * o.rounds
+			later := len(c)
+			if p.finalists > 0 {
+				later = min(later, 1+p.finalists)
+			}
+			n += len(c) + later*(o.roundsOf(&o.scenarios[i])-1)
 		}
 	}
 	return n
@@ -160,7 +164,7 @@ func chosen(o *options, s *scenario) (out []preset) {
 // scenario runs the cases of one, and keeps what there is after each of them.
 func (r *runner) scenario(ctx context.Context, o *options, s *scenario, args []string, stdout io.Writer, keep func(report.Comparison) error) (*report.Comparison, error) {
 	c := report.Comparison{
-		Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.rounds,
+		Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.roundsOf(s),
 		Command: strings.Join(append([]string{"go run ./bench compare"}, Telling(args)...), " "),
 	}
 	var err error
@@ -174,7 +178,7 @@ func (r *runner) scenario(ctx context.Context, o *options, s *scenario, args []s
 		if p.seconds > 0 && !o.quick {
 			window = p.seconds
 		}
-		k := r.measure(ctx, &p, o.systems, window, max(warmup, p.warmup), o.rounds)
+		k := r.measure(ctx, &p, o.systems, window, max(warmup, p.warmup), c.Rounds)
 		if err := ctx.Err(); err != nil {
 			return nil, fmt.Errorf("interrupted; what was finished is in the file: %w", err)
 		}
@@ -182,6 +186,9 @@ func (r *runner) scenario(ctx context.Context, o *options, s *scenario, args []s
 		if err := errors.Join(report.CaseTable(stdout, &k), keep(c)); err != nil {
 			return nil, err
 		}
+	}
+	if s.overview {
+		return &c, report.Overview(stdout, &c)
 	}
 	return &c, nil
 }

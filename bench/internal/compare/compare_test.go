@@ -276,3 +276,16 @@ func TestWhy(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFinalistsGoOn(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := &runner{
+		programs: map[string]string{"copycat": fake(t, dir, "copycat", 1), "etcd": fake(t, dir, "etcd", 2), "nats": fake(t, dir, "nats", 3)},
+		dir:      t.TempDir(), scratch: t.TempDir(), stderr: new(bytes.Buffer),
+	}
+	r.measure(t.Context(), &preset{finalists: 1}, []string{"copycat", "etcd", "nats"}, 1, 0, 2)
+	if names, _ := calls(t, dir); !slices.Equal(names, []string{"copycat", "etcd", "nats", "nats", "copycat"}) {
+		t.Errorf("runs: %v", names)
+	}
+}

@@ -13,20 +13,21 @@ import (
 )
 
 type options struct {
-	scenarios []scenario
-	systems   []string
-	rounds    int
-	seconds   float64
-	warmup    float64
-	match     string
-	most      float64
-	dir       string
-	json      string
-	plots     string
-	doc       string
-	quick     bool
-	rtt       string
-	lossless  bool // no packets can be lost here
+	scenarios   []scenario
+	systems     []string
+	rounds      int
+	roundsGiven bool
+	seconds     float64
+	warmup      float64
+	match       string
+	most        float64
+	dir         string
+	json        string
+	plots       string
+	doc         string
+	quick       bool
+	rtt         string
+	lossless    bool // no packets can be lost here
 
 	logBytes, snapshotBytes int64
 }
@@ -42,6 +43,7 @@ into a document, between the lines <!-- results:NAME --> and <!-- end -->.
 
 For example, from the root of the source tree:
   go run ./bench compare                    the rows of the lan scenario, five rounds: 50 minutes
+  go run ./bench compare -scenario headline    one process per node, as one Markdown table: 15 minutes
   go run ./bench compare -scenario lan -match 4,096 -systems copycat,dragonboat -rounds 3 -seconds 2
   go run ./bench compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1
   go run ./bench compare -scenario centers -rtt 10ms,20ms,25ms    between your data centers
@@ -62,7 +64,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	f := flag.NewFlagSet("bench compare", flag.ContinueOnError)
 	names := f.String("scenario", "lan", "`names` of scenarios, with commas; all: every one but soak")
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
-	f.IntVar(&o.rounds, "rounds", 5, "`number` of rounds; with fewer than five say so where you show the figures")
+	f.IntVar(&o.rounds, "rounds", defaultRounds, "`number` of rounds (headline: 3); with fewer than five say so where you show the figures")
 	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: 5, or what the scenario needs; most cases of backpressure have their own")
 	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 5, or what the scenario needs")
 	f.StringVar(&o.match, "match", "", "only cases whose name contains this `text`, or one of several with | between them; a document then has those alone")
@@ -89,6 +91,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 		}
 		errs = append(errs, f.Parse(args)) // what is given goes before
 	}
+	f.Visit(func(x *flag.Flag) { o.roundsGiven = o.roundsGiven || x.Name == "rounds" })
 	check := func(ok bool, format string, a ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, a...))
@@ -118,6 +121,15 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 		return nil, 2, true
 	}
 	return o, 0, false
+}
+
+const defaultRounds = 5
+
+func (o *options) roundsOf(s *scenario) int {
+	if o.roundsGiven || s.rounds == 0 {
+		return o.rounds
+	}
+	return s.rounds
 }
 
 // lengths are the window and the warm-up of a scenario's runs.

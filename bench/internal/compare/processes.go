@@ -15,6 +15,25 @@ func (r *runner) commandLine(p *preset, system string, flags, own []string) (pro
 	return r.self, slices.Concat([]string{p.command, "-runs", "1", "-system", r.programs[system], "-system-flags", strings.Join(own, " ")}, flags)
 }
 
+// headline enters each peer once in each row, in its fastest setup.
+func headline(*options) []preset {
+	row := func(name string, n int, flags ...string) preset {
+		return preset{
+			name: name, command: "cluster", flags: append(outstanding(n), flags...), finalists: 2,
+			only: []string{copycat, "hashicorp", "dragonboat"}, variants: []variant{etcdUnwatched, natsAcked},
+		}
+	}
+	many := row("64 structures, 4,096 outstanding in total", 4096, "-structures", "64")
+	many.only, many.variants = []string{copycat}, append(many.variants, sparing...)
+	return []preset{
+		row("blocking, 256 callers", 256, "-blocking"),
+		row("blocking, 4,096 callers", 4096, "-blocking"),
+		row("blocking on a follower, 256 callers", 256, "-blocking", "-proposers", "follower"),
+		row("pipelined, 4,096 outstanding", 4096),
+		many,
+	}
+}
+
 // amidFault is the load around a fault. The rate is given, and far less than the window has room for:
 // proposals that were under way to the leader are answered by some systems after a time-out only, and
 // those that come after it must not wait for that.

@@ -78,6 +78,9 @@ func (r *runner) measure(ctx context.Context, p *preset, chosen []string, second
 		for i := range c.Contenders {
 			at := (i + round) % len(c.Contenders)
 			k := &c.Contenders[at]
+			if round > 0 && at > 0 && p.finalists > 0 && fasterPeers(c.Contenders[1:], k) >= p.finalists {
+				continue
+			}
 			if ctx.Err() != nil {
 				k.Failed = "interrupted"
 				continue
@@ -108,6 +111,16 @@ func (r *runner) measure(ctx context.Context, p *preset, chosen []string, second
 	}
 	c.Sum()
 	return c
+}
+
+// fasterPeers counts the peers whose first run had more throughput than k's; 0 if k has no run yet.
+func fasterPeers(peers []report.Contender, k *report.Contender) (n int) {
+	for _, peer := range peers {
+		if len(k.Runs) > 0 && len(peer.Runs) > 0 && peer.Runs[0].OpsPerSecond > k.Runs[0].OpsPerSecond {
+			n++
+		}
+	}
+	return n
 }
 
 func number(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }

@@ -24,7 +24,9 @@ type scenario struct {
 	seconds, warmup float64
 	quick           float64 // seconds with -quick; 0: one
 	// dir is where the nodes' files lie; empty: where -dir says.
-	dir string
+	dir      string
+	rounds   int  // by default; 0: defaultRounds
+	overview bool // ends with one Markdown table of all cases
 }
 
 // preset is one case: its flags, and who takes part.
@@ -43,6 +45,8 @@ type preset struct {
 	// command of bench that takes the flags, and starts a process for each node; empty: the system's program takes them.
 	command      string
 	losesPackets bool // which only namespaces do
+	// finalists is how many of the fastest peers go on after the first round; 0: all.
+	finalists int
 }
 
 type variant struct {
@@ -62,6 +66,7 @@ var (
 
 func scenarios() []scenario {
 	return []scenario{
+		{name: "headline", about: "Three nodes, one process each, over loopback TCP; 128 B, fsynced by a majority. Proposals come from inside the nodes' processes. CPU time and peak RSS are summed over the three. Every peer runs in the first round, and the two fastest of each row in the later ones.", cases: headline, seconds: 10, warmup: 2, rounds: 3, overview: true},
 		{name: "lan", about: "Three nodes in one process, loopback TCP, every commit fsynced by a majority; all three nodes subscribe and apply.", cases: lan},
 		{name: "limits", about: "The rows of lan, with the best peer of each, beside synced copies without any consensus (bench/bare).", cases: limits},
 		{name: "memory", about: "One structure, 128 B, with files in memory (/dev/shm, on Linux), where a sync takes no time: what the software itself takes.", cases: memory, dir: memoryDir},

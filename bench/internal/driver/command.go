@@ -14,6 +14,7 @@ const about = `bench measures CopyCat, through its public API. Beside that:
 
   bench compare -h    CopyCat and its peers side by side, in named scenarios
   bench report -h     tables and plots of earlier comparisons
+  bench cluster -h    a steady load, with one process for each node
   bench failover -h   how long a SIGKILL of the leader's process stops commits
   bench wan -h        CopyCat or a peer over emulated links between data centers
   bench all -h        all of that one after the other, into a document`

@@ -48,7 +48,8 @@ type cluster struct {
 // subscriber is one node's subscription to one structure.
 type subscriber struct {
 	propose  chan<- []byte
-	send     func([]byte) error // in its place, with a state machine
+	send     func([]byte) error    // in its place, with a state machine
+	machine  *copycat.Subscription // nil with channels
 	consumer *load.Consumer
 	serving  sync.WaitGroup
 }
@@ -202,7 +203,7 @@ func (c *cluster) subscribeAll(ctx context.Context) error {
 func (c *cluster) subscribe(seat, structure int) error {
 	node := seat % len(c.nodes)
 	consumer := c.load.Consumer(seat, structure)
-	if c.api == apiMachine {
+	if c.api == apiMachine || c.load.Plan().Blocking {
 		sub := &subscriber{consumer: consumer}
 		c.subs[structure*c.load.Plan().Seats()+seat] = sub
 		return c.subscribeMachine(sub, node, structure)

@@ -42,6 +42,7 @@ func (c *cluster) subscribeMachine(sub *subscriber, node, structure int) error {
 	if err != nil {
 		return fmt.Errorf("node %d: subscribe to structure %d: %w", node, structure, err)
 	}
+	sub.machine = s
 	sub.send = func(payload []byte) error {
 		err := s.Send(context.Background(), payload)
 		if errors.Is(err, copycat.ErrClosed) {
@@ -51,4 +52,13 @@ func (c *cluster) subscribeMachine(sub *subscriber, node, structure int) error {
 	}
 	sub.serving.Go(func() { c.listen(sub, s.Errors()) })
 	return nil
+}
+
+// Call implements load.Blocker.
+func (c *cluster) Call(ctx context.Context, node, structure int, payload []byte) error {
+	_, err := c.subs[structure*c.load.Plan().Seats()+node].machine.Propose(ctx, payload)
+	if errors.Is(err, copycat.ErrNoResult) {
+		return nil // applied as part of a snapshot, which the consumer counts
+	}
+	return err
 }

@@ -24,6 +24,12 @@ func (m member) Leader(structure int) (int, error) {
 	return m.self, err
 }
 
+// Term implements remote.Termed.
+func (m member) Term(structure int) uint64 {
+	status, _ := m.nodes[0].DataStructureStatus(m.ids[structure])
+	return status.Term
+}
+
 // join is a remote.Join.
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (_ load.System, err error) {
 	if s.call != "" {
@@ -31,17 +37,13 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	id, err := structureID(0)
-	if err != nil {
-		return nil, err
-	}
 	node, err := s.startAt(place)
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{
-		load: l, api: s.api, nodes: []copycat.CopyCat{node}, ids: []*copycat.ID{id},
-		subs: make([]*subscriber, l.Plan().Seats()), done: make(chan struct{}),
+		load: l, api: s.api, nodes: []copycat.CopyCat{node}, ids: make([]*copycat.ID, l.Plan().Structures),
+		subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats()), done: make(chan struct{}),
 	}
 	defer func() {
 		if err != nil {
@@ -51,12 +53,18 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 	if err := c.awaitNodes(ctx); err != nil {
 		return nil, err
 	}
-	// All create it: one that only subscribed might be the first, and give it other options.
-	err = node.CreateDataStructure(ctx, id, copycat.WithPreferredDataCenter(place.LeaderCenter))
-	if err != nil && !errors.Is(err, copycat.ErrExists) {
-		return nil, err
-	}
-	if err := c.subscribe(place.Self, 0); err != nil {
+	err = l.Plan().EachStructure(ctx, births, func(structure int) (err error) {
+		if c.ids[structure], err = structureID(structure); err != nil {
+			return err
+		}
+		// All create it: one that only subscribed might be the first, and give it other options.
+		err = node.CreateDataStructure(ctx, c.ids[structure], copycat.WithPreferredDataCenter(place.LeaderCenter))
+		if err != nil && !errors.Is(err, copycat.ErrExists) {
+			return err
+		}
+		return c.subscribe(place.Self, structure)
+	})
+	if err != nil {
 		return nil, err
 	}
 	return member{c, place.Self}, c.awaitVoters(ctx, false)

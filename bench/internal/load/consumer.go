@@ -22,9 +22,10 @@ type Consumer struct {
 	seat      int
 	node      int // whose proposals it receives; -1 at a seat that only looks on
 	structure int
-	base      uint64          // number of the lane of node 0
-	last      []atomic.Uint64 // by node: last number applied
-	passed    map[uint64]bool // headers of the numbers that were passed over, of a system without order
+	base      uint64            // number of the lane of node 0
+	last      []atomic.Uint64   // by node: last number applied
+	passed    map[uint64]bool   // headers of the numbers that were passed over, of a system without order
+	restored  map[uint64]uint64 // by node, without order: the highest number in the last snapshot
 	// own is nil while nothing is proposed here. It is set when the load
 	// begins; a snapshot may come before that.
 	own atomic.Pointer[lane]
@@ -77,7 +78,7 @@ func newConsumer(l *Load, seat, structure int) *Consumer {
 		node = -1
 	}
 	return &Consumer{
-		load: l, seat: seat, node: node, structure: structure,
+		load: l, seat: seat, node: node, structure: structure, settled: l.plan.Blocking,
 		base: laneTag(l.plan, 0, structure) >> sequenceBits, last: make([]atomic.Uint64, l.plan.Nodes, max(l.plan.Nodes, 8)), // a cache line of its own
 	}
 }
@@ -113,6 +114,7 @@ func (c *Consumer) Applied(payload []byte) {
 	case c.passed[header]:
 		delete(c.passed, header)
 		c.missing--
+	case seq < c.restored[node]: // a snapshot does not say which lower numbers are still to come
 	default:
 		c.breach(node, seq)
 	}
@@ -173,6 +175,12 @@ func (c *Consumer) record(seq uint64) {
 	if sent == 0 {
 		return // a repetition, which was counted above, or a failure that was not one
 	}
+	c.count(sent)
+	own.complete()
+}
+
+// count records an operation that ends now, and returns the time.
+func (c *Consumer) count(sent int64) int64 {
 	now := c.load.now()
 	if now >= c.load.start && now < c.load.end {
 		c.applied++
@@ -190,7 +198,7 @@ func (c *Consumer) record(seq uint64) {
 		c.slowest = max(c.slowest, latency)
 		_ = c.hist.RecordValue(min(latency, highestLatency)) // in range, so it cannot fail
 	}
-	own.complete()
+	return now
 }
 
 func (c *Consumer) tag() uint64 { return laneTag(c.load.plan, c.node, c.structure) }
@@ -242,8 +250,15 @@ func (c *Consumer) Restore(b []byte) error {
 	if n := int64(8 * len(c.last)); int64(len(b)) != n && int64(len(b)) != max(n, c.load.plan.State) {
 		return fmt.Errorf("snapshot of structure %d has %d bytes, not those of %d nodes and %d of state", c.structure, len(b), len(c.last), c.load.plan.State)
 	}
+	if c.load.unordered {
+		c.missing -= uint64(len(c.passed))
+		c.passed, c.restored = nil, make(map[uint64]uint64)
+	}
 	for n := range c.last {
 		last := binary.LittleEndian.Uint64(b[8*n:])
+		if c.load.unordered {
+			c.restored[uint64(n)] = last
+		}
 		from := c.last[n].Swap(last)
 		if from > 0 && last > from {
 			c.skipped += last - from

@@ -19,6 +19,10 @@
 // the system is closed. A benchmark that is fast because something was lost would
 // be worthless.
 //
+// With Plan.Blocking, a lane has one goroutine for each outstanding proposal, and an
+// operation ends when its call returns. Concurrent calls have no order, so consumers
+// check only for losses and repetitions.
+//
 // # What counts
 //
 // The window of measuring is fixed before the load starts. Operations per

@@ -73,6 +73,8 @@ type Plan struct {
 	// Words makes payloads of words, which a compressor shrinks to less than
 	// half. Otherwise they are random, and cannot be compressed.
 	Words bool `json:"words,omitempty"`
+	// Blocking gives each outstanding proposal a goroutine that uses the system's blocking call.
+	Blocking bool `json:"blocking,omitempty"`
 	// State is the size of a consumer's snapshot; 0: a few bytes.
 	State int64 `json:"state_bytes,omitempty"`
 }
@@ -126,6 +128,7 @@ func (p Plan) Validate() error {
 	check(p.Overload == 0 || p.Overload > 0 && p.Overload <= 100 && p.Rate == 0 && p.Warmup > 0, "overload: %v times, need 0 to 100, a warm-up, and no rate", p.Overload)
 	check(p.Subscribers >= 0 && p.Subscribers <= 1<<12, "subscribers: %d, need 0 to %d", p.Subscribers, 1<<12)
 	check(p.State >= 0 && p.State <= maxState, "state: %d bytes, need 0 to %d", p.State, int64(maxState))
+	check(!p.Blocking || p.Rate == 0 && p.Overload == 0, "blocking: callers set their own pace; omit rate and overload")
 	check(p.Seconds > 0, "seconds: %v, need more than 0", p.Seconds)
 	check(p.Warmup >= 0, "warmup: %v, need 0 or more", p.Warmup)
 	switch p.Proposers {
@@ -159,7 +162,8 @@ type Load struct {
 	left       uint64         // what had not come back when Run ended
 
 	// Of a node in a process of its own.
-	proposer      *int // see ProposeAt
+	proposer      *int  // see ProposeAt and ShareOf
+	leaders       []int // by structure; see ShareOf
 	lostElsewhere uint64
 
 	warnings atomic.Uint64
@@ -168,7 +172,7 @@ type Load struct {
 
 // New prepares a run. The plan must be valid.
 func New(plan Plan) *Load {
-	l := &Load{plan: plan, epoch: time.Now(), stop: make(chan struct{})}
+	l := &Load{plan: plan, unordered: plan.Blocking, epoch: time.Now(), stop: make(chan struct{})}
 	seats := plan.Seats()
 	l.consumers = make([]*Consumer, plan.Structures*seats)
 	for s := range plan.Structures {
@@ -282,7 +286,13 @@ func (l *Load) Run(ctx context.Context, sys System, hooks Hooks) error {
 	for i, ln := range l.lanes {
 		ln.pace(began, i, len(l.lanes))
 	}
-	l.propose(sys)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if !l.plan.Blocking {
+		l.propose(sys)
+	} else if err := l.startCallers(ctx, sys); err != nil {
+		return err
+	}
 	// The lanes are not waited for: one whose system has stopped taking
 	// proposals comes back only when that is closed.
 	defer close(l.stop)
@@ -344,6 +354,9 @@ func (l *Load) place(ctx context.Context, sys System) error {
 	}
 	lanes := min(len(seats), l.plan.Outstanding)
 	for i := range lanes {
+		if l.proposer != nil && seats[i].node != *l.proposer {
+			continue // another process runs this lane
+		}
 		window := l.plan.Outstanding / lanes
 		if i < l.plan.Outstanding%lanes {
 			window++
@@ -382,14 +395,21 @@ func leaderOf(ctx context.Context, sys System, structure int) (int, error) {
 // ProposeAt puts each structure's one proposer on a node, whoever leads. To be called before Run.
 func (l *Load) ProposeAt(node int) { l.proposer = &node }
 
+// ShareOf places proposers as the plan says, given each structure's leader, and runs only
+// those of one node. Call it before Run.
+func (l *Load) ShareOf(node int, leaders []int) { l.proposer, l.leaders = &node, leaders }
+
 // proposerOf is the node of a structure's one proposer.
-func (l *Load) proposerOf(ctx context.Context, sys System, structure int) (int, error) {
-	if l.proposer != nil {
+func (l *Load) proposerOf(ctx context.Context, sys System, structure int) (node int, err error) {
+	switch {
+	case l.leaders != nil:
+		node = l.leaders[structure]
+	case l.proposer != nil:
 		return *l.proposer, nil
-	}
-	node, err := leaderOf(ctx, sys, structure)
-	if err != nil {
-		return 0, fmt.Errorf("leader of structure %d: %w", structure, err)
+	default:
+		if node, err = leaderOf(ctx, sys, structure); err != nil {
+			return 0, fmt.Errorf("leader of structure %d: %w", structure, err)
+		}
 	}
 	if l.plan.Proposers == AtFollower {
 		// Spread over the followers.

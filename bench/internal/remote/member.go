@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/ports"
 )
 
-// Join starts one node, with one structure, while the others are started elsewhere. It returns when the
+// Join starts one node, while the others are started elsewhere. It returns when each
 // structure has a leader and its voters. The load's Consumer of that node is told what is applied there.
 //
 // The system's Leader has to name this node while it leads; at other times it may fail.
@@ -18,6 +18,11 @@ type Join func(ctx context.Context, place *Place, l *load.Load) (load.System, er
 type Handover interface {
 	// HandOver asks this node, which leads, to let another one lead. It need not wait for that.
 	HandOver(ctx context.Context, to int) error
+}
+
+// Termed is a system that reports its Raft term.
+type Termed interface {
+	Term(structure int) uint64
 }
 
 // Place is where a node stands in its cluster.
@@ -35,6 +40,8 @@ type Node struct {
 	Center string // empty: all are on one LAN
 	// Both are on one host. Main takes TCP, and Side TCP and UDP.
 	Main, Side ports.Endpoint
+	// More has an endpoint for each structure after the first, for systems that cannot share Main.
+	More []ports.Endpoint
 }
 
 // Endpoints are those of all nodes, of which only this one listens here.
@@ -48,15 +55,31 @@ func (p *Place) Endpoints() (main, side []ports.Endpoint) {
 	return main, side
 }
 
+// MoreEndpoints lists Node.More by structure, then by node.
+func (p *Place) MoreEndpoints() (all []ports.Endpoint) {
+	for s := range p.Nodes[p.Self].More {
+		for i, n := range p.Nodes {
+			at := n.More[s]
+			if i != p.Self {
+				at.Listen = ""
+			}
+			all = append(all, at)
+		}
+	}
+	return all
+}
+
 // OnLoopback finds addresses for nodes with nothing between them, and notes those in dir.
-func OnLoopback(dir string, n int) ([]Node, error) {
-	at, err := ports.Keep(dir, 2*n)
+func OnLoopback(dir string, plan load.Plan) ([]Node, error) {
+	n, each := plan.Nodes, 1+plan.Structures
+	at, err := ports.Keep(dir, n*each)
 	if err != nil {
 		return nil, err
 	}
 	nodes := make([]Node, n)
 	for i := range nodes {
-		nodes[i] = Node{Name: fmt.Sprintf("node%d", i), Main: at[i], Side: at[n+i]}
+		own := at[i*each:][:each]
+		nodes[i] = Node{Name: fmt.Sprintf("node%d", i), Main: own[0], Side: own[1], More: own[2:]}
 	}
 	return nodes, nil
 }

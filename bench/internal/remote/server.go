@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
@@ -35,6 +36,10 @@ type Request struct {
 	Plan  load.Plan // DoJoin; its Proposers tell the system what to expect, and DoLoad decides
 	To    int       // DoHandOver
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
+	// Leaders, by structure, makes DoLoad run only this node's share of the plan. Nil: all of it.
+	Leaders []int
+	// Profile is the path, without extension, of the profiles that DoLoad writes. Empty: none.
+	Profile string
 }
 
 // Answer is what it says.
@@ -43,18 +48,23 @@ type Answer struct {
 	Status Status        // DoStatus
 	Lost   uint64        // DoAwait: proposals that failed, or did not come back
 	Result report.Result // DoStop; without a load, only its Errors
+	Part   *report.Part  // DoStop, after a load
 }
 
 // Status is how a node stands.
 type Status struct {
 	Leads  bool
-	Handed uint64 // changes that the subscriber has
+	Led    []int  // the structures that this node leads; Leads is about the first
+	Term   uint64 // of the first structure; 0: unknown
+	Handed uint64 // changes that the subscribers have
 }
 
 // Server is one node of a system.
 type Server struct {
 	System, Settings string // for the result
 	Join             Join
+	// Profile starts a CPU profile. Its stop function also writes a heap profile.
+	Profile func(prefix string) (stop func() error)
 
 	self int
 	load *load.Load
@@ -107,23 +117,28 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 	case DoJoin:
 		err = s.join(ctx, r)
 	case DoStatus:
-		leader, unknown := s.sys.Leader(0)
-		a.Status = Status{Leads: unknown == nil && leader == s.self, Handed: s.load.Consumer(s.self, 0).Handed()}
+		a.Status = s.status()
 	case DoHandOver:
 		if h, ok := s.sys.(Handover); ok {
 			err = h.HandOver(ctx, r.To)
 		}
 	case DoLoad:
 		s.ended = make(chan struct{})
-		go s.run(ctx)
+		if r.Leaders != nil {
+			s.load.ShareOf(s.self, r.Leaders)
+		}
+		go s.run(ctx, r.Profile)
 	case DoAwait:
 		if s.ended == nil {
 			return a, errNoLoad
 		}
 		<-s.ended
-		a.Lost, err = s.load.Lost(0), s.failed
+		for structure := range s.load.Plan().Structures {
+			a.Lost += s.load.Lost(structure)
+		}
+		err = s.failed
 	case DoStop:
-		a.Result, err = s.stop(r.Lost)
+		a.Result, a.Part, err = s.stop(r.Lost)
 	default:
 		err = fmt.Errorf("request %q is not known", r.Do)
 	}
@@ -141,29 +156,54 @@ func (s *Server) join(ctx context.Context, r *Request) error {
 	return err
 }
 
+func (s *Server) status() (st Status) {
+	for structure := range s.load.Plan().Structures {
+		if leader, err := s.sys.Leader(structure); err == nil && leader == s.self {
+			st.Led = append(st.Led, structure)
+		}
+		st.Handed += s.load.Consumer(s.self, structure).Handed()
+	}
+	st.Leads = slices.Contains(st.Led, 0)
+	if t, ok := s.sys.(Termed); ok {
+		st.Term = t.Term(0)
+	}
+	return st
+}
+
 // run loads the structure from this node.
-func (s *Server) run(ctx context.Context) {
+func (s *Server) run(ctx context.Context, profile string) {
 	defer close(s.ended)
-	s.failed = s.load.Run(ctx, s.sys, load.Hooks{
-		Start: func() { s.before = measure.Read() },
-		End:   func() { s.after, s.peak = measure.Read(), measure.PeakMemory() },
+	stopProfile := func() error { return nil }
+	err := s.load.Run(ctx, s.sys, load.Hooks{
+		Start: func() {
+			if profile != "" {
+				stopProfile = s.Profile(profile)
+			}
+			s.before = measure.Read()
+		},
+		End: func() {
+			s.after, s.peak = measure.Read(), measure.PeakMemory()
+			s.failed = stopProfile()
+		},
 	})
+	s.failed = errors.Join(err, s.failed)
 }
 
 // stop ends the node behind its load, and only then adds up: the consumers have no locks.
-func (s *Server) stop(lostElsewhere uint64) (r report.Result, err error) {
+func (s *Server) stop(lostElsewhere uint64) (r report.Result, _ *report.Part, err error) {
 	if s.ended != nil {
 		<-s.ended
 	}
 	err, s.sys = errors.Join(s.failed, s.sys.Close()), nil
 	s.load.LostElsewhere(lostElsewhere)
 	if s.ended == nil || err != nil {
-		return report.Result{Errors: report.ErrorsOf(s.load.Outcome())}, err
+		return report.Result{Errors: report.ErrorsOf(s.load.Outcome())}, nil, err
 	}
 	r = report.Result{System: s.System, Settings: s.Settings, Plan: s.load.Plan()}
 	used, took := s.after.Since(s.before), s.after.At.Sub(s.before.At)
-	r.Add(s.load.Outcome(), used, took, s.peak)
+	outcome := s.load.Outcome()
+	r.Add(outcome, used, took, s.peak)
 	// What was read of the machine has the other nodes in it, but for what its host has taken.
 	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, used.MachineLost.Seconds()/took.Seconds()
-	return r, nil
+	return r, report.PartOf(outcome, used, took, s.peak), nil
 }

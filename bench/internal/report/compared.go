@@ -37,12 +37,8 @@ func CaseTable(w io.Writer, c *Case) error {
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("write table: %w", err)
 	}
-	for _, k := range c.Contenders {
-		for _, why := range []string{k.Skipped, k.Failed} {
-			if why != "" {
-				fmt.Fprintf(&b, "%s: %s\n", k.Name, why)
-			}
-		}
+	for _, line := range remarks(c) {
+		fmt.Fprintln(&b, line)
 	}
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write table: %w", err)
@@ -169,12 +165,8 @@ func markdownCase(b *strings.Builder, c *Case) {
 	for _, line := range verdicts(c) {
 		fmt.Fprintf(b, "\n%s\n", line)
 	}
-	for _, k := range c.Contenders {
-		for _, why := range []string{k.Skipped, k.Failed} {
-			if why != "" {
-				fmt.Fprintf(b, "\n%s: %s\n", k.Name, strings.Join(strings.Fields(why), " "))
-			}
-		}
+	for _, line := range remarks(c) {
+		fmt.Fprintf(b, "\n%s\n", strings.Join(strings.Fields(line), " "))
 	}
 }
 

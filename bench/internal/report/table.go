@@ -46,6 +46,9 @@ func Table(w io.Writer, results []Result) error {
 	}
 	for _, r := range results {
 		r.Errors.Tell(&b, r.Run)
+		if warning := diskWarning(&r, 0); warning != "" {
+			fmt.Fprintf(&b, "run %d: %s\n", r.Run, warning)
+		}
 	}
 	fmt.Fprintln(&b, "CPU is of one process (all replicas and proposers in it, and the harness) and of the kernel's threads.")
 	fmt.Fprintln(&b, "\"others\" is the number of cores that all else on the machine used meanwhile: near 0, or the figures are low.")
@@ -59,6 +62,9 @@ func Table(w io.Writer, results []Result) error {
 func describe(b *strings.Builder, r *Result) {
 	p, m := &r.Plan, &r.Machine
 	load := fmt.Sprintf("%d outstanding in total", p.Outstanding)
+	if p.Blocking {
+		load = fmt.Sprintf("%d blocking callers in total", p.Outstanding)
+	}
 	if p.Rate > 0 {
 		load = fmt.Sprintf("%g due in a second, at most %s", p.Rate, load)
 	}

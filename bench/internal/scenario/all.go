@@ -37,6 +37,7 @@ type allOptions struct {
 var (
 	allParts = []string{
 		"compare -scenario lan -rounds %d -seconds 1.5 -warmup 5",
+		"compare -scenario headline -rounds %d",
 		"compare -scenario limits -rounds %d -seconds 2 -warmup 5",
 		"compare -scenario memory -rounds %d -seconds 1.5 -warmup 5",
 		"compare -scenario curve -systems copycat,hashicorp,dragonboat -rounds %d -seconds 1.5 -warmup 3",

@@ -188,9 +188,11 @@ func (c *processes) without(gone func(*process) bool) *processes {
 
 // outcome is what a run of a cluster has come to.
 type outcome struct {
-	report.Result          // of the proposer that was longest without commits, with what went wrong at any node
-	proposer      *process // that one
-	leaderCenter  string   // at the end of the load; empty: nobody led
+	report.Result                // of the proposer that was longest without commits, with what went wrong at any node
+	proposer      *process       // that one
+	leaderCenter  string         // at the end of the load; empty: nobody led
+	term          uint64         // the highest of any node at the end of the load
+	parts         []*report.Part // of the proposers
 }
 
 // finish waits until the proposers' loads are over and every node's subscriber has all changes, and then stops
@@ -210,6 +212,10 @@ func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome
 	} else if leader != nil {
 		o.leaderCenter = leader.center
 	}
+	var err error
+	if o.term, err = c.term(); err != nil {
+		return nil, err
+	}
 	if err := c.catchUp(ctx); err != nil {
 		return nil, err
 	}
@@ -223,6 +229,9 @@ func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome
 	for i, n := range c.nodes {
 		r := &answers[i].Result
 		errs.Merge(r.Errors)
+		if part := answers[i].Part; part != nil {
+			o.parts = append(o.parts, part)
+		}
 		if slices.Contains(proposers, n) && (o.proposer == nil || r.Silence > o.Silence) {
 			o.Result, o.proposer = *r, n
 		}
@@ -253,6 +262,11 @@ func (c *processes) most(figure func(*remote.Status) uint64) (n uint64, err erro
 		n = max(n, figure(&all[i]))
 	}
 	return n, err
+}
+
+// term is the highest Raft term of any node; 0: the system does not report it.
+func (c *processes) term() (uint64, error) {
+	return c.most(func(s *remote.Status) uint64 { return s.Term })
 }
 
 // leader is a node that leads; nil: none does.

@@ -73,7 +73,7 @@ func TestOneNodeDoesNotStart(t *testing.T) {
 	if l.command, err = (&system{name: ownSystem}).command(t.Context(), l.dir); err != nil {
 		t.Fatal(err)
 	}
-	if l.nodes, err = remote.OnLoopback(l.dir, 2); err != nil {
+	if l.nodes, err = remote.OnLoopback(l.dir, load.Plan{Nodes: 2, Structures: 1}); err != nil {
 		t.Fatal(err)
 	}
 	l.nodes[1].Main.Address = "nowhere"

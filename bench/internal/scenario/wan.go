@@ -113,6 +113,10 @@ type wanResult struct {
 	// second, before the nodes were started; Share is the committed bytes' part of it.
 	Stream float64 `json:"stream_bytes_per_second,omitempty"`
 	Share  float64 `json:"share_of_stream,omitempty"`
+	// Warning says that Stream collapsed. Share is then 0.
+	Warning string `json:"warning,omitempty"`
+	// LeaderChanges counts the Raft terms that began during the load, failed elections included; nil: unknown.
+	LeaderChanges *uint64 `json:"leader_changes,omitempty"`
 	// Election is CopyCat's shortest election time-out over the longest round trip, and
 	// Back how long after its return a data center that was cut off had all that
 	// was committed before it; both for a case with a fault.
@@ -290,21 +294,28 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 // wanTable shows the results.
 func wanTable(w io.Writer, results []wanResult) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "case\temulation\tproposer\tleader\toutstanding\tpayload\top/s\tMB/s\tp50 ms\tp99 ms\tp99.9 ms\tnearest ms\tof a stream\twithout commits ms\terrors\t")
+	_, _ = fmt.Fprintln(t, "case\temulation\tproposer\tleader\toutstanding\tpayload\top/s\tMB/s\tp50 ms\tp99 ms\tp99.9 ms\tnearest ms\tof a stream\twithout commits ms\tleader changes\terrors\t")
 	for _, r := range results {
 		share := "-"
-		if r.Stream > 0 {
+		if r.Share > 0 {
 			share = fmt.Sprintf("%.0f %%", 100*r.Share)
 		}
 		silence := "-"
 		if r.Election > 0 {
 			silence = fmt.Sprintf("%.0f", r.Silence)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%d\t%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.0f\t%s\t%s\t%d\t\n",
+		changes := "-"
+		if r.LeaderChanges != nil {
+			changes = fmt.Sprint(*r.LeaderChanges)
+		}
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%d\t%.0f\t%.1f\t%.1f\t%.1f\t%.1f\t%.0f\t%s\t%s\t%s\t%d\t\n",
 			r.Case, r.Network.Mode, r.Place, r.Leader, r.Plan.Outstanding, r.Plan.Payload, r.OpsPerSecond, r.OpsPerSecond*float64(r.Plan.Payload)/1e6,
-			r.Latency.P50/1e3, r.Latency.P99/1e3, r.Latency.P999/1e3, float64(r.Nearest)/1e3, share, silence, r.Errors.Count())
+			r.Latency.P50/1e3, r.Latency.P99/1e3, r.Latency.P999/1e3, float64(r.Nearest)/1e3, share, silence, changes, r.Errors.Count())
 	}
 	if err := t.Flush(); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(w, wanWarnings(results)); err != nil {
 		return err
 	}
 	return faultMedians(w, results)

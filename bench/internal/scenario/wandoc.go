@@ -67,8 +67,8 @@ func (w *wanRow) cells() []string {
 		w.of(figure(" ms", 1), func(r *wanResult) float64 { return r.Latency.P99 / 1e3 }),
 	}
 	nearest, stream, silence, elections, back := fmt.Sprintf("%.0f ms", float64(f.Nearest)/1e3), "-", "-", "-", "-"
-	if f.Stream > 0 {
-		stream = w.of(figure(" %", 0), func(r *wanResult) float64 { return 100 * r.Share })
+	if sound := (wanRow{runs: slices.DeleteFunc(slices.Clone(w.runs), func(r wanResult) bool { return r.Share == 0 })}); len(sound.runs) > 0 {
+		stream = sound.of(figure(" %", 0), func(r *wanResult) float64 { return 100 * r.Share })
 	}
 	if f.Election > 0 { // latencies with a fault in the midst say nothing of the network
 		out[5], out[6], nearest = "-", "-", "-"
@@ -133,8 +133,19 @@ func wanMarkdown(w io.Writer, results []wanResult) error {
 	for _, row := range wanRows(results) {
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(row.cells(), " | "))
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := io.WriteString(w, b.String()+wanWarnings(results))
 	return err
+}
+
+// wanWarnings has a paragraph for each run whose reference collapsed.
+func wanWarnings(results []wanResult) string {
+	var b strings.Builder
+	for _, r := range results {
+		if r.Warning != "" {
+			fmt.Fprintf(&b, "\n%s, run %d: %s\n", r.Case, r.Run, r.Warning)
+		}
+	}
+	return b.String()
 }
 
 // document writes the table: of the newest results of each case in the file, if there

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -75,5 +76,26 @@ func TestWANDocument(t *testing.T) {
 	}
 	if err := (&wanOptions{doc: doc}).document(nil); err == nil {
 		t.Error("nothing was measured, and it was written")
+	}
+}
+
+func TestCollapsedStream(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		stream, committed float64
+		collapsed         bool
+	}{{60e6, 56e6, false}, {10e6, 56e6, true}, {30e6, 56e6, true}, {10e6, 9e6, true}, {0, 9e6, true}} {
+		r := wanSample("bandwidth", 1900, 200)
+		r.Stream, r.OpsPerSecond = c.stream, c.committed/float64(r.Plan.Payload)
+		r.compareWithStream(wan.Link{Rate: 500e6})
+		var table, doc strings.Builder
+		if err := errors.Join(wanTable(&table, []wanResult{r}), wanMarkdown(&doc, []wanResult{r})); err != nil {
+			t.Fatal(err)
+		}
+		for _, got := range []string{table.String(), doc.String()} {
+			if strings.Contains(got, "WARNING") != c.collapsed || strings.Contains(got, " %") == c.collapsed {
+				t.Errorf("%+v:\n%s", c, got)
+			}
+		}
 	}
 }

@@ -86,7 +86,7 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 		return err
 	}
 	fmt.Fprintf(r.stderr, "%s had nothing applied for %.0f ms\n", longest.proposer.name, longest.Silence)
-	if err := r.take(&longest.Result); err != nil {
+	if err := r.take(longest); err != nil {
 		return err
 	}
 	w := r.result

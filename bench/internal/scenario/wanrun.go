@@ -32,6 +32,7 @@ type wanRun struct {
 	net    *wan.Net
 	before *wan.Report // the links at rest
 	nodes  *processes
+	term   uint64 // before the load
 	result *wanResult
 	stderr io.Writer
 }
@@ -74,6 +75,9 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 	defer r.nodes.close()
 	leader, err := r.launch(ctx, command, dir)
 	if err != nil {
+		return nil, err
+	}
+	if r.term, err = r.nodes.term(); err != nil {
 		return nil, err
 	}
 	if c.fault == noFault {
@@ -146,7 +150,7 @@ func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	if err != nil {
 		return err
 	}
-	if err := r.take(&a.Result); err != nil {
+	if err := r.take(a); err != nil {
 		return err
 	}
 	w := r.result
@@ -155,14 +159,27 @@ func (r *wanRun) load(ctx context.Context, proposer *process) error {
 		w.Errors.Merge(report.Errors{Warnings: 1, First: "the lead has left the first data center"})
 	}
 	w.Nearest = r.nearest(r.centerOf(proposer)).Microseconds()
-	if w.Stream > 0 {
-		w.Share = w.OpsPerSecond * float64(w.Plan.Payload) / w.Stream
+	if r.stream && r.net.Mode() == wan.Namespaces {
+		w.compareWithStream(r.link)
 	}
 	return nil
 }
 
+// compareWithStream sets Share, or Warning if the plain TCP connection was too slow to be a reference.
+func (w *wanResult) compareWithStream(link wan.Link) {
+	committed := w.OpsPerSecond * float64(w.Plan.Payload)
+	sent := committed
+	if w.Plan.Words {
+		sent = 0 // unknown, because of compression
+	}
+	w.Warning = report.CheckReference("a plain TCP connection", w.Stream, float64(link.Rate)/8, sent)
+	if w.Warning == "" && w.Stream > 0 {
+		w.Share = committed / w.Stream
+	}
+}
+
 // take fills in what was measured, and what the links were like before and meanwhile.
-func (r *wanRun) take(measured *report.Result) error {
+func (r *wanRun) take(measured *outcome) error {
 	after, err := r.net.Report(0)
 	if err != nil {
 		return err
@@ -171,7 +188,11 @@ func (r *wanRun) take(measured *report.Result) error {
 		l, b := &after.Links[i], &r.before.Links[i]
 		l.Wanted, l.Measured, l.Worst, l.Probes, l.Answers = b.Wanted, b.Measured, b.Worst, b.Probes, b.Answers
 	}
-	r.result.Result, r.result.Network = *measured, after
+	r.result.Result, r.result.Network = measured.Result, after
+	if r.term > 0 {
+		changes := measured.term - r.term
+		r.result.LeaderChanges = &changes
+	}
 	r.result.Emulation, err = compare.Emulation(r.before, after)
 	return err
 }

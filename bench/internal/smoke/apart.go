@@ -63,7 +63,7 @@ func Apart(t *testing.T, command *cli.Command) {
 
 func join(ctx context.Context, t *testing.T, command *cli.Command) []*remote.Server {
 	plan := load.Plan{Nodes: 3, Structures: 1, Payload: 128, Outstanding: 1000, Rate: 100, Proposers: load.AtFollower, Seconds: 3}
-	nodes, err := remote.OnLoopback(t.TempDir(), plan.Nodes)
+	nodes, err := remote.OnLoopback(t.TempDir(), plan)
 	if err != nil {
 		t.Fatal(err)
 	}

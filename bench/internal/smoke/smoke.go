@@ -56,6 +56,7 @@ func All(t *testing.T, command *cli.Command) {
 	}
 	for _, args := range [][]string{
 		{"-outstanding", "1"},
+		{"-outstanding", "64", "-proposers", "all", "-blocking"},
 		{"-outstanding", "64", "-structures", "3"},
 		{"-outstanding", "64", "-proposers", "follower"},
 		{"-outstanding", "64", "-proposers", "all"},

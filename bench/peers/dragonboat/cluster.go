@@ -177,6 +177,17 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 	}
 }
 
+// Call implements load.Blocker with SyncPropose, which it retries while the queue is full.
+func (c *cluster) Call(ctx context.Context, node, structure int, payload []byte) error {
+	for pause := busy; ; pause = min(2*pause, look) { // thousands of callers may be waiting
+		_, err := c.hosts[node].SyncPropose(ctx, c.proposers[structure*c.nodes+node].session, payload)
+		if !errors.Is(err, dragonboat.ErrSystemBusy) {
+			return err
+		}
+		time.Sleep(pause)
+	}
+}
+
 // settle takes the results in their order. That proposals were applied the
 // state machine has said already.
 func (p *proposer) settle(done <-chan struct{}) {

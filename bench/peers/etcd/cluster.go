@@ -287,6 +287,13 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 	}
 }
 
+// Call implements load.Blocker with Put.
+func (c *cluster) Call(ctx context.Context, node, structure int, payload []byte) error {
+	c.proposed.Store(true)
+	_, err := c.members[node].client.Put(ctx, keyOf(structure, node), string(payload))
+	return err
+}
+
 // startLane starts as many goroutines as the lane may have outstanding.
 func (c *cluster) startLane(ln *lane, node, structure int) {
 	c.proposed.Store(true)

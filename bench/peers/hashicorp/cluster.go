@@ -55,6 +55,9 @@ type member struct {
 	futures chan proposed // both made by the one lane that proposes here
 	forward *forwarder
 
+	forwarding sync.Once // creates forward for blocking calls
+	callers    callers
+
 	err error // of its end
 }
 
@@ -74,7 +77,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.Sys
 
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
 	members, receivers := place.Endpoints()
-	return s.start(ctx, place.Dir, l, members, receivers)
+	return s.start(ctx, place.Dir, l, append(members, place.MoreEndpoints()...), receivers)
 }
 
 // start starts the members and the receivers that are here.
@@ -198,7 +201,7 @@ func (s *settings) startMember(dir string, node int, at ports.Endpoint, servers 
 	if err != nil {
 		return m, fmt.Errorf("bootstrap: %w", err)
 	}
-	if m.raft, err = raft.NewRaft(config, &machine{consumer: consumer}, logs, m.log, kept, m.transport); err != nil {
+	if m.raft, err = raft.NewRaft(config, &machine{consumer: consumer, callers: &m.callers}, logs, m.log, kept, m.transport); err != nil {
 		return m, fmt.Errorf("raft: %w", err)
 	}
 	return m, nil

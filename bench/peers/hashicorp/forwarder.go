@@ -90,7 +90,7 @@ func (f *forwarder) carry(conn net.Conn, leader raft.ServerID) {
 		close(broken)
 		for p := range sent { // the sender closes it
 			if f.running() { // at the end, what was sent has been applied, or still may be
-				f.member.consumer.Failed(p, errForward)
+				f.member.forwardFailed(p)
 			}
 		}
 	})
@@ -126,7 +126,7 @@ func (f *forwarder) send(out *bufio.Writer, sent chan<- []byte, broken <-chan st
 			select {
 			case sent <- p: // before it is written: the answer may be quick
 			case <-broken:
-				f.member.consumer.Failed(p, errForward)
+				f.member.forwardFailed(p)
 				return
 			}
 			var head [4]byte
@@ -162,7 +162,7 @@ func (f *forwarder) receive(conn net.Conn, sent <-chan []byte) {
 		}
 		payload := <-sent
 		if what == answerFailed {
-			f.member.consumer.Failed(payload, errForward)
+			f.member.forwardFailed(payload)
 			return
 		}
 	}

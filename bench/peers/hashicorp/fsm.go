@@ -13,11 +13,13 @@ import (
 // calls all of it but Persist from one goroutine.
 type machine struct {
 	consumer *load.Consumer
+	callers  *callers
 	results  []any // of ApplyBatch: all nil
 }
 
 func (m *machine) Apply(log *raft.Log) any {
 	m.consumer.Applied(log.Data)
+	m.callers.finish(log.Data, nil)
 	return nil
 }
 
@@ -25,6 +27,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	for _, log := range logs {
 		if log.Type == raft.LogCommand {
 			m.consumer.Applied(log.Data)
+			m.callers.finish(log.Data, nil)
 		}
 	}
 	if len(m.results) < len(logs) {

@@ -369,6 +369,12 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 	}
 }
 
+// Call implements load.Blocker with Publish, which waits for the stream leader's acknowledgement.
+func (c *cluster) Call(ctx context.Context, node, structure int, payload []byte) error {
+	_, err := c.streams[node].Publish(ctx, nameOf(structure), payload)
+	return err
+}
+
 // settle takes the acknowledgements in their order; refuse takes the others.
 func (c *cluster) settle(ln *lane, consumer *load.Consumer) {
 	for {
