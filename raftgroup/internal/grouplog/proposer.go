@@ -20,6 +20,7 @@ type Proposer struct {
 	window   []pending
 	store    []pending // whose end the window is, so that its beginning is used again
 	sent     int
+	waiting  int    // payload bytes in window[sent:]
 	everSent int    // window[:everSent] were proposed in some attempt, at first with their payloads
 	attempt  uint32 // counts rewinds
 	flow     flow
@@ -109,6 +110,7 @@ func (p *Proposer) Add(what Proposal, deadline time.Time) {
 		p.makeRoom()
 	}
 	p.window = append(p.window, pending{Proposal: what, deadline: deadline})
+	p.waiting += len(what.Payload)
 	p.expireBy(deadline)
 }
 
@@ -159,14 +161,15 @@ func (p *Proposer) Allowance(now time.Time, maxBytes int) (bytes int, ok bool) {
 
 // Fills reports whether a full batch waits.
 func (p *Proposer) Fills(maxBytes int) bool {
-	if p.Unsent() >= maxBatchCount {
-		return true
+	return p.Unsent() >= maxBatchCount || p.waiting >= maxBytes
+}
+
+// recount recomputes waiting after a rewind or an expiry.
+func (p *Proposer) recount() {
+	p.waiting = 0
+	for i := p.sent; i < len(p.window); i++ {
+		p.waiting += p.window[i].size()
 	}
-	size := 0
-	for i := p.sent; i < len(p.window) && size < maxBytes; i++ {
-		size += p.window[i].size()
-	}
-	return size >= maxBytes
 }
 
 // Next packs the next batch of at most maxBytes of payload (one proposal at
@@ -198,6 +201,7 @@ func (p *Proposer) Accepted(n int, now time.Time) {
 	}
 	for i := range n {
 		p.flow.flight += p.window[p.sent+i].Cost()
+		p.waiting -= p.window[p.sent+i].size()
 	}
 	p.flow.sentAt = now
 	p.sent += n
@@ -287,6 +291,8 @@ func (p *Proposer) pop(f Fate, settle func(Settlement)) {
 	p.window = p.window[1:]
 	if p.sent > 0 {
 		p.flow.flight -= w.Cost()
+	} else {
+		p.waiting -= w.size()
 	}
 	p.sent, p.everSent = max(p.sent-1, 0), max(p.everSent-1, 0)
 	if p.sent == 0 {
@@ -313,6 +319,7 @@ func (p *Proposer) Rewind() bool {
 		return false
 	}
 	p.sent, p.flow.flight = 0, 0
+	p.recount()
 	p.attempt++
 	return true
 }
@@ -368,6 +375,7 @@ func (p *Proposer) Expire(now time.Time, settle func(Settlement)) {
 	}
 	clear(p.window[len(kept):])
 	p.window = kept
+	p.recount()
 }
 
 // expireBy notes that a proposal in the window has this deadline.
@@ -380,6 +388,7 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
+	p.recount()
 	p.flow.flight, p.refused, p.overdue = 0, 0, 0
 	p.progress, p.timeouts, p.refusedWait = now, 0, 0
 }
