@@ -7,6 +7,7 @@ import "go.etcd.io/raft/v3/raftpb"
 type entryCache struct {
 	entries []*raftpb.Entry
 	from    uint64 // index of entries[0], which has long left the processor's cache
+	passed  uint64 // see ReleaseCache
 }
 
 func (c *entryCache) first() uint64 {
@@ -27,6 +28,10 @@ func (c *entryCache) last() uint64 {
 // again and again: with a thousand groups that commit a little each, 32 MiB of them would be
 // more than all else that it looks at, and what was written seconds ago is hardly read again.
 const maxCachedUpdates = 16 << 10
+
+// passedCacheBytes replaces CacheBytes for entries that all known readers have passed. It serves
+// readers that appear later: a relay, a new leader or a retransmission.
+const passedCacheBytes = 4 << 20
 
 // cacheItem is one update's entries in the order of arrival over all groups.
 type cacheItem struct {
@@ -65,7 +70,11 @@ func (l *Log) cacheLocked(g *group, c *change) {
 	}
 	for l.cacheHead < len(l.cacheQueue) {
 		item := l.cacheQueue[l.cacheHead]
-		if l.cachedEver-item.before <= l.opts.CacheBytes && len(l.cacheQueue)-l.cacheHead <= maxCachedUpdates {
+		limit := l.opts.CacheBytes
+		if c := &item.group.cache; item.upto <= c.passed || item.upto < c.from {
+			limit = min(limit, passedCacheBytes)
+		}
+		if l.cachedEver-item.before <= limit && len(l.cacheQueue)-l.cacheHead <= maxCachedUpdates {
 			break
 		}
 		l.cacheQueue[l.cacheHead] = cacheItem{}
@@ -76,6 +85,16 @@ func (l *Log) cacheLocked(g *group, c *change) {
 		n := copy(l.cacheQueue, l.cacheQueue[l.cacheHead:])
 		clear(l.cacheQueue[n:])
 		l.cacheQueue, l.cacheHead = l.cacheQueue[:n], 0
+	}
+}
+
+// ReleaseCache tells the cache that the group's readers have passed index, so that later appends
+// evict the entries up to it sooner. They can still be read.
+func (l *Log) ReleaseCache(number, index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if g := l.groups[number]; g != nil {
+		g.cache.passed = index
 	}
 }
 

@@ -90,3 +90,23 @@ func TestCacheIsBoundedInAge(t *testing.T) {
 		t.Errorf("%d bytes are cached still", n)
 	}
 }
+
+func TestCacheEvictsPassedEntriesEarly(t *testing.T) {
+	t.Parallel()
+	const size, passed, last = 1 << 20, 3, 10
+	r := newRig(t, func(o *Options) { o.SegmentSize, o.CacheBytes = 16<<20, defaultCacheBytes })
+	g := r.group()
+	for i := uint64(1); i <= last; i++ {
+		r.must(Update{Group: g, Entries: entries(g, i, i, 1, size)})
+		r.log.ReleaseCache(g, min(i, passed))
+	}
+	if first := r.log.groups[g].cache.first(); first != passed+1 {
+		t.Errorf("the cache starts at %d, want the first unread entry, %d", first, passed+1)
+	}
+	r.log.ReleaseCache(g, last)
+	r.must(Update{Group: g, Entries: entries(g, last+1, last+1, 1, size)})
+	if n := r.log.Stats().CacheBytes; n > passedCacheBytes {
+		t.Errorf("%d bytes are cached behind all readers", n)
+	}
+	r.check(g, 1, last+1, 1, size)
+}

@@ -217,6 +217,7 @@ func (g *Replica) onTick() {
 	g.records.expireWaiters(g)
 	g.sessions.tickSessions(g)
 	g.snaps.tick(g)
+	g.store.releaseCache(g)
 	g.leader.tick(g)
 	g.leaderContact.tick(g)
 }

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -22,6 +23,7 @@ type groupStorage struct {
 	group uint64
 
 	repaired *repairedEntries
+	released uint64 // see releaseCache; owned by the step
 
 	// What raft starts from: the hard state, and the membership as of the applied
 	// index. Nil when it has asked for them.
@@ -65,6 +67,32 @@ func (s *groupStorage) Snapshot() (*raftpb.Snapshot, error) {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return s.offer, nil
+}
+
+// cacheReleaser is an optional part of api.LogStore.
+type cacheReleaser interface{ ReleaseCache(group, index uint64) }
+
+var _ cacheReleaser = (*wal.Log)(nil)
+
+// releaseCache tells the log store how far the replica, its subscriptions and its replicating followers have read.
+func (s *groupStorage) releaseCache(g *Replica) {
+	log, ok := s.log.(cacheReleaser)
+	passed := g.state.Index
+	if !ok || passed == s.released {
+		return
+	}
+	for _, sub := range g.sessions.subs {
+		passed = min(passed, sub.port.Delivered())
+	}
+	if g.isLeader() {
+		g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) {
+			if pr.State == tracker.StateReplicate {
+				passed = min(passed, pr.Match)
+			}
+		})
+	}
+	s.released = passed
+	log.ReleaseCache(s.group, passed)
 }
 
 // onceReader reads a part of the log that nobody else is likely to read.
