@@ -39,7 +39,7 @@ func newSubscribers(h *Host) subscribers {
 // configuration says Join. For one that waits longer than half a minute, and is not
 // passive, the host asks by itself.
 func (h *Host) Subscribe(cfg SubscriptionConfig) (*Subscription, error) {
-	return h.subscribers.subscribe(cfg, func(s *replica.Session) { go s.Run() }) // Close waits for ended
+	return h.subscribers.subscribe(cfg, func(s *replica.Session) { s.Start() }) // Close waits for ended
 }
 
 // subscribe adds a subscription and begins to serve it.

@@ -235,6 +235,9 @@ func (q *quietness) trim(g *Replica) {
 		g.disk.appends = nil
 	}
 	g.host.Log.DropCache(g.localID)
+	for _, sub := range g.sessions.subs {
+		sub.port.Quiesce()
+	}
 	m := &g.mailbox
 	m.mu.Lock()
 	defer m.mu.Unlock()

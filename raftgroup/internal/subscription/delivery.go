@@ -251,18 +251,8 @@ func (d *deliverer) releaseRendezvous() {
 	}
 }
 
-// deliver drives the subscription's delivery: first the base if it is this
-// one's to bring, then a load, then commit after commit.
-func (s *Subscription) deliver() {
-	if !s.awaitBegin() {
-		return
-	}
-	s.drive(&deliverer{sub: s})
-}
-
-// drive hands out until there is nothing more, or the host shuts down.
-func (s *Subscription) drive(d *deliverer) {
-	defer d.releaseRendezvous()
+// drive hands out until there is nothing more, the host shuts down, or delivery parks.
+func (s *Subscription) drive(d *deliverer) (parked bool) {
 	for {
 		st := d.poll()
 		if st != stepDeliver && s.machine != nil {
@@ -273,7 +263,14 @@ func (s *Subscription) drive(d *deliverer) {
 		case stepDeliver:
 			ok = s.deliverReady(d)
 		case stepWait:
-			ok = s.awaitNews(d)
+			if d.rendezvous != nil {
+				ok = s.awaitConsumer(d.rendezvous)
+				break
+			}
+			if s.idle(d); s.park(d) {
+				return true
+			}
+			ok = s.awaitNews()
 		case stepPause:
 			ok = s.pause(baseRetry)
 		case stepAsk:
@@ -283,10 +280,10 @@ func (s *Subscription) drive(d *deliverer) {
 			}
 			ok = going
 		case stepEnd:
-			return
+			return false
 		}
 		if !ok {
-			return
+			return false
 		}
 	}
 }
@@ -316,18 +313,18 @@ func (s *Subscription) deliverReady(d *deliverer) bool {
 	return true
 }
 
-// awaitNews waits until something may have changed, or the consumer has answered
-// the outstanding nil. False: the host shuts down.
-func (s *Subscription) awaitNews(d *deliverer) bool {
-	if d.rendezvous != nil {
-		return s.awaitConsumer(d.rendezvous)
-	}
-	d.ready, d.readyFrom = nil, grouplog.Delivery{} // which pin a batch
+// idle frees the last batch and lets the step deliver directly.
+func (s *Subscription) idle(d *deliverer) {
+	d.ready, d.readyFrom = nil, grouplog.Delivery{}
 	d.cursor.ReleasePayloads()
 	if s.machine == nil {
 		s.direct.lend(d)
-		defer s.direct.reclaim()
 	}
+}
+
+// awaitNews waits until something may have changed. False: the host shuts down.
+func (s *Subscription) awaitNews() bool {
+	defer s.direct.reclaim()
 	select {
 	case <-s.news:
 		return true

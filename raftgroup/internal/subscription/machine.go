@@ -390,30 +390,6 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// deliver returns when delivery has ended, and no snapshot is written any more. The state
-// machine is user code: a shutdown does not wait for it for long.
-func (m *machine) deliver() {
-	s := m.sub
-	idle := make(chan struct{})
-	go func() {
-		defer close(idle) // also if the user's code ends the goroutine
-		defer m.writer.Wait()
-		s.deliver()
-	}()
-	select {
-	case <-idle:
-		return
-	case <-s.stop:
-	}
-	grace := time.NewTimer(errorGrace)
-	defer grace.Stop()
-	select {
-	case <-idle:
-	case <-grace.C:
-		s.env.Logger.Error("state machine has not returned, it is left behind", "structure", s.cfg.Structure.String())
-	}
-}
-
 // why says why nothing is proposed or read any more.
 func (m *machine) why() error {
 	m.mu.Lock()

@@ -22,7 +22,7 @@ type Manual struct {
 	noted   uint // commits that steps had delivered directly at the last News
 }
 
-// NewManual drives a subscription in place of Run.
+// NewManual drives a subscription in place of Start.
 func NewManual(s *Subscription) *Manual {
 	s.manual = true
 	return &Manual{s: s, d: deliverer{sub: s}}
@@ -70,7 +70,7 @@ func (m *Manual) Poll() (p []byte, ok, ended bool) {
 		m.s.noteProviderAnswer(m.s.callProvider())
 		p, st = m.d.next()
 	}
-	if st == stepWait && m.d.rendezvous == nil { // as in awaitNews
+	if st == stepWait && m.d.rendezvous == nil { // as in idle
 		m.s.direct.lend(&m.d)
 	}
 	if st == stepEnd && !m.ended {
@@ -109,7 +109,7 @@ func (m *Manual) driveMachine() (ended bool) {
 // Subscription returns the subscription that m drives.
 func (m *Manual) Subscription() *Subscription { return m.s }
 
-// finish does what the end of Subscription.run does. Nothing steps the group
+// finish does what Subscription.finish does. Nothing steps the group
 // while the caller is here.
 func (m *Manual) finish() {
 	s := m.s

@@ -42,6 +42,7 @@ type Subscription struct {
 	commitCh  chan []byte
 	errs      *errorQueue
 	obstacles obstacles
+	runner    runner
 	machine   *machine // nil: the user serves channels
 
 	group          atomic.Pointer[Source] // nil until a replica is here
@@ -138,46 +139,6 @@ func (s *Subscription) Ended() <-chan struct{} { return s.ended }
 // IsManual reports whether a Manual drives the subscription.
 func (s *Subscription) IsManual() bool { return s.manual }
 
-// Run serves the subscription until it ends.
-func (s *Subscription) Run() {
-	var pumping sync.WaitGroup
-	if s.machine == nil {
-		pumping.Go(s.pump)
-	}
-	s.errs.serve() // finish waits for it
-	if s.machine == nil {
-		s.deliver()
-	} else {
-		s.machine.deliver()
-	}
-	<-s.pumpDone
-	s.leaveGroup()
-	s.refuseRest() // what lies there was sent before this end
-	read := s.errs.await()
-	// The error channel closes last. It does not wait until buffered commits are read: who
-	// reads the errors to their end first would wait for ever.
-	s.mu.Lock()
-	s.ending = true
-	s.mu.Unlock()
-	if s.machine == nil {
-		close(s.commitCh)
-	}
-	close(s.commitsClosed)
-	pumping.Wait() // what was sent before the commit channel closed is reported
-	if read {
-		s.errs.await() // to whoever reads: finish does not wait when the host shuts down
-	}
-	s.errs.seal()
-	if s.machine != nil && !read {
-		s.errs.release() // who waits for results need not read errors: only those of Send are waited for
-	}
-	if n := s.errs.finish(s.stop); n > 0 {
-		s.env.Logger.Warn("errors that nobody read", "structure", s.cfg.Structure.String(), "count", n)
-	}
-	s.owner.Remove()
-	close(s.ended)
-}
-
 // settle is settleAt while no replica has the window.
 func (s *Subscription) settle(f grouplog.Settlement) { s.settleAt(f, 0, nil) }
 
@@ -240,6 +201,7 @@ func (s *Subscription) Notify() {
 	case s.news <- struct{}{}:
 	default:
 	}
+	s.unpark()
 }
 
 // Report puts a warning on the error channel; it never blocks.

@@ -91,6 +91,8 @@ func (s *Subscription) Shut() {
 		if s.cause == nil {
 			close(s.proposalsEnded)
 		}
+		s.abandonLaterLocked()
+		s.Notify()
 	}
 }
 
