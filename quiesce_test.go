@@ -1,7 +1,6 @@
 package copycat
 
 import (
-	"context"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -24,7 +23,7 @@ func TestQuiescedSubscriptionsHaveNoGoroutines(t *testing.T) {
 		counters := make([]nodetest.Counter, subscribers)
 		var sub *Subscription
 		for i := range counters {
-			sub = c.subscribe(t, i%3, &counters[i])
+			sub = c.subscribe(i%3, &counters[i])
 		}
 		for want := uint64(1); want <= 3; want++ {
 			if _, err := sub.Propose(t.Context(), []byte{1}); err != nil {
@@ -40,10 +39,6 @@ func TestQuiescedSubscriptionsHaveNoGoroutines(t *testing.T) {
 				t.Fatalf("%d idle subscriptions keep %d goroutines", subscribers, added)
 			}
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if err := sub.Unsubscribe(ctx); err != nil {
-			t.Fatal(err)
-		}
+		c.expect(sub.Unsubscribe(c.ctx()), nil)
 	})
 }

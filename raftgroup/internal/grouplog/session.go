@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -37,17 +38,34 @@ type tombstone struct {
 //
 // Subscriptions may come and go thousands of times, so that no entry costs a
 // walk over all live sessions: byNode finds those of a node, and of those the
-// one with a nonce.
+// one with a nonce. Both are sorted slices: every replica and cursor has a table, and small maps are mostly empty.
 type SessionTable struct {
 	Live       map[uint64]*Session
-	byNode     map[id.Node]*nodeSessions
+	byNode     []nodeSessions
 	Tombstones []tombstone // oldest first
 }
 
 // nodeSessions are the live sessions of one node.
 type nodeSessions struct {
-	byNonce map[[16]byte]*Session
+	node    id.Node
+	byNonce []*Session
 	oldest  uint64 // no session here is of an earlier incarnation
+}
+
+func (n *nodeSessions) find(nonce [16]byte) (int, bool) {
+	return slices.BinarySearchFunc(n.byNonce, nonce, func(s *Session, nonce [16]byte) int { return bytes.Compare(s.Nonce[:], nonce[:]) })
+}
+
+func (t *SessionTable) find(node id.Node) (int, bool) {
+	return slices.BinarySearchFunc(t.byNode, node, func(n nodeSessions, node id.Node) int { return bytes.Compare(n.node[:], node[:]) })
+}
+
+// of returns a node's sessions, or nil. The result is valid until a session opens or ends.
+func (t *SessionTable) of(node id.Node) *nodeSessions {
+	if i, ok := t.find(node); ok {
+		return &t.byNode[i]
+	}
+	return nil
 }
 
 // open registers the session of a SessionOpen at index. It ends the sessions
@@ -67,7 +85,7 @@ func (t *SessionTable) open(index uint64, node id.Node, incarnation uint64, nonc
 // endOlder ends the sessions of older incarnations of a node, in the order of
 // their IDs.
 func (t *SessionTable) endOlder(node id.Node, incarnation uint64) (ended []*Session) {
-	of := t.byNode[node]
+	of := t.of(node)
 	if of == nil || of.oldest >= incarnation {
 		return nil
 	}
@@ -76,39 +94,42 @@ func (t *SessionTable) endOlder(node id.Node, incarnation uint64) (ended []*Sess
 			ended = append(ended, s)
 		}
 	}
+	of.oldest = incarnation
 	slices.SortFunc(ended, func(a, b *Session) int { return cmp.Compare(a.ID, b.ID) })
 	for _, s := range ended {
 		t.end(s.ID)
 	}
-	of.oldest = incarnation
 	return ended
 }
 
 func (t *SessionTable) add(s *Session) {
 	if t.Live == nil {
-		t.Live, t.byNode = make(map[uint64]*Session), make(map[id.Node]*nodeSessions)
+		t.Live = make(map[uint64]*Session)
 	}
-	of := t.byNode[s.Node]
-	if of == nil {
-		of = &nodeSessions{byNonce: make(map[[16]byte]*Session), oldest: s.Incarnation}
-		t.byNode[s.Node] = of
+	n, known := t.find(s.Node)
+	if !known {
+		t.byNode = slices.Insert(t.byNode, n, nodeSessions{node: s.Node, oldest: s.Incarnation})
 	}
+	of := &t.byNode[n]
 	of.oldest = min(of.oldest, s.Incarnation)
-	t.Live[s.ID], of.byNonce[s.Nonce] = s, s
+	i, _ := of.find(s.Nonce)
+	t.Live[s.ID], of.byNonce = s, slices.Insert(of.byNonce, i, s)
 }
 
 // Opened finds the live session that a SessionOpen with this nonce has opened.
 func (t *SessionTable) Opened(node id.Node, nonce [16]byte) *Session {
-	if of := t.byNode[node]; of != nil {
-		return of.byNonce[nonce]
+	if of := t.of(node); of != nil {
+		if i, ok := of.find(nonce); ok {
+			return of.byNonce[i]
+		}
 	}
 	return nil
 }
 
 // OfNode returns the live sessions of a node, by their nonces. Only the table may
-// change the map.
-func (t *SessionTable) OfNode(node id.Node) map[[16]byte]*Session {
-	if of := t.byNode[node]; of != nil {
+// change the slice.
+func (t *SessionTable) OfNode(node id.Node) []*Session {
+	if of := t.of(node); of != nil {
 		return of.byNonce
 	}
 	return nil
@@ -116,7 +137,7 @@ func (t *SessionTable) OfNode(node id.Node) map[[16]byte]*Session {
 
 // HasOlder reports whether sessions of earlier incarnations of a node are live.
 func (t *SessionTable) HasOlder(node id.Node, incarnation uint64) bool {
-	of := t.byNode[node]
+	of := t.of(node)
 	return of != nil && of.oldest < incarnation
 }
 
@@ -127,9 +148,11 @@ func (t *SessionTable) end(id uint64) bool {
 		return false
 	}
 	delete(t.Live, id)
-	of := t.byNode[s.Node]
-	if delete(of.byNonce, s.Nonce); len(of.byNonce) == 0 {
-		delete(t.byNode, s.Node)
+	n, _ := t.find(s.Node)
+	of := &t.byNode[n]
+	i, _ := of.find(s.Nonce)
+	if of.byNonce = slices.Delete(of.byNonce, i, i+1); len(of.byNonce) == 0 {
+		t.byNode = slices.Delete(t.byNode, n, n+1)
 	}
 	t.Tombstones = append(t.Tombstones, tombstone{session: id, last: s.Last})
 	if over := len(t.Tombstones) - maxTombstones; over > 0 {

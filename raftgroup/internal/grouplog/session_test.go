@@ -204,10 +204,11 @@ func TestSessionIndex(t *testing.T) {
 				table.end(rng.Uint64N(i+1) + 1)
 			}
 			total := 0
-			for node, of := range table.byNode {
+			for _, of := range table.byNode {
+				node := of.node
 				total += len(of.byNonce)
-				for nonce, s := range of.byNonce {
-					if table.Live[s.ID] != s || table.Opened(node, nonce) != s || s.Incarnation < of.oldest {
+				for _, s := range of.byNonce {
+					if table.Live[s.ID] != s || table.Opened(node, s.Nonce) != s || s.Incarnation < of.oldest {
 						t.Fatalf("session %+v of node %s is not where it belongs", s, node)
 					}
 				}

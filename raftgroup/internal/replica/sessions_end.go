@@ -29,8 +29,8 @@ type orphanSessions map[uint64]time.Time
 func (ss *sessions) closeOrphanSessions(g *Replica) {
 	var found []uint64
 	if here := g.state.Sessions.OfNode(g.host.Node); len(here) > len(ss.bySession) && !g.state.Deleted {
-		for nonce, s := range here {
-			if s.Incarnation >= g.host.CurrentIncarnation() && ss.bySession[s.ID] == nil && ss.byNonce[nonce] == nil && !ss.isClosing(g, s.ID) {
+		for _, s := range here {
+			if s.Incarnation >= g.host.CurrentIncarnation() && ss.bySession[s.ID] == nil && ss.byNonce[s.Nonce] == nil && !ss.isClosing(g, s.ID) {
 				found = append(found, s.ID)
 			}
 		}

@@ -261,6 +261,9 @@ func (s *Subscription) drive(d *deliverer) (parked bool) {
 		ok := true
 		switch st {
 		case stepDeliver:
+			if len(d.ready) > 0 {
+				s.runner.busy.Store(true)
+			}
 			ok = s.deliverReady(d)
 		case stepWait:
 			if d.rendezvous != nil {

@@ -10,7 +10,7 @@ import (
 // a stack is the largest cost of a subscription to a quiesced replica. Ended covers all of them.
 type runner struct {
 	pumping  sync.WaitGroup
-	mayPark  atomic.Bool               // the replica has quiesced
+	busy     atomic.Bool               // it has delivered changes since the replica last quiesced
 	parked   atomic.Pointer[deliverer] // whoever swaps it out continues delivery
 	finished atomic.Bool
 	abandon  *time.Timer // guarded by Subscription.mu: see abandonLaterLocked
@@ -46,20 +46,18 @@ func (s *Subscription) deliver(d *deliverer) {
 
 // Quiesce lets delivery park when it next has nothing to do.
 func (p Port) Quiesce() {
-	if s := p.s; !s.manual && s.runner.parked.Load() == nil {
-		s.runner.mayPark.Store(true)
+	if s := p.s; s.runner.busy.Swap(false) {
 		s.Notify()
 	}
 }
 
-// park leaves d to the next Notify, if the replica has quiesced. After true the caller must not use d.
+// park leaves d to the next Notify, unless delivery is busy. After true the caller must not use d.
 // park publishes d and then checks for news, and Notify does the reverse, so one sees the other.
 func (s *Subscription) park(d *deliverer) bool {
 	r := &s.runner
-	if !r.mayPark.Load() || len(s.news) > 0 || isClosed(s.stop) {
+	if r.busy.Load() || len(s.news) > 0 || isClosed(s.stop) {
 		return false
 	}
-	r.mayPark.Store(false)
 	r.parked.Store(d)
 	if len(s.news) > 0 {
 		s.unpark()
