@@ -118,6 +118,11 @@ type Config struct {
 	// delay: 32 MiB at 100 ms is 320 MB/s. More than 64 MiB helps only on the leader's node:
 	// no more is on its way to another one. Default 32 MiB.
 	WindowBytes int64
+	// MemoryBytes is the node's budget for changes in transit: pending proposals, entries that wait
+	// for the disk, a peer or a subscriber, and the log's caches. Under overload, proposing blocks
+	// and leaders resend instead. It does not cover the program's own state; docs/operations/memory.md
+	// has the details. At least 128 MiB. Default 1 GiB, or 16 times WindowBytes if that is more.
+	MemoryBytes int64
 	// ProposalTimeout gives up proposals that are not committed after that
 	// long: they are voided, so that it becomes known that they never will be,
 	// and come back as ErrProposalExpired. What was sent to other nodes comes back
@@ -232,6 +237,7 @@ func (c *Config) validate() error {
 	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
 	check(c.ProposalTimeout >= 0, "ProposalTimeout %s is negative", c.ProposalTimeout)
 	check(c.MaxProposalBytes > 0 && c.MaxProposalBytes <= maxProposalCeiling, "MaxProposalBytes %d is not between 1 and %d", c.MaxProposalBytes, maxProposalCeiling)
+	check(c.MemoryBytes == 0 || c.MemoryBytes >= minMemoryBytes, "MemoryBytes %d is less than %d", c.MemoryBytes, minMemoryBytes)
 	check(c.WindowBytes > 0, "WindowBytes %d is not positive", c.WindowBytes)
 	check(len(c.Hostname) <= maxHostname, "Hostname has %d bytes, at most %d", len(c.Hostname), maxHostname)
 	ip := net.ParseIP(c.Hostname)

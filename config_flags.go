@@ -83,6 +83,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Size("snapshot-bytes", &v.SnapshotBytes, "`size` of changes after which a snapshot is due, for structures created here"),
 		setting.Size("max-proposal-bytes", &v.MaxProposalBytes, "`size` of the largest change"),
 		setting.Size("window-bytes", &v.WindowBytes, "`size` of pending proposals per subscription"),
+		setting.Size("memory-bytes", &v.MemoryBytes, "`size` of the budget for changes in transit (default 1GiB)"),
 		setting.Duration("proposal-timeout", &v.ProposalTimeout, "`time` after which uncommitted proposals are canceled; 0 disables it"),
 		{Name: "cluster-key", Secret: true, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
 		{Name: "other-cluster-keys", Secret: true, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},

@@ -24,7 +24,8 @@ func (n *node) listen(self datadir.Identity, own string) error {
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
-			MaxCalls: 2 * (catalog.MaxServed + engineCalls), // one node gets half
+			TotalQueueBytes: n.cfg.memoryShares().unsent,
+			MaxCalls:        2 * (catalog.MaxServed + engineCalls), // one node gets half
 		})
 		return err
 	})

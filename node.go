@@ -136,11 +136,13 @@ func (n *node) start() error {
 }
 
 func (n *node) startEngine(self datadir.Identity) error {
+	memory := n.cfg.memoryShares()
 	h, err := raftgroup.NewHost(raftgroup.Config{
 		Cluster: func() id.Cluster { return n.dir.Identity().Cluster },
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
+		MaxPending: memory.pending, MaxUnwritten: memory.unwritten, MaxUndelivered: memory.undelivered,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,
 		SessionTimeout: n.env.sessionTimeout, FeatureLevel: n.featureLevel,
 	})

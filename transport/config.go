@@ -126,6 +126,9 @@ type Config struct {
 	// Urgent messages have a quarter of it. At least
 	// MaxFrame plus a little. Default 64 MiB, more if MaxFrame asks for it.
 	QueueBytes int
+	// TotalQueueBytes bounds the messages that wait for all nodes together, beyond 64 KiB or one message
+	// each. One node gets at most half. Urgent messages do not count. Default 0: only QueueBytes applies.
+	TotalQueueBytes int64
 	// PieceBytes is the size of the pieces in which larger messages travel, and
 	// about that of a frame. It bounds what a message waits for another group's
 	// large one: 256 KiB at 100 Mbit/s are 20 ms. At most a quarter of MaxFrame.

@@ -4,12 +4,14 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/budget"
 )
 
 // sendQueue holds the messages that wait in an outbox. It is not safe for
 // concurrent use.
 type sendQueue struct {
 	limit   int
+	pool    *budget.Pool // of the queues to all nodes
 	list    []Message
 	bytes   int              // accepted and not packed, as far as the packer has settled
 	patient int              // those of them that are of patient messages
@@ -23,7 +25,8 @@ const patientQueues = 4
 
 // hasRoom tells whether a message would be taken. One always fits.
 func (q *sendQueue) hasRoom(group id.Group, size int, patient bool) bool {
-	return (!patient || q.hasPatientRoom(group)) && (q.bytes == 0 || q.bytes+size <= q.limit)
+	return (!patient || q.hasPatientRoom(group)) && (q.bytes == 0 || q.bytes+size <= q.limit) &&
+		q.pool.Allows(int64(q.bytes), int64(size))
 }
 
 // hasPatientRoom tells whether a group's patient message is within their share. It may overdraw that: small
@@ -59,6 +62,7 @@ func (q *sendQueue) push(m Message) bool {
 		return false
 	}
 	q.bytes += size
+	q.pool.Add(int64(size))
 	if m.Patient {
 		q.addPatient(m.Group, size)
 	}
@@ -72,6 +76,7 @@ func (q *sendQueue) clear() int {
 	for group, size := range q.byGroup {
 		q.addPatient(group, -size)
 	}
+	q.pool.Add(-int64(q.bytes))
 	q.list, q.bytes = nil, 0
 	return n
 }
@@ -147,6 +152,7 @@ func (p *packer) take(q *sendQueue) bool {
 // settle gives back the room of what was packed.
 func (p *packer) settle(q *sendQueue) {
 	q.bytes -= p.packedBytes
+	q.pool.Add(-int64(p.packedBytes))
 	for _, m := range p.packedPatient {
 		q.addPatient(m.group, -m.size)
 	}

@@ -58,6 +58,7 @@ func newPeer(t *Transport, node id.Node) *peer {
 		vetting:        make(chan struct{}, 1),
 	}
 	p.ordinary.init(p, purposeMessages, t.cfg.QueueBytes)
+	p.ordinary.queue.pool = t.queuePool
 	p.urgent.init(p, purposeUrgent, t.cfg.QueueBytes/4)
 	return p
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/budget"
 )
 
 // Transport carries messages, calls and streams between this node and others.
@@ -34,6 +35,7 @@ type Transport struct {
 	peers atomic.Pointer[map[id.Node]*peer]
 
 	callQuota, fetchQuota *quota       // handlers at work
+	queuePool             *budget.Pool // see Config.TotalQueueBytes
 	callBytes             *quota       // one for each byte of the requests at work
 	fetchConns            *quota       // inbound connections for fetches
 	patientBytes          atomic.Int64 // of patient messages in all queues
@@ -73,6 +75,7 @@ func New(cfg Config) (*Transport, error) {
 		listener:   listener,
 		callQuota:  newQuota(cfg.MaxCalls),
 		fetchQuota: newQuota(cfg.MaxFetches),
+		queuePool:  budget.New(cfg.TotalQueueBytes),
 		callBytes:  newQuota(requestFrames * (cfg.MaxFrame + frameSlack)),
 		fetchConns: newQuota(fetchConns * cfg.MaxFetches),
 		random:     cfg.random,

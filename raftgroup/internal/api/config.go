@@ -75,6 +75,12 @@ type Config struct {
 	// above four times as much. A node that comes back gets what it lacks as fast as the network is.
 	// Above twice as much, leaders here take one batch at a time. Default 256 MiB.
 	MaxUnwritten int64
+	// MaxPending bounds the bytes of all subscriptions' pending proposals, beyond 64 KiB or one proposal
+	// each. One subscription gets at most half. Default 0: only each subscription's window applies.
+	MaxPending int64
+	// MaxUndelivered bounds the bytes that all subscriptions read ahead or keep in commit channels, beyond
+	// 256 KiB and one log entry each. Default 0: 5 MiB for each subscription.
+	MaxUndelivered int64
 	// SessionTimeout is how long a node must be gone before the sessions of its subscriptions
 	// are expired; a minute at most once it has no replica, or is back with a new process.
 	// Default ReplaceAfter, but a minute at least: longer than a restart.

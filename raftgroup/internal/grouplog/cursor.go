@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 
@@ -26,6 +27,7 @@ type Cursor struct {
 	Session       uint64 // session of this subscription; 0 while there is none
 	lastRequest   uint64 // index of the last request handed out
 	ConsumerHolds bool   // the consumer brought a base of its own, of more than no bytes
+	ReadAhead     uint64 // bytes; 0: readAhead
 	Prefetched    []*raftpb.Entry
 	payloads      *[][]byte // of payloadSlices, for the payloads handed out last and next; nil: none yet
 }
@@ -105,7 +107,7 @@ func (c *Cursor) Next(r EntryReader, limit uint64) (d Delivery, ok bool, err err
 		return Delivery{}, false, nil
 	}
 	if len(c.Prefetched) == 0 {
-		c.Prefetched, err = r.ReadEntries(c.State.Index+1, limit+1, readAhead)
+		c.Prefetched, err = r.ReadEntries(c.State.Index+1, limit+1, cmp.Or(c.ReadAhead, readAhead))
 		if err != nil {
 			return Delivery{}, false, err
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/budget"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
@@ -15,10 +16,12 @@ import (
 type Env struct {
 	api.Config // with defaults filled in; read-only
 
-	Ctx         context.Context // of calls and fetches: ends when the host closes
-	WorkersDone chan struct{}   // closed: no worker runs any more
-	Jobs        sched.Jobs
-	Leaving     atomic.Bool // this node must not hold replicas any more
+	Ctx           context.Context // of calls and fetches: ends when the host closes
+	WorkersDone   chan struct{}   // closed: no worker runs any more
+	Jobs          sched.Jobs
+	Proposals     *budget.Pool // see Config.MaxPending
+	Subscriptions atomic.Int64 // started and not ended
+	Leaving       atomic.Bool  // this node must not hold replicas any more
 
 	cancel       context.CancelFunc
 	peerWarnings peerWarnings               // of nodes whose messages are refused
@@ -36,6 +39,7 @@ type Env struct {
 // New fills in the defaults of cfg. It starts no goroutine.
 func New(cfg api.Config) *Env {
 	e := &Env{Config: api.WithDefaults(cfg), WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
+	e.Proposals = budget.New(e.MaxPending)
 	if e.Tasks == nil {
 		e.Tasks = api.GoTasks{WaitGroup: &e.running}
 	}

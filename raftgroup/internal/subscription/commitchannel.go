@@ -23,27 +23,41 @@ const (
 	lastPoll  = 100 * time.Millisecond
 )
 
+// minDeliveryShare lets a whole batch wait in the commit channel.
+const minDeliveryShare = 256 << 10
+
+// applyShare divides the subscription's share of Config.MaxUndelivered between the commit channel and read-ahead.
+// The shares are equal because a channel does not report when its reader frees bytes.
+func (d *deliverer) applyShare() {
+	if env := d.sub.env; env.MaxUndelivered > 0 {
+		share := uint64(max(env.MaxUndelivered/max(env.Subscriptions.Load(), 1), minDeliveryShare))
+		d.sub.commitBytes.limit = min(share/5*4, maxCommitBytes)
+		d.cursor.ReadAhead = d.sub.commitBytes.limit / 4
+	}
+}
+
 // channelBytes knows how many bytes lie in a commit channel. The delivery is the
 // channel's only sender, so what lies there is the last that was sent.
 type channelBytes struct {
 	ch     chan []byte           // of at most commitBuffer places
+	limit  uint64                // at most maxCommitBytes
 	count  uint                  // of commits sent
 	total  uint64                // of their bytes
 	before *[commitBuffer]uint64 // total as it was before each of the last commits; a ring
 }
 
 func newChannelBytes(ch chan []byte) channelBytes {
-	return channelBytes{ch: ch, before: new([commitBuffer]uint64)}
+	return channelBytes{ch: ch, limit: maxCommitBytes, before: new([commitBuffer]uint64)}
 }
 
 // fits reports whether a commit of so many bytes may be sent: one that is
 // larger than all the room goes alone.
 func (c *channelBytes) fits(size int) bool {
-	if c.ofLast(commitBuffer)+uint64(size) <= maxCommitBytes {
+	if c.ofLast(commitBuffer)+uint64(size) <= c.limit {
 		return true // without a look at the channel, whose memory the consumer's processor writes to
 	}
 	n := len(c.ch)
-	return n == 0 || c.ofLast(n)+uint64(size) <= maxCommitBytes
+	return n == 0 || c.ofLast(n)+uint64(size) <= c.limit
 }
 
 // ofLast returns the bytes of the last n commits, from 1 to commitBuffer.

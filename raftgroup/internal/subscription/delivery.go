@@ -99,6 +99,7 @@ func (d *deliverer) advance() step {
 		d.group, d.cursor.Prefetched, d.switched, d.backfill = now, nil, true, nil
 	}
 	d.cursor.Session, d.cursor.ConsumerHolds = s.session.Load(), s.holdsState.Load()
+	d.applyShare()
 	e, ok, err := d.cursor.Next(d.reader(), d.group.Applied())
 	switch {
 	case errors.Is(err, wal.ErrCompacted):

@@ -43,11 +43,9 @@ func TestDeliveryKeepsTheOrder(t *testing.T) {
 			}
 			g := &logSource{log: log}
 			Port{s}.SetGroup(g)
-			driven := make(chan struct{})
-			go func() {
-				defer close(driven)
-				s.drive(&deliverer{sub: s, group: g, cursor: grouplog.Cursor{State: fixture.NewTestState()}})
-			}()
+			s.providerAsked.Store(true)
+			Port{s}.Begin()
+			s.Start()
 			var got []string
 			read := func() bool {
 				select {
@@ -79,13 +77,16 @@ func TestDeliveryKeepsTheOrder(t *testing.T) {
 					s.Notify()
 				}
 				at += n
+				if rng.IntN(4) == 0 {
+					Port{s}.Quiesce()
+				}
 				for rng.IntN(3) > 0 && read() {
 				}
 			}
 			for synctest.Wait(); read(); synctest.Wait() {
 			}
-			close(s.stop)
-			<-driven
+			s.Shut()
+			<-s.Ended()
 			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("delivered %d: %v\nwant %d: %v", len(got), got, len(want), want)
 			}

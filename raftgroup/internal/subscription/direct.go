@@ -67,6 +67,7 @@ func (p Port) DeliverDirect(g Source, entries []*raftpb.Entry) bool {
 		d.rendezvous != nil || d.backfill != nil || len(d.ready) > 0 || len(d.cursor.Prefetched) > 0 || d.index()+1 != entries[0].GetIndex() {
 		return false
 	}
+	d.applyShare()
 	for _, e := range entries {
 		got, err := d.cursor.Apply(e)
 		if err != nil {

@@ -4,7 +4,8 @@
 // step takes them from there through a [Port]. Commits pass from a [Source] through a delivery cursor
 // (delivery.go) to the commit channel or the state machine (machine.go). A subscription outlives its
 // source: when a replica is replaced, delivery continues on the next one. While a cursor waits, the step
-// may put small batches into the commit channel itself (direct.go).
+// may put small batches into the commit channel itself (direct.go). Delivery has no goroutine while the
+// replica is quiesced (run.go).
 //
 // # Why a cursor has its own state
 //

@@ -21,6 +21,7 @@ func (s *Subscription) Start() {
 	if s.machine == nil {
 		s.runner.pumping.Go(s.pump)
 	}
+	s.env.Subscriptions.Add(1)
 	s.errs.serve() // finish waits for it
 	go s.deliver(&deliverer{sub: s})
 }
@@ -113,6 +114,7 @@ func (s *Subscription) finish() {
 	if n := s.errs.finish(s.stop); n > 0 {
 		s.env.Logger.Warn("errors that nobody read", "structure", s.cfg.Structure.String(), "count", n)
 	}
+	s.env.Subscriptions.Add(-1)
 	s.owner.Remove()
 	close(s.ended)
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/internal/budget"
 )
 
 // byteSemaphore bounds the bytes of a subscription's proposals whose fate is not
@@ -11,6 +13,7 @@ import (
 // stands in line, so that a large proposal gets its turn among many small ones.
 type byteSemaphore struct {
 	limit  int64
+	pool   *budget.Pool // shared by the host's subscriptions
 	used   atomic.Int64
 	queued atomic.Int32 // how many stand in line
 
@@ -31,20 +34,25 @@ func (s *byteSemaphore) tryAcquire(n int64) bool { return s.queued.Load() == 0 &
 func (s *byteSemaphore) fits(n int64) bool {
 	for {
 		used := s.used.Load()
-		if used > 0 && used+n > s.limit {
+		if used > 0 && used+n > s.limit || !s.pool.Allows(used, n) {
 			return false
 		}
 		if s.used.CompareAndSwap(used, used+n) {
+			s.pool.Add(n)
 			return true
 		}
 	}
 }
 
 // acquireNow takes n whatever there is.
-func (s *byteSemaphore) acquireNow(n int64) { s.used.Add(n) }
+func (s *byteSemaphore) acquireNow(n int64) {
+	s.pool.Add(n)
+	s.used.Add(n)
+}
 
 // release gives n back.
 func (s *byteSemaphore) release(n int64) {
+	s.pool.Add(-n)
 	s.used.Add(-n)
 	if s.queued.Load() > 0 {
 		s.wakeWaiters()

@@ -22,6 +22,8 @@ func unattached(cfg api.SubscriptionConfig) *Subscription {
 type quietOwner struct{ Owner }
 
 func (quietOwner) NoteSlowConsumer() {}
+func (quietOwner) Unqueue()          {}
+func (quietOwner) Remove()           {}
 
 // logSource serves a fixed log, without snapshots.
 type logSource struct {
@@ -35,6 +37,12 @@ func (l *logSource) Status() *api.GroupStatus      { return &api.GroupStatus{} }
 func (l *logSource) Applied() uint64               { return l.applied.Load() }
 func (l *logSource) Log(bool) grouplog.EntryReader { return l }
 func (l *logSource) NoteError(error)               {}
+
+func (l *logSource) Detach(*Subscription) <-chan struct{} {
+	done := make(chan struct{})
+	close(done)
+	return done
+}
 
 func (l *logSource) OpenSnapshot() (*LoadPoint, error) {
 	return &LoadPoint{State: fixture.NewTestState()}, nil

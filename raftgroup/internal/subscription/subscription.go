@@ -101,7 +101,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		pumpDone:       make(chan struct{}),
 		commitsClosed:  make(chan struct{}),
 		ended:          make(chan struct{}),
-		windowBytes:    byteSemaphore{limit: cfg.Window},
+		windowBytes:    byteSemaphore{limit: cfg.Window, pool: env.Proposals},
 	}
 	if cfg.Machine != nil {
 		s.machine = newMachine(s, cfg.Machine)
