@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -103,6 +104,8 @@ func (s *EventSubscription) publish(e Event) {
 
 // eventBus gives each event to all who subscribe.
 type eventBus struct {
+	recent clusterstatus.History // for the status page
+
 	mu     sync.Mutex
 	subs   map[*EventSubscription]struct{}
 	closed bool
@@ -147,10 +150,6 @@ func (b *eventBus) all() []*EventSubscription {
 
 // tell is the engine's observer; it must not block.
 func (b *eventBus) tell(e raftgroup.Event) {
-	subs := b.all()
-	if len(subs) == 0 {
-		return
-	}
 	out := Event{
 		Kind: e.Kind, Structure: e.Group.Structure, Incarnation: e.Group.Incarnation, At: e.At,
 		Catalog: e.Group.Structure == catalog.ID,
@@ -161,9 +160,21 @@ func (b *eventBus) tell(e raftgroup.Event) {
 	if !e.ByNode.IsZero() {
 		out.ByNode = e.ByNode.String()
 	}
-	for _, s := range subs {
+	b.remember(out)
+	for _, s := range b.all() {
 		s.publish(out)
 	}
+}
+
+// remember adds an event to the recent ones.
+func (b *eventBus) remember(e Event) {
+	kept := clusterstatus.Event{At: e.At, Kind: e.Kind.String(), Node: e.Node, NodeName: e.NodeName, ByNode: e.ByNode}
+	if e.Catalog {
+		kept.Structure = "catalog"
+	} else if !e.Structure.IsZero() {
+		kept.Structure = e.Structure.String()
+	}
+	b.recent.Add(kept)
 }
 
 // close ends all subscriptions.

@@ -62,9 +62,11 @@ func (b *eventBus) tellNodes(kind EventKind, nodes, except map[id.Node]string) {
 		if _, skip := except[node]; skip {
 			continue
 		}
+		e := Event{Kind: kind, At: time.Now(), Node: node.String(), NodeName: name}
+		b.remember(e)
 		for _, s := range b.all() {
 			if s.nodes.Load() {
-				s.publish(Event{Kind: kind, At: time.Now(), Node: node.String(), NodeName: name})
+				s.publish(e)
 			}
 		}
 	}

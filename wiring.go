@@ -95,6 +95,10 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return nil, ErrClosed
 	case method == methodRemoveNode:
 		return i.n.serveRemoval(request)
+	case method == methodReport:
+		return i.n.serveReport(ctx)
+	case method == methodPing:
+		return nil, nil
 	case method <= raftgroup.MaxMethod:
 		return h.HandleCall(ctx, from, method, request)
 	}

@@ -23,14 +23,18 @@ import (
 // status shows what a running node does.
 func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	asJSON := flags.Bool("json", false, "print JSON")
-	explain(flags, "[FLAGS] DIR", "Shows what the node that runs on DIR knows: its health conditions, the other nodes, and each structure that has a replica here.\n"+
-		"Only the node that leads a structure knows how far the other replicas are behind (lag).")
+	explain(flags, "[FLAGS] DIR|URL", "Shows what the node that runs on DIR knows: its health conditions, the other nodes, and each structure that has a replica here.\n"+
+		"Only the node that leads a structure knows how far the other replicas are behind (lag).\n"+
+		"With the URL of a status page (http:// or https://), shows the whole cluster. Append ?q=NAME to find a structure.")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // a node answers in milliseconds, unless it is stopped
 	defer cancel()
+	if isURL(dirs[0]) {
+		return clusterStatus(ctx, dirs[0], *asJSON, out)
+	}
 	s, err := nodestatus.Ask(ctx, dirs[0])
 	if err != nil {
 		return err

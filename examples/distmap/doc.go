@@ -17,6 +17,7 @@
 //	GET    /keys/{key}   this node's copy of the value; 404 if it has none
 //	GET    /keys         this node's copy of the whole map, as JSON
 //	GET    /status       what the node knows of itself and its replicas, as JSON
+//	GET    /admin/       the cluster's status page; below it metrics, livez, readyz and status.json
 //
 // A key may hold any bytes, percent-encoded in the path. GET /keys shows a key or value that is
 // not UTF-8, or starts with U+FFFD, as U+FFFD followed by its percent-encoding.

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/admin"
 )
 
 // maxValue bounds the body of a PUT: below what CopyCat takes as one proposal.
@@ -36,6 +37,7 @@ func (a *api) handler() http.Handler {
 	mux.HandleFunc("PUT /keys/{key...}", a.put)
 	mux.HandleFunc("DELETE /keys/{key...}", a.delete)
 	mux.HandleFunc("GET /status", a.status)
+	mux.Handle("/admin/", admin.Handler(a.cc))
 	return mux
 }
 

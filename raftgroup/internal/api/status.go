@@ -38,6 +38,7 @@ type GroupStatus struct {
 	Voters        map[id.Replica]id.Node
 	Learners      map[id.Replica]id.Node
 	Joint         bool
+	Outgoing      map[id.Replica]id.Node // while Joint: the voters before the change
 	Match         map[id.Replica]uint64  // at the leader: up to where each member has the log; else nil
 	Missing       map[id.Replica]Missing // at the leader: of whom it does not hear
 	Commit        uint64                 // raft index

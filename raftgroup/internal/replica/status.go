@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
 
 // statusBoard is what a replica needs to publish its status.
@@ -94,6 +95,9 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 		for _, r := range slices.Concat(g.state.Conf.GetLearners(), g.state.Conf.GetLearnersNext()) {
 			st.Learners[id.Replica(r)] = g.state.Members[id.Replica(r)]
 		}
+	}
+	for _, r := range g.state.Conf.GetVotersOutgoing() {
+		lazymap.Put(&st.Outgoing, id.Replica(r), g.state.Members[id.Replica(r)])
 	}
 	b.shownConf = g.state.Conf
 	_, st.Voter = st.Voters[g.self]

@@ -1,0 +1,129 @@
+// The sections of the page, as functions of status.json.
+
+function render(status, query) {
+  const label = nodeLabels(status.nodes);
+  showSummary(status, label);
+  showTopology(status, label);
+  showStructures(status, query, label);
+  byId("conditions-card").hidden = status.conditions.length === 0;
+  show("conditions", [...groupBy(status.conditions, (c) => c.severity + c.kind + c.remedy).values()].map((same) => conditionGroup(same, label)));
+  show("losses", status.data_centers.map((dc) => lossRow(dc, status)));
+  show("events", status.events.map((event) => eventRow(event, label)));
+  show("nodes", status.nodes.map((node) => nodeRow(node, status, label)));
+}
+
+// nodeLabels returns a function that names a node. The end of the ID is added where the name is not unique.
+function nodeLabels(nodes) {
+  const labels = new Map();
+  for (const [name, same] of groupBy(nodes, (node) => node.name)) {
+    for (const { id } of same) labels.set(id, name && same.length === 1 ? name : `${name}…${id.slice(-6)}`);
+  }
+  return (id, formerName) => labels.get(id) ?? formerName ?? `…${id.slice(-6)}`;
+}
+
+const badge = (word) => html("span", { class: `badge ${tone(word)}` }, word);
+const cell = (...children) => html("td", {}, ...children);
+const numberCell = (content) => html("td", { class: "number" }, content);
+const note = (content) => content && html("small", {}, content);
+
+function showSummary(status, label) {
+  const { totals, nodes, health } = status;
+  const down = nodes.filter((node) => node.state === "unreachable").length;
+  const findings = [
+    down && `${count(down, "node")} unreachable`,
+    totals.unavailable && `${count(totals.unavailable, "structure")} unavailable`,
+    totals.degraded && `${count(totals.degraded, "structure")} degraded`,
+    status.conditions.length && count(conditionCount(status.conditions), "health condition"),
+  ].filter(Boolean);
+  const total = (name, value, color) => html("div", { class: color || "" }, html("dt", {}, name), html("dd", {}, value));
+
+  document.title = `${capitalized(health)} · CopyCat`;
+  show("origin", "Cluster ", html("code", {}, status.cluster_id), ` · seen from ${label(status.seen_from)} at `, clock(status.at));
+  show("verdict", html("strong", { class: tone(health) }, capitalized(health)),
+    html("p", { class: "muted" }, findings.join(" · ") || "Every node answers, and every structure has a leader."));
+  show("totals",
+    total("Nodes up", `${nodes.length - down} / ${nodes.length}`, down && "bad"),
+    total("Structures", number(totals.structures)),
+    total("Degraded", number(totals.degraded), totals.degraded && "warn"),
+    total("Unavailable", number(totals.unavailable), totals.unavailable && "bad"));
+}
+
+const conditionCount = (conditions) => conditions.reduce((sum, c) => sum + 1 + (c.more ?? 0), 0);
+
+function conditionGroup([first, ...rest], label) {
+  const cause = (c) => html("p", {}, c.cause, note([
+    `On ${label(c.node)} since ${clock(c.since)}`,
+    c.structure && `structure ${c.structure}`,
+    c.more && `${number(c.more)} more on that node`,
+  ].filter(Boolean).join(" · ")));
+  return html("div", { class: `condition ${tone(first.severity)}` },
+    html("strong", {}, first.kind), " ", badge(first.severity),
+    cause(first),
+    html("p", {}, html("strong", {}, "Remedy: "), first.remedy),
+    rest.length && html("details", {}, html("summary", { class: "muted" }, `${number(conditionCount(rest))} more like this`), rest.map(cause)));
+}
+
+function lossRow(dc, status) {
+  let outcome = html("span", { class: "badge good" }, "nothing stops");
+  if (dc.stops) {
+    const others = dc.stops - (dc.stops_catalog ? 1 : 0);
+    const what = [dc.stops_catalog && "the catalog", others && count(others, "structure")].filter(Boolean).join(" and ");
+    outcome = html("button", { class: "badge warn", name: "depends_on", value: dc.name }, `stops ${what} ›`);
+  } else if (status.nodes.every((node) => node.data_center !== dc.name || node.state === "unreachable")) {
+    outcome = html("span", { class: "badge bad" }, "already unreachable");
+  } else if (status.totals.unavailable) {
+    outcome = badge("nothing more stops");
+  }
+  return html("li", {}, html("span", {}, dc.name), outcome);
+}
+
+function eventRow(event, label) {
+  const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
+  return html("li", { class: tone(event.kind) },
+    html("span", {}, capitalized(event.kind), nodes && `: ${nodes}`,
+      note(event.count > 1 ? `${event.structure} and ${number(event.count - 1)} more` : event.structure)),
+    html("time", { datetime: event.at }, clock(event.at)));
+}
+
+function showStructures({ structures, offset, matched }, query, label) {
+  const filter = (name, describe) => query.get(name) &&
+    html("button", { class: "badge info", name, value: "", title: "Remove this filter" }, `${describe(query.get(name))} ×`);
+  const end = offset + structures.length;
+  show("filters", filter("depends_on", (dc) => `depends on ${dc}`), filter("node", (id) => `on ${label(id)}`));
+  show("structures", structures.map((structure) => structureRow(structure, label)));
+  show("range", matched ? `${number(offset + 1)}–${number(end)} of ${number(matched)}` : "No structure matches.");
+  byId("previous").disabled = offset === 0;
+  byId("next").disabled = end >= matched;
+}
+
+function structureRow(s, label) {
+  const name = s.catalog ? "Catalog" : s.name;
+  const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
+  return html("tr", {},
+    cell(html("code", {}, s.id), name && " ", name && html("span", { class: "badge info" }, name)),
+    cell(badge(s.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
+    cell(s.leader ? label(s.leader) : "–"),
+    html("td", { class: "members" }, members.map((member) => memberTag(member, label))),
+    cell(s.depends_on?.join(", ") ?? "–"),
+    numberCell(s.inferred ? "–" : number(s.commits)),
+    numberCell(s.lag === null ? "–" : number(s.lag)));
+}
+
+function memberTag(member, label) {
+  return html("span", { class: member.down ? "member bad" : "member" }, [
+    label(member.node),
+    !member.voter && (member.outgoing ? "outgoing" : "learner"),
+    member.down ? "down" : member.lag && `lag ${number(member.lag)}`,
+  ].filter(Boolean).join(" · "));
+}
+
+function nodeRow(node, status, label) {
+  return html("tr", {},
+    cell(html("strong", {}, label(node.id)), note(html("code", {}, node.id))),
+    cell(badge(node.state), node.leaving && badge("leaving"), node.non_voting && badge("non-voting"), note(node.reason)),
+    cell(node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
+    cell(html("code", {}, node.address || "–")),
+    numberCell(node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),
+    numberCell(number(node.leaders)),
+    numberCell(html("button", { class: "badge info", name: "node", value: node.id, title: "List this node's structures" }, `${number(node.replicas)} ›`)));
+}

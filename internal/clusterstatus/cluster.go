@@ -1,0 +1,126 @@
+package clusterstatus
+
+import (
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// Version is the major version of Cluster's JSON.
+const Version = 1
+
+// Cluster is the status of a cluster as seen from one node.
+type Cluster struct {
+	Version     int          `json:"version"`
+	ClusterID   string       `json:"cluster_id"`
+	SeenFrom    string       `json:"seen_from"`
+	At          time.Time    `json:"at"`
+	Health      Health       `json:"health"`
+	Totals      Totals       `json:"totals"`
+	DataCenters []DataCenter `json:"data_centers"`
+	Links       []Link       `json:"links"`
+	Nodes       []Node       `json:"nodes"`
+	Conditions  []Condition  `json:"conditions"`
+	Events      []Event      `json:"events"`
+	// Structures starts at Offset among the Matched structures that a Query selects.
+	Matched    int         `json:"matched"`
+	Offset     int         `json:"offset"`
+	Structures []Structure `json:"structures"`
+}
+
+// Health sums up a cluster.
+type Health string
+
+// The values of Health. The last two are also the severities of conditions.
+const (
+	Healthy  Health = "healthy"
+	Warning  Health = "warning"
+	Critical Health = "critical"
+)
+
+// Totals counts structures, including the catalog.
+type Totals struct {
+	Structures  int `json:"structures"`
+	Degraded    int `json:"degraded"`
+	Unavailable int `json:"unavailable"` // NoLeader or NoQuorum
+}
+
+// DataCenter says what the loss of all nodes in a data center would do.
+type DataCenter struct {
+	Name string `json:"name"`
+	// Stops counts the structures that have a quorum now and would lose it, including the catalog.
+	Stops        int  `json:"stops"`
+	StopsCatalog bool `json:"stops_catalog"`
+}
+
+// Link is the median round-trip time between the nodes of two data centers, or within one.
+type Link struct {
+	From   string  `json:"from"`
+	To     string  `json:"to"`
+	Millis float64 `json:"rtt_ms"`
+}
+
+// NodeState says whether a node answered.
+type NodeState string
+
+// The values of NodeState.
+const (
+	Up           NodeState = "up"
+	OlderVersion NodeState = "older version"
+	Unreachable  NodeState = "unreachable"
+)
+
+// Node is a member of the cluster. Of a node that gossip has forgotten, only the ID is known.
+type Node struct {
+	ID         string    `json:"id"`
+	Name       string    `json:"name"`
+	DataCenter string    `json:"data_center"`
+	Rack       string    `json:"rack"`
+	Address    string    `json:"address"`
+	State      NodeState `json:"state"`
+	Reason     string    `json:"reason,omitempty"` // why it is not Up
+	Leaving    bool      `json:"leaving,omitempty"`
+	NonVoting  bool      `json:"non_voting,omitempty"`
+	Replicas   int       `json:"replicas"`
+	Leaders    int       `json:"leaders"`
+	Millis     float64   `json:"rtt_ms,omitempty"` // from Cluster.SeenFrom
+}
+
+// StructureState says whether a structure can commit.
+type StructureState string
+
+// The values of StructureState.
+const (
+	Available StructureState = "available"
+	Degraded  StructureState = "degraded" // it commits, but a voter is down
+	NoLeader  StructureState = "no leader"
+	NoQuorum  StructureState = "no quorum"
+)
+
+// Structure is a Raft group, as its best-informed replica sees it.
+type Structure struct {
+	ID       string         `json:"id"`
+	Name     string         `json:"name,omitempty"` // only if the Query named it
+	Catalog  bool           `json:"catalog,omitempty"`
+	State    StructureState `json:"state"`
+	Leader   string         `json:"leader,omitempty"`
+	Members  []Member       `json:"members"`
+	Commits  uint64         `json:"commits"`
+	Lag      *uint64        `json:"lag"` // of the slowest member; nil unless the leader reported
+	Quiesced bool           `json:"quiesced,omitempty"`
+	Inferred bool           `json:"inferred,omitempty"` // no replica reported: Members is a hint, Commits unknown
+	Waits    string         `json:"waits,omitempty"`
+	// DependsOn lists the data centers whose loss would cost the quorum.
+	DependsOn []string `json:"depends_on,omitempty"`
+}
+
+// Member is a replica in a group's configuration. It is a learner unless it is Voter or Outgoing.
+type Member struct {
+	Replica  id.Replica `json:"-"`
+	Node     string     `json:"node"`
+	Voter    bool       `json:"voter,omitempty"`
+	Outgoing bool       `json:"outgoing,omitempty"` // it votes in the old half of a joint configuration
+	Leader   bool       `json:"-"`
+	Down     bool       `json:"down,omitempty"`
+	Lag      uint64     `json:"lag,omitempty"` // log entries behind the leader's commit index
+}

@@ -1,0 +1,78 @@
+package clusterstatus
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// maxEvents bounds the events in a History and in a Cluster.
+	maxEvents = 100
+	// burst is the time within which similar events count as one.
+	burst = 5 * time.Second
+)
+
+// Event is something that happened to a node, or to Count structures of which Structure was the first.
+type Event struct {
+	At        time.Time `json:"at"`
+	Kind      string    `json:"kind"`
+	Node      string    `json:"node,omitempty"`
+	NodeName  string    `json:"node_name,omitempty"`
+	ByNode    string    `json:"by_node,omitempty"`
+	Structure string    `json:"structure,omitempty"` // an ID, or "catalog"
+	Count     int       `json:"count"`
+}
+
+func (e *Event) resembles(o *Event) bool {
+	return e.Kind == o.Kind && e.Node == o.Node && e.ByNode == o.ByNode && e.At.Sub(o.At).Abs() < burst
+}
+
+// History is a ring of a node's latest events. The zero value is empty and safe for concurrent use.
+type History struct {
+	mu    sync.Mutex
+	ring  [maxEvents]Event
+	added int
+}
+
+// Add records an event. A burst takes one slot, so that thousands of elections do not displace their cause.
+func (h *History) Add(e Event) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := h.added - 1; e.Structure != "" && i >= max(h.added-maxEvents, 0); i-- {
+		if earlier := &h.ring[i%maxEvents]; earlier.resembles(&e) {
+			earlier.Count++
+			return
+		}
+	}
+	e.Count = 1
+	h.ring[h.added%maxEvents] = e
+	h.added++
+}
+
+// Events returns a copy of the events, oldest first.
+func (h *History) Events() []Event {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next := h.added % maxEvents
+	return slices.Concat(h.ring[next:min(h.added, maxEvents)], h.ring[:next])
+}
+
+// mergeEvents returns the latest events, newest first. One that several nodes saw appears once, with the
+// highest of their counts.
+func mergeEvents(reports []*Report) []Event {
+	all := []Event{}
+	for _, r := range reports {
+		others := all
+		for _, e := range r.Events {
+			if i := slices.IndexFunc(others, func(o Event) bool { return e.resembles(&o) }); i >= 0 {
+				all[i].Count = max(all[i].Count, e.Count)
+			} else {
+				all = append(all, e)
+			}
+		}
+		slices.SortStableFunc(all, func(a, b Event) int { return b.At.Compare(a.At) })
+		all = all[:min(len(all), maxEvents)]
+	}
+	return all
+}

@@ -1,0 +1,73 @@
+package clusterstatus
+
+import (
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
+)
+
+const defaultLimit, maxLimit = 50, 1000
+
+// Query selects a page of structures. Its filters combine.
+type Query struct {
+	Text          string // a name, a part of an ID, or "catalog"
+	Node          string // has a replica on this node
+	DependsOn     string // would stop without this data center
+	Problems      bool   // is not Available
+	Offset, Limit int
+}
+
+// ParseQuery reads the query string of a URL.
+func ParseQuery(raw string) (Query, error) {
+	v, err := url.ParseQuery(raw)
+	number := func(name string, fallback, most int) int {
+		if !v.Has(name) {
+			return fallback
+		}
+		n, bad := strconv.Atoi(v.Get(name))
+		if bad != nil || n < 0 || n > most {
+			err = fmt.Errorf("%s is %q: want a number from 0 to %d", name, v.Get(name), most)
+		}
+		return n
+	}
+	q := Query{
+		Text: v.Get("q"), Node: v.Get("node"), DependsOn: v.Get("depends_on"), Problems: number("problems", 0, 1) == 1,
+		Offset: number("offset", 0, math.MaxInt32), Limit: number("limit", defaultLimit, maxLimit),
+	}
+	return q, err
+}
+
+// Select returns the status with only the page that q asks for. namedID derives an ID from a name.
+func (c Cluster) Select(q Query, namedID func(string) *id.Structure) Cluster {
+	named, part := namedID(q.Text).String(), strings.ToUpper(strings.TrimSpace(q.Text))
+	if whole, err := id.ParseStructure(q.Text); err == nil { // also a UUID, or an ID with its incarnation
+		part = whole.String()
+	}
+	all := c.Structures
+	if i := slices.IndexFunc(all, func(s Structure) bool { return s.ID == named }); i >= 0 && q.Text != "" {
+		all = slices.Concat(all[i:i+1], all[:i], all[i+1:]) // first, because a short name is a part of many IDs
+		all[0].Name = q.Text
+	}
+	c.Structures, c.Matched, c.Offset = []Structure{}, 0, q.Offset
+	for _, s := range all {
+		found := s.ID == named || strings.Contains(s.ID, part) || s.Catalog && part == "CATALOG"
+		if found && q.admits(s) {
+			if c.Matched++; c.Matched > q.Offset && len(c.Structures) < q.Limit {
+				c.Structures = append(c.Structures, s)
+			}
+		}
+	}
+	return c
+}
+
+func (q Query) admits(s Structure) bool {
+	return (!q.Problems || s.State != Available) &&
+		(q.Node == "" || slices.ContainsFunc(s.Members, func(m Member) bool { return m.Node == q.Node })) &&
+		(q.DependsOn == "" || slices.ContainsFunc(s.DependsOn, func(dc string) bool { return placement.SameDataCenter(dc, q.DependsOn) }))
+}

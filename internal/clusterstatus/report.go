@@ -1,0 +1,89 @@
+package clusterstatus
+
+import (
+	"bytes"
+	"compress/flate"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+const (
+	reportMagic = "CCR1"
+	// maxReport bounds a decompressed report. It holds the 131,072 replicas that gossip allows a node.
+	maxReport = 64 << 20
+)
+
+// ErrOlderVersion says that a node answered, but its version has no reports.
+var ErrOlderVersion = errors.New("its version does not report its status")
+
+// Report is what one node says about itself.
+type Report struct {
+	Replicas   []Replica
+	Conditions []Condition
+	Events     []Event
+	RTT        map[string]time.Duration // by node ID
+	// Cataloged lists the structures in the node's copy of the catalog at CatalogIndex, which is 0 without a copy.
+	Cataloged    []id.Structure
+	CatalogIndex uint64
+}
+
+// Replica is one replica's view of its group.
+type Replica struct {
+	Group                  id.Group
+	ID                     id.Replica
+	Term, Applied, Commits uint64
+	Leads                  bool
+	Prepared               bool // the structure's creation is undecided
+	Stalled                bool // it cannot acknowledge entries
+	Quiesced               bool
+	Deleted                bool
+	Waits                  string // why the leader cannot reach the desired placement
+	Members                []Member
+}
+
+// Encode returns the report's wire format.
+func (r *Report) Encode() ([]byte, error) {
+	out := bytes.NewBufferString(reportMagic)
+	w, err := flate.NewWriter(out, flate.BestSpeed)
+	if err == nil {
+		err = errors.Join(gob.NewEncoder(w).Encode(r), w.Close())
+	}
+	return out.Bytes(), err
+}
+
+// DecodeReport reads a node's answer. The first release answers an unknown RPC with a catalog message,
+// for which the error is ErrOlderVersion.
+func DecodeReport(answer []byte) (*Report, error) {
+	body, ok := bytes.CutPrefix(answer, []byte(reportMagic))
+	if !ok {
+		return nil, ErrOlderVersion
+	}
+	r := new(Report)
+	if err := gob.NewDecoder(io.LimitReader(flate.NewReader(bytes.NewReader(body)), maxReport)).Decode(r); err != nil {
+		return nil, fmt.Errorf("unreadable status report: %w", err)
+	}
+	return r, nil
+}
+
+// Survey is everything that one node has collected.
+type Survey struct {
+	ClusterID string
+	Self      string // the collecting node
+	At        time.Time
+	Catalog   id.Structure
+	Peers     []Peer // including Self
+	// Gossiped describes, from gossip's directory, the structures whose members no report lists.
+	Gossiped []Replica
+}
+
+// Peer is a node as gossip describes it, with its report or the reason why there is none.
+type Peer struct {
+	Node   Node
+	Report *Report
+	Err    error
+}

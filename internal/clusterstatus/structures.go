@@ -1,0 +1,146 @@
+package clusterstatus
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// structures lists the structures of all sources, the worst first.
+func (m *merger) structures() []Structure {
+	reported := make(map[id.Structure][]*Replica)
+	for _, report := range m.reports {
+		for i := range report.Replicas {
+			r := &report.Replicas[i]
+			reported[r.Group.Structure] = append(reported[r.Group.Structure], r)
+		}
+	}
+	inferred := m.inferred()
+	out := make([]Structure, 0, len(reported))
+	for s, replicas := range reported {
+		best := slices.MaxFunc(replicas, compareViews)
+		switch {
+		case best.Deleted:
+		case len(best.Members) == 0 && inferred[s] != nil:
+			continue
+		case !best.Prepared:
+			out = append(out, m.describe(best, replicas))
+		}
+		delete(inferred, s)
+	}
+	for _, view := range inferred {
+		s := m.describe(view, nil)
+		s.Inferred = true
+		out = append(out, s)
+	}
+	worstFirst := []StructureState{NoQuorum, NoLeader, Degraded, Available}
+	slices.SortFunc(out, func(a, b Structure) int {
+		if a.State != b.State {
+			return slices.Index(worstFirst, a.State) - slices.Index(worstFirst, b.State)
+		}
+		return cmp.Or(compareBool(b.Catalog, a.Catalog), cmp.Compare(a.ID, b.ID))
+	})
+	return out
+}
+
+// inferred returns what the catalog and gossip say, for structures whose replicas did not report.
+func (m *merger) inferred() map[id.Structure]*Replica {
+	newest := new(Report)
+	for _, r := range m.reports {
+		if r.CatalogIndex > newest.CatalogIndex {
+			newest = r
+		}
+	}
+	views := map[id.Structure]*Replica{m.Catalog: {Group: id.Group{Structure: m.Catalog}}}
+	for _, s := range newest.Cataloged {
+		views[s] = &Replica{Group: id.Group{Structure: s}}
+	}
+	for i, g := range m.Gossiped {
+		// A dead node's list still has the structures that were deleted since, so the catalog decides.
+		if s := g.Group.Structure; newest.CatalogIndex == 0 || views[s] != nil {
+			views[s] = &m.Gossiped[i]
+		}
+	}
+	return views
+}
+
+// compareViews orders a structure's replicas by how current their knowledge is.
+func compareViews(a, b *Replica) int {
+	return cmp.Or(
+		compareBool(b.Prepared, a.Prepared),
+		compareBool(b.Group.Incarnation.Less(a.Group.Incarnation), a.Group.Incarnation.Less(b.Group.Incarnation)),
+		compareBool(a.Deleted, b.Deleted),
+		compareBool(len(a.Members) > 0, len(b.Members) > 0),
+		cmp.Compare(a.Term, b.Term),
+		compareBool(a.Leads, b.Leads),
+		cmp.Compare(a.Applied, b.Applied),
+	)
+}
+
+// describe checks one replica's view against the nodes' states and the replicas that they reported.
+func (m *merger) describe(view *Replica, reported []*Replica) Structure {
+	s := Structure{
+		ID: view.Group.Structure.String(), Catalog: view.Group.Structure == m.Catalog,
+		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
+	}
+	var lag uint64
+	for i := range s.Members {
+		member := &s.Members[i]
+		runs := slices.ContainsFunc(reported, func(r *Replica) bool {
+			return r.ID == member.Replica && !r.Stalled && (r.Prepared || r.Group == view.Group)
+		})
+		member.Down = member.Down || !runs && m.node(member.Node).State != OlderVersion
+		if member.Leader && !member.Down {
+			s.Leader = member.Node
+		}
+		lag = max(lag, member.Lag)
+	}
+	if view.Leads {
+		s.Lag = &lag
+	}
+	switch {
+	case !hasQuorum(s.Members, func(Member) bool { return true }):
+		s.State = NoQuorum
+		return s
+	case s.Leader == "":
+		s.State = NoLeader
+	case slices.ContainsFunc(s.Members, func(v Member) bool { return v.Down && (v.Voter || v.Outgoing) }):
+		s.State = Degraded
+	default:
+		s.State = Available
+	}
+	s.DependsOn = m.dependencies(s.Members)
+	return s
+}
+
+// dependencies returns the data centers without which the members have no quorum.
+func (m *merger) dependencies(members []Member) (names []string) {
+	for _, member := range members {
+		lost := m.node(member.Node).DataCenter
+		if lost != "" && !hasQuorum(members, func(v Member) bool { return m.node(v.Node).DataCenter != lost }) {
+			names = append(names, lost)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// hasQuorum reports whether the members that are up and survive are a majority of the voters, and in a
+// joint configuration also of the outgoing voters.
+func hasQuorum(members []Member, survives func(Member) bool) bool {
+	incoming, outgoing, joint := 0, 0, false // votes for, less votes against
+	for _, m := range members {
+		vote := -1
+		if !m.Down && survives(m) {
+			vote = 1
+		}
+		if m.Voter {
+			incoming += vote
+		}
+		if m.Outgoing {
+			outgoing, joint = outgoing+vote, true
+		}
+	}
+	return incoming > 0 && (!joint || outgoing > 0)
+}
