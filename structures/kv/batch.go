@@ -44,7 +44,7 @@ func (b *Batch[T]) Commit(ctx context.Context) (uint64, error) {
 		return 0, b.m.handle.Wrap("batch", b.err)
 	}
 	out, err := b.m.commit(ctx, "batch", &b.cmd)
-	return out.revision, err
+	return out.Revision, err
 }
 
 func (b *Batch[T]) add(w *kvpb.Write, err error) *Batch[T] {

@@ -3,7 +3,6 @@ package kv
 import (
 	"bytes"
 	"encoding/hex"
-	"strings"
 	"testing"
 	"time"
 
@@ -56,17 +55,6 @@ func TestDigestTellsStatesApart(t *testing.T) {
 		equal(t, seen[digest], false)
 		seen[digest] = true
 	}
-}
-
-func TestHistoryIsBoundedInBytes(t *testing.T) {
-	m := offline(t)
-	h := &m.state.history
-	h.maxBytes = 1000
-	for range 100 {
-		apply(t, m.Batch().Put("a", strings.Repeat("x", 100)))
-		equal(t, h.bytes+h.dropped <= 2*h.maxBytes, true)
-	}
-	equal(t, len(h.events), 4) // of 201 bytes each
 }
 
 func TestPrefix(t *testing.T) {

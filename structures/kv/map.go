@@ -9,12 +9,15 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
+
+var format = base.Format{Kind: base.KV, Version: 1}
 
 // Map is a handle on a replicated map with values of type T. It is safe for concurrent use.
 type Map[T any] struct {
-	handle *base.Handle[outcome]
-	state  *machine // guarded by handle
+	handle *base.Handle[kvstate.Outcome]
+	state  *kvstate.Machine // guarded by handle
 	values base.Values[T]
 	bound  atomic.Bool // keys may be bound to the session
 }
@@ -33,7 +36,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, fmt.Errorf("kv %q: open: %w", name, err)
 	}
-	m := &Map[T]{state: newMachine(), values: values}
+	m := &Map[T]{state: kvstate.NewMachine(), values: values}
 	if m.handle, err = base.Open(ctx, cc, o.Config, m.state); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 type entries map[string]Entry[string]
@@ -77,12 +78,12 @@ func (m *model) write(c copycat.Commit, writes []*kvpb.Write) {
 func offline(t testing.TB) *Map[string] {
 	values, err := base.NewValues[string](nil)
 	check(t, err)
-	state := newMachine()
-	return &Map[string]{state: state, values: values, handle: &base.Handle[outcome]{Replica: base.NewReplica(format, state)}}
+	state := kvstate.NewMachine()
+	return &Map[string]{state: state, values: values, handle: &base.Handle[kvstate.Outcome]{Replica: base.NewReplica(format, state)}}
 }
 
 func offlineView(m *Map[string]) *View[string] {
-	return &View[string]{m, m.state.entries.clone(), m.state.revision}
+	return &View[string]{m, m.state.Entries.Clone(), m.state.Revision}
 }
 
 const modelHistory = 12
@@ -147,7 +148,7 @@ func (r *trial) commit(cmd *kvpb.Command, want bool) {
 	check(r.t, err)
 	revision := r.model.revision
 	r.everywhere(func(m *Map[string]) {
-		if got := m.handle.ApplyCommit(c, [][]byte{data})[0].(outcome); got.applied != want || got.revision != revision {
+		if got := m.handle.ApplyCommit(c, [][]byte{data})[0].(kvstate.Outcome); got.Applied != want || got.Revision != revision {
 			r.t.Fatalf("%v: got %+v, want %v at revision %d", cmd, got, want, revision)
 		}
 	})
@@ -284,16 +285,16 @@ func (r *trial) compare() {
 		slices.Reverse(backward)
 		same(r.t, backward, r.model.entries.list(span))
 
-		events, err := m.state.history.since(from)
+		events, err := since(m.state.History, from)
 		if len(want) > modelHistory && from < r.model.revision {
 			wantError(r.t, err, ErrCompacted)
 			continue
 		}
 		var got []change
 		for _, e := range events {
-			before, _ := m.entry(e.key, e.before)
-			after, _ := m.entry(e.key, e.after)
-			got = append(got, change{e.kind, e.revision, before, after})
+			before, _ := m.entry(e.Key, e.Before)
+			after, _ := m.entry(e.Key, e.After)
+			got = append(got, change{EventType(e.Kind), e.Revision, before, after})
 		}
 		same(r.t, got, want)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // Option configures [Open].
@@ -37,13 +38,10 @@ func WithSessionTTL(ttl time.Duration) Option {
 // PutOption limits the lifetime of a key. Each put replaces the key's earlier options.
 type PutOption func(*kvpb.Write) error
 
-// maxTTL keeps deadlines within the range of Unix nanoseconds.
-const maxTTL = 100 * 365 * 24 * time.Hour
-
 // WithTTL makes the key expire after ttl, counted in log time from the put.
 func WithTTL(ttl time.Duration) PutOption {
 	return func(w *kvpb.Write) error {
-		if ttl <= 0 || ttl > maxTTL {
+		if ttl <= 0 || ttl > kvstate.MaxTTL {
 			return fmt.Errorf("%w: TTL %v must be positive and at most 100 years", structures.ErrInvalid, ttl)
 		}
 		w.Ttl = int64(ttl)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // Entry is a key with its value, which belongs to the caller. An entry that comes with
@@ -23,15 +24,15 @@ type Entry[T any] struct {
 }
 
 // entry decodes a record. A nil record is ErrNotFound, unwrapped because misses are common.
-func (m *Map[T]) entry(key string, r *record) (e Entry[T], err error) {
+func (m *Map[T]) entry(key string, r *kvstate.Record) (e Entry[T], err error) {
 	if r == nil {
 		return e, ErrNotFound
 	}
-	e = Entry[T]{Key: key, Revision: r.revision, CreateRevision: r.created, Version: r.version, Session: r.session}
-	if r.expires != 0 {
-		e.Expires = time.Unix(0, r.expires)
+	e = Entry[T]{Key: key, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version, Session: r.Session}
+	if r.Expires != 0 {
+		e.Expires = time.Unix(0, r.Expires)
 	}
-	if e.Value, err = m.values.Decode(r.value); err != nil {
+	if e.Value, err = m.values.Decode(r.Value); err != nil {
 		err = m.handle.Wrap(fmt.Sprintf("key %q", key), err)
 	}
 	return e, err
@@ -42,13 +43,13 @@ func (m *Map[T]) entry(key string, r *record) (e Entry[T], err error) {
 // Get returns the key's entry or [ErrNotFound]. The read satisfies all given levels, and is linearizable
 // without one.
 func (m *Map[T]) Get(ctx context.Context, key string, level ...copycat.ReadLevel) (Entry[T], error) {
-	var r *record
+	var r *kvstate.Record
 	err := base.CheckKey("key", key)
 	if err == nil {
 		err = m.handle.Sync(ctx, level)
 	}
 	if err == nil {
-		err = m.handle.View(func() { r = m.state.entries.get(key) })
+		err = m.handle.View(func() { r = m.state.Entries.Get(key) })
 	}
 	if err != nil {
 		return Entry[T]{}, m.handle.Wrap("get", err)
@@ -73,7 +74,7 @@ func (m *Map[T]) Range(ctx context.Context, span Span, level ...copycat.ReadLeve
 // no writer, but keeps replaced entries in memory while it is referenced.
 type View[T any] struct {
 	m        *Map[T]
-	entries  table
+	entries  kvstate.Table
 	revision uint64
 }
 
@@ -82,7 +83,7 @@ func (m *Map[T]) View(ctx context.Context, level ...copycat.ReadLevel) (*View[T]
 	v := &View[T]{m: m}
 	err := m.handle.Sync(ctx, level)
 	if err == nil {
-		err = m.handle.Exclusive(func() { v.entries, v.revision = m.state.entries.clone(), m.state.revision })
+		err = m.handle.Exclusive(func() { v.entries, v.revision = m.state.Entries.Clone(), m.state.Revision })
 	}
 	if err != nil {
 		return nil, m.handle.Wrap("read", err)
@@ -94,29 +95,29 @@ func (m *Map[T]) View(ctx context.Context, level ...copycat.ReadLevel) (*View[T]
 func (v *View[T]) Revision() uint64 { return v.revision }
 
 // Len returns the number of keys.
-func (v *View[T]) Len() int { return v.entries.len() }
+func (v *View[T]) Len() int { return v.entries.Len() }
 
 // Get returns the key's entry or [ErrNotFound].
 func (v *View[T]) Get(key string) (Entry[T], error) {
 	if err := base.CheckKey("key", key); err != nil {
 		return Entry[T]{}, v.m.handle.Wrap("get", err)
 	}
-	return v.m.entry(key, v.entries.get(key))
+	return v.m.entry(key, v.entries.Get(key))
 }
 
 // Range iterates over span in key order. The only error is structures.ErrDecode, after which the loop
 // may continue.
 func (v *View[T]) Range(span Span) iter.Seq2[Entry[T], error] {
-	return v.decode(v.entries.ascend(span))
+	return v.decode(v.entries.Ascend(kvstate.Span(span)))
 }
 
 // Backward is Range in descending order.
 func (v *View[T]) Backward(span Span) iter.Seq2[Entry[T], error] {
-	return v.decode(v.entries.descend(span))
+	return v.decode(v.entries.Descend(kvstate.Span(span)))
 }
 
-func (v *View[T]) decode(records iter.Seq2[string, *record]) iter.Seq2[Entry[T], error] {
+func (v *View[T]) decode(records iter.Seq2[string, *kvstate.Record]) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
-		records(func(key string, r *record) bool { return yield(v.m.entry(key, r)) })
+		records(func(key string, r *kvstate.Record) bool { return yield(v.m.entry(key, r)) })
 	}
 }

@@ -17,5 +17,3 @@ func Prefix(prefix string) Span {
 	}
 	return Span{Start: prefix}
 }
-
-func (s Span) contains(key string) bool { return key >= s.Start && (s.End == "" || key < s.End) }

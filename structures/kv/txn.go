@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // The pause after a conflict is random, below a bound that doubles.
@@ -58,7 +59,7 @@ func (m *Map[T]) Txn(ctx context.Context, body func(tx *Txn[T]) error) error {
 // the transaction even if the caller ignores the error.
 type Txn[T any] struct {
 	view    *View[T]
-	entries table // the view plus the writes
+	entries kvstate.Table // the view plus the writes
 	keys    map[string]uint64
 	spans   []*Span
 	writes  map[string]*kvpb.Write
@@ -67,7 +68,7 @@ type Txn[T any] struct {
 
 // prepare runs body and returns the command to commit, or nil if there is nothing to write.
 func prepare[T any](view *View[T], body func(*Txn[T]) error) (*kvpb.Command, error) {
-	tx := &Txn[T]{view: view, entries: view.entries.clone(), keys: map[string]uint64{}, writes: map[string]*kvpb.Write{}}
+	tx := &Txn[T]{view: view, entries: view.entries.Clone(), keys: map[string]uint64{}, writes: map[string]*kvpb.Write{}}
 	defer func() { tx.err = errTxnEnded }()
 	if err := body(tx); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func prepare[T any](view *View[T], body func(*Txn[T]) error) (*kvpb.Command, err
 		cmd.Keys = append(cmd.Keys, &kvpb.KeyCondition{Key: []byte(key), Revision: revision})
 	}
 	for _, s := range tx.spans {
-		count, _ := view.entries.summarize(*s)
+		count, _ := view.entries.Summarize(kvstate.Span(*s))
 		cmd.Spans = append(cmd.Spans, &kvpb.SpanCondition{Start: []byte(s.Start), End: []byte(s.End), Count: count})
 	}
 	return cmd, nil
@@ -97,9 +98,9 @@ func (tx *Txn[T]) Get(key string) (Entry[T], error) {
 	if err := base.CheckKey("key", key); err != nil {
 		return Entry[T]{}, tx.view.m.handle.Wrap("transaction", err)
 	}
-	r := tx.entries.get(key)
+	r := tx.entries.Get(key)
 	if tx.writes[key] == nil {
-		tx.keys[key] = r.revisionOrZero()
+		tx.keys[key] = r.RevisionOrZero()
 	}
 	return tx.view.m.entry(key, r)
 }
@@ -114,7 +115,7 @@ func (tx *Txn[T]) Range(span Span) iter.Seq2[Entry[T], error] {
 		}
 		read := span
 		tx.spans = append(tx.spans, &read)
-		for key, r := range tx.entries.clone().ascend(span) {
+		for key, r := range tx.entries.Clone().Ascend(kvstate.Span(span)) {
 			if !yield(tx.view.m.entry(key, r)) {
 				read.End = Key(key).End
 				return
@@ -141,9 +142,9 @@ func (tx *Txn[T]) add(w *kvpb.Write, err error) error {
 	key := string(w.Key)
 	tx.writes[key] = w
 	if w.Type == kvpb.Write_DELETE {
-		tx.entries.delete(key)
+		tx.entries.Delete(key)
 		return nil
 	}
-	tx.entries.set(key, &record{value: w.Value})
+	tx.entries.Set(key, &kvstate.Record{Value: w.Value})
 	return nil
 }

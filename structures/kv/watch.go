@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"sort"
 
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // EventType says how a key changed.
@@ -50,7 +52,7 @@ type Event[T any] struct {
 // the retained history. A slow loop delays nobody else.
 func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Event[T], error] {
 	if from == 0 {
-		_ = m.handle.View(func() { from = m.state.revision + 1 }) // the loop reports a stopped handle
+		_ = m.handle.View(func() { from = m.state.Revision + 1 }) // the loop reports a stopped handle
 	}
 	return func(yield func(Event[T], error) bool) {
 		for next := from; ; {
@@ -60,11 +62,11 @@ func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Ev
 				return
 			}
 			for _, e := range events {
-				if e.revision == next && ctx.Err() != nil {
+				if e.Revision == next && ctx.Err() != nil {
 					break
 				}
-				next = e.revision + 1
-				if span.contains(e.key) && !yield(m.event(e)) {
+				next = e.Revision + 1
+				if kvstate.Span(span).Contains(e.Key) && !yield(m.event(e)) {
 					return
 				}
 			}
@@ -73,28 +75,36 @@ func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Ev
 }
 
 // await waits for a revision and returns the events from it on.
-func (m *Map[T]) await(ctx context.Context, revision uint64) ([]event, error) {
+func (m *Map[T]) await(ctx context.Context, revision uint64) ([]kvstate.Event, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	var h history
-	if err := m.handle.Wait(ctx, func() bool { h = m.state.history; return m.state.revision >= revision }); err != nil {
+	var h kvstate.History
+	if err := m.handle.Wait(ctx, func() bool { h = m.state.History; return m.state.Revision >= revision }); err != nil {
 		return nil, err
 	}
-	return h.since(revision)
+	return since(h, revision)
 }
 
-func (m *Map[T]) event(e event) (Event[T], error) {
+// since returns the events from a revision on.
+func since(h kvstate.History, revision uint64) ([]kvstate.Event, error) {
+	if len(h.Events) > 0 && revision < h.Events[0].Revision {
+		return nil, &CompactedError{Revision: revision, Oldest: h.Events[0].Revision}
+	}
+	return h.Events[sort.Search(len(h.Events), func(i int) bool { return h.Events[i].Revision >= revision }):], nil
+}
+
+func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
 	var failed error
-	decode := func(r *record) *Entry[T] {
+	decode := func(r *kvstate.Record) *Entry[T] {
 		if r == nil {
 			return nil
 		}
-		entry, err := m.entry(e.key, r)
+		entry, err := m.entry(e.Key, r)
 		failed = errors.Join(failed, err)
 		return &entry
 	}
-	out := Event[T]{Type: e.kind, Key: e.key, Revision: e.revision, Old: decode(e.before), New: decode(e.after)}
+	out := Event[T]{Type: EventType(e.Kind), Key: e.Key, Revision: e.Revision, Old: decode(e.Before), New: decode(e.After)}
 	return out, failed
 }
 

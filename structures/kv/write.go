@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // Result describes a successful write to one key.
@@ -14,7 +15,7 @@ type Result[T any] struct {
 
 	m        *Map[T]
 	key      string
-	previous *record
+	previous *kvstate.Record
 }
 
 // Previous returns the entry that the write replaced or deleted, or [ErrNotFound]. It decodes on demand,
@@ -61,7 +62,7 @@ func (m *Map[T]) CompareAndDelete(ctx context.Context, key string, revision uint
 // DeleteRange removes all keys in span atomically and returns their number.
 func (m *Map[T]) DeleteRange(ctx context.Context, span Span) (int, error) {
 	out, err := m.commit(ctx, "delete range", &kvpb.Command{Writes: []*kvpb.Write{newDeleteRange(span)}})
-	return out.deleted, err
+	return out.Deleted, err
 }
 
 func (m *Map[T]) write(ctx context.Context, op, key string, w *kvpb.Write, conditions ...*kvpb.KeyCondition) (Result[T], error) {
@@ -69,13 +70,13 @@ func (m *Map[T]) write(ctx context.Context, op, key string, w *kvpb.Write, condi
 	if err != nil {
 		return Result[T]{}, err
 	}
-	return Result[T]{Revision: out.revision, m: m, key: key, previous: out.previous}, nil
+	return Result[T]{Revision: out.Revision, m: m, key: key, previous: out.Previous}, nil
 }
 
-func (m *Map[T]) commit(ctx context.Context, op string, cmd *kvpb.Command) (outcome, error) {
+func (m *Map[T]) commit(ctx context.Context, op string, cmd *kvpb.Command) (kvstate.Outcome, error) {
 	out, err := m.handle.Propose(ctx, cmd)
-	if err == nil && !out.applied {
-		return outcome{}, m.handle.Wrap(op, ErrConflict)
+	if err == nil && !out.Applied {
+		return kvstate.Outcome{}, m.handle.Wrap(op, ErrConflict)
 	}
 	return out, m.handle.Wrap(op, err)
 }

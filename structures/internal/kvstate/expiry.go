@@ -1,4 +1,4 @@
-package kv
+package kvstate
 
 import (
 	"cmp"
@@ -47,29 +47,32 @@ func (x index[N]) between(first, last N) (keys []string) {
 	return keys
 }
 
-func (m *machine) NextDeadline() time.Time {
+// NextDeadline implements copycat.TimerHandler.
+func (m *Machine) NextDeadline() time.Time {
 	if first, ok := m.deadlines.tree.Min(); ok {
 		return time.Unix(0, first.by)
 	}
 	return time.Time{}
 }
 
-func (m *machine) OnTimer(c copycat.Commit) {
+// OnTimer implements copycat.TimerHandler.
+func (m *Machine) OnTimer(c copycat.Commit) {
 	if first, ok := m.deadlines.tree.Min(); ok {
 		m.expire(m.deadlines.between(first.by, c.Time.UnixNano()))
 	}
 }
 
-func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
+// OnSession implements copycat.SessionObserver.
+func (m *Machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	if change == copycat.SessionClosed || change == copycat.SessionExpired {
 		m.expire(m.sessions.between(c.Session, c.Session))
 	}
 }
 
-func (m *machine) expire(keys []string) {
-	revision := m.revision + 1
+func (m *Machine) expire(keys []string) {
+	revision := m.Revision + 1
 	for _, key := range keys {
 		m.remove(revision, key, EventExpire)
 	}
-	m.history.trim()
+	m.History.Trim()
 }

@@ -1,0 +1,74 @@
+package kvstate
+
+import (
+	"slices"
+)
+
+// The retention of a new map. It is stored with the map, so other defaults would not affect existing ones.
+const (
+	defaultHistoryEvents = 32_768
+	defaultHistoryBytes  = 16 << 20
+)
+
+// EventType says how a key changed. The numbers are stored.
+type EventType uint8
+
+// The types of events.
+const (
+	EventPut EventType = iota + 1
+	EventDelete
+	EventExpire
+)
+
+// Event is one change of a key.
+type Event struct {
+	Kind          EventType
+	Revision      uint64
+	Key           string
+	Before, After *Record
+}
+
+func (e *Event) size() uint64 {
+	n := len(e.Key)
+	if e.Before != nil {
+		n += len(e.Before.Value)
+	}
+	if e.After != nil {
+		n += len(e.After.Value)
+	}
+	return uint64(n)
+}
+
+// History holds the events of the latest revisions. It is replicated state, so a watch can resume on any
+// node. Elements are never overwritten: watches and snapshots read a copy of the struct without a lock.
+type History struct {
+	Events              []Event
+	Bytes               uint64
+	MaxEvents, MaxBytes uint64
+	dropped             uint64 // at most this many bytes of trimmed events are still pinned by the array
+}
+
+func (h *History) add(e Event) {
+	if len(h.Events) == cap(h.Events) {
+		h.dropped = 0
+	}
+	h.Events = append(h.Events, e)
+	h.Bytes += e.size()
+}
+
+// Trim drops whole revisions until the limits hold, but keeps the newest.
+func (h *History) Trim() {
+	for uint64(len(h.Events)) > h.MaxEvents || h.Bytes > h.MaxBytes {
+		oldest := h.Events[0].Revision
+		if oldest == h.Events[len(h.Events)-1].Revision {
+			break
+		}
+		for ; h.Events[0].Revision == oldest; h.Events = h.Events[1:] {
+			size := h.Events[0].size()
+			h.Bytes, h.dropped = h.Bytes-size, h.dropped+size
+		}
+	}
+	if h.dropped > h.Bytes {
+		h.Events, h.dropped = slices.Clone(h.Events), 0
+	}
+}

@@ -1,0 +1,93 @@
+package kvstate
+
+import (
+	"fmt"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Capture implements base.Machine.
+func (m *Machine) Capture() func(*base.Writer) error {
+	entries, events := m.Entries.Clone(), m.History.Events
+	header := &kvpb.Header{
+		Revision: m.Revision, Entries: uint64(entries.Len()), Events: uint64(len(events)),
+		Retention: &kvpb.Retention{Events: m.History.MaxEvents, Bytes: m.History.MaxBytes},
+	}
+	return func(w *base.Writer) error {
+		if err := w.Write(header); err != nil {
+			return err
+		}
+		var entry, before, after kvpb.Entry
+		for key, r := range entries.Ascend(Span{}) {
+			entry.Key = append(entry.Key[:0], key...)
+			if err := w.Write(r.Store(&entry)); err != nil {
+				return err
+			}
+		}
+		var stored kvpb.Event
+		for _, e := range events {
+			stored = kvpb.Event{
+				Type: uint32(e.Kind), Revision: e.Revision, Key: append(stored.Key[:0], e.Key...),
+				Before: e.Before.Store(&before), After: e.After.Store(&after),
+			}
+			if err := w.Write(&stored); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// Restore implements base.Machine.
+func (m *Machine) Restore(from *base.Reader) (func(), error) {
+	var header kvpb.Header
+	if err := from.Read(&header); err != nil {
+		return nil, fmt.Errorf("read header: %w", err)
+	}
+	next := NewMachine()
+	next.Revision, next.Observe = header.Revision, m.Observe
+	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes()}
+	var entry kvpb.Entry
+	for range header.Entries {
+		if err := from.Read(&entry); err != nil {
+			return nil, fmt.Errorf("read entry: %w", err)
+		}
+		next.Insert(string(entry.Key), LoadRecord(&entry))
+	}
+	var e kvpb.Event
+	for range header.Events {
+		if err := from.Read(&e); err != nil {
+			return nil, fmt.Errorf("read event: %w", err)
+		}
+		next.History.add(Event{
+			Kind: EventType(e.Type), Revision: e.Revision, Key: string(e.Key),
+			Before: LoadRecord(e.Before), After: LoadRecord(e.After),
+		})
+	}
+	return func() { *m = *next }, nil
+}
+
+// Store fills e, except its key, and returns it. It returns nil for a nil record.
+func (r *Record) Store(e *kvpb.Entry) *kvpb.Entry {
+	if r == nil {
+		return nil
+	}
+	*e = kvpb.Entry{
+		Key: e.Key, Value: r.Value, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version,
+		Expires: r.Expires, Session: uint64(r.Session),
+	}
+	return e
+}
+
+// LoadRecord reverses [Record.Store].
+func LoadRecord(e *kvpb.Entry) *Record {
+	if e == nil {
+		return nil
+	}
+	return &Record{
+		Value: e.Value, Revision: e.Revision, Created: e.CreateRevision, Version: e.Version,
+		Expires: e.Expires, Session: copycat.SessionID(e.Session),
+	}
+}
