@@ -150,6 +150,9 @@ var (
 	ErrStorageFailed = wal.ErrFailed
 )
 
+// ErrNotDelivered means that a Call did not reach its handler, so it is safe to repeat.
+var ErrNotDelivered = errors.New("call not delivered")
+
 // Causes of health conditions.
 var (
 	// ErrUnreachable: this node cannot connect to a peer that gossip reports alive.

@@ -25,7 +25,7 @@ func (n *node) listen(self datadir.Identity, own string) error {
 			BindAddress: bind, Port: port, TLS: n.cfg.TLS, Key: n.cfg.ClusterKey, OtherKeys: n.cfg.OtherClusterKeys,
 			Resolve: n.resolve, LastSeen: n.lastSeen, Handler: inbound{n}, Logger: n.log, Compress: n.far,
 			TotalQueueBytes: n.cfg.memoryShares().unsent,
-			MaxCalls:        2 * (catalog.MaxServed + engineCalls), // one node gets half
+			MaxCalls:        2 * (catalog.MaxServed + engineCalls + maxServiceCalls), // one node gets half
 		})
 		return err
 	})

@@ -54,6 +54,8 @@ type node struct {
 	socket  *nodestatus.Server // for the command copycat; nil: there is none
 	births  singleflight.Group // subscriptions to one structure that nobody knows yet
 
+	services services
+
 	ctx      context.Context // of calls that wait: ends with Shutdown
 	cancel   context.CancelFunc
 	shutdown sync.Once

@@ -25,6 +25,9 @@ var (
 // node's monotonic clock is used. A d of zero or less means Linearizable.
 func BoundedStaleness(d time.Duration) ReadLevel { return ReadLevel{staleness: max(d, 0)} }
 
+// Staleness returns the bound of a BoundedStaleness level, and zero for any other.
+func (l ReadLevel) Staleness() time.Duration { return l.staleness }
+
 // AtLeast reads see everything up to p, which may come from another node. They send no message, and wait
 // only if this copy is behind. The zero Position means LocalRead.
 func AtLeast(p Position) ReadLevel { return ReadLevel{byPosition: true, position: p} }

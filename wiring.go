@@ -99,6 +99,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return i.n.serveReport(ctx)
 	case method == methodPing:
 		return nil, nil
+	case method == methodService:
+		return i.n.services.serve(ctx, request)
 	case method <= raftgroup.MaxMethod:
 		return h.HandleCall(ctx, from, method, request)
 	}

@@ -76,7 +76,7 @@ func parseOutcome(b []byte) ([]byte, error) {
 
 // Call asks a node and waits for the answer, which then belongs to the caller.
 // The request may be used again when Call returns. Of the handler's error the text
-// arrives. The handler has not run if the error is ErrUnknownNode, ErrQueueFull or
+// arrives. The handler has not run if the error is ErrNotSent or
 // ErrBusy; with any other one, the end of ctx included, it may have. Calls to this
 // node itself run the handler directly.
 func (t *Transport) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
@@ -89,22 +89,22 @@ func (t *Transport) Call(ctx context.Context, to id.Node, method uint16, request
 
 func (t *Transport) call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
 	if len(request) > t.cfg.MaxFrame {
-		return nil, fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(request))
+		return nil, unsentCall(fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(request)))
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, unsentCall(err)
 	}
 	if to == t.cfg.Node {
 		return t.callSelf(ctx, method, request)
 	}
 	p, err := t.locate(to)
 	if err != nil {
-		return nil, err
+		return nil, unsentCall(err)
 	}
 	for {
 		c, err := p.calls.connect(ctx, p)
 		if err != nil {
-			return nil, err
+			return nil, unsentCall(err)
 		}
 		number, answer, err := c.submit(ctx, method, request)
 		if err == errIdle {
@@ -112,7 +112,7 @@ func (t *Transport) call(ctx context.Context, to id.Node, method uint16, request
 			continue
 		}
 		if err != nil {
-			return nil, err
+			return nil, unsentCall(err)
 		}
 		select {
 		case r := <-answer:
@@ -123,6 +123,8 @@ func (t *Transport) call(ctx context.Context, to id.Node, method uint16, request
 		}
 	}
 }
+
+func unsentCall(cause error) error { return fmt.Errorf("%w: %w", ErrNotSent, cause) }
 
 // callDialer makes the connection for one peer's outgoing calls, and keeps it.
 type callDialer struct {

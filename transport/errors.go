@@ -20,6 +20,8 @@ var (
 	// ErrPeerDown says that the node could not be reached, or that the
 	// connection broke. For a Call it leaves open whether the handler ran.
 	ErrPeerDown = errors.New("peer down")
+	// ErrNotSent says, beside the cause, that the request of a Call never left this node.
+	ErrNotSent = errors.New("not sent")
 	// ErrRefused says, beside ErrPeerDown, that nobody listens at the node's
 	// address: its process has most likely ended. Not every system tells.
 	ErrRefused = errors.New("connection refused")
