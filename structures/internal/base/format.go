@@ -19,11 +19,14 @@ const (
 	Value
 	Counter
 	EventLog
+	ShardMap
+	Shard
 )
 
 var kindNames = map[Kind]string{
 	KV: "kv", Lock: "lock", Election: "election", Group: "group",
 	Queue: "queue", Value: "value", Counter: "counter", EventLog: "eventlog",
+	ShardMap: "sharded", Shard: "shard",
 }
 
 // String returns the name that errors use.
@@ -80,4 +83,11 @@ func (f Format) open(data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: format %d, this build reads up to %d", structures.ErrNewerVersion, data[3], f.Version)
 	}
 	return data[headerBytes:], nil
+}
+
+// Encode encodes a message without an envelope.
+func Encode(m Message) []byte {
+	data := make([]byte, m.Size())
+	_, _ = m.MarshalToSizedBuffer(data) // generated proto3 code never fails
+	return data
 }

@@ -18,6 +18,7 @@ type Config struct {
 	Placement  []copycat.AllocationOption // used only if Open creates the structure
 	SessionTTL time.Duration              // zero: the session lasts until its node is considered dead
 	Subscribe  []copycat.SubscribeOption  // further options, such as a feed
+	Level      copycat.ReadLevel          // how current the machine is when Open returns
 }
 
 // Handle is a Replica with its subscription. Only Open and Close name the structure in their errors;
@@ -41,7 +42,7 @@ func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[
 		return nil, h.Wrap("open", err)
 	}
 	go h.supervise()
-	if err := h.Read(ctx, nil, func() {}); err != nil {
+	if err := h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {}); err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
 		return nil, h.Wrap("open", err)
 	}

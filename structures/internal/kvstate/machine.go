@@ -20,7 +20,7 @@ type Machine struct {
 	Revision uint64
 	Entries  Table
 	History  History
-	// Observe, if set, is called with each event.
+	// Observe, if set, is called with each event. Restore clears it.
 	Observe func(Event)
 
 	// Derived from entries.

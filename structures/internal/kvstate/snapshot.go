@@ -47,7 +47,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 		return nil, fmt.Errorf("read header: %w", err)
 	}
 	next := NewMachine()
-	next.Revision, next.Observe = header.Revision, m.Observe
+	next.Revision = header.Revision
 	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes()}
 	var entry kvpb.Entry
 	for range header.Entries {

@@ -1,0 +1,125 @@
+// Package shard is the state machine of one shard of a sharded.Store: a kvstate.Machine that knows which
+// keys it owns, remembers idempotent writes, and moves keys to a new shard. It does no I/O. Package sharded
+// describes the protocol.
+package shard
+
+import (
+	"time"
+
+	"github.com/google/btree"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// Format identifies a shard's commands and snapshots.
+var Format = base.Format{Kind: base.Shard, Version: 1}
+
+// Machine is a shard's replicated state.
+type Machine struct {
+	index uint32
+	data  *kvstate.Machine
+	state
+}
+
+// state is what a shard adds to its map.
+type state struct {
+	sequence uint64 // the number of events so far
+	receipts receipts
+	points   *btree.BTreeG[placed] // derived: the keys in the order of their points
+
+	// As the source of a move.
+	progress pb.Progress
+	outbox   outbox
+
+	// As its destination, by source. Empty in a shard that the store was created with.
+	received []uint64 // the point below which the keys have arrived
+	staged   [][]byte // the next segment so far
+}
+
+type placed struct {
+	point uint64
+	key   string
+}
+
+func newPoints() *btree.BTreeG[placed] {
+	return btree.NewG(32, func(a, b placed) bool { return a.point < b.point || a.point == b.point && a.key < b.key })
+}
+
+// New returns an empty shard of a store that was created with the given number of shards.
+func New(index, initial uint32) *Machine {
+	m := &Machine{index: index, data: kvstate.NewMachine()}
+	m.data.Observe = m.observe
+	m.points, m.progress.Layout = newPoints(), max(initial, index+1)
+	if index >= initial {
+		m.received, m.staged = make([]uint64, index), make([][]byte, index)
+	}
+	return m
+}
+
+func (m *Machine) observe(e kvstate.Event) {
+	m.sequence++
+	switch {
+	case e.Before == nil && e.After != nil:
+		m.points.ReplaceOrInsert(placed{Point(e.Key), e.Key})
+	case e.Before != nil && e.After == nil:
+		m.points.Delete(placed{Point(e.Key), e.Key})
+	}
+}
+
+// locate returns OK if the shard owns a point now, and MOVED or MOVING otherwise.
+func (m *Machine) locate(point uint64) pb.Code {
+	owner, next := jump(point, m.progress.Layout)
+	owed := next == m.progress.Layout
+	switch {
+	case owner != m.index, owed && point < m.progress.Point:
+		return pb.Code_MOVED
+	case owed && point < m.outbox.segment.GetEnd(), len(m.received) > 0 && !Arrived(m.received, point):
+		return pb.Code_MOVING
+	}
+	return pb.Code_OK
+}
+
+// Arrived reports whether a point has moved to the added shard that has these marks, one for each earlier shard.
+func Arrived(received []uint64, point uint64) bool {
+	index := uint32(len(received))
+	source, next := jump(point, index)
+	return index > 0 && next == index && point < received[source]
+}
+
+// Apply implements base.Machine.
+func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
+	var cmd pb.Command
+	switch {
+	case cmd.Unmarshal(command) != nil:
+	case cmd.Write != nil:
+		return m.write(c, cmd.Write)
+	case cmd.Freeze.GetFrom() != nil:
+		m.freeze(cmd.Freeze)
+		return Outcome{}
+	case cmd.Chunk.GetSegment() != nil:
+		return Outcome{Code: m.stage(c, cmd.Chunk)}
+	case cmd.Release != nil:
+		m.release(*cmd.Release)
+		return Outcome{}
+	}
+	return Outcome{Code: pb.Code_MALFORMED}
+}
+
+// NextDeadline implements copycat.TimerHandler.
+func (m *Machine) NextDeadline() time.Time { return m.data.NextDeadline() }
+
+// OnTimer implements copycat.TimerHandler.
+func (m *Machine) OnTimer(c copycat.Commit) { m.data.OnTimer(c) }
+
+// Digest implements base.Machine.
+func (m *Machine) Digest() base.Digest {
+	d := m.data.Digest() + m.receipts.digest +
+		base.Hash("outbox", m.outbox.data, m.sequence, uint64(m.progress.Layout), m.progress.Point, m.outbox.segment.GetEnd())
+	for source, point := range m.received {
+		d += base.Hash("source", m.staged[source], uint64(source), point)
+	}
+	return d
+}

@@ -1,0 +1,85 @@
+package shard
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// A response ends with the element that reaches either limit.
+const (
+	maxResponseBytes  = 1 << 20
+	maxEventsExamined = 1024
+)
+
+// Decides reports whether a request for the point would get another answer than MOVING.
+func (m *Machine) Decides(point uint64) bool { return m.locate(point) != pb.Code_MOVING }
+
+// Sequence returns the number of events so far.
+func (m *Machine) Sequence() uint64 { return m.sequence }
+
+// Settled reports whether this copy has applied all moves among the first n shards.
+func (m *Machine) Settled(n uint32) bool {
+	return m.progress.Layout >= n && (len(m.received) == 0 || slices.Min(m.received) == EndPoint)
+}
+
+// Get answers with the key's entry, if there is one. As in all responses, values are shared and read-only.
+func (m *Machine) Get(key []byte) *pb.Response {
+	name := string(key)
+	r := &pb.Response{Code: m.locate(Point(name))}
+	if record := m.data.Entries.Get(name); record != nil {
+		r.Entries = []*kvpb.Entry{record.Store(&kvpb.Entry{Key: key})}
+	}
+	return r
+}
+
+// Head describes the shard's history and moves.
+func (m *Machine) Head() *pb.Head {
+	h := &pb.Head{
+		Sequence: m.sequence, Compacted: m.sequence - uint64(len(m.data.History.Events)),
+		Shards: m.progress.Layout, Received: slices.Clone(m.received), Keys: uint64(m.data.Entries.Len()),
+	}
+	if m.progress.Point > 0 || m.outbox.segment != nil {
+		h.Shards++
+	}
+	return h
+}
+
+// Events answers with the changes under a prefix and the arrivals that follow a sequence number.
+func (m *Machine) Events(prefix string, after uint64) *pb.Response {
+	h := m.Head()
+	if after < h.Compacted {
+		return &pb.Response{Code: pb.Code_COMPACTED}
+	}
+	events := m.data.History.Events[min(after, m.sequence)-h.Compacted:]
+	r, size := &pb.Response{Head: h}, 0
+	h.Sequence = after
+	for _, e := range events[:min(len(events), maxEventsExamined)] {
+		h.Sequence++
+		if out := export(e, prefix); out != nil {
+			out.Sequence, r.Events = h.Sequence, append(r.Events, out)
+			if size += out.Size(); size >= maxResponseBytes {
+				break
+			}
+		}
+	}
+	return r
+}
+
+// export returns nil for an event that a watcher of the prefix does not need.
+func export(e kvstate.Event, prefix string) *pb.Event {
+	switch {
+	case e.Kind == eventArrival:
+		if s := new(pb.Segment); s.Unmarshal([]byte(e.Key)) == nil {
+			return &pb.Event{Arrival: s}
+		}
+	case e.Kind != eventDeparture && strings.HasPrefix(e.Key, prefix):
+		entry := &kvpb.Entry{Key: []byte(e.Key), Revision: e.Revision}
+		return &pb.Event{Type: uint32(e.Kind), Entry: cmp.Or(e.After.Store(entry), entry)}
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+package shard
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+const snapshotChunkBytes = 1 << 20
+
+// Capture implements base.Machine.
+func (m *Machine) Capture() func(*base.Writer) error {
+	data, queue, blobs := m.data.Capture(), m.receipts.queue, append([][]byte{m.outbox.data}, m.staged...)
+	header := &pb.Header{
+		Progress: new(m.progress), Sequence: m.sequence, Receipts: uint64(len(queue)),
+		Frozen: m.outbox.segment, Received: slices.Clone(m.received),
+	}
+	for _, blob := range m.staged {
+		header.Staged = append(header.Staged, uint64(len(blob)))
+	}
+	return func(w *base.Writer) error {
+		if err := w.Write(header); err != nil {
+			return err
+		}
+		if err := data(w); err != nil {
+			return err
+		}
+		for _, r := range queue {
+			if err := w.Write(r); err != nil {
+				return err
+			}
+		}
+		for _, blob := range blobs {
+			for part := range slices.Chunk(blob, snapshotChunkBytes) {
+				if err := w.Write(&pb.Chunk{Data: part}); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// Restore implements base.Machine.
+func (m *Machine) Restore(from *base.Reader) (func(), error) {
+	var header pb.Header
+	if err := from.Read(&header); err != nil {
+		return nil, fmt.Errorf("read header: %w", err)
+	}
+	if header.Progress == nil || len(header.Received) != len(m.received) || len(header.Staged) != len(m.received) {
+		return nil, fmt.Errorf("the snapshot is not one of shard %d of this store", m.index)
+	}
+	data := kvstate.NewMachine()
+	install, err := data.Restore(from)
+	if err != nil {
+		return nil, err
+	}
+	install()
+	data.Observe = m.observe
+	next := state{sequence: header.Sequence, points: newPoints(), progress: *header.Progress, received: header.Received}
+	for key := range data.Entries.Ascend(kvstate.Span{}) {
+		next.points.ReplaceOrInsert(placed{Point(key), key})
+	}
+	for range header.Receipts {
+		r := new(pb.Receipt)
+		if err := from.Read(r); err != nil {
+			return nil, fmt.Errorf("read receipt: %w", err)
+		}
+		next.receipts.add(r)
+	}
+	if err := next.restoreSegments(from, &header); err != nil {
+		return nil, fmt.Errorf("read moving keys: %w", err)
+	}
+	return func() { m.data, m.state = data, next }, nil
+}
+
+func (s *state) restoreSegments(from *base.Reader, header *pb.Header) error {
+	blobs := make([][]byte, 1+len(header.Staged))
+	for i, size := range append([]uint64{header.Frozen.GetBytes()}, header.Staged...) {
+		for uint64(len(blobs[i])) < size {
+			var chunk pb.Chunk
+			if err := from.Read(&chunk); err != nil {
+				return err
+			}
+			blobs[i] = append(blobs[i], chunk.Data...)
+		}
+	}
+	var items pb.Items
+	err := items.Unmarshal(blobs[0])
+	s.outbox, s.staged = outbox{header.Frozen, blobs[0], items.Entries}, slices.Clone(blobs[1:])
+	return err
+}

@@ -1,0 +1,77 @@
+package shard
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// Outcome is the result of a command.
+type Outcome struct {
+	Code              pb.Code
+	Existed, Replayed bool
+	Revision          uint64
+}
+
+// Keys returns the keys that a write changes or depends on.
+func Keys(w *pb.Write) [][]byte {
+	keys := make([][]byte, 0, len(w.Writes)+len(w.Revisions)+len(w.Existing))
+	for _, change := range w.Writes {
+		keys = append(keys, change.Key)
+	}
+	for _, condition := range w.Revisions {
+		keys = append(keys, condition.Key)
+	}
+	return append(keys, w.Existing...)
+}
+
+// WritePoint returns the point that all keys of a write share. ok is false if there is none.
+func WritePoint(w *pb.Write) (point uint64, ok bool) {
+	for _, key := range Keys(w) {
+		p := Point(string(key))
+		if ok && p != point {
+			return 0, false
+		}
+		point, ok = p, true
+	}
+	return point, ok
+}
+
+// unsupported reports a kind of write that could not follow its keys to another shard.
+func unsupported(w *kvpb.Write) bool { return w.Session || w.Type == kvpb.Write_DELETE_RANGE }
+
+func (m *Machine) write(c copycat.Commit, w *pb.Write) Outcome {
+	point, ok := WritePoint(w)
+	if !ok || slices.ContainsFunc(w.Writes, unsupported) {
+		return Outcome{Code: pb.Code_MALFORMED}
+	}
+	if code := m.locate(point); code != pb.Code_OK {
+		return Outcome{Code: code}
+	}
+	if first := m.receipts.find(point, w.Token); first != nil {
+		if first.Fingerprint != w.Fingerprint {
+			return Outcome{Code: pb.Code_TOKEN_REUSED}
+		}
+		out := outcomeOf(first)
+		out.Replayed = true
+		return out
+	}
+	r := pb.Receipt{Point: point, Token: w.Token, Fingerprint: w.Fingerprint, Conflict: true}
+	if !slices.ContainsFunc(w.Existing, func(key []byte) bool { return m.data.Entries.Get(string(key)) == nil }) {
+		out := m.data.Execute(c, &kvpb.Command{Writes: w.Writes, Keys: w.Revisions})
+		r.Conflict, r.Revision, r.Existed = !out.Applied, out.Revision, out.Previous != nil
+	}
+	if w.Token != 0 {
+		m.receipts.add(new(r))
+	}
+	return outcomeOf(&r)
+}
+
+func outcomeOf(r *pb.Receipt) Outcome {
+	if r.Conflict {
+		return Outcome{Code: pb.Code_CONFLICT}
+	}
+	return Outcome{Revision: r.Revision, Existed: r.Existed}
+}

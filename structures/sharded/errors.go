@@ -1,0 +1,59 @@
+package sharded
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/copycat-replication/copycat/structures"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+	"github.com/copycat-replication/copycat/structures/kv"
+)
+
+var (
+	// ErrNotFound means that the key does not exist.
+	ErrNotFound = kv.ErrNotFound
+	// ErrConflict means that a condition did not hold. Nothing changed.
+	ErrConflict = kv.ErrConflict
+	// ErrCompacted means that a watch needs events that a shard no longer retains.
+	ErrCompacted = kv.ErrCompacted
+	// ErrCrossShard means that the keys of a batch do not share a tag. Nothing changed.
+	ErrCrossShard = errors.New("a batch must stay within one shard: give all its keys the same {tag}")
+	// ErrIdempotencyKeyReused means that the idempotency key belongs to a different request. Nothing changed.
+	ErrIdempotencyKeyReused = errors.New("idempotency key was used for a different request")
+	// ErrBadCursor means that a cursor is corrupt or comes from another store.
+	ErrBadCursor = errors.New("invalid cursor")
+	// ErrUnavailable means that a shard or the shard map did not answer. A write may have happened only if
+	// the error also matches structures.ErrOutcomeUnknown.
+	ErrUnavailable = errors.New("unavailable")
+
+	errNilOption = fmt.Errorf("%w: nil option", structures.ErrInvalid)
+)
+
+// refusal returns the error that a final response stands for, or nil.
+func refusal(r *pb.Response) error {
+	switch r.Code {
+	case pb.Code_OK:
+		return nil
+	case pb.Code_CONFLICT:
+		return ErrConflict
+	case pb.Code_TOKEN_REUSED:
+		return ErrIdempotencyKeyReused
+	case pb.Code_COMPACTED:
+		return ErrCompacted
+	case pb.Code_TOO_LARGE:
+		return fmt.Errorf("%w: %s", structures.ErrTooLarge, r.Detail)
+	}
+	return fmt.Errorf("%w: the shard answered %v", structures.ErrInvalid, r.Code)
+}
+
+// failure turns a replica's error into a response.
+func failure(err error) *pb.Response {
+	code := pb.Code_UNAVAILABLE
+	switch {
+	case errors.Is(err, structures.ErrOutcomeUnknown):
+		code = pb.Code_OUTCOME_UNKNOWN
+	case errors.Is(err, structures.ErrTooLarge):
+		code = pb.Code_TOO_LARGE
+	}
+	return &pb.Response{Code: code, Detail: err.Error()}
+}

@@ -1,0 +1,136 @@
+package sharded
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+	"github.com/copycat-replication/copycat/structures/internal/shardmap"
+)
+
+// maxMoves bounds the segments that one server moves at a time.
+const maxMoves = 2
+
+// host subscribes to the shards that the map gives this server.
+type host struct {
+	cc        copycat.CopyCat
+	name      string
+	placement []copycat.AllocationOption
+	member    *member
+	replicas  [MaxShards]atomic.Pointer[replica] // nil unless it has caught up
+	failures  [MaxShards]atomic.Pointer[error]   // why the last subscription failed
+	moves     chan struct{}                      // a semaphore
+}
+
+func newHost(cc copycat.CopyCat, name string, placement []copycat.AllocationOption, m *member) *host {
+	return &host{cc: cc, name: name, placement: placement, member: m, moves: make(chan struct{}, maxMoves)}
+}
+
+func shardName(store string, index uint32) string { return fmt.Sprintf("%s/shard/%d", store, index) }
+
+// run starts and stops a goroutine for each shard. It never waits for a quorum.
+func (h *host) run(ctx context.Context, rt *router) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	var stops [MaxShards]context.CancelFunc
+	var turns [MaxShards]sync.Mutex // a shard's subscription ends before its next one starts
+	for ticks := time.Tick(tick); ctx.Err() == nil; {
+		changed, _ := h.member.handle.Watch(func() {}) // an error ends ctx
+		for i, a := range h.member.state.Current().Shards {
+			switch wanted := shardmap.Involves(a, h.member.self.Node); {
+			case wanted && stops[i] == nil:
+				owned, stop := context.WithCancel(ctx)
+				stops[i] = stop
+				tasks.Go(func() {
+					turns[i].Lock()
+					defer turns[i].Unlock()
+					h.keep(owned, uint32(i), rt)
+				})
+			case !wanted && stops[i] != nil:
+				stops[i]()
+				stops[i] = nil
+			}
+			if r := h.replicas[i].Load(); r != nil {
+				r.refresh()
+				r.wake.notify()
+			}
+		}
+		select {
+		case <-changed:
+		case <-ticks:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// keep serves a shard until ctx ends, and subscribes again whenever the subscription fails.
+func (h *host) keep(ctx context.Context, index uint32, rt *router) {
+	defer h.failures[index].Store(nil)
+	for backoff := tick; ctx.Err() == nil; backoff = min(2*backoff, 16*tick) {
+		if err := h.subscribe(ctx, index, rt); err != nil {
+			h.failures[index].Store(&err)
+		}
+		pause(ctx, backoff)
+	}
+}
+
+func (h *host) subscribe(ctx context.Context, index uint32, rt *router) (err error) {
+	cfg := base.Config{Format: shard.Format, Name: shardName(h.name, index), Placement: h.placement}
+	r := &replica{
+		cc: h.cc, id: copycat.NamedID(cfg.Name), server: &h.member.self,
+		state: shard.New(index, h.member.state.Current().Initial), wake: newSignal(),
+	}
+	if r.handle, err = base.Open(ctx, h.cc, cfg, r.state); err != nil {
+		return err
+	}
+	defer closeHandle(r.handle)
+	r.refresh()
+	h.publish(index, r)
+	defer h.publish(index, nil)
+	m := mover{index: index, source: r, router: rt, member: h.member, slots: h.moves, limits: moveLimits}
+	return m.run(ctx)
+}
+
+func (h *host) publish(index uint32, r *replica) {
+	h.replicas[index].Store(r)
+	h.member.wake.notify()
+}
+
+// layouts returns shardmap.Report.Layouts.
+func (h *host) layouts() (layouts [MaxShards]uint32) {
+	for i := range layouts {
+		if r := h.replicas[i].Load(); r != nil {
+			out, _ := r.outgoing() // zero if the replica has stopped
+			layouts[i] = out.Layout
+		}
+	}
+	return layouts
+}
+
+// serve answers a request from the local replica. It never forwards.
+func (h *host) serve(ctx context.Context, req *pb.Request) *pb.Response {
+	if req.Shard >= MaxShards {
+		return &pb.Response{Code: pb.Code_MALFORMED}
+	}
+	if r := h.replicas[req.Shard].Load(); r != nil {
+		return r.serve(ctx, req)
+	}
+	if err := h.failures[req.Shard].Load(); err != nil {
+		return &pb.Response{Code: pb.Code_UNAVAILABLE, Detail: (*err).Error()}
+	}
+	return &pb.Response{Code: pb.Code_UNAVAILABLE}
+}
+
+func (h *host) handleCall(ctx context.Context, request []byte) ([]byte, error) {
+	var req pb.Request
+	if err := req.Unmarshal(request); err != nil {
+		return nil, err
+	}
+	return h.serve(ctx, &req).Marshal()
+}

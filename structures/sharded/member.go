@@ -1,0 +1,144 @@
+package sharded
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+	"github.com/copycat-replication/copycat/structures/internal/shardmap"
+)
+
+// member keeps this server's entry in the shard map current, and proposes the changes that follow from the map.
+type member struct {
+	handle  *base.Handle[bool]
+	state   shardmap.Machine
+	self    pb.Server
+	shards  uint32       // of the store, should this server create it
+	leaving atomic.Int32 // calls of leave that are running or have succeeded
+	wake    signal       // the server has something new to report
+}
+
+func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options) (*member, error) {
+	m := &member{shards: uint32(o.shards), wake: newSignal()}
+	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
+	var err error
+	if m.handle, err = base.Open(ctx, cc, cfg, &m.state); err != nil {
+		return nil, err
+	}
+	node := cc.Status()
+	m.self = pb.Server{Node: node.NodeID, Name: node.NodeName, DataCenter: node.DataCenter, TakeoverAfter: int64(o.takeoverAfter)}
+	ctx, cancel := context.WithTimeout(ctx, mapPatience)
+	defer cancel()
+	_ = m.handle.Sync(ctx, nil) // an old map is safe, but may make the server load shards that it no longer owns
+	return m, nil
+}
+
+func (m *member) listed(current *pb.Map) bool { return shardmap.Find(current, m.self.Node) != nil }
+
+func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
+	report := shardmap.Report{Server: m.self}
+	for ctx.Err() == nil {
+		changed, err := m.handle.Watch(func() {})
+		if err != nil {
+			return
+		}
+		err = m.update(ctx, func(next *pb.Map) error {
+			if next.Initial == 0 {
+				if m.shards == 0 {
+					return ErrNotFound
+				}
+				next.Store = xxhash.Sum64String(m.handle.Subscription().Position().String())
+				next.Initial, next.Settled, next.Target = m.shards, m.shards, m.shards
+			}
+			report.Layouts, report.Server.Leaving = layouts(), m.leaving.Load() > 0
+			shardmap.Record(next, &report)
+			return nil
+		})
+		if err != nil {
+			pause(ctx, tick)
+			continue
+		}
+		report.Registered = true
+		select {
+		case <-changed:
+		case <-m.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// update commits an edit and its consequences, if there are any. It repeats the edit after a concurrent change.
+func (m *member) update(ctx context.Context, edit func(*pb.Map) error) error {
+	for {
+		current := m.state.Current()
+		next := shardmap.Clone(current)
+		if err := edit(next); err != nil {
+			return err
+		}
+		shardmap.Plan(next)
+		if bytes.Equal(base.Encode(next), base.Encode(current)) {
+			return nil
+		}
+		if accepted, err := m.handle.Propose(ctx, next); accepted || err != nil {
+			return mapError(err)
+		}
+	}
+}
+
+func (m *member) await(ctx context.Context, ready func(*pb.Map) bool) error {
+	return mapError(m.handle.Wait(ctx, func() bool { return ready(m.state.Current()) }))
+}
+
+func mapError(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return fmt.Errorf("%w: waiting for the shard map: %w", ErrUnavailable, err)
+	}
+	return err
+}
+
+func (m *member) grow(ctx context.Context, raise func(target int) int) (target int, err error) {
+	err = m.update(ctx, func(next *pb.Map) error {
+		target = raise(int(next.Target))
+		next.Target = uint32(target)
+		return checkShards(target)
+	})
+	if err != nil {
+		return 0, err
+	}
+	if err := m.await(ctx, func(current *pb.Map) bool { return int(current.Settled) >= target }); err != nil {
+		return target, fmt.Errorf("%w: the move to %d shards continues: %w", structures.ErrOutcomeUnknown, target, err)
+	}
+	return target, nil
+}
+
+func (m *member) leave(ctx context.Context) error {
+	if err := m.handle.Sync(ctx, nil); err != nil {
+		return mapError(err)
+	}
+	m.leaving.Add(1)
+	m.wake.notify()
+	var listed bool
+	err := m.await(ctx, func(current *pb.Map) bool {
+		listed = m.listed(current)
+		return !listed || !slices.ContainsFunc(current.Servers, func(s *pb.Server) bool {
+			return s.Node != m.self.Node && shardmap.Up(s) && !s.Leaving
+		})
+	})
+	if err == nil && listed {
+		err = copycat.ErrNoOtherNode
+	}
+	if err != nil {
+		m.leaving.Add(-1)
+		m.wake.notify()
+	}
+	return err
+}

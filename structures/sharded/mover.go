@@ -1,0 +1,107 @@
+package sharded
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+	"github.com/copycat-replication/copycat/structures/internal/shardmap"
+)
+
+const (
+	// stallAfter is how long a move may make no progress before the source's other owners join in.
+	stallAfter = 2 * time.Second
+	// movePatience bounds one step, so that a source without a quorum does not keep its slot.
+	movePatience = 30 * time.Second
+)
+
+var moveLimits = shard.Limits{Keys: 2048, Bytes: 1 << 20, ChunkBytes: 256 << 10}
+
+// mover passes one source shard's keys to a new shard.
+type mover struct {
+	index  uint32
+	source *replica
+	router *router
+	member *member
+	slots  chan struct{}
+	limits shard.Limits
+}
+
+// run works whenever keys are owed, until ctx ends or the replica stops.
+func (m *mover) run(ctx context.Context) error {
+	var seen pb.Progress
+	for since := time.Now(); ctx.Err() == nil; {
+		out, err := m.source.outgoing()
+		if err != nil {
+			return err
+		}
+		if out.Layout != seen.Layout {
+			m.member.wake.notify()
+		}
+		current := m.member.state.Current()
+		owes := out.Frozen() || int(out.Layout) < len(current.Shards)
+		if !owes || out.Progress != seen {
+			seen, since = out.Progress, time.Now()
+		}
+		if owes && (m.first(current) || time.Since(since) >= stallAfter) && m.moveSegment(ctx, seen) == nil {
+			continue
+		}
+		select {
+		case <-m.source.wake:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// first reports whether this is the first live server of the shard. That only saves duplicate work.
+func (m *mover) first(current *pb.Map) bool {
+	for _, node := range current.Shards[m.index].Serving {
+		if shardmap.Up(shardmap.Find(current, node)) {
+			return node == m.member.self.Node
+		}
+	}
+	return true
+}
+
+// moveSegment returns nil once the source is past from.
+func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
+	select {
+	case m.slots <- struct{}{}:
+		defer func() { <-m.slots }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	// Keys stay available at the source for as long as the destination cannot take them.
+	if err := m.send(ctx, &pb.Request{Type: pb.Request_HEAD, Shard: from.Layout}); err != nil {
+		return err
+	}
+	for {
+		out, err := m.source.outgoing()
+		if err != nil || out.Progress != from {
+			return err
+		}
+		if m.source.quorumLost.Load() {
+			return copycat.ErrNoQuorum
+		}
+		for _, step := range out.Steps(m.limits) {
+			if err := m.send(ctx, &pb.Request{Type: pb.Request_COMMAND, Shard: step.Shard, Command: step.Command}); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (m *mover) send(ctx context.Context, req *pb.Request) error {
+	ctx, cancel := context.WithTimeout(ctx, movePatience)
+	defer cancel()
+	_, err := m.router.ask(ctx, req)
+	if errors.Is(err, structures.ErrTooLarge) { // for a node's MaxProposalBytes
+		m.limits.ChunkBytes = max(uint32(len(req.Command.GetChunk().GetData()))/2, 1)
+	}
+	return err
+}

@@ -1,0 +1,129 @@
+package sharded
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+	"github.com/copycat-replication/copycat/structures/internal/shardmap"
+	"github.com/copycat-replication/copycat/structures/kv"
+)
+
+// MaxShards bounds the shards of a store.
+const MaxShards = shardmap.MaxShards
+
+const (
+	defaultShards        = 16
+	defaultTakeoverAfter = 10 * time.Second
+	maxTakeoverAfter     = 365 * 24 * time.Hour
+)
+
+// Option configures [Open].
+type Option func(*options)
+
+type options struct {
+	shards        int
+	takeoverAfter time.Duration
+	placement     []copycat.AllocationOption
+	codec         base.CodecOption
+}
+
+// WithShards sets the number of shards if Open creates the store: 16 by default. With 0, Open waits for
+// another server to create it.
+func WithShards(n int) Option { return func(o *options) { o.shards = n } }
+
+// WithTakeoverAfter sets how long this server may be down before others take over its shards: 10 s by
+// default. The shards' other owners serve them meanwhile.
+func WithTakeoverAfter(d time.Duration) Option { return func(o *options) { o.takeoverAfter = d } }
+
+// WithPlacement places the Raft groups that this server creates. Give all servers the same options.
+func WithPlacement(placement ...copycat.AllocationOption) Option {
+	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithCodec replaces copycat.DefaultCodec for this handle.
+func WithCodec[T any](codec copycat.Codec[T]) Option {
+	return func(o *options) { o.codec = base.WithCodec(codec) }
+}
+
+func newOptions(opts []Option) (options, error) {
+	o := options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter}
+	for _, opt := range opts {
+		if opt == nil {
+			return o, errNilOption
+		}
+		opt(&o)
+	}
+	if o.takeoverAfter <= 0 || o.takeoverAfter > maxTakeoverAfter {
+		return o, fmt.Errorf("%w: takeover delay %v must be positive and at most a year", structures.ErrInvalid, o.takeoverAfter)
+	}
+	if o.shards == 0 {
+		return o, nil
+	}
+	return o, checkShards(o.shards)
+}
+
+func checkShards(n int) error {
+	if n < 1 || n > MaxShards {
+		return fmt.Errorf("%w: %d shards, must be 1 to %d", structures.ErrInvalid, n, MaxShards)
+	}
+	return nil
+}
+
+// WriteOption modifies a put or a delete.
+type WriteOption func(request *pb.Write, change *kvpb.Write) error
+
+// keyOption makes an option that Commit refuses, since it has no key to apply it to.
+func keyOption(name string, apply WriteOption) WriteOption {
+	return func(request *pb.Write, change *kvpb.Write) error {
+		if change == nil {
+			return fmt.Errorf("%w: %s applies to one key, not to a batch", structures.ErrInvalid, name)
+		}
+		return apply(request, change)
+	}
+}
+
+// WithTTL makes the key expire after ttl, counted in log time from the put. A put without it clears the TTL.
+func WithTTL(ttl time.Duration) WriteOption {
+	return keyOption("a TTL", func(_ *pb.Write, change *kvpb.Write) error {
+		if change.Type != kvpb.Write_PUT {
+			return fmt.Errorf("%w: a delete takes no TTL", structures.ErrInvalid)
+		}
+		return kv.WithTTL(ttl)(change)
+	})
+}
+
+// IfRevision fails the write with [ErrConflict] unless the key has this revision. Revision 0 requires that
+// the key does not exist.
+func IfRevision(revision uint64) WriteOption {
+	return keyOption("a condition", func(request *pb.Write, change *kvpb.Write) error {
+		request.Revisions = append(request.Revisions, &kvpb.KeyCondition{Key: change.Key, Revision: revision})
+		return nil
+	})
+}
+
+// IfExists fails the write with [ErrConflict] unless the key exists.
+func IfExists() WriteOption {
+	return keyOption("a condition", func(request *pb.Write, change *kvpb.Write) error {
+		request.Existing = append(request.Existing, change.Key)
+		return nil
+	})
+}
+
+// WithIdempotencyKey makes a write or batch safe to repeat on any server: a repetition changes nothing and
+// returns the first result, even ErrConflict. The scope of id is the written key, or its tag. Each shard
+// remembers its latest 65,536 such writes. An empty id has no effect.
+func WithIdempotencyKey(id string) WriteOption {
+	return func(request *pb.Write, _ *kvpb.Write) error {
+		if id != "" {
+			request.Token = max(xxhash.Sum64String(id), 1)
+		}
+		return base.CheckSize("idempotency key", len(id), structures.MaxKeyBytes)
+	}
+}

@@ -1,0 +1,129 @@
+package sharded
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// maxWait bounds a request's wait for a moving key or an event. The router then asks again.
+const maxWait = time.Second
+
+// replica is this server's copy of a shard.
+type replica struct {
+	cc     copycat.CopyCat
+	id     *copycat.ID
+	server *pb.Server
+	handle *base.Handle[shard.Outcome]
+	state  *shard.Machine // guarded by handle
+	wake   signal         // for the mover
+
+	// Cached, because a status costs more than a read.
+	identity   atomic.Pointer[pb.Replica]
+	quorumLost atomic.Bool
+}
+
+func (r *replica) refresh() *pb.Group {
+	status, _ := r.cc.DataStructureStatus(r.id)
+	r.identity.Store(&pb.Replica{Node: r.server.Node, Name: r.server.Name, Role: status.Role})
+	r.quorumLost.Store(status.QuorumLost)
+	return &pb.Group{Leader: status.Leader, Term: status.Term, Voters: status.Voters}
+}
+
+func (r *replica) outgoing() (out shard.Outgoing, err error) {
+	err = r.handle.View(func() { out = r.state.Outgoing() })
+	return out, err
+}
+
+func (r *replica) serve(ctx context.Context, req *pb.Request) *pb.Response {
+	// Refusing at once leaves no doubt about a write, and keeps this shard's requests from piling up.
+	if req.Staleness == 0 && r.quorumLost.Load() {
+		return failure(copycat.ErrNoQuorum)
+	}
+	resp, err := r.answer(ctx, req)
+	if err != nil {
+		return failure(err)
+	}
+	return resp
+}
+
+func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
+	head := func() { resp = &pb.Response{Head: r.state.Head()} }
+	newEvents := func() bool { return r.state.Sequence() > req.Sequence }
+	switch req.Type {
+	case pb.Request_COMMAND:
+		return r.propose(ctx, req.Command)
+	case pb.Request_GET:
+		return r.get(ctx, req)
+	case pb.Request_LIST:
+		return r.list(ctx, req)
+	case pb.Request_EVENTS:
+		r.wait(ctx, newEvents)
+		err = r.handle.View(func() { resp = r.state.Events(string(req.Key), req.Sequence) })
+	case pb.Request_AWAIT:
+		r.wait(ctx, newEvents)
+		err = r.handle.View(head)
+	case pb.Request_HEAD:
+		err = r.handle.Read(ctx, nil, head)
+	case pb.Request_STATUS:
+		if err = r.handle.View(head); err == nil {
+			resp.Group = r.refresh()
+		}
+	default:
+		resp = &pb.Response{Code: pb.Code_MALFORMED}
+	}
+	return resp, err
+}
+
+func (r *replica) wait(ctx context.Context, ready func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	_ = r.handle.Wait(ctx, ready) // the caller answers in any case
+}
+
+func (r *replica) propose(ctx context.Context, cmd *pb.Command) (*pb.Response, error) {
+	if cmd == nil {
+		return &pb.Response{Code: pb.Code_MALFORMED}, nil
+	}
+	out, err := r.handle.Propose(ctx, cmd)
+	if out.Code == pb.Code_MOVING {
+		point, _ := shard.WritePoint(cmd.Write)
+		r.wait(ctx, func() bool { return r.state.Decides(point) })
+	}
+	return &pb.Response{Code: out.Code, Revision: out.Revision, Existed: out.Existed, Replayed: out.Replayed}, err
+}
+
+func (r *replica) get(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
+	if err = r.handle.Read(ctx, []copycat.ReadLevel{decodeLevel(req.Staleness)}, func() { resp = r.state.Get(req.Key) }); err != nil {
+		return nil, err
+	}
+	if resp.Code == pb.Code_MOVING {
+		r.wait(ctx, func() bool {
+			resp = r.state.Get(req.Key)
+			return resp.Code != pb.Code_MOVING
+		})
+	}
+	resp.Replica = r.identity.Load()
+	return resp, nil
+}
+
+func (r *replica) list(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
+	// A stale copy of a shard that is giving or taking keys could omit some, or repeat another shard's.
+	level := copycat.Linearizable
+	if err := r.handle.View(func() {
+		if r.state.Settled(req.Settled) {
+			level = decodeLevel(req.Staleness)
+		}
+	}); err != nil {
+		return nil, err
+	}
+	err = r.handle.Read(ctx, []copycat.ReadLevel{level}, func() {
+		resp = r.state.List(string(req.Key), string(req.After), int(min(req.Limit, MaxPage)))
+	})
+	return resp, err
+}

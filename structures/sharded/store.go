@@ -1,0 +1,140 @@
+package sharded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+)
+
+const (
+	// sessionTTL is how soon the shard map marks a silent server as down.
+	sessionTTL = 3 * time.Second
+	// mapPatience is how long Open waits for a current shard map before it settles for the stored one.
+	mapPatience = 3 * time.Second
+	// closePatience bounds the wait for a subscription's pending writes.
+	closePatience = 5 * time.Second
+	// tick is the period of the background loops, and their pause after an error.
+	tick = 250 * time.Millisecond
+)
+
+// Store is a server's handle on a sharded store with values of type T. It is safe for concurrent use. Its
+// calls wait out elections, moves and takeovers until their context ends, so give them a deadline.
+type Store[T any] struct {
+	values base.Values[T]
+	member *member
+	host   *host
+	router *router
+	heads  [MaxShards]headPoller
+
+	ctx    context.Context // ends, with the cause, when the store stops
+	stop   context.CancelCauseFunc
+	closed chan struct{} // closed when run returns
+}
+
+// Open makes the node a server of the named store, which it creates if necessary. It waits for no shard, and
+// on a restart not for the shard map's quorum either. A node can have one handle on a store at a time.
+// ctx bounds only this call.
+func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Store[T], error) {
+	wrap := func(err error) error { return fmt.Errorf("sharded %q: open: %w", name, err) }
+	o, err := newOptions(opts)
+	if err != nil {
+		return nil, wrap(err)
+	}
+	s := &Store[T]{closed: make(chan struct{})}
+	if s.values, err = base.NewValues[T](o.codec); err != nil {
+		return nil, wrap(err)
+	}
+	if err := base.CheckSize("name", len(name), structures.MaxKeyBytes-len(shardName("", MaxShards))); err != nil {
+		return nil, wrap(err)
+	}
+	if s.member, err = openMember(ctx, cc, name, o); err != nil {
+		return nil, err
+	}
+	s.ctx, s.stop = context.WithCancelCause(context.Background())
+	s.host = newHost(cc, name, o.placement, s.member)
+	s.router = &router{cc: cc, service: "sharded/" + name, self: &s.member.self, shardMap: &s.member.state, host: s.host, running: s.ctx}
+	unregister, err := copycat.HandleCalls(cc, s.router.service, s.host.handleCall)
+	if err != nil {
+		return nil, errors.Join(wrap(err), s.member.handle.Close(ctx))
+	}
+	go s.run(unregister)
+	if err := s.member.await(ctx, s.member.listed); err != nil {
+		_ = s.Close(ctx) // finishes in the background if ctx has ended
+		return nil, wrap(err)
+	}
+	return s, nil
+}
+
+// run owns the background work, which ends with Close or with the shard map's subscription.
+func (s *Store[T]) run(unregister func()) {
+	defer close(s.closed)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { s.member.run(s.ctx, s.host.layouts) })
+	tasks.Go(func() { s.host.run(s.ctx, s.router) })
+	select {
+	case <-s.ctx.Done():
+	case <-s.member.handle.Done():
+		s.stop(s.member.handle.Err())
+	}
+	unregister()
+	closeHandle(s.member.handle)
+	tasks.Wait()
+}
+
+func closeHandle[R any](h *base.Handle[R]) {
+	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+	defer cancel()
+	_ = h.Close(ctx) // without a quorum, it finishes in the background
+}
+
+// Close stops the server, as for a restart: it keeps its shards for the time of [WithTakeoverAfter]. If ctx
+// ends first, closing continues in the background. Later calls return structures.ErrClosed.
+func (s *Store[T]) Close(ctx context.Context) error {
+	s.stop(structures.ErrClosed)
+	select {
+	case <-s.closed:
+		return nil
+	case <-ctx.Done():
+		return s.wrap("close", ctx.Err())
+	}
+}
+
+// Leave waits until other servers serve all of this one's shards, and then closes the store. If the handover
+// fails, the node remains a server. The last live server gets copycat.ErrNoOtherNode. To move the node's Raft
+// replicas too, call its Leave afterwards.
+func (s *Store[T]) Leave(ctx context.Context) error {
+	if err := s.member.leave(ctx); err != nil {
+		return s.wrap("leave", err)
+	}
+	return s.Close(ctx)
+}
+
+// Grow raises the number of shards to at least n and waits until the keys have moved. It is safe to repeat.
+// Once recorded, the change completes even if ctx ends or this server dies.
+func (s *Store[T]) Grow(ctx context.Context, n int) error {
+	err := checkShards(n)
+	if err == nil {
+		_, err = s.member.grow(ctx, func(target int) int { return max(target, n) })
+	}
+	return s.wrap("grow", err)
+}
+
+// AddShard is Grow to one more than the present target, and returns that number.
+func (s *Store[T]) AddShard(ctx context.Context) (shards int, err error) {
+	shards, err = s.member.grow(ctx, func(target int) int { return target + 1 })
+	return shards, s.wrap("add shard", err)
+}
+
+// ShardOf returns the key's shard among the settled ones in this server's copy of the shard map.
+func (s *Store[T]) ShardOf(key string) int {
+	return int(shard.Owner(shard.Point(key), s.router.settled()))
+}
+
+func (s *Store[T]) wrap(op string, err error) error { return s.member.handle.Wrap(op, err) }

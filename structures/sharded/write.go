@@ -1,0 +1,122 @@
+package sharded
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// Result describes a successful write.
+type Result struct {
+	Shard    int
+	Revision uint64 // the shard's after the write, and so that of each key that was put
+	Existed  bool   // the last put or delete found its key
+	Replayed bool   // an earlier attempt with the same idempotency key produced this result
+}
+
+// Put sets the key's value. Like every write, it has had no effect if it fails with an error that does not
+// match structures.ErrOutcomeUnknown.
+func (s *Store[T]) Put(ctx context.Context, key string, value T, opts ...WriteOption) (Result, error) {
+	result, err := s.Batch().Put(key, value, opts...).commit(ctx, nil)
+	return result, s.wrap("put", err)
+}
+
+// Delete removes the key. Deleting an absent key succeeds and changes nothing.
+func (s *Store[T]) Delete(ctx context.Context, key string, opts ...WriteOption) (Result, error) {
+	result, err := s.Batch().Delete(key, opts...).commit(ctx, nil)
+	return result, s.wrap("delete", err)
+}
+
+// Batch collects writes that take effect together, in order, or not at all. Conditions refer to the state
+// before the batch. All keys must share a {tag}, even if they are on one shard now, so that a batch that works
+// today still works with more shards. A Batch is not safe for concurrent use.
+type Batch[T any] struct {
+	s     *Store[T]
+	write pb.Write
+	err   error // the first invalid argument
+}
+
+// Batch returns an empty batch.
+func (s *Store[T]) Batch() *Batch[T] { return &Batch[T]{s: s} }
+
+// Put adds a put of a copy of value.
+func (b *Batch[T]) Put(key string, value T, opts ...WriteOption) *Batch[T] {
+	data, err := b.s.values.Encode(value)
+	b.err = cmp.Or(b.err, err)
+	return b.add(key, &kvpb.Write{Value: data}, opts)
+}
+
+// Delete adds the deletion of a key.
+func (b *Batch[T]) Delete(key string, opts ...WriteOption) *Batch[T] {
+	return b.add(key, &kvpb.Write{Type: kvpb.Write_DELETE}, opts)
+}
+
+// Require is [IfRevision] for a key that the batch need not write.
+func (b *Batch[T]) Require(key string, revision uint64) *Batch[T] {
+	b.err = cmp.Or(b.err, base.CheckKey("key", key))
+	b.write.Revisions = append(b.write.Revisions, &kvpb.KeyCondition{Key: []byte(key), Revision: revision})
+	return b
+}
+
+func (b *Batch[T]) add(key string, change *kvpb.Write, opts []WriteOption) *Batch[T] {
+	change.Key = []byte(key)
+	b.err = cmp.Or(b.err, base.CheckKey("key", key), applyOptions(&b.write, change, opts))
+	b.write.Writes = append(b.write.Writes, change)
+	return b
+}
+
+func applyOptions(request *pb.Write, change *kvpb.Write, opts []WriteOption) error {
+	for _, opt := range opts {
+		if opt == nil {
+			return errNilOption
+		}
+		if err := opt(request, change); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Commit applies the batch, or reports its first invalid argument. The only valid option is [WithIdempotencyKey].
+func (b *Batch[T]) Commit(ctx context.Context, opts ...WriteOption) (Result, error) {
+	result, err := b.commit(ctx, opts)
+	return result, b.s.wrap("batch", err)
+}
+
+func (b *Batch[T]) commit(ctx context.Context, opts []WriteOption) (Result, error) {
+	w := b.write
+	if err := cmp.Or(b.err, applyOptions(&w, nil, opts), base.CheckSize("batch", w.Size(), structures.MaxCommandBytes)); err != nil {
+		return Result{}, err
+	}
+	point, ok := shard.WritePoint(&w)
+	if !ok {
+		return Result{}, unroutable(shard.Keys(&w))
+	}
+	if w.Token != 0 {
+		w.Fingerprint = xxhash.Sum64(base.Encode(&w))
+	}
+	req := &pb.Request{Type: pb.Request_COMMAND, Command: &pb.Command{Write: &w}}
+	resp, err := b.s.router.askOwner(ctx, req, point)
+	if err != nil {
+		return Result{}, err
+	}
+	return Result{Shard: int(req.Shard), Revision: resp.Revision, Existed: resp.Existed, Replayed: resp.Replayed}, nil
+}
+
+// unroutable explains why keys have no common point.
+func unroutable(keys [][]byte) error {
+	for _, key := range keys {
+		if shard.Tag(string(key)) != shard.Tag(string(keys[0])) {
+			return fmt.Errorf("keys %q and %q: %w", keys[0], key, ErrCrossShard)
+		}
+	}
+	return fmt.Errorf("%w: empty batch", structures.ErrInvalid)
+}
