@@ -36,6 +36,9 @@ func (n *node) claimID(self datadir.Identity) error {
 			return fmt.Errorf("%s: %w (%s)", n.cfg.CopyCatDataDir, err, duplicateRemedy)
 		}
 	}
+	if err := n.ctx.Err(); err != nil { // an interrupted check proves nothing
+		return err
+	}
 	own, _ := g.Node(self.Node)
 	if slices.Index(self.Addresses, own.Address) == 0 {
 		return nil

@@ -68,6 +68,9 @@ func (n *node) askPeers() (id.Cluster, error) {
 // foundCluster makes a cluster of this node. That it did so is durable before
 // anything follows from it: a crash in between is made good at the next start.
 func (n *node) foundCluster() error {
+	if err := n.ctx.Err(); err != nil { // the peers have not had their time to answer
+		return err
+	}
 	if n.cfg.NonVoting {
 		return configFault("a NonVoting node cannot start a cluster: set PeersToContact")
 	}

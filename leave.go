@@ -53,6 +53,25 @@ const farewellTime = 5 * time.Second
 
 // Leave implements CopyCat.
 func (n *node) Leave(ctx context.Context) error {
+	err := n.depart(ctx)
+	if err == nil {
+		n.Shutdown()
+	}
+	return err
+}
+
+// leaveOnRequest is Leave for copycat leave. Shutdown waits for the answer to that request, so it
+// runs beside it. The program's own call of Shutdown waits for it in turn.
+func (n *node) leaveOnRequest(ctx context.Context) error {
+	err := n.depart(ctx)
+	if err == nil {
+		go n.Shutdown()
+	}
+	return err
+}
+
+// depart moves all replicas away and tells the other nodes.
+func (n *node) depart(ctx context.Context) error {
 	ctx, cancel := n.within(ctx)
 	defer cancel()
 	if n.ctx.Err() != nil {
@@ -71,7 +90,6 @@ func (n *node) Leave(ctx context.Context) error {
 	if err := n.gossip.Load().Leave(farewell); err != nil {
 		n.log.Warn("the others were not told", "error", err)
 	}
-	n.Shutdown()
 	return nil
 }
 

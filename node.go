@@ -75,7 +75,17 @@ func NewCopyCat(config *Config) (CopyCat, error) {
 	return newNode(config, environment{fs: vfs.OS{}})
 }
 
+// NewCopyCatContext is NewCopyCat, but stops waiting for DNS and peers when ctx ends, and returns
+// ctx's error then. Once it has returned a node, ctx has no effect.
+func NewCopyCatContext(ctx context.Context, config *Config) (CopyCat, error) {
+	return newNodeContext(ctx, config, environment{fs: vfs.OS{}})
+}
+
 func newNode(config *Config, env environment) (CopyCat, error) {
+	return newNodeContext(context.Background(), config, env)
+}
+
+func newNodeContext(ctx context.Context, config *Config, env environment) (CopyCat, error) {
 	if config == nil {
 		return nil, configFault("config is nil")
 	}
@@ -96,7 +106,14 @@ func newNode(config *Config, env environment) (CopyCat, error) {
 	}
 	n := &node{cfg: cfg, env: env, log: cfg.Logger, files: vfs.NewGuard(env.fs), configWarnings: warnings}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	if err := n.start(); err != nil {
+	detach := context.AfterFunc(ctx, n.cancel)
+	if err = ctx.Err(); err == nil {
+		err = n.start()
+	}
+	if !detach() {
+		err = ctx.Err()
+	}
+	if err != nil {
 		n.Shutdown()
 		return nil, fmt.Errorf("start CopyCat: %w", err)
 	}

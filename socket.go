@@ -15,7 +15,7 @@ import (
 func (n *node) serveStatus(self datadir.Identity) {
 	s, err := nodestatus.Serve(n.cfg.CopyCatDataDir, self.NodeID, n.log, nodestatus.Answers{
 		Status:   func() nodestatus.Status { return publicStatus(n.Status()) },
-		Holdings: n.holdings, Forget: n.forget, Health: n.health, RemoveNode: n.removeNode,
+		Holdings: n.holdings, Forget: n.forget, Health: n.health, RemoveNode: n.removeNode, Leave: n.leaveOnRequest,
 	})
 	if err != nil {
 		n.log.Warn("copycat status will not reach this node", "error", err)

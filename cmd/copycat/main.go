@@ -1,5 +1,5 @@
-// Command copycat looks at the nodes of CopyCat, and helps where they cannot help
-// themselves. copycat -h lists what it does; docs/reference/cli.md says when to use it.
+// Command copycat sets up, runs, inspects and repairs CopyCat nodes.
+// copycat -h lists what it does; docs/reference/cli.md says when to use it.
 package main
 
 import (
@@ -32,16 +32,22 @@ const usage = `usage: copycat COMMAND [FLAGS] DIR
 
 DIR is the data directory of a node (CopyCatDataDir). Use the same user as the node.
 
+to set up a cluster:
+  keygen       create a cluster key
+  certs        create a cluster CA and node certificates
+  serve        run a node that stores replicas, without application code
 while the node runs:
   status       show who is there, who leads, who is behind, and what is wrong
   wait         return when a node can be stopped without stopping a structure
   forget       delete a structure of which no replica is left
+  leave        move the replicas off the node, and take it out of the cluster
   remove-node  remove another node that is permanently gone
 while it is stopped:
   recover      bring back structures that have lost a majority of their voters for good
   purge        remove replicas that the node keeps, and does not use any more
 at any time:
   inspect      show what DIR holds, and what of it is damaged; this changes nothing
+  version      print the version of this build
 
 copycat COMMAND -h says more, and lists the flags.
 exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found damage
@@ -55,6 +61,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	}
 	commands := map[string]func(context.Context, *flag.FlagSet, []string, io.Reader, io.Writer) error{
 		"status": status, "wait": wait, "inspect": inspect, "recover": rebuild, "purge": purge, "forget": forget, "remove-node": removeNode,
+		"serve": serve, "leave": leave, "keygen": keygen, "certs": certs, "version": version, "-version": version, "--version": version,
 	}
 	command, ok := commands[args[0]]
 	switch {
@@ -85,7 +92,9 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 // explain has -h print how a command is typed, what it does, and its flags.
 func explain(flags *flag.FlagSet, args, text string) {
 	flags.Usage = func() {
-		fmt.Fprintf(flags.Output(), "usage: %s %s\n\n%s\n\nflags:\n", flags.Name(), args, text)
+		heading := ""
+		flags.VisitAll(func(*flag.Flag) { heading = "\nflags:\n" })
+		_, _ = fmt.Fprintf(flags.Output(), "usage: %s %s\n\n%s\n%s", flags.Name(), args, text, heading)
 		flags.PrintDefaults()
 	}
 }
@@ -111,6 +120,5 @@ func parse(flags *flag.FlagSet, args []string, many bool) ([]string, error) {
 	default:
 		return dirs, nil
 	}
-	fmt.Fprintf(flags.Output(), "%s: %s\n%s -h says more\n", flags.Name(), what, flags.Name())
-	return nil, errUsage
+	return nil, usageError(flags, what)
 }

@@ -9,7 +9,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
-func TestMain(m *testing.M) { os.Exit(nodetest.Run(m)) }
+func TestMain(m *testing.M) {
+	if os.Getenv(asCommand) != "" {
+		runAsCommand()
+	}
+	os.Exit(nodetest.Run(m))
+}
 
 // TestUsage has the command typed as people do who need help with it.
 func TestUsage(t *testing.T) {

@@ -38,6 +38,11 @@ func TestReferenceMatchesHelp(t *testing.T) {
 		_, section, _ := strings.Cut(string(page), "\n## copycat "+command+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
 		documented, flags := find("^\\| `(-[a-z-]+)` \\| \\S", section), find(`^  (-[a-z-]+)`, help(command))
+		if command == "serve" { // the table of Config fields lists the rest
+			fields, err := os.ReadFile("../../docs/reference/config.md")
+			noError(t, err)
+			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", string(fields))...))))
+		}
 		if !slices.Equal(documented, flags) {
 			t.Errorf("copycat %s: documented flags %v, want %v", command, documented, flags)
 		}

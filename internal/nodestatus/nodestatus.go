@@ -192,6 +192,7 @@ type Answers struct {
 	Holdings func(ctx context.Context, structure string) (Holdings, error)
 	Health   func(ctx context.Context) (Health, error)
 	Forget   func(ctx context.Context, structure string, birth uint64) error
+	Leave    func(ctx context.Context) error
 	// RemoveNode changes nothing unless apply is set.
 	RemoveNode func(ctx context.Context, node string, apply bool) (Removal, error)
 }
@@ -239,6 +240,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 		defer cancel()
 		return answers.Health(ctx)
 	}))
+	mux.HandleFunc("POST /leave", serveLeave(answers.Leave))
 	mux.HandleFunc("POST /forget", answer(callTimeout, func(ctx context.Context, q url.Values) (any, error) {
 		birth, err := strconv.ParseUint(q.Get("birth"), 10, 64)
 		if err != nil {
@@ -375,6 +377,9 @@ func call(ctx context.Context, method, dir, what string, answer any) error {
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return fmt.Errorf("node on %s: %w", dir, err)
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		return fmt.Errorf("node on %s: %s: it runs a version without this command: %w", dir, resp.Status, errors.ErrUnsupported)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("node on %s: %s: %s", dir, resp.Status, strings.TrimSpace(string(body)))

@@ -22,6 +22,11 @@ type Issued struct {
 // if there is none. The certificates last until expiry, or the authority's if that is earlier.
 // An existing node is fs.ErrExist. After an error, dir holds what it held before.
 func Issue(dir string, nodes []Node, now, expiry time.Time) (issued Issued, err error) {
+	for _, n := range nodes {
+		if _, err := os.Lstat(filepath.Join(dir, n.Name)); err == nil {
+			return issued, fmt.Errorf("%s: %w", filepath.Join(dir, n.Name), fs.ErrExist)
+		}
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return issued, err
 	}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/setting"
+)
+
+type serveOptions struct {
+	config *copycat.Config
+	http   string // empty: no HTTP server
+	stay   bool
+}
+
+// serve runs a node without subscriptions.
+func serve(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) (err error) {
+	o, err := parseServe(flags, args)
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+
+	var web adminServer
+	if o.http != "" { // first, so that a taken port does not cost the cluster a join and a failure
+		if err := web.listen(o.http, o.config.Logger); err != nil {
+			return fmt.Errorf("-http: %w", err)
+		}
+		defer func() { err = errors.Join(err, web.close()) }()
+	}
+	cc, err := copycat.NewCopyCatContext(ctx, o.config)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return nil
+	case errors.Is(err, copycat.ErrConfig):
+		return usageError(flags, err.Error())
+	case errors.Is(err, copycat.ErrAddressInUse):
+		return fmt.Errorf("%w (-port 0 -gossip-port 0 picks free ports)", err)
+	case err != nil:
+		return err
+	}
+	defer cc.Shutdown()
+	web.attach(cc)
+	defer web.detach()
+	if _, err := fmt.Fprintln(out, readyLine(cc.Status(), web.url)); err != nil {
+		return err
+	}
+	for events := cc.Events(1).C; events != nil || o.stay; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-web.ended:
+			return nil // close reports why
+		case _, running := <-events:
+			if !running { // only copycat leave shuts the node down
+				web.detach()
+				events = nil
+			}
+		}
+	}
+	return nil
+}
+
+func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
+	o := &serveOptions{config: copycat.DefaultConfig()}
+	o.config.Logger = slog.New(slog.NewTextHandler(flags.Output(), nil))
+	own := setting.Register(flags, "COPYCAT_", []setting.Setting{
+		{Name: "http", Usage: "`[host:]port` for the status page, metrics and probes; the default host is 127.0.0.1", Parse: func(text string) (err error) {
+			o.http, err = httpAddress(text)
+			return err
+		}},
+		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
+	})
+	apply := o.config.RegisterFlags(flags)
+	explain(flags, "[FLAGS]", "Runs a node that stores replicas and votes, without application code, until SIGTERM, Ctrl-C or copycat leave.\n"+
+		"A flag overrides the environment variable shown beside it.")
+	if err := parseAtMost(flags, args, 0, "write -dir DIR, -peers A,B and -bootstrap=false"); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(own.Apply(os.LookupEnv), apply()); err != nil {
+		return nil, usageError(flags, err.Error())
+	}
+	return o, nil
+}
+
+func readyLine(s copycat.Status, url string) string {
+	line := fmt.Sprintf("ready id=%s cluster=%s gossip=%s copycat=%s", s.NodeID, s.ClusterID, s.GossipAddress, s.CopyCatAddress)
+	if url != "" {
+		line += " http=" + url
+	}
+	return line
+}
