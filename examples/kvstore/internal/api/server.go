@@ -1,0 +1,159 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/admin"
+	"github.com/copycat-replication/copycat/structures/sharded"
+)
+
+const keysPath = "/v1/keys/"
+
+// Limits bound each request.
+type Limits struct {
+	KeyChars   int
+	ValueBytes int
+	Timeout    time.Duration // for the store's answer
+}
+
+// Server serves the store below /v1/ and the node's admin pages everywhere else.
+type Server struct {
+	cc     copycat.CopyCat
+	limits Limits
+	admin  http.Handler
+
+	store  *sharded.Store[[]byte] // set before opened closes
+	opened chan struct{}
+
+	running context.Context
+	stop    context.CancelCauseFunc
+}
+
+// NewServer returns a server whose requests for the store wait for Run. Its watches end with ctx.
+func NewServer(ctx context.Context, cc copycat.CopyCat, limits Limits) *Server {
+	s := &Server{cc: cc, limits: limits, admin: admin.Handler(cc), opened: make(chan struct{})}
+	s.running, s.stop = context.WithCancelCause(ctx)
+	return s
+}
+
+// Run serves the store until NewServer's context ends or the server leaves. It returns the cause.
+func (s *Server) Run(store *sharded.Store[[]byte]) error {
+	s.store = store
+	close(s.opened)
+	<-s.running.Done()
+	return context.Cause(s.running)
+}
+
+type route struct {
+	serve      func(*Server, context.Context, http.ResponseWriter, *http.Request) error
+	parameters []string
+}
+
+// routes replaces http.ServeMux, which would redirect keys that contain "//" or "..".
+var routes = map[string]map[string]route{
+	keysPath: {
+		"GET":    {(*Server).get, []string{"consistency"}},
+		"HEAD":   {(*Server).get, []string{"consistency"}},
+		"PUT":    {(*Server).put, []string{"consistency", "ttl"}},
+		"DELETE": {(*Server).delete, []string{"consistency"}},
+	},
+	"/v1/keys":   {"GET": {(*Server).list, []string{"prefix", "limit", "cursor", "consistency"}}},
+	"/v1/watch":  {"GET": {(*Server).watch, []string{"prefix", "cursor"}}},
+	"/v1/batch":  {"POST": {(*Server).batch, nil}},
+	"/v1/shards": {"GET": {(*Server).status, nil}, "PUT": {(*Server).grow, []string{"count"}}},
+	"/v1/health": {"GET": {(*Server).health, nil}},
+	"/v1/leave":  {"POST": {(*Server).leave, nil}},
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case strings.HasPrefix(r.URL.Path, "/v1/"):
+		if err := s.dispatch(w, r); err != nil {
+			fail(w, err)
+		}
+	case r.URL.Path == "/readyz" && !s.isOpen():
+		fail(w, errStarting)
+	default:
+		s.admin.ServeHTTP(w, r)
+	}
+}
+
+var errStarting = errors.New("the server is starting and waits for the shard map")
+
+func (s *Server) isOpen() bool {
+	select {
+	case <-s.opened:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) (err error) {
+	methods := routes[r.URL.Path]
+	if key, ok := strings.CutPrefix(r.URL.Path, keysPath); ok {
+		if err := s.limits.checkKey(key); err != nil {
+			return err
+		}
+		methods = routes[keysPath]
+	}
+	if methods == nil {
+		return refuse(http.StatusNotFound, "no such route; keys are below "+keysPath)
+	}
+	route, ok := methods[r.Method]
+	if !ok {
+		allowed := strings.Join(slices.Sorted(maps.Keys(methods)), ", ")
+		w.Header().Set("Allow", allowed)
+		return refuse(http.StatusMethodNotAllowed, "the method must be one of "+allowed)
+	}
+	// ParseForm would consume a body that has curl's default Content-Type.
+	if r.Form, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+		return invalid("query: " + err.Error())
+	}
+	for name, values := range r.Form {
+		if !slices.Contains(route.parameters, name) || len(values) > 1 {
+			return invalid(fmt.Sprintf("parameter %q is unknown or repeated; this request takes %v", name, route.parameters))
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), s.limits.Timeout)
+	defer cancel()
+	select {
+	case <-s.opened:
+		return route.serve(s, ctx, w, r)
+	case <-ctx.Done():
+		return errStarting
+	}
+}
+
+// encode writes m as one line.
+func encode[M message](w io.Writer, m M) error {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e.Encode(m)
+}
+
+func reply[M message](w http.ResponseWriter, status int, m M) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_ = encode(w, m) // fails only if the client is gone
+}
+
+func fail(w http.ResponseWriter, err error) {
+	e := errorOf(err)
+	if e.Status == http.StatusRequestEntityTooLarge {
+		w.Header().Set("Connection", "close") // or net/http would read the body before it answers
+	}
+	reply(w, e.Status, e)
+}

@@ -1,0 +1,64 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/copycat-replication/copycat/structures/sharded"
+)
+
+// heartbeat is the longest silence on a watch. Either end gives up after three.
+const heartbeat = 5 * time.Second
+
+// watch streams server-sent events. Each id is a cursor that any server accepts.
+func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.Request) error {
+	from := cmp.Or(r.Header.Get("Last-Event-ID"), r.Form.Get("cursor"))
+	watcher, err := s.store.Watch(opening, r.Form.Get("prefix"), sharded.Cursor(from))
+	if err != nil {
+		return err
+	}
+	defer watcher.Close()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	defer context.AfterFunc(s.running, cancel)()
+
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	frame := fmt.Appendf(nil, "id: %s\n\n", watcher.Cursor())
+	for send(w, frame) == nil && err == nil && ctx.Err() == nil {
+		frame, err = nextFrame(ctx, watcher)
+	}
+	return nil
+}
+
+// nextFrame returns an event, a heartbeat or, together with an error, the last frame.
+func nextFrame(ctx context.Context, watcher *sharded.Watcher[[]byte]) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeat)
+	defer cancel()
+	var frame bytes.Buffer
+	e, err := watcher.Next(ctx)
+	switch {
+	case err == nil:
+		fmt.Fprintf(&frame, "id: %s\ndata: ", e.Cursor)
+		err = encode(&frame, Event{e.Type.String(), entryOf(e.Entry)})
+	case ctx.Err() != nil:
+		return fmt.Appendf(nil, "id: %s\n\n", watcher.Cursor()), nil
+	default:
+		frame.WriteString("event: error\ndata: ")
+		err = cmp.Or(encode(&frame, errorOf(err)), err)
+	}
+	return append(frame.Bytes(), '\n'), err
+}
+
+func send(w http.ResponseWriter, frame []byte) error {
+	control := http.NewResponseController(w)
+	if err := control.SetWriteDeadline(time.Now().Add(3 * heartbeat)); err != nil {
+		return err
+	}
+	_, err := w.Write(frame)
+	return cmp.Or(err, control.Flush())
+}

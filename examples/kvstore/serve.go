@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
+	"github.com/copycat-replication/copycat/structures/sharded"
+)
+
+func serve(ctx context.Context, flags *flag.FlagSet, args []string) error {
+	o, err := parseOptions(flags, args)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	if o.stopOnEOF {
+		go func() { // ends with the process
+			_, _ = io.Copy(io.Discard, os.Stdin)
+			stop()
+		}()
+	}
+	if err = runServer(ctx, o); errors.Is(err, api.ErrLeft) {
+		say(local.Left)
+		return nil
+	}
+	return unlessInterrupted(ctx, err)
+}
+
+func runServer(ctx context.Context, o *options) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	listener, url, err := o.listen()
+	if err != nil {
+		return err
+	}
+	loopback := listener.Addr().(*net.TCPAddr).IP.IsLoopback()
+	if !loopback && o.token == "" {
+		o.node.Logger.Warn("anyone who reaches this address can read and write: set KVSTORE_TOKEN", "http", url)
+	}
+
+	cc, err := join(ctx, o.node)
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	defer cc.Shutdown()
+
+	server := api.NewServer(ctx, cc, o.limits)
+	web := &http.Server{
+		Handler:           api.Protect(server, o.token, loopback),
+		ReadHeaderTimeout: 10 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      30*time.Second + o.limits.Timeout,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    64 << 10,
+	}
+	go func() { stop(web.Serve(listener)) }()
+	fmt.Printf(local.Listening, url, cc.Status().GossipAddress)
+
+	store, err := sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))
+	if err != nil {
+		return errors.Join(err, web.Close())
+	}
+	err = server.Run(store)
+
+	grace, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	return errors.Join(err, web.Shutdown(grace), store.Close(grace))
+}
+
+// unlessInterrupted makes Ctrl-C the normal end of a command.
+func unlessInterrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
