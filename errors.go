@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -33,6 +34,16 @@ var (
 	ErrNeverCommitted = raftgroup.ErrNeverCommitted
 	// ErrOutcomeUnknown: it may have been committed, or may yet be.
 	ErrOutcomeUnknown = raftgroup.ErrOutcomeUnknown
+)
+
+// Errors of backup and restore.
+var (
+	// ErrBackupIncomplete: Backup failed, or the stream being read is that of a failed Backup.
+	ErrBackupIncomplete = backupfile.ErrIncomplete
+	// ErrBackupCorrupt: the stream is truncated, altered, or not a backup.
+	ErrBackupCorrupt = backupfile.ErrCorrupt
+	// ErrNotEmpty: the target directory of Restore has other content.
+	ErrNotEmpty = datadir.ErrNotEmpty
 )
 
 // Errors of subscriptions, and of calls about one data structure.

@@ -14,6 +14,7 @@ import (
 // node that cannot do so runs all the same.
 func (n *node) serveStatus(self datadir.Identity) {
 	s, err := nodestatus.Serve(n.cfg.CopyCatDataDir, self.NodeID, n.log, nodestatus.Answers{
+		Backup: n.serveBackup, Restore: n.serveRestore,
 		Status:   func() nodestatus.Status { return publicStatus(n.Status()) },
 		Holdings: n.holdings, Forget: n.forget, Health: n.health, RemoveNode: n.removeNode, Leave: n.leaveOnRequest,
 	})

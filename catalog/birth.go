@@ -218,10 +218,15 @@ func (s *Service) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.
 	if err != nil {
 		return t, err
 	}
+	s.holdToken(t)
+	return t, nil
+}
+
+// holdToken keeps the sweeper away from a token until forgetToken.
+func (s *Service) holdToken(t raftgroup.Token) {
 	s.mu.Lock()
 	s.active[t] = struct{}{}
 	s.mu.Unlock()
-	return t, nil
 }
 
 func (s *Service) forgetToken(t raftgroup.Token) {

@@ -185,16 +185,19 @@ func (s *Service) Close() error {
 // It is for the node that starts a cluster, and for no other: a second founding
 // in a cluster would be a second catalog.
 func (s *Service) FoundCatalog() error {
-	err := s.cfg.Engine.Found(raftgroup.Genesis{
-		Group:   id.Group{Structure: ID, Incarnation: Incarnation},
-		Members: map[id.Replica]id.Node{1: s.cfg.Node},
-		// Births are few and small: a snapshot every few thousand keeps the log short.
-		Options: raftgroup.Options{Voters: 5, SnapshotEntries: 4096, SnapshotBytes: 4 << 20},
-	})
-	if err != nil {
+	if err := s.cfg.Engine.Found(foundingGenesis(s.cfg.Node)); err != nil {
 		return fmt.Errorf("found the catalog: %w", err)
 	}
 	return nil
+}
+
+func foundingGenesis(node id.Node) raftgroup.Genesis {
+	return raftgroup.Genesis{
+		Group:   id.Group{Structure: ID, Incarnation: Incarnation},
+		Members: map[id.Replica]id.Node{1: node},
+		// Births are few and small: a snapshot every few thousand keeps the log short.
+		Options: raftgroup.Options{Voters: 5, SnapshotEntries: 4096, SnapshotBytes: 4 << 20},
+	}
 }
 
 // spawn runs f as a task that Close waits for; not after Close.

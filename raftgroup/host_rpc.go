@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -85,9 +86,12 @@ func (srv rpcServer) replicaAsked(request []byte, req interface {
 // MaxMethod is the highest RPC method number that a host answers.
 const MaxMethod uint16 = wire.LastMethod
 
-// HandleStream serves a snapshot's file to another node. If it turns out to be damaged
+// HandleStream serves an export or a snapshot's file to another node. If the file turns out to be damaged
 // here, this node gets it again too.
 func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w io.Writer) (err error) {
+	if request, ok := bytes.CutPrefix(request, []byte(exportPrefix)); ok {
+		return rpcServer{h}.serveExport(ctx, request, w)
+	}
 	var req grouppb.FetchRequest
 	g, err := rpcServer{h}.replicaAsked(request, &req)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 type Reader struct {
 	group   uint64
 	file    vfs.File
+	chunks  io.ReaderAt // file, perhaps uncached
 	stream  *stream
 	trailer trailer
 	buf     []byte // a chunk
@@ -30,7 +31,7 @@ func (s *Store) Open(group uint64, ref Ref) (*Reader, error) {
 	if err != nil {
 		return nil, inGroup(group, "open", err)
 	}
-	return &Reader{group: group, file: f.file, stream: f.stream, trailer: f.trailer}, nil
+	return &Reader{group: group, file: f.file, chunks: f.file, stream: f.stream, trailer: f.trailer}, nil
 }
 
 func (s *Store) openRef(group uint64, ref Ref) (*openedFile, error) {
@@ -63,6 +64,13 @@ func (r *Reader) Head() Head { return r.stream.head }
 // UserSize returns how many bytes Read will give in total, as the trailer
 // says. If the file is damaged Read fails before or after as many.
 func (r *Reader) UserSize() int64 { return int64(r.trailer.userBytes) }
+
+// BypassCache keeps a large file out of the page cache, which is slower and disturbs commits less.
+func (r *Reader) BypassCache() {
+	if r.stream.size >= uncachedFrom {
+		r.chunks = vfs.Uncached(r.file)
+	}
+}
 
 // Read gives the user's bytes, each only after its chunk has checked, and
 // io.EOF only after the whole file has. A file that does not check gives a
@@ -99,7 +107,7 @@ func (r *Reader) readChunk() error {
 			r.buf = make([]byte, max(st.need, int(min(st.room(), maxChunk))))
 		}
 		piece := r.buf[:st.need]
-		if err := readFull(r.file, piece, st.pos); err != nil {
+		if err := readFull(r.chunks, piece, st.pos); err != nil {
 			return st.readErr(err)
 		}
 		user, err := st.next(piece)

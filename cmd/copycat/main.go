@@ -39,6 +39,7 @@ to set up a cluster:
 while the node runs:
   status       show who is there, who leads, who is behind, and what is wrong
   wait         return when a node can be stopped without stopping a structure
+  backup       write a backup of the whole cluster to a file
   forget       delete a structure of which no replica is left
   leave        move the replicas off the node, and take it out of the cluster
   remove-node  remove another node that is permanently gone
@@ -46,6 +47,7 @@ while it is stopped:
   recover      bring back structures that have lost a majority of their voters for good
   purge        remove replicas that the node keeps, and does not use any more
 at any time:
+  restore      verify a backup, or restore it into an empty DIR or a running cluster
   inspect      show what DIR holds, and what of it is damaged; this changes nothing
   version      print the version of this build
 
@@ -60,6 +62,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		return 2
 	}
 	commands := map[string]func(context.Context, *flag.FlagSet, []string, io.Reader, io.Writer) error{
+		"backup": backUp, "restore": restoreBackup,
 		"status": status, "wait": wait, "inspect": inspect, "recover": rebuild, "purge": purge, "forget": forget, "remove-node": removeNode,
 		"serve": serve, "leave": leave, "keygen": keygen, "certs": certs, "version": version, "-version": version, "--version": version,
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"io"
 	"os"
@@ -134,9 +135,9 @@ func (c *servedCluster) program(t *testing.T, name string, flags ...string) copy
 	return cc
 }
 
-func noError(t *testing.T, err error) {
+func noError(t testing.TB, errs ...error) {
 	t.Helper()
-	if err != nil {
+	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (d *Dir) load(now time.Time, entropy io.Reader) (err error) {
 	d.id, err = ReadIdentity(d.fs, d.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := d.refuseRemains(); err != nil {
+		if err := cmp.Or(d.refuseRestoring(), d.refuseRemains()); err != nil {
 			return err
 		}
 		d.id.Version = identityVersion
@@ -98,7 +99,7 @@ func (d *Dir) load(now time.Time, entropy io.Reader) (err error) {
 // refuseRemains refuses a directory that holds a log but no identity: a new
 // identity would vote with an old one's log.
 func (d *Dir) refuseRemains() error {
-	for _, name := range []string{"wal", "snapshots"} {
+	for _, name := range stores {
 		names, err := Contents(d.fs, path.Join(d.dir, name))
 		if err != nil {
 			return err

@@ -193,6 +193,9 @@ type Answers struct {
 	Health   func(ctx context.Context) (Health, error)
 	Forget   func(ctx context.Context, structure string, birth uint64) error
 	Leave    func(ctx context.Context) error
+	// Backup and Restore have no time limit.
+	Backup  func(ctx context.Context, req BackupRequest, w io.Writer) error
+	Restore func(ctx context.Context, req RestoreRequest, r io.Reader) error
 	// RemoveNode changes nothing unless apply is set.
 	RemoveNode func(ctx context.Context, node string, apply bool) (Removal, error)
 }
@@ -223,6 +226,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 		}
 	}
 	mux := http.NewServeMux()
+	handleBackups(mux, answers)
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		// An error here is that of a client that has gone.
@@ -349,9 +353,21 @@ func Forget(ctx context.Context, dir, structure string, birth uint64) error {
 
 // call asks for one thing.
 func call(ctx context.Context, method, dir, what string, answer any) error {
-	path, err := find(dir)
+	body, err := open(ctx, method, dir, what, nil)
 	if err != nil {
 		return err
+	}
+	if err := errors.Join(json.NewDecoder(body).Decode(answer), body.Close()); err != nil {
+		return fmt.Errorf("node on %s: %w", dir, err)
+	}
+	return nil
+}
+
+// open sends a request, and returns the body of a successful response.
+func open(ctx context.Context, method, dir, what string, body io.Reader) (io.ReadCloser, error) {
+	path, err := find(dir)
+	if err != nil {
+		return nil, err
 	}
 	var d net.Dialer
 	client := &http.Client{Transport: &http.Transport{
@@ -360,34 +376,27 @@ func call(ctx context.Context, method, dir, what string, answer any) error {
 			return d.DialContext(ctx, "unix", path)
 		},
 	}}
-	req, err := http.NewRequestWithContext(ctx, method, "http://node"+what, nil)
+	req, err := http.NewRequestWithContext(ctx, method, "http://node"+what, body)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := client.Do(req)
 	switch {
 	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
-		return fmt.Errorf("%w: %s", ErrNotRunning, dir)
+		return nil, fmt.Errorf("%w: %s", ErrNotRunning, dir)
 	case errors.Is(err, fs.ErrPermission):
-		return forbidden(dir)
+		return nil, forbidden(dir)
 	case err != nil:
-		return fmt.Errorf("the node on %s does not answer: %w", dir, err)
+		return nil, fmt.Errorf("the node on %s does not answer: %w", dir, err)
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return fmt.Errorf("node on %s: %w", dir, err)
+	if resp.StatusCode == http.StatusOK {
+		return resp.Body, nil
 	}
 	if resp.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("node on %s: %s: it runs a version without this command: %w", dir, resp.Status, errors.ErrUnsupported)
+		return nil, errors.Join(fmt.Errorf("node on %s: %s: it runs a version without this command: %w", dir, resp.Status, errors.ErrUnsupported), resp.Body.Close())
 	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("node on %s: %s: %s", dir, resp.Status, strings.TrimSpace(string(body)))
-	}
-	if err := json.Unmarshal(body, answer); err != nil {
-		return fmt.Errorf("node on %s: %w", dir, err)
-	}
-	return nil
+	text, err := io.ReadAll(resp.Body)
+	return nil, errors.Join(fmt.Errorf("node on %s: %s: %s", dir, resp.Status, strings.TrimSpace(string(text))), err, resp.Body.Close())
 }
 
 // forbidden is for a directory that belongs to somebody else: whether a node runs on

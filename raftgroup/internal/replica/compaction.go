@@ -85,6 +85,7 @@ func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	to := ref.Index - min(ref.Index, g.host.CompactionTail)
 	to = max(to, min(ref.Index, t.begin(g.host.CompactionBytes)))
 	to = g.leader.neededFrom(g, g.state.NeededFrom(g.sessions.neededByLoaders(g, to), func(index uint64) bool { return t.mayKeepLog(g, index) }))
+	to = t.neededByExports(g, to)
 	first, err := g.store.FirstIndex()
 	if err != nil || to < first {
 		return nil

@@ -36,6 +36,9 @@ type groupStorage struct {
 
 	// history covers the log up to Group.lastIndex: see history.go. Owned by the group's step.
 	history grouplog.TermHistory
+
+	// pins are the indexes after which exports read the log. Owned by the group's step.
+	pins []uint64
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

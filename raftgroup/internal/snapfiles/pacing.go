@@ -53,6 +53,16 @@ func (st *Store) pace(ctx context.Context, p *pacer, n int) error {
 	return nil
 }
 
+// PacedReader charges what is read to the bandwidth for received snapshots.
+func (st *Store) PacedReader(ctx context.Context, from io.Reader) io.Reader {
+	return &pacedReader{ctx, st, from}
+}
+
+// PacedWriter charges what is written to the bandwidth for sent snapshots.
+func (st *Store) PacedWriter(ctx context.Context, to io.Writer) io.Writer {
+	return &pacedWriter{ctx, st, to}
+}
+
 // pacedReader and pacedWriter let a snapshot's bytes pass no faster than the
 // host's bandwidth for them, so that commits have room beside them.
 type pacedReader struct {

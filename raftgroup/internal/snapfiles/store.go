@@ -120,7 +120,8 @@ func StateOf(dir Dir, r *snapshot.Reader) (*grouplog.State, error) {
 	head := r.Head()
 	// A group that was rebuilt goes on with the snapshots of its life before.
 	ours := head.Incarnation == dir.Key.Incarnation || (head.Incarnation.Birth == dir.Key.Incarnation.Birth && head.Incarnation.Less(dir.Key.Incarnation))
-	if head.Structure != dir.Key.Structure || !ours {
+	imported := head.Incarnation == id.Incarnation{} // written before the catalog assigned one
+	if head.Structure != dir.Key.Structure || !ours && !imported {
 		return nil, fmt.Errorf("group %s: snapshot is of %s@%s", dir.Key, head.Structure, head.Incarnation)
 	}
 	s, err := grouplog.DecodeState(dir.Key, head.State)

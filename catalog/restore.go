@@ -1,0 +1,90 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// Seed writes the structures of a new one-node cluster, and then the catalog that lists them.
+type Seed struct {
+	Seeder raftgroup.Seeder
+	Node   id.Node
+
+	commands [][]byte
+}
+
+// Import stores a structure's export.
+func (s *Seed) Import(from io.Reader, structure id.Structure) (raftgroup.ExportInfo, error) {
+	index := uint64(len(s.commands))
+	genesis, info, err := s.Seeder.Import(from, id.Group{Structure: structure, Incarnation: id.Incarnation{Birth: index + 1}})
+	if err != nil {
+		return info, err
+	}
+	create := createCommand{structure: structure, token: genesis.Token, members: genesis.Members, options: info.Options, basis: index}
+	command, err := encodeCommand(create, Nonce(genesis.Token))
+	s.commands = append(s.commands, command)
+	return info, err
+}
+
+// Finish stores the catalog.
+func (s *Seed) Finish() error { return s.Seeder.Found(foundingGenesis(s.Node), s.commands) }
+
+// Adopt is Create for a structure whose first replica was imported on this node.
+func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	genesis, structure := replica.Genesis, replica.Genesis.Group.Structure
+	// This index is a valid basis, because nobody can abandon the token before Prepare.
+	now, err := s.command(ctx, barrierCommand{structure})
+	rec := now.Record
+	if err == nil && !rec.Lives() {
+		rec, err = s.orUnrecorded(ctx, structure, rec)
+	}
+	if err != nil {
+		return err
+	}
+	if rec.Lives() {
+		return &ExistsError{Record: rec}
+	}
+	s.holdToken(genesis.Token)
+	defer s.forgetToken(genesis.Token)
+	if err := replica.Prepare(); err != nil {
+		return err
+	}
+	res, err := s.command(ctx, createCommand{
+		structure: structure, token: genesis.Token, members: genesis.Members, options: replica.Info.Options,
+		basis: now.Index, strict: true, after: rec.Incarnation.Birth,
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", raftgroup.ErrOutcomeUnknown, err) // the sweeper starts or removes the replica
+	}
+	if res.Outcome == Created {
+		s.startAll(ctx, genesis, res.Record.Incarnation)
+		s.cfg.Engine.PassOver(structure, res.Record.Ends)
+		return nil
+	}
+	s.discardAll(genesis)
+	switch res.Outcome {
+	case Exists:
+		return &ExistsError{Record: res.Record}
+	case Deleted:
+		return &DeletedError{Structure: structure, Incarnation: res.Record.Incarnation}
+	}
+	return fmt.Errorf("%w: the creation is %s", ErrCatalogUnavailable, res.Outcome)
+}
+
+// Locate is Confirm that also finds a structure which a recovered catalog has not registered again yet.
+func (s *Service) Locate(ctx context.Context, structure id.Structure) (Record, error) {
+	rec, err := s.Record(ctx, structure)
+	if err == nil && !rec.Lives() {
+		rec, err = s.orUnrecorded(ctx, structure, rec)
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	return living(structure, rec)
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+// backUp streams a backup from a running node into a file, and verifies it on the way.
+func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
+	var req nodestatus.BackupRequest
+	flags.Func("structure", "include only this `ID` or name:NAME; may be repeated", appendStructure(&req.Structures))
+	flags.Func("exclude", "leave out this `ID` or name:NAME; may be repeated", appendStructure(&req.Exclude))
+	flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for the quorum of the catalog and of each structure")
+	force := flags.Bool("force", false, "replace FILE if it exists")
+	explain(flags, "[FLAGS] DIR FILE", "Backs up the whole cluster through the node that runs on DIR. FILE appears only when it is complete.\n"+
+		"If FILE is -, the backup goes to standard output.")
+	operands, err := parseOperands(flags, args, func() []string { return []string{"DIR", "FILE"} })
+	if err != nil {
+		return err
+	}
+	var info copycat.BackupInfo
+	download := func(w io.Writer) error {
+		stream, err := nodestatus.Backup(ctx, operands[0], req)
+		if err != nil {
+			return err
+		}
+		bar := newProgressBar(flags.Output())
+		defer bar.erase()
+		saved := &teeReader{from: stream, to: w}
+		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show})
+		if saved.err != nil {
+			err = saved.err
+		}
+		return errors.Join(err, stream.Close())
+	}
+	switch file := operands[1]; {
+	case file != "-":
+		err = writeAtomically(file, *force, download)
+	case isTerminal(out):
+		err = errors.New("standard output is a terminal: redirect it, or name a file")
+	default:
+		err, out = download(out), flags.Output()
+	}
+	if err != nil {
+		return err
+	}
+	return summarizeBackup(out, "backed up", info)
+}
+
+// teeReader is io.TeeReader that keeps a write error apart, so that it is not reported as a fault of the stream.
+type teeReader struct {
+	from io.Reader
+	to   io.Writer
+	err  error
+}
+
+func (t *teeReader) Read(p []byte) (int, error) {
+	n, err := t.from.Read(p)
+	if n > 0 && t.err == nil {
+		_, t.err = t.to.Write(p[:n])
+	}
+	if t.err != nil {
+		return 0, t.err
+	}
+	return n, err
+}
+
+func summarizeBackup(out io.Writer, verb string, info copycat.BackupInfo) error {
+	noun := "structures"
+	if len(info.Structures) == 1 {
+		noun = "structure"
+	}
+	text := fmt.Sprintf("%s %d %s of cluster %s as of %s (%s)\n",
+		verb, len(info.Structures), noun, info.ClusterID, info.Began.Format(time.RFC3339), humanize.IBytes(uint64(info.Bytes)))
+	for _, s := range info.Deleted {
+		text += fmt.Sprintf("%s is not included: it was deleted during the backup\n", s)
+	}
+	_, err := io.WriteString(out, text)
+	return err
+}

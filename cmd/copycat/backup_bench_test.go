@@ -1,0 +1,132 @@
+package main
+
+import (
+	"flag"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+)
+
+var backupMiB = flag.Int64("backup-mib", 64, "size of the structure in BenchmarkBackup")
+
+// noise is a state machine whose snapshot has size incompressible bytes.
+type noise struct {
+	stateless
+	size atomic.Int64
+}
+
+func (n *noise) Capture() (func(io.Writer) error, error) {
+	size := n.size.Load()
+	return func(w io.Writer) error {
+		_, err := io.CopyN(w, rand.NewChaCha8([32]byte{}), size)
+		return err
+	}, nil
+}
+
+// BenchmarkBackup runs copycat backup against three nodes in this process, while another structure commits
+// about 1,000 changes a second. The data is on another node than the one that is asked, as a snapshot or
+// as a log. The heap figures are peaks of the whole process, garbage included.
+func BenchmarkBackup(b *testing.B) {
+	for _, shape := range []string{"snapshot", "log"} {
+		b.Run(shape, func(b *testing.B) {
+			nodes := copycattest.StartCluster(b, 3, func(c *copycat.Config) {
+				c.Logger, c.SnapshotBytes = nil, 1<<40
+				if c.DataCenter == "dc2" && shape == "snapshot" {
+					c.SnapshotEntries = 1
+				}
+			}).Nodes
+			fillNoise(b, nodes[1], shape == "snapshot")
+			load, err := nodes[0].Subscribe(copycat.NamedID("load"), stateless{})
+			noError(b, err)
+			noError(b, load.ReadBarrier(b.Context()), nodes[0].WaitHealthy(b.Context()))
+			file := filepath.Join(b.TempDir(), "backup")
+			calmP99, _ := measureLoad(b, load, func() { time.Sleep(10 * time.Second) })
+			p99, heap := measureLoad(b, load, func() {
+				for b.Loop() {
+					expectCommand(b, "", 0, "backed up", "backup", "-force", nodes[0].Status().DataDir, file)
+				}
+			})
+			_, restoreHeap := measureLoad(b, load, func() { expectCommand(b, "", 0, "restored", "restore", file, b.TempDir()) })
+			info, err := os.Stat(file)
+			noError(b, err)
+			b.ReportMetric(float64(info.Size()>>20), "file-MiB")
+			b.ReportMetric(float64(calmP99.Microseconds()), "undisturbed-p99-µs")
+			b.ReportMetric(float64(p99)/float64(calmP99), "p99-ratio")
+			b.ReportMetric(float64(heap)/1e6, "extra-heap-MB")
+			b.ReportMetric(float64(restoreHeap)/1e6, "restore-extra-heap-MB")
+		})
+	}
+}
+
+func fillNoise(b *testing.B, cc copycat.CopyCat, asSnapshot bool) {
+	ctx, id, machine := b.Context(), copycat.NamedID("bulk"), &noise{}
+	sub, err := copycat.SubscribeWith(ctx, cc, id, machine, copycat.WithAllocation(copycat.WithVoters(1), copycat.WithPinnedDataCenters("dc2")))
+	noError(b, err)
+	random := rand.NewChaCha8([32]byte{})
+	propose := func() {
+		change := make([]byte, 256<<10)
+		_, _ = random.Read(change) // it never fails
+		_, err := sub.Propose(ctx, change)
+		noError(b, err)
+	}
+	if asSnapshot {
+		snapshot := func() uint64 {
+			all := cc.Status().Structures
+			return all[slices.IndexFunc(all, func(s copycat.StructureStatus) bool { return s.ID == *id })].Snapshot
+		}
+		for _, size := range []int64{0, *backupMiB << 20} { // the initial state must be small
+			machine.size.Store(size)
+			before := snapshot()
+			propose()
+			for tick := time.Tick(50 * time.Millisecond); snapshot() == before; {
+				<-tick
+			}
+		}
+	} else {
+		for range 4 * *backupMiB {
+			propose()
+		}
+	}
+	noError(b, sub.Unsubscribe(ctx))
+}
+
+// measureLoad commits while during runs. It returns the latency's p99, and by how much the heap grew at most.
+func measureLoad(b *testing.B, sub *copycat.Subscription, during func()) (p99 time.Duration, extraHeap uint64) {
+	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	heap := func() uint64 {
+		metrics.Read(sample)
+		return sample[0].Value.Uint64()
+	}
+	runtime.GC()
+	before := heap()
+	peak := before
+	var latencies []time.Duration
+	var stop atomic.Bool
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for tick := time.Tick(time.Millisecond); !stop.Load(); <-tick {
+			began := time.Now()
+			if _, err := sub.Propose(b.Context(), make([]byte, 128)); err != nil {
+				b.Error(err)
+				stop.Store(true)
+			}
+			latencies, peak = append(latencies, time.Since(began)), max(peak, heap())
+		}
+	})
+	during()
+	stop.Store(true)
+	wg.Wait()
+	slices.Sort(latencies)
+	return latencies[len(latencies)*99/100], peak - before
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+// restoreBackup verifies a backup, or restores it into a new directory or a running cluster.
+func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
+	var opt copycat.RestoreOptions
+	var as *copycat.ID
+	flags.Func("structure", "restore only this `ID` or name:NAME; may be repeated", appendStructure(&opt.Structures))
+	flags.Func("as", "restore one structure into the cluster that runs on DIR, under this `ID`, name:NAME, or new for a fresh ID", func(text string) (err error) {
+		as, err = parseRestoreTarget(text)
+		return err
+	})
+	verify := flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
+	explain(flags, "[FLAGS] FILE DIR", "Restores a backup into the missing or empty directory DIR, as the first node of a new cluster.\n"+
+		"If FILE is -, the backup comes from standard input.")
+	operands, err := parseOperands(flags, args, func() []string {
+		if *verify {
+			return []string{"FILE"}
+		}
+		return []string{"FILE", "DIR"}
+	})
+	if err != nil {
+		return err
+	}
+	if as != nil && (*verify || len(opt.Structures) > 1) {
+		return wrongArguments(flags, "-as takes at most one -structure, and no -verify")
+	}
+	if operands[0] != "-" {
+		file, err := os.Open(operands[0])
+		if err != nil {
+			return err
+		}
+		defer func() { _ = file.Close() }() // it was only read
+		in = file
+	}
+	bar := newProgressBar(flags.Output())
+	opt.Progress = bar.show
+	var info copycat.BackupInfo
+	verb, details := "restored", []byte(nil)
+	switch {
+	case *verify:
+		info, err = copycat.VerifyBackup(ctx, in, opt)
+		verb = "verified"
+		for _, s := range info.Structures {
+			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)))
+		}
+	case as != nil:
+		info, err = upload(ctx, in, operands[1], *as, opt)
+		details = fmt.Appendf(nil, "its ID is %s; copycat wait returns when it has all its voters\n", as)
+	default:
+		info, err = copycat.Restore(ctx, in, operands[1], opt)
+		details = fmt.Appendf(nil, "start a node on %q, and then let nodes with empty directories join it\n", operands[1])
+	}
+	if bar.erase(); err == nil {
+		err = summarizeBackup(out, verb, info)
+	}
+	if err == nil {
+		_, err = out.Write(details)
+	}
+	return err
+}
+
+func parseRestoreTarget(text string) (*copycat.ID, error) {
+	if text != "new" {
+		return parseStructure(text)
+	}
+	s, err := id.NewStructure(time.Now(), rand.Reader)
+	return &s, err
+}
+
+// upload sends a backup to a running node. Verifying it on the way gives the progress and the summary.
+func upload(ctx context.Context, backup io.Reader, dir string, as copycat.ID, opt copycat.RestoreOptions) (copycat.BackupInfo, error) {
+	r, w := io.Pipe()
+	answer := make(chan error, 1)
+	go func() {
+		err := nodestatus.Restore(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as}, r)
+		answer <- errors.Join(err, r.Close())
+	}()
+	sent := &teeReader{from: backup, to: w}
+	info, err := copycat.VerifyBackup(ctx, sent, opt)
+	_ = w.CloseWithError(err) // always nil
+	if refused := <-answer; refused != nil && (err == nil || sent.err != nil) {
+		err = refused
+	}
+	return info, err
+}

@@ -1,0 +1,169 @@
+package raftgroup
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/export"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// exportPrefix starts the request for an export stream. No protobuf message starts with it, so the first
+// release refuses the request.
+const exportPrefix = "\x00"
+
+// exportBuffer is how much of an export is sent at a time.
+const exportBuffer = 64 << 10
+
+// ExportInfo describes an exported structure: its number of Commits, its Options and its approximate size in Bytes.
+type ExportInfo = export.Info
+
+// ErrMalformedExport means that an export stream contradicts itself.
+var ErrMalformedExport = export.ErrMalformed
+
+// Export streams a structure's snapshot and log from one replica. Only a complete stream ends with io.EOF.
+type Export struct {
+	io.Reader
+	io.Closer
+	Info   ExportInfo
+	Source id.Node
+}
+
+// Export opens a stream with everything that a group committed before the call. It asks each holder once,
+// nearest first, and those in avoid last. hints are further nodes that may hold a replica. The error is an
+// *UpgradeError if all holders are too old, and matches ErrNotLeader if no quorum was reached.
+func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Node) (*Export, error) {
+	nodes := append([]id.Node{h.env.Node}, h.env.Sources(group.Structure, id.Node{}, hints)...)
+	for _, node := range avoid {
+		if i := slices.Index(nodes, node); i >= 0 {
+			nodes = append(slices.Delete(nodes, i, i+1), node)
+		}
+	}
+	var old []string
+	var errs []error
+	for _, node := range nodes {
+		if h.isFirstRelease(node) {
+			old = append(old, node.String())
+			continue
+		}
+		x, err := h.exportFrom(ctx, node, group)
+		if err == nil {
+			return x, nil
+		}
+		if !errors.Is(err, ErrUnknownGroup) {
+			errs = append(errs, err)
+		}
+	}
+	switch {
+	case len(errs) > 0:
+		return nil, errors.Join(errs...)
+	case len(old) > 0:
+		return nil, &UpgradeError{Structure: group.Structure, Nodes: old}
+	}
+	return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: "no replica was found"}
+}
+
+func (h *Host) isFirstRelease(node id.Node) bool {
+	if node == h.env.Node || h.env.FeatureLevel == nil {
+		return false
+	}
+	level, known := h.env.FeatureLevel(node)
+	return known && grouplog.Level(level) == grouplog.LevelBase
+}
+
+func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*Export, error) {
+	req, err := (&grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}).Marshal()
+	if err != nil {
+		return nil, err
+	}
+	in, err := h.env.Network.Fetch(ctx, node, append([]byte(exportPrefix), req...))
+	if err != nil {
+		return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: err.Error()}
+	}
+	head, err := readExportAnswer(node, in)
+	if err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
+	var start bytes.Buffer
+	data, err := head.Marshal()
+	if err := errors.Join(err, export.WriteRecord(&start, data)); err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
+	return &Export{Reader: io.MultiReader(&start, in), Closer: in, Info: export.InfoOf(head), Source: node}, nil
+}
+
+// readExportAnswer reads the head, which travels in an RPC answer so that errors keep their kinds.
+func readExportAnswer(node id.Node, in io.Reader) (*grouppb.ExportHead, error) {
+	var answer bytes.Buffer
+	if err := export.ReadRecord(in, &answer); err != nil {
+		return nil, err
+	}
+	head := new(grouppb.ExportHead)
+	err := wire.DecodeAnswer(node, answer.Bytes(), head)
+	if errors.Is(err, ErrNotLeader) {
+		err = &wire.RemoteError{Kind: ErrNotLeader, Text: fmt.Sprintf("node %s reaches no leader", node)}
+	}
+	return head, err
+}
+
+// serveExport writes an export within the bandwidth for snapshots.
+func (srv rpcServer) serveExport(ctx context.Context, request []byte, w io.Writer) (err error) {
+	x, err := srv.openExport(ctx, request)
+	if err != nil {
+		return writeAnswer(w, wire.AnswerFor(err))
+	}
+	defer func() { err = errors.Join(err, x.Close()) }()
+	head, err := x.Head.Marshal()
+	if err != nil {
+		return err
+	}
+	if err := writeAnswer(w, grouppb.Answer{Body: head}); err != nil {
+		return err
+	}
+	out := bufio.NewWriterSize(srv.host.rt.Files.PacedWriter(ctx, w), exportBuffer)
+	if err := x.WriteBody(out); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+func writeAnswer(w io.Writer, a grouppb.Answer) error {
+	data, err := a.Marshal()
+	if err != nil {
+		return err
+	}
+	return export.WriteRecord(w, data)
+}
+
+func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.Export, error) {
+	h := srv.host
+	var req grouppb.ReplicaRequest
+	s, err := wire.StructureAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	g, ok := h.registry.find(s, req.Birth)
+	if !ok || g.Key().Incarnation.Recovery < req.Recovery {
+		return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
+	}
+	ctx, cancel := h.env.Tasks.Within(ctx, h.env.CallTimeout)
+	defer cancel()
+	x, err := g.OpenExport(ctx)
+	if _, unreached := errors.AsType[hostenv.CallError](err); unreached || errors.Is(err, context.DeadlineExceeded) {
+		err = &wire.NotLeader{}
+	}
+	return x, err
+}
+
+// VerifyExport reads the export of a structure, and checks that it could be imported.
+func VerifyExport(from io.Reader, s id.Structure) (ExportInfo, error) { return export.Verify(from, s) }

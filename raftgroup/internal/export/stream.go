@@ -1,0 +1,181 @@
+// Package export defines the stream that carries one structure in a backup, and builds a replica from it.
+//
+// A stream is a grouppb.ExportHead, the log entries after the snapshot, and the snapshot's bytes. The head
+// and each entry are preceded by a 32-bit length. The log comes first because compaction must wait for
+// it, while an open snapshot file outlives its removal. Checksums and versioning are the container's job.
+package export
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+const (
+	// maxRecord bounds the head and each entry.
+	maxRecord = snapshot.MaxState + 1<<20
+	// batchBytes is how much of the log is read or written at a time.
+	batchBytes = 256 << 10
+)
+
+// ErrMalformed means that a stream contradicts itself.
+var ErrMalformed = errors.New("malformed export")
+
+// Info describes an exported structure.
+type Info struct {
+	Commits uint64
+	Options grouplog.Options
+	Bytes   int64 // approximate size of the stream
+}
+
+// InfoOf summarizes a head.
+func InfoOf(h *grouppb.ExportHead) Info {
+	return Info{Commits: h.Commits, Options: grouplog.DecodeOptions(h.Options), Bytes: h.SnapshotBytes + h.LogBytes}
+}
+
+// WriteRecord writes data with its length.
+func WriteRecord(w io.Writer, data []byte) error {
+	if _, err := w.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(data)))); err != nil {
+		return err
+	}
+	_, err := w.Write(data)
+	return err
+}
+
+// ReadRecord reads what WriteRecord wrote into buf, which grows only as the bytes arrive.
+func ReadRecord(r io.Reader, buf *bytes.Buffer) error {
+	buf.Reset()
+	if err := copyExactly(buf, r, 4); err != nil {
+		return err
+	}
+	size := binary.LittleEndian.Uint32(buf.Next(4))
+	if size > maxRecord {
+		return fmt.Errorf("%w: record of %d bytes", ErrMalformed, size)
+	}
+	return copyExactly(buf, r, int64(size))
+}
+
+func copyExactly(w io.Writer, r io.Reader, n int64) error {
+	if _, err := io.CopyN(w, r, n); err != io.EOF {
+		return err
+	}
+	return fmt.Errorf("%w: it ends too early", ErrMalformed)
+}
+
+// WriteLog writes the entries from first to last.
+func WriteLog(w io.Writer, log grouplog.EntryReader, first, last uint64) error {
+	var data []byte
+	for first <= last {
+		entries, err := log.ReadEntries(first, last+1, batchBytes)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if data, err = (proto.MarshalOptions{}).MarshalAppend(data[:0], e); err != nil {
+				return err
+			}
+			if err := WriteRecord(w, data); err != nil {
+				return err
+			}
+		}
+		first += uint64(len(entries))
+	}
+	return nil
+}
+
+// decoder reads a stream, and checks that a replica could apply it.
+type decoder struct {
+	from io.Reader
+	buf  bytes.Buffer
+	head grouppb.ExportHead
+	fork grouplog.Fork
+}
+
+// newDecoder reads the head. The history is rewritten for a sole replica on node.
+func newDecoder(from io.Reader, group id.Group, node id.Node) (*decoder, error) {
+	d := &decoder{from: from}
+	if err := ReadRecord(from, &d.buf); err != nil {
+		return nil, err
+	}
+	if err := d.head.Unmarshal(d.buf.Bytes()); err != nil {
+		return nil, malformed(err)
+	}
+	s, err := grouplog.DecodeState(group, d.head.State)
+	if err != nil {
+		return nil, malformed(err)
+	}
+	if err := errors.Join(s.Options.Check(), InfoOf(&d.head).Options.Check()); err != nil {
+		return nil, malformed(err)
+	}
+	if size := d.head.SnapshotBytes; size < 0 || s.Index == 0 && size > 0 || s.Index > d.head.LastIndex {
+		return nil, fmt.Errorf("%w: snapshot of %d bytes at entry %d of %d", ErrMalformed, size, s.Index, d.head.LastIndex)
+	}
+	d.fork = grouplog.Fork{Original: s, Node: node}
+	return d, nil
+}
+
+// readLog passes each rewritten entry to add.
+func (d *decoder) readLog(add func(*raftpb.Entry) error) error {
+	s := d.fork.Original
+	for s.Index < d.head.LastIndex {
+		if err := ReadRecord(d.from, &d.buf); err != nil {
+			return err
+		}
+		e := new(raftpb.Entry)
+		if err := proto.Unmarshal(d.buf.Bytes(), e); err != nil {
+			return malformed(err)
+		}
+		if e.GetTerm() < max(s.Term, 1) {
+			return fmt.Errorf("%w: term %d after term %d", ErrMalformed, e.GetTerm(), s.Term)
+		}
+		e, err := d.fork.Rewrite(e)
+		if err != nil {
+			return malformed(err)
+		}
+		if err := add(e); err != nil {
+			return err
+		}
+	}
+	if s.Commits != d.head.Commits || s.Deleted {
+		return fmt.Errorf("%w: the log has %d of %d commits, deleted: %t", ErrMalformed, s.Commits, d.head.Commits, s.Deleted)
+	}
+	return nil
+}
+
+// readSnapshot copies the rest of the stream.
+func (d *decoder) readSnapshot(w io.Writer) error {
+	n, err := io.Copy(w, d.from)
+	if err == nil && n != d.head.SnapshotBytes {
+		return fmt.Errorf("%w: snapshot of %d bytes instead of %d", ErrMalformed, n, d.head.SnapshotBytes)
+	}
+	return err
+}
+
+func malformed(err error) error {
+	if errors.Is(err, grouplog.ErrNewerFormat) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrMalformed, err)
+}
+
+// Verify makes every check of Import and stores nothing.
+func Verify(from io.Reader, s id.Structure) (Info, error) {
+	d, err := newDecoder(from, id.Group{Structure: s}, id.Node{})
+	if err != nil {
+		return Info{}, err
+	}
+	if err := d.readLog(func(*raftpb.Entry) error { return nil }); err != nil {
+		return Info{}, err
+	}
+	return InfoOf(&d.head), d.readSnapshot(io.Discard)
+}

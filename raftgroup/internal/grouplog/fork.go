@@ -1,0 +1,88 @@
+package grouplog
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+)
+
+// Fork rewrites a group's history for a new group whose only member is replica 1 on one node. State
+// machines get the same calls at the same indexes and log times. The original's members and snapshot
+// files are erased, so that no replica of the fork ever addresses them.
+type Fork struct {
+	Original *State // advanced by Rewrite
+	Node     id.Node
+}
+
+// Base returns the fork's equivalent of the original's current state.
+func (f Fork) Base() (*State, error) {
+	s, err := f.Original.Clone()
+	if err != nil {
+		return nil, err
+	}
+	sole := NewState(s.Group, map[id.Replica]id.Node{1: f.Node}, s.Options)
+	s.Conf, s.Members, s.next = sole.Conf, sole.Members, sole.next
+	s.Intents, s.newMembers, s.Announced, s.Digests = nil, nil, Announcement{}, nil
+	return s, nil
+}
+
+// Rewrite applies the original's next entry, and returns the fork's entry for that index.
+func (f Fork) Rewrite(e *raftpb.Entry) (*raftpb.Entry, error) {
+	o, err := f.Original.Apply(e)
+	if err != nil {
+		return nil, err
+	}
+	// Abandoning replica 0 has no effect except on log time.
+	kind, body := KindIntentAbandon, Record(&grouppb.IntentAbandon{})
+	switch o.Kind {
+	case KindNone, KindReplicaIntent, KindIntentAbandon, KindSnapshotRequest, KindSnapshotAnnounce, KindDigest:
+	case KindFeatureLevel:
+		if o.OK {
+			kind, body = o.Kind, &grouppb.FeatureLevel{Level: uint32(f.Original.Level), Nodes: [][]byte{f.Node[:]}}
+		}
+	case KindRebuilt: // it has ended sessions
+		kind, body = o.Kind, &grouppb.Rebuilt{Replica: 1, Node: f.Node[:]}
+	default:
+		return e, nil
+	}
+	return f.entry(e.GetIndex(), kind, body)
+}
+
+// Finish returns the entries that follow the original's last one. They expire its sessions, and announce
+// the fork's snapshot unless that is zero.
+func (f Fork) Finish(snapshot SnapshotRef) (entries []*raftpb.Entry, _ error) {
+	add := func(kind Kind, body Record) error {
+		e, err := f.entry(f.Original.Index+1+uint64(len(entries)), kind, body)
+		entries = append(entries, e)
+		return err
+	}
+	for _, s := range f.Original.Sessions.Sorted() {
+		if err := add(KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last}); err != nil {
+			return nil, err
+		}
+	}
+	if snapshot.Index != 0 {
+		if err := add(KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: EncodeRef(snapshot), Node: f.Node[:]}); err != nil {
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
+// entry encodes a record with the original's current term and log time.
+func (f Fork) entry(index uint64, kind Kind, body Record) (*raftpb.Entry, error) {
+	data, err := EncodeRecord(kind, body)
+	if err != nil {
+		return nil, err
+	}
+	if f.Original.Level == LevelBase {
+		StampClock(data, f.Original.Clock)
+	} else {
+		StampVerified(data, f.Original.Clock)
+	}
+	return &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(f.Original.Term), Index: new(index), Data: data}, nil
+}
+
+// LogBytes estimates the size of all entries up to the state's index.
+func (s *State) LogBytes() int64 { return int64(s.bytes + 4*s.Commits + s.Index*batchHeaderSize) }

@@ -1,0 +1,129 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/export"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
+)
+
+// Export is a replica's snapshot and log, opened for a backup. It runs outside the step.
+type Export struct {
+	Head *grouppb.ExportHead
+
+	g     *Replica
+	from  *subscription.LoadPoint
+	unpin func()
+}
+
+// OpenExport opens everything that was committed before the call. It needs the group's quorum. ctx bounds
+// only this call.
+func (g *Replica) OpenExport(ctx context.Context) (_ *Export, err error) {
+	if err := g.awaitCurrent(ctx); err != nil {
+		return nil, err
+	}
+	pinned := g.Snapshot().Index
+	g.Post(pinLog{pinned})
+	x := &Export{g: g, unpin: sync.OnceFunc(func() { g.Post(unpinLog{pinned}) })}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, x.Close())
+		}
+	}()
+	if x.from, err = g.host.loadPoint(g); err != nil {
+		return nil, err
+	}
+	if x.Head, err = Ask(ctx, g, exportEnd{}); err != nil {
+		return nil, err
+	}
+	if r := x.from.Reader; r != nil {
+		r.BypassCache()
+		x.Head.SnapshotBytes = r.UserSize()
+	}
+	x.Head.LogBytes -= x.from.State.LogBytes()
+	x.Head.State, err = x.from.State.Encode()
+	return x, err
+}
+
+// awaitCurrent is a read barrier that needs no subscription.
+func (g *Replica) awaitCurrent(ctx context.Context) error {
+	point, err := source{g}.ReadIndex(ctx)
+	if err != nil {
+		return err
+	}
+	for pause := time.Millisecond; g.applied.Load() < point.Index; pause = min(2*pause, g.host.TickInterval) {
+		if err := g.host.Sleep(ctx, pause); err != nil {
+			return fmt.Errorf("group %s: %w: the replica has not reached entry %d", g.key, api.ErrBusy, point.Index)
+		}
+	}
+	return nil
+}
+
+// WriteBody writes what follows the head.
+func (x *Export) WriteBody(w io.Writer) error {
+	err := export.WriteLog(w, onceReader{x.g.store}, x.from.State.Index+1, x.Head.LastIndex)
+	if x.unpin(); err != nil || x.from.Reader == nil {
+		return err
+	}
+	_, err = io.Copy(w, x.from.Reader)
+	if _, corrupt := errors.AsType[*snapshot.DamageError](err); corrupt {
+		x.g.Post(Refetch{Ref: x.from.Ref, Cause: err})
+	}
+	return err
+}
+
+// Close releases the log and the snapshot.
+func (x *Export) Close() error {
+	if x.unpin(); x.from == nil || x.from.Reader == nil {
+		return nil
+	}
+	return x.from.Reader.Close()
+}
+
+// exportEnd asks for the applied state at which an export ends.
+type exportEnd struct{}
+
+func (exportEnd) serve(g *Replica, reply func(*grouppb.ExportHead, error)) {
+	switch s := g.state; {
+	case g.failure != nil:
+		reply(nil, g.failure)
+	case s.Deleted:
+		reply(nil, fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted))
+	default:
+		reply(&grouppb.ExportHead{LastIndex: s.Index, Commits: s.Commits, Options: s.Options.Encode(), LogBytes: s.LogBytes()}, nil)
+	}
+}
+
+// pinLog keeps the log after an index until unpinLog.
+type pinLog struct{ index uint64 }
+
+func (r pinLog) handle(g *Replica) { g.store.pins = append(g.store.pins, r.index) }
+
+type unpinLog struct{ index uint64 }
+
+func (r unpinLog) handle(g *Replica) {
+	if i := slices.Index(g.store.pins, r.index); i >= 0 {
+		g.store.pins = slices.Delete(g.store.pins, i, i+1)
+	}
+}
+
+// neededByExports lowers a compaction index to what exports still read. mayKeepLog bounds that, so a
+// stalled backup fails before it fills the disk.
+func (t *tail) neededByExports(g *Replica, index uint64) uint64 {
+	for _, pinned := range g.store.pins {
+		if pinned < index && t.mayKeepLog(g, pinned) {
+			index = pinned
+		}
+	}
+	return index
+}
