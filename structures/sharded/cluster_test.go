@@ -41,6 +41,13 @@ func serve(t *testing.T, nodes *copycattest.Cluster, servers int, opts ...Option
 	}
 	modelrig.Is(t, opening.Wait(), nil)
 	c.settle(0, servers)
+	modelrig.Eventually(t, func() bool {
+		copies := 0
+		for _, s := range c.stores[:servers] {
+			copies += hosted(s)
+		}
+		return copies == min(3, servers)*int(c.stores[0].router.settled())
+	})
 	return c
 }
 
@@ -82,7 +89,7 @@ func testKey(i int) string { return fmt.Sprintf("k%03d", i) }
 // fill puts n keys with TTLs and idempotency keys, and returns their entries.
 func (c *cluster) fill(node, n int) (entries []Entry[string]) {
 	for i := range n {
-		c.put(node, testKey(i), "v", WithTTL(time.Hour), WithIdempotencyKey("fill"))
+		c.put(node, testKey(i), "v", WithTTL(90*time.Minute), WithIdempotencyKey("fill"))
 		entries = append(entries, c.get(node, testKey(i)))
 	}
 	return entries

@@ -19,7 +19,7 @@ func TestStore(t *testing.T) {
 	t.Parallel()
 	nodes := copycattest.StartCluster(t, 4)
 	for name, test := range map[string]func(*testing.T, *cluster){
-		"writes": testWrites, "bad input": testBadInput, "growth": testGrowth, "leave": testLeave, "compaction": testCompaction,
+		"writes": testWrites, "bad input": testBadInput, "growth": testGrowth, "leave": testLeave,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, serve(t, nodes, 4, WithShards(2))) })
 	}
@@ -146,7 +146,8 @@ func testLeave(t *testing.T, c *cluster) {
 	modelrig.Equal(t, c.list(0, ""), entries)
 }
 
-func testCompaction(t *testing.T, c *cluster) {
+func TestCompactedWatch(t *testing.T) {
+	c := start(t, 1, 1, WithShards(1))
 	slow := c.watch(0, "", "")
 	for i := range 14 { // each event holds two values, and the history 16 MiB
 		c.put(0, "k", strings.Repeat("x", structures.MaxValueBytes), WithIdempotencyKey(strconv.Itoa(i)))

@@ -123,6 +123,7 @@ func (w *Watcher[T]) take(index int) *pb.Event {
 		}
 		for len(w.feeds) < int(min(f.current.Head.GetShards(), MaxShards)) {
 			w.addShard(0)
+			w.wake.notify() // the round in progress may now skip a shard
 		}
 	}
 	for len(f.current.Events) > 0 {

@@ -1,0 +1,38 @@
+package shard
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+)
+
+func TestTag(t *testing.T) {
+	for key, tag := range map[string]string{"a": "a", "x{a}y{b}": "a", "{}a": "{}a", "{a": "{a", "}{a}": "a", "{{a}}": "{a"} {
+		modelrig.Equal(t, Tag(key), tag)
+	}
+}
+
+func TestNewShardTakesItsShare(t *testing.T) {
+	const share = 1000
+	for _, n := range []uint32{1, 2, 16, 127} {
+		counts := make([]int, n+1)
+		for i := range share * len(counts) {
+			point := Point(strconv.Itoa(i))
+			before, after := Owner(point, n), Owner(point, n+1)
+			if counts[after]++; before != after && (after != n || Successor(point, before) != n) {
+				t.Fatalf("key %d moved from shard %d to %d, not to %d", i, before, after, n)
+			}
+		}
+		if slices.Min(counts) < 0.85*share || slices.Max(counts) > 1.15*share {
+			t.Errorf("uneven shards: %v", counts)
+		}
+	}
+}
+
+// Stored keys would be lost if their placement changed.
+func TestPlacementIsStable(t *testing.T) {
+	modelrig.Equal(t, fmt.Sprint(Point("a"), Owner(Point("a"), 16), Owner(Point("b"), 128)), "7577133169179506477 2 23")
+}

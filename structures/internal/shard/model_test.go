@@ -1,0 +1,204 @@
+package shard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// world is a store without a network. Its router never learns of added shards.
+type world struct {
+	*rand.Rand
+	t        *testing.T
+	machines []*Machine
+	drivers  []*modelrig.Driver[Outcome]
+	settled  uint32
+	sent     []Step
+
+	entries   map[string]*kvpb.Entry
+	revisions map[string]uint64 // the highest of each key so far
+	events    int
+	writes    []*pb.Write
+	outcomes  []Outcome
+}
+
+const initialShards, finalShards = 2, 5
+
+func newWorld(t *testing.T, seed uint64) *world {
+	w := &world{Rand: rand.New(rand.NewPCG(seed, 1)), t: t, settled: initialShards, entries: map[string]*kvpb.Entry{}, revisions: map[string]uint64{}}
+	for i := range uint32(finalShards) {
+		m := New(i, initialShards)
+		d := modelrig.NewDriver[Outcome](t, seed, base.NewReplica(Format, m), base.NewReplica(Format, New(i, initialShards)))
+		w.machines, w.drivers = append(w.machines, m), append(w.drivers, d)
+	}
+	return w
+}
+
+func (w *world) apply(s Step) Outcome {
+	return w.drivers[s.Shard].Apply(1, modelrig.Must(Format.Command(s.Command))(w.t))
+}
+
+func (w *world) route(write *pb.Write) Outcome {
+	point, _ := WritePoint(write)
+	for index := Owner(point, initialShards); ; index = Successor(point, index) {
+		if out := w.apply(Step{index, &pb.Command{Write: write}}); out.Code != pb.Code_MOVED {
+			return out
+		}
+	}
+}
+
+func (w *world) write() {
+	key := fmt.Sprintf("%d{%d}", w.IntN(2), w.IntN(20))
+	old, change := w.entries[key], &kvpb.Write{Key: []byte(key), Value: []byte{byte(w.Int())}, Ttl: w.Int64N(2) * int64(time.Hour)}
+	if w.IntN(4) == 0 {
+		change.Type = kvpb.Write_DELETE
+	}
+	required := &kvpb.KeyCondition{Key: change.Key, Revision: old.GetRevision() + w.Uint64N(5)/4}
+	write := &pb.Write{Writes: []*kvpb.Write{change}, Revisions: []*kvpb.KeyCondition{required}, Token: uint64(len(w.writes) + 1)}
+	out := w.route(write)
+	if out.Code == pb.Code_MOVING {
+		return
+	}
+	w.writes, w.outcomes = append(w.writes, write), append(w.outcomes, out)
+	if required.Revision != old.GetRevision() {
+		modelrig.Equal(w.t, out.Code, pb.Code_CONFLICT)
+		return
+	}
+	modelrig.Equal(w.t, out, Outcome{Existed: old != nil, Revision: out.Revision})
+	if delete(w.entries, key); change.Type == kvpb.Write_PUT {
+		e := &kvpb.Entry{
+			Key: change.Key, Value: change.Value, Revision: out.Revision,
+			CreateRevision: cmp.Or(old.GetCreateRevision(), out.Revision), Version: old.GetVersion() + 1,
+		}
+		if w.entries[key] = e; change.Ttl > 0 {
+			e.Expires = w.drivers[0].Next.Time.UnixNano() + change.Ttl
+		}
+	} else if old == nil {
+		return
+	}
+	modelrig.Equal(w.t, out.Revision > w.revisions[key], true)
+	w.revisions[key] = out.Revision
+	w.events++
+}
+
+func (w *world) repeatWrite() {
+	i := w.IntN(len(w.writes))
+	write, want := *w.writes[i], w.outcomes[i]
+	if want.Replayed = true; w.IntN(2) == 0 {
+		write.Fingerprint, want = 1, Outcome{Code: pb.Code_TOKEN_REUSED}
+	}
+	if out := w.route(&write); out.Code != pb.Code_MOVING {
+		modelrig.Equal(w.t, out, want)
+	}
+}
+
+// move plays a server that stops after any step, and one whose old command arrives late.
+func (w *world) move() {
+	if out := w.machines[w.Uint32N(w.settled)].Outgoing(); out.Layout == w.settled && w.settled < finalShards {
+		steps := out.Steps(Limits{Keys: 1 + w.Uint32N(3), Bytes: 1000, ChunkBytes: 50 + w.Uint32N(400)})
+		for _, s := range steps[:1+w.IntN(len(steps))] {
+			modelrig.Equal(w.t, w.apply(s), Outcome{})
+			w.sent = append(w.sent, s)
+		}
+		modelrig.Equal(w.t, w.apply(w.sent[w.IntN(len(w.sent))]), Outcome{})
+	}
+	if !slices.ContainsFunc(w.machines[:w.settled], func(m *Machine) bool { return m.progress.Layout == w.settled }) {
+		w.settled++
+	}
+}
+
+func (w *world) check() {
+	var want, listed []*kvpb.Entry
+	for _, key := range slices.Sorted(maps.Keys(w.entries)) {
+		want = append(want, w.entries[key])
+		owners := 0
+		for _, m := range w.machines {
+			if r := m.Get([]byte(key)); r.Code == pb.Code_OK {
+				owners++
+				modelrig.Equal(w.t, r.Entries, want[len(want)-1:])
+			}
+		}
+		modelrig.Equal(w.t, owners == 1 || owners == 0 && w.machines[Owner(Point(key), w.settled)].Outgoing().Frozen(), true)
+	}
+	for after, more := "", true; more; more = after != "" {
+		listing, limit := Listing{Shards: initialShards}, 1+w.IntN(8)
+		for i := uint32(0); i < listing.Shards; i++ {
+			listing.Add(w.machines[i].List("", after, limit))
+			if w.IntN(20) == 0 {
+				w.move()
+			}
+		}
+		page, next := listing.Page(limit)
+		listed, after = append(listed, page...), next
+	}
+	modelrig.Equal(w.t, listed, want)
+}
+
+func TestModel(t *testing.T) {
+	modelrig.Seeds(t, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed)
+		for range 40 {
+			w.write()
+		}
+		for w.settled < finalShards {
+			w.write()
+			w.repeatWrite()
+			w.move()
+			w.check()
+		}
+		kept := len(w.entries)
+		maps.DeleteFunc(w.entries, func(_ string, e *kvpb.Entry) bool { return e.Expires != 0 })
+		changes := 0
+		for i, m := range w.machines {
+			w.drivers[i].Advance(time.Hour)
+			changes += len(slices.DeleteFunc(m.Events("", 0).Events, func(e *pb.Event) bool { return e.Arrival != nil }))
+			modelrig.Equal(t, m.points.Len(), m.data.Entries.Len())
+		}
+		w.check()
+		modelrig.Equal(t, changes, w.events+kept-len(w.entries))
+
+		fresh := newWorld(t, seed)
+		for _, s := range w.sent {
+			fresh.drivers[s.Shard].ApplyCorrupt(1, modelrig.Must(Format.Command(s.Command))(t))
+			fresh.apply(s)
+		}
+	})
+}
+
+func TestKeyExpiresOnceInTransit(t *testing.T) {
+	w, key := newWorld(t, 0), "k"
+	for Successor(Point(key), 0) != initialShards {
+		key += "k"
+	}
+	w.route(&pb.Write{Writes: []*kvpb.Write{{Key: []byte(key), Ttl: 1}}})
+	for range 2 { // the freeze, then the rest
+		for _, s := range w.machines[0].Outgoing().Steps(Limits{10, 1000, 1000}) {
+			w.apply(s)
+		}
+		modelrig.Equal(t, w.machines[initialShards].Head().Keys, 0)
+		for _, d := range w.drivers {
+			d.Advance(time.Second)
+		}
+	}
+	modelrig.Equal(t, len(w.machines[0].Events("", 0).Events), 1)
+	modelrig.Equal(t, w.machines[initialShards].Events("", 0).Events[1].Type, uint32(kvstate.EventExpire))
+}
+
+func TestReceiptsAreBounded(t *testing.T) {
+	var rs receipts
+	for token := range uint64(maxReceipts + 1) {
+		rs.add(&pb.Receipt{Token: token + 1})
+	}
+	modelrig.Equal(t, len(rs.byID), maxReceipts)
+	modelrig.Equal(t, rs.find(0, 1) == nil && rs.find(0, 2) != nil, true)
+}
