@@ -162,7 +162,11 @@ func (r *faultRig) injectFaults(progress func()) {
 
 	victim = r.leader()
 	r.net.Isolate(netproxy.Node(victim + 1))
-	r.await(victim+1, "the takeover from an isolated leader", func(s api.Status) bool { return len(s.Servers) == 3 })
+	r.await(victim+1, "the takeover from an isolated leader", func(s api.Status) bool {
+		return !slices.ContainsFunc(s.Shards, func(shard api.Shard) bool {
+			return slices.Contains(shard.Owners, r.Servers[victim].Name) || !slices.Equal(shard.Serving, shard.Owners)
+		})
+	})
 	progress()
 	r.net.Heal()
 	must(r.t, r.Settle(r.ctx))
