@@ -14,6 +14,9 @@ type Port struct{ s *Subscription }
 // NeverMakes is Subscription.failedMake of a state machine that has failed.
 const NeverMakes = math.MaxUint64
 
+// maxSpareInbox bounds the proposals for which an empty inbox keeps memory until its replica quiesces.
+const maxSpareInbox = 8192
+
 // Window returns the pending proposals. A step may use them from Attach until Release or Source.Detach.
 func (p Port) Window() *grouplog.Proposer { return &p.s.prop }
 
@@ -93,7 +96,7 @@ func (p Port) TakeInbox(now time.Time) {
 		return
 	}
 	s.addToWindow(inbox, now)
-	if cap(inbox) <= 4*proposeBuffer {
+	if cap(inbox) <= maxSpareInbox {
 		s.mu.Lock()
 		s.spare = inbox[:0]
 		s.mu.Unlock()

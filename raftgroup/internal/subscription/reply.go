@@ -20,13 +20,40 @@ type reply struct {
 	index     uint64 // of its entry, or of a later one behind which it is known to be committed
 	result    any
 	err       error
-	done      chan struct{} // closed: result and err are there
-	abandoned atomic.Bool   // nobody waits any more
+	done      chan struct{} // closed, or holds a token if pooled: result and err are there
+	pooled    bool
+	abandoned atomic.Bool // nobody waits any more
 }
 
 func (r *reply) answer(result any, err error) {
 	r.result, r.err = result, err
-	close(r.done)
+	if r.pooled {
+		r.done <- struct{}{} // the caller may reuse r from here on
+	} else {
+		close(r.done)
+	}
+}
+
+// replyPool saves two allocations per call. They are expensive with thousands of callers,
+// because every garbage collection scans the callers' stacks.
+var replyPool = sync.Pool{New: func() any { return &reply{done: make(chan struct{}, 1), pooled: true} }}
+
+// newReply uses the pool unless the host has its own Tasks, whose Await may need a closed channel.
+func (s *Subscription) newReply() *reply {
+	if _, ok := s.env.Tasks.(api.GoTasks); ok {
+		return replyPool.Get().(*reply)
+	}
+	return &reply{done: make(chan struct{})}
+}
+
+// take returns the answer, which the caller has received, and frees r.
+func (r *reply) take() (any, error) {
+	result, err := r.result, r.err
+	if r.pooled && !r.abandoned.Load() {
+		r.result, r.err = nil, nil
+		replyPool.Put(r)
+	}
+	return result, err
 }
 
 // applyWaiters knows who waits for the state machine to have come to some entry.
@@ -189,7 +216,7 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
 	s.machine.callers.Add(1)
 	defer s.machine.callers.Add(-1)
-	r := &reply{done: make(chan struct{})}
+	r := s.newReply()
 	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r}); err != nil {
 		return nil, err
 	}
@@ -201,7 +228,7 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
 		}
 	}
-	return r.result, r.err
+	return r.take()
 }
 
 // offer puts a proposal into the inbox when there is room for it in the window.

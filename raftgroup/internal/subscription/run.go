@@ -45,9 +45,15 @@ func (s *Subscription) deliver(d *deliverer) {
 	parked = s.awaitBegin() && s.drive(d)
 }
 
-// Quiesce lets delivery park when it next has nothing to do.
+// Quiesce frees the empty inboxes, and lets delivery park when it next has nothing to do.
 func (p Port) Quiesce() {
-	if s := p.s; s.runner.busy.Swap(false) {
+	s := p.s
+	s.mu.Lock()
+	if len(s.inbox) == 0 {
+		s.inbox, s.spare = nil, nil
+	}
+	s.mu.Unlock()
+	if s.runner.busy.Swap(false) {
 		s.Notify()
 	}
 }
