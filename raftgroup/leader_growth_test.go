@@ -3,6 +3,7 @@ package raftgroup_test
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -222,6 +223,9 @@ func TestSplitAmidGrowth(t *testing.T) {
 		c.Partition(two, three)
 		time.Sleep(20 * time.Second) // virtual time for many elections: that none is won is what is looked for
 		for _, n := range three {
+			if st := status(n); len(st.Outgoing) == 0 || maps.Equal(st.Outgoing, st.Voters) {
+				t.Errorf("in %s: outgoing voters %v, incoming %v", n.DataCenter, st.Outgoing, st.Voters)
+			}
 			if st := status(n); !st.Joint || st.Leader != 0 || !strings.Contains(st.Waits, "majority of the voters before it") {
 				t.Errorf("in %s: joint %t, leader %d, waits %q", n.DataCenter, st.Joint, st.Leader, st.Waits)
 			}

@@ -1,0 +1,96 @@
+//go:build unix
+
+package admin
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+)
+
+func TestPageInBrowser(t *testing.T) {
+	const site, name = `"><img src=x>`, "<b>orders</b> & more"
+	b := startBrowser(t)
+	cluster := copycattest.StartCluster(t, 3, func(c *copycat.Config) {
+		if c.NodeName = "node-" + c.DataCenter; c.DataCenter == "dc3" {
+			c.DataCenter, c.NodeName = site, "</script><b>\u202e"
+		}
+	})
+	createMany(t, cluster.Nodes[0], 20)
+	createPinned(t, cluster.Nodes[0], name, site)
+	var hung atomic.Bool
+	h := http.StripPrefix("/ops/copycat", Handler(cluster.Nodes[0]))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if hung.Load() {
+			<-r.Context().Done()
+		}
+		h.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+
+	t.Log("a healthy cluster, with markup in its names")
+	b.resize(1280, 900)
+	b.open(server.URL + "/ops/copycat")
+	b.awaitText("#verdict", "Healthy")
+	b.await(`$$(".site").length === 3 && $$(".rtt").length === 3`)
+	b.awaitText("#nodes", `</script><b>\u202e`)
+	b.awaitText(".site-name", site)
+
+	t.Log("paging, the loss of a data center, and search")
+	b.awaitText("#range", "1–15 of 22")
+	b.click("#next")
+	b.awaitText("#range", "16–22 of 22")
+	b.await(`$$("#losses button").length === 1`)
+	b.click("#losses button")
+	b.awaitText("#range", "1–1 of 1")
+	b.awaitText("#structures", copycat.NamedID(name).String())
+	b.click("#filters button")
+	b.awaitText("#range", "1–15 of 22")
+	b.click("#search")
+	b.call("Input.insertText", `{"text": `+quote(name)+`}`)
+	b.awaitText("#structures", name)
+
+	t.Log("a node goes down; search and focus stay")
+	cluster.Nodes[2].Shutdown()
+	b.awaitText("#verdict", "1 node unreachable")
+	b.awaitText("#topology .node.bad", "unreachable")
+	b.awaitText("#structures", "no quorum")
+	b.awaitText("#losses", "stops the catalog and 20 structures")
+	b.awaitText("#events", "Node down")
+	b.awaitText("#conditions", "voter_down")
+	b.awaitText("#conditions", "Remedy: ")
+	b.await(`$$("img, b").length === 0 && document.activeElement.value === ` + quote(name))
+	b.resize(360, 700)
+	b.await("document.documentElement.scrollWidth <= 360")
+
+	t.Log("it returns; a focused element inside a table stays")
+	b.evaluate(`$("#nodes button").focus()`)
+	cluster.Start(2)
+	b.awaitText("#verdict", "Healthy")
+	b.await(`document.activeElement === $("#nodes button")`)
+
+	t.Log("a shared link; the page's own node hangs, recovers and stops")
+	b.open(server.URL + "/ops/copycat/?q=structure-3")
+	b.awaitText("#structures", "structure-3")
+	hung.Store(true)
+	b.awaitText("#offline", "No status from this page's node")
+	hung.Store(false)
+	b.await(`$("#offline").hidden`)
+	cluster.Nodes[0].Shutdown()
+	b.awaitText("#offline", "503")
+	b.awaitText(".stale", "structure-3")
+
+	if len(b.faults) > 0 || len(b.requests) == 0 {
+		t.Errorf("%d requests, faults: %v", len(b.requests), b.faults)
+	}
+	for _, url := range b.requests {
+		if !strings.HasPrefix(url, server.URL+"/ops/copycat") && !strings.HasPrefix(url, "data:") {
+			t.Errorf("the page requested %s", url)
+		}
+	}
+}
