@@ -60,7 +60,7 @@ func TestPageInBrowser(t *testing.T) {
 	b.awaitText("#verdict", "1 node unreachable")
 	b.awaitText("#topology .node.bad", "unreachable")
 	b.awaitText("#structures", "no quorum")
-	b.awaitText("#losses", "stops the catalog and 20 structures")
+	b.awaitText("#losses", "stops catalog + 20 structures")
 	b.awaitText("#events", "Node down")
 	b.awaitText("#conditions", "voter_down")
 	b.awaitText("#conditions", "Remedy: ")

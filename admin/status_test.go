@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -85,6 +86,24 @@ func TestStatusWhileNodesFail(t *testing.T) {
 	await(t, nodes[0], "", func(c clusterstatus.Cluster) bool { return c.Totals.Unavailable == 2 })
 	awaitProbe("/readyz", http.StatusServiceUnavailable)
 	awaitProbe("/livez", http.StatusOK)
+}
+
+// TestSilentNodeIsUnreachable has a node that gossips, but whose advertised port never answers.
+func TestSilentNodeIsUnreachable(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer func() { must(t, silent.Close()) }()
+	var last *copycat.Config
+	cluster := copycattest.StartCluster(t, 3, func(c *copycat.Config) { last = c })
+	cluster.Nodes[2].Shutdown()
+	last.CopyCatPort = nodetest.PortIn(t, cluster.Nodes[2].Status().CopyCatAddress)
+	last.AdvertiseCopyCatPort = nodetest.PortIn(t, silent.Addr().String())
+	cluster.Start(2)
+	await(t, cluster.Nodes[0], "", func(c clusterstatus.Cluster) bool {
+		return strings.HasPrefix(c.Nodes[2].Reason, "no answer within") && c.Nodes[1].State == clusterstatus.Up && c.Totals.Degraded == 1
+	})
 }
 
 func TestProgramErrorsAreWithheld(t *testing.T) {

@@ -63,7 +63,7 @@ function drawSite(site, rtt, label) {
   return svg("g", { transform: `translate(${site.x - SITE_WIDTH / 2} ${site.y - site.height / 2})` },
     svg("title", {}, site.name),
     svg("rect", { class: site.down ? "site bad" : "site", width: SITE_WIDTH, height: site.height, rx: 12 }),
-    svg("text", { class: "site-name", x: 12, y: 23 }, shortened(site.name || "Unknown location", 17)),
+    svg("text", { class: "site-name", x: 12, y: 23 }, shortened(site.name || "Unknown location", "bold 14px", 140)),
     rtt !== undefined && svg("text", { class: "detail", x: SITE_WIDTH - 12, y: 23 }, millis(rtt)),
     site.nodes.map((node, i) => svg("g", { class: `node ${tone(node.state)}` },
       svg("title", {}, `${label(node.id)}: ${node.state}`), draw(node, i, label(node.id)))));
@@ -74,7 +74,7 @@ function drawNodeRow(node, i, name) {
   return [
     svg("rect", { x: 8, y, width: SITE_WIDTH - 16, height: NODE_HEIGHT - 4, rx: 7 }),
     svg("circle", { cx: 21, cy: y + 14, r: 4 }),
-    svg("text", { x: 32, y: y + 18.5 }, shortened(name, 13)),
+    svg("text", { x: 32, y: y + 18.5 }, shortened(name, "13px", 92)),
     svg("text", { class: "detail", x: SITE_WIDTH - 16, y: y + 18 }, node.state === "up" ? `leads ${number(node.leaders)}` : node.state),
   ];
 }
@@ -85,8 +85,15 @@ function drawNodeDot(node, i) {
   return svg("circle", { cx, cy, r: node.state === "unreachable" ? 8 : 5 });
 }
 
-// shortened keeps both ends of a name, because names often differ only in the last characters.
-function shortened(name, most) {
-  const characters = [...visible(name)];
-  return characters.length <= most ? name : [...characters.slice(0, most - 5), "…", ...characters.slice(-4)].join("");
+const ruler = document.createElement("canvas").getContext("2d");
+
+// shortened fits a name into a width. It keeps both ends, because names often differ only in the last characters.
+function shortened(name, font, width) {
+  ruler.font = `${font} ${getComputedStyle(document.body).fontFamily}`;
+  let text = visible(name);
+  const characters = [...text];
+  for (let keep = characters.length - 4; keep > 0 && ruler.measureText(text).width > width; keep--) {
+    text = [...characters.slice(0, keep), "…", ...characters.slice(-3)].join("");
+  }
+  return text;
 }

@@ -53,6 +53,7 @@ const conditionCount = (conditions) => conditions.reduce((sum, c) => sum + 1 + (
 function conditionGroup([first, ...rest], label) {
   const cause = (c) => html("p", {}, c.cause, note([
     `On ${label(c.node)} since ${clock(c.since)}`,
+    /^\w{26}$/.test(c.peer) && `about ${label(c.peer)}`, // a node ID, not an address
     c.structure && `structure ${c.structure}`,
     c.more && `${number(c.more)} more on that node`,
   ].filter(Boolean).join(" · ")));
@@ -67,7 +68,7 @@ function lossRow(dc, status) {
   let outcome = html("span", { class: "badge good" }, "nothing stops");
   if (dc.stops) {
     const others = dc.stops - (dc.stops_catalog ? 1 : 0);
-    const what = [dc.stops_catalog && "the catalog", others && count(others, "structure")].filter(Boolean).join(" and ");
+    const what = [dc.stops_catalog && "catalog", others && count(others, "structure")].filter(Boolean).join(" + ");
     outcome = html("button", { class: "badge warn", name: "depends_on", value: dc.name }, `stops ${what} ›`);
   } else if (status.nodes.every((node) => node.data_center !== dc.name || node.state === "unreachable")) {
     outcome = html("span", { class: "badge bad" }, "already unreachable");
@@ -81,7 +82,7 @@ function eventRow(event, label) {
   const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
   return html("li", { class: tone(event.kind) },
     html("span", {}, capitalized(event.kind), nodes && `: ${nodes}`,
-      note(event.count > 1 ? `${event.structure} and ${number(event.count - 1)} more` : event.structure)),
+      note(event.count > 1 ? `${event.structure.replace(/(.{8}).+/, "$1…")} and ${number(event.count - 1)} more` : event.structure)),
     html("time", { datetime: event.at }, clock(event.at)));
 }
 
@@ -97,10 +98,9 @@ function showStructures({ structures, offset, matched }, query, label) {
 }
 
 function structureRow(s, label) {
-  const name = s.catalog ? "Catalog" : s.name;
   const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
   return html("tr", {},
-    cell(html("code", {}, s.id), name && " ", name && html("span", { class: "badge info" }, name)),
+    cell(s.name && html("div", {}, s.name), s.catalog ? html("strong", { title: s.id }, "Catalog") : html("code", {}, s.id)),
     cell(badge(s.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
     cell(s.leader ? label(s.leader) : "–"),
     html("td", { class: "members" }, members.map((member) => memberTag(member, label))),

@@ -37,7 +37,7 @@ to set up a cluster:
   certs        create a cluster CA and node certificates
   serve        run a node that stores replicas, without application code
 while the node runs:
-  status       show who is there, who leads, who is behind, and what is wrong
+  status       show who is there, who leads, who is behind, and what is wrong; also takes a URL
   wait         return when a node can be stopped without stopping a structure
   backup       write a backup of the whole cluster to a file
   forget       delete a structure of which no replica is left

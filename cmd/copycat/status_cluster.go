@@ -67,14 +67,21 @@ func andMore(n int) string {
 }
 
 func (p *clusterPrinter) conditions() {
+	var previous clusterstatus.Condition
 	for _, c := range p.Conditions {
+		if c.Kind != previous.Kind || c.Severity != previous.Severity || c.Remedy != previous.Remedy {
+			p.heading(strings.ToUpper(c.Severity) + " " + c.Kind)
+			p.row("  remedy: " + c.Remedy)
+		}
 		subject := ""
 		if c.Structure != "" {
-			subject = " of " + groupName(c.Structure, c.Structure == catalog.ID.String())
+			subject = ", " + groupName(c.Structure, c.Structure == catalog.ID.String())
 		}
-		p.heading(strings.ToUpper(c.Severity) + " " + c.Kind + subject + andMore(c.More) + ", on " + p.name(c.Node))
-		p.row("  cause:  " + c.Cause)
-		p.row("  remedy: " + c.Remedy)
+		if c.More > 0 {
+			subject += fmt.Sprintf(" (%d more like it)", c.More)
+		}
+		p.row("  on " + p.name(c.Node) + subject + ": " + c.Cause)
+		previous = c
 	}
 }
 

@@ -44,6 +44,7 @@ func TestHTTP(t *testing.T) {
 			text               string
 		}{
 			{"GET", "/keys/k", "", false, 404, "no such key"},
+			{"GET", "/admin/livez", "", false, 200, "ok"},
 			{"PUT", "/keys/k", "value", true, 200, ""},
 			{"GET", "/keys/k", "", false, 200, "value"},
 			{"PUT", "/keys/a%2Fb", "", true, 200, ""},

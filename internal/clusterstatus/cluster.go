@@ -106,7 +106,7 @@ type Structure struct {
 	Leader   string         `json:"leader,omitempty"`
 	Members  []Member       `json:"members"`
 	Commits  uint64         `json:"commits"`
-	Lag      *uint64        `json:"lag"` // of the slowest member; nil unless the leader reported
+	Lag      *uint64        `json:"lag"` // of the slowest live member; nil unless the leader reported
 	Quiesced bool           `json:"quiesced,omitempty"`
 	Inferred bool           `json:"inferred,omitempty"` // no replica reported: Members is a hint, Commits unknown
 	Waits    string         `json:"waits,omitempty"`

@@ -115,8 +115,10 @@ func namedID(name string) *id.Structure {
 }
 
 func TestTenThousandStructures(t *testing.T) {
-	s := survey("a1 a2 b1", "", "")
+	s := survey("a1 a2 b1", "", "b2")
 	s.Peers[0].Report.Replicas[0].Members[2].Lag = 7
+	down := &s.Peers[0].Report.Replicas[0].Members[3]
+	down.Down, down.Lag = true, 1000
 	for i, p := range s.Peers {
 		for n := range 10_000 {
 			r := p.Report.Replicas[0]

@@ -91,7 +91,9 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 			return r.ID == member.Replica && !r.Stalled && (r.Prepared || r.Group == view.Group)
 		})
 		member.Down = member.Down || !runs && m.node(member.Node).State != OlderVersion
-		if member.Leader && !member.Down {
+		if member.Down {
+			member.Lag = 0 // a new leader does not know its position
+		} else if member.Leader {
 			s.Leader = member.Node
 		}
 		lag = max(lag, member.Lag)
