@@ -63,11 +63,10 @@ func TestStatusWhileNodesFail(t *testing.T) {
 	if s := c.Structures[0]; s.Leader != nodes[2].Status().NodeID || s.Name != "remote" || s.Inferred {
 		t.Errorf("a structure on another node: %+v", s)
 	}
-	if !slices.ContainsFunc(c.Events, func(e clusterstatus.Event) bool {
+	elected := func(e clusterstatus.Event) bool {
 		return e.Kind == "leader changed" && e.Node == c.Structures[0].Leader
-	}) {
-		t.Errorf("no event from another node: %+v", c.Events)
 	}
+	await(t, nodes[0], "", func(c clusterstatus.Cluster) bool { return slices.ContainsFunc(c.Events, elected) })
 
 	nodes[2].Shutdown()
 	await(t, nodes[0], "", func(c clusterstatus.Cluster) bool {
@@ -95,10 +94,12 @@ func TestSilentNodeIsUnreachable(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer func() { must(t, silent.Close()) }()
+	spare := copycattest.StartCluster(t, 1).Nodes[0]
 	var last *copycat.Config
 	cluster := copycattest.StartCluster(t, 3, func(c *copycat.Config) { last = c })
 	cluster.Nodes[2].Shutdown()
-	last.CopyCatPort = nodetest.PortIn(t, cluster.Nodes[2].Status().CopyCatAddress)
+	spare.Shutdown() // frees a port that the peers do not know
+	last.CopyCatPort = nodetest.PortIn(t, spare.Status().CopyCatAddress)
 	last.AdvertiseCopyCatPort = nodetest.PortIn(t, silent.Addr().String())
 	cluster.Start(2)
 	await(t, cluster.Nodes[0], "", func(c clusterstatus.Cluster) bool {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -53,6 +54,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return runNode(ctx, o, stdout, log)
 }
 
+// plainName matches the values of -node that are safe as Config.NodeName, which is more restricted.
+var plainName = regexp.MustCompile(`^[[:print:]]{1,64}$`)
+
 func parse(args []string, stderr io.Writer) (options, error) {
 	c := copycat.DefaultConfig()
 	o := options{config: c}
@@ -78,6 +82,9 @@ func parse(args []string, stderr io.Writer) (options, error) {
 		return o, err
 	}
 	c.PeersToContact = strings.FieldsFunc(strings.Join(c.PeersToContact, " "), func(r rune) bool { return r == ' ' || r == ',' }) // "," is no peer
+	if c.NodeName == "" && plainName.MatchString(o.node) {
+		c.NodeName = o.node
+	}
 	if c.CopyCatDataDir == "" {
 		c.CopyCatDataDir = "./distmap-" + o.node
 	}
