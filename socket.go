@@ -15,6 +15,7 @@ import (
 func (n *node) serveStatus(self datadir.Identity) {
 	s, err := nodestatus.Serve(n.cfg.CopyCatDataDir, self.NodeID, n.log, nodestatus.Answers{
 		Backup: n.serveBackup, Restore: n.serveRestore,
+		Survey:   n.surveyHoldings,
 		Status:   func() nodestatus.Status { return publicStatus(n.Status()) },
 		Holdings: n.holdings, Forget: n.forget, Health: n.health, RemoveNode: n.removeNode, Leave: n.leaveOnRequest,
 	})
@@ -48,14 +49,7 @@ func publicRecord(r catalog.Record) nodestatus.Record {
 func (n *node) holdings(ctx context.Context, structure string) (out nodestatus.Holdings, err error) {
 	err = n.askCatalog(ctx, structure, func(ctx context.Context, svc *catalog.Service, s id.Structure) error {
 		r, held, err := svc.Holdings(ctx, s)
-		out.Record = publicRecord(r)
-		for _, h := range held {
-			one := nodestatus.Holding{NodeID: h.Node.String(), Error: text(h.Err)}
-			if h.Life.Birth != 0 {
-				one.Life = h.Life.String()
-			}
-			out.Nodes = append(out.Nodes, one)
-		}
+		out.Record, out.Nodes = publicRecord(r), publicHoldings(held)
 		return err
 	})
 	return out, err

@@ -105,3 +105,9 @@ func (m *Machine) list(after id.Structure, n int) (out []Record, more bool) {
 	}
 	return out, len(found) > n
 }
+
+// Living returns the records of all structures that are not deleted, ordered by ID.
+func (m *Machine) Living() []Record {
+	all, _ := m.list(id.Structure{}, len(m.living))
+	return all
+}

@@ -37,6 +37,11 @@ func (s *Service) Holdings(ctx context.Context, structure id.Structure) (Record,
 	return rec, s.askHolders(ctx, structure, nodes), nil
 }
 
+// HoldingsOn is Holdings for the given nodes, without the record. It needs no quorum.
+func (s *Service) HoldingsOn(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
+	return s.askHolders(ctx, structure, nodes)
+}
+
 // askHolders asks nodes for their replicas of a structure, all at once, for Config.CallTimeout at most.
 func (s *Service) askHolders(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
 	out := make([]Holding, len(nodes))

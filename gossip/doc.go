@@ -17,6 +17,7 @@
 //   - remind.go: what the broadcasts missed.
 //   - send.go: requests and pages, over streams, by goroutines of their own.
 //   - scout.go, contact.go, contacts.go, twoclusters.go: finding a cluster, and finding back to it.
+//   - probe.go: a scout for a process that is not a node.
 //   - move.go: going on at another address, after a restart or without one.
 //   - duplicate.go, supersede.go, conflicts.go: two processes with one ID, and what is reported of conflicts.
 //   - sockets.go: UDP and TCP for memberlist.

@@ -176,7 +176,7 @@ func (g *Gossip) isHere(address *net.TCPAddr) bool {
 // one would not be believed.
 func (g *Gossip) farewell(ctx context.Context, former *net.TCPAddr, member netip.AddrPort) error {
 	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
-	m, err := g.newScout(&dialOnly{lent: lent{NodeAwareTransport: g.network, at: former}, ctx: ctx}, d)
+	m, err := newScout(g.scoutConfig(), &dialOnly{lent: lent{NodeAwareTransport: g.network, at: former}, ctx: ctx}, d, g.log)
 	if err != nil {
 		return err
 	}

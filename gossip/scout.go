@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -52,13 +53,30 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 
 // scoutAs is scout. An anonymous one claims no cluster, so no member takes its address for this node's.
 func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (peer, error) {
-	fail := func(err error) (peer, error) { return peer{}, fmt.Errorf("contacting %s: %w", address, err) }
 	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
 	if anonymous {
 		d.meta, d.hello = []byte{formatVersion}, nil
 	}
 	dials := &dialOnly{lent: lent{NodeAwareTransport: g.network, at: net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
-	m, err := g.newScout(dials, d)
+	h, seen, err := d.exchange(g.scoutConfig(), dials, address, g.log)
+	if err != nil {
+		return peer{}, fmt.Errorf("contacting %s: %w", address, err)
+	}
+	return peer{h.node, h.cluster, h.instance == g.instance, seen}, nil
+}
+
+func (g *Gossip) scoutConfig() *memberlist.Config {
+	c := g.config.Profile.memberlist()
+	c.Keyring = g.keys
+	c.TCPTimeout = min(c.TCPTimeout, g.timing.contact)
+	return c
+}
+
+// exchange does one push/pull with the node at address.
+func (d *scoutDelegate) exchange(c *memberlist.Config, dials *dialOnly, address string, log *slog.Logger) (hello, view, error) {
+	fail := func(err error) (hello, view, error) { return hello{}, view{}, err }
+	ctx := dials.ctx
+	m, err := newScout(c, dials, d, log)
 	if err != nil {
 		return fail(err)
 	}
@@ -84,21 +102,15 @@ func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (p
 		return fail(err)
 	}
 	h, err := decodeHello(body)
-	if err != nil {
-		return fail(err)
-	}
-	return peer{h.node, h.cluster, h.instance == g.instance, seen}, nil
+	return h, seen, err
 }
 
-func (g *Gossip) newScout(dials *dialOnly, d *scoutDelegate) (*memberlist.Memberlist, error) {
-	quiet := &logAdapter{logger: g.log}
+func newScout(c *memberlist.Config, dials *dialOnly, d *scoutDelegate, log *slog.Logger) (*memberlist.Memberlist, error) {
+	quiet := &logAdapter{logger: log}
 	quiet.quiet.Store(true)
-	c := g.config.Profile.memberlist()
-	c.Name = g.name
-	c.Keyring = g.keys
+	c.Name = d.name
 	c.Transport = dials
 	c.Logger = quiet.stdLogger()
-	c.TCPTimeout = min(c.TCPTimeout, g.timing.contact)
 	if deadline, ok := dials.ctx.Deadline(); ok {
 		c.TCPTimeout = min(c.TCPTimeout, time.Until(deadline))
 	}
@@ -126,6 +138,8 @@ type scoutDelegate struct {
 	mu    sync.Mutex
 	state []byte // guarded by mu
 	seen  view   // likewise
+
+	live map[id.Node]netip.AddrPort // likewise; if it is not nil, it gets all live nodes instead of seen.others
 }
 
 func (d *scoutDelegate) received() ([]byte, view) {
@@ -143,6 +157,10 @@ func (d *scoutDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 		case !ok || n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect:
 		case n.Name == d.name:
 			d.seen.holds = address
+		case d.live != nil:
+			if node, err := id.ParseNode(n.Name); err == nil {
+				d.live[node] = address
+			}
 		case len(d.seen.others) < maxWitnesses:
 			d.seen.others = append(d.seen.others, address)
 		}

@@ -13,10 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -47,8 +44,8 @@ func stillWanted(ctx context.Context) error {
 const recoverText = `Brings back structures that have lost a majority of their voters for good. Each goes on from its replica in DIR.
 
 FIRST try to start the lost nodes with their directories. Then nothing is lost, and this is not needed.
-WHAT ONLY OTHER NODES HAVE IS LOST by this. If any node of the cluster still runs, ask it (-ask): else structures
-are also taken away from nodes that are well, with what they have committed since DIR was written.
+WHAT ONLY OTHER NODES HAVE IS LOST by this. Lost nodes that are back with empty disks can keep running. If a node
+with replicas runs, name it with -ask: structures that still have a quorum are then left alone.
 
 Stop the nodes that have a replica of the structure. Give the directories of all that are left, or copies of
 them: DIR is changed, and each OTHERDIR is only compared. Never start a node on a copy while the original is in use.
@@ -56,7 +53,7 @@ It shows what it found, and asks before it changes anything.`
 
 // rebuild rebuilds groups from one replica, when their quorum is lost for good.
 func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
-	which := flags.String("structure", "", "`ID` of the structure, \"catalog\", or \"all\": each one that has lost its majority, and has its best replica in DIR")
+	which := flags.String("structure", "", "`ID` of the structure, \"catalog\", or \"all\": the catalog and each structure that has lost its majority, and has its best replica in DIR")
 	reason := flags.String("reason", "", "`why`, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
 	force := flags.Bool("force", false, "even if another directory has more, there is a majority after all, the structure has moved, or was rebuilt elsewhere")
@@ -64,38 +61,35 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	superseded := flags.Bool("superseded", false, "also from a replica that is not used any more, since its structure was rebuilt from another one, or it was quarantined")
 	beyond := flags.String("beyond", "", "the `life` of an earlier recovery that no DIR tells of, as status and recoveries.jsonl have it, such as 1.1-c448")
 	running := flags.String("ask", "", "data `directory` of a node of the cluster that runs: it is asked who has replicas, and what was deleted. \"none\": ask nobody, although nodes answer")
+	keyFile := flags.String("cluster-key-file", "", "`file` with the cluster key, to identify running nodes; default: $COPYCAT_CLUSTER_KEY_FILE or $COPYCAT_CLUSTER_KEY")
 	explain(flags, "-structure ID|catalog|all [FLAGS] DIR [OTHERDIR ...]", recoverText)
 	dirs, err := parse(flags, args, true)
 	if err != nil {
 		return err
 	}
-	q := question{which: *which, dirs: dirs, superseded: *superseded, over: operator.Overrule{Lesser: *force, Deleted: *deleted}}
+	q := question{which: *which, dirs: dirs, running: *running, superseded: *superseded, over: operator.Overrule{Lesser: *force, Deleted: *deleted}}
 	if *beyond != "" {
 		if q.beyond, err = id.ParseIncarnation(*beyond); err != nil {
 			return err
 		}
 	}
-	if *running != askNone {
-		q.running = *running
+	if q.key, err = probeKey(*keyFile); err != nil {
+		return err
 	}
-	cases, reports, err := q.choose(ctx, out)
+	plan, err := q.choose(ctx, out)
 	if err != nil {
 		return err
 	}
-	if len(cases) == 0 {
-		fmt.Fprintln(out, "nothing to rebuild")
-		printElsewhere(out, reports)
-		return nil
-	}
-	if err := operator.CheckStopped(dirs[0]); err != nil {
-		return err
-	}
-	if *running == "" {
-		if peer := operator.Answering(ctx, reports[0]); peer != "" {
-			return fmt.Errorf("somebody answers at %s, where a node of this cluster was. If the cluster runs, ask it first: -ask with the data directory of one of its nodes. If this is to live apart from it: -ask none", peer)
+	cases := plan.chosen
+	if len(cases) > 0 {
+		if err := q.checkRunning(ctx, plan); err != nil {
+			return err
 		}
 	}
-	printLoss(out, cases)
+	if _, err := io.WriteString(out, plan.summary()); err != nil || len(cases) == 0 {
+		return err
+	}
+	printLoss(out, cases, plan.witness != nil || slices.ContainsFunc(plan.peers, func(p operator.Peer) bool { return p.State == operator.PeerEmpty }))
 	if !*sure {
 		word := cases[0].Structure
 		switch {
@@ -111,6 +105,9 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 		if err := confirm(in, word); err != nil {
 			return err
 		}
+		if err := q.checkRunning(ctx, plan); err != nil { // a lost node may have returned during the prompt
+			return err
+		}
 	}
 	if err := stillWanted(ctx); err != nil {
 		return err
@@ -123,8 +120,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
 	}
-	fmt.Fprintf(out, "recorded in %s. Start the node: other nodes get replicas again.\n", operator.RecordFile)
-	printElsewhere(out, reports)
+	plan.printNextSteps(out)
 	return err
 }
 
@@ -145,22 +141,23 @@ type question struct {
 	dirs       []string
 	superseded bool
 	beyond     id.Incarnation
-	running    string // the directory of a node to ask; empty: none
+	running    string // the directory of a node to ask, askNone, or empty
+	key        []byte // of the cluster
 	over       operator.Overrule
 }
 
 // choose picks what to rebuild, and shows what the survivors have of it.
-func (q *question) choose(ctx context.Context, out io.Writer) ([]operator.Case, []operator.Report, error) {
+func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, error) {
 	which := q.which
 	if which == "" {
-		return nil, nil, errors.New("which structure? -structure ID, -structure catalog, or -structure all")
+		return nil, errors.New("which structure? -structure ID, -structure catalog, or -structure all")
 	}
 	if q.beyond.Birth != 0 && which == "all" {
-		return nil, nil, errors.New("-beyond is about one structure: -structure ID")
+		return nil, errors.New("-beyond is about one structure: -structure ID")
 	}
 	all, reports, err := operator.Cases(q.dirs, q.superseded)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, r := range reports { // replicas may be missing there that nothing else tells of
 		for _, d := range r.Damage {
@@ -170,79 +167,50 @@ func (q *question) choose(ctx context.Context, out io.Writer) ([]operator.Case, 
 	if which != "all" && which != "catalog" {
 		s, err := id.ParseStructure(which)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		which = s.String()
 	}
 	all = slices.DeleteFunc(all, func(c operator.Case) bool {
 		return which != "all" && which != c.Structure && !(which == "catalog" && c.Catalog)
 	})
-	if q.running != "" {
-		if err := q.ask(ctx, reports[0].Identity.ClusterID, all); err != nil {
-			return nil, nil, fmt.Errorf("-ask: %w", err)
+	p := &recoveryPlan{reports: reports}
+	if which == "all" {
+		orphans, listed := operator.Orphans(reports, q.superseded)
+		p.orphans, p.unlisted = orphans, !listed
+	}
+	if q.running != "" && q.running != askNone {
+		if p.witness, err = operator.NewWitness(ctx, q.running, reports); err == nil {
+			err = p.witness.Inform(ctx, all, p.orphans)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("-ask: %w", err)
 		}
 	}
-	var chosen []operator.Case
 	var refused error // the first: one structure may have several replicas here, of which one is to be used
 	for _, c := range all {
 		c.LearnLife(q.beyond)
 		printCase(out, c)
 		switch err := c.Check(q.over); {
 		case err == nil:
-			chosen = append(chosen, c)
+			p.chosen = append(p.chosen, c)
 		case which == "all":
+			p.skipped = append(p.skipped, c)
 			fmt.Fprintf(out, "  left alone: %v\n", err)
 		case refused == nil:
 			refused = err
 		}
 	}
-	if len(chosen) == 0 && refused != nil {
-		return nil, nil, refused
+	if len(p.chosen) == 0 && refused != nil {
+		return nil, refused
 	}
-	if len(chosen) == 0 && which != "all" {
+	if len(p.chosen) == 0 && which != "all" {
 		if !q.superseded && operator.KeepsSuperseded(reports[0], which) {
-			return nil, nil, fmt.Errorf("%s holds no replica of %s that is in use, and one that was superseded: -superseded rebuilds from it, if that is all there is", q.dirs[0], which)
+			return nil, fmt.Errorf("%s holds no replica of %s that is in use, and one that was superseded: -superseded rebuilds from it, if that is all there is", q.dirs[0], which)
 		}
-		return nil, nil, fmt.Errorf("%s holds no replica of %s", q.dirs[0], which)
+		return nil, fmt.Errorf("%s holds no replica of %s", q.dirs[0], which)
 	}
-	return chosen, reports, nil
-}
-
-// asked is how many questions are put to a node at the same time: each waits for
-// nodes that do not answer.
-const asked = 32
-
-// ask learns what the node that runs says of the cases.
-func (q *question) ask(ctx context.Context, cluster string, cases []operator.Case) error {
-	// A node that is not reached, or is a stranger, must not pass for one that knows of no quorum.
-	st, err := nodestatus.Ask(ctx, q.running)
-	if err != nil {
-		return err
-	}
-	if st.ClusterID != cluster {
-		return fmt.Errorf("the node on %s is of another cluster than %s", q.running, q.dirs[0])
-	}
-	asking, ctx := errgroup.WithContext(ctx)
-	asking.SetLimit(asked)
-	for i := range cases {
-		c := &cases[i]
-		if c.Catalog {
-			asking.Go(func() error { return c.LearnCatalog(ctx, q.running) })
-			continue
-		}
-		asking.Go(func() error {
-			fact, err := operator.Ask(ctx, q.running, c.Structure)
-			if err == nil {
-				c.Learn(fact)
-			}
-			return err
-		})
-	}
-	err = asking.Wait()
-	if err != nil && !errors.Is(err, nodestatus.ErrNotRunning) {
-		err = fmt.Errorf("%w (if the catalog has lost its majority too: rebuild it first, with -structure catalog, start that node until copycat status shows that the catalog has a majority without it, and ask again)", err)
-	}
-	return err
+	return p, nil
 }
 
 func printCase(out io.Writer, c operator.Case) {
@@ -291,8 +259,8 @@ func printCase(out io.Writer, c operator.Case) {
 	}
 }
 
-// printLoss says what rebuilding may lose.
-func printLoss(out io.Writer, cases []operator.Case) {
+// printLoss says what rebuilding may lose. surveyed: running nodes have said what they hold.
+func printLoss(out io.Writer, cases []operator.Case, surveyed bool) {
 	fmt.Fprint(out, `
 A structure goes on from its replica marked *, which is then its only one. All that this one has is kept, also changes
 at its end that were perhaps never acknowledged. What only other nodes have is LOST: nobody can tell how much.
@@ -308,7 +276,9 @@ at its end that were perhaps never acknowledged. What only other nodes have is L
 		}
 		asked = asked && (c.Catalog || c.IsKnown())
 	}
-	if !asked {
+	if !asked && surveyed {
+		_, _ = fmt.Fprintln(out, "The catalog has no quorum, so creations and deletions that these directories have missed are unknown.")
+	} else if !asked {
 		fmt.Fprint(out, `Nobody was asked whether a structure has moved to other nodes, was deleted, or was rebuilt elsewhere since its
 newest entry. If any node of the cluster runs, stop here, and ask it: -ask.
 `)

@@ -4,6 +4,7 @@
 //
 //   - GET /status answers with a [Status],
 //   - GET /holdings?structure=ID with [Holdings],
+//   - GET /survey?structure=ID with the [Holdings] of the live nodes, without the catalog,
 //   - GET /health?within=TIME with [Health], after that time at most;
 //   - POST /forget?structure=ID&birth=N gives up a structure of which nothing is left.
 //
@@ -190,6 +191,7 @@ type Server struct {
 type Answers struct {
 	Status   func() Status
 	Holdings func(ctx context.Context, structure string) (Holdings, error)
+	Survey   func(ctx context.Context, structure string) (Holdings, error)
 	Health   func(ctx context.Context) (Health, error)
 	Forget   func(ctx context.Context, structure string, birth uint64) error
 	Leave    func(ctx context.Context) error
@@ -234,6 +236,9 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 	})
 	mux.HandleFunc("GET /holdings", answer(callTimeout, func(ctx context.Context, q url.Values) (any, error) {
 		return answers.Holdings(ctx, q.Get("structure"))
+	}))
+	mux.HandleFunc("GET /survey", answer(callTimeout, func(ctx context.Context, q url.Values) (Holdings, error) {
+		return answers.Survey(ctx, q.Get("structure"))
 	}))
 	mux.HandleFunc("GET /health", answer(maxHealthPatience, func(ctx context.Context, q url.Values) (any, error) {
 		within, err := time.ParseDuration(q.Get("within"))

@@ -1,15 +1,12 @@
 package operator
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
 // Fact is what the catalog says of a structure, by one account of it: that of a
@@ -118,47 +115,6 @@ func KeepsSuperseded(r Report, which string) bool {
 	return slices.ContainsFunc(r.Groups, func(g Group) bool {
 		return isShelved(g.Phase) && (g.Structure == which || (g.Catalog && which == "catalog"))
 	})
-}
-
-// LearnCatalog finds out whether the catalog, which is the case, has its quorum: it
-// asks the node that runs on a data directory for something that takes a commit of
-// it. No answer says nothing. nodestatus.ErrNotRunning says that there is no node.
-func (c *Case) LearnCatalog(ctx context.Context, dir string) error {
-	_, err := nodestatus.AskHoldings(ctx, dir, id.Structure{15: 1}.String()) // any but its own: it is the answer that counts
-	if errors.Is(err, nodestatus.ErrNotRunning) {
-		return err
-	}
-	c.Answers = err == nil
-	return nil
-}
-
-// Ask asks the node that runs on a data directory what the catalog says of a
-// structure, by a commit, and which nodes have replicas of it.
-// nodestatus.ErrNotRunning says that there is none.
-func Ask(ctx context.Context, dir, structure string) (Fact, error) {
-	h, err := nodestatus.AskHoldings(ctx, dir, structure)
-	if err != nil {
-		return Fact{}, err
-	}
-	s, err := id.ParseStructure(structure)
-	if err != nil {
-		return Fact{}, err
-	}
-	r := h.Record
-	f := Fact{Source: "the catalog", Now: true, Record: catalog.Record{
-		Structure: s, Incarnation: id.Incarnation{Birth: r.Birth, Recovery: r.Recovery}, Deleted: r.Deleted, Follows: r.Follows,
-	}}
-	for _, n := range h.Nodes {
-		if n.Life == "" {
-			continue // it has none, or did not answer
-		}
-		life, err := id.ParseIncarnation(n.Life)
-		if err != nil {
-			return Fact{}, fmt.Errorf("node %s: %w", n.NodeID, err)
-		}
-		f.Uses = append(f.Uses, Use{NodeID: n.NodeID, Life: life})
-	}
-	return f, nil
 }
 
 // findLives finds the lives of the group that the directories know of.

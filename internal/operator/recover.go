@@ -71,7 +71,7 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 			return nil, nil, fmt.Errorf("%s: %w: %s. If it is a copy, let that end; if its log is lost, leave it out", dir, ErrRefused, strings.Join(r.Damage, "; "))
 		}
 		if len(reports) > 0 && r.Identity.ClusterID != reports[0].Identity.ClusterID {
-			return nil, nil, fmt.Errorf("%w: %s is of another cluster than %s", ErrRefused, dir, dirs[0])
+			return nil, nil, fmt.Errorf("%w: %s is of another cluster than %s: pass only directories that survived", ErrRefused, dir, dirs[0])
 		}
 		reports = append(reports, r)
 	}
@@ -115,6 +115,9 @@ type Elsewhere struct {
 func (g *Group) isAlone() bool {
 	return g.Incomplete == "" && len(g.Members) == 1 && g.Members[0].Replica == g.Replica
 }
+
+// IsRecovered reports whether a replica was recovered, and has gained no other member since.
+func (g *Group) IsRecovered() bool { return g.key.Incarnation.Recovery != 0 && g.isAlone() }
 
 // NotIn lists the other directories that have replicas in use of structures of
 // which the first one has none, and which may have to be rebuilt.
@@ -168,7 +171,7 @@ func unfit(g Group, beside []Group) string {
 	case g.Deleted:
 		return "the structure was deleted"
 	case g.Last == 0:
-		return "it has no log"
+		return noLog
 	case g.Incomplete != "" && g.Incomplete != errCold.Error():
 		return g.Incomplete
 	}
@@ -323,6 +326,8 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s: %s: rebuild from %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
+	case c.Survivors[0].Unfit == noLog:
+		return fmt.Errorf("%w: %s: %s: if no other node has a replica, run copycat forget on another node while this one is stopped", ErrRefused, c.Survivors[0].Dir, noLog)
 	case c.Survivors[0].Unfit != "":
 		return fmt.Errorf("%w: %s: %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit)
 	case c.Later != "" && !o.Lesser:
@@ -335,6 +340,8 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: with what is on %s there is a majority of the voters: start the nodes of these directories, and nothing is lost (if replicas there have stopped, as their status says, and do not start again either, -force overrules this)", ErrRefused, strings.Join(c.Running, ", "))
 	case c.Moved() != "" && !o.Lesser:
 		return fmt.Errorf("%w: node %s has a replica that came after %s was written, so the group has moved, and its log is the newer one: if it has lost its quorum, rebuild it from there (-force overrules this)", ErrRefused, c.Moved(), c.Survivors[0].Dir)
+	case c.HasQuorum() && c.Survivors[0].Group.IsRecovered() && !o.Lesser:
+		return fmt.Errorf("%w: it is recovered already: start the node", ErrRefused)
 	case c.HasQuorum() && !o.Lesser:
 		return fmt.Errorf("%w: these directories are a majority of the voters: start their nodes, and nothing is lost", ErrRefused)
 	}
@@ -345,6 +352,7 @@ func (c *Case) Check(o Overrule) error {
 }
 
 const (
+	noLog      = "it has no log"
 	copyAdvice = "if it is a copy, make it again"
 	coldAdvice = copyAdvice + "; else start its node beside the others that are left, since it gets from them what they have"
 )

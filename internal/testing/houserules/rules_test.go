@@ -46,7 +46,7 @@ var allowed = map[string][]string{
 	"internal/testing/netproxy":         {},
 	"internal/testing/overlay":          {},
 	"internal/nodestatus":               {"id", "internal/errno"},
-	"internal/operator":                 {"internal/datadir", "catalog", "id", "internal/nodestatus", "internal/vfs", "raftgroup", "snapshot", "wal"},
+	"internal/operator":                 {"internal/datadir", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/testing/procrig":          {"id", "internal/testing/history", "internal/testing/netproxy", "internal/testing/timed"},
 	"internal/testing/sim":              {"catalog", "id", "internal/testing/history", "internal/testing/history/register", "internal/testing/memfs", "internal/vfs", "pb/grouppb", "placement", "raftgroup", "snapshot", "wal"},
 	"internal/testing/timed":            {"raftgroup"},

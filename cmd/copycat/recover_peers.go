@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/operator"
+)
+
+var errQuorumMayLive = errors.New("a quorum may be alive, nothing was changed")
+
+// probeKey reads the cluster key from a file, or else from the environment that a node reads. It is nil if there is none.
+func probeKey(file string) ([]byte, error) {
+	text := os.Getenv("COPYCAT_CLUSTER_KEY")
+	if file = cmp.Or(file, os.Getenv("COPYCAT_CLUSTER_KEY_FILE")); file != "" {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("cluster key: %w", err)
+		}
+		text = string(data)
+	} else if text == "" {
+		return nil, nil
+	}
+	return copycat.ParseClusterKey(text)
+}
+
+// checkRunning reports all running nodes that stand against the plan at once, the directory's own included.
+func (q *question) checkRunning(ctx context.Context, p *recoveryPlan) error {
+	locked := operator.CheckStopped(q.dirs[0])
+	if q.running == askNone || p.witness != nil && p.witness.HasCatalog {
+		return locked
+	}
+	p.peers = slices.DeleteFunc(operator.FindPeers(ctx, p.reports, q.key), func(peer operator.Peer) bool {
+		return locked != nil && peer.NodeID == p.reports[0].Identity.NodeID
+	})
+	return errors.Join(locked, q.checkPeers(p))
+}
+
+// checkPeers refuses if a peer may hold replicas that the plan does not know.
+func (q *question) checkPeers(p *recoveryPlan) error {
+	var lines []string
+	for _, peer := range p.peers {
+		if !peer.MayHoldReplicas() || p.witness != nil && p.witness.Covers(peer) {
+			continue
+		}
+		what := "node " + peer.NodeID + " runs and has replicas"
+		switch peer.State {
+		case operator.PeerUnidentified:
+			what = "a process answers but was not identified; if the cluster has a key, pass it with -cluster-key-file"
+		case operator.PeerUnreachable:
+			what = "node " + peer.NodeID + " is unreachable, but others see it alive; if it has just stopped, retry in a minute"
+		}
+		lines = append(lines, fmt.Sprintf("  at %s, where a node of this cluster was: %s", peer.Address, what))
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	remedy := "Add -ask with the data directory of a running node of this cluster. Or stop"
+	if p.witness != nil {
+		remedy = "The node on " + q.running + " cannot tell what they hold. Stop"
+	}
+	return fmt.Errorf("%w:\n%s\n%s these nodes, and pass\ncopies of the directories that survived after %s. For a copy that is to run apart from them, use -ask none",
+		errQuorumMayLive, strings.Join(lines, "\n"), remedy, q.dirs[0])
+}

@@ -1,0 +1,54 @@
+package gossip
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// ProbeResult is what a node tells a process that is not a member.
+type ProbeResult struct {
+	Node    id.Node
+	Cluster id.Cluster // zero while the node looks for a cluster
+	// Published reports whether the node has announced replicas. It may have removed them since.
+	Published bool
+	// Live has the gossip addresses of the nodes that it considers alive, itself included.
+	Live map[id.Node]netip.AddrPort
+}
+
+// probeID names a probe. Its time is in 1970, so no node has this ID.
+var probeID = id.Node{11: 'p', 'r', 'o', 'b', 'e'}
+
+// Probe identifies the node at the other end of conn, a connection to its gossip port, and closes conn.
+// It joins nothing. key is the cluster key, or empty if gossip is not encrypted.
+func Probe(ctx context.Context, conn net.Conn, key []byte) (ProbeResult, error) {
+	defer func() { _ = conn.Close() }()
+	c := WAN.memberlist()
+	c.SecretKey = key
+	d := &scoutDelegate{name: probeID.String(), meta: []byte{formatVersion}, live: make(map[id.Node]netip.AddrPort)}
+	unused := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} // memberlist wants addresses, but only conn is used
+	dials := &dialOnly{lent: lent{NodeAwareTransport: dialed{conn: conn}, at: unused}, ctx: ctx}
+	h, _, err := d.exchange(c, dials, unused.String(), slog.New(slog.DiscardHandler))
+	if err != nil {
+		return ProbeResult{}, err
+	}
+	published := slices.ContainsFunc(h.vector, func(v version) bool { return v.node == h.node })
+	return ProbeResult{Node: h.node, Cluster: h.cluster, Published: published, Live: d.live}, nil
+}
+
+// dialed is a transport of one open connection. dialOnly overrides all other methods.
+type dialed struct {
+	memberlist.NodeAwareTransport
+	conn net.Conn
+}
+
+func (t dialed) DialAddressTimeout(memberlist.Address, time.Duration) (net.Conn, error) {
+	return t.conn, nil
+}
