@@ -123,9 +123,7 @@ func (h *commitHints) hintCommits(g *Replica) {
 	if len(h.followers) == 0 || g.lastIndex == commit || !g.leadsNow() { // raft takes its whole log for written once it has ceased to lead
 		return
 	}
-	if grouplog.IsJoint(g.state.Conf) || g.state.Term != term {
-		// Two majorities would have to agree. Or nothing of this term is committed yet: a follower that has only part
-		// of what was hinted at would commit an entry of an earlier term, which a majority does not make safe.
+	if !mayHint(g.state.Conf, g.state.Term, term) {
 		return
 	}
 	if h.term != term {
@@ -134,35 +132,66 @@ func (h *commitHints) hintCommits(g *Replica) {
 			h.followers[i].hinted, h.followers[i].told = 0, 0
 		}
 	}
-	var voters, match, sent [maxHintedVoters]uint64
-	n := 0
-	g.rn.WithProgress(func(r uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if kind == raft.ProgressTypePeer {
-			if n < maxHintedVoters {
-				voters[n], match[n], sent[n] = r, pr.Match, pr.Next-1
-			}
-			n++
-		}
-	})
-	if n < 2 || n > maxHintedVoters {
-		return
-	}
+	var voters voterProgress
+	g.rn.WithProgress(voters.add)
 	for i := range h.followers {
 		f := &h.followers[i]
-		at := slices.Index(voters[:n], f.replica)
-		if at < 0 {
-			continue
-		}
-		others := match
-		others[at] = 0
-		slices.Sort(others[:n])
-		// n/2 others have it: with this one they are a majority. Of what was not sent, a hint would be of
-		// no use, and isRedundant would keep the appends back by which raft finds out that a stream is lost.
-		if index := min(others[n-n/2], sent[at]); index > max(commit, f.hinted) {
+		if index := voters.hintFor(f.replica); index > max(commit, f.hinted) {
 			f.hinted, h.newest = index, max(h.newest, index)
 			g.sendHint(id.Replica(f.replica), wire.EncodeCommitHint(term, index))
 		}
 	}
+}
+
+// mayHint reports whether the leader of term may send hints, given the membership and the term that it has applied.
+// In a joint membership two majorities would have to agree. And until an entry of this term is committed, a follower
+// with part of the hinted range would commit an entry of an earlier term, which a majority does not make safe.
+func mayHint(conf *raftpb.ConfState, appliedTerm, term uint64) bool {
+	return !grouplog.IsJoint(conf) && appliedTerm == term
+}
+
+// voterProgress is what a leader knows of its voters' logs.
+type voterProgress struct {
+	ids, match, sent [maxHintedVoters]uint64
+	n                int
+}
+
+func (v *voterProgress) add(replica uint64, kind raft.ProgressType, pr tracker.Progress) {
+	if kind != raft.ProgressTypePeer {
+		return
+	}
+	if v.n < maxHintedVoters {
+		v.ids[v.n], v.match[v.n], v.sent[v.n] = replica, pr.Match, pr.Next-1
+	}
+	v.n++
+}
+
+// hintFor returns the index up to which a majority lacks only this follower, or 0.
+func (v *voterProgress) hintFor(follower uint64) uint64 {
+	n := v.n
+	if n < 2 || n > maxHintedVoters {
+		return 0
+	}
+	at := slices.Index(v.ids[:n], follower)
+	if at < 0 {
+		return 0
+	}
+	others := v.match
+	others[at] = 0
+	slices.Sort(others[:n])
+	// n/2 others have it: with this one they are a majority. Of what was not sent, a hint would be of
+	// no use, and isRedundant would keep the appends back by which raft finds out that a stream is lost.
+	return min(others[n-n/2], v.sent[at])
+}
+
+// followHint returns the index that a hint commits on a replica, and the hint that the replica relays.
+// The leader's hint counts on this replica's disk, so only the part that is on that disk holds for others.
+func followHint(h wire.CommitHint, acked lastAck) (commit uint64, relayed wire.CommitHint) {
+	if h.Term != acked.term {
+		return 0, wire.CommitHint{}
+	}
+	commit = min(h.Index, acked.index)
+	return commit, wire.CommitHint{Term: h.Term, Index: commit}
 }
 
 func (g *Replica) sendHint(to id.Replica, payload []byte) {
@@ -183,8 +212,8 @@ type hintReceiver struct {
 // acknowledged to this leader, in its term, is its log, and durable.
 func (r *hintReceiver) commitHinted(g *Replica) {
 	h, a := r.commitHint, &g.acked
-	index := min(h.Index, a.index)
-	if index <= g.hardState.GetCommit() || h.Term != a.term || g.diskFull {
+	index, relayed := followHint(h, *a)
+	if index <= g.hardState.GetCommit() || g.diskFull {
 		return
 	}
 	if now := g.rn.BasicStatus(); now.GetTerm() != h.Term || now.Lead != a.to || now.GetCommit() >= index {
@@ -197,7 +226,7 @@ func (r *hintReceiver) commitHinted(g *Replica) {
 	}
 	g.relay.wards = slices.DeleteFunc(g.relay.wards, func(w ward) bool { return g.now.Sub(w.relayedAt) > relayedLately })
 	for _, w := range g.relay.wards {
-		g.sendHint(w.replica, wire.EncodeCommitHint(h.Term, index))
+		g.sendHint(w.replica, wire.EncodeCommitHint(relayed.Term, relayed.Index))
 	}
 }
 

@@ -9,7 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // The rules of commit hints, in a model that is small enough to see every state of it: three
@@ -45,14 +50,10 @@ func (l modelLog) upTo(n uint8) modelLog {
 
 // isUpToDate is Raft's condition for a vote (the paper's section 5.4.1).
 func (l modelLog) isUpToDate(other modelLog) bool {
-	last := func(l modelLog) uint8 {
-		if n := l.size(); n > 0 {
-			return l[n-1]
-		}
-		return 0
-	}
-	return last(l) > last(other) || last(l) == last(other) && l.size() >= other.size()
+	return l.lastTerm() > other.lastTerm() || l.lastTerm() == other.lastTerm() && l.size() >= other.size()
 }
+
+func (l modelLog) lastTerm() uint8 { return slices.Max(l[:]) }
 
 type modelNode struct {
 	term      uint8
@@ -170,7 +171,8 @@ func (s *modelState) hear(r modelRules, at int, term uint8, visit visitor) {
 	case r.commitAnyTerm:
 		has = n.disk.size()
 	}
-	s.apply(modelStep{"follows a hint", at, at, term}, min(n.hinted[term], has), visit)
+	commit, _ := followHint(wire.CommitHint{Term: uint64(term), Index: uint64(n.hinted[term])}, lastAck{term: uint64(term), index: uint64(has)})
+	s.apply(modelStep{"follows a hint", at, at, term}, uint8(commit), visit)
 }
 
 // apply has a node apply its log up to an index.
@@ -217,16 +219,16 @@ func (s *modelState) lead(r modelRules, at int, visit visitor) {
 		to.nodes[at].log, to.nodes[at].matched = to.terms[term].log, size+1
 		visit(modelStep{"proposes", at, at, term}, &to, "")
 	}
-	holders := func(index uint8, except int) (n int) {
+	holders := func(index uint8) (n int) {
 		for i := range s.nodes {
-			if i != except && s.nodes[i].acked[term] >= index {
+			if s.nodes[i].acked[term] >= index {
 				n++
 			}
 		}
 		return n
 	}
 	for i := t.committed + 1; i <= size; i++ {
-		if t.log[i-1] == term && holders(i, -1) > modelNodes/2 {
+		if t.log[i-1] == term && holders(i) > modelNodes/2 {
 			to := *s
 			to.terms[term].committed = i
 			if to.applied.size() < i || to.applied.upTo(i) != t.log.upTo(i) {
@@ -236,9 +238,14 @@ func (s *modelState) lead(r modelRules, at int, visit visitor) {
 			}
 		}
 	}
+	var voters voterProgress
+	for i := range s.nodes {
+		voters.add(uint64(i+1), raft.ProgressTypePeer, tracker.Progress{Match: uint64(s.nodes[i].acked[term]), Next: uint64(size + 1)})
+	}
+	may := mayHint(&raftpb.ConfState{}, uint64(t.log.upTo(t.committed).lastTerm()), uint64(term))
 	for f := range s.nodes {
 		for i := s.nodes[f].hinted[term] + 1; f != at && i <= size; i++ {
-			if (t.committed > 0 || r.hintBeforeCommit) && (holders(i, f) >= modelNodes/2 || r.hintSent) {
+			if (may || r.hintBeforeCommit) && (voters.hintFor(uint64(f+1)) >= uint64(i) || r.hintSent) {
 				to := *s
 				to.nodes[f].hinted[term] = i
 				visit(modelStep{"hints", at, f, term}, &to, "")
@@ -361,6 +368,12 @@ func explore(r modelRules) (states int, story string) {
 func TestCommitHintModel(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
+	t.Run("FixedVoters", checkFixedVoters)
+	t.Run("Memberships", checkMemberships)
+	t.Run("MembershipMistakes", checkMembershipMistakes)
+}
+
+func checkFixedVoters(t *testing.T) {
 	sizes := []modelRules{{terms: 3, entries: 2}, {terms: 2, entries: 3}}
 	if testing.Short() {
 		sizes = sizes[:1]
