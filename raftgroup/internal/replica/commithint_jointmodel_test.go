@@ -29,7 +29,7 @@ import (
 const (
 	jointNodes   = 5
 	jointTerms   = 2
-	jointEntries = 4
+	jointEntries = 3
 )
 
 // nodeSet has one bit per node.
