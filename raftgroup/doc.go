@@ -11,6 +11,7 @@
 //     Others reach a step through typed requests.
 //   - internal/subscription has everything that calls user code or waits for it.
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
+//   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
 //   - internal/api declares the types and errors that this package exports as aliases.
@@ -27,6 +28,7 @@
 //   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_admin.go, host_time.go.
 //   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,
 //     inspect.go.
+//   - Balancing: host_balance.go, host_load.go.
 //   - For simulations: manual.go.
 //
 // # What is not here

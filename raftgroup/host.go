@@ -18,6 +18,7 @@ type Host struct {
 	rt        *replica.Runtime
 	pool      sync.WaitGroup        // the workers, and the ticker
 	leftFiles []snapfiles.LeftFiles // of snapshots, when this host was made
+	balancer  balancer
 
 	askedStopped time.Time // Tick's: when it was last asked for replicas that have stopped
 	logFailed    bool      // Tick's: the log's failure was told to all replicas
@@ -52,6 +53,7 @@ func newHost(cfg Config) *Host {
 	h := &Host{env: hostenv.New(cfg)}
 	h.rt = replica.NewRuntime(h.env, replicaRegistry{h})
 	h.registry, h.subscribers, h.joins, h.offline.host = newRegistry(h), newSubscribers(h), newJoins(h), h
+	h.balancer.host = h
 	return h
 }
 
@@ -113,6 +115,7 @@ func (h *Host) Tick() {
 		pinger{h}.probe(node)
 	}
 	h.rt.Tick()
+	h.balancer.tick()
 	if publish {
 		h.env.Directory.Publish(h.registry.hosted())
 	}

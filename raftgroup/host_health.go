@@ -58,6 +58,7 @@ func (e *UnhealthyError) Unwrap() error { return e.Err }
 // It ends with nil, or with an *UnhealthyError when ctx ends or the host closes.
 func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
 	all := healthCheck{h}.healthTargets()
+	waiting := false
 	for pause, again := firstHealthPause, false; ; pause = min(2*pause, lastHealthPause) {
 		began := h.env.Clock.Now()
 		healthCheck{h}.checkHealth(ctx, all, again)
@@ -83,6 +84,11 @@ func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
 			return &UnhealthyError{Left: left, Err: context.Cause(ctx)}
 		case h.env.Ctx.Err() != nil:
 			return &UnhealthyError{Left: left, Err: ErrClosed}
+		}
+		if !waiting { // balancing pauses, or some group might always be changing its members
+			waiting = true
+			h.balancer.healthWaiters.Add(1)
+			defer h.balancer.healthWaiters.Add(-1)
 		}
 		_ = h.env.Sleep(ctx, pause) // the next look sees whether ctx has ended
 	}

@@ -49,6 +49,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveHealth(ctx, request)
 	case wire.MethodWritable:
 		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
+	case wire.MethodLoad:
+		body, err = h.balancer.load(ctx)
 	default:
 		err = fmt.Errorf("%w: method %d", ErrNewerFormat, method)
 	}

@@ -97,6 +97,8 @@ func (n *node) start() error {
 		// In every other run, short enough that voters are replaced while
 		// their nodes are away.
 		ReplaceAfter: []time.Duration{4 * time.Second, time.Minute}[n.s.seed/3%2],
+		// Short enough that balancing runs between two faults.
+		BalanceAfter: time.Second,
 		// Short enough that groups rest between two proposals.
 		QuietAfter: []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, 3 * time.Second}[n.s.seed%3],
 		// In some runs, its clock is as slow as among hundreds, or on every other node among thousands.

@@ -160,7 +160,7 @@ func (t *town) arrive(dc, rack string) (*node, error) {
 
 // configure gives a host what production would: the defaults.
 func (t *town) configure(n *node, cfg *raftgroup.Config) {
-	cfg.SessionTimeout, cfg.SnapshotTimeout, cfg.ReplaceAfter, cfg.QuietAfter = 0, 0, 0, 0
+	cfg.SessionTimeout, cfg.SnapshotTimeout, cfg.ReplaceAfter, cfg.QuietAfter, cfg.BalanceAfter = 0, 0, 0, 0, 0
 	cfg.CompactionTail, cfg.TickInterval, cfg.ElectionTicks = 32, townTick, townElection
 	cfg.RTT = func(o id.Node) (time.Duration, bool) {
 		to := t.byID[o]

@@ -98,6 +98,11 @@ type Config struct {
 	// replica, by its leader's clock, before it is replaced. Default one minute:
 	// longer than a restart. A move for a better spread waits as long, five minutes at most.
 	ReplaceAfter time.Duration
+	// BalanceAfter is how long every voting node must have run before leaders and voters are evened out
+	// inside data centers. Loads are compared twice in that time. Default 30 s.
+	BalanceAfter time.Duration
+	// DisableBalancing keeps balancing from moving anything to or from this node, or in the groups that it leads.
+	DisableBalancing bool
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a second,
 	// those that it receives, and, while its log is being written, those that it makes, so
 	// that commits have room beside them. Default 64 MiB: half of a link of 1 Gbit/s.
@@ -132,6 +137,7 @@ func WithDefaults(c Config) Config {
 	setDefault(&c.CallTimeout, 5*time.Second)
 	setDefault(&c.QuietAfter, 3*time.Second)
 	setDefault(&c.ReplaceAfter, time.Minute)
+	setDefault(&c.BalanceAfter, 30*time.Second)
 	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
 	setDefault(&c.SnapshotBandwidth, 64<<20)
 	return c

@@ -55,6 +55,7 @@ type View struct {
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
 	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough
 	HasWritten        map[id.Replica]bool // since a Decision named it as Sole
+	Move              Move                // requested for balancing; zero: none
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay
@@ -82,6 +83,8 @@ type Decision struct {
 	Surplus       []id.Replica              // learners that nobody needs
 	NoSpare       bool                      // nobody can take a leaving voter's place, and few would be left
 	Sole          id.Replica                // it is to be the only voter, when it has shown that it writes
+	Moving        bool                      // View.Move is in progress
+	StayJoint     bool                      // Change replaces the leader, so Raft must not leave the joint configuration by itself
 }
 
 // Settled reports whether nothing is to be done, neither now nor when time has passed.
@@ -119,6 +122,7 @@ func (v *View) Decide() Decision {
 	_ = v.handOverLead(&d) || v.lowerAsWished(&d) || v.replace(&d) || v.grow(&d) || v.improveSpread(&d)
 	v.leadAsWished(&d)
 	v.addLearners(&d)
+	v.move(&d)
 	v.removeLearners(&d)
 	if d.Waits == "" && !d.Better {
 		d.Waits = v.unmetWish() // not before: it keeps no learner

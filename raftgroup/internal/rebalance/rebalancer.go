@@ -46,6 +46,7 @@ const (
 // leader begins without any: each grace period is one leader's own.
 type Rebalancer struct {
 	origins            originTracker
+	move               *move
 	members            map[id.Replica]memberHealth // of those that are not well
 	placements         map[id.Node]*placementRequest
 	betterSince        time.Time // since when a better spread is possible; zero: it is not
@@ -134,6 +135,8 @@ func (b *Rebalancer) rebalance(g *pass) {
 			g.transferLead(d.Transfer, d.Why)
 			b.leadElsewhereSince = g.Now
 		}
+	case grouplog.IsJoint(g.State.Conf) && !g.State.Conf.GetAutoLeave():
+		b.finishLeaderMove(g)
 	case b.stuckJoint(g):
 		// With the lead handed over, or for whatever reason, raft's own leave was
 		// dropped, and it tries again only with the next entry, which may never come.
@@ -141,8 +144,9 @@ func (b *Rebalancer) rebalance(g *pass) {
 		g.do(ChangeMembers{})
 	case len(d.Change) > 0:
 		g.Log.Info("changing the membership", "why", d.Why, "change", d.Change)
-		g.do(ChangeMembers{Changes: d.Change})
+		g.do(ChangeMembers{Changes: d.Change, StayJoint: d.StayJoint})
 	}
+	b.trackMove(g, &d)
 }
 
 // soleVoterProbe has a replica write an entry before it becomes the only voter: where nothing is
@@ -193,6 +197,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	v := &planner.View{
 		Structure: st.Group.Structure, Self: g.Self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: make([]planner.Node, len(nodes)),
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
+		Move:              b.wantedMove(g),
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
@@ -264,7 +269,7 @@ func (b *Rebalancer) trackIdle(g *pass, surplus []id.Replica) {
 func (b *Rebalancer) CanRest(v View) bool {
 	g := &pass{View: v}
 	d := b.view(g).Decide()
-	if b.waits != d.Waits || len(b.shownMissing) > 0 || !d.Settled() {
+	if b.move != nil || b.waits != d.Waits || len(b.shownMissing) > 0 || !d.Settled() {
 		return false
 	}
 	// What the next look would end: behind the rest it would seem to have lasted.

@@ -81,7 +81,10 @@ type (
 		Why string
 	}
 	// ChangeMembers proposes a membership change. Without changes, it leaves a joint configuration.
-	ChangeMembers struct{ Changes []*raftpb.ConfChangeSingle }
+	ChangeMembers struct {
+		Changes   []*raftpb.ConfChangeSingle
+		StayJoint bool // until a later ChangeMembers leaves the joint configuration
+	}
 	// ProposeEmpty proposes an empty entry, which shows whose disk still writes.
 	ProposeEmpty struct{}
 	// PublishStatus says that Waits or Missing has changed.

@@ -79,6 +79,7 @@ func (d *leaderDuties) onRole(g *Replica, leading bool) {
 	if leading == d.leading {
 		return
 	}
+	d.rebalancer.EndMove()
 	// A maker's time runs on: with a lead that swings, one that has failed would never be passed over.
 	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}, requestIndex: d.requestIndex, requestSince: d.requestSince}
 	if leading {

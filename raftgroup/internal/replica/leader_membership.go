@@ -55,7 +55,11 @@ func (d *leaderDuties) act(g *Replica, actions []rebalance.Action) {
 		case rebalance.TransferLeadership:
 			d.transferLead(g, a.To, a.Why)
 		case rebalance.ChangeMembers:
-			if err := d.proposeConf(g, &raftpb.ConfChangeV2{Changes: a.Changes}, [16]byte{}); err != nil {
+			cc := &raftpb.ConfChangeV2{Changes: a.Changes}
+			if a.StayJoint {
+				cc.Transition = raftpb.ConfChangeTransitionJointExplicit.Enum()
+			}
+			if err := d.proposeConf(g, cc, [16]byte{}); err != nil {
 				g.log.Debug("membership change not proposed, will try again", "error", err)
 			}
 		case rebalance.ProposeEmpty:

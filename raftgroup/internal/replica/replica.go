@@ -179,6 +179,7 @@ func (g *Replica) refuseWaiting() {
 		}
 	}
 	g.reads.answerConfirmations(g)
+	g.leader.rebalancer.EndMove()
 }
 
 // isLeader reports whether this replica leads, as far as it knows. One that stands still for

@@ -203,6 +203,7 @@ func (g *Replica) onDeleted() {
 		g.sessions.dismiss(g, sub, api.ErrDeleted)
 	}
 	g.statusDirty = true
+	g.leader.rebalancer.EndMove()
 	g.host.registry.NotCurrent(g)
 }
 

@@ -1,0 +1,41 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
+	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+)
+
+// Move asks the leader for a balancing move. The answer comes when the move has ended.
+type Move planner.Move
+
+func (ask Move) serve(g *Replica, reply func(rebalance.Moved, error)) {
+	if err := g.requireLeader(); err != nil {
+		reply(rebalance.Moved{}, err)
+		return
+	}
+	g.leader.rebalancer.BeginMove(g.now, g.state, planner.Move(ask), func(m rebalance.Moved) { reply(m, nil) })
+	g.quietness.offer = nil // its last agreement would quiesce the group
+	g.quietness.wakeUp(g, id.Node{})
+}
+
+// Subscribers asks the leader which nodes have sessions. It does not wake the group.
+type Subscribers struct{}
+
+func (Subscribers) serve(g *Replica, reply func([]id.Node, error)) {
+	if err := g.requireLeader(); err != nil {
+		reply(nil, err)
+		return
+	}
+	var nodes []id.Node
+	for _, s := range g.state.Sessions.Live {
+		nodes = append(nodes, s.Node)
+	}
+	slices.SortFunc(nodes, id.Node.Compare)
+	reply(slices.Compact(nodes), nil)
+}
+
+// IsInternal reports whether this is a replica of the catalog.
+func (g *Replica) IsInternal() bool { return g.first.Load() }
