@@ -88,6 +88,9 @@ type Config struct {
 	// catalog either, so it can stop without Leave. Set it on jobs and autoscaled nodes, once
 	// all nodes run a version that has it. Such a node cannot start a cluster.
 	NonVoting bool
+	// DisableBalancing exempts this node, and the groups that it leads, from the moves that even out
+	// leaders and voters inside a data center. Set it on all nodes to turn balancing off.
+	DisableBalancing bool
 	// Profile picks the time-outs of gossip. Default LAN.
 	Profile Profile
 

@@ -76,6 +76,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.String("rack", &v.Rack, "`name` of this node's rack"),
 		setting.Number("capacity", &v.Capacity, "this node's `weight` in placement"),
 		setting.Bool("non-voting", &v.NonVoting, "subscribe and propose, but never vote"),
+		setting.Bool("disable-balancing", &v.DisableBalancing, "exempt this node from evening out leaders and voters"),
 		{Name: "profile", Default: strings.ToLower(v.Profile.String()), Parse: v.parseProfile, Usage: "`network` that gossip timeouts are set for: lan, wan or local"},
 		setting.Duration("replace-after", &v.ReplaceAfter, "`time` after which an absent node's replicas are replaced"),
 		setting.Size("snapshot-bandwidth", &v.SnapshotBandwidth, "limit for snapshots as a `size` per second, such as 64MiB"),

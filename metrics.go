@@ -86,6 +86,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 	}
 	health, troubles := n.wal.LastHealth(), n.host.Load().Troubles()
 	log, net, nodes := n.wal.Stats(), n.transport.Stats(), n.gossip.Load().Stats()
+	leaderMoves, voterMoves := n.host.Load().BalanceMoves()
 	all := []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
@@ -100,6 +101,8 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "replicas_awaiting_snapshot", help: "Replicas that cannot start before they have their snapshot again.", value: awaiting},
 		{name: "replicas_set_aside", help: "Replicas whose log is damaged on this node's disk.", value: float64(log.Suspects)},
 		{name: "entries_behind", help: "Log entries that are committed and not applied here, over all replicas.", value: lag},
+		{name: "balance_leader_moves_total", help: "Leaderships that this node has transferred for balancing.", value: float64(leaderMoves)},
+		{name: "balance_voter_moves_total", help: "Voters that leaders on this node have moved for balancing.", value: float64(voterMoves)},
 
 		{name: "structures_without_replica", help: "Structures whose subscriptions here wait for a replica: they get nothing.", value: float64(troubles.Waiting)},
 		{name: "state_machines_failed", help: "Structures whose state machine has ended its subscription, and to which nobody has subscribed since.", value: float64(troubles.Broken)},

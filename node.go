@@ -162,7 +162,7 @@ func (n *node) startEngine(self datadir.Identity) error {
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
 		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		MaxPending: memory.pending, MaxUnwritten: memory.unwritten, MaxUndelivered: memory.undelivered,
-		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth,
+		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth, DisableBalancing: n.cfg.DisableBalancing,
 		SessionTimeout: n.env.sessionTimeout, FeatureLevel: n.featureLevel,
 	})
 	if err != nil {

@@ -255,6 +255,9 @@ func (n *node) crashAmid(rng *rand.Rand) {
 
 // crashed ends the process whose disk is in after.
 func (n *node) crashed() {
+	if n.up {
+		n.s.balanced.add(n)
+	}
 	n.fs, n.after = n.after, nil
 	n.cold = n.cold.Crash()
 	n.up, n.subs = false, nil

@@ -25,6 +25,8 @@ type Plan struct {
 	// Registers has the programs read too, and little under way, so that the
 	// map of registers can be held against a model.
 	Registers bool
+	// Skewed puts all groups on the first nodes, so that balancing has work.
+	Skewed bool
 	// Town is a run of the other kind: a town of nodes (town.go). Nodes is how
 	// many there are at first, Groups how many structures (100), Faulty how long
 	// events go on (two hours), and Faults which of them happen.
@@ -45,6 +47,7 @@ func (p Plan) String() string {
 	add("faulty", p.Faulty, p.Faulty != 0)
 	add("kind", p.Kind, p.Kind != "")
 	add("registers", p.Registers, p.Registers)
+	add("skewed", p.Skewed, p.Skewed)
 	add("town", p.Town, p.Town)
 	if p.Faults != nil {
 		numbers := make([]string, len(p.Faults))
@@ -79,6 +82,8 @@ func Parse(text string) (Plan, error) {
 			}
 		case "registers":
 			p.Registers, err = strconv.ParseBool(value)
+		case "skewed":
+			p.Skewed, err = strconv.ParseBool(value)
 		case "town":
 			p.Town, err = strconv.ParseBool(value)
 		case "faults":

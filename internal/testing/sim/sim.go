@@ -45,6 +45,7 @@ type Result struct {
 	Flips     map[string]int // bits flipped, by where
 	Found     map[string]int // what was found of them
 	Virtual   time.Duration
+	Balanced  BalanceMoves
 	Town      TownFigures
 	Scene     []string // where everybody stood, if they did not agree in the end
 }
@@ -52,6 +53,8 @@ type Result struct {
 // Sim is one run.
 type Sim struct {
 	*loop
+	balanced BalanceMoves // by processes that have ended
+
 	seed  uint64
 	plan  Plan
 	opt   Options
@@ -156,7 +159,7 @@ func Run(plan Plan, opt Options) (*Result, error) {
 		Report: history.Check(h, history.Options{Bound: bound}),
 		Trace:  s.trace.Sum64(), Steps: s.steps, Proposals: s.proposals, Commits: s.commits, Crashes: s.crashes,
 		Faults: s.faults, Virtual: s.now.Sub(s.begin), Births: len(s.watch.births), Deaths: len(s.watch.deaths),
-		Flips: s.flips, Found: s.noticed, Barriers: s.barriers, Stored: s.stored, Scene: s.scene,
+		Flips: s.flips, Found: s.noticed, Barriers: s.barriers, Stored: s.stored, Scene: s.scene, Balanced: s.balanceMoves(),
 	}
 	if plan.Registers && r.Report.Err() == nil {
 		r.Registers, err = s.checkRegisters(h, r.Report)
@@ -228,7 +231,7 @@ func (s *Sim) build() error {
 		return err
 	}
 	for i := range groups {
-		st := structure{born: s.chance(0.5), since: s.between(0, s.plan.faulty()*2/3)}
+		st := structure{born: s.chance(0.5) && !s.plan.Skewed, since: s.between(0, s.plan.faulty()*2/3)}
 		if !st.born {
 			st.since = 0
 		}
@@ -258,7 +261,11 @@ func (s *Sim) found(st id.Structure) error {
 	if s.chance(0.3) {
 		first = 1 // it grows while the faults go on
 	}
-	for k, p := range s.rng.Perm(len(s.nodes))[:first] {
+	among := len(s.nodes)
+	if s.plan.Skewed {
+		among = voters
+	}
+	for k, p := range s.rng.Perm(among)[:first] {
 		g.Members[id.Replica(k+1)] = s.nodes[p].id
 	}
 	for _, n := range s.nodes {

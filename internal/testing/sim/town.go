@@ -346,7 +346,7 @@ func (t *town) result() (*Result, error) {
 		Report: history.Check(t.rec.History(), history.Options{Bound: bound}),
 		Trace:  t.trace.Sum64(), Steps: t.steps, Proposals: t.proposals, Commits: t.commits, Crashes: t.crashes,
 		Faults: t.faults, Virtual: t.now.Sub(t.begin), Births: len(t.watch.births), Deaths: len(t.watch.deaths),
-		Stored: t.stored, Scene: t.scene, Town: t.life,
+		Stored: t.stored, Scene: t.scene, Balanced: t.balanceMoves(), Town: t.life,
 	}
 	return r, joined(t.errs)
 }

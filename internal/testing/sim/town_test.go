@@ -35,8 +35,8 @@ func TestTown(t *testing.T) {
 			}
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		t.Logf("seed %d, %s, %d steps: %d proposals, %d deliveries, %d births, %d deletions, %d snapshots; %s; happened: %s",
-			seed, r.Virtual.Round(time.Second), r.Steps, r.Proposals, r.Commits, r.Births, r.Deaths, r.Stored, r.Town.String(), sorted(r.Faults))
+		t.Logf("seed %d, %s, %d steps: %d proposals, %d deliveries, %d births, %d deletions, %d snapshots; %s; balanced %+v; happened: %s",
+			seed, r.Virtual.Round(time.Second), r.Steps, r.Proposals, r.Commits, r.Births, r.Deaths, r.Stored, r.Town.String(), r.Balanced, sorted(r.Faults))
 	}
 	t.Logf("%d towns in %s", *townSeeds, time.Since(begin).Round(time.Millisecond))
 }
