@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -49,6 +51,17 @@ func (c growingCluster) moves() (sum uint64) {
 	return sum
 }
 
+// settled returns a condition: there were moves, but none in the last 45 s.
+func (c growingCluster) settled() func() bool {
+	moves, changed := c.moves(), time.Now()
+	return func() bool {
+		if now := c.moves(); now != moves {
+			moves, changed = now, time.Now()
+		}
+		return moves > 0 && time.Since(changed) > 45*time.Second
+	}
+}
+
 // count returns, by node, how many replicas match.
 func (c growingCluster) count(match func(*raftgroup.GroupStatus) bool) []int {
 	counts := make([]int, len(c.Nodes))
@@ -81,9 +94,10 @@ func TestBalanceIdleGroups(t *testing.T) {
 				c := newGrowingCluster(t, tc.centers, raftgroup.Options{Voters: uint32(tc.voters)})
 				c.grow()
 				c.watch(25*time.Second, "a move just after the start", func(st *raftgroup.GroupStatus) bool { return len(st.Learners) > 0 })
-				c.watch(2*time.Minute, "a voter is missing, or an election is needed", func(st *raftgroup.GroupStatus) bool {
-					return st.Voter && len(st.Voters) != tc.voters || st.Voter && st.Leader == 0
+				c.watch(time.Minute, "a voter is missing, or an election is needed", func(st *raftgroup.GroupStatus) bool {
+					return st.Voter && (len(st.Voters) != tc.voters || st.Leader == 0)
 				})
+				c.Wait(5*time.Minute, "the end of the moves", c.settled())
 				leaders := c.count(func(st *raftgroup.GroupStatus) bool { return st.IsLeader })
 				replicas := c.count(func(*raftgroup.GroupStatus) bool { return true })
 				for i := range c.Nodes {
@@ -148,5 +162,56 @@ func TestBalancePauses(t *testing.T) {
 				c.Wait(2*time.Minute, "a move", func() bool { return c.moves() > 0 })
 			})
 		})
+	}
+}
+
+// All proposers are on node 0. Its votes and leaders spread inside its data center, and no commit waits for a timeout.
+func TestBalanceWithProposers(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	for _, centers := range []int{1, 3} {
+		t.Run(fmt.Sprint(centers, " data centers"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newGrowingCluster(t, centers, raftgroup.Options{Voters: 3})
+				c.Net.KeepOrder()
+				c.Net.SetLatency(10 * time.Millisecond)
+				c.grow()
+				var writers sync.WaitGroup
+				defer writers.Wait()
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				for i := range uint64(balancedGroups) {
+					writers.Go(func() { c.write(ctx, rig.Structure(i+1)) })
+				}
+				c.Wait(5*time.Minute, "the end of the moves", c.settled())
+				leaders := c.count(func(st *raftgroup.GroupStatus) bool { return st.IsLeader })
+				voters := c.count(func(st *raftgroup.GroupStatus) bool { return st.Voter })
+				if slices.Max(voters) > balancedGroups/2+3 || slices.Max(leaders) > balancedGroups*centers/6+3 ||
+					centers == 3 && leaders[0]+leaders[3] != balancedGroups {
+					t.Errorf("leaders %v and voters %v after %d moves", leaders, voters, c.moves())
+				}
+			})
+		})
+	}
+}
+
+// write proposes from node 0 until ctx ends.
+func (c growingCluster) write(ctx context.Context, s id.Structure) {
+	sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: new(nodetest.Counter)})
+	if err != nil {
+		c.T.Error(err)
+		return
+	}
+	for want := uint64(1); ; want++ {
+		began := time.Now()
+		got, err := sub.ProposeAndWait(ctx, []byte{1})
+		if ctx.Err() != nil {
+			return
+		}
+		if took := time.Since(began); err != nil || got != want || want > 1 && took > 500*time.Millisecond {
+			c.T.Errorf("%s, change %d: result %v after %s, error %v", s, want, got, took, err)
+			return
+		}
+		time.Sleep(400 * time.Millisecond)
 	}
 }

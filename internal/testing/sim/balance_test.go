@@ -12,8 +12,8 @@ func TestBalanceUnderFaults(t *testing.T) {
 	long.Only(t)
 	skipRaced(t)
 	var leaders, voters uint64
-	for seed := range max(*seeds/5, 3) {
-		p := Plan{Seed: *firstSeed + seed, Nodes: 6, Groups: 24, Skewed: true}
+	for seed := range max(*seeds/5, 4) {
+		p := Plan{Seed: *firstSeed + seed, Nodes: 6, Groups: 16, Skewed: true}
 		r, err := Run(p, options())
 		if err := verdict(r, err); err != nil {
 			if r != nil {

@@ -25,7 +25,8 @@ type Plan struct {
 	// Registers has the programs read too, and little under way, so that the
 	// map of registers can be held against a model.
 	Registers bool
-	// Skewed puts all groups on the first nodes, so that balancing has work.
+	// Skewed puts all groups on the first nodes, so that balancing has work. Subscribers and proposals are
+	// fewer, and faults come in bursts between which moves can start.
 	Skewed bool
 	// Town is a run of the other kind: a town of nodes (town.go). Nodes is how
 	// many there are at first, Groups how many structures (100), Faulty how long
@@ -140,6 +141,9 @@ func (p Plan) schedule() []fault {
 	at := time.Duration(0)
 	for i := 0; ; i++ {
 		at += 50*time.Millisecond + time.Duration(rng.Int64N(int64(1450*time.Millisecond)))
+		if p.Skewed && i%3 == 0 {
+			at += 2*time.Second + time.Duration(min(i, 3))*time.Second
+		}
 		f := fault{number: i, at: at, seed: rng.Uint64()}
 		if at >= p.faulty() {
 			return out

@@ -220,6 +220,9 @@ func (s *Sim) build() error {
 	}
 	for i := range count {
 		n := &node{s: s, number: i + 1, dc: fmt.Sprintf("dc%d", i%3), fs: memfs.New(), cold: wal.NewMemCold()}
+		if s.plan.Skewed && s.seed%2 == 0 {
+			n.dc = "dc0"
+		}
 		binary.BigEndian.PutUint64(n.id[8:], uint64(i+1))
 		s.nodes = append(s.nodes, n)
 		s.byID[n.id] = n
@@ -314,6 +317,9 @@ func (s *Sim) populate() {
 func (s *Sim) populateNode(n *node, all bool) {
 	for i := range s.structures {
 		st := &s.structures[i]
+		if s.plan.Skewed && !all && i%4 != n.number%4 {
+			continue
+		}
 		if g, here := n.host.Group(st.id); here && g.Status().Failed {
 			continue
 		} else if !here {

@@ -191,7 +191,11 @@ func (sub *subscriber) errors() {
 
 func (sub *subscriber) proposeLater() {
 	s := sub.n.s
-	s.after(s.between(0, sub.rate), func() {
+	pause := sub.rate
+	if s.plan.Skewed {
+		pause = 5 * time.Second
+	}
+	s.after(s.between(0, pause), func() {
 		if !sub.lives() || sub.leaving {
 			return
 		}
