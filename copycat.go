@@ -262,7 +262,7 @@ type CopyCat interface {
 	// what is missing. ErrClosed after Shutdown, or in an *UnhealthyError.
 	WaitHealthy(ctx context.Context) error
 
-	// WriteMetrics writes counters and gauges of this node to w, in the text format that
+	// WriteMetrics writes the metrics of this node to w, in the text format that
 	// Prometheus and others read: mount it in an HTTP handler of yours. Its names begin
 	// with copycat_, and docs/reference/metrics.md says which to watch. It returns w's error.
 	WriteMetrics(w io.Writer) error

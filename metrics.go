@@ -1,62 +1,82 @@
 package copycat
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/exposition"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// metric is one line of what WriteMetrics writes, or, with structures, one for each.
+// metric describes one family. It has a single value unless structures, labels or histogram is set.
 type metric struct {
 	name, help string
 	value      float64
-	structures func(*raftgroup.GroupStatus) float64 // nil: it is about the node
+	absent     bool                                 // there is no value now
+	structures func(*raftgroup.GroupStatus) float64 // one series for each subscribed structure
+	labels     []string                             // of series
+	series     []exposition.Series
+	histogram  *exposition.Histogram
+}
+
+// meters hold what a node accumulates only for its metrics.
+type meters struct {
+	commit, fsync, apply exposition.Histogram
+	dataCenters          dataCenterTraffic
 }
 
 // WriteMetrics implements CopyCat.
 func (n *node) WriteMetrics(w io.Writer) error {
-	groups := n.host.Load().Groups()
+	groups, nodes := n.host.Load().Groups(), n.gossip.Load().Nodes()
 	shown := subscribed(groups)
-	out := bufio.NewWriter(w) // whose first error Flush returns
-	for _, m := range n.metrics(groups) {
-		kind := "gauge"
-		if strings.HasSuffix(m.name, "_total") {
-			kind = "counter"
-		}
-		fmt.Fprintf(out, "# HELP copycat_%s %s\n# TYPE copycat_%s %s\n", m.name, m.help, m.name, kind)
-		if m.structures == nil {
-			fmt.Fprintf(out, "copycat_%s %.0f\n", m.name, m.value)
-			continue
-		}
-		for _, g := range shown {
-			fmt.Fprintf(out, "copycat_%s{structure=\"%s\"} %.0f\n", m.name, g.Group.Structure, m.structures(g))
-		}
+	var families []exposition.Family
+	for _, m := range slices.Concat(n.metrics(groups), voterMetrics(groups, nodes), n.meters.dataCenters.metrics(nodes, n.transport), conditionMetrics(n.conditions())) {
+		families = append(families, m.family(shown))
 	}
-	writeConditionMetrics(out, n.conditions())
-	return out.Flush()
+	return exposition.Write(w, families)
 }
 
-// writeConditionMetrics writes one series for each kind and severity present, and the number of
+func (m metric) family(shown []*raftgroup.GroupStatus) exposition.Family {
+	f := exposition.Family{Name: "copycat_" + m.name, Help: m.help, Kind: exposition.KindGauge, Labels: m.labels, Series: m.series}
+	if strings.HasSuffix(m.name, "_total") {
+		f.Kind = exposition.KindCounter
+	}
+	switch {
+	case m.histogram != nil:
+		f.Kind, f.Distribution = exposition.KindHistogram, m.histogram.Read()
+	case m.structures != nil:
+		f.Labels = []string{"structure"}
+		for _, g := range shown {
+			f.Series = append(f.Series, exposition.Series{Labels: []string{g.Group.Structure.String()}, Value: m.structures(g)})
+		}
+	case m.labels == nil && !m.absent:
+		f.Series = []exposition.Series{{Value: m.value}}
+	}
+	return f
+}
+
+// conditionMetrics has one series for each kind and severity present, and the number of
 // critical conditions, which is always there for an alert to use.
-func writeConditionMetrics(out io.Writer, conditions []Condition) {
-	counts := make(map[string]int)
+func conditionMetrics(conditions []Condition) []metric {
+	var series []exposition.Series
 	for _, c := range conditions {
-		counts[fmt.Sprintf("kind=%q,severity=%q", c.Kind, c.Severity)]++
+		labels := []string{string(c.Kind), fmt.Sprint(c.Severity)}
+		i, found := slices.BinarySearchFunc(series, labels, func(s exposition.Series, l []string) int { return slices.Compare(s.Labels, l) })
+		if !found {
+			series = slices.Insert(series, i, exposition.Series{Labels: labels})
+		}
+		series[i].Value++
 	}
-	_, _ = fmt.Fprint(out, "# HELP copycat_conditions Health conditions of this node, by kind and severity.\n# TYPE copycat_conditions gauge\n")
-	for _, labels := range slices.Sorted(maps.Keys(counts)) {
-		_, _ = fmt.Fprintf(out, "copycat_conditions{%s} %d\n", labels, counts[labels])
+	return []metric{
+		{name: "conditions", help: "Health conditions of this node, by kind and severity.", labels: []string{"kind", "severity"}, series: series},
+		{name: "critical_conditions", help: "Critical health conditions of this node: 0 is healthy.", value: float64(len(critical(conditions)))},
 	}
-	_, _ = fmt.Fprint(out, "# HELP copycat_critical_conditions Critical health conditions of this node: 0 is healthy.\n# TYPE copycat_critical_conditions gauge\n")
-	_, _ = fmt.Fprintf(out, "copycat_critical_conditions %d\n", len(critical(conditions)))
 }
 
 // subscribed picks one replica of each structure that has a subscription here: the newest. An older one may
@@ -87,7 +107,8 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 	health, troubles := n.wal.LastHealth(), n.host.Load().Troubles()
 	log, net, nodes := n.wal.Stats(), n.transport.Stats(), n.gossip.Load().Stats()
 	leaderMoves, voterMoves := n.host.Load().BalanceMoves()
-	all := []metric{
+	expiry := n.certificates.Load().expiry()
+	return []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
 		{name: "gossip_health", help: "0 is well; more: this node is slow to answer others.", value: float64(nodes.Health)},
@@ -114,7 +135,7 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "log_lost_entries_total", help: "Entries that could not be read when they had to move; other replicas have to give them.", value: float64(log.Lost)},
 		{name: "log_bytes", help: "What the log's segments hold.", value: float64(log.SegmentBytes)},
 		{name: "log_cold_bytes", help: "Older entries, in the log's cold tier: no snapshot has made them needless.", value: float64(log.ColdBytes)},
-		{name: "log_wait_seconds", help: "How long a probe of the log has been pending: the disk hangs.", value: troubles.LogWait.Seconds()},
+		{name: "log_wait_seconds", help: "How long a probe of the log has been pending: the disk hangs.", value: math.Round(troubles.LogWait.Seconds())},
 		{name: "log_queued_bytes", help: "What waits for the disk.", value: float64(log.QueuedBytes)},
 		{name: "log_batches_total", help: "Batches written to the log, each with one sync.", value: float64(log.Batches)},
 		{name: "log_written_bytes_total", help: "Bytes written to the log.", value: float64(log.BytesWritten)},
@@ -130,11 +151,13 @@ func (n *node) metrics(groups []raftgroup.GroupStatus) []metric {
 		{name: "structure_commits", help: "Changes applied here, of a structure with a subscription. After a start it begins at the snapshot.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
 		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
 		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
+
+		{name: "commit_duration_seconds", help: "Time until a batch proposed on this node is committed, for its oldest change.", histogram: &n.meters.commit},
+		{name: "log_fsync_duration_seconds", help: "Time to write and sync one batch of the log.", histogram: &n.meters.fsync},
+		{name: "apply_duration_seconds", help: "Time of one call of a state machine's Apply.", histogram: &n.meters.apply},
+
+		{name: "certificate_expiry_timestamp_seconds", help: "When the first of this node's certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(expiry.Unix()), absent: expiry.IsZero()},
 	}
-	if end := n.certificates.Load().expiry(); !end.IsZero() {
-		all = append(all, metric{name: "certificate_expiry_timestamp_seconds", help: "When the first of this node's certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(end.Unix())})
-	}
-	return all
 }
 
 func one(is bool) float64 {

@@ -50,6 +50,7 @@ type node struct {
 
 	tenure  tenure
 	monitor monitor
+	meters  meters
 	events  eventBus
 	socket  *nodestatus.Server // for the command copycat; nil: there is none
 	births  singleflight.Group // subscriptions to one structure that nobody knows yet
@@ -160,6 +161,7 @@ func (n *node) startEngine(self datadir.Identity) error {
 		Cluster: func() id.Cluster { return n.dir.Identity().Cluster },
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
+		ObserveCommit: n.meters.commit.Observe, ObserveApply: n.meters.apply.Observe,
 		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		MaxPending: memory.pending, MaxUnwritten: memory.unwritten, MaxUndelivered: memory.undelivered,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth, DisableBalancing: n.cfg.DisableBalancing,

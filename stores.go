@@ -21,7 +21,7 @@ func (n *node) openStores() error {
 	if err != nil {
 		return fail(err)
 	}
-	n.wal, err = wal.OpenExpecting(wal.Options{FS: n.files, Dir: path.Join(n.cfg.CopyCatDataDir, "wal"), Cold: n.env.cold, CacheBytes: n.cfg.memoryShares().cache, Logger: n.log}, expected)
+	n.wal, err = wal.OpenExpecting(wal.Options{FS: n.files, Dir: path.Join(n.cfg.CopyCatDataDir, "wal"), Cold: n.env.cold, Syncs: &n.meters.fsync, CacheBytes: n.cfg.memoryShares().cache, Logger: n.log}, expected)
 	if errors.Is(err, wal.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", ErrNewerFormat, err)
 	}

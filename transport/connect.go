@@ -31,7 +31,8 @@ type conn struct {
 	r        *bufio.Reader
 	frames   frameReader
 	remote   remoteNode
-	inbound  uint64 // its place among the connections that came in; 0: dialed from here
+	traffic  *traffic // its peer's; nil during the handshake
+	inbound  uint64   // its place among the connections that came in; 0: dialed from here
 
 	// Set before the connection is used, by its one reader.
 	readTimeout time.Duration // how long it may be silent; 0: forever
@@ -66,6 +67,7 @@ func (c *incoming) Read(b []byte) (int, error) {
 		}
 	}
 	n, err := c.Conn.Read(b)
+	c.traffic.addReceived(n)
 	if c.live != nil && n > 0 {
 		c.live.hear(time.Now())
 	}
@@ -86,6 +88,7 @@ func (c *conn) write(b []byte, stall time.Duration) error {
 			return err
 		}
 		n, err := c.Conn.Write(b[:min(len(b), writeChunk)])
+		c.traffic.addSent(n)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return fmt.Errorf("%w: too little was taken in %s: %w", ErrStalled, stall, err)
 		}
@@ -126,6 +129,7 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	switch {
 	case err == nil:
 		p.reachable()
+		c.traffic = &p.traffic
 		return c, nil
 	case t.ctx.Err() != nil:
 		return nil, fmt.Errorf("dial node %s: %w", p.node, ErrClosed)

@@ -28,7 +28,8 @@ type peer struct {
 	inboundBackoff backoff            // of its dials to us
 	links          map[*link]struct{} // connections that stand
 
-	calls callDialer
+	calls   callDialer
+	traffic traffic
 
 	vetting chan struct{}            // capacity 1: full while its processes are probed
 	detour  atomic.Pointer[endpoint] // where its bound process answers while Config.Resolve leads to another one

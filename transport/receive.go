@@ -54,6 +54,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 		return err
 	}
 	p.reachable()
+	c.traffic = &p.traffic
 	made := time.Now()
 	l := p.attach(c)
 	if p.outdated(c) {

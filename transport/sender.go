@@ -118,6 +118,7 @@ func (s *sender) writeDirect() {
 	s.open()
 	s.buf = s.packer.pack(s.buf)
 	n, err := s.try(s.buf)
+	s.out.peer.traffic.addSent(n)
 	s.rest, s.failed = s.buf[n:], err
 	if s.live.use(time.Now()) {
 		s.out.wakeWriter() // to send a ping in time
@@ -221,6 +222,7 @@ func (s *sender) finish() error {
 	}
 	if s.try != nil { // saves the timers of a deadline
 		n, err := s.try(s.rest)
+		s.out.peer.traffic.addSent(n)
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -228,11 +229,15 @@ func (l *Log) writeLocked(flags uint32) error {
 	for len(w.buf)%batchAlign != 0 {
 		w.buf = append(w.buf, 0)
 	}
+	began := time.Now()
 	if _, err := w.active.file.WriteAt(w.padded(), w.active.end); err != nil {
 		return l.fail("write "+w.active.name, err)
 	}
 	if err := w.active.file.SyncData(); err != nil {
 		return l.fail("sync "+w.active.name, err)
+	}
+	if l.opts.Syncs != nil {
+		l.opts.Syncs.Observe(time.Since(began))
 	}
 	w.seq++
 	w.chain = chain

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"log/slog"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -46,6 +47,8 @@ type Options struct {
 	// NoSweep leaves in the cold store what an earlier life has not deleted, so that it is not opened for
 	// that: for a tool that writes a little and closes the log.
 	NoSweep bool
+	// Syncs, if set, is told how long each batch took to write and sync. It must not block.
+	Syncs interface{ Observe(time.Duration) }
 	// Entropy gives the log its identity, once. Nil: crypto/rand.
 	Entropy io.Reader
 	Logger  *slog.Logger

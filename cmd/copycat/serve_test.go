@@ -66,6 +66,7 @@ func TestServeFiveCommands(t *testing.T) {
 	_ = conn.Close() // the node has closed it
 
 	expect(t, 1, "not confirmed", "leave", c.dir("c"))
+	expect(t, 1, "the node has not left", "leave", "-yes", "-timeout", "1ns", c.dir("c"))
 	expect(t, 0, "has left", "leave", "-yes", c.dir("c"))
 	c.nodes["c"].succeeds(t)
 	c.awaitReplica(t, "a", "a catalog without c", func(g nodestatus.Structure) bool { return len(g.Members) == 2 })

@@ -2,7 +2,6 @@ package houserules
 
 import (
 	"go/ast"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -94,15 +93,8 @@ func conditionKinds(n ast.Node) (kinds []string) {
 	return kinds
 }
 
-var helpLine = regexp.MustCompile(`^# HELP (copycat_\w+) `)
-
-// metricNames finds literal HELP lines, and composite literals that have both a name and a help text.
+// metricNames finds composite literals that have both a name and a help text.
 func metricNames(n ast.Node) []string {
-	if text, ok := n.(*ast.BasicLit); ok {
-		if match := helpLine.FindStringSubmatch(stringLiteral(text)); match != nil {
-			return match[1:]
-		}
-	}
 	literal, ok := n.(*ast.CompositeLit)
 	if !ok {
 		return nil

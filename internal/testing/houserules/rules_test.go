@@ -18,7 +18,7 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/backupfile", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/feed", "internal/redact", "internal/setting", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/backupfile", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/exposition", "internal/feed", "internal/redact", "internal/setting", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
 	"admin":                             {"internal/clusterstatus"},
 	"internal/clusterstatus":            {"id", "internal/nodestatus", "placement"},
@@ -32,6 +32,8 @@ var allowed = map[string][]string{
 	"internal/backupfile":               {"id"},
 	"internal/errno":                    {},
 	"internal/feed":                     {"raftgroup"},
+	"internal/exposition":               {},
+	"copycatprom":                       {"internal/exposition"},
 	"internal/setting":                  {},
 	"internal/pki":                      {"internal/setting"},
 	"internal/redact":                   {},
@@ -165,6 +167,9 @@ func TestImportsRunDownwards(t *testing.T) {
 			rest, ours := strings.CutPrefix(path, module+"/")
 			if ours && !slices.Contains(may, rest) {
 				t.Errorf("%s imports %s, which package %s may not", s.name, rest, s.pkg)
+			}
+			if strings.HasPrefix(path, "github.com/prometheus/") && s.pkg != "copycatprom" {
+				t.Errorf("%s imports %s, which only copycatprom may", s.name, path)
 			}
 			if path == "log" && s.name != memberlistLog {
 				t.Errorf("%s imports log: logging goes through the user's slog.Logger", s.name)

@@ -65,6 +65,10 @@ type Config struct {
 	RTT func(id.Node) (time.Duration, bool)
 	// TickInterval is how often Start calls Tick. Default 100 ms.
 	TickInterval time.Duration
+	// ObserveCommit, if set, gets the age of the oldest proposal in each committed batch of this host.
+	// ObserveApply, if set, gets the duration of each call of a state machine's Apply. Both are called
+	// concurrently, and must not block.
+	ObserveCommit, ObserveApply func(time.Duration)
 	// CompactionTail is how many log entries before a snapshot stay, for
 	// followers and cursors that lag a little, and CompactionBytes how far
 	// behind the newest they may lie. Defaults 1,024 and 128 MiB.

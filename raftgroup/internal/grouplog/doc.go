@@ -13,7 +13,7 @@
 // Nothing here has a clock, a lock, a goroutine, or does I/O.
 //
 // Where to look, in this order: entry.go, state.go, session.go, membership.go,
-// options.go, rebuilt.go, digest.go, codec.go, cursor.go, proposer.go, flow.go,
+// options.go, rebuilt.go, digest.go, codec.go, cursor.go, proposer.go, proposer_age.go, flow.go,
 // termhistory.go.
 //
 // level.go has the feature level, and sessionevents.go the session events that state machines see.

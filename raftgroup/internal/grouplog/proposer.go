@@ -27,6 +27,7 @@ type Proposer struct {
 	// Horizon is how long commits may take before less is sent: see [Proposer.Allowance]. 0: for ever.
 	Horizon time.Duration
 
+	epoch        time.Time     // when the window last ceased to be empty
 	progress     time.Time     // when the settled number last moved, or the window was last sent from its start
 	patience     time.Duration // for a commit, by how long the slow ones took: see timeout
 	slowAt       time.Time     // when the last of those counted
@@ -58,8 +59,9 @@ func (p *Proposal) Cost() int64 { return int64(len(p.Payload) + ProposalOverhead
 // pending is one proposal whose fate is not known yet.
 type pending struct {
 	Proposal
-	deadline time.Time // zero: none
-	void     bool      // given up: proposed as void from now on
+	deadline time.Time     // zero: none
+	added    time.Duration // after Proposer.epoch
+	void     bool          // given up: proposed as void from now on
 }
 
 // Settlement is the fate of one proposal.

@@ -203,7 +203,11 @@ func (ss *sessions) maybeStartDelivery(g *Replica, sub *Session) {
 func (ss *sessions) onOwnBatch(g *Replica, sub *Session, o *grouplog.Outcome) {
 	switch o.Verdict {
 	case grouplog.VerdictCounts:
+		age, pending := sub.prop.Age(g.now), sub.prop.Unsettled()
 		sub.prop.Counted(&o.Batch, o.From, g.now, sub.settle)
+		if observe := g.host.ObserveCommit; observe != nil && sub.prop.Unsettled() < pending { // a replayed batch settles nothing
+			observe(age)
+		}
 		ss.checkDrained(g, sub)
 	case grouplog.VerdictGap:
 		sub.prop.Dropped(o.Batch.Attempt)

@@ -80,6 +80,10 @@ func (m *machine) beginHistory(at *grouplog.State) {
 
 // applyChanges calls ApplyCommit or Apply.
 func (m *machine) applyChanges(at *grouplog.State, e *grouplog.Delivery) []any {
+	if env := m.sub.env; env.ObserveApply != nil {
+		began := env.Clock.Now()
+		defer func() { env.ObserveApply(env.Clock.Now().Sub(began)) }()
+	}
 	if m.applier == nil {
 		return m.user.Apply(e.First, e.Payloads)
 	}

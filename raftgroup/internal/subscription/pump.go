@@ -191,6 +191,7 @@ func (s *Subscription) addToWindow(inbox []grouplog.Proposal, now time.Time) {
 	for _, p := range inbox {
 		s.prop.Add(p, deadline)
 	}
+	s.prop.Stamp(len(inbox), now)
 	clear(inbox)
 }
 

@@ -1,0 +1,80 @@
+# Alert rules for CopyCat nodes. Adapt the latency thresholds to your disks and distances, and add
+# a rule on `up` for your scrape job: a stopped node reports nothing.
+groups:
+  - name: copycat
+    rules:
+      - alert: CopyCatCriticalCondition
+        expr: copycat_conditions{severity="critical"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has the critical condition {{ $labels.kind }}."
+          description: copycat status on the node shows the cause and the remedy.
+      - alert: CopyCatLastingWarning
+        expr: copycat_conditions{severity="warning"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had the warning {{ $labels.kind }} for 30 minutes."
+          description: copycat status on the node shows the cause and the remedy.
+      - alert: CopyCatNoQuorum
+        expr: copycat_replicas_without_quorum > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have no quorum."
+          description: Restore the missing nodes or links. If they are lost permanently, see copycat recover -h.
+      - alert: CopyCatVotersMissing
+        expr: copycat_groups_missing_voters > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} groups led by {{ $labels.instance }} have a voter down."
+          description: Restart the node, or add one that can take its replicas.
+      - alert: CopyCatDataCenterDown
+        expr: copycat_dc_nodes_alive == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees no live node in {{ $labels.peer_dc }}."
+          description: Check that site and the link to it.
+      - alert: CopyCatCannotWrite
+        expr: copycat_disk_full + copycat_storage_failed > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its disk."
+          description: Free disk space. After an I/O error, repair the disk and restart the node.
+      - alert: CopyCatLogCorruption
+        expr: increase(copycat_log_lost_entries_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found unreadable log entries."
+          description: Other replicas repair them. Replace the disk.
+      - alert: CopyCatSlowFsync
+        expr: histogram_quantile(0.99, rate(copycat_log_fsync_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 of fsync on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: Check the disk and what else writes to it.
+      - alert: CopyCatSlowCommits
+        expr: histogram_quantile(0.99, rate(copycat_commit_duration_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 of commits on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: Compare it with fsync and round-trip times. If both are low, look for overload or elections.
+      - alert: CopyCatSlowApply
+        expr: histogram_quantile(0.99, rate(copycat_apply_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 of Apply on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: Profile the state machines.
+      - alert: CopyCatCertificateExpiring
+        expr: copycat_certificate_expiry_timestamp_seconds - time() < 21 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within three weeks."
+          description: Renew it, for example with copycat certs.

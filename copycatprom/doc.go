@@ -1,0 +1,5 @@
+// Package copycatprom exports a node's metrics through the Prometheus Go client. They are the same
+// as those of WriteMetrics. alerts.yml in this directory has alert rules for them.
+//
+// No other CopyCat package imports this one, so programs without it do not link the client.
+package copycatprom

@@ -1,0 +1,105 @@
+# Each rule must fire for the instance "bad" and not for "ok". Samples are a minute apart.
+rule_files: [../alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_conditions{instance="bad",kind="k",severity="critical"}', values: '1x60'}
+      - {series: 'copycat_conditions{instance="ok",kind="k",severity="critical"}', values: '0x39 1 0x20'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatCriticalCondition",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_conditions{instance="bad",kind="k",severity="warning"}', values: '1x60'}
+      - {series: 'copycat_conditions{instance="ok",kind="k",severity="warning"}', values: '0x20 1x40'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatLastingWarning",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_replicas_without_quorum{instance="bad"}', values: '1x60'}
+      - {series: 'copycat_replicas_without_quorum{instance="ok"}', values: '0x39 1 0x20'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatNoQuorum",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_groups_missing_voters{instance="bad"}', values: '1x60'}
+      - {series: 'copycat_groups_missing_voters{instance="ok"}', values: '0x35 1x25'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatVotersMissing",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_dc_nodes_alive{instance="bad",peer_dc="paris"}', values: '0x60'}
+      - {series: 'copycat_dc_nodes_alive{instance="ok",peer_dc="paris"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatDataCenterDown",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_disk_full{instance="bad"}', values: '0x60'}
+      - {series: 'copycat_disk_full{instance="ok"}', values: '0x39 1 0x20'}
+      - {series: 'copycat_storage_failed{instance="bad"}', values: '1x60'}
+      - {series: 'copycat_storage_failed{instance="ok"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatCannotWrite",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_log_lost_entries_total{instance="bad"}', values: '0x10 3x50'}
+      - {series: 'copycat_log_lost_entries_total{instance="ok"}', values: '3x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatLogCorruption",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="bad",le="0.25"}', values: '0+90x60'}
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="ok",le="0.25"}', values: '0+100x60'}
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="bad",le="0.5"}', values: '0+100x60'}
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="ok",le="0.5"}', values: '0+100x60'}
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="bad",le="+Inf"}', values: '0+100x60'}
+      - {series: 'copycat_log_fsync_duration_seconds_bucket{instance="ok",le="+Inf"}', values: '0+100x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatSlowFsync",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="bad",le="1"}', values: '0+90x60'}
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="ok",le="1"}', values: '0+100x60'}
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="bad",le="2.5"}', values: '0+100x60'}
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="ok",le="2.5"}', values: '0+100x60'}
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="bad",le="+Inf"}', values: '0+100x60'}
+      - {series: 'copycat_commit_duration_seconds_bucket{instance="ok",le="+Inf"}', values: '0+100x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatSlowCommits",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="bad",le="0.5"}', values: '0+90x60'}
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="ok",le="0.5"}', values: '0+100x60'}
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="bad",le="1"}', values: '0+100x60'}
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="ok",le="1"}', values: '0+100x60'}
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="bad",le="+Inf"}', values: '0+100x60'}
+      - {series: 'copycat_apply_duration_seconds_bucket{instance="ok",le="+Inf"}', values: '0+100x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatSlowApply",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_certificate_expiry_timestamp_seconds{instance="bad"}', values: '1728000x60'}
+      - {series: 'copycat_certificate_expiry_timestamp_seconds{instance="ok"}', values: '1900800x60'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CopyCatCertificateExpiring",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
