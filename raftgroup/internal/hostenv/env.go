@@ -20,6 +20,7 @@ type Env struct {
 	WorkersDone   chan struct{}   // closed: no worker runs any more
 	Jobs          sched.Jobs
 	Proposals     *budget.Pool // see Config.MaxPending
+	Replies       sync.Pool    // of package subscription; not global, because channels cannot leave a synctest bubble
 	Subscriptions atomic.Int64 // started and not ended
 	Leaving       atomic.Bool  // this node must not hold replicas any more
 

@@ -34,24 +34,22 @@ func (r *reply) answer(result any, err error) {
 	}
 }
 
-// replyPool saves two allocations per call. They are expensive with thousands of callers,
-// because every garbage collection scans the callers' stacks.
-var replyPool = sync.Pool{New: func() any { return &reply{done: make(chan struct{}, 1), pooled: true} }}
-
-// newReply uses the pool unless the host has its own Tasks, whose Await may need a closed channel.
+// newReply reuses replies: with thousands of callers allocations are expensive, because every garbage
+// collection scans their stacks. A host's own Tasks get a new reply, since their Await may need a closed channel.
 func (s *Subscription) newReply() *reply {
-	if _, ok := s.env.Tasks.(api.GoTasks); ok {
-		return replyPool.Get().(*reply)
+	if r, ok := s.env.Replies.Get().(*reply); ok {
+		return r
 	}
-	return &reply{done: make(chan struct{})}
+	_, pooled := s.env.Tasks.(api.GoTasks)
+	return &reply{done: make(chan struct{}, 1), pooled: pooled}
 }
 
 // take returns the answer, which the caller has received, and frees r.
-func (r *reply) take() (any, error) {
+func (r *reply) take(pool *sync.Pool) (any, error) {
 	result, err := r.result, r.err
 	if r.pooled && !r.abandoned.Load() {
 		r.result, r.err = nil, nil
-		replyPool.Put(r)
+		pool.Put(r)
 	}
 	return result, err
 }
@@ -228,7 +226,7 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
 		}
 	}
-	return r.take()
+	return r.take(&s.env.Replies)
 }
 
 // offer puts a proposal into the inbox when there is room for it in the window.
