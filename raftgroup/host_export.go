@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -24,6 +25,9 @@ const exportPrefix = "\x00"
 
 // exportBuffer is how much of an export is sent at a time.
 const exportBuffer = 64 << 10
+
+// exportStall is how long a node may take to refuse an export before it is asked last.
+const exportStall = 2 * time.Second
 
 // ExportInfo describes an exported structure: its number of Commits, its Options and its approximate size in Bytes.
 type ExportInfo = export.Info
@@ -56,9 +60,13 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 			old = append(old, node.String())
 			continue
 		}
+		began := h.env.Clock.Now()
 		x, err := h.exportFrom(ctx, node, group)
 		if err == nil {
 			return x, nil
+		}
+		if now := h.env.Clock.Now(); now.Sub(began) >= exportStall {
+			h.env.NoteStalled(node, now) // or each of thousands of structures would wait for it
 		}
 		if !errors.Is(err, ErrUnknownGroup) {
 			errs = append(errs, err)
