@@ -59,6 +59,10 @@ func Plan(v View) ([]Move, Uneven) {
 	}
 	uneven := Uneven{Leaders: r.even(r.leaderScale())}
 	uneven.Voters = r.even(r.voterScale())
+	if uneven == (Uneven{}) {
+		r.lastResort = true
+		uneven.Leaders = r.even(r.leaderScale())
+	}
 	return r.moves, uneven
 }
 
@@ -75,6 +79,7 @@ type round struct {
 	random            *rand.Rand
 	moves             []Move
 	transfers, copies int
+	lastResort        bool // neither a transfer nor a follower's move helps
 
 	// Built by index, which an even cluster never calls.
 	places   []placement.Node
@@ -181,7 +186,7 @@ func (r *round) allows(s *scale, g *Group, p pair) bool {
 		return leads
 	case g.FixedVoters:
 		return false
-	case leads && r.votersIn(g, from.DataCenter) > 1:
+	case leads && !r.lastResort && r.votersIn(g, from.DataCenter) > 1:
 		return false // a follower moves there first, and a transfer follows
 	case !leads && slices.Contains(g.Subscribers, from.ID) && !s.exceeds(s.subscribed[p.from], p):
 		return false // the replica would stay as an extra copy, and moving detached voters is enough
