@@ -3,7 +3,6 @@ package main
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 func (p *process) httpStatus(t *testing.T, path string) int {
@@ -143,11 +143,15 @@ func TestServeCompactsWithOneSubscriber(t *testing.T) {
 	await(t, app, "a catalog of three voters", calm(3, 1))
 	id, err := app.AllocateNewDataStructure(copycat.WithVoters(3))
 	noError(t, err)
-	sub := subscribe(t, app, id)
+	sub, err := app.Subscribe(id, new(nodetest.Counter))
+	noError(t, err)
 	const written = 1400 // one entry each; a replica keeps 1,024 entries before its snapshot
-	for i := range written {
-		sub.propose <- fmt.Append(nil, i)
-		sub.await(t, fmt.Sprint(i))
+	add := func() {
+		_, err := sub.Propose(t.Context(), []byte{1})
+		noError(t, err)
+	}
+	for range written {
+		add()
 	}
 	for name := range c.nodes {
 		pollUntil(t, name+" has compacted its log", func() bool {
@@ -157,11 +161,11 @@ func TestServeCompactsWithOneSubscriber(t *testing.T) {
 	}
 	app.Shutdown()
 
-	sub = subscribe(t, c.program(t, "app", "-non-voting"), id)
-	for i := range written {
-		if got := sub.next(t); got != fmt.Sprint(i) {
-			t.Fatalf("a new subscriber got %q as change %d", got, i)
-		}
+	var restored nodetest.Counter
+	sub, err = c.program(t, "app", "-non-voting").Subscribe(id, &restored)
+	noError(t, err)
+	if add(); restored.Value() != written+1 {
+		t.Errorf("a new subscriber counts %d changes, want %d", restored.Value(), written+1)
 	}
 }
 
