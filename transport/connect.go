@@ -34,6 +34,8 @@ type conn struct {
 	traffic  *traffic // its peer's; nil during the handshake
 	inbound  uint64   // its place among the connections that came in; 0: dialed from here
 
+	congestion congestion // for messages and fetched streams
+
 	// Set before the connection is used, by its one reader.
 	readTimeout time.Duration // how long it may be silent; 0: forever
 	live        *liveness     // told of whatever arrives; may be nil

@@ -21,6 +21,8 @@ type peer struct {
 	rtt  atomic.Int64 // nanoseconds, smoothed; zero: never measured
 	used atomic.Int64 // when it was last looked up to be used, or lost a connection; Unix nanoseconds
 
+	distance distance
+
 	nameless atomic.Bool // its name could not be looked up, or did not lead to it: it is dialed at Config.LastSeen until that fails
 
 	mu             sync.Mutex         // taken after that of an outbox
@@ -145,6 +147,7 @@ func (p *peer) reportUp(remote remoteNode) error {
 	if newer && (remote.instance == 0 || remote.instance != bound.instance) {
 		*bound = process{known: true}
 		p.detour.Store(nil)
+		p.distance.reset()
 	}
 	bound.incarnation = incarnation
 	bound.instance = cmp.Or(remote.instance, bound.instance)
@@ -288,6 +291,7 @@ func (p *peer) hearsHeartbeats() bool { return p.urgent.hasWriter.Load() }
 // other things than urgent messages hold what stands before the ping too: they are
 // second best.
 func (p *peer) measured(rtt time.Duration, on purpose) {
+	p.distance.add(rtt)
 	if on != purposeUrgent && p.hearsHeartbeats() {
 		return
 	}

@@ -134,6 +134,7 @@ func (s *sender) written() {
 	c.bytesSent.Add(uint64(len(s.buf)))
 	c.messagesSent.Add(uint64(s.packer.packed))
 	s.packer.packed = 0
+	s.conn.congestion.wrote(s.conn.raw, len(s.buf))
 	if cap(s.buf) <= keepBuffer {
 		*s.box = s.buf
 		buffers.Put(s.box)

@@ -38,3 +38,32 @@ func TestBothEndsLimitUnsentBytes(t *testing.T) {
 		}
 	}
 }
+
+func TestBBRWhereAllowed(t *testing.T) {
+	t.Parallel()
+	l, err := tcp{}.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	c, err := tcp{}.Dial(t.Context(), l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close() }()
+	want, got := "reno", ""
+	withSocket(c, func(fd int) {
+		if unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr") == nil {
+			want = "bbr"
+		}
+		err = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno")
+	})
+	if _, ok := sampleTCP(c); !ok || err != nil {
+		t.Fatalf("sampled: %t; selecting reno: %v", ok, err)
+	}
+	useBBR(c)
+	withSocket(c, func(fd int) { got, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION) })
+	if got != want {
+		t.Errorf("congestion control %q, %v; want %q", got, err, want)
+	}
+}

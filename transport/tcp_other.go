@@ -2,7 +2,14 @@
 
 package transport
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
 // tuneSocket does nothing where we know no option for it.
 func tuneSocket(_, _ string, _ syscall.RawConn) error { return nil }
+
+func sampleTCP(net.Conn) (tcpSample, bool) { return tcpSample{}, false }
+
+func useBBR(net.Conn) {}

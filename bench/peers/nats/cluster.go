@@ -258,7 +258,8 @@ func (c *cluster) createStream(ctx context.Context, structure int) error {
 		consuming, err := consumer.Consume(func(m jetstream.Msg) { to.Applied(m.Data()) }, jetstream.PullMaxMessages(pullAtATime),
 			jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) {
 				// Without responders it has asked before its leader was there, and asks again.
-				if !c.closing() && !errors.Is(err, nats.ErrNoResponders) {
+				// A server in another process may stop before this one.
+				if !c.closing() && !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, jetstream.ErrServerShutdown) {
 					c.load.Warn(fmt.Errorf("consumer %d of stream %s: %w", seat, name, err))
 				}
 			}))
