@@ -162,7 +162,7 @@ func (n *node) startEngine(self datadir.Identity) error {
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.wal, Snapshots: n.snapshots,
 		Network: outbound{n.transport}, Directory: engineDirectory{directory{n.gossip.Load()}, n}, Clock: systemClock{}, Logger: n.log,
 		ObserveCommit: n.meters.commit.Observe, ObserveApply: n.meters.apply.Observe,
-		RTT: n.transport.RTT, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
+		RTT: n.transport.RTT, Distant: n.distant, Events: n.events.tell, Removed: n.isRemoved, Unhosted: n.unhosted,
 		MaxPending: memory.pending, MaxUnwritten: memory.unwritten, MaxUndelivered: memory.undelivered,
 		ReplaceAfter: n.cfg.ReplaceAfter, SnapshotBandwidth: n.cfg.SnapshotBandwidth, DisableBalancing: n.cfg.DisableBalancing,
 		SessionTimeout: n.env.sessionTimeout, FeatureLevel: n.featureLevel,

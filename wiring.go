@@ -225,3 +225,6 @@ var (
 	_ raftgroup.Directory = engineDirectory{}
 	_ catalog.Network     = outbound{}
 )
+
+// distant reports whether a node is in another data center, and measurably far away.
+func (n *node) distant(other id.Node) bool { return n.transport.Distant(other) && n.far(other) }

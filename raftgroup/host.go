@@ -107,7 +107,7 @@ func (h *Host) Tick() {
 		h.registry.publishDue, h.registry.unpublishedTicks = false, 0
 	}
 	h.mu.Unlock()
-	pinger{h}.tickWatch()
+	pinger{h}.tickSilence(pinger{h}.tickWatch())
 	h.tickFailedLog()
 	h.tickStopped()
 	h.subscribers.expireWaiting()

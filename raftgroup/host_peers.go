@@ -9,6 +9,7 @@ import (
 
 // HandleMessage takes one message from the network. It never blocks.
 func (h *Host) HandleMessage(from id.Node, m Message) {
+	h.rt.Silence.Heard(from)
 	if m.Group == (id.Group{}) {
 		if err := (pinger{h}).handleNode(from, m.Payload); err != nil && !errors.Is(err, ErrBusy) {
 			h.env.WarnPeer(h.env.Logger, from, "message refused", "error", err)
@@ -47,23 +48,16 @@ func (h *Host) PeerDown(node id.Node) {
 	h.mu.Lock()
 	groups := h.registry.replicasLocked()
 	h.mu.Unlock()
-	led := make(map[id.Node]bool) // by a leader there, with this node: who else votes
+	peers, votes := pinger{h}.electionPeers(node)
 	for _, g := range groups {
 		st := g.SharedStatus()
-		if st.LeaderNode == node && st.Voter {
-			for _, voter := range st.Voters {
-				led[voter] = true
-			}
-		}
 		if !st.Quiet && concerns(st, node) { // of those that rest nothing was on its way
 			g.Post(replica.PeerDown{Node: node})
 		}
 	}
-	if len(led) > 0 && h.rt.Refusals.Broke(node) {
+	if votes && h.rt.Refusals.Broke(node) {
 		pinger{h}.probe(node)
-		delete(led, node)
-		delete(led, h.env.Node)
-		pinger{h}.connect(led)
+		pinger{h}.connect(peers)
 	}
 }
 
@@ -85,9 +79,14 @@ func concerns(st *GroupStatus, node id.Node) bool {
 // PeerDown, and may be wrong.
 func (h *Host) PeerRefused(node id.Node) {
 	h.rt.Refusals.Refused(node, h.env.Clock.Now())
+	h.tellSuspected(node)
+}
+
+// tellSuspected has active followers check whether their leader is on a suspected node.
+func (h *Host) tellSuspected(node id.Node) {
 	for _, g := range h.registry.replicas() {
 		if st := g.SharedStatus(); !st.Quiet && !st.IsLeader && concerns(st, node) { // those that are quiet look when they wake
-			g.Post(replica.PeerRefused{})
+			g.Post(replica.PeerSuspected{})
 		}
 	}
 }

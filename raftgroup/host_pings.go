@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -15,8 +16,8 @@ import (
 // pinger exchanges the host-to-host messages that replace the heartbeats of quiesced groups.
 type pinger struct{ host *Host }
 
-// tickWatch is the watch's part of a tick of the host.
-func (pg pinger) tickWatch() {
+// tickWatch is the watch's part of a tick of the host. It returns the pings that it has sent.
+func (pg pinger) tickWatch() []liveness.Ping {
 	h := pg.host
 	w := h.rt.Watch
 	changed := w.NodesChanged(h.env.Directory, h.env.Clock.Now())
@@ -24,7 +25,7 @@ func (pg pinger) tickWatch() {
 		h.env.ForgetNodes() // it may have been listed just before the change
 	}
 	if w.IsEmpty() {
-		return
+		return nil
 	}
 	if changed {
 		w.WakeLeaders(h.registry.replicas())
@@ -41,6 +42,28 @@ func (pg pinger) tickWatch() {
 	}
 	for _, d := range wakes {
 		d.Group.Post(replica.Wake{Suspect: d.Suspect})
+	}
+	return pings
+}
+
+// tickSilence pings the distant nodes that the watch has not just pinged, and acts on their silence.
+func (pg pinger) tickSilence(sent []liveness.Ping) {
+	h := pg.host
+	for _, p := range sent {
+		h.rt.Silence.Follow(p.To)
+	}
+	found := h.rt.Silence.Tick(h.env.Clock.Now())
+	for _, node := range found.Ping {
+		if !slices.ContainsFunc(sent, func(p liveness.Ping) bool { return p.To == node }) {
+			pg.probe(node)
+		}
+	}
+	for _, node := range found.Overdue {
+		peers, _ := pg.electionPeers(node)
+		pg.connect(peers)
+	}
+	for _, node := range found.Suspected {
+		h.tellSuspected(node)
 	}
 }
 
@@ -158,12 +181,37 @@ func (pg pinger) probe(node id.Node) {
 	h.env.Network.Flush()
 }
 
-// connect has the network connect to nodes whose votes may be asked for soon.
+// electionPeers lists the nodes that this one must talk to if the leaders on a node are replaced:
+// for a voter all other members, and for a learner the voters. votes: it is a voter under one of them.
+func (pg pinger) electionPeers(leader id.Node) (peers []id.Node, votes bool) {
+	h := pg.host
+	nodes := make(map[id.Node]bool)
+	for _, g := range h.registry.replicas() {
+		st := g.SharedStatus()
+		if st.LeaderNode != leader {
+			continue
+		}
+		for _, node := range st.Voters {
+			nodes[node] = true
+		}
+		if st.Voter {
+			votes = true
+			for _, node := range st.Learners {
+				nodes[node] = true
+			}
+		}
+	}
+	delete(nodes, leader)
+	delete(nodes, h.env.Node)
+	return slices.SortedFunc(maps.Keys(nodes), id.Node.Compare), votes // a replay must not depend on map order
+}
+
+// connect opens the connections for urgent and for ordinary messages ahead of an election.
 // Followers have nothing to say to one another, so that no connection stands, and
 // making one takes two round trips, in each direction: half a second across an ocean.
-func (pg pinger) connect(nodes map[id.Node]bool) {
-	// In order: a replay must not depend on map order.
-	for _, node := range slices.SortedFunc(maps.Keys(nodes), id.Node.Compare) {
+func (pg pinger) connect(nodes []id.Node) {
+	for _, node := range nodes {
+		_ = pg.host.env.Network.Send(node, Message{Payload: []byte{wire.KindPing}}) // if it fails, the next message dials
 		pg.probe(node)
 	}
 }

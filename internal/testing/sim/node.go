@@ -104,6 +104,10 @@ func (n *node) start() error {
 		// In some runs, its clock is as slow as among hundreds, or on every other node among thousands.
 		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2], SlowClockPause: []int{3, 10, 20}[n.number%3],
 	}
+	if n.s.seed%5 < 3 { // in the other runs, only timeouts replace a silent leader
+		cfg.Distant = n.isDistant
+		cfg.RTT = func(id.Node) (time.Duration, bool) { return 5 * time.Millisecond, true } // of the calm network, so delays cause false suspicions
+	}
 	if n.s.town != nil {
 		n.s.town.configure(n, &cfg)
 	}
@@ -129,6 +133,11 @@ func (n *node) start() error {
 		}
 	}
 	return nil
+}
+
+func (n *node) isDistant(other id.Node) bool {
+	o := n.s.byID[other]
+	return o != nil && o.dc != n.dc
 }
 
 // featureLevel is the level that a node advertises.

@@ -166,6 +166,7 @@ func (t *town) configure(n *node, cfg *raftgroup.Config) {
 		to := t.byID[o]
 		return 2 * t.distance(n, to), to != nil
 	}
+	cfg.Distant = n.isDistant
 	cfg.Events = func(e raftgroup.Event) {
 		switch e.Kind {
 		case raftgroup.EventReplicaReplaced:

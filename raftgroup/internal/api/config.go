@@ -63,6 +63,9 @@ type Config struct {
 	// up to five times ElectionTicks. Nil: they do not. It is called from the
 	// groups' steps, several at a time, and must not block.
 	RTT func(id.Node) (time.Duration, bool)
+	// Distant reports whether a node is across a WAN link. Followers of a leader there campaign before
+	// the election timeout if the whole node goes silent. It needs RTT, and is called like it. Nil: none is.
+	Distant func(id.Node) bool
 	// TickInterval is how often Start calls Tick. Default 100 ms.
 	TickInterval time.Duration
 	// ObserveCommit, if set, gets the age of the oldest proposal in each committed batch of this host.

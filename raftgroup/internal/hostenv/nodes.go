@@ -102,3 +102,10 @@ func (e *Env) ForgetNodes() { e.nodes.Store(nil) }
 
 // NoteStalled makes Sources list a node last for a while, after a transfer from it has stalled.
 func (e *Env) NoteStalled(node id.Node, now time.Time) { e.stalled.Store(node, now) }
+
+// SameDataCenter reports whether two nodes are live and in one data center.
+func (e *Env) SameDataCenter(a, b id.Node) bool {
+	nodes := e.LiveNodes()
+	i := slices.IndexFunc(nodes, func(n api.Node) bool { return n.ID == a })
+	return i >= 0 && slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == b && n.DataCenter == nodes[i].DataCenter })
+}

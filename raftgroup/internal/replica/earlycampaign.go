@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
 // The end of a process shows at once: its connections break, and at its address
@@ -15,12 +16,13 @@ import (
 // election time-out then. The host asks for a node whose connection broke; if
 // the answer is that nobody listens there, followers forget that leader, which
 // lets them grant votes (raft's ForgetLeader is made for such a detector), and
-// ask for the lead one after the other.
+// ask for the lead one after the other. They do the same when a distant leader's node
+// goes silent (liveness.Silence).
 //
 // That is no more than to ask sooner. Whether a vote is granted, and what an
 // election means, is raft's as ever; a leader that lives after all, and reaches
 // its followers, is followed again after a moment, and is given up
-// like this once in a term. No read relies on a leader's lease.
+// for a refusal once in a term. No read relies on a leader's lease.
 const (
 	// earlyCampaignTicks and earlyCampaignRoundTrips are by how much later each next replica
 	// asks for the lead: than the one before it takes to ask whether it may be
@@ -31,14 +33,14 @@ const (
 )
 
 // earlyCampaign is a follower's attempt to lead before an election time-out is over, in place
-// of a leader whose node refuses connections.
+// of a leader whose node refuses connections or is silent.
 type earlyCampaign struct {
 	leader      id.Replica // who was the last to lead
 	term        uint64     // in which that leader was given up; 0: none was
 	decided     bool       // it was the leader of that term; else of an earlier one
 	start, end  time.Time  // when this replica asks for the lead, and stops to
 	next        time.Time  // when it asks next
-	deafUntil   time.Time  // see isLastWord
+	deafUntil   time.Time  // see isLastWord; zero: the leader was given up for its silence
 	forgottenIn uint64     // the last term whose leader raft was made to forget
 	// The last pre-vote that came while this replica had a leader, so that raft did not answer it, and when.
 	unanswered *raftpb.Message
@@ -60,14 +62,28 @@ func (c *earlyCampaign) isDecided(st raft.BasicStatus) bool {
 	return st.Lead != raft.None || c.forgottenIn == st.GetTerm()
 }
 
-// suspectRefusedLeader gives up a leader whose node refuses connections, once in a term,
+// monitorLeader has the host watch the leader's node for silence.
+func (c *earlyCampaign) monitorLeader(g *Replica) {
+	if node, known := g.nodeOf(c.leader); known {
+		g.host.Silence.Follow(node)
+	}
+}
+
+// suspectLeader gives up a leader whose node is silent or, once in a term, refuses connections,
 // unless this replica has a vote under way.
-func (c *earlyCampaign) suspectRefusedLeader(g *Replica) {
-	if g.rn == nil || g.failure != nil || g.diskFull || c.leader == 0 || c.leader == g.self || !g.host.Refusals.Any() {
+func (c *earlyCampaign) suspectLeader(g *Replica) {
+	if g.rn == nil || g.failure != nil || g.diskFull || c.leader == 0 || c.leader == g.self || !g.host.Refusals.Any() && !g.host.Silence.Any() {
+		return
+	}
+	node, known := g.nodeOf(c.leader)
+	refuses := g.host.Refusals.Refuses(node)
+	silent := g.host.Silence.Suspects(node) && g.votes(uint64(g.self)) // a learner may still be served by a relay
+	if !known || !refuses && !silent {
 		return
 	}
 	st := g.rn.BasicStatus()
-	if c.term == st.GetTerm() && c.decided == c.isDecided(st) { // a leader that was elected since is another matter
+	again := st.Lead != raft.None && (silent || c.deafUntil.IsZero())     // the last suspicion was wrong
+	if !again && c.term == st.GetTerm() && c.decided == c.isDecided(st) { // a leader that was elected since is another matter
 		return
 	}
 	if st.Lead != raft.None && st.Lead != uint64(c.leader) || st.RaftState == raft.StateLeader {
@@ -76,20 +92,23 @@ func (c *earlyCampaign) suspectRefusedLeader(g *Replica) {
 	if c.isVoting(st) {
 		return
 	}
-	node, known := g.nodeOf(c.leader)
-	if !known || !g.host.Refusals.Refuses(node) {
-		return
-	}
 	wait := earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
 	c.term, c.decided, c.deafUntil = st.GetTerm(), c.isDecided(st), g.now.Add(wait)
+	why := "refuses connections"
+	if !refuses {
+		// If the link has only stalled, the leader's next message ends the campaign. Ask for one.
+		why, c.deafUntil = "is silent", time.Time{}
+		g.quietness.tellQuiet(g, c.leader, node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
+	}
 	if st.Lead != raft.None {
-		g.log.Info("the leader's node refuses connections: not waiting for it", "leader", uint64(c.leader), "term", c.term)
+		g.log.Info("the leader's node "+why+": not waiting for it", "leader", uint64(c.leader), "term", c.term)
 		c.forgetLeader(g)
 	}
 	rank := 0
 	voters := g.state.Conf.GetVoters()
 	for _, v := range voters {
-		if v < uint64(g.self) && v != uint64(c.leader) {
+		// A silent leader's neighbours are probably cut off with it, or else do not suspect it.
+		if v < uint64(g.self) && v != uint64(c.leader) && (refuses || !g.host.SameDataCenter(node, g.state.Members[id.Replica(v)])) {
 			rank++
 		}
 	}
@@ -124,7 +143,7 @@ func (c *earlyCampaign) isLastWord(m *raftpb.Message, now time.Time) bool {
 // leader is gone. If so, and if its log is newer than the other's, which
 // therefore is not elected, it asks for the lead itself and does not wait.
 func (c *earlyCampaign) onVoteRequest(g *Replica, m *raftpb.Message) {
-	c.suspectRefusedLeader(g)
+	c.suspectLeader(g)
 	if m.GetType() == raftpb.MsgPreVote && g.rn.BasicStatus().Lead != raft.None {
 		c.unanswered, c.askedAt = m, g.now
 	}
@@ -137,6 +156,19 @@ func (c *earlyCampaign) onVoteRequest(g *Replica, m *raftpb.Message) {
 		c.start, c.next = g.now, g.now
 		c.campaignEarly(g)
 	}
+}
+
+// winsTie reports whether to ignore a pre-vote that has crossed this replica's own. With equal logs,
+// each would grant the other's and the vote would split, so the lower replica ID goes first.
+func (c *earlyCampaign) winsTie(g *Replica, m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgPreVote || m.GetFrom() < uint64(g.self) || m.GetTerm() != c.term+1 || m.GetIndex() != g.lastIndex {
+		return false
+	}
+	if !c.isCampaigningEarly(g) || g.rn.BasicStatus().RaftState != raft.StatePreCandidate {
+		return false
+	}
+	term, err := g.store.Term(g.lastIndex)
+	return err == nil && term == m.GetLogTerm()
 }
 
 // isCampaigningEarly tells whether this replica asks, or will ask, for the lead.

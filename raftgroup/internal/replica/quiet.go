@@ -273,7 +273,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 		// One that has only stalled has not noticed, and would go on resting.
 		q.tellQuiet(g, id.Replica(g.lead), node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
 		g.earlyCampaign.forgetLeader(g)
-		g.earlyCampaign.suspectRefusedLeader(g)
+		g.earlyCampaign.suspectLeader(g)
 	}
 }
 

@@ -81,6 +81,7 @@ func (p *raftClock) tick(g *Replica) {
 		return
 	}
 	p.lookedAt, p.maxRTT = g.now, 0
+	g.earlyCampaign.monitorLeader(g)
 	for _, v := range g.state.Conf.GetVoters() {
 		node := g.state.Members[id.Replica(v)]
 		if node == cfg.Node {

@@ -144,6 +144,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		g.earlyCampaign.onVoteRequest(g, m)
+		if g.earlyCampaign.winsTie(g, m) {
+			return
+		}
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetFrom()))

@@ -107,10 +107,10 @@ func (p PeerDown) handle(g *Replica) {
 	}
 }
 
-// PeerRefused says that some node refuses connections.
-type PeerRefused struct{}
+// PeerSuspected says that some node refuses connections, or has gone silent.
+type PeerSuspected struct{}
 
-func (PeerRefused) handle(g *Replica) { g.earlyCampaign.suspectRefusedLeader(g) }
+func (PeerSuspected) handle(g *Replica) { g.earlyCampaign.suspectLeader(g) }
 
 // Wake ends quiescence. Suspect, unless it is zero, is a node that may have stopped leading.
 type Wake struct{ Suspect id.Node }

@@ -32,6 +32,7 @@ type Runtime struct {
 	ticking   sched.TickSet[*Replica]   // those that are not quiesced
 	Watch     *liveness.Watch[*Replica] // of the nodes that quiet groups rely on
 	Refusals  liveness.Refusals         // of nodes whose connections broke
+	Silence   *liveness.Silence         // of distant nodes that lead groups of this one
 	Conflicts ConflictList              // with replicas on other nodes
 	unwritten atomic.Int64              // bytes that wait for the log store or in mailboxes, of all groups
 	News      atomic.Uint64             // changes of statuses, and of which replicas there are
@@ -91,6 +92,7 @@ func NewRuntime(env *hostenv.Env, registry Registry) *Runtime {
 	return &Runtime{
 		Env: env, registry: registry, Files: snapfiles.NewStore(env), ready: sched.NewQueue[*Replica](),
 		Watch:      liveness.NewWatch(func(g *Replica) bool { return g.status.Load().Subscriptions > 0 }),
+		Silence:    liveness.NewSilence(&env.Config),
 		placements: newPlacementLimiter(), repairSlots: make(chan struct{}, maxRepairs),
 		Time: clustertime.New(env), Leases: lease.NewKeeper(env, registry),
 	}

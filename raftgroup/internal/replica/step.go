@@ -186,6 +186,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
 	if s.Lead != raft.None {
 		g.earlyCampaign.leader = id.Replica(s.Lead)
+		g.earlyCampaign.monitorLeader(g)
 	}
 	g.leader.onRole(g, s.RaftState == raft.StateLeader)
 	if changed && s.Lead != raft.None {
@@ -210,7 +211,7 @@ func (g *Replica) onTick() {
 		return
 	}
 	g.raftClock.tick(g)
-	g.earlyCampaign.suspectRefusedLeader(g)
+	g.earlyCampaign.suspectLeader(g)
 	g.earlyCampaign.campaignEarly(g)
 	g.leaderContact.watchQuorum(g)
 	g.campaignAtBirth()

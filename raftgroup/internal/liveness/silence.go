@@ -1,0 +1,171 @@
+package liveness
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+)
+
+// All in ticks.
+const (
+	// overdueTicks of silence are a reason to prepare for an election.
+	overdueTicks = 2
+	// minSilence, plus two round trips, outlasts one TCP retransmission timeout at the default tick.
+	minSilence = 3
+	// followTicks is how long a node is monitored after the last Follow.
+	followTicks = 100
+	// overduePause separates two reports that one node is overdue. Idle connections last longer.
+	overduePause = 200
+	// stallDecay is how long it takes to forget one tick of a stall.
+	stallDecay = 100
+)
+
+// Silence suspects distant nodes that stop sending, before an election timeout has passed.
+//
+// The host pings each monitored node on every tick, so a tick without any message from it means that
+// the round trip has grown. The limit follows the round trip and the longest recent stall. Silence
+// counts the host's own punctual ticks rather than time, so a paused or starved host suspects nobody.
+//
+// It is safe for concurrent use, but calls of Tick must not overlap.
+type Silence struct {
+	cfg *api.Config
+
+	mu    sync.Mutex                   // held to replace nodes
+	nodes atomic.Pointer[[]*monitored] // copy on write, ordered by node
+	some  atomic.Bool                  // some node is suspected
+
+	tickedAt time.Time
+}
+
+type monitored struct {
+	node                       id.Node
+	heard, followed, suspected atomic.Bool // the first two: since the last tick
+
+	// Owned by Tick, and counted in ticks.
+	age, followedAt, nextOverdue int64
+	silent                       int
+	stall                        int // the longest recent silence that ended
+}
+
+// Findings are the result of one tick.
+type Findings struct {
+	Ping      []id.Node
+	Overdue   []id.Node // may be suspected soon
+	Suspected []id.Node // from this tick on
+}
+
+// NewSilence returns a detector that monitors no node yet.
+func NewSilence(cfg *api.Config) *Silence {
+	s := &Silence{cfg: cfg}
+	s.nodes.Store(new([]*monitored))
+	return s
+}
+
+// find returns a node's entry, or nil, and its position.
+func (s *Silence) find(node id.Node) (*monitored, int) {
+	nodes := *s.nodes.Load()
+	i, ok := slices.BinarySearchFunc(nodes, node, func(m *monitored, n id.Node) int { return m.node.Compare(n) })
+	if !ok {
+		return nil, i
+	}
+	return nodes[i], i
+}
+
+// Follow starts or renews the monitoring of a node, if it is distant.
+func (s *Silence) Follow(node id.Node) {
+	if s.cfg.Distant == nil || s.cfg.RTT == nil || node == s.cfg.Node || !s.cfg.Distant(node) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m, i := s.find(node)
+	if m == nil {
+		m = &monitored{node: node}
+		m.heard.Store(true) // it has not been pinged yet
+		s.nodes.Store(new(slices.Insert(slices.Clone(*s.nodes.Load()), i, m)))
+	}
+	m.followed.Store(true)
+}
+
+// Heard notes any message from a node, which ends a suspicion at once. It takes no lock.
+func (s *Silence) Heard(node id.Node) {
+	if m, _ := s.find(node); m != nil && !m.heard.Load() {
+		m.heard.Store(true)
+	}
+}
+
+// Any reports whether some node was suspected at the last tick.
+func (s *Silence) Any() bool { return s.some.Load() }
+
+// Suspects reports whether a node has been silent for longer than its limit.
+func (s *Silence) Suspects(node id.Node) bool {
+	m, _ := s.find(node)
+	return m != nil && !m.heard.Load() && m.suspected.Load()
+}
+
+// Tick counts a tick of the host.
+func (s *Silence) Tick(now time.Time) (f Findings) {
+	late := now.Sub(s.tickedAt) >= 2*s.cfg.TickInterval
+	s.tickedAt = now
+	some := false
+	for _, m := range *s.nodes.Load() {
+		m.count(late, s.cfg.ElectionTicks)
+		if m.age-m.followedAt >= followTicks {
+			s.drop(m)
+			continue
+		}
+		f.Ping = append(f.Ping, m.node)
+		if m.silent >= overdueTicks && m.age >= m.nextOverdue {
+			m.nextOverdue = m.age + overduePause
+			f.Overdue = append(f.Overdue, m.node)
+		}
+		if s.isOverLimit(m) && !m.suspected.Swap(true) {
+			f.Suspected = append(f.Suspected, m.node)
+		}
+		some = some || m.suspected.Load()
+	}
+	s.some.Store(some)
+	return f
+}
+
+func (m *monitored) count(late bool, electionTicks int) {
+	if m.age++; m.followed.Swap(false) {
+		m.followedAt = m.age
+	}
+	if m.age%stallDecay == 0 {
+		m.stall = max(m.stall-1, 0)
+	}
+	switch {
+	case m.heard.Load():
+		if m.silent < 2*electionTicks { // anything longer was an outage
+			m.stall = max(m.stall, m.silent)
+		}
+		m.silent = 0
+		m.suspected.Store(false) // first, because Suspects reads in the opposite order
+		m.heard.Store(false)
+	case late && !m.suspected.Load():
+		m.silent = 0 // pings were not sent, and answers may be waiting unread
+	default:
+		m.silent++
+	}
+}
+
+func (s *Silence) isOverLimit(m *monitored) bool {
+	if m.silent <= 2*m.stall {
+		return false
+	}
+	rtt, known := s.cfg.RTT(m.node)
+	floor := max(minSilence, s.cfg.ElectionTicks/3)
+	return known && time.Duration(m.silent-floor)*s.cfg.TickInterval >= 2*rtt
+}
+
+func (s *Silence) drop(m *monitored) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, i := s.find(m.node)
+	s.nodes.Store(new(slices.Delete(slices.Clone(*s.nodes.Load()), i, i+1)))
+}
