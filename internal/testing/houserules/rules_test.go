@@ -54,7 +54,7 @@ var allowed = map[string][]string{
 	"internal/testing/timed":            {"raftgroup"},
 	"internal/vfs":                      {},
 	"placement":                         {"id"},
-	"raftgroup":                         {"raftgroup/internal/export", "id", "internal/errno", "pb/grouppb", "placement", "raftgroup/internal/api", "raftgroup/internal/balance", "raftgroup/internal/clustertime", "raftgroup/internal/lease", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/rebalance", "raftgroup/internal/replica", "raftgroup/internal/sched", "raftgroup/internal/snapfiles", "raftgroup/internal/subscription", "raftgroup/internal/wire", "snapshot", "wal"},
+	"raftgroup":                         {"raftgroup/internal/export", "id", "internal/errno", "pb/grouppb", "placement", "raftgroup/internal/api", "raftgroup/internal/balance", "raftgroup/internal/clustertime", "raftgroup/internal/lease", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/liveness", "raftgroup/internal/rebalance", "raftgroup/internal/replica", "raftgroup/internal/sched", "raftgroup/internal/snapfiles", "raftgroup/internal/subscription", "raftgroup/internal/wire", "snapshot", "wal"},
 	"raftgroup/internal/api":            {"id", "raftgroup/internal/grouplog", "snapshot", "wal"},
 	"raftgroup/internal/balance":        {"id", "placement"},
 	"raftgroup/internal/divergence":     {"pb/grouppb"},
