@@ -58,7 +58,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/api":            {"id", "raftgroup/internal/grouplog", "snapshot", "wal"},
 	"raftgroup/internal/balance":        {"id", "placement"},
 	"raftgroup/internal/divergence":     {"pb/grouppb"},
-	"raftgroup/internal/export":         {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/wire", "snapshot", "wal"},
+	"raftgroup/internal/export":         {"id", "pb/grouppb", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/raftcodec", "raftgroup/internal/wire", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":       {"id", "raftgroup/internal/divergence", "pb/grouppb", "placement", "snapshot"},
 	"raftgroup/internal/hostenv":        {"internal/budget", "id", "raftgroup/internal/api", "raftgroup/internal/grouplog", "raftgroup/internal/sched", "raftgroup/internal/wire", "wal"},
 	"raftgroup/internal/lazymap":        {},

@@ -3,6 +3,7 @@ package export
 import (
 	"errors"
 	"io"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -48,8 +49,9 @@ func NewBuilder(env *hostenv.Env, genesis api.Genesis) (*Builder, error) {
 	return &Builder{Genesis: genesis, LocalID: local, env: env, record: record}, nil
 }
 
-// Append adds a committed entry.
+// Append adds a committed entry. It takes e over, and copies its data.
 func (b *Builder) Append(e *raftpb.Entry) error {
+	e.Data = slices.Clone(e.Data)
 	b.pending.Entries, b.last = append(b.pending.Entries, e), wal.Mark{Index: e.GetIndex(), Term: e.GetTerm()}
 	if b.pendingBytes += len(e.GetData()); b.pendingBytes < batchBytes {
 		return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -124,22 +125,21 @@ func newDecoder(from io.Reader, group id.Group, node id.Node) (*decoder, error) 
 	return d, nil
 }
 
-// readLog passes each rewritten entry to add.
+// readLog passes each rewritten entry to add. Its data is valid only during that call.
 func (d *decoder) readLog(add func(*raftpb.Entry) error) error {
 	s := d.fork.Original
 	for s.Index < d.head.LastIndex {
 		if err := ReadRecord(d.from, &d.buf); err != nil {
 			return err
 		}
-		e := new(raftpb.Entry)
-		if err := proto.Unmarshal(d.buf.Bytes(), e); err != nil {
+		e, err := raftcodec.DecodeEntry(d.buf.Bytes())
+		if err != nil {
 			return malformed(err)
 		}
 		if e.GetTerm() < max(s.Term, 1) {
 			return fmt.Errorf("%w: term %d after term %d", ErrMalformed, e.GetTerm(), s.Term)
 		}
-		e, err := d.fork.Rewrite(e)
-		if err != nil {
+		if e, err = d.fork.Rewrite(e); err != nil {
 			return malformed(err)
 		}
 		if err := add(e); err != nil {

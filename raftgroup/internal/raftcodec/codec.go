@@ -311,6 +311,16 @@ func countEntries(b []byte) (n int) {
 	}
 }
 
+// DecodeEntry reads one entry, whose data may share memory with b.
+func DecodeEntry(b []byte) (*raftpb.Entry, error) {
+	s := new(entrySlot)
+	known, err := s.decode(b)
+	if err == nil && !known {
+		err = proto.Unmarshal(b, &s.e)
+	}
+	return &s.e, err
+}
+
 func (s *entrySlot) decode(b []byte) (known bool, err error) {
 	for len(b) > 0 {
 		field, wire, n := protowire.ConsumeTag(b)
