@@ -134,7 +134,7 @@ func TestBackupRestoresASeparateCluster(t *testing.T) {
 
 	openWords(t, restored, "log", "z")
 	openWords(t, restored, "later", "new")
-	expectSample(t, original)
+	expectWords(t, original, "log", "x", "y")
 	if nodes := original.Status().Nodes; len(nodes) != 1 {
 		t.Errorf("the original knows %+v", nodes)
 	}
