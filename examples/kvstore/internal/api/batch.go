@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/sharded"
@@ -16,7 +15,7 @@ const batchForm = `a batch has the form {"ops":[{"op":"put","key":"{tag}a","valu
 
 type operation struct {
 	Op       string
-	Key      string
+	Key      exactString
 	Value    json.RawMessage
 	TTL      *string
 	Revision *uint64 // required before the batch; 0: the key is absent
@@ -53,7 +52,8 @@ func (s *Server) batch(ctx context.Context, w http.ResponseWriter, r *http.Reque
 }
 
 func (op operation) addTo(batch *sharded.Batch[[]byte], limits Limits) error {
-	if err := limits.checkKey(op.Key); err != nil {
+	key := string(op.Key)
+	if err := limits.checkKey(key); err != nil {
 		return err
 	}
 	var opts []sharded.WriteOption
@@ -65,17 +65,15 @@ func (op operation) addTo(batch *sharded.Batch[[]byte], limits Limits) error {
 		opts = append(opts, ttl)
 	}
 	if op.Revision != nil {
-		batch.Require(op.Key, *op.Revision)
+		batch.Require(key, *op.Revision)
 	}
 	switch bare := op.Value == nil && op.TTL == nil; {
-	case strings.Contains(op.Key, "\ufffd"): // encoding/json substitutes it, which would merge distinct keys
-		return invalid("the key contains an unpaired surrogate or U+FFFD")
 	case len(op.Value) > limits.ValueBytes:
 		return tooLarge("value", limits.ValueBytes)
 	case op.Op == "put" && op.Value != nil:
-		batch.Put(op.Key, op.Value, opts...)
+		batch.Put(key, op.Value, opts...)
 	case op.Op == "delete" && bare:
-		batch.Delete(op.Key)
+		batch.Delete(key)
 	case op.Op == "check" && bare && op.Revision != nil:
 	default:
 		return invalid(`op must be "put" with a value, "delete", or "check" with a revision; only "put" takes a value or ttl`)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -59,6 +60,21 @@ func readJSON(r *http.Request, what string, limit int) ([]byte, error) {
 		return nil, invalid(fmt.Sprintf("the %s is invalid JSON: %v", what, err))
 	}
 	return compact.Bytes(), nil
+}
+
+// exactString refuses unpaired surrogates. encoding/json would replace each with U+FFFD, and so merge distinct keys.
+type exactString string
+
+// escapes matches a surrogate pair, an unpaired surrogate (the submatch), or the start of any other escape.
+var escapes = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f]..)|\\.`)
+
+func (s *exactString) UnmarshalJSON(text []byte) error {
+	for _, match := range escapes.FindAllSubmatch(text, -1) {
+		if match[1] != nil {
+			return fmt.Errorf("a key contains the unpaired surrogate %s", match[1])
+		}
+	}
+	return json.Unmarshal(text, (*string)(s))
 }
 
 func parseTTL(text string) (sharded.WriteOption, error) {

@@ -102,12 +102,15 @@ func TestRequests(t *testing.T) {
 		{"POST /v1/batch", "", batch(`{"op":"delete","key":"b"}`), 400, "{tag}"},
 		{"POST /v1/batch", "", batch(`{"op":"put","key":"{t}b"}`), 400, "ops[1]"},
 		{"POST /v1/batch", "", batch(`{"op":"delete","key":"{t}\ud800"}`), 400, "surrogate"},
+		{"POST /v1/batch", "", batch(`{"op":"delete","key":"{t}\ufffd\\\uDC08\ud83d"}`), 400, "surrogate"},
 		{"POST /v1/batch", "", batch(`{"op":"put","key":"{t}b","value":` + text(17<<10) + `}`), 413, "ops[1]"},
 		{"POST /v1/batch", "", batch(`{"op":"check","key":"{t}b","revision":7}`), 412, "conflict"},
 		{"GET /v1/keys", "", "", 200, `{"entries":[]}`}, // nothing above has written
 
 		{"POST /v1/batch", "", batch(`{"op":"put","key":"{t}b","value":2,"ttl":"1h","revision":0}`), 200, "revision"},
 		{"GET /v1/keys/{t}a", "", "", 200, `"value":null`},
+		{"POST /v1/batch", "", batch(`{"op":"put","key":"{t}` + "\ufffd" + `\uFFFD\uD83D\udc08\\ud800","value":3}`), 200, "revision"},
+		{"GET /v1/keys/{t}\ufffd\ufffd🐈%5Cud800", "", "", 200, `"value":3`},
 		{"GET /v1/keys/{t}b?consistency=500ms", "", "", 200, `"expires"`},
 		{"PUT /v1/keys/k", "If-None-Match: *", bom + text(16<<10) + "\r\n", 200, `"existed":false`},
 		{"PUT /v1/keys/k", "If-None-Match: *", "1", 412, "conflict"},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -22,14 +23,15 @@ func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.R
 		return err
 	}
 	defer watcher.Close()
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(s.running, cancel)()
+	ctx, end := context.WithCancelCause(r.Context())
+	defer end(nil)
+	defer context.AfterFunc(s.running, func() { end(errors.New("the server is stopping")) })()
+	s.watches.add(ctx, end)
 
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	frame := fmt.Appendf(nil, "id: %s\n\n", watcher.Cursor())
-	for send(w, frame) == nil && err == nil && ctx.Err() == nil {
+	for send(w, frame) == nil && err == nil {
 		frame, err = nextFrame(ctx, watcher)
 	}
 	return nil
@@ -37,19 +39,19 @@ func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.R
 
 // nextFrame returns an event, a heartbeat or, together with an error, the last frame.
 func nextFrame(ctx context.Context, watcher *sharded.Watcher[[]byte]) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, heartbeat)
+	beat, cancel := context.WithTimeout(ctx, heartbeat)
 	defer cancel()
 	var frame bytes.Buffer
-	e, err := watcher.Next(ctx)
+	e, err := watcher.Next(beat)
 	switch {
 	case err == nil:
 		fmt.Fprintf(&frame, "id: %s\ndata: ", e.Cursor)
 		err = encode(&frame, Event{e.Type.String(), entryOf(e.Entry)})
-	case ctx.Err() != nil:
+	case beat.Err() != nil && ctx.Err() == nil:
 		return fmt.Appendf(nil, "id: %s\n\n", watcher.Cursor()), nil
 	default:
 		frame.WriteString("event: error\ndata: ")
-		err = cmp.Or(encode(&frame, errorOf(err)), err)
+		err = cmp.Or(encode(&frame, errorOf(cmp.Or(context.Cause(ctx), err))), err)
 	}
 	return append(frame.Bytes(), '\n'), err
 }
