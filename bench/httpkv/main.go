@@ -2,7 +2,9 @@
 //
 // Each system runs alone, as three fresh processes on loopback that sync every commit. The order alternates
 // between rounds. The same closed-loop client spreads its keep-alive connections over all three servers and
-// checks every response. Run it inside the module, which it needs to build kvstore.
+// checks every response. Run it inside the module, which it needs to build kvstore. This also builds etcd:
+//
+//	go run ./bench/httpkv -etcd "$(go -C bench/peers/etcd tool -n server)"
 package main
 
 import (
