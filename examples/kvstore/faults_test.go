@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
@@ -71,7 +72,7 @@ func (r *faultRig) start(i int) *local.Process {
 // await waits until one server's status meets a condition.
 func (r *faultRig) await(server int, what string, met func(api.Status) bool) {
 	r.t.Helper()
-	client := api.Client{Servers: []string{r.Servers[server%len(r.Servers)].URL}}
+	client := kvclient.Client{Servers: []string{r.Servers[server%len(r.Servers)].URL}}
 	var last api.Status
 	must(r.t, local.Until(r.ctx, func() error {
 		status, err := client.Status(r.ctx)
@@ -201,7 +202,7 @@ func (r *faultRig) injectFaults(progress func()) {
 }
 
 // watchKeys follows the history's keys through all faults.
-func watchKeys(ctx context.Context, t *testing.T, client *api.Client) <-chan api.Event {
+func watchKeys(ctx context.Context, t *testing.T, client *kvclient.Client) <-chan api.Event {
 	events := make(chan api.Event, 1<<18)
 	go func() {
 		err := client.Watch(ctx, "k", func() { events <- api.Event{} }, func(e api.Event) { events <- e })

@@ -22,22 +22,11 @@ func join(ctx context.Context, config copycat.Config) (copycat.CopyCat, error) {
 	}
 	for forced := config.Bootstrap; ; {
 		config.Bootstrap = forced || first && !slices.ContainsFunc(others, isDown)
-		var cc copycat.CopyCat
-		started := make(chan error, 1)
-		go func() { // NewCopyCat cannot be canceled, so after Ctrl-C this ends with the process
-			var err error
-			cc, err = copycat.NewCopyCat(&config)
-			started <- err
-		}()
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case err := <-started:
-			if !errors.Is(err, copycat.ErrNoCluster) {
-				return cc, err
-			}
-			config.Logger.Warn("still waiting for the cluster", "cause", err)
+		cc, err := copycat.NewCopyCatContext(ctx, &config)
+		if !errors.Is(err, copycat.ErrNoCluster) || ctx.Err() != nil {
+			return cc, err
 		}
+		config.Logger.Warn("still waiting for the cluster", "cause", err)
 	}
 }
 

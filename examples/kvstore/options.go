@@ -15,6 +15,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/cli"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
@@ -31,14 +32,14 @@ type options struct {
 }
 
 func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
-	o := &options{token: envToken(), limits: api.Limits{KeyChars: 128, ValueBytes: 16 << 10}}
+	o := &options{token: cli.EnvToken(), limits: api.Limits{KeyChars: 128, ValueBytes: 16 << 10}}
 	o.node = copycat.Config{ // free ports, so that several servers can share a machine
 		CopyCatDataDir: "kvstore-data",
 		Logger:         slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	count := func(n *int, name string, most int, usage string) {
 		flags.Func(name, usage, func(text string) (err error) {
-			*n, err = number("it", text, 1, most)
+			*n, err = cli.Number("it", text, 1, most)
 			return err
 		})
 	}
@@ -53,7 +54,7 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 	flags.BoolVar(&o.stopOnEOF, "stop-on-eof", false, "stop when standard input closes")
 	flags.Func("token-file", "`file` with the bearer token to require (default: $KVSTORE_TOKEN)", func(path string) error {
 		text, err := os.ReadFile(path)
-		if o.token = trimToken(string(text)); err == nil && o.token == "" {
+		if o.token = cli.Trim(string(text)); err == nil && o.token == "" {
 			return errors.New("the file is empty")
 		}
 		return err
@@ -63,9 +64,9 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 	case err != nil:
 		return nil, err
 	case flags.NArg() > 0:
-		return nil, fmt.Errorf("serve takes only flags, not %q; %w", flags.Arg(0), errUsage)
+		return nil, fmt.Errorf("serve takes only flags, not %q; %w", flags.Arg(0), cli.ErrUsage)
 	case o.limits.Timeout <= 0:
-		return nil, fmt.Errorf("-timeout must be positive; %w", errUsage)
+		return nil, fmt.Errorf("-timeout must be positive; %w", cli.ErrUsage)
 	case tokenSet && o.token == "":
 		return nil, errors.New("KVSTORE_TOKEN is empty; unset it to serve without a token")
 	case strings.ContainsFunc(o.token, unicode.IsControl):
@@ -77,10 +78,6 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 	}
 	return o, nil
 }
-
-func envToken() string { return trimToken(os.Getenv("KVSTORE_TOKEN")) }
-
-func trimToken(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
 
 func (o *options) listen() (listener net.Listener, url string, err error) {
 	address := o.http

@@ -14,7 +14,8 @@ import (
 // ErrLeft is the result of Run after the server has left its cluster.
 var ErrLeft = errors.New("left the cluster")
 
-const leaveTimeout = 10 * time.Minute
+// LeaveTimeout bounds a request to leave.
+const LeaveTimeout = 10 * time.Minute
 
 func (s *Server) status(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	found, err := s.store.Status(ctx)
@@ -76,10 +77,10 @@ func (s *Server) health(ctx context.Context, w http.ResponseWriter, _ *http.Requ
 
 // leave hands over the shards and then the replicas. It continues if the client disconnects.
 func (s *Server) leave(_ context.Context, w http.ResponseWriter, _ *http.Request) error {
-	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(leaveTimeout + time.Minute)); err != nil {
+	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(LeaveTimeout + time.Minute)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.running, leaveTimeout)
+	ctx, cancel := context.WithTimeout(s.running, LeaveTimeout)
 	defer cancel()
 	if err := s.store.Leave(ctx); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
-func keyOf(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, keysPath) }
+func keyOf(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, KeysPath) }
 
 func (s *Server) get(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	level, levelErr := readLevel(r)

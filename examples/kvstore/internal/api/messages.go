@@ -1,4 +1,4 @@
-// Package api is both ends of kvstore's HTTP interface: a Server around a sharded.Store, and a Client.
+// Package api serves a sharded.Store over HTTP. server.go has the routes, and keys.go the main handlers.
 package api
 
 import (
@@ -66,6 +66,7 @@ type Shard struct {
 	Error   string   `json:"error,omitempty"`
 }
 
-type message interface {
+// Message is the body of a response or an event.
+type Message interface {
 	Found | Written | Page | Event | Status | *Error | struct{}
 }

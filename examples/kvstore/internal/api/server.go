@@ -18,7 +18,8 @@ import (
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
-const keysPath = "/v1/keys/"
+// KeysPath precedes a key in a URL.
+const KeysPath = "/v1/keys/"
 
 // Limits bound each request.
 type Limits struct {
@@ -63,7 +64,7 @@ type route struct {
 
 // routes replaces http.ServeMux, which would redirect keys that contain "//" or "..".
 var routes = map[string]map[string]route{
-	keysPath: {
+	KeysPath: {
 		"GET":    {(*Server).get, []string{"consistency"}},
 		"HEAD":   {(*Server).get, []string{"consistency"}},
 		"PUT":    {(*Server).put, []string{"consistency", "ttl"}},
@@ -103,14 +104,14 @@ func (s *Server) isOpen() bool {
 
 func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) (err error) {
 	methods := routes[r.URL.Path]
-	if key, ok := strings.CutPrefix(r.URL.Path, keysPath); ok {
+	if key, ok := strings.CutPrefix(r.URL.Path, KeysPath); ok {
 		if err := s.limits.checkKey(key); err != nil {
 			return err
 		}
-		methods = routes[keysPath]
+		methods = routes[KeysPath]
 	}
 	if methods == nil {
-		return refuse(http.StatusNotFound, "no such route; keys are below "+keysPath)
+		return refuse(http.StatusNotFound, "no such route; keys are below "+KeysPath)
 	}
 	route, ok := methods[r.Method]
 	if !ok {
@@ -138,13 +139,13 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) (err error) {
 }
 
 // encode writes m as one line.
-func encode[M message](w io.Writer, m M) error {
+func encode[M Message](w io.Writer, m M) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	return e.Encode(m)
 }
 
-func reply[M message](w http.ResponseWriter, status int, m M) {
+func reply[M Message](w http.ResponseWriter, status int, m M) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

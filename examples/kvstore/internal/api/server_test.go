@@ -1,4 +1,4 @@
-package api
+package api_test
 
 import (
 	"bufio"
@@ -16,9 +16,12 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/copycattest"
-	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
+
+const bom = "\ufeff"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -33,7 +36,7 @@ func startServers(t *testing.T, n int) (webs []*httptest.Server) {
 	for _, cc := range copycattest.StartCluster(t, n).Nodes {
 		store, err := sharded.Open[[]byte](t.Context(), cc, "test", sharded.WithShards(2))
 		must(t, err)
-		server := NewServer(t.Context(), cc, Limits{128, 16 << 10, time.Minute})
+		server := api.NewServer(t.Context(), cc, api.Limits{KeyChars: 128, ValueBytes: 16 << 10, Timeout: time.Minute})
 		go func() { _ = server.Run(store) }()
 		web := httptest.NewServer(server)
 		t.Cleanup(web.Close)
@@ -146,7 +149,7 @@ func TestRequests(t *testing.T) {
 
 func TestUnusualKeysAreListedInPages(t *testing.T) {
 	web := startServers(t, 1)[0]
-	client := Client{Servers: []string{web.URL}}
+	client := kvclient.Client{Servers: []string{web.URL}}
 	keys := []string{"\n", "%", "%2F", ".", "..", "/", "a b+c?d#e", "a/", "a//b", "a/b", "livez", strings.Repeat("🐈", 128)}
 	for _, key := range keys {
 		_, err := client.Put(t.Context(), key, []byte("1"), 0)
@@ -154,7 +157,7 @@ func TestUnusualKeysAreListedInPages(t *testing.T) {
 	}
 	var listed []string
 	for cursor, more := "", true; more; more = cursor != "" {
-		var page Page
+		var page api.Page
 		body, _ := exchange{"GET /v1/keys?limit=5&cursor=" + cursor, "", "", 200, ""}.check(t, web)
 		must(t, json.Unmarshal(body, &page))
 		for _, e := range page.Entries[:min(5, len(page.Entries))] {
@@ -185,22 +188,11 @@ func TestProtect(t *testing.T) {
 			{"GET /", "Authorization: Basic OnNlY3JldA==", "", 200, ""},
 		},
 	} {
-		web := httptest.NewServer(Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), token, true))
+		web := httptest.NewServer(api.Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), token, true))
 		for _, e := range exchanges {
 			e.check(t, web)
 		}
 		web.Close()
-	}
-}
-
-func TestUnavailableNamesTheOutcome(t *testing.T) {
-	for want, err := range map[string]error{
-		NotApplied: sharded.ErrUnavailable,
-		Unknown:    errors.Join(sharded.ErrUnavailable, structures.ErrOutcomeUnknown),
-	} {
-		if e := errorOf(err); e.Status != 503 || e.Outcome != want {
-			t.Errorf("%v: %d %s", err, e.Status, e.Outcome)
-		}
 	}
 }
 
@@ -213,13 +205,13 @@ func TestClientFailsOver(t *testing.T) {
 		panic(http.ErrAbortHandler) // the write is applied and its response is lost
 	}))
 	defer forgetful.Close()
-	writer, watcher := Client{Servers: []string{forgetful.URL, webs[1].URL}}, Client{Servers: []string{webs[0].URL, webs[1].URL}}
+	writer, watcher := kvclient.Client{Servers: []string{forgetful.URL, webs[1].URL}}, kvclient.Client{Servers: []string{webs[0].URL, webs[1].URL}}
 	put := func(value string, ttl time.Duration) {
 		_, err := writer.Put(ctx, "k\r\n", []byte(value), ttl)
 		must(t, err)
 	}
 	var seen []string
-	err := watcher.Watch(ctx, "k", func() { put("[\r\n1]", 0) }, func(e Event) {
+	err := watcher.Watch(ctx, "k", func() { put("[\r\n1]", 0) }, func(e api.Event) {
 		if seen = append(seen, fmt.Sprintf("%s %q %s", e.Type, e.Key, e.Value)); len(seen) == 1 {
 			webs[0].CloseClientConnections()
 			put("2", time.Millisecond)

@@ -12,8 +12,8 @@ import (
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
-// heartbeat is the longest silence on a watch. Either end gives up after three.
-const heartbeat = 5 * time.Second
+// Heartbeat is the longest silence on a watch. Either end gives up after three.
+const Heartbeat = 5 * time.Second
 
 // watch streams server-sent events. Each id is a cursor that any server accepts.
 func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.Request) error {
@@ -39,7 +39,7 @@ func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.R
 
 // nextFrame returns an event, a heartbeat or, together with an error, the last frame.
 func nextFrame(ctx context.Context, watcher *sharded.Watcher[[]byte]) ([]byte, error) {
-	beat, cancel := context.WithTimeout(ctx, heartbeat)
+	beat, cancel := context.WithTimeout(ctx, Heartbeat)
 	defer cancel()
 	var frame bytes.Buffer
 	e, err := watcher.Next(beat)
@@ -58,7 +58,7 @@ func nextFrame(ctx context.Context, watcher *sharded.Watcher[[]byte]) ([]byte, e
 
 func send(w http.ResponseWriter, frame []byte) error {
 	control := http.NewResponseController(w)
-	if err := control.SetWriteDeadline(time.Now().Add(3 * heartbeat)); err != nil {
+	if err := control.SetWriteDeadline(time.Now().Add(3 * Heartbeat)); err != nil {
 		return err
 	}
 	_, err := w.Write(frame)

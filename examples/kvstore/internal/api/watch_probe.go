@@ -16,13 +16,13 @@ func (s *Server) probeShards() {
 		select {
 		case <-s.running.Done():
 			return
-		case <-time.After(heartbeat):
+		case <-time.After(Heartbeat):
 		}
 		watches := s.watches.list()
 		if len(watches) == 0 {
 			continue // idle shards stay quiesced
 		}
-		ctx, cancel := context.WithTimeout(s.running, max(s.limits.Timeout, heartbeat))
+		ctx, cancel := context.WithTimeout(s.running, max(s.limits.Timeout, Heartbeat))
 		probe, err := s.store.Watch(ctx, "", "")
 		cancel()
 		if err == nil {

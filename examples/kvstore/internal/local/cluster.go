@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
 )
 
 // Cluster is a set of servers with their data below Dir. Call Stop after use, even if Start failed.
@@ -72,8 +72,8 @@ func (c *Cluster) Settle(ctx context.Context) error {
 }
 
 // Client returns a client of all servers.
-func (c *Cluster) Client() *api.Client {
-	client := &api.Client{Token: c.Token}
+func (c *Cluster) Client() *kvclient.Client {
+	client := &kvclient.Client{Token: c.Token}
 	for _, p := range c.Servers {
 		client.Servers = append(client.Servers, p.URL)
 	}

@@ -74,6 +74,16 @@ func Start(ctx context.Context, dir, name string, inherit []*os.File, flags ...s
 	return p, nil
 }
 
+// UntilEOF is the server's side of Start. It returns a context that also ends when standard input closes.
+func UntilEOF(ctx context.Context) context.Context {
+	ctx, stop := context.WithCancel(ctx)
+	go func() { // ends with the process
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		stop()
+	}()
+	return ctx
+}
+
 // Listening waits until the server has joined its cluster. URL and Gossip are set from then on.
 func (p *Process) Listening() error {
 	select {

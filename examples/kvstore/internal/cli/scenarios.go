@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
 )
 
-type scenario func(context.Context, *local.Cluster, *api.Client) error
+type scenario func(context.Context, *local.Cluster, *kvclient.Client) error
 
 func test(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	args, err := operands(flags, args, "leaderFailure|replicationTest N")
@@ -25,9 +26,9 @@ func test(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	}
 	play, ok := map[string]scenario{"leaderFailure": leaderFailure, "replicationTest": replicationTest}[args[0]]
 	if !ok {
-		return fmt.Errorf("test %q is neither leaderFailure nor replicationTest; %w", args[0], errUsage)
+		return fmt.Errorf("test %q is neither leaderFailure nor replicationTest; %w", args[0], ErrUsage)
 	}
-	nodes, err := number("for a majority to survive, N", args[1], 3, maxNodes)
+	nodes, err := Number("for a majority to survive, N", args[1], 3, maxNodes)
 	if err != nil {
 		return err
 	}
@@ -41,7 +42,7 @@ func test(ctx context.Context, flags *flag.FlagSet, args []string) error {
 func withCluster(ctx context.Context, nodes, shards int, play scenario) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
-	c := &local.Cluster{Token: envToken()}
+	c := &local.Cluster{Token: EnvToken()}
 	if c.Dir, err = os.MkdirTemp("", "kvstore-"); err != nil {
 		return err
 	}
@@ -56,7 +57,7 @@ func withCluster(ctx context.Context, nodes, shards int, play scenario) (err err
 	return play(ctx, c, c.Client())
 }
 
-func leaderFailure(ctx context.Context, c *local.Cluster, store *api.Client) error {
+func leaderFailure(ctx context.Context, c *local.Cluster, store *kvclient.Client) error {
 	if err := killLeader(ctx, c, store, 0); err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func leaderFailure(ctx context.Context, c *local.Cluster, store *api.Client) err
 	return err
 }
 
-func replicationTest(ctx context.Context, c *local.Cluster, store *api.Client) error {
+func replicationTest(ctx context.Context, c *local.Cluster, store *kvclient.Client) error {
 	value := strconv.Quote(rand.Text())
 	written, err := store.Put(ctx, "survivor", []byte(value), 0)
 	if err != nil {
@@ -78,7 +79,7 @@ func replicationTest(ctx context.Context, c *local.Cluster, store *api.Client) e
 		return err
 	}
 	for _, p := range c.Servers {
-		one := api.Client{Servers: []string{p.URL}, Token: c.Token}
+		one := kvclient.Client{Servers: []string{p.URL}, Token: c.Token}
 		found, err := one.Get(ctx, "survivor", "linearizable")
 		if err != nil {
 			return fmt.Errorf("read through %s: %w", p.Name, err)
@@ -92,7 +93,7 @@ func replicationTest(ctx context.Context, c *local.Cluster, store *api.Client) e
 }
 
 // killLeader kills the process that leads a shard and waits for a leader of a later term.
-func killLeader(ctx context.Context, c *local.Cluster, store *api.Client, shard int) error {
+func killLeader(ctx context.Context, c *local.Cluster, store *kvclient.Client, shard int) error {
 	var leader int
 	var term uint64
 	findLeader := func() error {
@@ -120,7 +121,7 @@ func killLeader(ctx context.Context, c *local.Cluster, store *api.Client, shard 
 	return nil
 }
 
-func demo(ctx context.Context, c *local.Cluster, store *api.Client) error {
+func demo(ctx context.Context, c *local.Cluster, store *kvclient.Client) error {
 	say("== write 120 keys")
 	for i := range 120 {
 		if _, err := store.Put(ctx, fmt.Sprint("cats/", i), []byte(`{"lives":9}`), 0); err != nil {
@@ -142,7 +143,7 @@ func demo(ctx context.Context, c *local.Cluster, store *api.Client) error {
 	return replicationTest(ctx, c, store)
 }
 
-func watchExpiry(ctx context.Context, store *api.Client) error {
+func watchExpiry(ctx context.Context, store *kvclient.Client) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	expired := false

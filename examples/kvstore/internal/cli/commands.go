@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
@@ -29,12 +30,12 @@ func setup(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	if err != nil {
 		return err
 	}
-	nodes, nodesErr := number("NODES", args[1], 1, maxNodes)
-	shards, shardsErr := number("SHARDS", args[2], 1, sharded.MaxShards)
+	nodes, nodesErr := Number("NODES", args[1], 1, maxNodes)
+	shards, shardsErr := Number("SHARDS", args[2], 1, sharded.MaxShards)
 	if err := cmp.Or(nodesErr, shardsErr); err != nil {
 		return err
 	}
-	return unlessInterrupted(ctx, local.Setup(ctx, args[0], nodes, shards, envToken(), say))
+	return local.Setup(ctx, args[0], nodes, shards, EnvToken(), say)
 }
 
 func clean(ctx context.Context, flags *flag.FlagSet, args []string) error {
@@ -54,7 +55,7 @@ func clean(ctx context.Context, flags *flag.FlagSet, args []string) error {
 
 // target is the cluster that NAME stands for.
 type target struct {
-	api.Client
+	kvclient.Client
 	names []string // of Client.Servers
 }
 
@@ -64,7 +65,7 @@ func connect(ctx context.Context, flags *flag.FlagSet, args []string, form strin
 	if err != nil {
 		return nil, nil, err
 	}
-	t := &target{Client: api.Client{Token: envToken()}}
+	t := &target{Client: kvclient.Client{Token: EnvToken()}}
 	if strings.Contains(args[0], ":") {
 		t.names = strings.Fields(strings.ReplaceAll(args[0], ",", " "))
 		for _, url := range t.names {
@@ -92,8 +93,6 @@ func connect(ctx context.Context, flags *flag.FlagSet, args []string, form strin
 }
 
 func set(ctx context.Context, flags *flag.FlagSet, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	ttl := flags.Duration("ttl", 0, "")
 	store, args, err := connect(ctx, flags, args, "NAME KEY VALUE")
 	if err != nil {
@@ -112,7 +111,7 @@ func set(ctx context.Context, flags *flag.FlagSet, args []string) error {
 
 // jsonOf keeps JSON as it is and turns plain text into a string.
 func jsonOf(text string) ([]byte, error) {
-	trimmed := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	trimmed := Trim(text)
 	var value bytes.Buffer
 	switch err := json.Compact(&value, []byte(trimmed)); {
 	case !utf8.ValidString(text):
@@ -129,8 +128,6 @@ func jsonOf(text string) ([]byte, error) {
 }
 
 func get(ctx context.Context, flags *flag.FlagSet, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	consistency := flags.String("consistency", "", "")
 	store, args, err := connect(ctx, flags, args, "NAME KEY")
 	if err != nil {
@@ -144,8 +141,6 @@ func get(ctx context.Context, flags *flag.FlagSet, args []string) error {
 }
 
 func del(ctx context.Context, flags *flag.FlagSet, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	store, args, err := connect(ctx, flags, args, "NAME KEY")
 	if err != nil {
 		return err
@@ -165,14 +160,12 @@ func watch(ctx context.Context, flags *flag.FlagSet, args []string) error {
 		return err
 	}
 	started := func() { fmt.Fprintf(os.Stderr, "watching %q\n", args[0]) }
-	return unlessInterrupted(ctx, store.Watch(ctx, args[0], started, sayEvent))
+	return store.Watch(ctx, args[0], started, sayEvent)
 }
 
 func sayEvent(e api.Event) { say(strings.TrimSpace(fmt.Sprintf("%s %q %s", e.Type, e.Key, e.Value))) }
 
 func status(ctx context.Context, flags *flag.FlagSet, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	store, _, err := connect(ctx, flags, args, "NAME")
 	if err != nil {
 		return err
@@ -189,13 +182,13 @@ func sayShards(status api.Status, err error) error {
 }
 
 func addShard(ctx context.Context, flags *flag.FlagSet, args []string) error {
-	brief, cancel := context.WithTimeout(ctx, patience)
+	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	store, _, err := connect(brief, flags, args, "NAME")
+	store, _, err := connect(asking, flags, args, "NAME")
 	if err != nil {
 		return err
 	}
-	before, err := store.Status(brief)
+	before, err := store.Status(asking)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package api
+package kvclient
 
 import (
 	"bufio"
@@ -10,16 +10,18 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
 )
 
 // Watch calls started once the watch is in place, and then each for every change below prefix.
 // When a server fails, it resumes on the next one without a gap or a repeat.
-func (c *Client) Watch(ctx context.Context, prefix string, started func(), each func(Event)) error {
+func (c *Client) Watch(ctx context.Context, prefix string, started func(), each func(api.Event)) error {
 	var cursor string
 	return c.failOver(ctx, func(server string) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		silence := time.AfterFunc(3*heartbeat, cancel)
+		silence := time.AfterFunc(3*api.Heartbeat, cancel)
 		defer silence.Stop()
 		response, err := c.open(ctx, "GET", server+"/v1/watch?prefix="+url.QueryEscape(prefix), http.Header{"Last-Event-Id": {cursor}}, nil)
 		if err != nil {
@@ -34,19 +36,19 @@ func (c *Client) Watch(ctx context.Context, prefix string, started func(), each 
 			case err != nil:
 				return err
 			case frame["event"] == "error":
-				var e Error
+				var e api.Error
 				return cmp.Or[error](json.Unmarshal(data, &e), &e)
 			case cursor == "":
 				started()
 			case len(data) > 0:
-				var e Event
+				var e api.Event
 				if err := json.Unmarshal(data, &e); err != nil {
 					return err
 				}
 				each(e)
 			}
 			cursor = frame["id"]
-			silence.Reset(3 * heartbeat)
+			silence.Reset(3 * api.Heartbeat)
 		}
 	})
 }

@@ -1,4 +1,5 @@
-package api
+// Package kvclient calls kvstore's HTTP interface and fails over between servers.
+package kvclient
 
 import (
 	"bytes"
@@ -14,6 +15,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
 )
 
 const (
@@ -31,32 +34,32 @@ type Client struct {
 }
 
 // Put sets a key to a JSON value. A ttl of 0 means none.
-func (c *Client) Put(ctx context.Context, key string, value []byte, ttl time.Duration) (Written, error) {
-	path := keysPath + url.PathEscape(key)
+func (c *Client) Put(ctx context.Context, key string, value []byte, ttl time.Duration) (api.Written, error) {
+	path := api.KeysPath + url.PathEscape(key)
 	if ttl != 0 {
 		path += "?ttl=" + url.QueryEscape(ttl.String())
 	}
-	return call[Written](ctx, c, "PUT", path, value)
+	return call[api.Written](ctx, c, "PUT", path, value)
 }
 
 // Get reads a key. An empty consistency means linearizable.
-func (c *Client) Get(ctx context.Context, key, consistency string) (Found, error) {
-	return call[Found](ctx, c, "GET", keysPath+url.PathEscape(key)+"?consistency="+url.QueryEscape(consistency), nil)
+func (c *Client) Get(ctx context.Context, key, consistency string) (api.Found, error) {
+	return call[api.Found](ctx, c, "GET", api.KeysPath+url.PathEscape(key)+"?consistency="+url.QueryEscape(consistency), nil)
 }
 
 // Delete removes a key.
-func (c *Client) Delete(ctx context.Context, key string) (Written, error) {
-	return call[Written](ctx, c, "DELETE", keysPath+url.PathEscape(key), nil)
+func (c *Client) Delete(ctx context.Context, key string) (api.Written, error) {
+	return call[api.Written](ctx, c, "DELETE", api.KeysPath+url.PathEscape(key), nil)
 }
 
 // Status describes the shards.
-func (c *Client) Status(ctx context.Context) (Status, error) {
-	return call[Status](ctx, c, "GET", "/v1/shards", nil)
+func (c *Client) Status(ctx context.Context) (api.Status, error) {
+	return call[api.Status](ctx, c, "GET", "/v1/shards", nil)
 }
 
 // Grow raises the number of shards and waits until the keys have moved.
-func (c *Client) Grow(ctx context.Context, shards int) (Status, error) {
-	return call[Status](ctx, c, "PUT", "/v1/shards?count="+strconv.Itoa(shards), nil)
+func (c *Client) Grow(ctx context.Context, shards int) (api.Status, error) {
+	return call[api.Status](ctx, c, "PUT", "/v1/shards?count="+strconv.Itoa(shards), nil)
 }
 
 // Health returns nil if the raft groups on one server are fully replicated.
@@ -67,21 +70,21 @@ func (c *Client) Health(ctx context.Context, server string) error {
 
 // Leave retires one server.
 func (c *Client) Leave(ctx context.Context, server string) error {
-	_, err := attempt[struct{}](ctx, c, leaveTimeout+attemptTimeout, "POST", server+"/v1/leave", http.Header{}, nil)
+	_, err := attempt[struct{}](ctx, c, api.LeaveTimeout+attemptTimeout, "POST", server+"/v1/leave", http.Header{}, nil)
 	return err
 }
 
 // call gives all attempts one Idempotency-Key, so a write applies once however many servers receive it.
-func call[M message](ctx context.Context, c *Client, method, path string, body []byte) (m M, err error) {
+func call[M api.Message](ctx context.Context, c *Client, method, path string, body []byte) (m M, err error) {
 	header, maybe := http.Header{"Idempotency-Key": {rand.Text()}}, false
 	err = c.failOver(ctx, func(server string) error {
 		m, err = attempt[M](ctx, c, attemptTimeout, method, server+path, header.Clone(), body)
-		e, answered := errors.AsType[*Error](err)
-		maybe = maybe || !answered || e.Outcome == Unknown // even a dial error: net/http may have sent it before
+		e, answered := errors.AsType[*api.Error](err)
+		maybe = maybe || !answered || e.Outcome == api.Unknown // even a dial error: net/http may have sent it before
 		return err
 	})
 	if method != "GET" && maybe && isTemporary(err) {
-		err = &Error{http.StatusServiceUnavailable, "the write is unconfirmed and may have happened: " + err.Error(), Unknown}
+		err = &api.Error{Status: http.StatusServiceUnavailable, Message: "the write is unconfirmed and may have happened: " + err.Error(), Outcome: api.Unknown}
 	}
 	return m, err
 }
@@ -93,7 +96,7 @@ func (c *Client) failOver(ctx context.Context, try func(server string) error) er
 		if !isTemporary(err) {
 			return err
 		}
-		if _, ok := errors.AsType[*Error](err); ok {
+		if _, ok := errors.AsType[*api.Error](err); ok {
 			answer = err
 		}
 		i = (i + 1) % len(c.Servers)
@@ -114,11 +117,11 @@ func (c *Client) failOver(ctx context.Context, try func(server string) error) er
 }
 
 func isTemporary(err error) bool {
-	e, answered := errors.AsType[*Error](err)
+	e, answered := errors.AsType[*api.Error](err)
 	return err != nil && (!answered || e.Status >= http.StatusInternalServerError)
 }
 
-func attempt[M message](ctx context.Context, c *Client, timeout time.Duration, method, url string, header http.Header, body []byte) (m M, err error) {
+func attempt[M api.Message](ctx context.Context, c *Client, timeout time.Duration, method, url string, header http.Header, body []byte) (m M, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	response, err := c.open(ctx, method, url, header, body)
@@ -130,11 +133,11 @@ func attempt[M message](ctx context.Context, c *Client, timeout time.Duration, m
 	return m, err
 }
 
-// open sends one request. Any status but 200 is an *Error.
+// open sends one request. Any status but 200 is an *api.Error.
 func (c *Client) open(ctx context.Context, method, url string, header http.Header, body []byte) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
-		return nil, invalid(err.Error())
+		return nil, &api.Error{Status: http.StatusBadRequest, Message: err.Error()}
 	}
 	if request.Header = header; c.Token != "" {
 		header.Set("Authorization", "Bearer "+c.Token)
@@ -144,9 +147,9 @@ func (c *Client) open(ctx context.Context, method, url string, header http.Heade
 		return response, err
 	}
 	defer func() { _ = response.Body.Close() }()
-	e := refuse(response.StatusCode, response.Status)
+	e := &api.Error{Status: response.StatusCode, Message: response.Status}
 	if json.NewDecoder(response.Body).Decode(e) != nil || e.Outcome == "" && isTemporary(e) {
-		e.Outcome = Unknown // a proxy answered
+		e.Outcome = api.Unknown // a proxy answered
 	}
 	return nil, e
 }
