@@ -102,6 +102,7 @@ func TestCommands(t *testing.T) {
 		watched(`put "k\x1b" ` + want)
 	}
 	s.expect(1, "invalid JSON", `set pets k {"a":`)
+	s.expect(0, "OK", "set -- pets -ttl 1")
 	s.expect(0, "deleted", "del pets k\x1b")
 	s.expect(1, "not found", "get pets k\x1b")
 	s.expect(0, "shard 1:", "add-shard pets")
@@ -125,6 +126,7 @@ func TestBadArguments(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"purr": "unknown command", "set pets k": "NAME KEY VALUE", "set pets k a b": "quote", "setup pets 0 1": "NODES",
+		"set pets k -ttl=5s": "in place of VALUE", "get pets --consistency=local": "in place of KEY",
 		"test leaderFailure 2": "majority", "serve -shards 0": "from 1 to", "serve -token-file " + os.DevNull: "empty",
 	} {
 		s.expect(2, want, line)

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -106,6 +107,13 @@ func operands(flags *flag.FlagSet, args []string, form string) ([]string, error)
 	found := make([]string, len(strings.Fields(form)))
 	err := flags.Parse(args)
 	n := copy(found, flags.Args())
+	literal := slices.Contains(args[:len(args)-flags.NArg()], "--")
+	for i, arg := range found {
+		name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		if err == nil && !literal && strings.HasPrefix(arg, "-") && flags.Lookup(name) != nil {
+			err = fmt.Errorf("the flag %s stands in place of %s (to pass it as text, put -- before NAME)", arg, strings.Fields(form)[i])
+		}
+	}
 	if err == nil {
 		err = flags.Parse(flags.Args()[n:])
 	}

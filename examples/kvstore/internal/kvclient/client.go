@@ -9,8 +9,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"sync/atomic"
@@ -23,6 +23,9 @@ const (
 	attemptTimeout = 7 * time.Second // a little more than a server's default
 	retryPause     = 100 * time.Millisecond
 )
+
+// errNotSent marks an attempt that never had a connection.
+var errNotSent = errors.New("cannot connect")
 
 // Client sends each request to one server after another until one decides it, the context ends,
 // or none accepts a connection. It is safe for concurrent use.
@@ -80,7 +83,7 @@ func call[M api.Message](ctx context.Context, c *Client, method, path string, bo
 	err = c.failOver(ctx, func(server string) error {
 		m, err = attempt[M](ctx, c, attemptTimeout, method, server+path, header.Clone(), body)
 		e, answered := errors.AsType[*api.Error](err)
-		maybe = maybe || !answered || e.Outcome == api.Unknown // even a dial error: net/http may have sent it before
+		maybe = maybe || !errors.Is(err, errNotSent) && (!answered || e.Outcome == api.Unknown)
 		return err
 	})
 	if method != "GET" && maybe && isTemporary(err) {
@@ -101,7 +104,7 @@ func (c *Client) failOver(ctx context.Context, try func(server string) error) er
 		}
 		i = (i + 1) % len(c.Servers)
 		c.current.Store(int64(i))
-		if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" {
+		if errors.Is(err, errNotSent) && ctx.Err() == nil {
 			if down++; down == len(c.Servers) {
 				return fmt.Errorf("no server is reachable: %w", err)
 			}
@@ -135,6 +138,8 @@ func attempt[M api.Message](ctx context.Context, c *Client, timeout time.Duratio
 
 // open sends one request. Any status but 200 is an *api.Error.
 func (c *Client) open(ctx context.Context, method, url string, header http.Header, body []byte) (*http.Response, error) {
+	var connected atomic.Bool // a dial error alone proves nothing: net/http may have tried an idle connection first
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, &api.Error{Status: http.StatusBadRequest, Message: err.Error()}
@@ -143,6 +148,9 @@ func (c *Client) open(ctx context.Context, method, url string, header http.Heade
 		header.Set("Authorization", "Bearer "+c.Token)
 	}
 	response, err := http.DefaultClient.Do(request)
+	if err != nil && !connected.Load() {
+		return nil, fmt.Errorf("%w: %w", errNotSent, err)
+	}
 	if err != nil || response.StatusCode == http.StatusOK {
 		return response, err
 	}
