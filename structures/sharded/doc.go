@@ -37,4 +37,11 @@
 // with the source's sequence number at the freeze, and a watcher passes that mark only after it has read the
 // source that far. So each key's events stay in order. Keys only move to later shards, so these waits form
 // no cycle.
+//
+// # Restores
+//
+// A backup copies the map and the shards at different moments. The map records the store's identity, which a
+// restore changes. Until a server has compared each source's progress with its destinations' and recorded the
+// new identity, no Open returns and no keys move. If the shards disagree, the map lists the affected ranges,
+// routers refuse their keys, and moves stay stopped.
 package sharded

@@ -25,6 +25,9 @@ var (
 	// ErrUnavailable means that a shard or the shard map did not answer. A write may have happened only if
 	// the error also matches structures.ErrOutcomeUnknown.
 	ErrUnavailable = errors.New("unavailable")
+	// ErrInconsistent means that the store was restored from a backup whose shards disagree about keys that
+	// were moving. It is permanent, and nothing changed.
+	ErrInconsistent = errors.New("the store was restored from a backup that was taken while keys moved between shards")
 
 	errNilOption = fmt.Errorf("%w: nil option", structures.ErrInvalid)
 )

@@ -2,6 +2,7 @@ package sharded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -74,6 +75,9 @@ func (h *host) keep(ctx context.Context, index uint32, rt *router) {
 	defer h.failures[index].Store(nil)
 	for backoff := tick; ctx.Err() == nil; backoff = min(2*backoff, 16*tick) {
 		if err := h.subscribe(ctx, index, rt); err != nil {
+			if errors.Is(err, copycat.ErrDeleted) {
+				err = errors.Join(err, h.recreate(ctx, index, rt))
+			}
 			h.failures[index].Store(&err)
 		}
 		pause(ctx, backoff)

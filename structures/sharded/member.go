@@ -2,13 +2,12 @@ package sharded
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -22,6 +21,7 @@ type member struct {
 	handle  *base.Handle[bool]
 	state   shardmap.Machine
 	self    pb.Server
+	store   uint64       // see storeIdentity
 	shards  uint32       // of the store, should this server create it
 	leaving atomic.Int32 // calls of leave that are running or have succeeded
 	wake    signal       // the server has something new to report
@@ -36,9 +36,13 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 	}
 	node := cc.Status()
 	m.self = pb.Server{Node: node.NodeID, Name: node.NodeName, DataCenter: node.DataCenter, TakeoverAfter: int64(o.takeoverAfter)}
-	ctx, cancel := context.WithTimeout(ctx, mapPatience)
+	brief, cancel := context.WithTimeout(ctx, mapPatience)
 	defer cancel()
-	_ = m.handle.Sync(ctx, nil) // an old map is safe, but may make the server load shards that it no longer owns
+	_ = m.handle.Sync(brief, nil) // an old map is safe, but may make the server load shards that it no longer owns
+	if m.store, err = storeIdentity(ctx, cc, name, m.handle); err != nil {
+		_ = m.handle.Close(ctx) // finishes in the background if ctx has ended
+		return nil, m.handle.Wrap("open", err)
+	}
 	return m, nil
 }
 
@@ -56,8 +60,11 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
 				if m.shards == 0 {
 					return ErrNotFound
 				}
-				next.Store = xxhash.Sum64String(m.handle.Subscription().Position().String())
+				next.Store = m.store
 				next.Initial, next.Settled, next.Target = m.shards, m.shards, m.shards
+			}
+			if m.unaudited(next) { // the servers in a backup do not return
+				next.Servers = slices.DeleteFunc(next.Servers, func(s *pb.Server) bool { return !shardmap.Up(s) })
 			}
 			report.Layouts, report.Server.Leaving = layouts(), m.leaving.Load() > 0
 			shardmap.Record(next, &report)
@@ -109,7 +116,7 @@ func (m *member) grow(ctx context.Context, raise func(target int) int) (target i
 	err = m.update(ctx, func(next *pb.Map) error {
 		target = raise(int(next.Target))
 		next.Target = uint32(target)
-		return checkShards(target)
+		return cmp.Or(checkShards(target), checkConsistent(next))
 	})
 	if err != nil {
 		return 0, err

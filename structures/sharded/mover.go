@@ -43,7 +43,8 @@ func (m *mover) run(ctx context.Context) error {
 			m.member.wake.notify()
 		}
 		current := m.member.state.Current()
-		owes := out.Frozen() || int(out.Layout) < len(current.Shards)
+		allowed := !m.member.unaudited(current) && checkConsistent(current) == nil && int(m.index) < len(current.Shards)
+		owes := allowed && (out.Frozen() || int(out.Layout) < len(current.Shards))
 		if !owes || out.Progress != seen {
 			seen, since = out.Progress, time.Now()
 		}

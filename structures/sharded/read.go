@@ -3,6 +3,7 @@ package sharded
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -107,6 +108,7 @@ type Page[T any] struct {
 // List returns a page of entries. Each entry satisfies the level, and a key that exists throughout a listing
 // appears exactly once, but a page is not a snapshot across shards. List needs every shard unless the prefix
 // contains a whole {tag}. With structures.ErrDecode, the page is complete except for those values.
+// With [ErrInconsistent], it has the keys that the backup contained.
 func (s *Store[T]) List(ctx context.Context, q Query) (Page[T], error) {
 	staleness, err := encodeLevel(q.Level)
 	if q.Limit < 0 || q.Limit > MaxPage {
@@ -128,7 +130,7 @@ func (s *Store[T]) List(ctx context.Context, q Query) (Page[T], error) {
 		e, failed := s.entry(stored)
 		page.Entries, err = append(page.Entries, e), cmp.Or(err, failed)
 	}
-	return page, err
+	return page, errors.Join(s.wrap("list", checkConsistent(s.member.state.Current())), err)
 }
 
 func checkPrefix(prefix string) error {
@@ -152,7 +154,11 @@ func list(ctx context.Context, rt *router, req pb.Request) (*shard.Listing, erro
 		}
 		req.Shard = req.Settled
 	}
-	for ; req.Shard < listing.Shards; req.Shard = next(req.Shard) {
+	end := uint32(MaxShards)
+	if current := rt.shardMap.Current(); checkConsistent(current) != nil {
+		end = uint32(len(current.Shards)) // later shards are lost
+	}
+	for ; req.Shard < min(listing.Shards, end); req.Shard = next(req.Shard) {
 		resp, err := rt.ask(ctx, &req)
 		if err != nil {
 			return nil, err

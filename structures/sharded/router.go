@@ -119,6 +119,9 @@ func (rt *router) ask(ctx context.Context, req *pb.Request) (*pb.Response, error
 
 // askOwner is ask for the shard that owns a point, which it leaves in req.Shard.
 func (rt *router) askOwner(ctx context.Context, req *pb.Request, point uint64) (*pb.Response, error) {
+	if shard.Covers(rt.shardMap.Current().Inconsistent, point) {
+		return nil, ErrInconsistent
+	}
 	req.Shard = shard.Owner(point, rt.settled())
 	return rt.follow(ctx, req, point)
 }

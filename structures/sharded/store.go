@@ -40,7 +40,7 @@ type Store[T any] struct {
 
 // Open makes the node a server of the named store, which it creates if necessary. It waits for no shard, and
 // on a restart not for the shard map's quorum either. A node can have one handle on a store at a time.
-// ctx bounds only this call.
+// After a restore, the first Open loads and checks all shards. ctx bounds only this call.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Store[T], error) {
 	wrap := func(err error) error { return fmt.Errorf("sharded %q: open: %w", name, err) }
 	o, err := newOptions(opts)
@@ -65,7 +65,10 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, errors.Join(wrap(err), s.member.handle.Close(ctx))
 	}
 	go s.run(unregister)
-	if err := s.member.await(ctx, s.member.listed); err != nil {
+	if err = s.member.await(ctx, s.member.listed); err == nil {
+		err = s.member.audit(ctx, s.router)
+	}
+	if err != nil {
 		_ = s.Close(ctx) // finishes in the background if ctx has ended
 		return nil, wrap(err)
 	}

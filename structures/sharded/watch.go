@@ -50,7 +50,7 @@ type feed struct {
 // Watch starts a watcher after a cursor, or at the present if from is empty. It needs every shard to start.
 // Later, an unavailable shard only delays events. ctx bounds only this call: close the watcher when done.
 func (s *Store[T]) Watch(ctx context.Context, prefix string, from Cursor) (*Watcher[T], error) {
-	if err := checkPrefix(prefix); err != nil {
+	if err := cmp.Or(checkPrefix(prefix), checkConsistent(s.member.state.Current())); err != nil {
 		return nil, s.wrap("watch", err)
 	}
 	sequences, err := from.resolve(ctx, s.router)

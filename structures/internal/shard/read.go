@@ -42,6 +42,12 @@ func (m *Machine) Head() *pb.Head {
 	h := &pb.Head{
 		Sequence: m.sequence, Compacted: m.sequence - uint64(len(m.data.History.Events)),
 		Shards: m.progress.Layout, Received: slices.Clone(m.received), Keys: uint64(m.data.Entries.Len()),
+		Progress: new(m.progress), FrozenEnd: m.outbox.segment.GetEnd(),
+	}
+	for source, data := range m.staged {
+		if len(data) > 0 {
+			h.Staging = append(h.Staging, uint32(source))
+		}
 	}
 	if m.progress.Point > 0 || m.outbox.segment != nil {
 		h.Shards++

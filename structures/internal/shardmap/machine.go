@@ -33,7 +33,7 @@ func (m *Machine) Current() *pb.Map {
 	return &pb.Map{}
 }
 
-// Clone returns a deep copy.
+// Clone returns a copy that shares only the read-only Inconsistent.
 func Clone(m *pb.Map) *pb.Map {
 	c := *m
 	c.Shards, c.Servers = nil, nil
@@ -56,7 +56,8 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) (accepted bool) {
 	if next.Unmarshal(command) != nil || next.Version != old.Version || !valid(next) {
 		return false
 	}
-	if next.Initial == 0 || old.Initial != 0 && next.Initial != old.Initial || next.Settled < old.Settled || next.Target < old.Target {
+	unsettles := next.Settled < old.Settled && next.Store == old.Store // a restored map may be ahead of its shards
+	if next.Initial == 0 || old.Initial != 0 && next.Initial != old.Initial || unsettles || next.Target < old.Target {
 		return false
 	}
 	for _, s := range next.Servers {

@@ -38,6 +38,7 @@ var statuses = []struct {
 	{sharded.ErrIdempotencyKeyReused, http.StatusUnprocessableEntity},
 	{sharded.ErrCrossShard, http.StatusBadRequest},
 	{sharded.ErrBadCursor, http.StatusBadRequest},
+	{sharded.ErrInconsistent, http.StatusInternalServerError},
 	{structures.ErrInvalid, http.StatusBadRequest},
 	{structures.ErrTooLarge, http.StatusRequestEntityTooLarge},
 	{copycat.ErrNoOtherNode, http.StatusConflict},
