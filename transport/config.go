@@ -126,7 +126,7 @@ type Config struct {
 	// Urgent messages have a quarter of it. At least
 	// MaxFrame plus a little. Default 64 MiB, more if MaxFrame asks for it.
 	QueueBytes int
-	// TotalQueueBytes bounds the messages that wait for all nodes together, beyond 64 KiB or one message
+	// TotalQueueBytes bounds the messages that wait for all nodes together, beyond 64 KiB plus one message
 	// each. One node gets at most half. Urgent messages do not count. Default 0: only QueueBytes applies.
 	TotalQueueBytes int64
 	// PieceBytes is the size of the pieces in which larger messages travel, and

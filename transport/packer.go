@@ -26,7 +26,7 @@ const patientQueues = 4
 // hasRoom tells whether a message would be taken. One always fits.
 func (q *sendQueue) hasRoom(group id.Group, size int, patient bool) bool {
 	return (!patient || q.hasPatientRoom(group)) && (q.bytes == 0 || q.bytes+size <= q.limit) &&
-		q.pool.Allows(int64(q.bytes), int64(size))
+		q.pool.Allows(int64(q.bytes))
 }
 
 // hasPatientRoom tells whether a group's patient message is within their share. It may overdraw that: small

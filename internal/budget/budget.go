@@ -2,7 +2,7 @@
 //
 // A queue may grow until it holds as much as the pool has left (Choudhury and Hahne, "Dynamic queue length
 // thresholds for shared-memory packet switches", 1998). One queue alone gets half of the pool, and n busy
-// queues get 1/(n+1) each. Every queue may hold Floor bytes or one item regardless, so stalled queues cannot
+// queues get 1/(n+1) each. Every queue may hold Floor bytes plus one item regardless, so stalled queues cannot
 // stop the others, and a refused queue always has something of its own to wait for.
 package budget
 
@@ -25,9 +25,10 @@ func New(limit int64) *Pool {
 	return &Pool{limit: limit}
 }
 
-// Allows reports whether a queue with held bytes may take n more.
-func (p *Pool) Allows(held, n int64) bool {
-	return p == nil || held == 0 || held+n <= Floor || held+n <= p.limit-p.used.Load()
+// Allows reports whether a queue with held bytes may take another item. The item's size does not count,
+// or a steady flow of small items would keep a large one out.
+func (p *Pool) Allows(held int64) bool {
+	return p == nil || held < max(Floor, p.limit-p.used.Load())
 }
 
 // Add counts bytes that enter a queue, or leave it if n is negative.

@@ -9,7 +9,7 @@ func TestStalledQueuesStayWithinTheLimit(t *testing.T) {
 	p := New(limit)
 	for q := range queues {
 		held := int64(0)
-		for ; p.Allows(held, item); held += item {
+		for ; p.Allows(held); held += item {
 			p.Add(item)
 		}
 		if held < Floor || q == 0 && held != limit/2 {
@@ -19,7 +19,7 @@ func TestStalledQueuesStayWithinTheLimit(t *testing.T) {
 	if used := p.used.Load(); used > limit+queues*Floor {
 		t.Errorf("the queues hold %d bytes", used)
 	}
-	if !p.Allows(0, 2*limit) {
+	if !p.Allows(0) {
 		t.Error("an empty queue was refused")
 	}
 }
@@ -31,7 +31,7 @@ func TestBusyQueuesGetEqualShares(t *testing.T) {
 		for q := range held {
 			drained := min(held[q], item)
 			p.Add(-drained)
-			for held[q] -= drained; p.Allows(held[q], item); held[q] += item {
+			for held[q] -= drained; p.Allows(held[q]); held[q] += item {
 				p.Add(item)
 			}
 		}

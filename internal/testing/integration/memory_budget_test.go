@@ -102,3 +102,30 @@ func TestMemoryBudgetHoldsUnderOverload(t *testing.T) {
 		t.Error("the node exceeds its budget")
 	}
 }
+
+// Each proposal is twice the share for proposals, for other nodes and for delivery.
+func TestMemoryBudgetAdmitsLargestProposals(t *testing.T) {
+	long.Only(t)
+	const change = 32 << 20
+	c := copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { cfg.MemoryBytes, cfg.MaxProposalBytes = 128<<20, change })
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	var proposers errgroup.Group
+	for _, node := range c.Nodes {
+		proposers.Go(func() error {
+			sub, err := copycat.SubscribeWith(ctx, node, copycat.NamedID("large"), byteCounter{new(atomic.Int64)})
+			for _, size := range []int{1, change, 1} {
+				if err == nil || errors.Is(err, copycat.ErrNoResult) { // which also means committed
+					_, err = sub.Propose(ctx, make([]byte, size))
+				}
+			}
+			if errors.Is(err, copycat.ErrNoResult) {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := proposers.Wait(); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -82,7 +82,7 @@ type Config struct {
 	// above four times as much. A node that comes back gets what it lacks as fast as the network is.
 	// Above twice as much, leaders here take one batch at a time. Default 256 MiB.
 	MaxUnwritten int64
-	// MaxPending bounds the bytes of all subscriptions' pending proposals, beyond 64 KiB or one proposal
+	// MaxPending bounds the bytes of all subscriptions' pending proposals, beyond 64 KiB plus one proposal
 	// each. One subscription gets at most half. Default 0: only each subscription's window applies.
 	MaxPending int64
 	// MaxUndelivered bounds the bytes that all subscriptions read ahead or keep in commit channels, beyond

@@ -34,7 +34,7 @@ func (s *byteSemaphore) tryAcquire(n int64) bool { return s.queued.Load() == 0 &
 func (s *byteSemaphore) fits(n int64) bool {
 	for {
 		used := s.used.Load()
-		if used > 0 && used+n > s.limit || !s.pool.Allows(used, n) {
+		if used > 0 && used+n > s.limit || !s.pool.Allows(used) {
 			return false
 		}
 		if s.used.CompareAndSwap(used, used+n) {
