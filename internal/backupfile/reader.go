@@ -162,6 +162,8 @@ func (r *Reader) readMore(n int) error {
 	start := len(r.frame)
 	r.frame = slices.Grow(r.frame, n)[:start+n]
 	switch _, err := io.ReadFull(r.from, r.frame[start:]); {
+	case err != nil && r.ctx.Err() != nil: // the cancellation may have ended the source too
+		return context.Cause(r.ctx)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return r.corrupt("it ends too early")
 	case err != nil:
