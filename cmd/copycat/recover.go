@@ -13,6 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -180,7 +181,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 		p.orphans, p.unlisted = orphans, !listed
 	}
 	if q.running != "" && q.running != askNone {
-		if p.witness, err = operator.NewWitness(ctx, q.running, reports); err == nil {
+		if p.witness, err = operator.NewWitness(ctx, q.running, reports, which == "catalog" || which == catalog.ID.String()); err == nil {
 			err = p.witness.Inform(ctx, all, p.orphans)
 		}
 		if err != nil {

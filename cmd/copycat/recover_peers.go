@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,23 +10,34 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/operator"
+	"github.com/copycat-replication/copycat/internal/setting"
 )
 
 var errQuorumMayLive = errors.New("a quorum may be alive, nothing was changed")
 
 // probeKey reads the cluster key from a file, or else from the environment that a node reads. It is nil if there is none.
 func probeKey(file string) ([]byte, error) {
-	text := os.Getenv("COPYCAT_CLUSTER_KEY")
-	if file = cmp.Or(file, os.Getenv("COPYCAT_CLUSTER_KEY_FILE")); file != "" {
-		data, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("cluster key: %w", err)
-		}
-		text = string(data)
-	} else if text == "" {
-		return nil, nil
+	if file != "" {
+		return readKeyFile(file)
 	}
-	return copycat.ParseClusterKey(text)
+	// A program may use these variables in its own way, and most recoveries need no key. One that
+	// does is refused later, and asks for the file.
+	key, err := copycat.ParseClusterKey(os.Getenv("COPYCAT_CLUSTER_KEY"))
+	if file = strings.TrimSpace(os.Getenv("COPYCAT_CLUSTER_KEY_FILE")); file != "" {
+		key, err = readKeyFile(file)
+	}
+	if err != nil {
+		key = nil
+	}
+	return key, nil
+}
+
+func readKeyFile(file string) ([]byte, error) {
+	data, err := setting.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("-cluster-key-file: %w", err)
+	}
+	return copycat.ParseClusterKey(string(data))
 }
 
 // checkRunning reports all running nodes that stand against the plan at once, the directory's own included.
@@ -46,7 +56,7 @@ func (q *question) checkRunning(ctx context.Context, p *recoveryPlan) error {
 func (q *question) checkPeers(p *recoveryPlan) error {
 	var lines []string
 	for _, peer := range p.peers {
-		if !peer.MayHoldReplicas() || p.witness != nil && p.witness.Covers(peer) {
+		if !peer.MayHoldReplicas() || p.witness != nil && (p.witness.Covers(peer) || p.witness.Outweighs(peer)) {
 			continue
 		}
 		what := "node " + peer.NodeID + " runs and has replicas"

@@ -36,6 +36,10 @@ func (p *recoveryPlan) summary() string {
 		switch peer.State {
 		case operator.PeerEmpty:
 			fmt.Fprintf(&b, "EMPTY NODE at %s: %s has no replicas, and can keep running.\n", peer.Address, peer.NodeID)
+		case operator.PeerUnidentified:
+			if p.witness == nil || !p.witness.Covers(peer) {
+				fmt.Fprintf(&b, "UNIDENTIFIED process at %s: it may be a node with replicas. To check, pass -cluster-key-file.\n", peer.Address)
+			}
 		case operator.PeerForeign:
 			fmt.Fprintf(&b, "OTHER CLUSTER at %s: %s will not rejoin by itself, and its data cannot be merged.\n", peer.Address, peer.NodeID)
 		}

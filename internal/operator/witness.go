@@ -24,11 +24,14 @@ type Witness struct {
 
 	dir      string
 	reports  []Report
-	surveyed []nodestatus.Node // the nodes that answer it; none if it is too old to survey them
+	surveyed []nodestatus.Node // the nodes that its answers cover
+
+	catalogOnly bool
 }
 
 // NewWitness contacts the node that runs on dir. It may wait 20 seconds for a catalog without a quorum.
-func NewWitness(ctx context.Context, dir string, reports []Report) (*Witness, error) {
+// catalogOnly says that no other group is to be recovered: a failed commit is then evidence enough.
+func NewWitness(ctx context.Context, dir string, reports []Report, catalogOnly bool) (*Witness, error) {
 	st, err := nodestatus.Ask(ctx, dir)
 	switch {
 	case errors.Is(err, nodestatus.ErrNotRunning):
@@ -38,13 +41,16 @@ func NewWitness(ctx context.Context, dir string, reports []Report) (*Witness, er
 	case st.ClusterID != reports[0].Identity.ClusterID:
 		return nil, fmt.Errorf("the node on %s is of another cluster than %s; stop it if it replaces a lost node, and leave -ask out unless a node of this cluster runs", dir, reports[0].Dir)
 	}
-	w := &Witness{dir: dir, reports: reports}
+	w := &Witness{dir: dir, reports: reports, catalogOnly: catalogOnly}
 	held, err := nodestatus.AskSurvey(ctx, dir, catalog.ID.String())
 	old := errors.Is(err, errors.ErrUnsupported)
 	if err != nil && !old {
 		return nil, err
 	}
 	w.surveyed = slices.DeleteFunc(st.Nodes, func(n nodestatus.Node) bool {
+		if old {
+			return !catalogOnly || !n.Alive
+		}
 		return !slices.ContainsFunc(held.Nodes, func(h nodestatus.Holding) bool { return h.NodeID == n.NodeID && h.Error == "" })
 	})
 	if old || slices.ContainsFunc(held.Nodes, func(h nodestatus.Holding) bool { return h.Life != "" || w.misses(h) }) {
@@ -54,8 +60,8 @@ func NewWitness(ctx context.Context, dir string, reports []Report) (*Witness, er
 		}
 		w.HasCatalog = err == nil
 	}
-	if old && !w.HasCatalog && len(st.Structures) > 0 {
-		return nil, fmt.Errorf("the node on %s is too old to answer while the catalog has no quorum; stop all nodes, leave -ask out, and pass copies of their directories after %s", dir, reports[0].Dir)
+	if old && !catalogOnly && !w.HasCatalog && len(st.Structures) > 0 {
+		return nil, fmt.Errorf("the node on %s is too old to answer while the catalog has no quorum; recover with -structure catalog first, or stop all nodes, leave -ask out, and pass copies of their directories after %s", dir, reports[0].Dir)
 	}
 	return w, nil
 }
@@ -71,6 +77,10 @@ func (w *Witness) Covers(p Peer) bool {
 		return n.NodeID == p.NodeID || p.NodeID == "" && n.Gossip == p.Address
 	})
 }
+
+// Outweighs reports whether a recovery may go on beside a peer that is not covered. The catalog alone
+// can be recovered without the cluster key.
+func (w *Witness) Outweighs(p Peer) bool { return w.catalogOnly && p.State == PeerUnidentified }
 
 // Inform adds what the witness knows to the cases and the orphans.
 func (w *Witness) Inform(ctx context.Context, cases []Case, orphans []Orphan) error {
@@ -104,7 +114,7 @@ func (w *Witness) ask(ctx context.Context, s id.Structure) (Fact, error) {
 		request = nodestatus.AskSurvey
 	}
 	h, err := request(ctx, w.dir, s.String())
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) { // an old witness covers no peer
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) { // an old witness has no survey
 		return Fact{}, err
 	}
 	r := h.Record
