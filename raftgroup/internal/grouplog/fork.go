@@ -67,6 +67,12 @@ func (f Fork) Finish(snapshot SnapshotRef) (entries []*raftpb.Entry, _ error) {
 			return nil, err
 		}
 	}
+	// The first release refuses a snapshot without an incarnation. The level keeps replicas off its nodes.
+	if snapshot.Index != 0 && f.Original.Group.Incarnation.Birth == 0 && f.Original.Level == LevelBase {
+		if err := add(KindFeatureLevel, &grouppb.FeatureLevel{Level: uint32(LevelExtended), Nodes: [][]byte{f.Node[:]}}); err != nil {
+			return nil, err
+		}
+	}
 	return entries, nil
 }
 

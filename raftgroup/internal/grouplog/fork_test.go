@@ -96,3 +96,28 @@ func TestForkDeliversTheSameHistory(t *testing.T) {
 		}
 	}
 }
+
+// The first release refuses a snapshot without an incarnation, so such a fork must not choose its nodes.
+func TestForkWithoutIncarnationExcludesTheFirstRelease(t *testing.T) {
+	for _, c := range []struct {
+		birth, snapshot uint64
+		want            Level
+	}{{0, 5, LevelExtended}, {0, 0, LevelBase}, {1, 5, LevelBase}} {
+		group := id.Group{Incarnation: id.Incarnation{Birth: c.birth}}
+		fork := Fork{Original: NewState(group, map[id.Replica]id.Node{1: {1}}, Options{}), Node: id.Node{9}}
+		fork.Original.Index, fork.Original.Term, fork.Original.Clock = 5, 1, 70
+		s, baseErr := fork.Base()
+		closing, err := fork.Finish(SnapshotRef{Index: c.snapshot})
+		if baseErr != nil || err != nil {
+			t.Fatal(baseErr, err)
+		}
+		for _, e := range closing {
+			if _, err := s.Apply(e); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if s.Level != c.want || s.Clock != 70 {
+			t.Errorf("%+v: level %d at time %d", c, s.Level, s.Clock)
+		}
+	}
+}
