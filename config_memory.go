@@ -5,7 +5,8 @@ import (
 	"math"
 )
 
-const minMemoryBytes, defaultMemoryBytes = 128 << 20, 1 << 30
+// Below the minimum, the WAL's write buffers and the cold store would not fit into the remainder.
+const minMemoryBytes, defaultMemoryBytes = 256 << 20, 1 << 30
 
 // memoryShares divides Config.MemoryBytes. The remainder covers encoded copies of pending proposals,
 // write buffers and the cold store.

@@ -37,7 +37,7 @@ func (byteCounter) Restore(io.Reader) error { return nil }
 // The subscriptions' windows alone would admit 1 GiB.
 func TestMemoryBudgetHoldsUnderOverload(t *testing.T) {
 	long.Only(t)
-	const budget, structures, change, total = 128 << 20, 32, 64 << 10, 512 << 20
+	const budget, structures, change, total = 256 << 20, 32, 64 << 10, 512 << 20
 	before := nodetest.HeapInUse()
 	c := copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { cfg.MemoryBytes = budget })
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -107,7 +107,7 @@ func TestMemoryBudgetHoldsUnderOverload(t *testing.T) {
 func TestMemoryBudgetAdmitsLargestProposals(t *testing.T) {
 	long.Only(t)
 	const change = 32 << 20
-	c := copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { cfg.MemoryBytes, cfg.MaxProposalBytes = 128<<20, change })
+	c := copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { cfg.MemoryBytes, cfg.MaxProposalBytes = 256<<20, change })
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var proposers errgroup.Group
