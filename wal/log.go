@@ -381,7 +381,10 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	l.closed = true
 	order := l.order
-	l.order, l.segments = nil, nil
+	l.order, l.segments, l.writer.buf = nil, nil, nil
+	for _, g := range l.groups { // a stopped node may stay referenced
+		l.dropCacheLocked(g, g.cache.last()+1)
+	}
 	l.mu.Unlock()
 	for _, s := range order {
 		errs = append(errs, s.release())
