@@ -30,7 +30,7 @@ var bugs = []bug{
 		edits: []edit{{"wal/flush.go", `	if err := w.active.file.SyncData(); err != nil {
 		return l.fail("sync "+w.active.name, err)
 	}
-	w.seq++`, `	w.seq++`}},
+	if l.opts.Syncs`, `	if l.opts.Syncs`}},
 		units: []string{"wal"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
