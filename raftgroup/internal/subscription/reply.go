@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -250,10 +249,8 @@ func (s *Subscription) offer(ctx context.Context, p grouplog.Proposal) error {
 	first := len(s.inbox) == 0 // else a step is on its way already
 	s.inbox = append(s.inbox, p)
 	s.mu.Unlock()
-	if first && p.Waiter != nil && s.machine.callers.Load() > 1 {
-		// One commit releases many callers, but Go would run the woken worker before them, and each of their
-		// next changes would become an entry of its own. Let them reach the inbox first.
-		runtime.Gosched()
+	if first && p.Waiter != nil {
+		s.yieldToCallers()
 	}
 	if g := s.source(); first && g != nil {
 		g.Wake()
