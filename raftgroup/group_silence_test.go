@@ -68,6 +68,20 @@ func (g *distantGroup) wantElections(want uint64) {
 	}
 }
 
+// suspectByMistake stalls the link to one follower after the other.
+func (g *distantGroup) suspectByMistake() {
+	for _, n := range g.others {
+		follows := func() bool { return n.Host.Groups()[0].LeaderNode == g.leader.ID }
+		g.cutLeaderFrom(n)
+		g.Wait(800*time.Millisecond, "the suspicion", func() bool { return !follows() })
+		g.Net.Heal()
+		g.Wait(300*time.Millisecond, "its end", follows)
+		time.Sleep(time.Second)
+	}
+	time.Sleep(time.Minute) // the stalls are forgotten
+	g.wantElections(0)
+}
+
 func TestSilentDistantLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		voters int
@@ -93,16 +107,7 @@ func TestSilentDistantLeader(t *testing.T) {
 func TestSuspectedByMistake(t *testing.T) {
 	for _, killed := range []bool{false, true} {
 		withDistantGroup(t, 3, stayActive, func(t *testing.T, g *distantGroup) {
-			for _, n := range g.others {
-				follows := func() bool { return n.Host.Groups()[0].LeaderNode == g.leader.ID }
-				g.cutLeaderFrom(n)
-				g.Wait(800*time.Millisecond, "the suspicion", func() bool { return !follows() })
-				g.Net.Heal()
-				g.Wait(300*time.Millisecond, "its end", follows)
-				time.Sleep(time.Second)
-			}
-			time.Sleep(time.Minute) // the stalls are forgotten
-			g.wantElections(0)
+			g.suspectByMistake()
 			g.cutLeaderFrom(g.others...)
 			limit := 1100 * time.Millisecond
 			if killed {
@@ -114,6 +119,20 @@ func TestSuspectedByMistake(t *testing.T) {
 			g.commitWithin(limit)
 		})
 	}
+}
+
+func TestQuiescedGroupFailsOverAfterAMistake(t *testing.T) {
+	withDistantGroup(t, 3, func(cfg *raftgroup.Config) { cfg.QuietAfter = 30 * time.Second }, func(_ *testing.T, g *distantGroup) {
+		g.suspectByMistake()
+		awaitQuiet(g.Cluster)
+		g.cutLeaderFrom(g.others...)
+		for _, n := range g.others {
+			refuse(n, g.leader)
+		}
+		g.Wait(600*time.Millisecond, "a new leader", func() bool {
+			return slices.ContainsFunc(g.others, func(n *rig.Node) bool { return leads(n, rig.Structure(1)) })
+		})
+	})
 }
 
 func TestShortStallsKeepTheLeader(t *testing.T) {

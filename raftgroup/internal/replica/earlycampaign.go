@@ -57,6 +57,16 @@ func (c *earlyCampaign) forgetLeader(g *Replica) {
 	}
 }
 
+// suspectAfterQuiescence gives up the leader of a replica that has just been woken. The replica followed that
+// leader until now, so an earlier suspicion of its silence was wrong and must not prevent this one.
+func (c *earlyCampaign) suspectAfterQuiescence(g *Replica) {
+	if c.deafUntil.IsZero() {
+		c.term = 0
+	}
+	c.forgetLeader(g)
+	c.suspectLeader(g)
+}
+
 // isDecided tells whether the election of this term is known to be over.
 func (c *earlyCampaign) isDecided(st raft.BasicStatus) bool {
 	return st.Lead != raft.None || c.forgottenIn == st.GetTerm()

@@ -272,8 +272,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 	if node, ok := g.nodeOf(id.Replica(g.lead)); ok && node == suspect {
 		// One that has only stalled has not noticed, and would go on resting.
 		q.tellQuiet(g, id.Replica(g.lead), node, &grouppb.Quiet{Kind: grouppb.Quiet_WAKE})
-		g.earlyCampaign.forgetLeader(g)
-		g.earlyCampaign.suspectLeader(g)
+		g.earlyCampaign.suspectAfterQuiescence(g)
 	}
 }
 
