@@ -25,8 +25,13 @@ const patientQueues = 4
 
 // hasRoom tells whether a message would be taken. One always fits.
 func (q *sendQueue) hasRoom(group id.Group, size int, patient bool) bool {
+	// The two kinds count as separate queues of the pool, so that a backlog cannot keep live messages out.
+	held := q.bytes - q.patient
+	if patient {
+		held = q.patient
+	}
 	return (!patient || q.hasPatientRoom(group)) && (q.bytes == 0 || q.bytes+size <= q.limit) &&
-		q.pool.Allows(int64(q.bytes))
+		q.pool.Allows(int64(held))
 }
 
 // hasPatientRoom tells whether a group's patient message is within their share. It may overdraw that: small

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/budget"
@@ -15,5 +16,29 @@ func TestMessageAboveTheBudgetNeedsNoEmptyQueue(t *testing.T) {
 	}
 	if q.push(small) {
 		t.Error("a queue above its share took a message")
+	}
+}
+
+func TestCatchUpLeavesBudgetForLiveMessages(t *testing.T) {
+	for _, peers := range []int{1, 8, 32, 200} {
+		pool, all := budget.New(32<<20), new(atomic.Int64)
+		queues := make([]sendQueue, peers)
+		for i := range queues {
+			queues[i] = sendQueue{limit: 64 << 20, pool: pool, all: all}
+		}
+		backlog := Message{Payload: make([]byte, 256<<10), Patient: true}
+		for range 100 {
+			for i := range queues {
+				queues[i].push(backlog)
+			}
+		}
+		for i := range queues {
+			if !queues[i].push(Message{Payload: make([]byte, 100)}) {
+				t.Fatalf("%d peers: a live message was refused behind %d bytes of backlog", peers, queues[i].patient)
+			}
+		}
+		if most := int64(max(32<<20, peers*messageSize(&backlog))); all.Load() > most {
+			t.Errorf("%d peers: %d bytes of backlog, want at most %d", peers, all.Load(), most)
+		}
 	}
 }
