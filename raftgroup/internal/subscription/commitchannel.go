@@ -2,6 +2,7 @@ package subscription
 
 import (
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
@@ -78,6 +79,9 @@ func (s *Subscription) sendCommit(p []byte) bool { return s.trySend(p) || s.awai
 
 // awaitSend is sendCommit when there is no room.
 func (s *Subscription) awaitSend(p []byte) bool {
+	if !s.commitBytes.fits(len(p)) {
+		runtime.Gosched() // a fast consumer empties a small share long before the first poll
+	}
 	slow := s.startSlowTimer()
 	defer slow.Stop()
 	defer s.obstacles.consumerResumed()

@@ -66,8 +66,10 @@ func (s *Subscription) park(d *deliverer) bool {
 		return false
 	}
 	r.parked.Store(d)
-	if len(s.news) > 0 {
-		s.unpark()
+	select {
+	case <-s.news: // len is a plain load, which some processors may move before the store
+		s.Notify()
+	default:
 	}
 	return true
 }
@@ -114,6 +116,7 @@ func (s *Subscription) finish() {
 		s.errs.await() // to whoever reads: finish does not wait when the host shuts down
 	}
 	s.errs.seal()
+	s.windowBytes.leavePool() // errors that stay unread must not throttle the other subscriptions
 	if s.machine != nil && !read {
 		s.errs.release() // who waits for results need not read errors: only those of Send are waited for
 	}

@@ -14,11 +14,29 @@ import (
 type byteSemaphore struct {
 	limit  int64
 	pool   *budget.Pool // shared by the host's subscriptions
-	used   atomic.Int64
+	used   atomic.Int64 // bytes, plus leftPool
 	queued atomic.Int32 // how many stand in line
 
 	mu      sync.Mutex
 	waiters []*semaphoreWaiter
+}
+
+// leftPool marks a semaphore whose bytes no longer count in the pool. It shares a word with the count, so that
+// each byte is returned exactly once.
+const leftPool = 1 << 62
+
+// leavePool returns all bytes to the pool. The semaphore's own limit still applies.
+func (s *byteSemaphore) leavePool() {
+	used := s.used.Or(leftPool)
+	s.poolAt(used).Add(-used)
+}
+
+// poolAt returns the pool in which a value of used counts, or nil.
+func (s *byteSemaphore) poolAt(used int64) *budget.Pool {
+	if used&leftPool != 0 {
+		return nil
+	}
+	return s.pool
 }
 
 // semaphoreWaiter is one who waits for room.
@@ -34,11 +52,12 @@ func (s *byteSemaphore) tryAcquire(n int64) bool { return s.queued.Load() == 0 &
 func (s *byteSemaphore) fits(n int64) bool {
 	for {
 		used := s.used.Load()
-		if used > 0 && used+n > s.limit || !s.pool.Allows(used) {
+		held, pool := used&^leftPool, s.poolAt(used)
+		if held > 0 && held+n > s.limit || !pool.Allows(held) {
 			return false
 		}
 		if s.used.CompareAndSwap(used, used+n) {
-			s.pool.Add(n)
+			pool.Add(n)
 			return true
 		}
 	}
@@ -46,14 +65,12 @@ func (s *byteSemaphore) fits(n int64) bool {
 
 // acquireNow takes n whatever there is.
 func (s *byteSemaphore) acquireNow(n int64) {
-	s.pool.Add(n)
-	s.used.Add(n)
+	s.poolAt(s.used.Add(n)).Add(n)
 }
 
 // release gives n back.
 func (s *byteSemaphore) release(n int64) {
-	s.pool.Add(-n)
-	s.used.Add(-n)
+	s.poolAt(s.used.Add(-n)).Add(-n)
 	if s.queued.Load() > 0 {
 		s.wakeWaiters()
 	}
