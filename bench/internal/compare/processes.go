@@ -17,14 +17,16 @@ func (r *runner) commandLine(p *preset, system string, flags, own []string) (pro
 
 // headline enters each peer once in each row, in its fastest setup.
 func headline(*options) []preset {
+	// By default hashicorp/raft checks its snapshot threshold every two minutes, so never inside the window.
+	snapshotting := variant{"hashicorp, with snapshots", "hashicorp", []string{"-snapshot-interval", "2s"}}
 	row := func(name string, n int, flags ...string) preset {
 		return preset{
 			name: name, command: "cluster", flags: append(outstanding(n), flags...), finalists: 2,
-			only: []string{copycat, "hashicorp", "dragonboat"}, variants: []variant{etcdUnwatched, natsAcked},
+			only: []string{copycat, "dragonboat"}, variants: []variant{snapshotting, etcdUnwatched, natsAcked},
 		}
 	}
 	many := row("64 structures, 4,096 outstanding in total", 4096, "-structures", "64")
-	many.only, many.variants = []string{copycat}, append(many.variants, sparing...)
+	many.only, many.variants = []string{copycat}, append([]variant{etcdUnwatched, natsAcked}, sparing...)
 	return []preset{
 		row("blocking, 256 callers", 256, "-blocking"),
 		row("blocking, 4,096 callers", 4096, "-blocking"),

@@ -50,7 +50,7 @@ func Table(w io.Writer, results []Result) error {
 			fmt.Fprintf(&b, "run %d: %s\n", r.Run, warning)
 		}
 	}
-	fmt.Fprintln(&b, "CPU is of one process (all replicas and proposers in it, and the harness) and of the kernel's threads.")
+	fmt.Fprintln(&b, "CPU time covers all replicas and proposers, the harness and the kernel's threads.")
 	fmt.Fprintln(&b, "\"others\" is the number of cores that all else on the machine used meanwhile: near 0, or the figures are low.")
 	_, err := io.WriteString(w, b.String())
 	if err != nil {

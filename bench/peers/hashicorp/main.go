@@ -27,6 +27,7 @@ func command() *cli.Command {
 			f.IntVar(&s.segment, "segment-size", wal.DefaultSegmentSize, "size of raft-wal's files, which are reserved on the disk, one at least for each replica, in `bytes`")
 			f.DurationVar(&s.commit, "commit-timeout", 0, "CommitTimeout, a `duration`; 0: the library's 50ms, and 2ms with proposers on followers")
 			f.Uint64Var(&s.snapshot, "snapshot-entries", snapshotEntries, "SnapshotThreshold, in `entries`; CopyCat's default is the same")
+			f.DurationVar(&s.interval, "snapshot-interval", 0, "SnapshotInterval, a `duration`; 0: the library's 2m, or 5s with a lowered -snapshot-entries")
 		},
 		Settings: s.String,
 		Open:     s.open,
@@ -40,7 +41,7 @@ type settings struct {
 	cache, batch, inFlight int
 	segment                int
 	snapshot               uint64
-	commit                 time.Duration
+	commit, interval       time.Duration
 }
 
 // commitTimeout is after how long without proposals followers are told of what
@@ -72,6 +73,9 @@ func (s *settings) String() string {
 // snapshotInterval is how often the threshold is looked at: as by default, but where it is set to see
 // snapshots come.
 func (s *settings) snapshotInterval() time.Duration {
+	if s.interval > 0 {
+		return s.interval
+	}
 	if s.snapshot < snapshotEntries {
 		return 5 * time.Second
 	}
