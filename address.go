@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/fault"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 func (n *node) findAddress() (string, error) {
 	own, err := n.ownAddress()
 	if err != nil {
-		return "", configFault("Hostname %q does not resolve on this machine: %w", n.cfg.Hostname, err)
+		return "", fault.Config("Hostname %q does not resolve on this machine: %w", n.cfg.Hostname, err)
 	}
 	return own, n.checkReach(own)
 }
@@ -69,7 +71,7 @@ func (n *node) checkReach(own string) error {
 		}
 		// A peer that cannot be found now says nothing: it is tried again later.
 		if found, err := n.env.lookup(ctx, host); err == nil && !slices.ContainsFunc(found, isOfThisMachine) {
-			return configFault("Hostname %q stands for %s, which is this machine's alone, and the peer %s is on another one: set Hostname to the address by which that one reaches this node", n.cfg.Hostname, own, peer)
+			return fault.Config("Hostname %q stands for %s, which is this machine's alone, and the peer %s is on another one: set Hostname to the address by which that one reaches this node", n.cfg.Hostname, own, peer)
 		}
 	}
 	return nil

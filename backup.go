@@ -1,17 +1,16 @@
 package copycat
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"path/filepath"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/backupfile"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // BackupOptions configures Backup. The zero value backs up every structure.
@@ -26,9 +25,13 @@ type BackupOptions struct {
 	Progress func(BackupProgress)
 }
 
-// BackupProgress counts the Bytes of the stream and the finished Structures out of Total. Fraction is an
-// estimate from 0 to 1 that never decreases.
-type BackupProgress = backupfile.Progress
+// BackupProgress says how much of a backup has been written or read.
+type BackupProgress struct {
+	Bytes      int64   // of the stream
+	Structures int     // that are finished
+	Total      int     // structures in the backup
+	Fraction   float64 // an estimate from 0 to 1 that never decreases
+}
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
@@ -47,16 +50,6 @@ type BackupStructure struct {
 	Bytes   int64 // approximate
 }
 
-func newBackupInfo(h backupfile.Header) BackupInfo {
-	return BackupInfo{ClusterID: h.Cluster.String(), Began: time.Unix(0, h.Began).UTC()}
-}
-
-func (b *BackupInfo) add(s ID, x raftgroup.ExportInfo) {
-	b.Structures = append(b.Structures, BackupStructure{ID: s, Commits: x.Commits, Options: publicOptions(x.Options), Bytes: x.Bytes})
-}
-
-const defaultQuorumTimeout = 30 * time.Second
-
 // Backup streams the cluster's structures to w, from whichever nodes hold them. Each includes everything
 // acknowledged before the call. Different structures are copied at different moments.
 //
@@ -67,58 +60,75 @@ func Backup(ctx context.Context, cc CopyCat, w io.Writer, opt BackupOptions) (Ba
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	setDefault(&opt.QuorumTimeout, defaultQuorumTimeout)
-	if w == nil || opt.QuorumTimeout < 0 {
-		return BackupInfo{}, configFault("a backup needs a writer and a QuorumTimeout that is not negative")
+	ctx, cancel := n.within(ctx)
+	defer cancel()
+	return backupInfo(backup.Write(ctx, n.backupNode(), w, backup.Options{
+		Structures: opt.Structures, Exclude: opt.Exclude, QuorumTimeout: opt.QuorumTimeout, Progress: fileProgress(opt.Progress),
+	}))
+}
+
+// RestoreOptions configures the functions that read a backup.
+type RestoreOptions struct {
+	// Structures, unless empty, are the only ones to restore and to list in the result. One that the
+	// backup lacks is ErrUnknownStructure. The checksums of the whole stream are verified regardless.
+	Structures []ID
+	// Progress is called often, on the caller's goroutine.
+	Progress func(BackupProgress)
+}
+
+// VerifyBackup makes the checks of Restore and writes nothing. A bad stream is ErrBackupCorrupt,
+// ErrBackupIncomplete or ErrNewerFormat.
+func VerifyBackup(ctx context.Context, r io.Reader, opt RestoreOptions) (BackupInfo, error) {
+	return backupInfo(backup.Verify(ctx, r, opt.internal()))
+}
+
+// Restore turns a backup into the data directory of a new one-node cluster. Structures keep their IDs, and
+// grow as nodes join. The cluster and the node get new IDs, and all sessions have expired.
+//
+// dir must be missing or empty, or the error is ErrNotEmpty. After an error nothing is left in it. If the
+// process is killed, no node starts on dir until Restore has run again.
+func Restore(ctx context.Context, r io.Reader, dir string, opt RestoreOptions) (BackupInfo, error) {
+	if dir == "" {
+		return BackupInfo{}, fault.Config("a restore needs a directory")
+	}
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("%w: %s: %w", ErrDataDir, dir, err)
+	}
+	return backupInfo(backup.Restore(ctx, r, backup.Target{FS: vfs.OS{}, Dir: filepath.ToSlash(abs)}, opt.internal()))
+}
+
+// RestoreStructure creates the structure as in a running cluster, with the content and options of one
+// structure in a backup. opt.Structures must select that one, unless the backup has no other. as must be
+// unused or deleted, or the error is ErrExists.
+//
+// The structure appears only after the whole stream is verified. It starts with one voter on this node;
+// WaitHealthy waits for the others. After an error it does not exist, except perhaps after ErrOutcomeUnknown.
+func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt RestoreOptions) (BackupInfo, error) {
+	n, err := nodeOf(cc)
+	if err != nil {
+		return BackupInfo{}, err
 	}
 	ctx, cancel := n.within(ctx)
 	defer cancel()
-	began := time.Now()
-	records, err := n.backupRecords(ctx, opt)
-	if err != nil {
-		return BackupInfo{}, n.explain(err)
-	}
-	header := backupfile.Header{Cluster: n.dir.Identity().Cluster, Began: began.UnixNano(), Structures: uint32(len(records))}
-	b := &backupCopier{node: n, opt: opt, out: backupfile.NewWriter(w, header, opt.Progress), info: newBackupInfo(header)}
-	if err := n.explain(b.copyAll(ctx, records)); err != nil {
-		b.out.Fail(err)
-		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackupIncomplete, err)
-	}
-	b.info.Bytes = b.out.Size()
-	return b.info, nil
+	return backupInfo(backup.RestoreStructure(ctx, n.backupNode(), r, as, opt.internal()))
 }
 
-// backupRecords returns the structures to copy, ordered by ID.
-func (n *node) backupRecords(ctx context.Context, opt BackupOptions) ([]catalog.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
-	defer cancel()
-	listed, err := n.catalog.Load().List(ctx)
-	if err != nil {
-		return nil, err
+func (o RestoreOptions) internal() backup.RestoreOptions {
+	return backup.RestoreOptions{Structures: o.Structures, Progress: fileProgress(o.Progress)}
+}
+
+func fileProgress(report func(BackupProgress)) func(backupfile.Progress) {
+	if report == nil {
+		return nil
 	}
-	known, wanted, all := make(map[ID]catalog.Record, len(listed)), slices.Clone(opt.Structures), len(opt.Structures) == 0
-	if all { // a recovered catalog lacks some structures until their leaders have registered them again
-		wanted = slices.DeleteFunc(n.gossip.Load().Structures(), func(s ID) bool { return s == catalog.ID })
+	return func(p backupfile.Progress) { report(BackupProgress(p)) }
+}
+
+func backupInfo(b backup.Info, err error) (BackupInfo, error) {
+	info := BackupInfo{ClusterID: b.ClusterID, Began: b.Began, Bytes: b.Bytes, Deleted: b.Deleted}
+	for _, s := range b.Structures {
+		info.Structures = append(info.Structures, BackupStructure{ID: s.ID, Commits: s.Commits, Options: publicOptions(s.Options), Bytes: s.Bytes})
 	}
-	for _, r := range listed {
-		if known[r.Structure] = r; all {
-			wanted = append(wanted, r.Structure)
-		}
-	}
-	wanted = slices.DeleteFunc(wanted, func(s ID) bool { return slices.Contains(opt.Exclude, s) })
-	slices.SortFunc(wanted, func(a, b ID) int { return bytes.Compare(a[:], b[:]) })
-	var records []catalog.Record
-	for _, s := range slices.Compact(wanted) {
-		r, ok := known[s]
-		if err = n.named(&s); err == nil && !ok {
-			r, err = n.catalog.Load().Locate(ctx, s)
-		}
-		switch {
-		case err == nil:
-			records = append(records, r)
-		case !all || !errors.Is(err, ErrDeleted) && !errors.Is(err, ErrUnknownStructure):
-			return nil, err
-		}
-	}
-	return records, nil
+	return info, err
 }

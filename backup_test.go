@@ -150,7 +150,7 @@ func TestBackupSelectionAndFailures(t *testing.T) {
 	}
 	var ids []ID
 	for _, name := range []string{"a", "b", "c"} {
-		openWords(t, cc, name, strings.Repeat("x", 2*prefetchBytes))
+		openWords(t, cc, name, strings.Repeat("x", 512<<10)) // too large to be prefetched
 		ids = append(ids, *NamedID(name))
 	}
 	slices.SortFunc(ids, func(a, b ID) int { return bytes.Compare(a[:], b[:]) })

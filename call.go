@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -87,9 +88,9 @@ func (s *services) register(name string, handler CallHandler) (stop func(), err 
 	defer s.mu.Unlock()
 	switch {
 	case handler == nil:
-		return nil, configFault("service %q has a nil handler", name)
+		return nil, fault.Config("service %q has a nil handler", name)
 	case s.handlers[name] != nil:
-		return nil, configFault("service %q is already registered on this node", name)
+		return nil, fault.Config("service %q is already registered on this node", name)
 	case s.handlers == nil:
 		s.handlers = map[string]CallHandler{}
 	}

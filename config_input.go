@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/fault"
 )
 
 // ParseClusterKey decodes a key of 16, 24 or 32 bytes from hex or from base64 (standard or URL
@@ -23,7 +24,7 @@ import (
 func ParseClusterKey(text string) ([]byte, error) {
 	key, err := decodeClusterKey(text)
 	if err != nil {
-		return nil, configFault("%w", err)
+		return nil, fault.Config("%w", err)
 	}
 	return key, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/errno"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -77,7 +78,7 @@ var (
 	// too old for. The error is an *UpgradeError.
 	ErrUpgradeRequired = raftgroup.ErrUpgradeRequired
 	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks.
-	ErrClockSkew = errors.New("clock skew")
+	ErrClockSkew = fault.ErrClockSkew
 	// ErrTooManySessions: the structure has as many subscriptions as it may have.
 	ErrTooManySessions = raftgroup.ErrTooManySessions
 	// ErrDeleted: the data structure was deleted.
@@ -117,7 +118,7 @@ var (
 // Errors of NewCopyCat, of the node, and of finding or creating data structures.
 var (
 	// ErrConfig: the configuration is not valid; the text names every fault.
-	ErrConfig = errors.New("invalid configuration")
+	ErrConfig = fault.ErrConfig
 	// ErrMalformedID: not the text of an ID.
 	ErrMalformedID = id.ErrMalformed
 	// ErrMalformedPosition: the bytes or text are not an encoded Position.
@@ -130,11 +131,11 @@ var (
 	// StructureStatus.LastError, a snapshot that the replica needs.
 	ErrNewerFormat = raftgroup.ErrNewerFormat
 	// ErrAddressInUse: another socket listens on a port of this node.
-	ErrAddressInUse = errors.New("address in use")
+	ErrAddressInUse = fault.ErrAddressInUse
 	// ErrListen: this node cannot listen where it is to, for another reason than
 	// ErrAddressInUse: most often the address is none of this machine (set
 	// BindAddress), or the port is for privileged processes.
-	ErrListen = errors.New("cannot listen")
+	ErrListen = fault.ErrListen
 	// ErrNoCluster: none of the peers answered within Config.JoinTimeout.
 	ErrNoCluster = gossip.ErrNoCluster
 	// ErrOtherVersion: a peer speaks another major version of the protocol; the
@@ -153,7 +154,7 @@ var (
 	ErrCantFindEnoughReplicas = ErrNoNodes
 	// ErrNoOtherNode: a node wants to leave, and no other one is alive that could
 	// take its replicas. Wrapped in a *LeaveError.
-	ErrNoOtherNode = errors.New("no other node can take the replicas of this one")
+	ErrNoOtherNode = fault.ErrNoOtherNode
 	// ErrDiskFull: the data directory's disk is below its reserve, or the log can make no
 	// new file: the process has no file descriptor left, the disk no inode, or a quota is used up.
 	ErrDiskFull = wal.ErrDiskFull
@@ -162,18 +163,18 @@ var (
 )
 
 // ErrNotDelivered means that a Call did not reach its handler, so it is safe to repeat.
-var ErrNotDelivered = errors.New("call not delivered")
+var ErrNotDelivered = fault.ErrNotDelivered
 
 // Causes of health conditions.
 var (
 	// ErrUnreachable: this node cannot connect to a peer that gossip reports alive.
-	ErrUnreachable = errors.New("peer unreachable")
+	ErrUnreachable = fault.ErrUnreachable
 	// ErrNoQuorum: a group has had no leader for several election timeouts.
-	ErrNoQuorum = errors.New("no quorum")
+	ErrNoQuorum = fault.ErrNoQuorum
 	// ErrUnderReplicated: a group has fewer working voters than it should have.
-	ErrUnderReplicated = errors.New("under-replicated")
+	ErrUnderReplicated = fault.ErrUnderReplicated
 	// ErrNoReplica: this node needs a replica of a structure and has no usable one.
-	ErrNoReplica = errors.New("no usable replica on this node")
+	ErrNoReplica = fault.ErrNoReplica
 )
 
 // listenError makes the errors of the two layers that listen those of this package.
@@ -196,7 +197,3 @@ type addressInUse struct{ error }
 
 func (e addressInUse) Unwrap() error        { return e.error }
 func (e addressInUse) Is(target error) bool { return target == ErrAddressInUse }
-
-func configFault(format string, args ...any) error {
-	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))
-}

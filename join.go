@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/fault"
 )
 
 // enterCluster finds the cluster, or starts one.
@@ -72,7 +73,7 @@ func (n *node) foundCluster() error {
 		return err
 	}
 	if n.cfg.NonVoting {
-		return configFault("a NonVoting node cannot start a cluster: set PeersToContact")
+		return fault.Config("a NonVoting node cannot start a cluster: set PeersToContact")
 	}
 	cluster, err := id.NewCluster(time.Now(), rand.Reader)
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -88,7 +89,7 @@ func newNode(config *Config, env environment) (CopyCat, error) {
 
 func newNodeContext(ctx context.Context, config *Config, env environment) (CopyCat, error) {
 	if config == nil {
-		return nil, configFault("config is nil")
+		return nil, fault.Config("config is nil")
 	}
 	cfg := config.withDefaults()
 	if err := cfg.validate(); err != nil {

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
@@ -112,7 +113,7 @@ func TestRestoreLeavesTheTargetAsItWas(t *testing.T) {
 }
 
 func restoreInMemory(t *testing.T, disk *memfs.FS) error {
-	_, err := restoreDir(t.Context(), environment{fs: disk, cold: wal.NewMemCold()}, bytes.NewReader(goldenBackup(t)), "/data", RestoreOptions{})
+	_, err := backup.Restore(t.Context(), bytes.NewReader(goldenBackup(t)), backup.Target{FS: disk, Cold: wal.NewMemCold(), Dir: "/data"}, backup.RestoreOptions{})
 	return err
 }
 

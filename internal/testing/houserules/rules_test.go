@@ -18,7 +18,7 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"internal/backupfile", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/exposition", "internal/feed", "internal/redact", "internal/setting", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
+	".":                                 {"internal/backup", "internal/fault", "internal/backupfile", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/exposition", "internal/feed", "internal/redact", "internal/setting", "catalog", "gossip", "id", "internal/nodestatus", "internal/vfs", "placement", "raftgroup", "snapshot", "transport", "wal"},
 	"copycattest":                       {},
 	"admin":                             {"internal/clusterstatus"},
 	"internal/clusterstatus":            {"id", "internal/nodestatus", "placement"},
@@ -28,6 +28,8 @@ var allowed = map[string][]string{
 	"internal/testing/rig":              {"id", "internal/testing/memfs", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/testing/compat":           {},
 	"internal/datadir":                  {"id", "internal/vfs", "raftgroup"},
+	"internal/fault":                    {},
+	"internal/backup":                   {"catalog", "id", "internal/backupfile", "internal/datadir", "internal/fault", "internal/vfs", "raftgroup", "snapshot", "wal"},
 	"internal/budget":                   {},
 	"internal/backupfile":               {"id"},
 	"internal/errno":                    {},

@@ -1,4 +1,4 @@
-package copycat
+package backup
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -24,18 +25,21 @@ const (
 	// maxBrokenExports bounds how often one structure's stream may break. Each time leaves dead bytes in the backup.
 	maxBrokenExports = 4
 
+	// lookupTimeout bounds a prefetch or a catalog lookup. It is longer than an election.
+	lookupTimeout = 3 * time.Second
+
 	exportPause, maxExportPause = 50 * time.Millisecond, time.Second
 )
 
-// backupCopier copies structures into one backup.
-type backupCopier struct {
-	node *node
-	opt  BackupOptions
+// copier copies structures into one backup.
+type copier struct {
+	node Node
+	opt  Options
 	out  *backupfile.Writer
-	info BackupInfo
+	info Info
 }
 
-func (b *backupCopier) copyAll(ctx context.Context, records []catalog.Record) error {
+func (b *copier) copyAll(ctx context.Context, records []catalog.Record) error {
 	for some := range slices.Chunk(records, prefetchCount) {
 		small := make([]*raftgroup.Export, len(some))
 		var wg sync.WaitGroup
@@ -50,7 +54,7 @@ func (b *backupCopier) copyAll(ctx context.Context, records []catalog.Record) er
 			} else {
 				err = b.copy(ctx, r)
 			}
-			if errors.Is(err, ErrDeleted) && len(b.opt.Structures) == 0 {
+			if errors.Is(err, raftgroup.ErrDeleted) && len(b.opt.Structures) == 0 {
 				b.out.Deleted(r.Structure)
 				b.info.Deleted = append(b.info.Deleted, r.Structure)
 			} else if err != nil {
@@ -62,10 +66,10 @@ func (b *backupCopier) copyAll(ctx context.Context, records []catalog.Record) er
 }
 
 // prefetch reads a small structure into memory. It returns nil for a large one, or after any error.
-func (b *backupCopier) prefetch(ctx context.Context, r catalog.Record) *raftgroup.Export {
-	ctx, cancel := context.WithTimeout(ctx, min(b.opt.QuorumTimeout, alterAttempt))
+func (b *copier) prefetch(ctx context.Context, r catalog.Record) *raftgroup.Export {
+	ctx, cancel := context.WithTimeout(ctx, min(b.opt.QuorumTimeout, lookupTimeout))
 	defer cancel()
-	x, err := b.node.host.Load().Export(ctx, r.Group(), r.Nodes(), nil)
+	x, err := b.node.Host.Export(ctx, r.Group(), r.Nodes(), nil)
 	if err != nil {
 		return nil
 	}
@@ -80,7 +84,7 @@ func (b *backupCopier) prefetch(ctx context.Context, r catalog.Record) *raftgrou
 	return &raftgroup.Export{Reader: &data, Info: x.Info}
 }
 
-func (b *backupCopier) write(s ID, x *raftgroup.Export) error {
+func (b *copier) write(s id.Structure, x *raftgroup.Export) error {
 	err := b.out.Section(s, x.Info.Bytes, x)
 	if err == nil {
 		b.info.add(s, x.Info)
@@ -89,23 +93,23 @@ func (b *backupCopier) write(s ID, x *raftgroup.Export) error {
 }
 
 // copy streams one structure, and starts over with another replica if the stream breaks.
-func (b *backupCopier) copy(ctx context.Context, r catalog.Record) error {
+func (b *copier) copy(ctx context.Context, r catalog.Record) error {
 	for broken := []id.Node(nil); ; {
 		source, err := b.copyOnce(ctx, r, broken)
 		broken = append(broken, source)
 		if err == nil || source.IsZero() || len(broken) == maxBrokenExports || b.out.Err() != nil || ctx.Err() != nil {
 			return err
 		}
-		b.node.log.Warn("backup of a structure starts over", "structure", r.Structure.String(), "peer", source.String(), "error", err)
+		b.node.Log.Warn("backup of a structure starts over", "structure", r.Structure.String(), "peer", source.String(), "error", err)
 	}
 }
 
 // copyOnce returns a zero source if no stream was opened.
-func (b *backupCopier) copyOnce(ctx context.Context, r catalog.Record, avoid []id.Node) (source id.Node, _ error) {
+func (b *copier) copyOnce(ctx context.Context, r catalog.Record, avoid []id.Node) (source id.Node, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(b.opt.QuorumTimeout, func() {
-		cancel(fmt.Errorf("%w or no readable replica within %s", ErrNoQuorum, b.opt.QuorumTimeout))
+		cancel(fmt.Errorf("%w or no readable replica within %s", fault.ErrNoQuorum, b.opt.QuorumTimeout))
 	})
 	x, err := b.open(ctx, r, avoid)
 	if timeout.Stop(); err != nil {
@@ -116,23 +120,23 @@ func (b *backupCopier) copyOnce(ctx context.Context, r catalog.Record, avoid []i
 }
 
 // open tries until ctx ends. It returns ErrDeleted only if the catalog confirms the deletion.
-func (b *backupCopier) open(ctx context.Context, r catalog.Record, avoid []id.Node) (*raftgroup.Export, error) {
+func (b *copier) open(ctx context.Context, r catalog.Record, avoid []id.Node) (*raftgroup.Export, error) {
 	var last error
 	for pause := exportPause; ctx.Err() == nil; pause = min(2*pause, maxExportPause) {
-		x, err := b.node.host.Load().Export(ctx, r.Group(), r.Nodes(), avoid)
+		x, err := b.node.Host.Export(ctx, r.Group(), r.Nodes(), avoid)
 		if err == nil {
 			return x, nil
 		}
 		if ctx.Err() == nil {
 			last = err
 		}
-		lookup, done := context.WithTimeout(ctx, alterAttempt)
-		now, lookupErr := b.node.catalog.Load().Record(lookup, r.Structure)
+		lookup, done := context.WithTimeout(ctx, lookupTimeout)
+		now, lookupErr := b.node.Catalog.Record(lookup, r.Structure)
 		done()
 		switch {
 		case lookupErr == nil && now.Ends(r.Incarnation.Birth):
-			return nil, ErrDeleted
-		case errors.Is(err, ErrUpgradeRequired):
+			return nil, raftgroup.ErrDeleted
+		case errors.Is(err, raftgroup.ErrUpgradeRequired):
 			return nil, err
 		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
 			r = now

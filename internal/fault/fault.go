@@ -1,0 +1,27 @@
+// Package fault declares the root package's errors that belong to no layer, so that internal packages
+// can return them.
+package fault
+
+import (
+	"errors"
+	"fmt"
+)
+
+// The root package documents each of these.
+var (
+	ErrClockSkew       = errors.New("clock skew")
+	ErrConfig          = errors.New("invalid configuration")
+	ErrAddressInUse    = errors.New("address in use")
+	ErrListen          = errors.New("cannot listen")
+	ErrNoOtherNode     = errors.New("no other node can take the replicas of this one")
+	ErrNotDelivered    = errors.New("call not delivered")
+	ErrUnreachable     = errors.New("peer unreachable")
+	ErrNoQuorum        = errors.New("no quorum")
+	ErrUnderReplicated = errors.New("under-replicated")
+	ErrNoReplica       = errors.New("no usable replica on this node")
+)
+
+// Config returns an ErrConfig with a formatted cause.
+func Config(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))
+}
