@@ -137,3 +137,15 @@ func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 // and a panic its own, without waiting until all that is committed is applied.
 // Not from within the state machine, or the function that Capture returns: it would wait for itself.
 func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }
+
+// RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
+// From then on only nodes that support the level can hold a replica or subscribe. If a member of the
+// structure is too old, the error is an *UpgradeError and the subscription continues. Without a quorum
+// it waits until ctx ends.
+func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) error {
+	return s.sub.RequireFeatureLevel(ctx, level)
+}
+
+// AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of
+// the cluster support if that is greater. Raising the structure to it locks out no running node.
+func (s *Subscription) AvailableFeatureLevel() uint32 { return s.sub.AvailableFeatureLevel() }

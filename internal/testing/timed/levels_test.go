@@ -49,3 +49,27 @@ func TestPlacementPassesOverOldNodes(t *testing.T) {
 		c.Wait(time.Minute, "a voter on the new node", func() bool { return c.status(4).Voter })
 	})
 }
+
+func TestRunningSubscriptionRaisesTheLevel(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		k := c.subscribe(0, 0)
+		k.after(0)
+		c.old[1].Store(true)
+		if level := k.AvailableFeatureLevel(); level != 1 {
+			t.Errorf("level %d is available beside an old node", level)
+		}
+		for _, level := range []uint32{2, 2, raftgroup.FeatureLevel + 1} {
+			if err := k.RequireFeatureLevel(c.ctx(), level); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+				t.Errorf("level %d: %v", level, err)
+			}
+		}
+		k.after(0) // the refusal has not ended the subscription
+		c.old[1].Store(false)
+		c.Wait(time.Minute, "quiescence", c.isQuiesced)
+		c.must(k.RequireFeatureLevel(c.ctx(), 2))
+		c.old[1].Store(true)
+		if level := k.AvailableFeatureLevel(); level != 2 {
+			t.Errorf("the structure has level %d", level)
+		}
+	})
+}

@@ -19,14 +19,19 @@ const (
 	LevelBase Level = 0
 	// LevelExtended adds verified log time, ticks, session TTLs and state digests.
 	LevelExtended Level = 1
+	// Level2 adds version 2 of the ready-made structures' commands and snapshots.
+	Level2 Level = 2
 
 	// MaxLevel is the level that this build supports.
-	MaxLevel = LevelExtended
+	MaxLevel = Level2
 )
 
 // Level is the level that a group must have before an entry of this kind is appended.
 func (k Kind) Level() Level {
-	if k > KindFeatureLevel {
+	switch {
+	case k > KindDigest:
+		return Level2
+	case k > KindFeatureLevel:
 		return LevelExtended
 	}
 	return LevelBase

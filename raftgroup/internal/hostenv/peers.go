@@ -15,6 +15,16 @@ func (e *Env) LevelOf(node id.Node) (_ grouplog.Level, known bool) {
 	return grouplog.Level(level), known
 }
 
+// ClusterLevel returns the highest feature level that all live nodes support.
+func (e *Env) ClusterLevel() grouplog.Level {
+	lowest := grouplog.MaxLevel
+	for _, n := range e.LiveNodes() {
+		level, _ := e.LevelOf(n.ID)
+		lowest = min(lowest, level)
+	}
+	return lowest
+}
+
 // SendNode queues a message from host to host, which belongs to no group. It may be lost.
 func (e *Env) SendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
 	body, err := m.Marshal()

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
 // A replica stops at an entry kind that its binary does not know. So the replica of a subscription that
@@ -31,6 +32,7 @@ type levelRequest struct {
 // requestLevel admits a subscription once the group has its level, or ends it with an UpgradeError.
 func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 	r, want := &sub.level, sub.Level()
+	sub.port.NoteLevel(g.state.Level)
 	switch {
 	case want == grouplog.LevelBase || r.granted || sub.finished:
 		return
@@ -46,6 +48,20 @@ func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 	}
 }
 
+// levelQuery proposes a level for a running subscription, which repeats it until the group has that level.
+type levelQuery struct {
+	from *subscription.Subscription
+	want grouplog.Level
+}
+
+func (q levelQuery) serve(g *Replica, reply func(*api.UpgradeError, error)) {
+	var blocked *api.UpgradeError
+	if sub := g.sessions.of(q.from); sub != nil && g.rn != nil && g.failure == nil && g.state.Level < q.want {
+		blocked = sub.level.raise(g, q.want)
+	}
+	reply(blocked, nil)
+}
+
 // raise proposes a level from time to time, or returns the nodes that prevent it.
 func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError {
 	switch {
@@ -59,6 +75,7 @@ func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError 
 	sched.TrackSince(&r.unknownSince, len(blocked.Unknown) > 0, g.now)
 	switch {
 	case len(blocked.Nodes) > 0 || len(blocked.Unknown) > 0 && g.now.Sub(r.unknownSince) >= unknownLevelWait:
+		r.raising = retry{} // nothing was proposed, so the next caller need not wait
 		return blocked
 	case len(blocked.Unknown) == 0:
 		proposeOrRetry(g, grouplog.KindFeatureLevel, raise)

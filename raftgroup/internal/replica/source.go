@@ -84,6 +84,11 @@ func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 	return subscription.ReadPoint{Index: resp.Index, Time: resp.Time}, err
 }
 
+func (s source) RaiseLevel(ctx context.Context, sub *subscription.Subscription, want grouplog.Level) *api.UpgradeError {
+	blocked, _ := Ask(ctx, s.g, levelQuery{sub, want}) // the caller repeats it
+	return blocked
+}
+
 // providerFailed shows a fault of user code in the status.
 type providerFailed struct{ err error }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 )
 
@@ -68,22 +67,6 @@ func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
 	}
 }
 
-// AwaitLevel implements raftgroup.Subscription.AwaitLevel, which has the contract.
-func (s *Subscription) AwaitLevel(ctx context.Context) error {
-	if s.Level() == grouplog.LevelBase {
-		return nil
-	}
-	return s.awaitSlot(ctx, func(t *sessionSlot) bool { return t.admitted })
-}
-
-// Level is the feature level that the group needs before it serves this subscription.
-func (s *Subscription) Level() grouplog.Level {
-	if s.machine != nil && (s.cfg.SessionTTL > 0 || s.machine.needsLevel()) {
-		return grouplog.LevelExtended
-	}
-	return grouplog.LevelBase
-}
-
 // Lease returns the lease of the latest session, or nil. Only state machines have leases.
 func (s *Subscription) Lease() *lease.Lease {
 	if s.machine == nil {
@@ -109,12 +92,6 @@ func (m *machine) endSessions() {
 	why := m.why()
 	m.slot.update(func() { m.slot.ended = why })
 	m.sub.EndLease(why)
-}
-
-// Admit notes that the group has the subscription's Level, which is above the base level.
-func (p Port) Admit() {
-	t := &p.s.machine.slot
-	t.update(func() { t.admitted = true })
 }
 
 // OpenSession records a session that was first proposed at asked, and has it kept alive.

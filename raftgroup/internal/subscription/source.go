@@ -29,6 +29,8 @@ type Source interface {
 	FetchRange(first, end, term uint64) ([]*raftpb.Entry, error)
 	// ReadIndex returns an index that covers everything committed before the call.
 	ReadIndex(ctx context.Context) (ReadPoint, error)
+	// RaiseLevel proposes a feature level without waiting for the commit, or returns the nodes that prevent it.
+	RaiseLevel(ctx context.Context, s *Subscription, want grouplog.Level) *api.UpgradeError
 
 	// SnapshotIndex is the index of the newest snapshot, or 0.
 	SnapshotIndex() uint64

@@ -47,6 +47,7 @@ type Subscription struct {
 
 	group          atomic.Pointer[Source] // nil until a replica is here
 	session        atomic.Uint64          // 0 while there is none
+	groupLevel     atomic.Uint32          // the feature level that the group is known to have
 	providerAsked  atomic.Bool            // its provider was asked at the start
 	holdsState     atomic.Bool            // and had something
 	deliveredIndex atomic.Uint64          // index of the entry that delivery has come to

@@ -105,8 +105,36 @@ func (h *Handle[R]) Subscription() *copycat.Subscription { return h.sub }
 // the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,
 // the command is committed, typically inside a snapshot, and the state may tell its result.
 func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
+	return h.propose(ctx, h.format, command)
+}
+
+// ProposeV2 is Propose for a command of format version 2. The first one raises the structure's feature level,
+// or fails with a *copycat.UpgradeError if a member is too old.
+func (h *Handle[R]) ProposeV2(ctx context.Context, command Message) (R, error) {
+	if err := h.RequireV2(ctx); err != nil {
+		var none R
+		return none, err
+	}
+	return h.propose(ctx, h.format.V2(), command)
+}
+
+// RequireV2 raises the structure's feature level to that of format version 2.
+func (h *Handle[R]) RequireV2(ctx context.Context) error {
+	if err := h.sub.RequireFeatureLevel(ctx, uint32(h.format.V2().Version)); err != nil {
+		return cmp.Or(h.Err(), err)
+	}
+	return nil
+}
+
+// Upgraded reports whether format version 2 would lock out no running node. Behaviour that the caller
+// has not asked for must wait for that.
+func (h *Handle[R]) Upgraded() bool {
+	return h.sub.AvailableFeatureLevel() >= uint32(h.format.V2().Version)
+}
+
+func (h *Handle[R]) propose(ctx context.Context, format Format, command Message) (R, error) {
 	var none R
-	data, err := h.format.Command(command)
+	data, err := format.Command(command)
 	if err != nil {
 		return none, err
 	}

@@ -75,7 +75,7 @@ func increment(t *testing.T, h *Handle[uint64], want uint64) {
 }
 
 func TestStoppedReplicaOffersNothing(t *testing.T) {
-	for f, want := range map[Format]error{{Lock, 1}: structures.ErrWrongKind, {Counter, 2}: structures.ErrNewerVersion} {
+	for f, want := range map[Format]error{{Lock, 1}: structures.ErrWrongKind, {Counter, newestVersion + 1}: structures.ErrNewerVersion} {
 		var snapshot bytes.Buffer
 		expect(t, writeSnapshot(&snapshot, f, (&sum{}).Capture()), nil)
 		r := NewReplica(counter, &sum{})
@@ -86,6 +86,28 @@ func TestStoppedReplicaOffersNothing(t *testing.T) {
 		if d := r.StateDigest(); d != nil {
 			t.Errorf("%v: digest %x", f, d)
 		}
+	}
+}
+
+func TestSnapshotHasTheVersionOfItsCommands(t *testing.T) {
+	capture := func(r *Replica[uint64], want Format) *bytes.Buffer {
+		t.Helper()
+		write, err := r.Capture()
+		expect(t, err, nil)
+		var snapshot bytes.Buffer
+		expect(t, write(&snapshot), nil)
+		if header := want.header(); !bytes.HasPrefix(snapshot.Bytes(), header[:]) {
+			t.Fatalf("snapshot %x, want version %d", snapshot.Bytes(), want.Version)
+		}
+		return &snapshot
+	}
+	r, restored := NewReplica(counter, &sum{}), NewReplica(counter, &sum{})
+	for _, step := range []struct{ command, snapshot Format }{{counter, counter}, {counter.V2(), counter.V2()}, {counter, counter.V2()}} {
+		command, err := step.command.Command(one)
+		expect(t, err, nil)
+		r.Apply(1, [][]byte{command})
+		expect(t, restored.Restore(capture(r, step.snapshot)), nil)
+		capture(restored, step.snapshot)
 	}
 }
 
@@ -194,7 +216,7 @@ func TestHandle(t *testing.T) {
 		})
 	}
 	run("foreign and newer commands", func(t *testing.T) {
-		older, newer := open(t, nodes[0], counter, nil), open(t, nodes[1], Format{Counter, 2}, nil)
+		older, newer := open(t, nodes[0], counter, nil), open(t, nodes[1], Format{Counter, newestVersion + 1}, nil)
 		other, err := Format{Lock, 1}.Command(one)
 		expect(t, err, nil)
 		expect(t, older.Subscription().Send(t.Context(), other), nil)

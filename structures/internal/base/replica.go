@@ -37,13 +37,14 @@ type Replica[R any] struct {
 
 	mu      sync.RWMutex
 	machine Machine[R]
+	version byte // the newest format version that the state was built from, and so that of its snapshots
 	changed chan struct{}
 	err     error // why the replica has stopped
 }
 
 // NewReplica wraps an empty machine.
 func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
-	r := &Replica[R]{format: f, machine: m, done: make(chan struct{}), changed: make(chan struct{})}
+	r := &Replica[R]{format: f, machine: m, version: f.Version, done: make(chan struct{}), changed: make(chan struct{})}
 	r.timers, _ = m.(copycat.TimerHandler)
 	r.sessions, _ = m.(copycat.SessionObserver)
 	return r
@@ -133,8 +134,9 @@ func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 	results := make([]any, len(changes))
 	r.update(func() error {
 		for i, change := range changes {
-			command, err := r.format.open(change)
+			version, command, err := r.format.open(change)
 			if err == nil {
+				r.version = max(r.version, version)
 				results[i] = r.machine.Apply(c, command)
 			} else if errors.Is(err, structures.ErrNewerVersion) {
 				return err
@@ -149,10 +151,11 @@ func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 // Capture implements copycat.StateMachine.
 func (r *Replica[R]) Capture() (func(io.Writer) error, error) {
 	var records func(*Writer) error
-	if err := r.Exclusive(func() { records = r.machine.Capture() }); err != nil {
+	format := r.format
+	if err := r.Exclusive(func() { records, format.Version = r.machine.Capture(), r.version }); err != nil {
 		return nil, err
 	}
-	return func(to io.Writer) error { return writeSnapshot(to, r.format, records) }, nil
+	return func(to io.Writer) error { return writeSnapshot(to, format, records) }, nil
 }
 
 // Restore implements copycat.StateMachine.
@@ -172,7 +175,11 @@ func (r *Replica[R]) Restore(from io.Reader) error {
 	if err := records.finish(); err != nil {
 		return err
 	}
-	r.update(func() error { install(); return nil })
+	r.update(func() error {
+		install()
+		r.version = records.version
+		return nil
+	})
 	return nil
 }
 

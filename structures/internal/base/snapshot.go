@@ -50,9 +50,10 @@ func writeSnapshot(to io.Writer, f Format, records func(*Writer) error) error {
 
 // Reader streams the records of a snapshot.
 type Reader struct {
-	from  *bufio.Reader
-	buf   []byte
-	ended bool
+	from    *bufio.Reader
+	version byte
+	buf     []byte
+	ended   bool
 }
 
 func openSnapshot(from io.Reader, f Format) (*Reader, error) {
@@ -61,7 +62,7 @@ func openSnapshot(from io.Reader, f Format) (*Reader, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if _, err := f.open(header); err != nil {
+	if r.version, _, err = f.open(header); err != nil {
 		return nil, err
 	}
 	_, err = r.from.Discard(headerBytes)
