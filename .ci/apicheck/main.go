@@ -1,6 +1,6 @@
-// Command apicheck fails if the exported API of the module in NEW is incompatible with that in OLD.
+// Command apicheck fails if the exported API of the module in NEW is incompatible with that in any OLD.
 //
-//	apicheck OLD NEW
+//	apicheck OLD... NEW
 //
 // It runs apidiff on all non-internal packages. apidiff takes a type that has moved behind an alias for
 // a different type, and does not look inside it. So the declarations that raftgroup aliases from
@@ -27,31 +27,30 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) != 3 {
-		log.Fatal("usage: apicheck OLD NEW (absolute paths)")
+	if len(os.Args) < 3 {
+		log.Fatal("usage: apicheck OLD... NEW (absolute paths)")
 	}
-	if err := check(os.Args[1], os.Args[2]); err != nil {
+	last := len(os.Args) - 1
+	if err := check(os.Args[1:last], os.Args[last]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func check(oldDir, newDir string) error {
-	overlay, err := inlineAliases(filepath.Join(newDir, "raftgroup"))
-	if err != nil {
-		return err
-	}
-	before, err := load(oldDir, nil)
-	if err != nil {
-		return err
-	}
-	after, err := load(newDir, overlay)
+func check(oldDirs []string, newDir string) error {
+	after, err := load(newDir)
 	if err != nil {
 		return err
 	}
 	var breaks []error
-	for _, c := range apidiff.ModuleChanges(before, after).Changes {
-		if !c.Compatible {
-			breaks = append(breaks, fmt.Errorf("incompatible: %s", c.Message))
+	for _, dir := range oldDirs {
+		before, err := load(dir)
+		if err != nil {
+			return err
+		}
+		for _, c := range apidiff.ModuleChanges(before, after).Changes {
+			if !c.Compatible {
+				breaks = append(breaks, fmt.Errorf("incompatible with %s: %s", filepath.Base(dir), c.Message))
+			}
 		}
 	}
 	return errors.Join(breaks...)
@@ -62,6 +61,10 @@ var alias = regexp.MustCompile(`(?m)^(?:type |\t)(\w+) += api\.(\w+)\b.*$`)
 // inlineAliases returns an overlay in which the package in dir declares what it aliases from internal/api.
 // A name without an alias stays hidden, so that dropping an alias is reported.
 func inlineAliases(dir string) (map[string][]byte, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "internal", "api", "*.go"))
+	if err != nil || len(files) == 0 { // the first release has no aliases
+		return nil, err
+	}
 	overlay, aliased := make(map[string][]byte), make(map[string]bool)
 	for _, name := range []string{"types.go", "errors.go"} {
 		text, err := os.ReadFile(filepath.Join(dir, name))
@@ -72,10 +75,6 @@ func inlineAliases(dir string) (map[string][]byte, error) {
 			aliased[string(m[1])] = bytes.Equal(m[1], m[2])
 		}
 		overlay[filepath.Join(dir, name)] = alias.ReplaceAll(text, nil)
-	}
-	files, err := filepath.Glob(filepath.Join(dir, "internal", "api", "*.go"))
-	if err != nil {
-		return nil, err
 	}
 	for _, name := range files {
 		text, err := os.ReadFile(name)
@@ -108,7 +107,11 @@ func inlineAliases(dir string) (map[string][]byte, error) {
 
 // load type-checks the declarations of a module's public packages. Without function bodies there are
 // type errors, such as unused imports. They are ignored: the compiler checks the real code.
-func load(dir string, overlay map[string][]byte) (*apidiff.Module, error) {
+func load(dir string) (*apidiff.Module, error) {
+	overlay, err := inlineAliases(filepath.Join(dir, "raftgroup"))
+	if err != nil {
+		return nil, err
+	}
 	pkgs, err := packages.Load(&packages.Config{
 		Mode: packages.LoadAllSyntax | packages.NeedModule, Dir: dir, Overlay: overlay, ParseFile: parseDeclarations,
 		Env: append(os.Environ(), "CGO_ENABLED=0"),
