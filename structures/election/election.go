@@ -1,5 +1,5 @@
 // Package election elects one leader among an application's processes. It is independent of Raft
-// leadership. See docs/structures/election.md.
+// leadership. See docs/structures/coordination.md.
 package election
 
 import (

@@ -1,5 +1,5 @@
 // Package group tracks the live members of an application, with their metadata. A member drops out when its
-// handle's session ends. See docs/structures/group.md.
+// handle's session ends. See docs/structures/coordination.md.
 package group
 
 import (

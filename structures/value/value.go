@@ -1,5 +1,5 @@
 // Package value provides a replicated atomic value and a counter. A change that returns an error has had no
-// effect, unless the error matches structures.ErrOutcomeUnknown. See docs/structures/value.md.
+// effect, unless the error matches structures.ErrOutcomeUnknown. See docs/structures/coordination.md.
 package value
 
 import (

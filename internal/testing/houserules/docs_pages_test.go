@@ -131,12 +131,12 @@ func TestSourceNamesRealPages(t *testing.T) {
 	}
 }
 
-func TestReadmeLinksEveryPage(t *testing.T) {
+func TestIndexLinksEveryPage(t *testing.T) {
 	t.Parallel()
-	readme := readFile(t, "README.md")
+	index := readFile(t, "docs/README.md")
 	for file := range manual(t) {
-		if strings.HasPrefix(file, "docs/") && !strings.Contains(readme, "("+file+")") {
-			t.Errorf("README.md has no link to %s", file)
+		if page, ok := strings.CutPrefix(file, "docs/"); ok && page != "README.md" && !strings.Contains(index, "("+page+")") {
+			t.Errorf("docs/README.md has no link to %s", file)
 		}
 	}
 }

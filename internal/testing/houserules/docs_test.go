@@ -59,7 +59,7 @@ func TestFaultsHaveTests(t *testing.T) {
 // TestDocsNameEveryStory checks that each transcript is linked. TestLinksResolve checks the reverse.
 func TestDocsNameEveryStory(t *testing.T) {
 	t.Parallel()
-	text := readFile(t, "docs/design/races.md")
+	text := readFile(t, "docs/design/testing.md")
 	files, err := fs.Glob(os.DirFS(moduleRoot), "*/testdata/stories/*.txt")
 	more, moreErr := fs.Glob(os.DirFS(moduleRoot), "*/internal/*/testdata/stories/*.txt")
 	if files = append(files, more...); err != nil || moreErr != nil || len(files) < 30 {
@@ -67,7 +67,7 @@ func TestDocsNameEveryStory(t *testing.T) {
 	}
 	for _, f := range files {
 		if !strings.Contains(text, "(../../"+f+")") {
-			t.Errorf("docs/design/races.md has no link to %s", f)
+			t.Errorf("docs/design/testing.md has no link to %s", f)
 		}
 	}
 }
