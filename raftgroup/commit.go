@@ -1,20 +1,20 @@
 package raftgroup
 
-import "github.com/copycat-replication/copycat/raftgroup/internal/api"
+import "github.com/copycat-replication/copycat/raftgroup/api"
 
-// Position identifies one call to a state machine. See copycat.Position.
+// Position identifies one call to a state machine. See [api.Position] and copycat.Position.
 type Position = api.Position
 
 // ErrMalformedPosition means that bytes or text are not an encoded Position.
 var ErrMalformedPosition = api.ErrMalformedPosition
 
-// Commit is the context of one call to a state machine. See copycat.Commit.
+// Commit is the context of one call to a state machine. See [api.Commit] and copycat.Commit.
 type Commit = api.Commit
 
-// SessionID identifies a session within its structure.
+// SessionID identifies a session within its structure. See [api.SessionID].
 type SessionID = api.SessionID
 
-// SessionChange says what happened to a session.
+// SessionChange says what happened to a session. See [api.SessionChange].
 type SessionChange = api.SessionChange
 
 // The changes of a session.

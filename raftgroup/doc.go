@@ -14,13 +14,13 @@
 //   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
-//   - internal/api declares the types and errors that this package exports as aliases.
+//   - [api] declares the types and errors that this package exports as aliases.
 //
 // # Where to look
 //
 //   - Exported names of the internal packages: commit.go, errors.go, features.go, group.go, options.go,
 //     session.go, subscription.go, subscription_reads.go, types.go.
-//   - The host and its lists: host.go, host_registry.go, host_subscribers.go, host_callbacks.go.
+//   - The host and its lists: config.go, host.go, host_registry.go, host_subscribers.go, host_callbacks.go.
 //   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
 //   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,
 //     host_setaside.go, host_supersede.go, rebuild.go, snapshot_audit.go.

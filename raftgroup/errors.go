@@ -1,6 +1,6 @@
 package raftgroup
 
-import "github.com/copycat-replication/copycat/raftgroup/internal/api"
+import "github.com/copycat-replication/copycat/raftgroup/api"
 
 // Errors about a proposal. They reach the user inside a *ProposalError.
 var (
@@ -75,7 +75,7 @@ var (
 	ErrBusy = api.ErrBusy
 )
 
-// ProposalError is an error about one proposal.
+// ProposalError is an error about one proposal. See [api.ProposalError].
 type ProposalError = api.ProposalError
 
 var (
@@ -88,5 +88,5 @@ var (
 // ErrDiverged means that copies of a structure had different digests at the same log position.
 var ErrDiverged = api.ErrDiverged
 
-// DivergenceError names the nodes whose copies disagree. See copycat.DivergenceError.
+// DivergenceError names the nodes whose copies disagree. See [api.DivergenceError] and copycat.DivergenceError.
 type DivergenceError = api.DivergenceError

@@ -3,7 +3,7 @@ package raftgroup
 import (
 	"context"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -13,7 +13,7 @@ const FeatureLevel = uint32(grouplog.MaxLevel)
 // ErrUpgradeRequired means that a feature needs a newer CopyCat on some nodes.
 var ErrUpgradeRequired = api.ErrUpgradeRequired
 
-// UpgradeError is ErrUpgradeRequired with the nodes that block the feature.
+// UpgradeError is ErrUpgradeRequired with the nodes that block the feature. See [api.UpgradeError].
 type UpgradeError = api.UpgradeError
 
 // AwaitLevel waits until the group has the feature level that the subscription needs. If a member is too

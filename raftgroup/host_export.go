@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -29,8 +30,8 @@ const exportBuffer = 64 << 10
 // exportStall is how long a node may take to refuse an export before it is asked last.
 const exportStall = 2 * time.Second
 
-// ExportInfo describes an exported structure: its number of Commits, its Options and its approximate size in Bytes.
-type ExportInfo = export.Info
+// ExportInfo describes an exported structure. See [api.ExportInfo].
+type ExportInfo = api.ExportInfo
 
 // ErrMalformedExport means that an export stream contradicts itself.
 var ErrMalformedExport = export.ErrMalformed

@@ -68,7 +68,7 @@ func (i *Imported) Discard() error {
 type Seeder struct{ env *hostenv.Env }
 
 // NewSeeder needs cfg's Node, Log, Snapshots and Clock.
-func NewSeeder(cfg Config) Seeder { return Seeder{hostenv.New(cfg)} }
+func NewSeeder(cfg Config) Seeder { return Seeder{hostenv.New(hostenv.Config(cfg))} }
 
 // Import stores an export as a group.
 func (s Seeder) Import(from io.Reader, group id.Group) (Genesis, ExportInfo, error) {

@@ -4,17 +4,20 @@ import (
 	"context"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // ErrForeignPosition means that a Position is not part of a structure's history.
-var ErrForeignPosition = api.ErrForeignPosition
+var ErrForeignPosition = position.ErrForeignPosition
 
-// Progress is told which calls a state machine does not get. See SubscriptionConfig.
+// Progress is told which calls a state machine does not get. See [api.Progress] and SubscriptionConfig.
 type Progress = api.Progress
 
 // CheckHistory returns ErrForeignPosition unless p is of the same cluster, structure and incarnation as own.
-func CheckHistory(p, own Position) error { return api.CheckHistory(api.PartsOf(p), api.PartsOf(own)) }
+func CheckHistory(p, own Position) error {
+	return position.CheckHistory(position.PartsOf(p), position.PartsOf(own))
+}
 
 // Position covers everything that the state machine has applied or is applying. It is zero at first.
 func (s *Subscription) Position() Position { return s.inner().Position() }

@@ -1,44 +1,39 @@
 package raftgroup
 
-import "github.com/copycat-replication/copycat/raftgroup/internal/api"
-
-// These names are declared in package api, which the engine's internal packages share.
+import "github.com/copycat-replication/copycat/raftgroup/api"
 
 // LogStore is what the host needs of the node's durable log: one store for all
-// groups. *wal.Log is the real one; its documentation has the contract.
+// groups. *wal.Log is the real one; its documentation has the contract. See [api.LogStore].
 type LogStore = api.LogStore
 
-// Message goes from a replica on one node to a replica on another.
+// Message goes from a replica on one node to a replica on another. See [api.Message].
 type Message = api.Message
 
-// Network carries messages, calls and bulk streams between nodes.
+// Network carries messages, calls and bulk streams between nodes. See [api.Network].
 type Network = api.Network
 
-// Node is what gossip knows of a live node: a hint.
+// Node is what gossip knows of a live node: a hint. See [api.Node].
 type Node = api.Node
 
-// Directory is what gossip knows: hints, never the truth.
+// Directory is what gossip knows: hints, never the truth. See [api.Directory].
 type Directory = api.Directory
 
-// Hosted is one replica that a node hosts.
+// Hosted is one replica that a node hosts. See [api.Hosted].
 type Hosted = api.Hosted
 
-// Clock tells the time.
+// Clock tells the time. See [api.Clock].
 type Clock = api.Clock
-
-// Config wires a host to the world. Zero numbers mean the defaults.
-type Config = api.Config
 
 // Tasks runs what waits beside the steps: joins, calls, transfers. The default
 // is goroutines and the runtime's timers; a simulation has one thread, and
-// decides who goes on.
+// decides who goes on. See [api.Tasks].
 type Tasks = api.Tasks
 
 // GoTasks is Tasks with goroutines and the runtime's timers. The WaitGroup counts what was
-// started, for whoever has to wait for it.
+// started, for whoever has to wait for it. See [api.GoTasks].
 type GoTasks = api.GoTasks
 
-// EventKind says what an Event is about.
+// EventKind says what an Event is about. See [api.EventKind].
 type EventKind = api.EventKind
 
 // The kinds of events.
@@ -62,10 +57,10 @@ const (
 	EventNodeDown = api.EventNodeDown
 )
 
-// Event is something that happened to a group, as one of its replicas saw it.
+// Event is something that happened to a group, as one of its replicas saw it. See [api.Event].
 type Event = api.Event
 
-// Role is what a replica does in its group at present.
+// Role is what a replica does in its group at present. See [api.Role].
 type Role = api.Role
 
 // The roles of a replica.
@@ -81,34 +76,37 @@ const (
 	RoleSetAside         = api.RoleSetAside // its log is damaged: it is kept, and not used
 )
 
-// GroupStatus is what a replica knows of itself and its group.
+// GroupStatus is what a replica knows of itself and its group. See [api.GroupStatus].
 type GroupStatus = api.GroupStatus
 
-// Missing says what a leader knows of a member that it does not hear of.
+// Missing says what a leader knows of a member that it does not hear of. See [api.Missing].
 type Missing = api.Missing
 
-// Token names one attempt at a birth.
+// Token names one attempt at a birth. See [api.Token].
 type Token = api.Token
 
-// Genesis is what every replica of a group starts from: the same everywhere.
+// Genesis is what every replica of a group starts from: the same everywhere. See [api.Genesis].
 type Genesis = api.Genesis
 
-// Provider serializes the user's data structure. See SubscriptionConfig.
+// Provider serializes the user's data structure. See [api.Provider] and SubscriptionConfig.
 type Provider = api.Provider
 
 // SubscriptionConfig says how a subscription behaves. Zero values mean the defaults.
+// See [api.SubscriptionConfig].
 type SubscriptionConfig = api.SubscriptionConfig
 
 // StateMachine is the user's data structure, driven by its subscription. Apply,
 // Capture and Restore are called by one goroutine at a time. See
-// copycat.StateMachine for the contract.
+// copycat.StateMachine for the contract. See [api.StateMachine].
 type StateMachine = api.StateMachine
 
 // SubscriptionObstacles says, by structure, why subscriptions on a host receive nothing.
+// See [api.SubscriptionObstacles].
 type SubscriptionObstacles = api.SubscriptionObstacles
 
 // Quarantine describes a replica that is kept and not used, because it contradicts its group.
+// See [api.Quarantine].
 type Quarantine = api.Quarantine
 
-// Conflict says that a replica here and one on another node have contradicted each other.
+// Conflict says that a replica here and one on another node have contradicted each other. See [api.Conflict].
 type Conflict = api.Conflict

@@ -38,9 +38,9 @@ var (
 		{File: "wal/format.go", Old: "formatMinor = 0", New: "formatMinor = 1"},
 		{File: "snapshot/format.go", Old: "minorVersion = 0", New: "minorVersion = 1"},
 		{File: "transport/record.go", Old: "versionMinor = 2", New: "versionMinor = 3"},
-		{File: "raftgroup/internal/api/config.go", Old: "import (", New: `import (
+		{File: "raftgroup/internal/hostenv/config.go", Old: "import (", New: `import (
 	"os"`},
-		{File: "raftgroup/internal/api/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
+		{File: "raftgroup/internal/hostenv/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
 		c.SessionTimeout = d
 	}
 	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))`},

@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -90,25 +90,25 @@ func (b *Builder) Discard() error {
 }
 
 // Import builds and commits a replica of group from a stream. After an error nothing is left.
-func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, Info, error) {
+func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, api.ExportInfo, error) {
 	d, err := newDecoder(from, group, env.Node)
 	if err != nil {
-		return nil, Info{}, err
+		return nil, api.ExportInfo{}, err
 	}
 	base, err := d.fork.Base()
 	if err != nil {
-		return nil, Info{}, err
+		return nil, api.ExportInfo{}, err
 	}
 	genesis := api.Genesis{Group: group, Members: base.Members, Options: base.Options}
 	if err := env.ReadRandom(genesis.Token[:]); err != nil {
-		return nil, Info{}, err
+		return nil, api.ExportInfo{}, err
 	}
 	b, err := NewBuilder(env, genesis)
 	if err != nil {
-		return nil, Info{}, err
+		return nil, api.ExportInfo{}, err
 	}
 	if err := b.load(d, base); err != nil {
-		return nil, Info{}, errors.Join(err, b.Discard())
+		return nil, api.ExportInfo{}, errors.Join(err, b.Discard())
 	}
 	return b, InfoOf(&d.head), nil
 }

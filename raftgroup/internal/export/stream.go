@@ -17,6 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -32,16 +33,9 @@ const (
 // ErrMalformed means that a stream contradicts itself.
 var ErrMalformed = errors.New("malformed export")
 
-// Info describes an exported structure.
-type Info struct {
-	Commits uint64
-	Options grouplog.Options
-	Bytes   int64 // approximate size of the stream
-}
-
 // InfoOf summarizes a head.
-func InfoOf(h *grouppb.ExportHead) Info {
-	return Info{Commits: h.Commits, Options: grouplog.DecodeOptions(h.Options), Bytes: h.SnapshotBytes + h.LogBytes}
+func InfoOf(h *grouppb.ExportHead) api.ExportInfo {
+	return api.ExportInfo{Commits: h.Commits, Options: grouplog.DecodeOptions(h.Options), Bytes: h.SnapshotBytes + h.LogBytes}
 }
 
 // WriteRecord writes data with its length.
@@ -169,13 +163,13 @@ func malformed(err error) error {
 }
 
 // Verify makes every check of Import and stores nothing.
-func Verify(from io.Reader, s id.Structure) (Info, error) {
+func Verify(from io.Reader, s id.Structure) (api.ExportInfo, error) {
 	d, err := newDecoder(from, id.Group{Structure: s}, id.Node{})
 	if err != nil {
-		return Info{}, err
+		return api.ExportInfo{}, err
 	}
 	if err := d.readLog(func(*raftpb.Entry) error { return nil }); err != nil {
-		return Info{}, err
+		return api.ExportInfo{}, err
 	}
 	return InfoOf(&d.head), d.readSnapshot(io.Discard)
 }

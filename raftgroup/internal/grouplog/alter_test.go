@@ -7,9 +7,10 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-func changeRecord(t testing.TB, c OptionsChange) []byte {
+func changeRecord(t testing.TB, c api.OptionsChange) []byte {
 	t.Helper()
 	return record(t, KindOptions, c.Encode([16]byte{7}))
 }
@@ -19,18 +20,18 @@ func changeRecord(t testing.TB, c OptionsChange) []byte {
 func TestOptionsChange(t *testing.T) {
 	t.Parallel()
 	s, log := newTestState(), newMemLog()
-	apply := func(c OptionsChange) Outcome { t.Helper(); return mustApply(t, s, log.add(changeRecord(t, c))) }
+	apply := func(c api.OptionsChange) Outcome { t.Helper(); return mustApply(t, s, log.add(changeRecord(t, c))) }
 	want := s.Options
-	if o := apply(OptionsChange{Options: Options{Voters: 5}, Fields: []Option{OptionVoters}}); !o.OK || o.Nonce != [16]byte{7} {
+	if o := apply(api.OptionsChange{Options: Options{Voters: 5}, Fields: []api.Option{api.OptionVoters}}); !o.OK || o.Nonce != [16]byte{7} {
 		t.Fatalf("voters: %+v", o)
 	}
 	want.Voters = 5
-	pinned := OptionsChange{Options: Options{PinnedDataCenters: []string{"a", "b"}, PreferredDataCenter: "b"}, Fields: []Option{OptionPinnedDataCenters, OptionPreferredDataCenter}}
+	pinned := api.OptionsChange{Options: Options{PinnedDataCenters: []string{"a", "b"}, PreferredDataCenter: "b"}, Fields: []api.Option{api.OptionPinnedDataCenters, api.OptionPreferredDataCenter}}
 	if o := apply(pinned); !o.OK {
 		t.Fatalf("pinned: %+v", o)
 	}
 	want.PinnedDataCenters, want.PreferredDataCenter = []string{"a", "b"}, "b"
-	if o := apply(OptionsChange{Options: Options{PreferredDataCenter: "elsewhere"}, Fields: []Option{OptionPreferredDataCenter}}); o.OK {
+	if o := apply(api.OptionsChange{Options: Options{PreferredDataCenter: "elsewhere"}, Fields: []api.Option{api.OptionPreferredDataCenter}}); o.OK {
 		t.Fatal("a leader in a data center where no replica may be")
 	}
 	if !reflect.DeepEqual(s.Options, want) {
@@ -41,11 +42,11 @@ func TestOptionsChange(t *testing.T) {
 		t.Fatalf("after a snapshot: %+v, %v", back.Options, err)
 	}
 	// Back to no pinning.
-	if o := apply(OptionsChange{Fields: []Option{OptionPinnedDataCenters, OptionLearnersPerDataCenter}, Options: Options{LearnersPerDataCenter: 2}}); !o.OK || s.Options.PinnedDataCenters != nil || s.Options.LearnersPerDataCenter != 2 {
+	if o := apply(api.OptionsChange{Fields: []api.Option{api.OptionPinnedDataCenters, api.OptionLearnersPerDataCenter}, Options: Options{LearnersPerDataCenter: 2}}); !o.OK || s.Options.PinnedDataCenters != nil || s.Options.LearnersPerDataCenter != 2 {
 		t.Fatalf("%+v, options %+v", o, s.Options)
 	}
 	mustApply(t, s, log.add(record(t, KindDeleted, &grouppb.Deleted{})))
-	if o := apply(OptionsChange{Options: Options{Voters: 3}, Fields: []Option{OptionVoters}}); o.OK {
+	if o := apply(api.OptionsChange{Options: Options{Voters: 3}, Fields: []api.Option{api.OptionVoters}}); o.OK {
 		t.Fatal("options of what was deleted")
 	}
 }
@@ -54,7 +55,7 @@ func TestOptionsChange(t *testing.T) {
 func TestOptionsChangeOfANewerVersion(t *testing.T) {
 	t.Parallel()
 	s, log := newTestState(), newMemLog()
-	data := changeRecord(t, OptionsChange{Fields: []Option{lastOption + 1}})
+	data := changeRecord(t, api.OptionsChange{Fields: []api.Option{lastOption + 1}})
 	if _, err := s.Apply(log.add(data)); !errors.Is(err, ErrNewerFormat) {
 		t.Fatalf("%v, want ErrNewerFormat", err)
 	}
@@ -76,7 +77,7 @@ func TestOptionsCheck(t *testing.T) {
 		{PinnedDataCenters: []string{"a"}, DataCenters: 2}, {PinnedDataCenters: []string{"a"}, PreferredDataCenter: "b"},
 		{PreferredDataCenter: strings.Repeat("x", 65)}, {PinnedDataCenters: strings.Split(strings.Repeat("x ", 33), " ")},
 	} {
-		if err := o.Check(); !errors.Is(err, ErrInvalidOptions) {
+		if err := o.Check(); !errors.Is(err, api.ErrInvalidOptions) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}

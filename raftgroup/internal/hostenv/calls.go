@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -57,7 +56,7 @@ func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, me
 		}
 		tried = append(tried, node)
 		err := e.Ask(ctx, node, method, req, resp)
-		if err == nil || errors.Is(err, grouplog.ErrInvalidOptions) {
+		if err == nil || errors.Is(err, api.ErrInvalidOptions) {
 			return node, err
 		}
 		errs = append(errs, err)

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/budget"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
 // Env holds the services of one host. All its methods are safe for concurrent use.
 type Env struct {
-	api.Config // with defaults filled in; read-only
+	Config // with defaults filled in; read-only
 
 	Ctx           context.Context // of calls and fetches: ends when the host closes
 	WorkersDone   chan struct{}   // closed: no worker runs any more
@@ -38,8 +38,8 @@ type Env struct {
 }
 
 // New fills in the defaults of cfg. It starts no goroutine.
-func New(cfg api.Config) *Env {
-	e := &Env{Config: api.WithDefaults(cfg), WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
+func New(cfg Config) *Env {
+	e := &Env{Config: WithDefaults(cfg), WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
 	e.Proposals = budget.New(e.MaxPending)
 	if e.Tasks == nil {
 		e.Tasks = api.GoTasks{WaitGroup: &e.running}

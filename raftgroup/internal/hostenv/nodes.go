@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // avoidStalled is for how long a node from which a transfer or an answer stood still is tried last, for all

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // All in ticks.
@@ -32,7 +32,7 @@ const (
 //
 // It is safe for concurrent use, but calls of Tick must not overlap.
 type Silence struct {
-	cfg *api.Config
+	cfg *hostenv.Config
 
 	mu    sync.Mutex                   // held to replace nodes
 	nodes atomic.Pointer[[]*monitored] // copy on write, ordered by node
@@ -59,7 +59,7 @@ type Findings struct {
 }
 
 // NewSilence returns a detector that monitors no node yet.
-func NewSilence(cfg *api.Config) *Silence {
+func NewSilence(cfg *hostenv.Config) *Silence {
 	s := &Silence{cfg: cfg}
 	s.nodes.Store(new([]*monitored))
 	return s

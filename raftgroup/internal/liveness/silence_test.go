@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 var near, far = id.Node{1}, id.Node{2}
@@ -14,7 +14,7 @@ var near, far = id.Node{1}, id.Node{2}
 const tick = 100 * time.Millisecond
 
 func newSilence(rtt time.Duration) *Silence {
-	return NewSilence(&api.Config{
+	return NewSilence(&hostenv.Config{
 		TickInterval: tick, ElectionTicks: 10,
 		RTT:     func(id.Node) (time.Duration, bool) { return rtt, rtt > 0 },
 		Distant: func(n id.Node) bool { return n == far },

@@ -7,9 +7,10 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
 
@@ -32,7 +33,7 @@ func TestStoppedOnceIsNotStuck(t *testing.T) {
 // It is not given up after the minutes that a learner has.
 func TestPromotedLearnerHasAVotersTime(t *testing.T) {
 	t.Parallel()
-	g := &pass{View: View{Config: &api.Config{}, Now: time.Unix(1, 0)}}
+	g := &pass{View: View{Config: &hostenv.Config{}, Now: time.Unix(1, 0)}}
 	var b Rebalancer
 	for _, learner := range []bool{true, false} {
 		b.trackProgress(g, 2, &Progress{Match: 5, IsLearner: learner, State: tracker.StateReplicate}, true, 6)
@@ -47,7 +48,7 @@ func TestPromotedLearnerHasAVotersTime(t *testing.T) {
 func TestRestEndsTheWaits(t *testing.T) {
 	t.Parallel()
 	v := View{
-		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(api.WithDefaults(api.Config{})), Nodes: []api.Node{{ID: fixture.NodeN(1), Capacity: 1}},
+		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{})), Nodes: []api.Node{{ID: fixture.NodeN(1), Capacity: 1}},
 		State: grouplog.NewState(id.Group{}, map[id.Replica]id.Node{1: fixture.NodeN(1)}, grouplog.Options{}.WithDefaults()),
 	}
 	b := new(Rebalancer)

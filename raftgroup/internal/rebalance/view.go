@@ -8,15 +8,16 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // View is what a leader knows at one moment. The Rebalancer neither changes nor keeps it.
 type View struct {
 	Now    time.Time
 	Self   id.Replica
-	Config *api.Config
+	Config *hostenv.Config
 	Log    *slog.Logger
 	Probes Probes
 

@@ -5,15 +5,15 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // TestAppendsWithoutEntriesDiffer: the log store knows an update that it has refused by what that points to.
 // A snapshot's frame that passed for the vote before it would let later appends overtake that.
 func TestAppendsWithoutEntriesDiffer(t *testing.T) {
 	t.Parallel()
-	g := &Replica{host: bareRuntime(api.Config{}), hardState: &raftpb.HardState{Term: fixture.U64(2), Vote: fixture.U64(3)}}
+	g := &Replica{host: bareRuntime(hostenv.Config{}), hardState: &raftpb.HardState{Term: fixture.U64(2), Vote: fixture.U64(3)}}
 	for range 2 {
 		g.disk.hardDirty = true
 		g.disk.queueAppend(g, &pendingAppend{})

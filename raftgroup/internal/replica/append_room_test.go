@@ -6,16 +6,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // TestWhatALeaderWithoutRoomTakes: of what others forward, the batch with a session's next number, and records.
 // Gaps and duplicates would only make the queue for its disk longer.
 func TestWhatALeaderWithoutRoomTakes(t *testing.T) {
 	t.Parallel()
-	g := &Replica{host: bareRuntime(api.Config{MaxUnwritten: 100}), leaderState: new(leaderState), state: fixture.NewTestState()}
+	g := &Replica{host: bareRuntime(hostenv.Config{MaxUnwritten: 100}), leaderState: new(leaderState), state: fixture.NewTestState()}
 	g.state.Sessions.Live = map[uint64]*grouplog.Session{5: {ID: 5, Last: 10}}
 	batch := func(first uint64) []byte { return grouplog.EncodeBatch(nil, 5, first, 0, fixture.Items("a", "b")) }
 	takes := func(data []byte) bool {
@@ -39,7 +39,7 @@ func TestWhatALeaderWithoutRoomTakes(t *testing.T) {
 // removed gives it back.
 func TestMailCountsAsUnwritten(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{MaxUnwritten: 100})
+	h := bareRuntime(hostenv.Config{MaxUnwritten: 100})
 	g, other := &Replica{host: h}, &Replica{host: h}
 	g.restoreActiveState()
 	g.mailbox.scheduled = true // it waits for a worker

@@ -10,9 +10,10 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -99,7 +100,7 @@ func comeBack(t *testing.T, voters, entries int, now api.Clock) (StageHost, *cou
 	log := &countedLog{Log: store}
 	log.leave(t, 1, voters, entries)
 	log.leave(t, 2, 1, 0)
-	h, err := NewStageHost(api.Config{Node: fixture.NodeN(1), Incarnation: 2, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: now, ElectionTicks: 3})
+	h, err := NewStageHost(hostenv.Config{Node: fixture.NodeN(1), Incarnation: 2, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: now, ElectionTicks: 3})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,13 +9,14 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
 func TestMain(m *testing.M) {
-	replica.NewStageHost = func(cfg raftgroup.Config) (replica.StageHost, error) {
-		h, err := raftgroup.NewHost(cfg)
+	replica.NewStageHost = func(cfg hostenv.Config) (replica.StageHost, error) {
+		h, err := raftgroup.NewHost(raftgroup.Config(cfg))
 		return stageHost{h}, err
 	}
 	m.Run()

@@ -5,8 +5,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // TestNeedlessHeartbeats: a heartbeat is left out for one tick after its follower
@@ -56,7 +56,7 @@ func TestNeedlessHeartbeats(t *testing.T) {
 // longer than until the next tick.
 func TestTickRides(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	g := &Replica{host: h}
 	due := func() bool { return g.mailbox.due }
 	g.mailbox.busy = true
@@ -71,7 +71,7 @@ func TestTickRides(t *testing.T) {
 // TestLateTickDoesNotWait: the next one may be as late, and a leader's followers do not wait for two.
 func TestLateTickDoesNotWait(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	g := &Replica{host: h, mailbox: mailbox{busy: true}}
 	if g.tick(1); !g.mailbox.due {
 		t.Error("a tick waits, although the one before it was missed")

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -57,7 +57,7 @@ func TestLogForOthersLeavesRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &Replica{activeState: &activeState{}, host: bareRuntime(api.Config{Snapshots: snaps}), tail: tail{reach: catchUpLog << 20}} // snapshots of 1 MiB
+	g := &Replica{activeState: &activeState{}, host: bareRuntime(hostenv.Config{Snapshots: snaps}), tail: tail{reach: catchUpLog << 20}} // snapshots of 1 MiB
 	g.tail.add(1, 2<<20)
 	for _, k := range []snapshotKeeper{
 		{},

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
@@ -76,13 +76,13 @@ func (v *digestVoter) report(sub *Session, st *grouplog.State) {
 	if own || st.Digests.Agrees(sub.prop.Session) {
 		v.outvoted = suspect.Outvoted
 	}
-	before, now := v.reported, api.DivergenceOf(st)
+	before, now := v.reported, divergenceOf(st)
 	if v.reported = now; now == nil {
 		return
 	}
 	now.Own = own
 	if before == nil || before.Own != own || !slices.Equal(before.Outvoted, now.Outvoted) || !slices.Equal(before.Tied, now.Tied) {
-		theirs := api.DivergenceOf(st) // the receiver may change it
+		theirs := divergenceOf(st) // the receiver may change it
 		theirs.Own = own
 		sub.Report(theirs)
 	}
@@ -115,4 +115,33 @@ func (c *digestCheck) verdict(g *Replica, ref snapshot.Ref) (wait, ok bool) {
 	sched.TrackSince(&c.votedAt, g.lead != raft.None, g.now) // nobody can vote without a leader
 	patient := c.votedAt.IsZero() || g.now.Sub(c.votedAt) < digestWait
 	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index)
+}
+
+// divergenceOf describes the suspects among a state's live sessions, or returns nil if there are none.
+func divergenceOf(st *grouplog.State) *api.DivergenceError {
+	suspects := st.Digests.Suspects()
+	if len(suspects) == 0 {
+		return nil
+	}
+	e := &api.DivergenceError{Structure: st.Group.Structure}
+	for _, s := range st.Sessions.Live {
+		suspect, accused := suspects[s.ID]
+		e.Index = max(e.Index, suspect.Index)
+		switch {
+		case suspect.Outvoted:
+			e.Outvoted = append(e.Outvoted, s.Node.String())
+		case accused:
+			e.Tied = append(e.Tied, s.Node.String())
+		case st.Digests.Agrees(s.ID):
+			e.Agreeing = append(e.Agreeing, s.Node.String())
+		}
+	}
+	if e.Index == 0 {
+		return nil
+	}
+	for _, nodes := range []*[]string{&e.Outvoted, &e.Tied, &e.Agreeing} {
+		slices.Sort(*nodes)
+		*nodes = slices.Compact(*nodes)
+	}
+	return e
 }

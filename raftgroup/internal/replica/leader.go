@@ -12,7 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
@@ -423,7 +423,7 @@ func (d *leaderDuties) expireSessions(g *Replica, nodes []api.Node) {
 		}
 		timeout := g.host.SessionTimeout
 		if _, member := g.state.ReplicaOn(s.Node); m.back || !member {
-			timeout = min(timeout, api.ResubscribeTime)
+			timeout = min(timeout, hostenv.ResubscribeTime)
 		}
 		if g.now.Sub(m.since) < timeout || s.TTL > 0 && !m.back { // its owner may still rely on the TTL
 			continue

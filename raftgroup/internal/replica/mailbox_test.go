@@ -9,9 +9,10 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -30,7 +31,7 @@ func TestMailboxIsBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h := bareRuntime(api.Config{})
+			h := bareRuntime(hostenv.Config{})
 			g := &Replica{host: h, self: 1}
 			const most = maxMailboxBytes / 64
 			for n := 0; ; n++ {
@@ -56,7 +57,7 @@ func TestMailboxIsBounded(t *testing.T) {
 // takes acknowledgements and heartbeats still, also these up to a bound.
 func TestBulkLeavesRoomForWhatIsUrgent(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	g := &Replica{host: h, self: 1}
 	fill := func(m *raftpb.Message, most int) (n int) {
 		t.Helper()
@@ -88,7 +89,7 @@ func TestBulkLeavesRoomForWhatIsUrgent(t *testing.T) {
 // the next tick instead, a commit would take 100 ms now and then.
 func TestWakeUpDuringAStep(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{Clock: fixture.FixedClock{}})
+	h := bareRuntime(hostenv.Config{Clock: fixture.FixedClock{}})
 	g := &Replica{host: h}
 	steps := 0
 	g.call(func() { steps++; g.schedule(); g.schedule() })

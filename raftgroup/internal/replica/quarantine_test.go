@@ -11,8 +11,9 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -29,7 +30,7 @@ func newRollbacks(t *testing.T, nodes, voters int, snapshotEvery uint64) *rollba
 	r := &rollbacks{stage: newStage(t, nodes), t: t, player: make(map[*stageNode]*player), errs: make(map[*player][]error)}
 	t.Cleanup(r.finish)
 	r.segment = 256 << 10
-	r.tune = func(c *api.Config) { c.CompactionTail, c.ElectionTicks, c.ReplaceAfter = 2, 0, 20*time.Second }
+	r.tune = func(c *hostenv.Config) { c.CompactionTail, c.ElectionTicks, c.ReplaceAfter = 2, 0, 20*time.Second }
 	g := api.Genesis{
 		Group: id.Group{Structure: id.Structure{7}}, Token: api.Token{1}, Members: make(map[id.Replica]id.Node),
 		Options: grouplog.Options{Voters: 3, SnapshotEntries: snapshotEvery},

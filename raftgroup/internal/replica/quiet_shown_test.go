@@ -7,8 +7,9 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // TestWhoRestsShowsItsLeader has a replica hear of its leader, and be offered rest,
@@ -65,7 +66,7 @@ func (n *stageNode) replica(s *stage) *Replica {
 // late to rest with its leader in its status, after what happens has left it alone.
 func shownAtRest(t *testing.T, s *stage, late, voters int, happens func()) {
 	defer s.finish()
-	s.tune = func(c *api.Config) { c.ElectionTicks = 0 } // the default
+	s.tune = func(c *hostenv.Config) { c.ElectionTicks = 0 } // the default
 	g := api.Genesis{Group: id.Group{Structure: id.Structure{15: 1}}, Members: make(map[id.Replica]id.Node), Token: api.Token{1}, Options: grouplog.Options{Voters: uint32(voters), LearnersPerDataCenter: uint32(len(s.nodes) - voters)}}
 	for i, n := range s.nodes {
 		if err := n.start(); err != nil {

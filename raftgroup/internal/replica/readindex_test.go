@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestReadOfAReplicaWithoutAState: a replica that waits for its snapshot has nothing to

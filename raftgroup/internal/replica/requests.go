@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -152,7 +152,7 @@ func (r SnapshotMissing) handle(g *Replica) {
 }
 
 // Alter asks the leader to change the group's options.
-type Alter struct{ Change grouplog.OptionsChange }
+type Alter struct{ Change api.OptionsChange }
 
 // serve has a change of options committed.
 func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
@@ -170,7 +170,7 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		case g.state.Deleted:
 			err = fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)
 		default:
-			err = fmt.Errorf("group %s: %w: they do not go with what was changed meanwhile", g.key, grouplog.ErrInvalidOptions)
+			err = fmt.Errorf("group %s: %w: they do not go with what was changed meanwhile", g.key, api.ErrInvalidOptions)
 		}
 		reply(&grouppb.AlterResponse{Options: g.state.Options.Encode()}, err)
 	})

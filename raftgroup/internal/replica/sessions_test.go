@@ -9,9 +9,10 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
@@ -19,7 +20,7 @@ import (
 // any more: its window is not the step's to touch.
 func TestAttachAfterTheEnd(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	sub := NewSession(h.Env, noOwner{}, api.SubscriptionConfig{})
 	g := &Replica{host: h}
 	m := subscription.NewManual(sub.Subscription)
@@ -36,7 +37,7 @@ func TestAttachAfterTheEnd(t *testing.T) {
 // session. The session has not ended: the log behind the snapshot opens it.
 func TestSnapshotFromBeforeTheSession(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	h.Node = fixture.NodeN(1)
 	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0}
 	g.restoreActiveState()
@@ -65,7 +66,7 @@ func TestSnapshotFromBeforeTheSession(t *testing.T) {
 // one is closed.
 func TestNoSessionBesideTheOneGivenUp(t *testing.T) {
 	t.Parallel()
-	h, asks := bareRuntime(api.Config{}), errors.New("a session is asked for")
+	h, asks := bareRuntime(hostenv.Config{}), errors.New("a session is asked for")
 	h.Random = iotest.ErrReader(asks)
 	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0, rn: &raft.RawNode{}}
 	g.restoreActiveState()

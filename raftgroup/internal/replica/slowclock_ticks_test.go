@@ -9,15 +9,15 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
 // TestTickLeftOut: behind each tick that counts, as many are left out as the group allows.
 func TestTickLeftOut(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(api.Config{})
+	h := bareRuntime(hostenv.Config{})
 	for leaveOut, want := range map[uint8]int{0: 12, 1: 6, 2: 4} {
 		g := &Replica{host: h, mailbox: mailbox{skipTicks: leaveOut}}
 		got := 0
@@ -37,7 +37,7 @@ func leaderAndFollower() (leader, follower *Replica) {
 	replica := func(role raft.StateType) *Replica {
 		now := time.Unix(1e9, 0)
 		return &Replica{
-			host: bareRuntime(api.Config{}), rn: &raft.RawNode{}, role: role, lead: 2, now: now,
+			host: bareRuntime(hostenv.Config{}), rn: &raft.RawNode{}, role: role, lead: 2, now: now,
 			activeState: &activeState{}, leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
@@ -34,7 +34,7 @@ type stage struct {
 	t       testing.TB
 	now     time.Time
 	genesis api.Genesis
-	tune    func(*api.Config)
+	tune    func(*hostenv.Config)
 	segment int64 // of the logs
 	nodes   []*stageNode
 	players []*player
@@ -137,7 +137,7 @@ func (n *stageNode) start() error {
 	if n.snaps, err = snapshot.OpenStore(snapshot.Options{FS: n.fs, Dir: "snapshots", Logger: logger}); err != nil {
 		return err
 	}
-	cfg := api.Config{
+	cfg := hostenv.Config{
 		Node: n.id, Incarnation: n.life, Log: n.log, Snapshots: n.snaps, Network: n, Directory: n, Clock: n.s,
 		Tasks: n, Random: rand.NewChaCha8(n.key(2)), Logger: logger,
 		ElectionTicks: 1 << 20, // nobody is elected unless the story has it so

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
@@ -51,10 +51,10 @@ type StageRecord struct {
 }
 
 // NewStageHost is set by TestMain.
-var NewStageHost func(api.Config) (StageHost, error)
+var NewStageHost func(hostenv.Config) (StageHost, error)
 
 // bareRuntime is for tests of a replica that needs no host.
-func bareRuntime(cfg api.Config) *Runtime { return NewRuntime(hostenv.New(cfg), nil) }
+func bareRuntime(cfg hostenv.Config) *Runtime { return NewRuntime(hostenv.New(cfg), nil) }
 
 // stepFunc lets a test run code in a step.
 type stepFunc func()

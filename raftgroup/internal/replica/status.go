@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
@@ -78,7 +78,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Deleted, st.Options = g.state.Deleted, g.state.Options
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.SnapshotError = g.snaps.fetchError()
-	st.Divergence = api.DivergenceOf(g.state)
+	st.Divergence = divergenceOf(g.state)
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())
 	switch before := g.status.Load(); {

@@ -13,8 +13,9 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // TestStories plays testdata/stories: what has bitten others, told command by
@@ -236,7 +237,7 @@ func (tl *teller) cluster(t *testing.T, d *datadriven.TestData) error {
 	s := tl.s
 	natural := value(d, "elections", "") == "natural"
 	s.segment = int64(number(t, d, "segment", 256<<10))
-	s.tune = func(c *api.Config) {
+	s.tune = func(c *hostenv.Config) {
 		c.CompactionTail = uint64(number(t, d, "tail", 1024))
 		if natural {
 			c.ElectionTicks = 0 // the default

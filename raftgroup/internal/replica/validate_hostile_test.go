@@ -14,8 +14,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -178,7 +179,7 @@ func TestRefusedMessagesDoNotFillTheLog(t *testing.T) {
 	const warningLines = 3 // for each peer and minute
 	s := newStage(t, 3)
 	var log countingHandler
-	s.tune = func(cfg *api.Config) {
+	s.tune = func(cfg *hostenv.Config) {
 		if cfg.Node == fixture.NodeN(1) {
 			cfg.Logger = slog.New(&log)
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Promise is a result that somebody waits for.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -109,7 +108,7 @@ func TestNoSnapshotBehindTheRemoval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := NewStore(hostenv.New(api.Config{Snapshots: store, Clock: fixture.FixedClock{}}))
+	h := NewStore(hostenv.New(hostenv.Config{Snapshots: store, Clock: fixture.FixedClock{}}))
 	g := Dir{LocalID: 1, Files: new(Files)}
 	state := grouplog.NewState(id.Group{}, nil, grouplog.Options{})
 	write := func(w io.Writer) error { _, err := w.Write([]byte("state")); return err }

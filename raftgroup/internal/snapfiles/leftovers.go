@@ -3,7 +3,7 @@ package snapfiles
 import (
 	"fmt"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 

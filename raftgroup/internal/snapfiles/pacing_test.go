@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
@@ -22,7 +21,7 @@ func TestSnapshotWritesArePaced(t *testing.T) {
 	for _, log := range []string{"idle", "busy", "stalled"} {
 		synctest.Test(t, func(t *testing.T) {
 			const rate, size = 16 << 20, 64 << 20
-			h := NewStore(hostenv.New(api.Config{Clock: bubbleClock{}}))
+			h := NewStore(hostenv.New(hostenv.Config{Clock: bubbleClock{}}))
 			h.snapshotWrites.pacer = newPacer(rate)
 			if log == "stalled" {
 				h.snapshotWrites.appends.Add(1)
@@ -69,7 +68,7 @@ func TestTransfersTakeTurns(t *testing.T) {
 	const chunk = writePiece + 8
 	for _, c := range []struct{ rate, transfers, writes int }{{256 << 10, 64, 18}, {64 << 20, 2, 2}, {-1, 2, 2}} {
 		synctest.Test(t, func(t *testing.T) {
-			h := NewStore(hostenv.New(api.Config{Clock: bubbleClock{}}))
+			h := NewStore(hostenv.New(hostenv.Config{Clock: bubbleClock{}}))
 			h.outbound = newPacer(int64(c.rate))
 			var all sync.WaitGroup
 			for range c.transfers {

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
@@ -15,7 +15,7 @@ func TestEndedSubscriptionReturnsItsBudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const limit, changes = 8 << 20, 200
-		env := hostenv.New(api.Config{MaxPending: limit})
+		env := hostenv.New(hostenv.Config{MaxPending: limit})
 		wantEmptyPool := func(when string) {
 			synctest.Wait()
 			if !env.Proposals.Allows(limit-1) || env.Proposals.Allows(limit) {
@@ -46,7 +46,7 @@ func TestEndedSubscriptionReturnsItsBudget(t *testing.T) {
 func BenchmarkLargeCommits(b *testing.B) {
 	for _, subscriptions := range []int64{1, 1000} {
 		b.Run(fmt.Sprint(subscriptions), func(b *testing.B) {
-			env := hostenv.New(api.Config{MaxUndelivered: 128 << 20})
+			env := hostenv.New(hostenv.Config{MaxUndelivered: 128 << 20})
 			env.Subscriptions.Store(subscriptions)
 			s, _ := New(env, quietOwner{}, api.SubscriptionConfig{SlowConsumerAfter: time.Hour})
 			(&deliverer{sub: s}).applyShare()

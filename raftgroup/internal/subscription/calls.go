@@ -3,8 +3,9 @@ package subscription
 import (
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // The calls for one entry are, in order: OnTimer, OnSession for each event, and then Apply or Capture.
@@ -36,7 +37,7 @@ func (x *extensions) needsLevel() bool {
 
 // position names a call for the entry that a state has applied last.
 func (m *machine) position(at *grouplog.State, call uint32) api.Position {
-	return api.NewPosition(api.PositionParts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call, Time: at.Clock})
+	return api.Position(position.New(position.Parts{Cluster: m.cluster, Group: at.Group, Index: at.Index, Call: call, Time: at.Clock}))
 }
 
 // commit is the context of a call for the delivery e, which led to the state at.
@@ -51,8 +52,8 @@ func (m *machine) commit(at *grouplog.State, e *grouplog.Delivery, call uint32, 
 
 // beginEntry makes the calls that precede an entry's changes.
 func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
-	if m.timers != nil && m.broken == nil && at.BaseSet && !at.Deleted && !m.resume.covers(at.Index, api.CallTimer) {
-		c := m.commit(at, e, api.CallTimer, 0)
+	if m.timers != nil && m.broken == nil && at.BaseSet && !at.Deleted && !m.resume.covers(at.Index, position.CallTimer) {
+		c := m.commit(at, e, position.CallTimer, 0)
 		_ = m.call("OnTimer", func() error {
 			if deadline := m.timers.NextDeadline(); !deadline.IsZero() && !deadline.After(c.Time) {
 				m.timers.OnTimer(c)
@@ -64,7 +65,7 @@ func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
 		if m.observer == nil || m.broken != nil {
 			return
 		}
-		call := api.CallFirstSession + uint32(i)
+		call := position.CallFirstSession + uint32(i)
 		if m.resume.covers(at.Index, call) {
 			continue
 		}
@@ -87,7 +88,7 @@ func (m *machine) applyChanges(at *grouplog.State, e *grouplog.Delivery) []any {
 	if m.applier == nil {
 		return m.user.Apply(e.First, e.Payloads)
 	}
-	return m.applier.ApplyCommit(m.commit(at, e, api.CallLast, e.Proposer()), e.Payloads)
+	return m.applier.ApplyCommit(m.commit(at, e, position.CallLast, e.Proposer()), e.Payloads)
 }
 
 func sessionChange(kind grouplog.Kind) api.SessionChange {

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (

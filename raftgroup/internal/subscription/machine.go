@@ -12,9 +12,10 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // machine is the receiving end of a subscription with a state machine, in place of
@@ -136,7 +137,7 @@ func (m *machine) caughtUp(d *deliverer) {
 	if d.rendezvous == nil {
 		m.publishDeadline(d.cursor.State)
 	}
-	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, api.CallTimer) {
+	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, position.CallTimer) {
 		m.advance(d.index(), nil, nil)
 	}
 }

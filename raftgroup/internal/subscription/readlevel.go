@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // Bounded staleness needs no leader lease. A completed barrier covers all that was committed before it
@@ -108,7 +109,7 @@ func (s *Subscription) ReadAtLeast(ctx context.Context, p api.Position) error {
 	}
 	err := s.machine.awaitIndex(ctx, 1) // only then is the incarnation known
 	if err == nil {
-		err = api.CheckHistory(api.PartsOf(p), api.PartsOf(s.Position()))
+		err = position.CheckHistory(position.PartsOf(p), position.PartsOf(s.Position()))
 	}
 	if err == nil {
 		err = s.machine.awaitIndex(ctx, p.Index())

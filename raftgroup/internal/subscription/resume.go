@@ -4,8 +4,9 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // A durable state machine resumes from the position that it has stored. The cursor still needs the session
@@ -14,8 +15,8 @@ import (
 
 // resumption is the progress of a cursor towards a stored position.
 type resumption struct {
-	stored   api.PositionParts // zero: none. Constant once the subscription is served
-	skipping bool              // the cursor has not passed it. Owned by the delivery
+	stored   position.Parts // zero: none. Constant once the subscription is served
+	skipping bool           // the cursor has not passed it. Owned by the delivery
 }
 
 // covers reports whether the machine already has the effect of a call.
@@ -39,7 +40,7 @@ func StoredPosition(cluster id.Cluster, cfg api.SubscriptionConfig) (api.Positio
 	if p.IsZero() {
 		return p, nil
 	}
-	return p, api.CheckHistory(api.PartsOf(p), api.PositionParts{Cluster: cluster, Group: id.Group{Structure: cfg.Structure}})
+	return p, position.CheckHistory(position.PartsOf(p), position.Parts{Cluster: cluster, Group: id.Group{Structure: cfg.Structure}})
 }
 
 // ResumeAt takes the result of StoredPosition, before the subscription is attached or served.
@@ -47,8 +48,8 @@ func (s *Subscription) ResumeAt(p api.Position) {
 	if p.IsZero() {
 		return
 	}
-	s.machine.resume = resumption{stored: api.PartsOf(p), skipping: true}
-	s.machine.reached.raise(api.PartsOf(p))
+	s.machine.resume = resumption{stored: position.PartsOf(p), skipping: true}
+	s.machine.reached.raise(position.PartsOf(p))
 	s.holdsState.Store(true)
 	s.providerAsked.Store(true)
 }
@@ -59,7 +60,7 @@ func (p Port) CheckGroup(g id.Group) error {
 	if m == nil || m.resume.stored.Index == 0 {
 		return nil
 	}
-	return api.CheckHistory(m.resume.stored, api.PositionParts{Cluster: m.cluster, Group: g})
+	return position.CheckHistory(m.resume.stored, position.Parts{Cluster: m.cluster, Group: g})
 }
 
 // CheckSession returns ErrForeignPosition if a new session shows that the log lacks the stored position, as
@@ -69,7 +70,7 @@ func (p Port) CheckSession(session uint64, hasBase bool) error {
 	if m == nil || m.resume.stored.Index == 0 || hasBase && session > m.resume.stored.Index {
 		return nil
 	}
-	return fmt.Errorf("%w: the log has no entry %d", api.ErrForeignPosition, m.resume.stored.Index)
+	return fmt.Errorf("%w: the log has no entry %d", position.ErrForeignPosition, m.resume.stored.Index)
 }
 
 // resumesAfter reports whether the machine has all that a snapshot with this state holds.
@@ -88,7 +89,7 @@ func (m *machine) skipEntry(at *grouplog.State, e *grouplog.Delivery) {
 		return
 	}
 	m.verifyStored(at)
-	if e.Kind == grouplog.DeliverBase || m.resume.covers(at.Index, api.CallLast) {
+	if e.Kind == grouplog.DeliverBase || m.resume.covers(at.Index, position.CallLast) {
 		clear(e.Payloads)
 		e.Kind = grouplog.DeliverNothing
 	}
@@ -99,9 +100,9 @@ func (m *machine) verifyStored(at *grouplog.State) {
 	switch stored := m.resume.stored; {
 	case at.Index != stored.Index || m.broken != nil:
 	case at.Clock != stored.Time:
-		m.fail(fmt.Errorf("group %s: %w: the log has a different entry %d", at.Group, api.ErrForeignPosition, at.Index), nil)
+		m.fail(fmt.Errorf("group %s: %w: the log has a different entry %d", at.Group, position.ErrForeignPosition, at.Index), nil)
 	default:
-		m.skipped(api.NewPosition(stored))
+		m.skipped(api.Position(position.New(stored)))
 	}
 }
 
@@ -110,7 +111,7 @@ func (m *machine) savePosition(at *grouplog.State) {
 	if m.durable == nil || m.broken != nil {
 		return
 	}
-	err := m.call("SavePosition", func() error { return m.durable.SavePosition(m.position(at, api.CallLast)) })
+	err := m.call("SavePosition", func() error { return m.durable.SavePosition(m.position(at, position.CallLast)) })
 	if err != nil && m.broken == nil {
 		m.fail(fmt.Errorf("structure %s: %w", m.sub.cfg.Structure, err), nil)
 	}

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -15,7 +15,7 @@ import (
 
 // unattached returns a subscription without a host or a replica.
 func unattached(cfg api.SubscriptionConfig) *Subscription {
-	s, _ := New(hostenv.New(api.Config{}), quietOwner{}, cfg)
+	s, _ := New(hostenv.New(hostenv.Config{}), quietOwner{}, cfg)
 	return s
 }
 

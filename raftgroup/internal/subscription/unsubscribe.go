@@ -3,7 +3,7 @@ package subscription
 import (
 	"fmt"
 
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // leaveGroup takes the subscription off its group and the host. Proposals that are

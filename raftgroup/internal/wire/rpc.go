@@ -6,8 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // The methods that a host answers. Numbers up to lastMethod are the host's.
@@ -84,7 +83,7 @@ func AnswerFor(err error) grouppb.Answer {
 		a.Code = codeRefused
 	case errors.Is(err, ErrGone):
 		a.Code = codeGone
-	case errors.Is(err, grouplog.ErrInvalidOptions):
+	case errors.Is(err, api.ErrInvalidOptions):
 		a.Code = codeInvalidOptions
 	case errors.Is(err, api.ErrBusy):
 		a.Code = codeBusy
@@ -112,7 +111,7 @@ func DecodeAnswer(node id.Node, data []byte, response ProtoMessage) error {
 	case codeGone:
 		return fmt.Errorf("%w: node %s: %s", ErrGone, node, a.Message)
 	case codeInvalidOptions:
-		return &RemoteError{Kind: grouplog.ErrInvalidOptions, Text: a.Message}
+		return &RemoteError{Kind: api.ErrInvalidOptions, Text: a.Message}
 	case codeRefused:
 		return fmt.Errorf("%w: node %s: %s", ErrRefused, node, a.Message)
 	case codeBusy:

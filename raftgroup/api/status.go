@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -53,7 +52,7 @@ type GroupStatus struct {
 	Leaderless    bool // no leader is known, a learner has not heard of its leader for long, or the disk is full
 	QuorumLost    bool // no leader has been known for several election time-outs
 	Deleted       bool // the structure has ended; the replica waits to be removed
-	Options       grouplog.Options
+	Options       Options
 	Quiet         bool      // it rests: nothing is to be done
 	Clock         time.Time // leader's clock as of the last applied entry
 	LastError     error

@@ -1,7 +1,6 @@
-package api
+package raftgroup
 
 import (
-	"crypto/rand"
 	"io"
 	"log/slog"
 	"time"
@@ -116,47 +115,3 @@ type Config struct {
 	// Negative: no bound.
 	SnapshotBandwidth int64
 }
-
-// WithDefaults fills in the fields that are zero.
-func WithDefaults(c Config) Config {
-	if c.Cluster == nil {
-		c.Cluster = func() id.Cluster { return id.Cluster{} }
-	}
-	if c.Random == nil {
-		c.Random = rand.Reader
-	}
-	if c.Wall == nil && c.Clock != nil {
-		c.Wall = c.Clock.Now
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	setDefault(&c.Workers, 4)
-	setDefault(&c.ElectionTicks, 10)
-	setDefault(&c.HeartbeatTicks, 1)
-	setDefault(&c.TickInterval, 100*time.Millisecond)
-	setDefault(&c.CompactionTail, 1024)
-	setDefault(&c.CompactionBytes, 128<<20)
-	setDefault(&c.MaxUnwritten, 256<<20)
-	setDefault(&c.SnapshotTimeout, 30*time.Second)
-	setDefault(&c.SlowClockThreshold, 512)
-	setDefault(&c.SlowClockPause, 3)
-	setDefault(&c.CallTimeout, 5*time.Second)
-	setDefault(&c.QuietAfter, 3*time.Second)
-	setDefault(&c.ReplaceAfter, time.Minute)
-	setDefault(&c.BalanceAfter, 30*time.Second)
-	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
-	setDefault(&c.SnapshotBandwidth, 64<<20)
-	return c
-}
-
-func setDefault[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
-	}
-}
-
-// ResubscribeTime is how long a program has to subscribe again after its node's start. Until then
-// its old sessions tell that it has still to.
-const ResubscribeTime = time.Minute

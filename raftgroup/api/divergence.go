@@ -3,11 +3,9 @@ package api
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // Digester is an optional interface of a StateMachine. See copycat.Digester.
@@ -45,32 +43,3 @@ func (e *DivergenceError) Error() string {
 
 // Unwrap returns ErrDiverged.
 func (e *DivergenceError) Unwrap() error { return ErrDiverged }
-
-// DivergenceOf describes the suspects among a state's live sessions, or returns nil if there are none.
-func DivergenceOf(st *grouplog.State) *DivergenceError {
-	suspects := st.Digests.Suspects()
-	if len(suspects) == 0 {
-		return nil
-	}
-	e := &DivergenceError{Structure: st.Group.Structure}
-	for _, s := range st.Sessions.Live {
-		suspect, accused := suspects[s.ID]
-		e.Index = max(e.Index, suspect.Index)
-		switch {
-		case suspect.Outvoted:
-			e.Outvoted = append(e.Outvoted, s.Node.String())
-		case accused:
-			e.Tied = append(e.Tied, s.Node.String())
-		case st.Digests.Agrees(s.ID):
-			e.Agreeing = append(e.Agreeing, s.Node.String())
-		}
-	}
-	if e.Index == 0 {
-		return nil
-	}
-	for _, nodes := range []*[]string{&e.Outvoted, &e.Tied, &e.Agreeing} {
-		slices.Sort(*nodes)
-		*nodes = slices.Compact(*nodes)
-	}
-	return e
-}

@@ -6,15 +6,16 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 func TestPositionOrderAndEncoding(t *testing.T) {
 	t.Parallel()
 	at := func(recovery uint32, index uint64, call uint32) Position {
 		group := id.Group{Structure: id.Structure{2}, Incarnation: id.Incarnation{Birth: 3, Recovery: recovery}}
-		return NewPosition(PositionParts{Cluster: id.Cluster{1}, Group: group, Index: index, Call: call, Time: 4})
+		return Position(position.New(position.Parts{Cluster: id.Cluster{1}, Group: group, Index: index, Call: call, Time: 4}))
 	}
-	ordered := []Position{{}, at(0, 5, CallTimer), at(0, 5, CallFirstSession), at(0, 5, CallLast), at(0, 6, CallTimer), at(1, 2, CallLast)}
+	ordered := []Position{{}, at(0, 5, position.CallTimer), at(0, 5, position.CallFirstSession), at(0, 5, position.CallLast), at(0, 6, position.CallTimer), at(1, 2, position.CallLast)}
 	for i, p := range ordered {
 		if i > 0 && (p.Compare(ordered[i-1]) != 1 || ordered[i-1].Compare(p) != -1) {
 			t.Errorf("%s is not after %s", p, ordered[i-1])

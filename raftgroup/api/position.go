@@ -8,9 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math"
 
-	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
 // ErrMalformedPosition means that bytes or text are not an encoded Position.
@@ -18,40 +17,18 @@ var ErrMalformedPosition = errors.New("malformed position")
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
 // log entry, and the call within that entry. Positions are comparable. The zero value precedes all others.
-type Position struct{ parts PositionParts }
-
-// PositionParts is the content of a Position, which only the engine sees.
-type PositionParts struct {
-	Cluster id.Cluster
-	Group   id.Group
-	Index   uint64
-	Call    uint32
-	Time    int64 // log time, which tells apart two histories that have reached the same index
-}
-
-// One entry can cause several calls. PositionParts.Call orders them.
-const (
-	CallTimer        uint32 = 0
-	CallFirstSession uint32 = 1              // further session events count up from here
-	CallLast         uint32 = math.MaxUint32 // the changes, and also "the whole entry"
-)
-
-// NewPosition makes a Position of its parts.
-func NewPosition(parts PositionParts) Position { return Position{parts} }
-
-// PartsOf returns the content of a Position.
-func PartsOf(p Position) PositionParts { return p.parts }
+type Position position.Opaque
 
 // IsZero reports whether p is the zero value.
 func (p Position) IsZero() bool { return p == Position{} }
 
 // Index returns the index of the log entry. Calls for the same entry share it.
-func (p Position) Index() uint64 { return p.parts.Index }
+func (p Position) Index() uint64 { return position.PartsOf(p).Index }
 
 // Compare returns -1, 0 or +1 if p is before, equal to or after q. Positions of one structure are ordered
 // by incarnation and then by log order. The order of different structures is consistent but arbitrary.
 func (p Position) Compare(q Position) int {
-	a, b := &p.parts, &q.parts
+	a, b := position.PartsOf(p), position.PartsOf(q)
 	return cmp.Or(
 		bytes.Compare(a.Cluster[:], b.Cluster[:]),
 		bytes.Compare(a.Group.Structure[:], b.Group.Structure[:]),
@@ -64,16 +41,17 @@ func (p Position) Compare(q Position) int {
 
 // String describes the position for logs. Use MarshalText to store or send it.
 func (p Position) String() string {
+	parts := position.PartsOf(p)
 	switch {
 	case p.IsZero():
 		return "none"
-	case p.parts.Call == CallLast:
-		return fmt.Sprintf("%s@%d", p.parts.Group, p.parts.Index)
+	case parts.Call == position.CallLast:
+		return fmt.Sprintf("%s@%d", parts.Group, parts.Index)
 	}
-	return fmt.Sprintf("%s@%d.%d", p.parts.Group, p.parts.Index, p.parts.Call)
+	return fmt.Sprintf("%s@%d.%d", parts.Group, parts.Index, parts.Call)
 }
 
-// An encoded position is a version byte, the big-endian fields of PositionParts and a CRC-32.
+// An encoded position is a version byte, the big-endian fields of position.Parts and a CRC-32.
 const (
 	positionVersion = 1
 	positionSize    = 1 + 16 + 16 + 8 + 4 + 8 + 4 + 8 + crc32.Size
@@ -84,14 +62,15 @@ func (p Position) MarshalBinary() ([]byte, error) {
 	if p.IsZero() {
 		return []byte{}, nil
 	}
+	parts := position.PartsOf(p)
 	data := append(make([]byte, 0, positionSize), positionVersion)
-	data = append(data, p.parts.Cluster[:]...)
-	data = append(data, p.parts.Group.Structure[:]...)
-	data = binary.BigEndian.AppendUint64(data, p.parts.Group.Incarnation.Birth)
-	data = binary.BigEndian.AppendUint32(data, p.parts.Group.Incarnation.Recovery)
-	data = binary.BigEndian.AppendUint64(data, p.parts.Index)
-	data = binary.BigEndian.AppendUint32(data, p.parts.Call)
-	data = binary.BigEndian.AppendUint64(data, uint64(p.parts.Time))
+	data = append(data, parts.Cluster[:]...)
+	data = append(data, parts.Group.Structure[:]...)
+	data = binary.BigEndian.AppendUint64(data, parts.Group.Incarnation.Birth)
+	data = binary.BigEndian.AppendUint32(data, parts.Group.Incarnation.Recovery)
+	data = binary.BigEndian.AppendUint64(data, parts.Index)
+	data = binary.BigEndian.AppendUint32(data, parts.Call)
+	data = binary.BigEndian.AppendUint64(data, uint64(parts.Time))
 	return binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)), nil
 }
 
@@ -109,7 +88,9 @@ func (p *Position) UnmarshalBinary(data []byte) error {
 	case crc32.ChecksumIEEE(data[:body]) != binary.BigEndian.Uint32(data[body:]):
 		return fmt.Errorf("%w: wrong checksum", ErrMalformedPosition)
 	}
-	_, err := binary.Decode(data[1:body], binary.BigEndian, &p.parts)
+	var parts position.Parts
+	_, err := binary.Decode(data[1:body], binary.BigEndian, &parts)
+	*p = Position(position.New(parts))
 	return err
 }
 

@@ -2,7 +2,6 @@ package api
 
 import (
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // Token names one attempt at a birth.
@@ -12,6 +11,6 @@ type Token [16]byte
 type Genesis struct {
 	Group   id.Group // the incarnation is zero until the birth is decided
 	Members map[id.Replica]id.Node
-	Options grouplog.Options
+	Options Options
 	Token   Token
 }

@@ -1,0 +1,15 @@
+package api
+
+// Durable is an optional interface of a StateMachine. See copycat.Durable.
+type Durable interface {
+	AppliedPosition() (Position, error)
+	SavePosition(p Position) error
+}
+
+// Progress is told which calls a state machine does not get. Its methods must not block.
+type Progress interface {
+	// Skipped says that the state has reached a position by a snapshot or from its own storage.
+	Skipped(through Position)
+	// Ended says that the subscription has ended.
+	Ended(cause error)
+}
