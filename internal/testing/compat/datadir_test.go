@@ -24,7 +24,16 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-const fixture = "testdata/67dcd3a"
+// forEachRelease runs a test on each release's fixture, which it names without an extension.
+func forEachRelease(t *testing.T, test func(t *testing.T, fixture string)) {
+	t.Parallel()
+	for _, release := range []string{"67dcd3a", "2634e33e"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, "testdata/"+release)
+		})
+	}
+}
 
 // manifest is what the release reported to be in its data directory.
 type manifest struct {
@@ -42,11 +51,12 @@ type structure struct {
 	SHA256      string
 }
 
-// TestReleasedDataDirOpensWhole opens the release's directory, appends to each structure, and
+// TestReleasedDataDirOpensWhole opens a release's directory, appends to each structure, and
 // opens it again.
-func TestReleasedDataDirOpensWhole(t *testing.T) {
-	t.Parallel()
-	dir := unpack(t)
+func TestReleasedDataDirOpensWhole(t *testing.T) { forEachRelease(t, opensWhole) }
+
+func opensWhole(t *testing.T, fixture string) {
+	dir := unpack(t, fixture)
 	text, err := os.ReadFile(fixture + ".json")
 	must(t, err)
 	var want manifest
@@ -115,9 +125,10 @@ func verifyAndAppend(t *testing.T, dir string, want manifest) []structure {
 }
 
 // TestFixtureHasEveryFormat keeps the test above meaningful.
-func TestFixtureHasEveryFormat(t *testing.T) {
-	t.Parallel()
-	dir := unpack(t)
+func TestFixtureHasEveryFormat(t *testing.T) { forEachRelease(t, hasEveryFormat) }
+
+func hasEveryFormat(t *testing.T, fixture string) {
+	dir := unpack(t, fixture)
 	files, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "*.snap"))
 	must(t, err)
 	majors := make(map[uint16]int)
@@ -126,7 +137,7 @@ func TestFixtureHasEveryFormat(t *testing.T) {
 		must(t, err)
 		majors[binary.LittleEndian.Uint16(data[8:])]++
 	}
-	if majors[1] < 1 || majors[2] < 2 { // the catalog's is of version 2
+	if fixture == "testdata/67dcd3a" && majors[1] < 1 || majors[2] < 2 { // the catalog's is of version 2
 		t.Errorf("snapshot files by major version: %v", majors)
 	}
 	log, err := wal.Open(wal.Options{FS: vfs.OS{}, Dir: filepath.ToSlash(filepath.Join(dir, "wal"))})
@@ -140,8 +151,8 @@ func TestFixtureHasEveryFormat(t *testing.T) {
 	}
 }
 
-// unpack extracts the fixture into a new directory.
-func unpack(t *testing.T) string {
+// unpack extracts a fixture into a new directory.
+func unpack(t *testing.T, fixture string) string {
 	t.Helper()
 	packed, err := os.ReadFile(fixture + ".tar.gz")
 	must(t, err)

@@ -40,7 +40,7 @@
 // -seed chooses what is broken and when; with real processes the same seed
 // gives the same faults, not the same run.
 //
-// The TestRelease tests build the released commit from the git history, and run it
+// The TestRelease tests build the released commits from the git history, and run each
 // in one cluster with this build. They are skipped in a checkout without history,
 // unless COPYCAT_REQUIRE_RELEASE is set, as in CI: then they fail.
 //

@@ -14,22 +14,33 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/overlay"
 )
 
-const (
-	// releaseCommit is the release that this build must run beside.
-	releaseCommit = "67dcd3a831cba483302bf4ce626ef38fb10a1be2"
-	// releaseRigDir is this package's directory at releaseCommit.
-	releaseRigDir = "internal/procrig"
-	// requireReleaseVariable, if set, makes a skipped mixed-version test fail. CI sets it.
-	requireReleaseVariable = "COPYCAT_REQUIRE_RELEASE"
+// requireReleaseVariable, if set, makes a skipped mixed-version test fail. CI sets it.
+const requireReleaseVariable = "COPYCAT_REQUIRE_RELEASE"
+
+// The releases that this build must run beside, as builds of this test binary. Their libraries are
+// unchanged; their children gain the requests that the tests need.
+var (
+	firstRelease = &variant{
+		commit: "67dcd3a831cba483302bf4ce626ef38fb10a1be2", pkg: "internal/procrig", added: []string{"child_catalog.go"},
+		edits: []overlay.Edit{{File: "internal/procrig/child.go", Old: `	case "status":`, New: `	case "catalog":
+		return with(r, c.catalog)
+	case "status":`}},
+	}
+	secondRelease = &variant{
+		commit: "2634e33e2539e0c9d26f220352fc19a7cd0561c0", pkg: "internal/testing/procrig",
+		added: []string{"specimen_test.go", "../compat/specimen/specimen.go", "../compat/specimen/contents.go"},
+		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child()", New: "Child(specimenService())"}},
+	}
+	releases = []*variant{firstRelease, secondRelease}
 )
 
-// release is this test binary at releaseCommit. The library is unchanged; its child gains the
-// requests of child_catalog.go.
-var release = &variant{commit: releaseCommit, added: []string{"child_catalog.go"}, edits: []overlay.Edit{
-	{File: releaseRigDir + "/child.go", Old: `	case "status":`, New: `	case "catalog":
-		return with(r, c.catalog)
-	case "status":`},
-}}
+// forEachRelease runs a subtest with each release's binary.
+func forEachRelease(t *testing.T, test func(t *testing.T, old string)) {
+	t.Parallel()
+	for _, release := range releases {
+		t.Run(release.commit[:8], func(t *testing.T) { test(t, releaseBinary(t, release)) })
+	}
+}
 
 // requireRelease turns a later skip of the test into a failure, if requireReleaseVariable is set.
 func requireRelease(t *testing.T) {
@@ -42,17 +53,17 @@ func requireRelease(t *testing.T) {
 	}
 }
 
-// releaseBinary builds the release, or skips the test in a checkout without history.
-func releaseBinary(t *testing.T) string {
+// releaseBinary builds a release, or skips the test in a checkout without history.
+func releaseBinary(t *testing.T, release *variant) string {
 	t.Helper()
 	requireRelease(t)
-	if err := exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run(); err != nil {
-		t.Skipf("the release is built from the git history, which lacks %s: %v", releaseCommit, err)
+	if err := exec.Command("git", "cat-file", "-e", release.commit+"^{commit}").Run(); err != nil {
+		t.Skipf("the release is built from the git history, which lacks %s: %v", release.commit, err)
 	}
 	return release.must(t)
 }
 
-// checkOut writes the variant's commit to dir, and adds its files from this package.
+// checkOut writes the variant's commit to dir, and adds its files from the working tree.
 func (v *variant) checkOut(root, dir string) error {
 	cmd := exec.Command("git", "archive", v.commit)
 	cmd.Dir = root
@@ -81,7 +92,7 @@ func (v *variant) checkOut(root, dir string) error {
 	}
 	for _, name := range v.added {
 		data, err := os.ReadFile(name)
-		if err := write(releaseRigDir+"/"+name, data, err); err != nil {
+		if err := write(v.pkg+"/"+name, data, err); err != nil {
 			return err
 		}
 	}

@@ -11,10 +11,10 @@ import (
 )
 
 // TestReleaseFeatureLevel asks for timers and a session TTL at each stage of a rolling upgrade, while
-// plain subscribers write. Afterwards a node of the release asks for a replica of the raised structure.
+// plain subscribers write. Afterwards a node of the first release asks for a replica of the raised structure.
 func TestReleaseFeatureLevel(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t)
+	old := releaseBinary(t, firstRelease)
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1"}, Complaints: []string{"written by a newer version"}, Seed: newSeed()})
 	voters, late := r.Nodes[:3], r.Nodes[3]

@@ -16,7 +16,8 @@ import (
 // built once, when it is first asked for, and without the race detector.
 type variant struct {
 	commit string   // of the source; empty: the working tree
-	added  []string // files of this package that are added to commit
+	pkg    string   // this package's directory at commit
+	added  []string // files that are added to commit, relative to this package
 	edits  []overlay.Edit
 
 	once   sync.Once
@@ -81,7 +82,7 @@ func (v *variant) build() (string, error) {
 			if v.err = v.checkOut(root, source); v.err != nil {
 				return
 			}
-			root, pkg = source, releaseRigDir
+			root, pkg = source, v.pkg
 		}
 		files, err := overlay.Write(root, v.dir, v.edits)
 		if err != nil {
@@ -116,7 +117,7 @@ func (v *variant) must(t *testing.T) string {
 
 // removeVariants removes what was built.
 func removeVariants() error {
-	for _, v := range append(variants, release) {
+	for _, v := range append(variants, releases...) {
 		if v.dir != "" {
 			if err := os.RemoveAll(v.dir); err != nil {
 				return err
