@@ -3,15 +3,14 @@ package wal
 import "go.etcd.io/raft/v3/raftpb"
 
 // admit validates one update and adds its frame to the batch.
-func (l *Log) admit(u *Update, size int, low bool) error {
-	w := &l.writer
+func (w *writer) admit(u *Update, size int, low bool) error {
 	if size > maxFramePayload {
 		return groupError(ErrTooLarge, u.Group, "%d bytes", size)
 	}
-	if err := l.refusal(u, low); err != nil {
+	if err := w.index.refusal(u, low); err != nil {
 		return err
 	}
-	g, err := l.target(u)
+	g, err := w.target(u)
 	if err != nil {
 		return err
 	}
@@ -22,7 +21,7 @@ func (l *Log) admit(u *Update, size int, low bool) error {
 	g.pend.counter++
 	c.counter = g.pend.counter
 	c.owner = g
-	if l.cacheable(u.Entries) {
+	if w.cacheable(u.Entries) {
 		c.entries = u.Entries
 	}
 	from := len(w.places)
@@ -51,58 +50,57 @@ func refusalOf(u *Update) refusal {
 
 // refusal refuses an update for lack of space, and what its group has
 // submitted behind a refused one: that was meant to follow it.
-func (l *Log) refusal(u *Update, low bool) error {
-	l.mu.RLock()
-	first, waiting := l.refused[u.Group]
-	l.mu.RUnlock()
+func (x *index) refusal(u *Update, low bool) error {
+	x.mu.RLock()
+	first, waiting := x.refused[u.Group]
+	x.mu.RUnlock()
 	switch {
 	case u.Remove:
 	case waiting && first != refusalOf(u):
-		l.count.refused.Add(1)
+		x.count.refused.Add(1)
 		return groupError(ErrDiskFull, u.Group, "an earlier update was refused and has not come again")
 	case low && len(u.Entries) > 0:
-		l.refuse(u)
-		return groupError(ErrDiskFull, u.Group, "%d entries refused: less than %d bytes are free in %s", len(u.Entries), l.opts.ReserveBytes, l.dir)
+		x.refuse(u)
+		return groupError(ErrDiskFull, u.Group, "%d entries refused: less than %d bytes are free in %s", len(u.Entries), x.opts.ReserveBytes, x.dir)
 	}
 	if waiting {
-		l.mu.Lock()
-		delete(l.refused, u.Group)
-		l.mu.Unlock()
+		x.mu.Lock()
+		delete(x.refused, u.Group)
+		x.mu.Unlock()
 	}
 	return nil
 }
 
 // refuse notes that an update is refused for lack of space.
-func (l *Log) refuse(u *Update) {
-	l.count.refused.Add(1)
+func (x *index) refuse(u *Update) {
+	x.count.refused.Add(1)
 	if u.Remove || (len(u.Entries) == 0 && u.HardState == nil) {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if _, ok := l.refused[u.Group]; !ok && l.groups[u.Group] != nil {
-		l.refused[u.Group] = refusalOf(u)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if _, ok := x.refused[u.Group]; !ok && x.groups[u.Group] != nil {
+		x.refused[u.Group] = refusalOf(u)
 	}
 }
 
 // target finds the group that an update is for.
-func (l *Log) target(u *Update) (*group, error) {
-	w := &l.writer
+func (w *writer) target(u *Update) (*group, error) {
 	if g := w.newborn[u.Group]; g != nil {
 		return g, nil
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+	w.index.mu.RLock()
+	defer w.index.mu.RUnlock()
 	if u.Remove {
-		if g := l.groups[u.Group]; g != nil {
+		if g := w.index.groups[u.Group]; g != nil {
 			return g, nil
 		}
 	}
-	g, err := l.groupLocked(u.Group)
+	g, err := w.index.groupLocked(u.Group)
 	if err != nil {
 		return nil, err
 	}
-	if l.groups[u.Group] == nil {
+	if w.index.groups[u.Group] == nil {
 		if w.newborn == nil {
 			w.newborn = make(map[uint64]*group)
 		}
@@ -167,4 +165,19 @@ func (g *group) validate(u *Update, c *change, batch uint64) error {
 	}
 	g.pend = p
 	return nil
+}
+
+// spaceShare is the part of the reserve that may be written between two looks
+// at the free space: what this log writes cannot use the reserve up unseen.
+const spaceShare = 16
+
+// spaceIsLow reports whether the space is low, for a batch of size bytes. A look
+// costs a system call, so there is not one for each batch.
+func (w *writer) spaceIsLow(size int) bool {
+	w.sinceLook += uint64(size)
+	if !w.look && !w.space.low.Load() && w.sinceLook < w.opts.ReserveBytes/spaceShare {
+		return false
+	}
+	w.look, w.sinceLook = false, 0
+	return w.space.check()
 }

@@ -12,10 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/dgraph-io/badger/v4"
 )
 
 // dueRecords is how many records of group 1 compactionDue stores.

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/vfs"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // Benchmarks write to the real disk: one operation is one synced batch.
@@ -69,9 +70,9 @@ func BenchmarkAppend(b *testing.B) {
 }
 
 func (l *Log) segmentCount() int {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return len(l.order)
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	return len(l.index.order)
 }
 
 func BenchmarkThousandGroups(b *testing.B) {

@@ -37,63 +37,72 @@ const passedCacheBytes = 4 << 20
 type cacheItem struct {
 	group  *group
 	upto   uint64
-	before int64 // Log.cachedEver when it came
+	before int64 // cache.ever when it came
 }
 
-// cacheLocked takes in the entries of an update and evicts the oldest
+// cache bounds the entry caches of all groups together. Guarded by index.mu.
+type cache struct {
+	opts  *Options
+	bytes int64
+	ever  int64 // bytes that the cache has taken in
+	queue []cacheItem
+	head  int
+}
+
+// add takes in the entries of an update and evicts the oldest
 // updates of all groups until the bound holds again. What came after an update counts against
 // it even if that has been dropped since: they may have come in one frame of the network, whose
 // memory the update still holds.
-func (l *Log) cacheLocked(g *group, c *change) {
+func (all *cache) add(g *group, c *change) {
 	c0 := &g.cache
 	for len(c0.entries) > 0 && c0.last() >= c.first {
 		n := len(c0.entries) - 1
-		l.cacheBytes -= int64(entrySize(c0.entries[n]))
+		all.bytes -= int64(entrySize(c0.entries[n]))
 		c0.entries[n] = nil
 		c0.entries = c0.entries[:n]
 	}
 	if len(c.entries) == 0 {
-		l.dropCacheLocked(g, c.first)
+		all.drop(g, c.first)
 		return
 	}
 	if len(c0.entries) > 0 && c0.last()+1 != c.first {
-		l.dropCacheLocked(g, c.first)
+		all.drop(g, c.first)
 	}
 	if len(c0.entries) == 0 {
 		c0.from = c.first
 	}
 	c0.entries = append(c0.entries, c.entries...)
-	l.cacheQueue = append(l.cacheQueue, cacheItem{g, c0.last(), l.cachedEver})
+	all.queue = append(all.queue, cacheItem{g, c0.last(), all.ever})
 	for _, e := range c.entries {
-		l.cacheBytes += int64(entrySize(e))
-		l.cachedEver += int64(entrySize(e))
+		all.bytes += int64(entrySize(e))
+		all.ever += int64(entrySize(e))
 	}
-	for l.cacheHead < len(l.cacheQueue) {
-		item := l.cacheQueue[l.cacheHead]
-		limit := l.opts.CacheBytes
+	for all.head < len(all.queue) {
+		item := all.queue[all.head]
+		limit := all.opts.CacheBytes
 		if c := &item.group.cache; item.upto <= c.passed || item.upto < c.from {
 			limit = min(limit, passedCacheBytes)
 		}
-		if l.cachedEver-item.before <= limit && len(l.cacheQueue)-l.cacheHead <= maxCachedUpdates {
+		if all.ever-item.before <= limit && len(all.queue)-all.head <= maxCachedUpdates {
 			break
 		}
-		l.cacheQueue[l.cacheHead] = cacheItem{}
-		l.cacheHead++
-		l.dropCacheLocked(item.group, item.upto+1)
+		all.queue[all.head] = cacheItem{}
+		all.head++
+		all.drop(item.group, item.upto+1)
 	}
-	if l.cacheHead > 64 && l.cacheHead > len(l.cacheQueue)/2 { // room is reused
-		n := copy(l.cacheQueue, l.cacheQueue[l.cacheHead:])
-		clear(l.cacheQueue[n:])
-		l.cacheQueue, l.cacheHead = l.cacheQueue[:n], 0
+	if all.head > 64 && all.head > len(all.queue)/2 { // room is reused
+		n := copy(all.queue, all.queue[all.head:])
+		clear(all.queue[n:])
+		all.queue, all.head = all.queue[:n], 0
 	}
 }
 
 // ReleaseCache tells the cache that the group's readers have passed index, so that later appends
 // evict the entries up to it sooner. They can still be read.
 func (l *Log) ReleaseCache(number, index uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if g := l.groups[number]; g != nil {
+	l.index.mu.Lock()
+	defer l.index.mu.Unlock()
+	if g := l.index.groups[number]; g != nil {
 		g.cache.passed = index
 	}
 }
@@ -101,19 +110,19 @@ func (l *Log) ReleaseCache(number, index uint64) {
 // DropCache forgets the cached entries of a group that nobody is about to read: they
 // are read from their segments if somebody does. It does not wait for a disk.
 func (l *Log) DropCache(number uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if g := l.groups[number]; g != nil {
-		l.dropCacheLocked(g, g.cache.last()+1)
+	l.index.mu.Lock()
+	defer l.index.mu.Unlock()
+	if g := l.index.groups[number]; g != nil {
+		l.index.cache.drop(g, g.cache.last()+1)
 	}
 }
 
-// dropCacheLocked forgets cached entries below first.
-func (l *Log) dropCacheLocked(g *group, first uint64) {
+// drop forgets cached entries below first.
+func (all *cache) drop(g *group, first uint64) {
 	c := &g.cache
 	n := 0
 	for n < len(c.entries) && c.from < first {
-		l.cacheBytes -= int64(entrySize(c.entries[n]))
+		all.bytes -= int64(entrySize(c.entries[n]))
 		c.entries[n] = nil
 		c.from++
 		n++

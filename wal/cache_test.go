@@ -29,19 +29,19 @@ func TestCacheIsBoundedInNumber(t *testing.T) {
 		t.Fatalf("%d hits: the oldest entry is not in the cache any more", now-hits)
 	}
 	write(10)
-	if n, first := len(l.groups[quiet].cache.entries), l.groups[busy].cache.first(); n != 0 || first != 10 {
+	if n, first := len(l.index.groups[quiet].cache.entries), l.index.groups[busy].cache.first(); n != 0 || first != 10 {
 		t.Fatalf("quiet group has %d entries in the cache, the busy one from %d on", n, first)
 	}
-	if n := len(l.cacheQueue); n > 2*maxCachedUpdates+64 {
+	if n := len(l.index.cache.queue); n > 2*maxCachedUpdates+64 {
 		t.Fatalf("queue has grown to %d", n)
 	}
 	// Bytes are bounded, too.
-	l.mu.Lock()
-	l.opts.CacheBytes = l.cacheBytes
-	l.mu.Unlock()
+	l.index.mu.Lock()
+	l.opts.CacheBytes = l.index.cache.bytes
+	l.index.mu.Unlock()
 	write(1)
-	if l.cacheBytes > l.opts.CacheBytes {
-		t.Fatalf("%d bytes are cached, at most %d may be", l.cacheBytes, l.opts.CacheBytes)
+	if l.index.cache.bytes > l.opts.CacheBytes {
+		t.Fatalf("%d bytes are cached, at most %d may be", l.index.cache.bytes, l.opts.CacheBytes)
 	}
 }
 
@@ -60,15 +60,15 @@ func TestRest(t *testing.T) {
 	if now := l.Stats().CacheHits; now != hits {
 		t.Errorf("%d entries of a group that rests come out of the cache", now-hits)
 	}
-	l.mu.RLock()
-	bytes, want := l.cacheBytes, int64(entrySize(entry(other, 1, 1, 10)))
-	l.mu.RUnlock()
+	l.index.mu.RLock()
+	bytes, want := l.index.cache.bytes, int64(entrySize(entry(other, 1, 1, 10)))
+	l.index.mu.RUnlock()
 	if bytes != want {
 		t.Errorf("%d bytes are cached, want the other group's %d", bytes, want)
 	}
 	r.must(Update{Group: rests, Entries: entries(rests, 4, 4, 1, 10)})
 	r.check(rests, 1, 4, 1, 10)
-	if first := l.groups[rests].cache.first(); first != 4 {
+	if first := l.index.groups[rests].cache.first(); first != 4 {
 		t.Errorf("the cache begins at %d, want 4", first)
 	}
 }
@@ -80,7 +80,7 @@ func TestCacheIsBoundedInAge(t *testing.T) {
 	slow, fast := r.group(), r.group()
 	r.must(Update{Group: slow, Entries: entries(slow, 1, 1, 1, 10)})
 	for i := uint64(1); i <= 8; i++ {
-		if r.log.groups[slow].cache.first() != 1 {
+		if r.log.index.groups[slow].cache.first() != 1 {
 			t.Fatalf("evicted after %d KiB", i-1)
 		}
 		r.must(Update{Group: fast, Entries: entries(fast, i, i, 1, 1<<10)})
@@ -100,7 +100,7 @@ func TestCacheEvictsPassedEntriesEarly(t *testing.T) {
 		r.must(Update{Group: g, Entries: entries(g, i, i, 1, size)})
 		r.log.ReleaseCache(g, min(i, passed))
 	}
-	if first := r.log.groups[g].cache.first(); first != passed+1 {
+	if first := r.log.index.groups[g].cache.first(); first != passed+1 {
 		t.Errorf("the cache starts at %d, want the first unread entry, %d", first, passed+1)
 	}
 	r.log.ReleaseCache(g, last)

@@ -4,20 +4,19 @@ import "slices"
 
 // carry writes the state frames of the jobs' groups, with the new manifest
 // and the entries of the victim that stay in the hot tier.
-func (l *Log) carry(jobs []moveJob) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.mu.RLock()
-	failure := l.failure
-	l.mu.RUnlock()
+func (w *writer) carry(jobs []moveJob) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.index.mu.RLock()
+	failure := w.index.failure
+	w.index.mu.RUnlock()
 	if failure != nil { // of a commit, since the move began
 		return failure
 	}
-	w := &l.writer
 	size := 0
 	var frames []stateFrame
 	for i := range jobs {
-		if f, ok := l.stateOf(&jobs[i]); ok {
+		if f, ok := w.index.stateOf(&jobs[i]); ok {
 			frames = append(frames, f)
 			size += f.size
 		}
@@ -25,9 +24,9 @@ func (l *Log) carry(jobs []moveJob) error {
 	if len(frames) == 0 {
 		return nil
 	}
-	if err := l.beginLocked(size); err != nil {
+	if err := w.beginLocked(size); err != nil {
 		for i := range jobs {
-			l.giveUp(&jobs[i])
+			w.index.giveUp(&jobs[i])
 		}
 		return err
 	}
@@ -40,12 +39,12 @@ func (l *Log) carry(jobs []moveJob) error {
 		w.changes = append(w.changes, f.change)
 		moved += f.moved
 	}
-	if err := l.writeLocked(0); err != nil {
+	if err := w.writeLocked(0); err != nil {
 		return err
 	}
-	l.count.coldMoved.Add(moved)
-	l.count.carried.Add(uint64(len(frames)))
-	l.run.wake() // to seal
+	w.count.coldMoved.Add(moved)
+	w.count.carried.Add(uint64(len(frames)))
+	w.run.wake() // to seal
 	return nil
 }
 
@@ -59,12 +58,12 @@ type stateFrame struct {
 
 // stateOf makes a group's state frame as of now; nobody else writes frames
 // meanwhile. ok is false if the group is not there any more.
-func (l *Log) stateOf(job *moveJob) (f stateFrame, ok bool) {
-	l.mu.RLock()
-	g := l.groups[job.group]
+func (x *index) stateOf(job *moveJob) (f stateFrame, ok bool) {
+	x.mu.RLock()
+	g := x.groups[job.group]
 	if g == nil {
-		l.mu.RUnlock()
-		l.giveUp(job)
+		x.mu.RUnlock()
+		x.giveUp(job)
 		return f, false
 	}
 	c := change{
@@ -93,9 +92,9 @@ func (l *Log) stateOf(job *moveJob) (f stateFrame, ok bool) {
 	}
 	f.change, f.size = c, stateSize(g)+chunkSize(&job.chunk)
 	f.runs = hotRuns(g, job.hot, &f.size)
-	l.mu.RUnlock()
+	x.mu.RUnlock()
 	if stale {
-		l.giveUp(job)
+		x.giveUp(job)
 	}
 	return f, true
 }
@@ -122,7 +121,7 @@ func addChunk(chunks []chunk, k chunk, records []ColdRecord) []chunk {
 }
 
 // hotRuns makes runs of the records that still stand where they were read, and adds
-// to size what they take. The caller holds Log.mu.
+// to size what they take. The caller holds index.mu.
 func hotRuns(g *group, records []movingRecord, size *int) (runs []rawRun) {
 	for i := range records {
 		r := &records[i]

@@ -16,7 +16,7 @@ func FormatFile(dir string) string { return path.Join(dir, formatName) }
 
 // Fail stops all writing permanently, as a failed sync does. It is for faults that only the log's
 // owner can see.
-func (l *Log) Fail(cause error) { _ = l.fail("storage", cause) }
+func (l *Log) Fail(cause error) { _ = l.index.fail("storage", cause) }
 
 // CheckFiles verifies that a restart would find the segments and the cold store that the log is using.
 // Writes to a deleted or replaced file succeed, so nothing else notices. If a file is displaced, the
@@ -25,13 +25,13 @@ func (l *Log) Fail(cause error) { _ = l.fail("storage", cause) }
 // It takes a few system calls for each segment and does not block commits. The owner calls it
 // periodically, from one goroutine.
 func (l *Log) CheckFiles() error {
-	l.mu.RLock()
-	err := l.usableLocked()
-	segments := slices.Clone(l.order)
+	l.index.mu.RLock()
+	err := l.index.usableLocked()
+	segments := slices.Clone(l.index.order)
 	for _, s := range segments {
 		s.acquire()
 	}
-	l.mu.RUnlock()
+	l.index.mu.RUnlock()
 	var displaced, unknown error
 	note := func(err error) {
 		if errors.Is(err, vfs.ErrDisplaced) {
@@ -52,7 +52,7 @@ func (l *Log) CheckFiles() error {
 		note(own.checkFiles())
 	}
 	if displaced != nil {
-		return l.fail("storage", displaced)
+		return l.index.fail("storage", displaced)
 	}
 	return unknown
 }

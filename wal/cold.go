@@ -57,6 +57,9 @@ type coldRange struct{ group, first, last uint64 }
 // coldTier is the cold store as the log uses it: opened when first needed,
 // never written again after an error, closed when nobody reads it.
 type coldTier struct {
+	*env
+	index *index
+
 	// use is held for reading by whoever works with the store, so that Close
 	// does not take its memory maps away under a reader.
 	use sync.RWMutex
@@ -71,10 +74,6 @@ type coldTier struct {
 	failed  atomic.Pointer[coldFailure] // of a write
 	refused atomic.Pointer[coldFailure] // of the last attempt to open it
 	badger  atomic.Pointer[badgerCold]  // the store, while the log has its own open
-
-	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
-	// has left; nil: none, or it must stay. Guarded by Log.reclaimMu.
-	unswept *ColdKey
 }
 
 type coldFailure struct{ error }
@@ -104,9 +103,8 @@ func (f *coldRefusal) note(err error, now time.Time) {
 	f.err, f.at, f.retryAt = err, now, now.Add(min(max(2*f.retryAt.Sub(f.at), time.Second), maxOpenPause))
 }
 
-// coldStore returns the store for reading; the caller calls release.
-func (l *Log) coldStore() (store ColdStore, release func(), err error) {
-	c := &l.cold
+// forReading returns the store for reading; the caller calls release.
+func (c *coldTier) forReading() (store ColdStore, release func(), err error) {
 	c.use.RLock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +113,7 @@ func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 		return nil, nil, ErrClosed
 	}
 	if c.store == nil {
-		if err := l.openColdLocked(); err != nil {
+		if err := c.openLocked(); err != nil {
 			c.refused.Store(&coldFailure{err})
 			c.use.RUnlock()
 			return nil, nil, err
@@ -125,34 +123,33 @@ func (l *Log) coldStore() (store ColdStore, release func(), err error) {
 	return c.store, c.use.RUnlock, nil
 }
 
-// openColdLocked opens Badger; the caller holds coldTier.mu. A store that does not
+// openLocked opens Badger; the caller holds coldTier.mu. A store that does not
 // open, on a disk that is fine, is set aside, and an empty one takes its place: what
 // was in it is damage, as the manifest says, and what comes goes cold again.
-func (l *Log) openColdLocked() error {
-	c := &l.cold
+func (c *coldTier) openLocked() error {
 	if time.Now().Before(c.refusal.retryAt) {
 		return c.refusal.err
 	}
-	if err := l.roomForMaps(); err != nil {
+	if err := c.roomForMaps(); err != nil {
 		return fmt.Errorf("the cold store is not opened: %w", err)
 	}
-	dir := path.Join(l.dir, coldDirectoryName)
-	if err := cmp.Or(vfs.MayChange(l.fs, dir), roomForCold(dir)); err != nil {
+	dir := path.Join(c.dir, coldDirectoryName)
+	if err := cmp.Or(vfs.MayChange(c.fs, dir), roomForCold(dir)); err != nil {
 		return err
 	}
-	s, err := openBadger(dir, l.logger)
+	s, err := openBadger(dir, c.logger)
 	switch {
 	case err == nil:
 	case errno.InText(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
 	case !isColdDamage(err, c.refusal.isFinal()):
-		l.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
+		c.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
 	default:
 		aside, aerr := setColdAside(dir)
-		l.logger.Error("wal: cold store does not open", "dir", dir, "error", err, "aside", aside, "aside error", aerr)
+		c.logger.Error("wal: cold store does not open", "dir", dir, "error", err, "aside", aside, "aside error", aerr)
 		if aerr == nil {
-			l.noteColdLost()
-			s, err = openBadger(dir, l.logger)
+			c.index.noteColdLost()
+			s, err = openBadger(dir, c.logger)
 		}
 	}
 	if err != nil {
@@ -175,13 +172,13 @@ func isColdDamage(err error, lasted bool) bool {
 	return !errno.InText(err, syscall.EACCES, syscall.EPERM, syscall.ENOLCK, syscall.ENODEV, syscall.ESTALE, syscall.ETIMEDOUT, syscall.ENOTCONN)
 }
 
-// retryCold tries to open a store that did not: nobody may ask for it for days, and the next refusal
+// retry tries to open a store that did not: nobody may ask for it for days, and the next refusal
 // would then pass for one that has lasted so long.
-func (l *Log) retryCold() {
-	if l.cold.refused.Load() == nil {
+func (c *coldTier) retry() {
+	if c.refused.Load() == nil {
 		return
 	}
-	if _, release, err := l.coldStore(); err == nil { // else Stats go on to say so
+	if _, release, err := c.forReading(); err == nil { // else Stats go on to say so
 		release()
 	}
 }
@@ -215,23 +212,23 @@ func probeDirectory(fsys vfs.FS, dir string) error {
 	return errors.Join(err, f.Sync(), f.Close(), fsys.Remove(probe))
 }
 
-// coldWriter returns the store for writing, unless a write to it has failed:
+// forWriting returns the store for writing, unless a write to it has failed:
 // what it holds since then is unknown.
-func (l *Log) coldWriter() (store ColdStore, release func(), err error) {
-	if f := l.cold.failed.Load(); f != nil {
+func (c *coldTier) forWriting() (store ColdStore, release func(), err error) {
+	if f := c.failed.Load(); f != nil {
 		return nil, nil, f.error
 	}
-	if own := l.cold.badger.Load(); own != nil {
+	if own := c.badger.Load(); own != nil {
 		if err := own.gate.anchor.Load().check(); errors.Is(err, vfs.ErrDisplaced) {
-			return nil, nil, l.fail("storage", err)
+			return nil, nil, c.index.fail("storage", err)
 		}
 	}
-	if l.opts.Cold == nil { // Badger that gets no file for its next memtable does not even read any more
+	if c.opts.Cold == nil { // Badger that gets no file for its next memtable does not even read any more
 		if err := spareForCold(0); err != nil {
 			return nil, nil, err
 		}
 	}
-	return l.coldStore()
+	return c.forReading()
 }
 
 func (c *coldTier) fail(err error) error {
@@ -243,18 +240,17 @@ func (c *coldTier) hasFailed() bool { return c.failed.Load() != nil || c.refused
 
 // roomForMaps checks that Badger may open or close. It writes then, through memory
 // maps: a full disk under them kills the process.
-func (l *Log) roomForMaps() error {
-	if free, err := l.fs.Free(l.dir); err == nil && free < coldMargin {
+func (c *coldTier) roomForMaps() error {
+	if free, err := c.fs.Free(c.dir); err == nil && free < coldMargin {
 		return fmt.Errorf("%w: %d bytes are free, less than %d", ErrDiskFull, free, coldMargin)
 	}
 	return nil
 }
 
-// closeCold waits for readers, and closes the store if the log has opened it. On a full
+// close waits for readers, and closes the store if the log has opened it. On a full
 // disk it leaves Badger open, which finds everything at the next start, as after a
 // crash; until this process ends, it keeps its files locked.
-func (l *Log) closeCold() error {
-	c := &l.cold
+func (c *coldTier) close() error {
 	c.use.Lock()
 	defer c.use.Unlock()
 	c.mu.Lock()
@@ -264,7 +260,7 @@ func (l *Log) closeCold() error {
 	if c.store == nil || !c.own {
 		return nil
 	}
-	if err := l.roomForMaps(); err != nil {
+	if err := c.roomForMaps(); err != nil {
 		return fmt.Errorf("the cold store is not closed: %w", err)
 	}
 	return c.store.Close()

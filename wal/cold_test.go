@@ -147,7 +147,7 @@ func TestBadgerUnderLog(t *testing.T) {
 	if s := r.log.Stats(); s.ColdEntries != 0 {
 		t.Fatalf("stats %+v", s)
 	}
-	store, release, err := r.log.coldStore()
+	store, release, err := r.log.cold.forReading()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func badgerLog(t *testing.T) (r *rig, lagging uint64, open func() *rig) {
 func (r *rig) goCold(group uint64) {
 	r.t.Helper()
 	busy := r.group()
-	for i := uint64(1); r.log.groups[group].first <= r.log.groups[group].committed(); i++ {
+	for i := uint64(1); r.log.index.groups[group].first <= r.log.index.groups[group].committed(); i++ {
 		r.must(Update{Group: busy, Entries: entries(busy, i, i, 1, 2000), HardState: hard(1, 1, i), Compact: &Mark{max(i, 5) - 5, 1}})
 		r.reclaimAll()
 		if i > 1000 {
@@ -376,7 +376,7 @@ func TestColdFailureFreesNothing(t *testing.T) {
 	}
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 10, 1, 500), HardState: hard(1, 1, 10)})
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	if more, err := r.log.Reclaim(); !more || err != nil { // the empty first segment

@@ -78,12 +78,12 @@ func TestColdCompactionIsBounded(t *testing.T) {
 	large := r.group()
 	r.writeCold(large, 2*maxColdCompacted)
 	r.must(Update{Group: large, Remove: true})
-	store, release, err := r.log.coldStore()
+	store, release, err := r.log.cold.forReading()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer release()
-	if compacts, err := r.log.mayCompactCold(store.(*badgerCold), 0); compacts || err != nil {
+	if compacts, err := r.log.reclaimer.mayCompactCold(store.(*badgerCold), 0); compacts || err != nil {
 		t.Errorf("compacts: %t, %v", compacts, err)
 	}
 }
@@ -155,12 +155,12 @@ func TestTrashGoesInSteps(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	cold := &countingCold{MemCold: r.cold}
-	r.log.cold.store, r.log.cold.unswept = cold, nil
-	if err := r.log.rollLocked(0); err != nil {
+	r.log.cold.store, r.log.reclaimer.unswept = cold, nil
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	const all = 3*trashStep + 15
-	r.log.trash = []coldRange{{1, 1, 5}, {1, 6, all - 5}, {2, 1, 5}}
+	r.log.index.trash = []coldRange{{1, 1, 5}, {1, 6, all - 5}, {2, 1, 5}}
 	if more, err := r.log.Reclaim(); !more || err != nil || r.log.Stats().SegmentsFreed != 1 || cold.deleted > 0 {
 		t.Fatalf("%v, %v, %d deleted, %+v", more, err, cold.deleted, r.log.Stats())
 	}
@@ -190,7 +190,7 @@ func TestColdTrashOutlivesARestart(t *testing.T) {
 	}
 	withStore := func(f func(ColdStore) error) {
 		t.Helper()
-		store, release, err := r.log.coldStore()
+		store, release, err := r.log.cold.forReading()
 		if err == nil {
 			defer release()
 			err = f(store)

@@ -57,8 +57,8 @@ func TestUncommittedTailMoves(t *testing.T) {
 			r.crash(memfs.LoseAll)
 		}
 	}
-	if r.log.order[0].number < 8 || r.cold.Len() != 2 {
-		t.Fatalf("oldest segment %d, %d cold records", r.log.order[0].number, r.cold.Len())
+	if r.log.index.order[0].number < 8 || r.cold.Len() != 2 {
+		t.Fatalf("oldest segment %d, %d cold records", r.log.index.order[0].number, r.cold.Len())
 	}
 	r.crash(memfs.LoseAll)
 	r.check(stuck, 4, 6, 2, 400)
@@ -68,12 +68,12 @@ func TestUncommittedTailMoves(t *testing.T) {
 	// Committed at last, they go cold behind the first two, as one range.
 	r.must(Update{Group: stuck, HardState: hard(2, 1, 6)})
 	r.log.opts.HotBytes = -1 << 20
-	for r.log.groups[stuck].first < 7 {
+	for r.log.index.groups[stuck].first < 7 {
 		if _, err := r.log.Reclaim(); err != nil {
 			t.Fatal(err)
 		}
-		if r.log.order[0] == r.log.writer.active {
-			if err := r.log.rollLocked(0); err != nil {
+		if r.log.index.order[0] == r.log.writer.active {
+			if err := r.log.writer.rollLocked(0); err != nil {
 				t.Fatal(err)
 			}
 		}

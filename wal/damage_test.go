@@ -178,7 +178,7 @@ func everyKind(t *testing.T, r *rig) map[uint64]string {
 		Update{Group: installed, Compact: &Mark{100, 9}, HardState: hard(9, 0, 100), Meta: []byte("snapshot")})
 	// The first segment goes: its votes are carried, its entries turn cold.
 	r.log.opts.HotBytes = -1 << 20
-	for r.log.order[0].number == 1 {
+	for r.log.index.order[0].number == 1 {
 		if _, err := r.log.Reclaim(); err != nil {
 			t.Fatal(err)
 		}
@@ -189,7 +189,7 @@ func everyKind(t *testing.T, r *rig) map[uint64]string {
 	r.must(Update{Group: compacted, Compact: &Mark{3, 2}})
 	r.must(Update{Group: busy, Entries: entries(busy, 2, 4, 2, 12), HardState: hard(2, 2, 2)})
 	r.must(Update{Group: installed, Entries: entries(installed, 101, 102, 9, 8)})
-	if s := r.log.Stats(); s.ColdEntries != 4 || r.log.order[0].number == 1 {
+	if s := r.log.Stats(); s.ColdEntries != 4 || r.log.index.order[0].number == 1 {
 		t.Fatalf("the test does not reach the cold store: %+v", s)
 	}
 	want := map[uint64]string{}
@@ -344,7 +344,7 @@ func TestDamageInOneFrame(t *testing.T) {
 		}
 	}
 	r.log.opts.HotBytes = -1 << 20
-	for r.log.order[0].name == seg {
+	for r.log.index.order[0].name == seg {
 		if _, err := r.log.Reclaim(); err != nil {
 			t.Fatal(err)
 		}
@@ -388,7 +388,7 @@ func (r *rig) reclaimAll() {
 func TestMissingNewestSegment(t *testing.T) {
 	t.Parallel()
 	for name, roll := range map[string]func(*rig) error{
-		"of a full log":   func(r *rig) error { return r.log.rollLocked(0) },
+		"of a full log":   func(r *rig) error { return r.log.writer.rollLocked(0) },
 		"of a later life": func(r *rig) error { r.reopen(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -105,11 +105,11 @@ func TestOnDisk(t *testing.T) {
 		if l.Stats().SegmentsReused < 6 {
 			t.Fatalf("segments of %d bytes are not used again: %+v", size, l.Stats())
 		}
-		l.reclaimMu.Lock()
-		l.flushMu.Lock()
-		files, open := len(l.order)+len(l.writer.spares), openDescriptors(t, dir)
-		l.flushMu.Unlock()
-		l.reclaimMu.Unlock()
+		l.reclaimer.mu.Lock()
+		l.writer.mu.Lock()
+		files, open := len(l.index.order)+len(l.spares.files), openDescriptors(t, dir)
+		l.writer.mu.Unlock()
+		l.reclaimer.mu.Unlock()
 		if len(open) > files+1 {
 			t.Errorf("%d descriptors for %d files: %v", len(open), files, open)
 		}

@@ -24,6 +24,10 @@
 // entries never go cold, since they may still be overwritten. Most entries are compacted
 // away before any of this.
 //
+// Log only declares the API. Its state belongs to the queue, the index (index.go, group.go, cache.go),
+// the writer (flush.go, admit.go, roll.go, carry.go), the reclaimer (reclaim.go, moving.go, trash.go, pace.go),
+// the cold tier (cold.go, readcold.go), the spare files (spare.go) and the free space (space.go).
+//
 // # Files
 //
 //	FORMAT                 format version, identity of the log (random)

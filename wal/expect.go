@@ -20,7 +20,7 @@ type Position struct {
 
 // Position returns how far the log is durable. It also works after Close.
 func (l *Log) Position() Position {
-	return Position{Identity: l.identity, Segment: l.newestSegment.Load(), Batch: l.newestBatch.Load()}
+	return Position{Identity: l.identity, Segment: l.writer.newestSegment.Load(), Batch: l.writer.newestBatch.Load()}
 }
 
 // Expectation is what the caller of OpenExpecting knows about the log from elsewhere.
@@ -71,7 +71,7 @@ func (r *recovery) checkEnd(numbers []uint64) {
 func (r *recovery) findings() Findings {
 	l := r.l
 	f := Findings{Identity: l.identity, Groups: l.Groups(), UnknownGroup: r.unknownGroup}
-	for number := range l.suspects {
+	for number := range l.index.suspects {
 		if !r.quarantined[number] {
 			f.Quarantined++
 		}
@@ -79,9 +79,9 @@ func (r *recovery) findings() Findings {
 	switch {
 	case r.missing != nil && (f.Quarantined > 0 || r.epoch > r.tableEpoch):
 		f.Missing = r.missing
-	case f.Quarantined > 0 && len(r.damages) == 0 && l.order[0].number > 1:
+	case f.Quarantined > 0 && len(r.damages) == 0 && l.index.order[0].number > 1:
 		// Only the groups that needed it show that one old segment too many is gone.
-		f.Missing = &DamageError{File: segmentName(l.order[0].number - 1), Offset: -1, Reason: "segment is missing"}
+		f.Missing = &DamageError{File: segmentName(l.index.order[0].number - 1), Offset: -1, Reason: "segment is missing"}
 	}
 	f.ColdMissing = l.isColdMissing()
 	return f
@@ -89,7 +89,7 @@ func (r *recovery) findings() Findings {
 
 // isColdMissing is false if the file system cannot tell: opening the store reports that fault.
 func (l *Log) isColdMissing() bool {
-	if l.opts.Cold != nil || len(l.liveColdRanges()) == 0 {
+	if l.opts.Cold != nil || len(l.index.liveColdRanges()) == 0 {
 		return false
 	}
 	there, err := HasCold(l.fs, l.dir)
@@ -97,11 +97,11 @@ func (l *Log) isColdMissing() bool {
 }
 
 // liveColdRanges lists what intact groups have in the cold store.
-func (l *Log) liveColdRanges() []ColdRangeInfo {
-	ranges := l.ColdRanges()
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return slices.DeleteFunc(ranges, func(c ColdRangeInfo) bool { return l.suspects[c.Group] != nil })
+func (x *index) liveColdRanges() []ColdRangeInfo {
+	ranges := x.coldRanges()
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return slices.DeleteFunc(ranges, func(c ColdRangeInfo) bool { return x.suspects[c.Group] != nil })
 }
 
 // lossStep is added to the next group number by every recovery that may have missed a group.
@@ -110,7 +110,7 @@ const lossStep = 1 << 32
 // MayHaveLost reports whether a group that the log does not know may be unknown because part of the
 // log was lost, at this start or an earlier one. If not, the group was removed or never written.
 func (l *Log) MayHaveLost(group uint64) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return group/lossStep != l.next/lossStep
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	return group/lossStep != l.index.next/lossStep
 }

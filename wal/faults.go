@@ -21,10 +21,10 @@ func (l *Log) Faults() Faults {
 	if failure := cmp.Or(l.cold.failed.Load(), l.cold.refused.Load()); failure != nil {
 		f.Cold = failure.error
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	for number, spans := range l.lost {
-		g, before := l.groups[number], f.LostEntries
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	for number, spans := range l.index.lost {
+		g, before := l.index.groups[number], f.LostEntries
 		if g == nil {
 			continue
 		}
@@ -47,32 +47,32 @@ type span struct{ first, last uint64 }
 const maxLostSpans = 64
 
 // noteLostLocked records lost entries.
-func (l *Log) noteLostLocked(group uint64, lost span) {
-	spans := without(l.lost[group], lost)
+func (x *index) noteLostLocked(group uint64, lost span) {
+	spans := without(x.lost[group], lost)
 	if n := len(spans) - 1; n >= 0 && spans[n].last < lost.first && (spans[n].last+1 == lost.first || n+1 >= maxLostSpans) {
 		spans[n].last = lost.last
 	} else {
 		spans = append(spans, lost)
 	}
-	l.lost[group] = spans
+	x.lost[group] = spans
 }
 
 // noteColdLost records that everything in the cold store is lost.
-func (l *Log) noteColdLost() {
-	ranges := l.liveColdRanges()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (x *index) noteColdLost() {
+	ranges := x.liveColdRanges()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	for _, c := range ranges {
-		l.noteLostLocked(c.Group, span{c.First, c.Last})
+		x.noteLostLocked(c.Group, span{c.First, c.Last})
 	}
 }
 
 // noteRepaired records that entries can be read again.
-func (l *Log) noteRepaired(group uint64, repaired span) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lost[group] = without(l.lost[group], repaired); len(l.lost[group]) == 0 {
-		delete(l.lost, group)
+func (x *index) noteRepaired(group uint64, repaired span) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.lost[group] = without(x.lost[group], repaired); len(x.lost[group]) == 0 {
+		delete(x.lost, group)
 	}
 }
 

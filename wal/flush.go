@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -13,8 +14,19 @@ import (
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
-// writer is the batch that is being made. Guarded by Log.flushMu, but for settled.
+// writer makes batches and appends them to the newest segment.
 type writer struct {
+	*env
+	queue  *queue
+	space  *space
+	index  *index
+	spares *sparePool
+
+	newestSegment, newestBatch atomic.Uint64 // see Position
+
+	// mu is held while a batch is made and written. It guards the fields below, but for settled.
+	mu sync.Mutex
+
 	active   *segment // nil: none could be made yet
 	seq      uint64   // of the last batch written
 	chain    uint32
@@ -24,9 +36,7 @@ type writer struct {
 	// What head and seals need to know.
 	nextNumber uint64 // of the next segment
 	lastEnd    int64  // of the segment before, if active is nil
-	spares     []spare
-	trimming   sync.WaitGroup // spares that are being removed without flushMu
-	sinceTable int64          // bytes written since the last table
+	sinceTable int64  // bytes written since the last table
 
 	// The free space is looked at when look is set, or so much was written.
 	look      bool
@@ -54,15 +64,14 @@ type writer struct {
 // if none was waiting. The error is the log's, if nothing of the batch could
 // be written: ErrFailed for good, ErrDiskFull if no segment could be made.
 // Refusals of single updates are told to done alone.
-func (l *Log) Flush() (n int, err error) { return l.flush(true) }
+func (l *Log) Flush() (n int, err error) { return l.writer.flush(true) }
 
 // flush is Flush. look says whether the free space is looked at in every case.
-func (l *Log) flush(look bool) (n int, err error) {
-	w := &l.writer
-	l.flushMu.Lock()
+func (w *writer) flush(look bool) (n int, err error) {
+	w.mu.Lock()
 	w.look = w.look || look
-	n, err = l.flushLocked()
-	l.flushMu.Unlock()
+	n, err = w.flushLocked()
+	w.mu.Unlock()
 	slices.SortFunc(w.settled, func(a, b *submission) int { return cmp.Compare(a.seq, b.seq) })
 	for _, s := range w.settled {
 		s.done(s.err)
@@ -72,31 +81,30 @@ func (l *Log) flush(look bool) (n int, err error) {
 	return n, err
 }
 
-func (l *Log) flushLocked() (int, error) {
-	w := &l.writer
-	w.taken, _ = l.queue.collect(w.taken[:0], int(l.opts.GroupQuota), l.opts.batchLimit())
+func (w *writer) flushLocked() (int, error) {
+	w.taken, _ = w.queue.collect(w.taken[:0], int(w.opts.GroupQuota), w.opts.batchLimit())
 	n := len(w.taken)
 	if n == 0 {
-		l.mu.RLock()
-		defer l.mu.RUnlock()
-		return 0, l.failure
+		w.index.mu.RLock()
+		defer w.index.mu.RUnlock()
+		return 0, w.index.failure
 	}
-	l.mu.RLock()
-	err := l.failure
-	l.mu.RUnlock()
+	w.index.mu.RLock()
+	err := w.index.failure
+	w.index.mu.RUnlock()
 	switch {
 	case err != nil:
 	case w.tooLate:
 		err = ErrClosed
 	default:
-		err = l.flushTaken()
+		err = w.flushTaken()
 	}
 	for i := range w.taken {
 		w.settle(w.taken[i].sub, err)
 	}
 	if errors.Is(err, ErrFailed) {
 		for {
-			w.taken, _ = l.queue.collect(w.taken[:0], maxFramePayload, maxFramePayload)
+			w.taken, _ = w.queue.collect(w.taken[:0], maxFramePayload, maxFramePayload)
 			if len(w.taken) == 0 {
 				break
 			}
@@ -122,19 +130,18 @@ func (w *writer) settle(s *submission, err error) {
 
 // flushTaken writes what was taken from the queue as one batch. Faults of
 // single updates go to their submissions.
-func (l *Log) flushTaken() error {
-	w := &l.writer
+func (w *writer) flushTaken() error {
 	size := 0
 	for i := range w.taken {
 		if w.taken[i].size <= maxFramePayload {
 			size += w.taken[i].size
 		}
 	}
-	low := l.spaceWithoutSpares(size)
-	if err := l.beginLocked(size); err != nil {
+	low := w.spaceWithoutSpares(size)
+	if err := w.beginLocked(size); err != nil {
 		for i := range w.taken {
 			if u := w.taken[i].update; u != nil && errors.Is(err, ErrDiskFull) {
-				l.refuse(u)
+				w.index.refuse(u)
 			}
 		}
 		return err
@@ -144,23 +151,22 @@ func (l *Log) flushTaken() error {
 		if u == nil {
 			continue
 		}
-		if err := l.admit(u, w.taken[i].size, low); err != nil {
+		if err := w.admit(u, w.taken[i].size, low); err != nil {
 			w.taken[i].sub.err = cmp.Or(w.taken[i].sub.err, err)
 		}
 	}
-	if w.frames == 0 && !l.shortOfNumbers() {
+	if w.frames == 0 && !w.index.shortOfNumbers() {
 		return nil
 	}
-	return l.writeLocked(0)
+	return w.writeLocked(0)
 }
 
 // beginLocked starts a batch of at most size bytes of frames: in a new
 // segment if the active one has no room.
-func (l *Log) beginLocked(size int) error {
-	w := &l.writer
+func (w *writer) beginLocked(size int) error {
 	need := int64(batchHeaderSize + size + frameHeaderSize + 16 + batchAlign)
 	if w.active == nil || w.active.end+need > w.active.size {
-		if err := l.rollLocked(need); err != nil {
+		if err := w.rollLocked(need); err != nil {
 			return err
 		}
 	}
@@ -219,11 +225,10 @@ func (w *writer) sum(flags uint32) uint32 {
 }
 
 // writeLocked writes the batch that was made, syncs it, and makes it visible.
-func (l *Log) writeLocked(flags uint32) error {
-	w := &l.writer
-	l.raiseCeiling()
+func (w *writer) writeLocked(flags uint32) error {
+	w.raiseCeiling()
 	if w.active.end+int64(len(w.buf)) > w.active.size {
-		return l.fail("write", fmt.Errorf("batch of %d bytes does not fit into %s", len(w.buf), w.active.name))
+		return w.index.fail("write", fmt.Errorf("batch of %d bytes does not fit into %s", len(w.buf), w.active.name))
 	}
 	chain := w.sum(flags)
 	for len(w.buf)%batchAlign != 0 {
@@ -231,26 +236,26 @@ func (l *Log) writeLocked(flags uint32) error {
 	}
 	began := time.Now()
 	if _, err := w.active.file.WriteAt(w.padded(), w.active.end); err != nil {
-		return l.fail("write "+w.active.name, err)
+		return w.index.fail("write "+w.active.name, err)
 	}
 	if err := w.active.file.SyncData(); err != nil {
-		return l.fail("sync "+w.active.name, err)
+		return w.index.fail("sync "+w.active.name, err)
 	}
-	if l.opts.Syncs != nil {
-		l.opts.Syncs.Observe(time.Since(began))
+	if w.opts.Syncs != nil {
+		w.opts.Syncs.Observe(time.Since(began))
 	}
 	w.seq++
 	w.chain = chain
 	w.unsealed = flags&flagSealBatch == 0
 	if w.unsealed {
-		l.newestBatch.Store(w.seq)
+		w.newestBatch.Store(w.seq)
 	}
 	w.active.newestBatch.Store(w.active.end)
 	w.sinceTable += int64(len(w.buf))
-	l.count.batches.Add(1)
-	l.count.frames.Add(uint64(w.frames))
-	l.count.bytes.Add(uint64(len(w.buf)))
-	err := l.publish()
+	w.count.batches.Add(1)
+	w.count.frames.Add(uint64(w.frames))
+	w.count.bytes.Add(uint64(len(w.buf)))
+	err := w.publish()
 	if cap(w.buf) > 4*maxBatchBytes {
 		w.buf = nil
 	}
@@ -277,13 +282,12 @@ func (w *writer) padded() []byte {
 var zeros [vfs.DirectBlock]byte
 
 // publish makes a durable batch visible.
-func (l *Log) publish() error {
-	w := &l.writer
+func (w *writer) publish() error {
 	var broken error
-	l.mu.Lock()
-	failure := l.failure // CheckFiles may have failed the log during the write
+	w.index.mu.Lock()
+	failure := w.index.failure // CheckFiles may have failed the log during the write
 	if failure != nil {
-		l.mu.Unlock()
+		w.index.mu.Unlock()
 		return failure
 	}
 	w.active.end += int64(len(w.buf))
@@ -291,38 +295,38 @@ func (l *Log) publish() error {
 		c := &w.changes[i]
 		g := c.owner
 		if c.counter == 1 && c.typ == frameUpdate {
-			delete(l.allocated, g.number)
-			l.groups[g.number] = g
+			delete(w.index.allocated, g.number)
+			w.index.groups[g.number] = g
 		}
-		if err := l.applyLocked(g, c, w.active); err != nil && broken == nil {
+		if err := w.index.applyLocked(g, c, w.active); err != nil && broken == nil {
 			broken = groupError(err, g.number, "frame %d", c.counter)
 		}
 	}
 	if w.ceiling != 0 {
-		l.ceiling = w.ceiling
+		w.index.ceiling = w.ceiling
 	}
 	// The reclaimer looks at every group: wake it for news only.
-	stale := len(l.trash) > w.trashSeen
-	w.trashSeen = len(l.trash)
-	if oldest := l.order[0]; oldest != w.active && l.mostlyFree(oldest) && oldest.number != w.staleSeen {
+	stale := len(w.index.trash) > w.trashSeen
+	w.trashSeen = len(w.index.trash)
+	if oldest := w.index.order[0]; oldest != w.active && w.mostlyFree(oldest) && oldest.number != w.staleSeen {
 		stale, w.staleSeen = true, oldest.number
 	}
-	l.mu.Unlock()
+	w.index.mu.Unlock()
 	if broken != nil {
 		// validate let pass what apply cannot do: memory and disk differ.
-		return l.fail("apply", broken)
+		return w.index.fail("apply", broken)
 	}
 	if stale {
-		l.run.wakeReclaim()
+		w.run.wakeReclaim()
 	}
 	return nil
 }
 
 // cacheable reports whether an update's entries are worth keeping.
-func (l *Log) cacheable(entries []*raftpb.Entry) bool {
+func (e *env) cacheable(entries []*raftpb.Entry) bool {
 	total := 0
 	for _, e := range entries {
 		total += entrySize(e)
 	}
-	return len(entries) > 0 && int64(total) <= l.opts.CacheBytes/2
+	return len(entries) > 0 && int64(total) <= e.opts.CacheBytes/2
 }

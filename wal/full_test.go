@@ -64,7 +64,7 @@ func TestDeadSegmentsGoFromAFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(o *Options) { o.SegmentSize = 16 << 10 })
 	dead, last := r.group(), uint64(0)
-	for len(r.log.order) < 4 {
+	for len(r.log.index.order) < 4 {
 		last++
 		r.must(Update{Group: dead, Entries: entries(dead, last, last, 1, 1000)})
 	}
@@ -74,7 +74,7 @@ func TestDeadSegmentsGoFromAFullDisk(t *testing.T) {
 	}
 	r.must(Update{Group: dead, Remove: true})
 	r.reclaimAll()
-	if n := len(r.log.order); n > 1 {
+	if n := len(r.log.index.order); n > 1 {
 		t.Errorf("%d segments are left", n)
 	}
 }
@@ -141,7 +141,7 @@ func TestDirectoryWithoutDescriptor(t *testing.T) {
 		})
 		r.fill(5)
 		r.fs.SetFault(nil)
-		if files, known := len(r.spareFiles()), len(r.log.writer.spares); files != known {
+		if files, known := len(r.spareFiles()), len(r.log.spares.files); files != known {
 			t.Errorf("%d spare files, the log knows of %d", files, known)
 		}
 		r.reopen()
@@ -293,7 +293,7 @@ func TestRoomyDisk(t *testing.T) {
 		t.Fatalf("%d entries moved, with room for all", n)
 	}
 	r.fs.SetCapacity(r.fs.Used() + 80<<10)
-	r.log.checkSpace()
+	r.log.space.check()
 	r.reclaimAll()
 	if s := r.log.Stats(); s.ColdMoved == 0 || s.SegmentBytes > 64<<10+20<<10+16<<10 {
 		t.Errorf("with 80 KiB free: %d entries moved, segments hold %d KiB", s.ColdMoved, s.SegmentBytes>>10)
@@ -311,11 +311,11 @@ func TestLastRoomIsNotCarriedAway(t *testing.T) {
 	for i := uint64(1); i <= 12; i++ {
 		r.must(Update{Group: quiet, Entries: entries(quiet, i, i, 1, entry)})
 	}
-	for i := uint64(1); len(r.log.order) < 9 || r.log.writer.active.end < segment/2; i++ {
+	for i := uint64(1); len(r.log.index.order) < 9 || r.log.writer.active.end < segment/2; i++ {
 		r.must(Update{Group: busy, Entries: entries(busy, i, i, 1, entry), HardState: hard(1, 1, i), Compact: &Mark{i - 1, 1}})
 	}
 	r.fs.SetCapacity(r.fs.Used())
-	r.log.checkSpace()
+	r.log.space.check()
 	before := r.log.writer.active.end
 	if _, err := r.log.Reclaim(); err != nil || r.log.writer.active.end != before {
 		t.Errorf("%d bytes are moved: %v", r.log.writer.active.end-before, err)

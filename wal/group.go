@@ -10,7 +10,7 @@ import (
 
 // group is what the log knows of one group. Its log is, in this order: what
 // was compacted (up to mark), what is cold (chunks), what is hot (places).
-// Guarded by Log.mu; written only by who holds Log.flushMu as well.
+// Guarded by index.mu; written only by who holds writer.mu as well.
 type group struct {
 	number  uint64
 	counter uint64 // frames written
@@ -34,7 +34,7 @@ type group struct {
 }
 
 // pendingState is the group as it will be when the batch that is being made
-// is durable. Guarded by Log.flushMu.
+// is durable. Guarded by writer.mu.
 type pendingState struct {
 	batch   uint64 // for which batch it is valid
 	counter uint64
@@ -88,24 +88,24 @@ func (g *group) chunk(index uint64) (*chunk, bool) {
 // apply makes the change of a frame that is durable, in segment seg. It says
 // why not if the frame contradicts what is known, which only recovery of a
 // damaged log can see.
-func (l *Log) applyLocked(g *group, c *change, seg *segment) error {
+func (x *index) applyLocked(g *group, c *change, seg *segment) error {
 	g.counter = c.counter
 	if c.flags&flagRemove != 0 {
-		l.forgetLocked(g)
+		x.forgetLocked(g)
 		return nil
 	}
 	if c.typ == frameState {
-		return l.applyStateLocked(g, c, seg)
+		return x.applyStateLocked(g, c, seg)
 	}
 	if c.counter == 1 {
 		g.partial = false
-		l.rebaseLocked(g, seg)
+		x.rebaseLocked(g, seg)
 	}
 	if c.flags&flagCompact != 0 {
-		l.compactLocked(g, c.mark, c.flags&flagRestart != 0)
+		x.compactLocked(g, c.mark, c.flags&flagRestart != 0)
 	}
 	if c.flags&flagEntries != 0 {
-		if err := l.appendLocked(g, c, seg); err != nil {
+		if err := x.appendLocked(g, c, seg); err != nil {
 			return err
 		}
 	}
@@ -121,12 +121,12 @@ func (l *Log) applyLocked(g *group, c *change, seg *segment) error {
 	return nil
 }
 
-func (l *Log) appendLocked(g *group, c *change, seg *segment) error {
+func (x *index) appendLocked(g *group, c *change, seg *segment) error {
 	if c.first < g.first {
 		if !g.partial {
 			return fmt.Errorf("entries from index %d overwrite what starts at %d", c.first, g.first)
 		}
-		l.releaseLocked(g.places)
+		x.releaseLocked(g.places)
 		g.places, g.first = nil, c.first
 	}
 	if c.first > g.last()+1 {
@@ -136,42 +136,42 @@ func (l *Log) appendLocked(g *group, c *change, seg *segment) error {
 		g.first = c.first
 	}
 	keep := c.first - g.first
-	l.releaseLocked(g.places[keep:])
+	x.releaseLocked(g.places[keep:])
 	g.places = append(g.places[:keep], c.places...)
 	seg.live += len(c.places)
 	for i := range c.places {
 		seg.liveBytes += int64(c.places[i].size)
 	}
-	l.cacheLocked(g, c)
+	x.cache.add(g, c)
 	return nil
 }
 
 // compactLocked forgets entries up to the mark, or, with restart, all of them.
-func (l *Log) compactLocked(g *group, m Mark, restart bool) {
+func (x *index) compactLocked(g *group, m Mark, restart bool) {
 	if restart {
-		l.trashLocked(g, g.chunks)
-		l.releaseLocked(g.places)
+		x.trashLocked(g, g.chunks)
+		x.releaseLocked(g.places)
 		g.chunks, g.places, g.first = nil, nil, m.Index+1
-		l.dropCacheLocked(g, g.cache.last()+1)
+		x.cache.drop(g, g.cache.last()+1)
 	}
 	g.mark = m
 	dead := 0
 	for dead < len(g.chunks) && g.chunks[dead].last <= m.Index {
 		dead++
 	}
-	l.trashLocked(g, g.chunks[:dead])
+	x.trashLocked(g, g.chunks[:dead])
 	g.chunks = slices.Delete(g.chunks, 0, dead)
-	l.trimLocked(g, m.Index+1)
-	l.dropCacheLocked(g, m.Index+1)
+	x.trimLocked(g, m.Index+1)
+	x.cache.drop(g, m.Index+1)
 }
 
 // trimLocked makes first the lowest hot index at least.
-func (l *Log) trimLocked(g *group, first uint64) {
+func (x *index) trimLocked(g *group, first uint64) {
 	if first <= g.first {
 		return
 	}
 	n := min(first-g.first, uint64(len(g.places)))
-	l.releaseLocked(g.places[:n])
+	x.releaseLocked(g.places[:n])
 	g.places, g.first = g.places[n:], first
 	// A slice that is only ever cut at the front keeps what it lost until it grows.
 	if spare := int(n) + cap(g.places) - len(g.places); len(g.places) == 0 {
@@ -181,8 +181,8 @@ func (l *Log) trimLocked(g *group, first uint64) {
 	}
 }
 
-func (l *Log) applyStateLocked(g *group, c *change, seg *segment) error {
-	l.rebaseLocked(g, seg)
+func (x *index) applyStateLocked(g *group, c *change, seg *segment) error {
+	x.rebaseLocked(g, seg)
 	g.mark, g.hs = c.mark, c.hs
 	if c.flags&flagMeta != 0 {
 		g.meta = slices.Clone(c.meta)
@@ -192,7 +192,7 @@ func (l *Log) applyStateLocked(g *group, c *change, seg *segment) error {
 	g.chunks = c.chunks
 	if c.flags&flagSuspect != 0 {
 		if g.suspect == nil {
-			l.setAsideLocked(g, &Suspect{Group: g.number, Why: c.reason, Offset: -1})
+			x.setAsideLocked(g, &Suspect{Group: g.number, Why: c.reason, Offset: -1})
 		}
 		g.partial = false
 		return nil
@@ -207,7 +207,7 @@ func (l *Log) applyStateLocked(g *group, c *change, seg *segment) error {
 	if len(g.places) == 0 {
 		g.first = first
 	}
-	l.trimLocked(g, first)
+	x.trimLocked(g, first)
 	// Holes stand for entries that an earlier segment held; what carries them
 	// to a later one follows, or they are lost.
 	if g.first > first {
@@ -227,7 +227,7 @@ func (l *Log) applyStateLocked(g *group, c *change, seg *segment) error {
 			if old[0].seg != 0 && old[0].term != p.term {
 				return fmt.Errorf("carried index %d has term %d, not %d", at, p.term, old[0].term)
 			}
-			l.releaseLocked(old)
+			x.releaseLocked(old)
 			old[0] = p
 			seg.live++
 			seg.liveBytes += int64(p.size)
@@ -237,28 +237,28 @@ func (l *Log) applyStateLocked(g *group, c *change, seg *segment) error {
 	return nil
 }
 
-// setAsideLocked makes a suspect of a group of l.groups, until it is removed.
-func (l *Log) setAsideLocked(g *group, why *Suspect) {
+// setAsideLocked makes a suspect of a group of x.groups, until it is removed.
+func (x *index) setAsideLocked(g *group, why *Suspect) {
 	g.suspect = why
-	l.suspects[g.number] = g
+	x.suspects[g.number] = g
 }
 
 // forgetLocked removes a group and all that it holds.
-func (l *Log) forgetLocked(g *group) {
-	l.releaseLocked(g.places)
-	l.trashLocked(g, g.chunks)
-	l.dropCacheLocked(g, g.cache.last()+1)
-	l.rebaseLocked(g, nil)
+func (x *index) forgetLocked(g *group) {
+	x.releaseLocked(g.places)
+	x.trashLocked(g, g.chunks)
+	x.cache.drop(g, g.cache.last()+1)
+	x.rebaseLocked(g, nil)
 	g.places, g.chunks = nil, nil
-	delete(l.groups, g.number)
-	delete(l.suspects, g.number)
-	delete(l.refused, g.number)
-	delete(l.lost, g.number)
+	delete(x.groups, g.number)
+	delete(x.suspects, g.number)
+	delete(x.refused, g.number)
+	delete(x.lost, g.number)
 }
 
 // rebaseLocked notes that seg has the frame that a recovery can start g from.
-func (l *Log) rebaseLocked(g *group, seg *segment) {
-	if s := l.segments[g.base]; s != nil {
+func (x *index) rebaseLocked(g *group, seg *segment) {
+	if s := x.segments[g.base]; s != nil {
 		s.bases--
 	}
 	g.base = 0
@@ -269,14 +269,14 @@ func (l *Log) rebaseLocked(g *group, seg *segment) {
 }
 
 // releaseLocked takes entries off the count of what their segments hold.
-func (l *Log) releaseLocked(places []place) {
+func (x *index) releaseLocked(places []place) {
 	var s *segment
 	for i := range places {
 		if places[i].seg == 0 {
 			continue
 		}
 		if s == nil || s.number != uint64(places[i].seg) {
-			s = l.segments[uint64(places[i].seg)]
+			s = x.segments[uint64(places[i].seg)]
 		}
 		if s != nil {
 			s.live--
@@ -285,9 +285,9 @@ func (l *Log) releaseLocked(places []place) {
 	}
 }
 
-func (l *Log) trashLocked(g *group, chunks []chunk) {
+func (x *index) trashLocked(g *group, chunks []chunk) {
 	for i := range chunks {
-		l.trash = append(l.trash, coldRange{group: g.number, first: chunks[i].first, last: chunks[i].last})
+		x.trash = append(x.trash, coldRange{group: g.number, first: chunks[i].first, last: chunks[i].last})
 	}
 }
 

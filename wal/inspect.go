@@ -17,10 +17,10 @@ type SegmentInfo struct {
 // Segments lists the segments, oldest first. The last one was started by this
 // Open, if Open could.
 func (l *Log) Segments() []SegmentInfo {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	out := make([]SegmentInfo, 0, len(l.order))
-	for _, s := range l.order {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	out := make([]SegmentInfo, 0, len(l.index.order))
+	for _, s := range l.index.order {
 		out = append(out, SegmentInfo{Name: s.name, Bytes: s.size, End: s.end, Damaged: s.damaged, Live: s.live})
 	}
 	return out
@@ -34,11 +34,13 @@ type ColdRangeInfo struct {
 }
 
 // ColdRanges lists what the cold store must hold, by group and index.
-func (l *Log) ColdRanges() []ColdRangeInfo {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+func (l *Log) ColdRanges() []ColdRangeInfo { return l.index.coldRanges() }
+
+func (x *index) coldRanges() []ColdRangeInfo {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
 	var out []ColdRangeInfo
-	for _, g := range l.groups {
+	for _, g := range x.groups {
 		for i := range g.chunks {
 			c := &g.chunks[i]
 			out = append(out, ColdRangeInfo{Group: g.number, First: c.first, Last: c.last, Bytes: c.bytes})

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,50 +17,48 @@ import (
 // safe for concurrent use, except that Flush has one caller at a time: the
 // committer once Start was called, and nobody after Close.
 type Log struct {
+	env
+	lock io.Closer
+
+	// Each part uses only those above it. Locks are taken in the order reclaimer.mu,
+	// writer.mu, index.mu, queue.mu.
+	queue     queue
+	space     space
+	index     index
+	cold      coldTier
+	spares    sparePool
+	writer    writer
+	reclaimer reclaimer
+
+	damages []*DamageError // found at recovery
+}
+
+// env is what all parts of a Log share.
+type env struct {
 	opts     Options
 	fs       vfs.FS
 	dir      string
 	logger   *slog.Logger
 	identity uint64
-	lock     io.Closer
+	run      runners
+	count    counters
+}
 
-	queue queue
-
-	// flushMu is held while a batch is made and written. Locks are taken in
-	// the order reclaimMu, flushMu, mu, queue.mu.
-	flushMu sync.Mutex
-	writer  writer
-
-	mu         sync.RWMutex
-	groups     map[uint64]*group
-	suspects   map[uint64]*group   // those of groups that are set aside: few, if any, and asked for often
-	allocated  map[uint64]struct{} // given out, nothing durable yet
-	next       uint64              // the next group number
-	ceiling    uint64              // numbers below it are durably reserved
-	refused    map[uint64]refusal  // groups whose updates wait for a refused one
-	segments   map[uint64]*segment
-	order      []*segment // by number; the last one is the active one, if there is any
-	trash      []coldRange
-	lost       map[uint64][]span // by group: see Faults
-	cacheBytes int64
-	cachedEver int64 // bytes that the cache has taken in
-	cacheQueue []cacheItem
-	cacheHead  int
-	failure    error  // wraps ErrFailed; never cleared
-	low        bool   // free space is below the reserve
-	free       uint64 // space at the last look
-	blind      bool   // the free space could not be told at the last look
-	starved    starved
-	closed     bool
-
-	damages []*DamageError // found at recovery
-
-	newestSegment, newestBatch atomic.Uint64 // see Position
-
-	reclaimMu sync.Mutex
-	cold      coldTier
-	run       runners
-	count     counters
+func newLog(o Options) *Log {
+	l := &Log{env: env{opts: o, fs: o.FS, dir: o.Dir, logger: o.Logger}}
+	e := &l.env
+	l.run.init()
+	l.queue.groups = map[uint64]*groupQueue{}
+	l.space = space{env: e}
+	l.index = index{
+		env: e, cache: cache{opts: &e.opts}, groups: map[uint64]*group{}, suspects: map[uint64]*group{}, allocated: map[uint64]struct{}{},
+		refused: map[uint64]refusal{}, segments: map[uint64]*segment{}, lost: map[uint64][]span{},
+	}
+	l.cold = coldTier{env: e, index: &l.index, store: o.Cold}
+	l.spares = sparePool{env: e, mu: &l.writer.mu}
+	l.writer = writer{env: e, queue: &l.queue, space: &l.space, index: &l.index, spares: &l.spares}
+	l.reclaimer = reclaimer{env: e, queue: &l.queue, space: &l.space, index: &l.index, cold: &l.cold, spares: &l.spares, writer: &l.writer}
+	return l
 }
 
 type counters struct {
@@ -78,38 +75,16 @@ type counters struct {
 // none, and the error is ErrDiskFull. With room again it is ErrNoNumbers once
 // more, and the flush that this call has asked for reserves some.
 func (l *Log) NewGroup() (uint64, error) {
-	n, err := l.nextNumber()
+	n, err := l.index.nextNumber()
 	switch {
 	case !errors.Is(err, ErrNoNumbers):
-	case l.checkSpace():
-		err = fmt.Errorf("%w: %w", l.spaceError(), err)
+	case l.space.check():
+		err = fmt.Errorf("%w: %w", l.space.fullError(), err)
 	default:
 		// Without a group there is nobody else who would have anything written.
 		l.Submit(nil, func(error) {})
 	}
 	return n, err
-}
-
-func (l *Log) nextNumber() (uint64, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := l.usableLocked(); err != nil {
-		return 0, err
-	}
-	if l.next >= l.ceiling {
-		return 0, fmt.Errorf("%w: %d", ErrNoNumbers, l.next)
-	}
-	n := l.next
-	l.next++
-	l.allocated[n] = struct{}{}
-	return n, nil
-}
-
-func (l *Log) usableLocked() error {
-	if l.closed {
-		return ErrClosed
-	}
-	return l.failure
 }
 
 // Submit queues updates and returns at once. The queue has no bound of its
@@ -148,10 +123,10 @@ func (l *Log) Submit(updates []Update, done func(error)) {
 
 // Groups returns the state of all groups except suspects, by number.
 func (l *Log) Groups() []GroupState {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	states := make([]GroupState, 0, len(l.groups))
-	for _, g := range l.groups {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	states := make([]GroupState, 0, len(l.index.groups))
+	for _, g := range l.index.groups {
 		if g.suspect == nil {
 			states = append(states, g.state())
 		}
@@ -163,38 +138,23 @@ func (l *Log) Groups() []GroupState {
 // State returns the state of one group: a number from NewGroup has a zero
 // state until its first update is durable.
 func (l *Log) State(number uint64) (GroupState, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.refused, number)
-	g, err := l.groupLocked(number)
+	l.index.mu.Lock()
+	defer l.index.mu.Unlock()
+	delete(l.index.refused, number)
+	g, err := l.index.groupLocked(number)
 	if err != nil {
 		return GroupState{}, err
 	}
 	return g.state(), nil
 }
 
-// groupLocked finds a group that may be used.
-func (l *Log) groupLocked(number uint64) (*group, error) {
-	g := l.groups[number]
-	if g == nil {
-		if _, ok := l.allocated[number]; ok {
-			return newGroup(number), nil
-		}
-		return nil, groupError(ErrUnknownGroup, number, "not found")
-	}
-	if g.suspect != nil {
-		return nil, groupError(ErrSuspect, number, "%s", g.suspect.Why)
-	}
-	return g, nil
-}
-
 // Suspects returns the groups that were set aside, by number, until they are
 // removed.
 func (l *Log) Suspects() []Suspect {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
 	var list []Suspect
-	for _, g := range l.suspects {
+	for _, g := range l.index.suspects {
 		s := *g.suspect
 		s.Meta, s.HardState = g.meta, g.state().HardState
 		list = append(list, s)
@@ -220,20 +180,17 @@ func (l *Log) Stats() Stats {
 	}
 	s.QueuedUpdates, s.QueuedBytes = l.queue.load()
 	s.ColdFailed = l.cold.hasFailed()
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	s.Groups, s.Segments, s.CacheBytes = len(l.groups), len(l.order), l.cacheBytes
-	for _, seg := range l.order {
-		s.SegmentBytes += seg.end
-	}
-	for _, g := range l.groups {
+	s.ColdEntries, s.ColdBytes = l.index.coldSize()
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	s.Groups, s.Segments, s.CacheBytes = len(l.index.groups), len(l.index.order), l.index.cache.bytes
+	for _, g := range l.index.groups {
 		if g.suspect != nil {
 			s.Suspects++
 		}
-		for i := range g.chunks {
-			s.ColdEntries += g.chunks[i].last - g.chunks[i].first + 1
-			s.ColdBytes += g.chunks[i].bytes
-		}
+	}
+	for _, seg := range l.index.order {
+		s.SegmentBytes += seg.end
 	}
 	return s
 }
@@ -248,100 +205,23 @@ func (l *Log) Health() error { return l.health(true) }
 func (l *Log) LastHealth() error { return l.health(false) }
 
 func (l *Log) health(look bool) error {
-	l.mu.RLock()
-	err, starved, low := l.usableLocked(), l.starved, l.low
-	l.mu.RUnlock()
-	switch {
-	case err != nil:
-	case starved.err != nil && time.Since(starved.at) < starvedTime:
-		err = starved.err
-	case look && l.checkSpace(), !look && low:
-		err = l.spaceError()
+	if err := l.Failure(); err != nil {
+		return err
 	}
-	return err
+	return l.space.health(look)
 }
 
 // Failure returns nil, or ErrFailed or ErrClosed. Unlike Health it asks no file system, which
 // may hang.
 func (l *Log) Failure() error {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.usableLocked()
-}
-
-// starvedTime is for how long a log that could not make a new segment, with space free, says so:
-// whoever waits for it asks many times a second, and each attempt is logged.
-const starvedTime = time.Second
-
-// spaceError is ErrDiskFull with how much must be free, and where.
-func (l *Log) spaceError() error {
-	return fmt.Errorf("%w: less than %d bytes are free in %s", ErrDiskFull, l.opts.ReserveBytes, l.dir)
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	return l.index.usableLocked()
 }
 
 // Reserve returns Options.ReserveBytes: what others who write to the same disk
 // should leave free.
 func (l *Log) Reserve() uint64 { return l.opts.ReserveBytes }
-
-// spaceShare is the part of the reserve that may be written between two looks
-// at the free space: what this log writes cannot use the reserve up unseen.
-const spaceShare = 16
-
-// spaceIsLow reports whether the space is low, for a batch of size bytes. A look
-// costs a system call, so there is not one for each batch.
-func (l *Log) spaceIsLow(size int) bool {
-	w := &l.writer
-	w.sinceLook += uint64(size)
-	l.mu.RLock()
-	low := l.low
-	l.mu.RUnlock()
-	if !w.look && !low && w.sinceLook < l.opts.ReserveBytes/spaceShare {
-		return false
-	}
-	w.look, w.sinceLook = false, 0
-	return l.checkSpace()
-}
-
-// checkSpace looks at the free space and reports whether it is low. It takes
-// an eighth more than the reserve to get out of it, so that it does not flap.
-func (l *Log) checkSpace() bool {
-	free, err := l.fs.Free(l.dir)
-	l.mu.Lock()
-	was, blind := l.low, l.blind
-	low := was
-	if err == nil {
-		bound := l.opts.ReserveBytes
-		if was {
-			bound += bound / 8
-		}
-		low = free < bound
-		l.free = free
-	}
-	l.low, l.blind = low, err != nil
-	l.mu.Unlock()
-	if low != was {
-		l.run.wakeReclaim() // it frees more when space is low, spares too, and may write cold again when it is not
-		l.logger.Warn("wal: free space", "dir", l.dir, "free", free, "reserve", l.opts.ReserveBytes, "full", low)
-	}
-	if err != nil && !blind {
-		l.logger.Warn("wal: cannot tell the free space", "dir", l.dir, "error", err)
-	}
-	return low
-}
-
-// fail stops all writing for good.
-func (l *Log) fail(op string, err error) error {
-	l.mu.Lock()
-	first := l.failure == nil
-	if first {
-		l.failure = fmt.Errorf("%w: %s: %w", ErrFailed, op, err)
-	}
-	failure := l.failure
-	l.mu.Unlock()
-	if first {
-		l.logger.Error("wal: log has failed", "dir", l.dir, "op", op, "error", err)
-	}
-	return failure
-}
 
 // closeTime is for how long Close writes what is queued. Behind a slow disk that may be minutes' worth, for which
 // the node would be neither up nor free to start again. Nobody was told that any of it is durable.
@@ -360,9 +240,9 @@ func (l *Log) Close() error {
 	l.run.stop()
 	var errs []error
 	for began := time.Now(); ; {
-		l.flushMu.Lock()
+		l.writer.mu.Lock()
 		l.writer.tooLate = time.Since(began) >= closeTime
-		l.flushMu.Unlock()
+		l.writer.mu.Unlock()
 		n, err := l.Flush()
 		if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) {
 			errs = append(errs, err)
@@ -371,25 +251,25 @@ func (l *Log) Close() error {
 			break
 		}
 	}
-	l.reclaimMu.Lock()
-	defer l.reclaimMu.Unlock()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	if err := l.sealLocked(true); err != nil && len(errs) == 0 && !errors.Is(err, ErrDiskFull) {
+	l.reclaimer.mu.Lock()
+	defer l.reclaimer.mu.Unlock()
+	l.writer.mu.Lock()
+	defer l.writer.mu.Unlock()
+	if err := l.writer.sealLocked(true); err != nil && len(errs) == 0 && !errors.Is(err, ErrDiskFull) {
 		errs = append(errs, err)
 	}
-	l.mu.Lock()
-	l.closed = true
-	order := l.order
-	l.order, l.segments, l.writer.buf = nil, nil, nil
-	for _, g := range l.groups { // a stopped node may stay referenced
-		l.dropCacheLocked(g, g.cache.last()+1)
+	l.index.mu.Lock()
+	l.index.closed = true
+	order := l.index.order
+	l.index.order, l.index.segments, l.writer.buf = nil, nil, nil
+	for _, g := range l.index.groups { // a stopped node may stay referenced
+		l.index.cache.drop(g, g.cache.last()+1)
 	}
-	l.mu.Unlock()
+	l.index.mu.Unlock()
 	for _, s := range order {
 		errs = append(errs, s.release())
 	}
-	l.dropSpares()
-	errs = append(errs, l.closeCold(), l.lock.Close())
+	l.spares.dropAll()
+	errs = append(errs, l.cold.close(), l.lock.Close())
 	return errors.Join(errs...)
 }

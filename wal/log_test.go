@@ -10,8 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.uber.org/goleak"
+
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 func TestMain(m *testing.M) {
@@ -108,8 +109,8 @@ func TestQuietVoteSurvives(t *testing.T) {
 		}
 		r.reclaimAll()
 	}
-	if r.log.order[0].number < 5 {
-		t.Fatalf("oldest segment is %d", r.log.order[0].number)
+	if r.log.index.order[0].number < 5 {
+		t.Fatalf("oldest segment is %d", r.log.index.order[0].number)
 	}
 	r.crash(memfs.LoseAll)
 	st, err := r.log.State(quiet)

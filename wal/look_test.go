@@ -53,7 +53,7 @@ func TestLookWhileASegmentIsMade(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.must(Update{Group: r.group(), HardState: hard(5, 1, 0)})
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.look(oldList{r.fs, r.lastSegment()}); err != nil {
@@ -80,12 +80,12 @@ func TestLookWhileBatchesAreWritten(t *testing.T) {
 func TestLookWhileASegmentIsUsedAgain(t *testing.T) {
 	t.Parallel()
 	r := newRolling(t)
-	for len(r.log.order) < 3 {
+	for len(r.log.index.order) < 3 {
 		if err := r.next(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r.beforeRead(r.log.order[0].name, 4<<10, func() { r.fill(2) })
+	r.beforeRead(r.log.index.order[0].name, 4<<10, func() { r.fill(2) })
 	if err := r.look(r.fs); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("nobody is told to look again: %v", err)
 	}

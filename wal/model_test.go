@@ -8,9 +8,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
+
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // modelGroup is what a group must hold.
@@ -224,12 +225,12 @@ func (m *machine) reclaim(t *rapid.T) {
 // moves was read and that when it is written again.
 func (m *machine) move(t *rapid.T) {
 	l := m.rig.log
-	if m.dead || len(l.order) < 2 || l.emptyAllTrash() != nil {
+	if m.dead || len(l.index.order) < 2 || l.reclaimer.emptyAllTrash() != nil {
 		t.Skip()
 	}
-	jobs, err := l.planMove(l.order[0], rapid.Bool().Draw(t, "hot"))
+	jobs, err := l.reclaimer.planMove(l.index.order[0], rapid.Bool().Draw(t, "hot"))
 	if err == nil {
-		err = l.putCold(jobs, nil)
+		err = l.reclaimer.putCold(jobs, nil)
 	}
 	if err != nil {
 		t.Fatalf("plan: %v", err)
@@ -240,7 +241,7 @@ func (m *machine) move(t *rapid.T) {
 		}
 	}
 	m.flush(t)
-	if err := l.carry(jobs); err != nil {
+	if err := l.writer.carry(jobs); err != nil {
 		t.Fatalf("carry: %v", err)
 	}
 	m.reclaim(t)
@@ -371,7 +372,7 @@ func (l *Log) miscount() string {
 	}
 	want := map[uint64]held{}
 	cached := int64(0)
-	for _, g := range l.groups {
+	for _, g := range l.index.groups {
 		for _, p := range g.places {
 			h := want[uint64(p.seg)]
 			want[uint64(p.seg)] = held{h.live + 1, h.bytes + int64(p.size), h.bases}
@@ -383,14 +384,14 @@ func (l *Log) miscount() string {
 			cached += int64(entrySize(e))
 		}
 	}
-	for _, s := range l.order {
+	for _, s := range l.index.order {
 		if got := (held{s.live, s.liveBytes, s.bases}); got != want[s.number] {
 			return fmt.Sprintf("%s counts %+v, want %+v", s.name, got, want[s.number])
 		}
 		delete(want, s.number)
 	}
-	if len(want) > 0 || cached != l.cacheBytes {
-		return fmt.Sprintf("needed of segments that are gone: %v; %d bytes cached, counted %d", want, cached, l.cacheBytes)
+	if len(want) > 0 || cached != l.index.cache.bytes {
+		return fmt.Sprintf("needed of segments that are gone: %v; %d bytes cached, counted %d", want, cached, l.index.cache.bytes)
 	}
 	return ""
 }

@@ -21,7 +21,7 @@ type moveJob struct {
 type movingRecord struct {
 	index   uint64
 	place   place
-	segment *segment // of the place; nobody closes it meanwhile, since that takes reclaimMu
+	segment *segment // of the place; nobody closes it meanwhile, since that takes reclaimer.mu
 	bytes   []byte
 }
 
@@ -29,27 +29,27 @@ type movingRecord struct {
 // cold store, and those that go to the newest segment, up to a step's worth. They are
 // read here, since the committer waits for what carry does. The error tells of groups
 // that are left out.
-func (l *Log) planMove(victim *segment, hot bool) (jobs []moveJob, err error) {
-	l.mu.RLock()
-	numbers := make([]uint64, 0, len(l.groups))
-	for n := range l.groups {
+func (r *reclaimer) planMove(victim *segment, hot bool) (jobs []moveJob, err error) {
+	r.index.mu.RLock()
+	numbers := make([]uint64, 0, len(r.index.groups))
+	for n := range r.index.groups {
 		numbers = append(numbers, n)
 	}
 	live := victim.live // none is added to it
-	l.mu.RUnlock()
+	r.index.mu.RUnlock()
 	slices.Sort(numbers)
 	cold, carried := 0, 0
 	for _, n := range numbers {
 		if cold >= coldStep || carried >= carryStep {
 			break
 		}
-		job, toCold, toHot := l.planGroup(n, victim, hot, coldStep-cold, carryStep-carried, &live)
+		job, toCold, toHot := r.index.planGroup(n, victim, hot, coldStep-cold, carryStep-carried, &live)
 		if toHot > 0 {
 			cold, carried = cold+toCold, carried+toHot
 			jobs = append(jobs, job)
 		}
 	}
-	l.readMoving(jobs, victim)
+	r.readMoving(jobs, victim)
 	jobs = slices.DeleteFunc(jobs, func(job moveJob) bool {
 		err = errors.Join(err, job.err)
 		return job.err != nil
@@ -65,10 +65,10 @@ func (l *Log) planMove(victim *segment, hot bool) (jobs []moveJob, err error) {
 // cold range has no gaps; none with hot), and the others, up to about coldRoom and
 // hotRoom bytes; and how much that is, with the state. toHot is 0 if the group does not need the
 // victim. live is how many entries in the victim were not found yet in other groups.
-func (l *Log) planGroup(number uint64, victim *segment, hot bool, coldRoom, hotRoom int, live *int) (job moveJob, toCold, toHot int) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	g := l.groups[number]
+func (x *index) planGroup(number uint64, victim *segment, hot bool, coldRoom, hotRoom int, live *int) (job moveJob, toCold, toHot int) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	g := x.groups[number]
 	if g == nil {
 		return job, 0, 0
 	}
@@ -94,7 +94,7 @@ func (l *Log) planGroup(number uint64, victim *segment, hot bool, coldRoom, hotR
 	for at := g.first; at <= top && toCold < coldRoom; at++ {
 		pl := g.places[at-g.first]
 		toCold += int(pl.size)
-		job.cold = append(job.cold, movingRecord{index: at, place: pl, segment: l.segments[uint64(pl.seg)]})
+		job.cold = append(job.cold, movingRecord{index: at, place: pl, segment: x.segments[uint64(pl.seg)]})
 	}
 	return job, toCold, toHot + stateSize(g)
 }
@@ -119,7 +119,7 @@ func (job *moveJob) makeChunk() {
 // Those that stand near each other are read at once, whatever their groups: what is in a
 // segment is hardly in the page cache, and 10,000 small entries one by one would take a second
 // of a fast disk, for which Close would wait.
-func (l *Log) readMoving(jobs []moveJob, victim *segment) {
+func (r *reclaimer) readMoving(jobs []moveJob, victim *segment) {
 	type item struct {
 		job *moveJob
 		*movingRecord
@@ -164,7 +164,7 @@ func (l *Log) readMoving(jobs []moveJob, victim *segment) {
 				}
 			}
 			if it.job.err == nil {
-				it.bytes, it.job.err = l.moved(it.job.group, it.movingRecord, victim)
+				it.bytes, it.job.err = r.moved(it.job.group, it.movingRecord, victim)
 			}
 		}
 		items = items[n:]
@@ -179,29 +179,29 @@ const maxRefusals = 3
 // moved returns the record of an entry as it moves out of its segment, so that the
 // victim is freed: what is read there if it verifies, and else a lost record, after
 // which the segment's file is kept under another name. The error is that of a disk which
-// may give it yet. The caller holds reclaimMu.
-func (l *Log) moved(number uint64, r *movingRecord, victim *segment) ([]byte, error) {
-	s, pl := r.segment, r.place
-	d := &DamageError{Group: number, Index: r.index, File: s.name, Offset: int64(pl.off), Reason: "entry does not match its checksum"}
+// may give it yet. The caller holds reclaimer.mu.
+func (r *reclaimer) moved(number uint64, rec *movingRecord, victim *segment) ([]byte, error) {
+	s, pl := rec.segment, rec.place
+	d := &DamageError{Group: number, Index: rec.index, File: s.name, Offset: int64(pl.off), Reason: "entry does not match its checksum"}
 	b := make([]byte, pl.size)
 	if _, err := s.file.ReadAt(b, int64(pl.off)); err != nil {
 		d.Reason, d.Err = "cannot read", err
 		if victim.refusals < maxRefusals {
 			return nil, d
 		}
-	} else if _, term, _, ok := verifyRecord(b, number, r.index); ok && term == pl.term {
+	} else if _, term, _, ok := verifyRecord(b, number, rec.index); ok && term == pl.term {
 		return b, nil
 	}
-	lost := lostRecord(number, r.index, pl.term)
-	l.mu.Lock()
-	l.noteLostLocked(number, span{r.index, r.index})
-	l.mu.Unlock()
+	lost := lostRecord(number, rec.index, pl.term)
+	r.index.mu.Lock()
+	r.index.noteLostLocked(number, span{rec.index, rec.index})
+	r.index.mu.Unlock()
 	if !bytes.Equal(b, lost) { // and not the trace of an earlier loss
-		l.mu.Lock()
+		r.index.mu.Lock()
 		s.damaged = true
-		l.mu.Unlock()
-		l.count.lost.Add(1)
-		l.logger.Error("wal: entry is lost, its segment is freed without it", "dir", l.dir, "error", d)
+		r.index.mu.Unlock()
+		r.count.lost.Add(1)
+		r.logger.Error("wal: entry is lost, its segment is freed without it", "dir", r.dir, "error", d)
 	}
 	return lost, nil
 }

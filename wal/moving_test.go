@@ -36,11 +36,11 @@ func TestWhatMovesIsReadInFewReads(t *testing.T) {
 				r.must(Update{Group: numbers[0], Entries: entries(numbers[0], each+1, each+10, 1, 8000), HardState: hard(1, 1, each+10)}) // too much to stay
 				r.log.opts.HotBytes = 1
 			}
-			victim := r.log.order[0]
-			if err := r.log.rollLocked(0); err != nil {
+			victim := r.log.index.order[0]
+			if err := r.log.writer.rollLocked(0); err != nil {
 				t.Fatal(err)
 			}
-			if due, hot, _ := r.log.due(victim); !due || hot != test.hot {
+			if due, hot, _ := r.log.reclaimer.due(victim); !due || hot != test.hot {
 				t.Fatalf("due %v, hot %v", due, hot)
 			}
 			reads := 0
@@ -55,8 +55,8 @@ func TestWhatMovesIsReadInFewReads(t *testing.T) {
 			if most := 20; reads == 0 || reads > most {
 				t.Errorf("%d reads for %d entries, want at most %d", reads, groups*each, most)
 			}
-			if n := r.cold.Len(); (n > 0) == test.hot || r.log.order[0] == victim {
-				t.Fatalf("%d cold records, oldest segment %s", n, r.log.order[0].name)
+			if n := r.cold.Len(); (n > 0) == test.hot || r.log.index.order[0] == victim {
+				t.Fatalf("%d cold records, oldest segment %s", n, r.log.index.order[0].name)
 			}
 			r.crash(memfs.LoseAll)
 			for _, g := range numbers[1:] {
@@ -73,9 +73,9 @@ func TestRefusedMoveHoldsNoSegment(t *testing.T) {
 	r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 50, 1, 500), HardState: hard(1, 1, 40)})
-	victim, at := r.log.order[0], int64(r.log.groups[g].places[44].off) // not committed
+	victim, at := r.log.index.order[0], int64(r.log.index.groups[g].places[44].off) // not committed
 	r.log.opts.HotBytes = 1
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	r.refuse(victim.name, at)
@@ -85,8 +85,8 @@ func TestRefusedMoveHoldsNoSegment(t *testing.T) {
 	}
 	r.fs.SetFault(nil)
 	r.reclaimAll()
-	if n := victim.refs.Load(); r.log.order[0] == victim || n > 0 {
-		t.Fatalf("oldest segment %s, %s is held by %d", r.log.order[0].name, victim.name, n)
+	if n := victim.refs.Load(); r.log.index.order[0] == victim || n > 0 {
+		t.Fatalf("oldest segment %s, %s is held by %d", r.log.index.order[0].name, victim.name, n)
 	}
 	r.check(g, 1, 50, 1, 500)
 }
@@ -108,10 +108,10 @@ func TestRefusedEntryWaitsWhileThereIsRoom(t *testing.T) {
 	quiet, other := r.group(), r.group()
 	r.must(Update{Group: quiet, Entries: entries(quiet, 1, 5, 1, 100), HardState: hard(1, 1, 5)})
 	r.must(Update{Group: other, Entries: entries(other, 1, 5, 1, 100), HardState: hard(1, 1, 5)})
-	victim, at := r.log.order[0], int64(r.log.groups[quiet].places[2].off)
+	victim, at := r.log.index.order[0], int64(r.log.index.groups[quiet].places[2].off)
 	r.must(Update{Group: other, Entries: entries(other, 6, 6, 1, 20<<10), HardState: hard(1, 1, 6)})
 	r.must(Update{Group: other, Compact: &Mark{6, 1}})
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	r.refuse(victim.name, at)
@@ -123,7 +123,7 @@ func TestRefusedEntryWaitsWhileThereIsRoom(t *testing.T) {
 	}
 	r.fs.SetFault(nil)
 	r.reclaimAll()
-	if s := r.log.Stats(); s.Lost > 0 || r.log.order[0] == victim {
+	if s := r.log.Stats(); s.Lost > 0 || r.log.index.order[0] == victim {
 		t.Fatalf("%+v", s)
 	}
 	r.crash(memfs.LoseAll)
@@ -143,15 +143,15 @@ func TestGroupsChangeWhileTheirEntriesMove(t *testing.T) {
 			r.must(Update{Group: g, Entries: entries(g, 1, 9, 1, 50), HardState: hard(1, 1, 5)})
 		}
 		same, overwritten, compacted, restarted, removed := numbers[0], numbers[1], numbers[2], numbers[3], numbers[4]
-		victim := r.log.order[0]
-		if err := r.log.rollLocked(0); err != nil {
+		victim := r.log.index.order[0]
+		if err := r.log.writer.rollLocked(0); err != nil {
 			t.Fatal(err)
 		}
-		jobs, err := r.log.planMove(victim, hot)
+		jobs, err := r.log.reclaimer.planMove(victim, hot)
 		if err != nil || len(jobs) != len(numbers) {
 			t.Fatalf("%d jobs, %v", len(jobs), err)
 		}
-		if err := r.log.putCold(jobs, nil); err != nil {
+		if err := r.log.reclaimer.putCold(jobs, nil); err != nil {
 			t.Fatal(err)
 		}
 		r.must(Update{Group: overwritten, Entries: entries(overwritten, 7, 8, 1, 50), HardState: hard(2, 2, 5)}) // of the same term, and shorter
@@ -180,7 +180,7 @@ func TestGroupsChangeWhileTheirEntriesMove(t *testing.T) {
 				t.Fatalf("suspects %+v", s)
 			}
 		}
-		if err := r.log.carry(jobs); err != nil {
+		if err := r.log.writer.carry(jobs); err != nil {
 			t.Fatal(err)
 		}
 		check()
@@ -188,7 +188,7 @@ func TestGroupsChangeWhileTheirEntriesMove(t *testing.T) {
 			t.Fatalf("%d entries, %d bytes, %d states are left in the victim", victim.live, victim.liveBytes, victim.bases)
 		}
 		r.reclaimAll()
-		if r.log.order[0] == victim {
+		if r.log.index.order[0] == victim {
 			t.Fatal("the victim stays")
 		}
 		r.crash(memfs.LoseAll)
@@ -219,10 +219,10 @@ func TestManyGroupsMoveInSteps(t *testing.T) {
 		r.must(Update{Group: numbers[0], Entries: entries(numbers[0], 5+i, 5+i, 1, 1<<20), HardState: hard(1, 0, 5+i)})
 	}
 	r.must(Update{Group: numbers[0], Compact: &Mark{11, 1}})
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
-	victim := r.log.order[0]
+	victim := r.log.index.order[0]
 	steps := 0
 	for more := true; more; steps++ {
 		var err error
@@ -243,7 +243,7 @@ func TestManyGroupsMoveInSteps(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if steps < 3 || r.log.order[0] == victim || r.cold.Len() > 0 {
+	if steps < 3 || r.log.index.order[0] == victim || r.cold.Len() > 0 {
 		t.Fatalf("%d steps, %d cold records, %+v", steps, r.cold.Len(), r.log.Stats())
 	}
 }
@@ -255,8 +255,8 @@ func TestRefusedEntryOutlastsABurst(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r, _ := withRefusedEntry(t)
 			for range 20 {
-				_, _, _ = r.log.pacedReclaim() // it fails while the entry is waited for
-				time.Sleep(lasts / 20)         // virtual time
+				_, _, _ = r.log.reclaimer.pacedReclaim() // it fails while the entry is waited for
+				time.Sleep(lasts / 20)                   // virtual time
 			}
 			r.fs.SetFault(nil)
 			r.reclaimAll()

@@ -36,14 +36,7 @@ func OpenExpecting(opts Options, expected Expectation) (*Log, error) {
 		return nil, fmt.Errorf("wal: Options need FS and Dir")
 	}
 	o := opts.withDefaults()
-	l := &Log{
-		opts: o, fs: o.FS, dir: o.Dir, logger: o.Logger,
-		groups: map[uint64]*group{}, suspects: map[uint64]*group{}, allocated: map[uint64]struct{}{}, refused: map[uint64]refusal{}, segments: map[uint64]*segment{},
-		lost: map[uint64][]span{},
-	}
-	l.queue.groups = map[uint64]*groupQueue{}
-	l.cold.store = o.Cold
-	l.run.init()
+	l := newLog(o)
 	if err := vfs.MkdirAllSync(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("wal: make %s: %w", o.Dir, err)
 	}
@@ -56,7 +49,7 @@ func OpenExpecting(opts Options, expected Expectation) (*Log, error) {
 	}
 	l.lock = lock
 	if err := l.start(expected); err != nil {
-		for _, s := range l.order {
+		for _, s := range l.index.order {
 			_ = s.release()
 		}
 		_ = lock.Close()
@@ -93,11 +86,11 @@ func (l *Log) start(expected Expectation) error {
 		return err
 	}
 	l.damages = r.damages
-	l.planSweep(r.epoch > 0)
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.checkSpace()
-	if err := l.rollLocked(0); err != nil && !errors.Is(err, ErrDiskFull) {
+	l.reclaimer.planSweep(r.epoch > 0)
+	l.writer.mu.Lock()
+	defer l.writer.mu.Unlock()
+	l.space.check()
+	if err := l.writer.rollLocked(0); err != nil && !errors.Is(err, ErrDiskFull) {
 		return err
 	}
 	if l.writer.active != nil {
@@ -118,12 +111,12 @@ func (r *recovery) repair(names []string, found Findings) error {
 		}
 	}
 	if found.Missing != nil {
-		for _, s := range l.order {
+		for _, s := range l.index.order {
 			s.keep = true
 		}
 	}
 	if found.ColdMissing {
-		l.noteColdLost()
+		l.index.noteColdLost()
 	}
 	if _, inspected := l.fs.(*vfs.Overlay); l.opts.Cold == nil && !inspected {
 		_ = shareBadgerFiles(path.Join(l.dir, coldDirectoryName)) // tried again, and logged, when the store opens
@@ -132,12 +125,12 @@ func (r *recovery) repair(names []string, found Findings) error {
 }
 
 // removeTemporaries removes the files that a crash left half made.
-func (l *Log) removeTemporaries(names []string) error {
+func (e *env) removeTemporaries(names []string) error {
 	for _, name := range names {
 		if !strings.HasSuffix(name, temporarySuffix) {
 			continue
 		}
-		if err := l.fs.Remove(path.Join(l.dir, name)); err != nil {
+		if err := e.fs.Remove(path.Join(e.dir, name)); err != nil {
 			return fmt.Errorf("wal: remove half-made file: %w", err)
 		}
 	}
@@ -210,8 +203,8 @@ func (r *recovery) identify(numbers []uint64) error {
 }
 
 // newIdentity begins a log.
-func (l *Log) newIdentity() error {
-	source := l.opts.Entropy
+func (e *env) newIdentity() error {
+	source := e.opts.Entropy
 	if source == nil {
 		source = rand.Reader
 	}
@@ -219,7 +212,7 @@ func (l *Log) newIdentity() error {
 	if _, err := io.ReadFull(source, id[:]); err != nil {
 		return fmt.Errorf("wal: identity of the log: %w", err)
 	}
-	l.identity = le.Uint64(id[:])
+	e.identity = le.Uint64(id[:])
 	return nil
 }
 
@@ -241,13 +234,13 @@ func (r *recovery) identityFromHeads(numbers []uint64) bool {
 }
 
 // writeFormat writes the FORMAT file whole or not at all.
-func (l *Log) writeFormat() error {
-	final := path.Join(l.dir, formatName)
-	f, err := l.fs.Create(final + temporarySuffix)
+func (e *env) writeFormat() error {
+	final := path.Join(e.dir, formatName)
+	f, err := e.fs.Create(final + temporarySuffix)
 	if err != nil {
 		return fmt.Errorf("wal: write %s: %w", formatName, err)
 	}
-	_, err = f.WriteAt(encodeFormatFile(l.identity), 0)
+	_, err = f.WriteAt(encodeFormatFile(e.identity), 0)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -255,10 +248,10 @@ func (l *Log) writeFormat() error {
 		err = e
 	}
 	if err == nil {
-		err = l.fs.Rename(final+temporarySuffix, final)
+		err = e.fs.Rename(final+temporarySuffix, final)
 	}
 	if err == nil {
-		err = l.fs.SyncDir(l.dir)
+		err = e.fs.SyncDir(e.dir)
 	}
 	if err != nil {
 		return fmt.Errorf("wal: write %s: %w", formatName, err)

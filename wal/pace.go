@@ -20,33 +20,24 @@ const (
 )
 
 // pacedReclaim is a patient reclaim, and says how long to wait before the next step.
-func (l *Log) pacedReclaim() (more bool, pause time.Duration, err error) {
-	began, moved, submitted := time.Now(), l.count.coldMoved.Load(), l.queue.submitted()
-	more, err = l.reclaim(true)
-	if l.count.coldMoved.Load() > moved && l.queue.submitted() > submitted && l.mayFallBehind() {
+func (r *reclaimer) pacedReclaim() (more bool, pause time.Duration, err error) {
+	began, moved, submitted := time.Now(), r.count.coldMoved.Load(), r.queue.submitted()
+	more, err = r.reclaim(true)
+	if r.count.coldMoved.Load() > moved && r.queue.submitted() > submitted && r.mayFallBehind() {
 		pause = min(coldPauseFactor*time.Since(began), maxColdPause)
 	}
 	return more, pause, err
 }
 
 // mayFallBehind reports whether the segments may grow further. The index of their entries must stay small.
-func (l *Log) mayFallBehind() bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+func (r *reclaimer) mayFallBehind() bool {
+	r.index.mu.RLock()
+	defer r.index.mu.RUnlock()
 	var size int64
 	var entries int
-	for _, s := range l.order {
+	for _, s := range r.index.order {
 		size += s.size
 		entries += s.live
 	}
-	return !l.low && entries <= roomyEntries && size < l.peakBytesLocked()
-}
-
-// peakBytesLocked is what the log's files may take for a while: twice what the segments hold on a
-// roomy disk, as long as four times as much is free.
-func (l *Log) peakBytesLocked() int64 {
-	if l.opts.RoomyBytes <= 0 {
-		return 0
-	}
-	return min(2*(l.opts.HotBytes+l.opts.RoomyBytes), int64(l.free/4))
+	return !r.space.low.Load() && entries <= roomyEntries && size < r.space.peakBytes()
 }

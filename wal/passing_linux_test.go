@@ -87,7 +87,7 @@ func TestColdStoreOpensAfterManyReads(t *testing.T) {
 	}
 	restore()
 	r.age(diskPatience)
-	r.log.retryCold()
+	r.log.cold.retry()
 	if s := r.log.Stats(); s.ColdFailed {
 		t.Errorf("%+v", s)
 	}

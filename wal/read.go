@@ -20,9 +20,9 @@ var scratchPool = sync.Pool{New: func() any { b := make([]byte, scratchSize); re
 
 // FirstIndex returns the first index that has an entry, or would have.
 func (l *Log) FirstIndex(number uint64) (uint64, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	g, err := l.groupLocked(number)
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	g, err := l.index.groupLocked(number)
 	if err != nil {
 		return 0, err
 	}
@@ -32,9 +32,9 @@ func (l *Log) FirstIndex(number uint64) (uint64, error) {
 // LastIndex returns the last index, or that of the compaction mark if there
 // are no entries.
 func (l *Log) LastIndex(number uint64) (uint64, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	g, err := l.groupLocked(number)
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	g, err := l.index.groupLocked(number)
 	if err != nil {
 		return 0, err
 	}
@@ -44,9 +44,9 @@ func (l *Log) LastIndex(number uint64) (uint64, error) {
 // Term returns the term of the entry at index, or the mark's: ErrCompacted
 // below that, ErrUnavailable beyond the end. It reads memory only.
 func (l *Log) Term(number, index uint64) (uint64, error) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	g, err := l.groupLocked(number)
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	g, err := l.index.groupLocked(number)
 	if err != nil {
 		return 0, err
 	}
@@ -79,13 +79,13 @@ func (l *Log) EntriesOnce(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, err
 }
 
 func (l *Log) entries(number, lo, hi, maxBytes uint64, once bool) ([]*raftpb.Entry, error) {
-	p, err := l.plan(number, lo, hi, maxBytes)
+	p, err := l.index.plan(number, lo, hi, maxBytes)
 	if err != nil {
 		return nil, err
 	}
 	defer p.release()
 	if p.cold > 0 {
-		return l.readCold(number, lo, p.cold, &p.budget)
+		return l.cold.read(number, lo, p.cold, &p.budget)
 	}
 	l.count.cacheHits.Add(uint64(len(p.cached)))
 	if len(p.places) == 0 {
@@ -139,14 +139,14 @@ func (p *readPlan) release() {
 	}
 }
 
-func (l *Log) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
+func (x *index) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
 	p := readPlan{budget: budget{left: maxBytes}}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if x.closed {
 		return p, ErrClosed
 	}
-	g, err := l.groupLocked(number)
+	g, err := x.groupLocked(number)
 	if err != nil {
 		return p, err
 	}
@@ -172,7 +172,7 @@ func (l *Log) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
 		if !p.budget.take(placeSize(pl)) {
 			return p, nil
 		}
-		s := l.segments[uint64(pl.seg)]
+		s := x.segments[uint64(pl.seg)]
 		if n := len(p.segments); n == 0 || p.segments[n-1] != s {
 			s.acquire()
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -29,6 +30,22 @@ const (
 	roomyEntries = 4 << 20
 )
 
+// reclaimer frees the oldest segment, and deletes from the cold store what no manifest names.
+type reclaimer struct {
+	*env
+	queue  *queue
+	space  *space
+	index  *index
+	cold   *coldTier
+	spares *sparePool
+	writer *writer
+
+	mu sync.Mutex // held during a step
+	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
+	// has left; nil: none, or it must stay.
+	unswept *ColdKey
+}
+
 // Reclaim does one bounded step towards freeing the oldest segment, if one is
 // due: it removes the segment if nothing in it is needed (its file may be kept for a new
 // segment: see wantsSpare), or else moves some
@@ -44,33 +61,33 @@ const (
 //
 // Order: cold store synced, then the manifest frame synced, then a batch
 // behind it, then the segment removed, oldest first, then the directory synced.
-func (l *Log) Reclaim() (more bool, err error) { return l.reclaim(false) }
+func (l *Log) Reclaim() (more bool, err error) { return l.reclaimer.reclaim(false) }
 
 // reclaim is Reclaim; a patient one leaves young segments alone while there is room: see youngFor.
-func (l *Log) reclaim(patient bool) (more bool, err error) {
-	l.reclaimMu.Lock()
-	defer l.reclaimMu.Unlock()
-	l.yieldSpares()
-	l.mu.RLock()
-	err = l.usableLocked()
+func (r *reclaimer) reclaim(patient bool) (more bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.yieldSpares()
+	r.index.mu.RLock()
+	err = r.index.usableLocked()
 	var victim *segment
-	if n := len(l.order); err == nil && n > 1 {
-		victim = l.order[0]
+	if n := len(r.index.order); err == nil && n > 1 {
+		victim = r.index.order[0]
 	}
-	dead, low := victim != nil && victim.live == 0 && victim.bases == 0, l.low
-	l.mu.RUnlock()
+	dead, low := victim != nil && victim.live == 0 && victim.bases == 0, r.space.low.Load()
+	r.index.mu.RUnlock()
 	if err != nil {
 		return false, err
 	}
 	if dead {
 		if low {
-			defer l.checkSpace() // what is due next depends on it
+			defer r.space.check() // what is due next depends on it
 		}
-		return true, l.removeSegment(victim)
+		return true, r.removeSegment(victim)
 	}
 	// Nothing new goes cold before the trash is out: a range in it that was
 	// put in vain may be put again.
-	left, full := l.emptyTrash()
+	left, full := r.emptyTrash()
 	switch { // a cold store that has failed keeps nothing here that need not go there
 	case left:
 		return true, nil
@@ -79,11 +96,11 @@ func (l *Log) reclaim(patient bool) (more bool, err error) {
 	case victim == nil:
 		return false, full
 	}
-	due, hot, pressing := l.due(victim)
-	if !due || !hot && patient && time.Since(victim.begun) < youngFor && l.mayFallBehind() {
+	due, hot, pressing := r.due(victim)
+	if !due || !hot && patient && time.Since(victim.begun) < youngFor && r.mayFallBehind() {
 		return false, nil
 	}
-	err = l.empty(victim, hot, full)
+	err = r.empty(victim, hot, full)
 	var d *DamageError
 	// A busy log tries many times a second. A full one cannot wait.
 	if pressing && errors.As(err, &d) && (!patient || low || time.Since(victim.refusedAt) >= diskPatience/(maxRefusals-1)) {
@@ -94,15 +111,15 @@ func (l *Log) reclaim(patient bool) (more bool, err error) {
 
 // empty moves some of what is needed of the victim; with hot, all of it into the newest
 // segment. full, if not nil, says why nothing can go to the cold store.
-func (l *Log) empty(victim *segment, hot bool, full error) error {
-	jobs, err := l.planMove(victim, hot)
+func (r *reclaimer) empty(victim *segment, hot bool, full error) error {
+	jobs, err := r.planMove(victim, hot)
 	if err != nil && len(jobs) == 0 {
 		return err
 	}
-	if err := l.putCold(jobs, full); err != nil {
+	if err := r.putCold(jobs, full); err != nil {
 		return err
 	}
-	return cmp.Or(l.carry(jobs), err)
+	return cmp.Or(r.writer.carry(jobs), err)
 }
 
 // mostlyFree reports whether so little in the segment is needed that writing it once
@@ -114,14 +131,8 @@ func (l *Log) empty(victim *segment, hot bool, full error) error {
 // has ended early: it pins those behind it all the same, so a whole one is the measure.
 // This is the cleaning policy of log-structured file systems (Rosenblum and Ousterhout,
 // 1992, section 3.4), with a bound for the cost.
-func (l *Log) mostlyFree(s *segment) bool {
-	return s.liveBytes <= min(carryStep, l.opts.SegmentSize/16)
-}
-
-// hotBytesLocked is how much the segments may hold before what is needed moves. It shrinks
-// with the free space, so that nobody else on the disk finds it full of what could be elsewhere.
-func (l *Log) hotBytesLocked() int64 {
-	return l.opts.HotBytes + min(l.opts.RoomyBytes, int64(l.free/4))
+func (e *env) mostlyFree(s *segment) bool {
+	return s.liveBytes <= min(carryStep, e.opts.SegmentSize/16)
 }
 
 // due decides whether the oldest segment is worth emptying: if hardly anything
@@ -129,16 +140,17 @@ func (l *Log) hotBytesLocked() int64 {
 // count: moving it frees nothing. With hot, what is needed of it stays in the hot tier: also if
 // space is low, when nothing can go cold, and more than half of what the segments hold is dead. Pressing
 // says that it must go: until then, what the disk refuses to read can wait where it is.
-func (l *Log) due(victim *segment) (due, hot, pressing bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
+func (r *reclaimer) due(victim *segment) (due, hot, pressing bool) {
+	r.index.mu.RLock()
+	defer r.index.mu.RUnlock()
+	low := r.space.low.Load()
 	var used, dead, uncommitted, allStates, states int64
 	var entries int
-	for _, s := range l.order[:len(l.order)-1] {
+	for _, s := range r.index.order[:len(r.index.order)-1] {
 		used += s.end
 		dead += s.end - s.liveBytes
 	}
-	for _, g := range l.groups {
+	for _, g := range r.index.groups {
 		n := int64(stateSize(g))
 		allStates += n
 		entries += len(g.places)
@@ -150,22 +162,22 @@ func (l *Log) due(victim *segment) (due, hot, pressing bool) {
 		}
 	}
 	// States may be written anew for each segment that is emptied: they must not eat up the gain. Entries are once.
-	gains := dead >= 2*l.opts.SegmentSize+used/2+allStates*int64(len(l.order))
-	hot = l.mostlyFree(victim) || l.low && gains && l.hasRoomLocked(victim.liveBytes+allStates)
-	bound := l.hotBytesLocked()
+	gains := dead >= 2*r.opts.SegmentSize+used/2+allStates*int64(len(r.index.order))
+	hot = r.mostlyFree(victim) || low && gains && r.hasRoomLocked(victim.liveBytes+allStates)
+	bound := r.space.hotBytes()
 	if entries > roomyEntries {
-		bound = l.opts.HotBytes
+		bound = r.opts.HotBytes
 	}
 	bound += 2 * (allStates + uncommitted)
-	over := used > bound || int64(len(l.order)) > 16+2*bound/l.opts.SegmentSize
-	return over || hot && (l.low || states*4 <= l.opts.SegmentSize), hot, over || l.low
+	over := used > bound || int64(len(r.index.order)) > 16+2*bound/r.opts.SegmentSize
+	return over || hot && (low || states*4 <= r.opts.SegmentSize), hot, over || low
 }
 
 // hasRoomLocked reports whether so many bytes can be carried, and a seal written behind them. To carry a part
 // would free nothing, and take the room of votes and compactions.
-func (l *Log) hasRoomLocked(n int64) bool {
-	newest := l.order[len(l.order)-1]
-	return l.free >= uint64(l.opts.SegmentSize) || n+min(l.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
+func (r *reclaimer) hasRoomLocked(n int64) bool {
+	newest := r.index.order[len(r.index.order)-1]
+	return r.space.free.Load() >= uint64(r.opts.SegmentSize) || n+min(r.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
 }
 
 // stateSize is an upper bound of a group's state frame without entries.
@@ -196,47 +208,47 @@ func chainRecord(sum, record uint32) uint32 {
 
 // removeSegment removes the oldest segment, which nobody needs. One with
 // damage in it, or marked keep, is kept under another name.
-func (l *Log) removeSegment(s *segment) error {
+func (r *reclaimer) removeSegment(s *segment) error {
 	// What was carried out of the segment must not stand in the last batch,
 	// where damage would pass for a tear. Batches that come meanwhile do no harm.
-	if err := l.Seal(); err != nil {
+	if err := r.writer.seal(); err != nil {
 		return err
 	}
-	name := path.Join(l.dir, s.name)
+	name := path.Join(r.dir, s.name)
 	kept := s.damaged || s.keep
-	spare := !kept && l.wantsSpare(s)
+	spare := !kept && r.wantsSpare(s)
 	s.freeing.Store(true)
 	var err error
 	switch {
 	case kept:
-		err = l.fs.Rename(name, name+".damaged")
+		err = r.fs.Rename(name, name+".damaged")
 	case spare:
-		err = l.fs.Rename(name, spareName(name))
+		err = r.fs.Rename(name, spareName(name))
 	default:
-		err = l.fs.Remove(name)
+		err = r.fs.Remove(name)
 	}
 	// One that is gone already must not keep those behind it. An earlier call may have renamed it.
 	if spare = spare && err == nil; errors.Is(err, fs.ErrNotExist) {
-		err = l.fs.Remove(spareName(name))
+		err = r.fs.Remove(spareName(name))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: remove %s: %w", s.name, err)
 	}
-	switch err := syncNames(l.fs, l.dir); {
+	switch err := syncNames(r.fs, r.dir); {
 	case noDescriptor(err): // it was not opened: the next call goes on from here
 		return fmt.Errorf("wal: remove %s: %w", s.name, err)
 	case err != nil:
-		return l.fail("sync directory", err)
+		return r.index.fail("sync directory", err)
 	}
-	l.mu.Lock()
-	l.order = slices.Delete(l.order, 0, 1)
-	delete(l.segments, s.number)
-	l.mu.Unlock()
-	l.count.freed.Add(1)
+	r.index.mu.Lock()
+	r.index.order = slices.Delete(r.index.order, 0, 1)
+	delete(r.index.segments, s.number)
+	r.index.mu.Unlock()
+	r.count.freed.Add(1)
 	if spare {
 		// Not before the directory is synced: a segment that came back after a crash
 		// must not have been written over.
-		l.addSpare(s, spareName(name))
+		r.spares.add(s, spareName(name))
 	}
 	return s.release()
 }

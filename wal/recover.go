@@ -89,10 +89,10 @@ func (r *recovery) run(numbers []uint64) error {
 			return err
 		}
 		heads[i] = h
-		l.segments[n] = s
-		l.order = append(l.order, s)
+		l.index.segments[n] = s
+		l.index.order = append(l.index.order, s)
 	}
-	for i, s := range l.order {
+	for i, s := range l.index.order {
 		if i > 0 && numbers[i-1]+1 != s.number {
 			r.loseFile(&DamageError{File: segmentName(numbers[i-1] + 1), Offset: -1, Reason: "segment is missing"})
 		}
@@ -102,7 +102,7 @@ func (r *recovery) run(numbers []uint64) error {
 		}
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
 	}
-	if len(l.groups) == 0 && !slices.ContainsFunc(heads, func(h headOf) bool { return h.ok }) { // nothing was readable of a log of a few pages
+	if len(l.index.groups) == 0 && !slices.ContainsFunc(heads, func(h headOf) bool { return h.ok }) { // nothing was readable of a log of a few pages
 		r.giveUp()
 	}
 	if err := cmp.Or(r.disk.failure, r.freedMeanwhile()); err != nil {
@@ -113,19 +113,19 @@ func (r *recovery) run(numbers []uint64) error {
 	r.buf = nil
 	w := &l.writer
 	w.seq, w.chain, w.nextNumber = r.seq, r.chain, 1
-	if n := len(l.order); n > 0 {
-		w.nextNumber, w.lastEnd = l.order[n-1].number+1, l.order[n-1].end
-		l.newestSegment.Store(l.order[n-1].number)
+	if n := len(l.index.order); n > 0 {
+		w.nextNumber, w.lastEnd = l.index.order[n-1].number+1, l.index.order[n-1].end
+		l.writer.newestSegment.Store(l.index.order[n-1].number)
 	}
-	l.next = r.ceiling
-	for n := range l.groups {
-		l.next = max(l.next, n+1)
+	l.index.next = r.ceiling
+	for n := range l.index.groups {
+		l.index.next = max(l.index.next, n+1)
 	}
-	r.unknownGroup = r.expected.HighestGroup >= l.next
+	r.unknownGroup = r.expected.HighestGroup >= l.index.next
 	if r.unsure || r.unknownGroup {
-		l.next = max(l.next, r.expected.HighestGroup+1) + lossStep
+		l.index.next = max(l.index.next, r.expected.HighestGroup+1) + lossStep
 	}
-	l.ceiling = l.next
+	l.index.ceiling = l.index.next
 	return nil
 }
 
@@ -229,11 +229,11 @@ func (r *recovery) table(t []tableEntry, file string, off int64) {
 	seen := make(map[uint64]struct{}, len(t))
 	for _, e := range t {
 		seen[e.group] = struct{}{}
-		g := l.groups[e.group]
+		g := l.index.groups[e.group]
 		if g == nil {
 			g = newGroup(e.group)
 			g.partial, g.counter = true, e.counter
-			l.groups[e.group] = g
+			l.index.groups[e.group] = g
 		}
 		if e.suspect {
 			r.quarantined[e.group] = true
@@ -245,16 +245,16 @@ func (r *recovery) table(t []tableEntry, file string, off int64) {
 		}
 		g.epoch = r.epoch
 	}
-	for n, g := range l.groups {
+	for n, g := range l.index.groups {
 		if _, ok := seen[n]; !ok {
-			l.forgetLocked(g) // its removal is what was lost
+			l.index.forgetLocked(g) // its removal is what was lost
 		}
 	}
 }
 
 func (r *recovery) suspect(g *group, why, file string, off int64) {
 	if g.suspect == nil {
-		r.l.setAsideLocked(g, &Suspect{Group: g.number, Why: why, File: file, Offset: off})
+		r.l.index.setAsideLocked(g, &Suspect{Group: g.number, Why: why, File: file, Offset: off})
 		r.l.logger.Error("wal: group set aside", "dir", r.l.dir, "group", g.number, "why", why, "file", file, "offset", off)
 	}
 }
@@ -262,7 +262,7 @@ func (r *recovery) suspect(g *group, why, file string, off int64) {
 // setAsideUnproven sets aside every group that cannot be proven current.
 func (r *recovery) setAsideUnproven() {
 	l := r.l
-	for _, g := range l.groups {
+	for _, g := range l.index.groups {
 		if g.suspect == nil && g.epoch < r.epoch {
 			r.suspect(g, "frames may be lost: "+r.loss.Reason, r.loss.File, r.loss.Offset)
 		}
@@ -278,10 +278,10 @@ func (r *recovery) setAsideUnproven() {
 			r.suspect(g, fmt.Sprintf("commit %d is beyond the last index %d", g.hs.commit, g.last()), "", -1)
 		}
 		if g.suspect != nil {
-			l.releaseLocked(g.places)
+			l.index.releaseLocked(g.places)
 			g.places = nil
 			if g.base == 0 { // its newest state frame is lost: what is known of it is carried on from here
-				l.rebaseLocked(g, l.order[0])
+				l.index.rebaseLocked(g, l.index.order[0])
 			}
 		}
 		g.pend = pendingState{}
@@ -309,11 +309,11 @@ func (r *recovery) settleTail() error {
 // that was the last one, once the next one's head says where that end is. A
 // damaged segment stays as it is.
 func (r *recovery) shrinkTail() {
-	n := len(r.l.order)
+	n := len(r.l.index.order)
 	if n < 2 {
 		return
 	}
-	s := r.l.order[n-2]
+	s := r.l.index.order[n-2]
 	size := s.end + batchHeaderSize // see endSegment
 	if s.damaged || s.size <= size {
 		return

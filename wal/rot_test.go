@@ -20,7 +20,7 @@ func TestDamageOnRead(t *testing.T) {
 			r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
 			g := r.group()
 			r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 100), HardState: hard(1, 1, 5)})
-			file, p := r.lastSegment(), r.log.groups[g].places[2]
+			file, p := r.lastSegment(), r.log.index.groups[g].places[2]
 			damage(r, file, int64(p.off)+50)
 			_, err := r.log.Entries(g, 1, 6, 1<<20)
 			var d *DamageError
@@ -54,7 +54,7 @@ func damagedEntryPinsNothing(t *testing.T, size int, cold bool) {
 	r.must(Update{Group: g, Entries: entries(g, 1, 7, 1, size), HardState: hard(1, 1, 5), Meta: []byte("meta")})
 	first := r.lastSegment()
 	for _, i := range []int{2, 5} { // the entries 3 and 6
-		r.flip(first, int64(r.log.groups[g].places[i].off)+50)
+		r.flip(first, int64(r.log.index.groups[g].places[i].off)+50)
 	}
 	last := uint64(0)
 	move := func(rounds int) {
@@ -125,9 +125,9 @@ func withRefusedEntry(t *testing.T) (*rig, uint64) {
 	r := newRig(t, func(o *Options) { o.CacheBytes = 1 })
 	g := r.group()
 	r.must(Update{Group: g, Entries: entries(g, 1, 5, 1, 500), HardState: hard(1, 1, 5)})
-	name, at := r.lastSegment(), int64(r.log.groups[g].places[2].off)
+	name, at := r.lastSegment(), int64(r.log.index.groups[g].places[2].off)
 	r.log.opts.HotBytes = 1
-	if err := r.log.rollLocked(0); err != nil {
+	if err := r.log.writer.rollLocked(0); err != nil {
 		t.Fatal(err)
 	}
 	r.refuse(name, at)
@@ -182,7 +182,7 @@ func TestColdDamage(t *testing.T) {
 	r.reopen()
 	r.log.opts.HotBytes = 1
 	r.reclaimAll()
-	if r.cold.Len() != 9 || r.log.groups[g].first != 10 {
+	if r.cold.Len() != 9 || r.log.index.groups[g].first != 10 {
 		t.Fatalf("%d cold records", r.cold.Len())
 	}
 	r.check(g, 1, 9, 1, 1000)

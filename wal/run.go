@@ -88,20 +88,20 @@ func (l *Log) Start() {
 		return
 	}
 	r.started = true
-	r.wg.Go(l.commitLoop)
-	r.wg.Go(l.reclaimLoop)
-	r.wg.Go(l.trimLoop)
+	r.wg.Go(l.writer.commitLoop)
+	r.wg.Go(l.reclaimer.reclaimLoop)
+	r.wg.Go(l.spares.trimLoop)
 }
 
-func (l *Log) commitLoop() {
-	r := &l.run
+func (w *writer) commitLoop() {
+	r := &w.run
 	idle := time.NewTimer(idleSeal)
 	defer idle.Stop()
 	var looked, unsealedSince time.Time
 	seal := func() {
 		unsealedSince = time.Time{}
-		if err := l.Seal(); err != nil {
-			l.logger.Warn("wal: seal", "error", err)
+		if err := w.seal(); err != nil {
+			w.logger.Warn("wal: seal", "error", err)
 		}
 	}
 	for {
@@ -115,9 +115,9 @@ func (l *Log) commitLoop() {
 				if look {
 					looked = now
 				}
-				n, err := l.flush(look)
+				n, err := w.flush(look)
 				if err != nil && !errors.Is(err, ErrDiskFull) {
-					l.logger.Debug("wal: flush", "error", err)
+					w.logger.Debug("wal: flush", "error", err)
 				}
 				if n == 0 || !r.sleep(0) { // Close sees to the rest
 					break
@@ -135,27 +135,26 @@ func (l *Log) commitLoop() {
 	}
 }
 
-func (l *Log) reclaimLoop() {
-	r := &l.run
+func (r *reclaimer) reclaimLoop() {
 	look := time.NewTicker(spareTime)
 	defer look.Stop()
 	for {
 		select {
-		case <-r.done:
+		case <-r.run.done:
 			return
 		case <-look.C: // see what was compacted meanwhile
-			l.checkSpace() // others may have filled the disk
-			l.retryCold()
-		case <-r.reclaim:
+			r.space.check() // others may have filled the disk
+			r.cold.retry()
+		case <-r.run.reclaim:
 		}
 		for more := true; more; {
 			var pause time.Duration
 			var err error
-			if more, pause, err = l.pacedReclaim(); err != nil {
-				l.logger.Warn("wal: reclaim", "error", err)
+			if more, pause, err = r.pacedReclaim(); err != nil {
+				r.logger.Warn("wal: reclaim", "error", err)
 				break
 			}
-			if !r.sleep(pause) {
+			if !r.run.sleep(pause) {
 				return
 			}
 		}

@@ -83,7 +83,7 @@ func (sc *scan) readsAgain(off int64) bool {
 // and may have written another one into its file.
 func (r *recovery) freedMeanwhile() error {
 	for _, d := range r.damages {
-		if !slices.ContainsFunc(r.l.order, func(s *segment) bool { return s.name == d.File }) {
+		if !slices.ContainsFunc(r.l.index.order, func(s *segment) bool { return s.name == d.File }) {
 			continue
 		}
 		if there, err := r.l.fs.Exists(path.Join(r.l.dir, d.File)); !there && err == nil {
@@ -238,7 +238,7 @@ func (r *recovery) frame(sc *scan, f *frameAt) {
 		r.applySuspect(g, &c, sc.seg)
 		return
 	}
-	if err := l.applyLocked(g, &c, sc.seg); err != nil {
+	if err := l.index.applyLocked(g, &c, sc.seg); err != nil {
 		r.suspect(g, err.Error(), name, f.off)
 	}
 }
@@ -246,11 +246,11 @@ func (r *recovery) frame(sc *scan, f *frameAt) {
 // groupOf finds the group of a frame and checks that no frame of it is
 // missing in between.
 func (r *recovery) groupOf(sc *scan, f *frameAt) *group {
-	g := r.l.groups[f.group]
+	g := r.l.index.groups[f.group]
 	if g == nil {
 		g = newGroup(f.group)
 		g.partial = true
-		r.l.groups[f.group] = g
+		r.l.index.groups[f.group] = g
 		// Older frames may be in segments that were freed, but then the head
 		// of the oldest one left lists the group.
 		if !r.listed || f.counter == 1 {
@@ -268,7 +268,7 @@ func (r *recovery) groupOf(sc *scan, f *frameAt) *group {
 // applySuspect keeps the identity of a suspect up to date, for the report.
 func (r *recovery) applySuspect(g *group, c *change, seg *segment) {
 	if c.flags&flagRemove != 0 {
-		r.l.forgetLocked(g)
+		r.l.index.forgetLocked(g)
 		return
 	}
 	if c.flags&flagMeta != 0 {
@@ -278,7 +278,7 @@ func (r *recovery) applySuspect(g *group, c *change, seg *segment) {
 		g.hs = c.hs
 	}
 	if c.typ == frameState {
-		r.l.rebaseLocked(g, seg)
+		r.l.index.rebaseLocked(g, seg)
 		g.mark, g.chunks = c.mark, c.chunks
 		if c.flags&flagSuspect != 0 {
 			g.suspect.Why = c.reason

@@ -19,7 +19,7 @@ type segment struct {
 	begun  time.Time // zero: by an earlier process
 
 	// damaged says that not all that was durable in it can be read. Such a file
-	// is kept under another name when its turn to go comes. Log.mu, since Open.
+	// is kept under another name when its turn to go comes. index.mu, since Open.
 	damaged bool
 	// keep has the file kept like a damaged one, because it may hold all that is left of groups that
 	// were quarantined for a missing segment. Set by Open.
@@ -30,11 +30,11 @@ type segment struct {
 	newestBatch  atomic.Int64 // offset of the last batch that this process wrote; 0: none
 	checkedBatch int64        // newestBatch at the previous check
 
-	live      int   // entries in it that some group still needs; Log.mu
-	liveBytes int64 // what their records take; Log.mu
-	bases     int   // groups whose base it is; Log.mu
+	live      int   // entries in it that some group still needs; index.mu
+	liveBytes int64 // what their records take; index.mu
+	bases     int   // groups whose base it is; index.mu
 
-	// How often the disk has refused what was to move out of it, and when that was counted last; Log.reclaimMu.
+	// How often the disk has refused what was to move out of it, and when that was counted last; reclaimer.mu.
 	refusals  int
 	refusedAt time.Time
 

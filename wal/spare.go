@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -34,39 +35,46 @@ type spare struct {
 	was  *segment // reads of it may be under way still
 }
 
+// sparePool keeps the files of freed segments, and makes new segments.
+type sparePool struct {
+	*env
+	mu       *sync.Mutex // the writer's
+	files    []spare
+	trimming sync.WaitGroup // spares that are being removed without mu
+}
+
 func spareName(segment string) string { return segment + spareSuffix }
 
 // wantsSpare reports whether the file of a segment that nobody needs is to be kept. A large
 // snapshot frees gigabytes at once, which are filled again before the next one.
-func (l *Log) wantsSpare(s *segment) bool {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	files := int64(len(l.order) - 1 + len(l.writer.spares))
-	return !l.low && s.size == l.opts.SegmentSize && files < max(l.hotBytesLocked(), l.peakBytesLocked())/l.opts.SegmentSize
+func (r *reclaimer) wantsSpare(s *segment) bool {
+	r.writer.mu.Lock()
+	defer r.writer.mu.Unlock()
+	r.index.mu.RLock()
+	defer r.index.mu.RUnlock()
+	files := int64(len(r.index.order) - 1 + len(r.spares.files))
+	return !r.space.low.Load() && s.size == r.opts.SegmentSize && files < max(r.space.hotBytes(), r.space.peakBytes())/r.opts.SegmentSize
 }
 
-// addSpare takes over a file that was renamed.
-func (l *Log) addSpare(s *segment, name string) {
+// add takes over a file that was renamed.
+func (p *sparePool) add(s *segment, name string) {
 	s.acquire()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.writer.spares = append(l.writer.spares, spare{name: name, was: s})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.files = append(p.files, spare{name: name, was: s})
 }
 
 // newSegment makes a segment that starts with head: of a spare, or of a new file.
-func (l *Log) newSegment(head *segmentHead, size int64) (*segment, error) {
-	w := &l.writer
+func (p *sparePool) newSegment(head *segmentHead, size int64) (*segment, error) {
 	free := func(s spare) bool { return s.was.refs.Load() == 1 } // nobody reads what was there
-	for size == l.opts.SegmentSize {
-		i := slices.IndexFunc(w.spares, free)
+	for size == p.opts.SegmentSize {
+		i := slices.IndexFunc(p.files, free)
 		if i < 0 {
 			break
 		}
-		sp := w.spares[i]
-		w.spares = slices.Delete(w.spares, i, i+1)
-		s, err := l.reuse(sp, head, size)
+		sp := p.files[i]
+		p.files = slices.Delete(p.files, i, i+1)
+		s, err := p.reuse(sp, head, size)
 		if !errors.Is(err, vfs.ErrNoSpace) && !errors.Is(err, fs.ErrNotExist) {
 			return s, err // a disk that fails is not asked again with another file
 		}
@@ -74,111 +82,109 @@ func (l *Log) newSegment(head *segmentHead, size int64) (*segment, error) {
 		if errors.As(err, &late) {
 			return nil, err
 		}
-		l.logger.Warn("wal: freed segment is not used again", "file", sp.name, "error", err)
+		p.logger.Warn("wal: freed segment is not used again", "file", sp.name, "error", err)
 	}
-	s, err := createSegment(l.fs, l.dir, head, size)
-	if errors.Is(err, vfs.ErrNoSpace) && l.dropSpares() {
-		s, err = createSegment(l.fs, l.dir, head, size)
+	s, err := createSegment(p.fs, p.dir, head, size)
+	if errors.Is(err, vfs.ErrNoSpace) && p.dropAll() {
+		s, err = createSegment(p.fs, p.dir, head, size)
 	}
 	return s, err
 }
 
 // reuse makes a segment of a spare's file.
-func (l *Log) reuse(sp spare, head *segmentHead, size int64) (*segment, error) {
+func (p *sparePool) reuse(sp spare, head *segmentHead, size int64) (*segment, error) {
 	err := sp.was.release()
 	var f vfs.File
 	if err == nil {
-		f, err = l.fs.OpenReadWrite(sp.name)
+		f, err = p.fs.OpenReadWrite(sp.name)
 	}
 	if err != nil {
-		return nil, errors.Join(err, l.fs.Remove(sp.name))
+		return nil, errors.Join(err, p.fs.Remove(sp.name))
 	}
-	s, err := beginSegment(l.fs, l.dir, head, f, sp.name, size)
+	s, err := beginSegment(p.fs, p.dir, head, f, sp.name, size)
 	if err == nil {
-		l.count.reused.Add(1)
+		p.count.reused.Add(1)
 	}
 	return s, err
 }
 
-// dropSpares removes all spares, and reports whether there was any. The caller holds flushMu.
-func (l *Log) dropSpares() bool {
-	spares := l.writer.spares
-	l.writer.spares = nil
+// dropAll removes all spares, and reports whether there was any. The caller holds writer.mu.
+func (p *sparePool) dropAll() bool {
+	spares := p.files
+	p.files = nil
 	for _, sp := range spares {
-		l.removeSpare(sp)
+		p.remove(sp)
 	}
 	return len(spares) > 0
 }
 
-func (l *Log) removeSpare(sp spare) {
-	if err := errors.Join(sp.was.release(), l.fs.Remove(sp.name)); err != nil {
-		l.logger.Warn("wal: freed segment is not removed before the next start", "file", sp.name, "error", err)
+func (p *sparePool) remove(sp spare) {
+	if err := errors.Join(sp.was.release(), p.fs.Remove(sp.name)); err != nil {
+		p.logger.Warn("wal: freed segment is not removed before the next start", "file", sp.name, "error", err)
 	}
 }
 
-// takeSpare takes the oldest spare out, if there are more than keep. The caller holds flushMu.
-func (w *writer) takeSpare(keep int) (sp spare, ok bool) {
-	if len(w.spares) <= keep {
+// take takes the oldest spare out, if there are more than keep. The caller holds writer.mu.
+func (p *sparePool) take(keep int) (sp spare, ok bool) {
+	if len(p.files) <= keep {
 		return spare{}, false
 	}
-	sp = w.spares[0]
-	w.spares = slices.Delete(w.spares, 0, 1)
+	sp = p.files[0]
+	p.files = slices.Delete(p.files, 0, 1)
 	return sp, true
 }
 
-// trimSpare removes one spare if there are more than keep, and reports whether it did. No batch
+// trim removes one spare if there are more than keep, and reports whether it did. No batch
 // waits for that, unless it needs the room.
-func (l *Log) trimSpare(keep int) bool {
-	w := &l.writer
-	l.flushMu.Lock()
-	sp, ok := w.takeSpare(keep)
+func (p *sparePool) trim(keep int) bool {
+	p.mu.Lock()
+	sp, ok := p.take(keep)
 	if !ok {
-		l.flushMu.Unlock()
+		p.mu.Unlock()
 		return false
 	}
-	w.trimming.Add(1)
-	defer w.trimming.Done()
-	l.flushMu.Unlock()
-	l.removeSpare(sp)
+	p.trimming.Add(1)
+	defer p.trimming.Done()
+	p.mu.Unlock()
+	p.remove(sp)
 	return true
 }
 
 // trimLoop keeps no more spares than segments were made in the last spareTime, and since.
-func (l *Log) trimLoop() {
-	r := &l.run
-	for before := l.count.segments.Load(); r.sleep(spareTime); before = l.count.segments.Load() {
-		for r.sleep(trimPause) && l.trimSpare(int(l.count.segments.Load()-before)) {
+func (p *sparePool) trimLoop() {
+	r := &p.run
+	for before := p.count.segments.Load(); r.sleep(spareTime); before = p.count.segments.Load() {
+		for r.sleep(trimPause) && p.trim(int(p.count.segments.Load()-before)) {
 		}
 	}
 }
 
 // spaceWithoutSpares is spaceIsLow, but for what spares hold: that is given back first, as far as it takes.
-func (l *Log) spaceWithoutSpares(size int) bool {
-	for low := l.spaceIsLow(size); low; low = l.checkSpace() {
-		sp, ok := l.writer.takeSpare(0)
+func (w *writer) spaceWithoutSpares(size int) bool {
+	for low := w.spaceIsLow(size); low; low = w.space.check() {
+		sp, ok := w.spares.take(0)
 		if !ok {
-			l.writer.trimming.Wait()
-			return l.checkSpace()
+			w.spares.trimming.Wait()
+			return w.space.check()
 		}
-		l.removeSpare(sp)
+		w.spares.remove(sp)
 	}
 	return false
 }
 
 // yieldSpares gives back what spares hold when space is low.
-func (l *Log) yieldSpares() {
-	l.mu.RLock()
-	low := l.low
-	l.mu.RUnlock()
-	if low && l.Yield() {
-		l.checkSpace()
+func (r *reclaimer) yieldSpares() {
+	if r.space.low.Load() && r.spares.yield() {
+		r.space.check()
 	}
 }
 
 // Yield removes all spares, and reports whether there was any: for whoever else finds
 // no room on this disk. It waits for a batch that is under way.
-func (l *Log) Yield() (some bool) {
-	for l.trimSpare(0) {
+func (l *Log) Yield() (some bool) { return l.spares.yield() }
+
+func (p *sparePool) yield() (some bool) {
+	for p.trim(0) {
 		some = true
 	}
 	return some

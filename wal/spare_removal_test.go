@@ -32,11 +32,11 @@ func TestBatchesWaitForFewRemovals(t *testing.T) {
 }
 
 func (r *rig) noBatchWaitsFor(removed string) {
-	if !r.log.flushMu.TryLock() {
+	if !r.log.writer.mu.TryLock() {
 		r.t.Errorf("batches wait while %s is removed", removed)
 		return
 	}
-	r.log.flushMu.Unlock()
+	r.log.writer.mu.Unlock()
 }
 
 // Entries are not refused for want of the room that a spare is just giving back.
@@ -45,7 +45,7 @@ func TestBatchWaitsForTheLastSpare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRolling(t)
 		r.fillSpare()
-		for r.log.trimSpare(1) {
+		for r.log.spares.trim(1) {
 		}
 		r.log.opts.ReserveBytes = 8 << 10
 		r.fs.SetCapacity(r.fs.Used() + 4<<10)
@@ -56,7 +56,7 @@ func TestBatchWaitsForTheLastSpare(t *testing.T) {
 			return nil
 		})
 		removed := make(chan bool)
-		go func() { removed <- r.log.trimSpare(0) }()
+		go func() { removed <- r.log.spares.trim(0) }()
 		synctest.Wait()
 		if err := r.try(Update{Group: r.g, Entries: entries(r.g, r.last+1, r.last+1, 1, rollingSize)}); err != nil {
 			t.Error(err)

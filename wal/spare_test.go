@@ -159,14 +159,14 @@ func TestSpareIsNotUsedUnderItsReader(t *testing.T) {
 	t.Parallel()
 	r := newRolling(t)
 	r.fill(2)
-	oldest := r.log.order[0]
+	oldest := r.log.index.order[0]
 	oldest.acquire()
 	before := make([]byte, oldest.size)
 	if _, err := oldest.file.ReadAt(before, 0); err != nil {
 		t.Fatal(err)
 	}
 	r.fill(r.log.Stats().SegmentsReused + 20)
-	if r.log.order[0] == oldest {
+	if r.log.index.order[0] == oldest {
 		t.Fatal("the segment is still the oldest")
 	}
 	after := make([]byte, oldest.size)
@@ -207,7 +207,7 @@ func TestSparesAreGivenBackWithoutAFlush(t *testing.T) {
 	r.fillSpare()
 	r.log.opts.ReserveBytes = 8 << 10
 	r.fs.SetCapacity(r.fs.Used() + 4<<10)
-	if !r.log.checkSpace() {
+	if !r.log.space.check() {
 		t.Fatal("space is not low")
 	}
 	r.reclaimAll()

@@ -7,7 +7,7 @@ import (
 
 // putCold makes the records durable in the cold store, unless there are any
 // and full says that it must not be written to.
-func (l *Log) putCold(jobs []moveJob, full error) error {
+func (r *reclaimer) putCold(jobs []moveJob, full error) error {
 	var records []ColdRecord
 	size := uint64(0)
 	for i := range jobs {
@@ -20,10 +20,10 @@ func (l *Log) putCold(jobs []moveJob, full error) error {
 	if full != nil {
 		return full
 	}
-	if err := l.coldRoom(l.opts.ReserveBytes + 4*size); err != nil {
+	if err := r.coldRoom(r.opts.ReserveBytes + 4*size); err != nil {
 		return err
 	}
-	store, release, err := l.coldWriter()
+	store, release, err := r.cold.forWriting()
 	if err != nil {
 		return err
 	}
@@ -32,22 +32,22 @@ func (l *Log) putCold(jobs []moveJob, full error) error {
 		err = store.Sync()
 	}
 	if err != nil {
-		return l.cold.fail(err)
+		return r.cold.fail(err)
 	}
 	return nil
 }
 
 // coldRoom checks that so many bytes are free for a write to the cold store, and Badger's margin.
-func (l *Log) coldRoom(need uint64) error {
-	if l.opts.Cold == nil {
+func (r *reclaimer) coldRoom(need uint64) error {
+	if r.opts.Cold == nil {
 		need += coldMargin
 	}
-	free, err := l.fs.Free(l.dir)
-	if err == nil && free < need && l.Yield() {
-		free, err = l.fs.Free(l.dir)
+	free, err := r.fs.Free(r.dir)
+	if err == nil && free < need && r.spares.yield() {
+		free, err = r.fs.Free(r.dir)
 	}
 	if err != nil {
-		return fmt.Errorf("wal: free space of %s: %w", l.dir, err)
+		return fmt.Errorf("wal: free space of %s: %w", r.dir, err)
 	}
 	if free < need {
 		return fmt.Errorf("%w: the cold store needs %d bytes, %d are free", ErrDiskFull, need, free)
@@ -56,32 +56,32 @@ func (l *Log) coldRoom(need uint64) error {
 }
 
 // giveUp has records deleted that went to the cold store in vain.
-func (l *Log) giveUp(job *moveJob) {
+func (x *index) giveUp(job *moveJob) {
 	if job.chunk.last == 0 {
 		return
 	}
-	l.mu.Lock()
-	l.trash = append(l.trash, coldRange{job.group, job.chunk.first, job.chunk.last})
-	l.mu.Unlock()
+	x.mu.Lock()
+	x.trash = append(x.trash, coldRange{job.group, job.chunk.first, job.chunk.last})
+	x.mu.Unlock()
 }
 
 // emptyTrash deletes from the cold store a step's worth of what the manifest has given up; left says that it
 // did, and that there may be more. It answers ErrDiskFull, and keeps the trash, when space is low: deleting writes.
-func (l *Log) emptyTrash() (left bool, err error) {
-	if l.cold.unswept != nil {
-		if err := l.deleteCold(l.sweep); err != nil || l.cold.unswept != nil {
+func (r *reclaimer) emptyTrash() (left bool, err error) {
+	if r.unswept != nil {
+		if err := r.deleteCold(r.sweep); err != nil || r.unswept != nil {
 			return err == nil, err
 		}
 	}
-	l.mu.Lock()
+	r.index.mu.Lock()
 	var step []coldRange
-	step, l.trash = cutRanges(l.trash, trashStep)
-	left = len(l.trash) > 0
-	l.mu.Unlock()
+	step, r.index.trash = cutRanges(r.index.trash, trashStep)
+	left = len(r.index.trash) > 0
+	r.index.mu.Unlock()
 	if len(step) == 0 {
 		return false, nil
 	}
-	err = l.deleteCold(func(store ColdStore) (bool, error) {
+	err = r.deleteCold(func(store ColdStore) (bool, error) {
 		for _, t := range step {
 			if err := store.Delete(ColdKey{t.group, t.first}, ColdKey{t.group, t.last + 1}); err != nil {
 				return false, err
@@ -90,18 +90,18 @@ func (l *Log) emptyTrash() (left bool, err error) {
 		return !left, nil
 	})
 	if err != nil {
-		l.mu.Lock()
-		l.trash = append(step, l.trash...)
-		l.mu.Unlock()
+		r.index.mu.Lock()
+		r.index.trash = append(step, r.index.trash...)
+		r.index.mu.Unlock()
 		return false, err
 	}
 	return left, nil
 }
 
 // emptyAllTrash is emptyTrash until nothing is left.
-func (l *Log) emptyAllTrash() error {
+func (r *reclaimer) emptyAllTrash() error {
 	for {
-		if left, err := l.emptyTrash(); !left {
+		if left, err := r.emptyTrash(); !left {
 			return err
 		}
 	}
@@ -122,13 +122,13 @@ func cutRanges(ranges []coldRange, n uint64) (first, rest []coldRange) {
 }
 
 // deleteCold makes a step of deletions. After the last one it sees to their room.
-func (l *Log) deleteCold(step func(ColdStore) (last bool, err error)) error {
+func (r *reclaimer) deleteCold(step func(ColdStore) (last bool, err error)) error {
 	// Most of the reserve may go for this: it is what gives room back where the cold store has filled the disk.
-	keep := l.opts.ReserveBytes / 3
-	if err := l.coldRoom(keep); err != nil {
+	keep := r.opts.ReserveBytes / 3
+	if err := r.coldRoom(keep); err != nil {
 		return err
 	}
-	store, release, err := l.coldWriter()
+	store, release, err := r.cold.forWriting()
 	if err != nil {
 		return err
 	}
@@ -138,17 +138,17 @@ func (l *Log) deleteCold(step func(ColdStore) (last bool, err error)) error {
 		err = store.Sync()
 	}
 	if err != nil {
-		return l.cold.fail(err)
+		return r.cold.fail(err)
 	}
 	own, ok := store.(*badgerCold)
 	if !ok || !last {
 		return nil
 	}
-	if compacts, err := l.mayCompactCold(own, keep); err != nil || !compacts {
+	if compacts, err := r.mayCompactCold(own, keep); err != nil || !compacts {
 		return err
 	}
 	if err := own.compact(); err != nil {
-		return l.cold.fail(err)
+		return r.cold.fail(err)
 	}
 	return nil
 }
@@ -159,14 +159,14 @@ const maxColdCompacted = 64 << 20
 
 // mayCompactCold reports whether Badger is to give back the room of what was deleted: when that is more
 // than what is left, which is little. Else the next deletion sees to it, or Badger when more is written.
-func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
+func (r *reclaimer) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
 	const perEntry, tableBytes = 64, 2 << 20 // Badger's key and head; its smallest tables
-	s := l.Stats()
-	live := s.ColdBytes + perEntry*s.ColdEntries
+	entries, bytes := r.index.coldSize()
+	live := bytes + perEntry*entries
 	if live > maxColdCompacted || store.tableBytes() <= 2*live+coldMemtable {
 		return false, nil
 	}
-	if l.coldRoom(keep+live) != nil || spareForCold(int(live/tableBytes)) != nil {
+	if r.coldRoom(keep+live) != nil || spareForCold(int(live/tableBytes)) != nil {
 		return false, nil
 	}
 	return store.holdsAtMost(live) // and not what a manifest has given up meanwhile, too
@@ -175,22 +175,22 @@ func (l *Log) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
 // planSweep has the cold store swept, if there is one: the trash is in memory, and an earlier life may
 // have ended before it was out. Not after a loss, since a manifest may be among what is lost: then only
 // that goes of which the segments tell.
-func (l *Log) planSweep(loss bool) {
+func (r *reclaimer) planSweep(loss bool) {
 	if loss {
 		return
 	}
-	if l.trash = nil; l.opts.NoSweep {
+	if r.index.trash = nil; r.opts.NoSweep {
 		return
 	}
 	// What is wrong with a store is found out, and told, by who opens it.
-	if there, err := HasCold(l.fs, l.dir); there || err != nil || l.opts.Cold != nil {
-		l.cold.unswept = &ColdKey{}
+	if there, err := HasCold(r.fs, r.dir); there || err != nil || r.opts.Cold != nil {
+		r.unswept = &ColdKey{}
 	}
 }
 
 // sweep deletes a step's worth of what no manifest names; done says that this was the last step.
-func (l *Log) sweep(store ColdStore) (done bool, err error) {
-	from, room := *l.cold.unswept, trashStep
+func (r *reclaimer) sweep(store ColdStore) (done bool, err error) {
+	from, room := *r.unswept, trashStep
 	// upTo deletes from there up to a key, unless the step ends before.
 	upTo := func(to ColdKey) (reached bool, err error) {
 		own, ok := store.(*badgerCold)
@@ -202,11 +202,11 @@ func (l *Log) sweep(store ColdStore) (done bool, err error) {
 		}
 		last, n, err := own.deleteSome(from, to, room)
 		if room -= n; room == 0 && err == nil {
-			l.cold.unswept = &last
+			r.unswept = &last
 		}
 		return room > 0, err
 	}
-	for _, k := range l.namedCold() {
+	for _, k := range r.index.namedCold() {
 		if reached, err := upTo(ColdKey{k.group, k.first}); !reached || err != nil {
 			return false, err
 		}
@@ -215,15 +215,15 @@ func (l *Log) sweep(store ColdStore) (done bool, err error) {
 		}
 	}
 	if done, err = upTo(endOfColdKeys); done && err == nil {
-		l.cold.unswept = nil
+		r.unswept = nil
 	}
 	return done, err
 }
 
 // namedCold lists what the cold store is to keep, in the order of the keys.
-func (l *Log) namedCold() (named []coldRange) {
-	l.mu.RLock()
-	for _, g := range l.groups {
+func (x *index) namedCold() (named []coldRange) {
+	x.mu.RLock()
+	for _, g := range x.groups {
 		if g.suspect != nil {
 			named = append(named, coldRange{g.number, 0, 1<<64 - 2}) // its manifest may be lost
 			continue
@@ -232,7 +232,7 @@ func (l *Log) namedCold() (named []coldRange) {
 			named = append(named, coldRange{g.number, k.first, k.last})
 		}
 	}
-	l.mu.RUnlock()
+	x.mu.RUnlock()
 	slices.SortFunc(named, func(a, b coldRange) int {
 		return compareColdKeys(ColdKey{a.group, a.first}, ColdKey{b.group, b.first})
 	})

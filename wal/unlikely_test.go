@@ -83,7 +83,7 @@ func TestSuspectKeepsItsName(t *testing.T) {
 		t.Fatalf("suspects %+v", s)
 	}
 	r.log.opts.HotBytes = -1 << 20
-	for i := 0; r.log.order[0].name == seg; i++ {
+	for i := 0; r.log.index.order[0].name == seg; i++ {
 		if _, err := r.log.Reclaim(); err != nil || i > 100 {
 			t.Fatal(i, err)
 		}
@@ -172,7 +172,7 @@ func TestRemoveWithoutDescriptor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, func(o *Options) { o.SegmentSize = 16 << 10 })
 		g := r.group()
-		for i := uint64(1); len(r.log.order) < 4; i++ {
+		for i := uint64(1); len(r.log.index.order) < 4; i++ {
 			r.must(Update{Group: g, Entries: entries(g, i, i, 1, 1000), HardState: hard(1, 1, i)})
 			if i > 2 {
 				r.must(Update{Group: g, Compact: &Mark{i - 1, 1}})
@@ -188,14 +188,14 @@ func TestRemoveWithoutDescriptor(t *testing.T) {
 		for more := true; more && err == nil; {
 			more, err = r.log.Reclaim()
 		}
-		t.Logf("%d segments, reclaim: %v", len(r.log.order), err)
+		t.Logf("%d segments, reclaim: %v", len(r.log.index.order), err)
 		r.fs.SetFault(nil)
 		if err := r.log.Health(); err != nil {
 			t.Fatalf("with descriptors again: %v", err)
 		}
 		r.reclaimAll()
-		if files := r.spareFiles(); len(files) != len(r.log.writer.spares) {
-			t.Errorf("%v are there, and the log knows of %d", files, len(r.log.writer.spares))
+		if files := r.spareFiles(); len(files) != len(r.log.spares.files) {
+			t.Errorf("%v are there, and the log knows of %d", files, len(r.log.spares.files))
 		}
 	})
 }

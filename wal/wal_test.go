@@ -7,8 +7,9 @@ import (
 	"math"
 	"testing"
 
-	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
 // entry makes one entry whose data tells what it is.

@@ -244,26 +244,26 @@ func (w *wanting) reclaim() {
 // move has what the oldest segment holds go elsewhere, with updates in between.
 func (w *wanting) move() {
 	l := w.log
-	if len(l.order) < 2 || l.emptyAllTrash() != nil {
+	if len(l.index.order) < 2 || l.reclaimer.emptyAllTrash() != nil {
 		return
 	}
-	jobs, err := l.planMove(l.order[0], w.rng.IntN(2) == 0)
+	jobs, err := l.reclaimer.planMove(l.index.order[0], w.rng.IntN(2) == 0)
 	if err == nil {
-		err = l.putCold(jobs, nil)
+		err = l.reclaimer.putCold(jobs, nil)
 	}
 	if err != nil {
 		if !errors.Is(err, ErrDiskFull) {
 			w.bad("plan: %v", err)
 		}
 		for i := range jobs {
-			l.giveUp(&jobs[i])
+			l.index.giveUp(&jobs[i])
 		}
 		return
 	}
 	for range w.rng.IntN(4) {
 		w.update()
 	}
-	if err = l.carry(jobs); err != nil && !errors.Is(err, ErrDiskFull) {
+	if err = l.writer.carry(jobs); err != nil && !errors.Is(err, ErrDiskFull) {
 		w.bad("carry: %v", err)
 	}
 	w.note("carry of %d: %v", len(jobs), err)
@@ -348,7 +348,7 @@ func (w *wanting) rot() (found bool) {
 		return false
 	}
 	ends := make(map[string]int64)
-	for _, s := range w.log.order {
+	for _, s := range w.log.index.order {
 		ends[s.name] = s.end
 	}
 	old := w.log

@@ -28,9 +28,9 @@ var bugs = []bug{
 		name: "acknowledge before fsync",
 		why:  "the log answers a batch that no sync has made durable",
 		edits: []edit{{"wal/flush.go", `	if err := w.active.file.SyncData(); err != nil {
-		return l.fail("sync "+w.active.name, err)
+		return w.index.fail("sync "+w.active.name, err)
 	}
-	if l.opts.Syncs`, `	if l.opts.Syncs`}},
+	if w.opts.Syncs`, `	if w.opts.Syncs`}},
 		units: []string{"wal"}, rigs: []string{"raftgroup"}, sim: true,
 	},
 	{
