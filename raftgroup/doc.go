@@ -16,6 +16,8 @@
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
 //   - [api] declares the types and errors that this package exports as aliases.
 //
+// Tests of whole hosts are in internal/hosttest.
+//
 // # Where to look
 //
 //   - Exported names of the internal packages: commit.go, errors.go, features.go, group.go, options.go,

@@ -83,6 +83,9 @@ func testsIn(t *testing.T, root, pkg string) map[string]bool {
 		t.Fatal(err)
 	}
 	names := make(map[string]bool)
+	if pkg == "raftgroup" { // its tests of whole hosts have a package of their own
+		names = testsIn(t, root, "raftgroup/internal/hosttest")
+	}
 	for _, f := range files {
 		file, err := parser.ParseFile(token.NewFileSet(), f, nil, parser.SkipObjectResolution)
 		if err != nil {

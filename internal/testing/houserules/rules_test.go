@@ -64,6 +64,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/export":         {"id", "pb/grouppb", "raftgroup/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/raftcodec", "raftgroup/internal/wire", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":       {"raftgroup/api", "id", "raftgroup/internal/divergence", "pb/grouppb", "placement", "snapshot"},
 	"raftgroup/internal/hostenv":        {"snapshot", "internal/budget", "id", "raftgroup/api", "raftgroup/internal/grouplog", "raftgroup/internal/sched", "raftgroup/internal/wire", "wal"},
+	"raftgroup/internal/hosttest":       {},
 	"raftgroup/internal/lazymap":        {},
 	"raftgroup/internal/clustertime":    {"id", "pb/grouppb", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/wire"},
 	"raftgroup/internal/lease":          {"id", "pb/grouppb", "raftgroup/api", "raftgroup/internal/grouplog", "raftgroup/internal/hostenv", "raftgroup/internal/lazymap", "raftgroup/internal/sched", "raftgroup/internal/wire"},

@@ -31,7 +31,7 @@ var bugs = []bug{
 		return w.index.fail("sync "+w.active.name, err)
 	}
 	if w.opts.Syncs`, `	if w.opts.Syncs`}},
-		units: []string{"wal"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"wal"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "skip the session check at apply",
@@ -45,7 +45,7 @@ var bugs = []bug{
 `, `	}
 	from = first
 `}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "adopt an unknown session",
@@ -61,25 +61,25 @@ var bugs = []bug{
 	}
 	switch {
 `}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "label a snapshot off by one",
 		why:   "the label is that of the entry after the state, so whoever loads it skips that entry",
 		edits: []edit{{"raftgroup/internal/snapfiles/store.go", encodeForSnapshot, "\ts.Index++\n" + encodeForSnapshot}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "drop the session table from the snapshot",
 		why:   "who starts behind the snapshot knows no session",
 		edits: []edit{{"raftgroup/internal/snapfiles/store.go", encodeForSnapshot, "\ts.Sessions = grouplog.SessionTable{}\n" + encodeForSnapshot}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "store today's membership with an older snapshot",
 		why:   "the membership is that of the apply cursor, not that of the snapshot's place",
 		edits: []edit{{"raftgroup/internal/replica/source.go", "\tref, err := g.host.Files.WriteSnapshot(", "\tat.Conf, at.Members = g.state.Conf, g.state.Members\n\tref, err := g.host.Files.WriteSnapshot("}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "reuse a ReplicaID",
@@ -92,20 +92,20 @@ var bugs = []bug{
 	}
 	s.next = max(s.next, o.Intent+1)
 `}},
-		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica", "raftgroup/internal/grouplog"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "ignore a CRC: of a frame in the log",
 		why:   "recovery believes frames that do not match their checksum",
 		edits: []edit{{"wal/scan.go", `f.ok = frameCRC(data[pos:next], chain) == fh.crc`, `f.ok = frameCRC(data[pos:next], chain) == fh.crc || true`}},
-		units: []string{"wal"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"wal"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "ignore a CRC: of a chunk in a snapshot",
 		why:  "the user's bytes are handed out as they lie on the disk",
 		edits: []edit{{"snapshot/stream.go", `if chunkCRC(s.seed, s.chunks, s.chunkHdr[:4], b) != binary.LittleEndian.Uint32(s.chunkHdr[4:]) {`,
 			`if chunkCRC(s.seed, s.chunks, s.chunkHdr[:4], b) != binary.LittleEndian.Uint32(s.chunkHdr[4:]) && false {`}},
-		units: []string{"snapshot"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"snapshot"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "treat a hole in the log as its end",
@@ -116,7 +116,7 @@ var bugs = []bug{
 `},
 			{"wal/scan.go", `if !whole && sc.last && r.findBatch(sc, off+batchAlign, off) < 0 && len(sc.unread) == 0 {`, `if !whole && sc.last {`},
 		},
-		units: []string{"wal"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"wal"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name: "let two creators of one ID both start",
@@ -132,25 +132,25 @@ var bugs = []bug{
 		name:  "count what was sent as written",
 		why:   "a leader hints that an entry needs only the follower's disk, and has not synced it itself",
 		edits: []edit{{"raftgroup/internal/replica/commithint.go", `= replica, pr.Match, pr.Next-1`, `= replica, pr.Next-1, pr.Next-1`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "hint during a joint change",
 		why:   "a leader counts one majority of all voters where two majorities must agree",
 		edits: []edit{{"raftgroup/internal/replica/commithint.go", `!grouplog.IsJoint(conf) && appliedTerm`, `(grouplog.IsJoint(conf) || true) && appliedTerm`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "relay a hint unchanged",
 		why:   "a learner commits entries that still lack the relay's disk",
 		edits: []edit{{"raftgroup/internal/replica/commithint.go", `return commit, wire.CommitHint{Term: h.Term, Index: commit}`, `return commit, h`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"}, sim: true,
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "read behind a follower",
 		why:   "a leader answers a read barrier by what it knows to be committed, and followers may have applied more",
 		edits: []edit{{"raftgroup/internal/replica/readindex.go", `max(s.Index, r.floor, 1)`, `max(s.Index, 1)`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup"},
+		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"},
 	},
 	{
 		name:  "lose what a full commit channel refuses",

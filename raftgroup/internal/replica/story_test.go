@@ -20,7 +20,7 @@ import (
 
 // TestStories plays testdata/stories: what has bitten others, told command by
 // command with what the production code answers. After a change that is meant
-// to change what they say: go test ./raftgroup -run TestStories -rewrite, and
+// to change what they say: go test ./raftgroup/internal/replica -run TestStories -rewrite, and
 // read the difference.
 func TestStories(t *testing.T) {
 	t.Parallel()

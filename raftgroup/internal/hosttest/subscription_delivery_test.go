@@ -1,0 +1,49 @@
+package hosttest_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// onceLog counts the entries that are read by EntriesOnce.
+type onceLog struct {
+	raftgroup.LogStore
+	read *atomic.Int64
+}
+
+func (l onceLog) EntriesOnce(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	entries, err := l.LogStore.EntriesOnce(group, lo, hi, maxBytes)
+	l.read.Add(int64(len(entries)))
+	return entries, err
+}
+
+// What a consumer has missed while it made a snapshot is read past the page cache, and at most as much again.
+func TestMakerCatchesUpPastThePageCache(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var read atomic.Int64
+		c := rig.New(t, 1, 1)
+		c.Tune = func(cfg *raftgroup.Config) {
+			cfg.Log, cfg.SnapshotBandwidth = onceLog{cfg.Log, &read}, 1<<20
+		}
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 200})
+		leader, _ := awaitLeader(c, s)
+		b := newBulky(t, leader, s, 2<<20)
+		const rate, missed = 1 << 20, 32 // 16 entries a second, for two seconds
+		b.write(rate, 10*time.Second)
+		if n := read.Load(); n != 0 {
+			t.Fatalf("%d entries before a snapshot was due", n)
+		}
+		b.write(rate, 14*time.Second)
+		if n := read.Load(); n < missed || n > 2*missed {
+			t.Errorf("%d entries, want %d to %d", n, missed, 2*missed)
+		}
+	})
+}
