@@ -25,21 +25,16 @@ type Log[T any] struct {
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Log[T], error) {
 	o := newOptions(opts)
 	values, err := base.NewValues[T](o.codec)
-	if err == nil && o.retention != nil {
-		err = o.retention.check()
-	}
-	if err != nil {
+	if err = cmp.Or(err, o.retention.check()); err != nil {
 		return nil, fmt.Errorf("eventlog: open: %w", err)
 	}
 	l := &Log[T]{machine: newMachine(), values: values}
 	if l.handle, err = base.Open(ctx, cc, base.Config{Format: format, Name: name, Placement: o.placement}, l.machine); err != nil {
 		return nil, err
 	}
-	if o.retention != nil {
-		if err := l.ensureRetention(ctx, *o.retention); err != nil {
-			_ = l.Close(ctx) // finishes in the background if ctx has ended
-			return nil, err
-		}
+	if err := l.updateRetention(ctx, o.retention); err != nil {
+		_ = l.Close(ctx) // finishes in the background if ctx has ended
+		return nil, l.handle.Wrap("open", err)
 	}
 	return l, nil
 }

@@ -33,8 +33,9 @@ type consumer struct {
 func (c consumer) digest() base.Digest { return base.Hash(c.name, nil, c.offset) }
 
 type result struct {
-	offset uint64
-	err    error
+	offset   uint64
+	intended Retention // after a change of the retention
+	err      error
 }
 
 type machine struct {
@@ -44,12 +45,17 @@ type machine struct {
 	consumers *btree.BTreeG[consumer]
 	bytes     int64
 	sum       base.Digest
+
+	// intended is the retention if each command had changed only what it names. It is not replicated state:
+	// it only tells a proposer that its command has overwritten a concurrent one.
+	intended Retention
 }
 
 func newMachine() *machine {
 	const degree = 32
 	return &machine{
 		retention: Retention{MaxBytes: DefaultMaxBytes},
+		intended:  Retention{MaxBytes: DefaultMaxBytes},
 		next:      1,
 		records:   btree.NewG(degree, func(a, b record) bool { return a.offset < b.offset }),
 		consumers: btree.NewG(degree, func(a, b consumer) bool { return a.name < b.name }),
@@ -74,8 +80,8 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 			m.sum -= old.digest()
 		}
 		return result{}
-	case eventlogpb.Command_SET_RETENTION:
-		return result{err: m.setRetention(c.Time, decodeRetention(cmd.Retention))}
+	case eventlogpb.Command_SET_RETENTION, eventlogpb.Command_UPDATE_RETENTION:
+		return m.applyRetention(c.Time, &cmd)
 	}
 	return result{err: structures.ErrInvalid}
 }
@@ -122,18 +128,6 @@ func (m *machine) setOffset(c consumer) error {
 		m.sum -= old.digest()
 	}
 	m.sum += c.digest()
-	return nil
-}
-
-func (m *machine) setRetention(now time.Time, r Retention) error {
-	if r.MaxBytes == 0 { // a handle always resolves the default
-		return structures.ErrInvalid
-	}
-	if err := r.check(); err != nil {
-		return err
-	}
-	m.retention = r
-	m.trim(now)
 	return nil
 }
 
@@ -203,6 +197,7 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 	}
 	restored := newMachine()
 	restored.next, restored.retention = header.Oldest, decodeRetention(header.Retention)
+	restored.intended = restored.retention
 	for restored.next < header.Next {
 		var e eventlogpb.Event
 		if err := r.Read(&e); err != nil {

@@ -11,7 +11,7 @@ type Option func(*options)
 type options struct {
 	placement []copycat.AllocationOption
 	codec     base.CodecOption
-	retention *Retention
+	retention Retention
 }
 
 func newOptions(opts []Option) options {
@@ -34,5 +34,8 @@ func WithCodec[T any](codec copycat.Codec[T]) Option {
 	return func(o *options) { o.codec = base.WithCodec(codec) }
 }
 
-// WithRetention makes Open call SetRetention, unless the log already has this retention.
-func WithRetention(r Retention) Option { return func(o *options) { o.retention = &r } }
+// WithRetention makes Open store the limits that are not zero, for all handles. The others stay as they
+// are. To remove an age limit, call SetRetention.
+func WithRetention(r Retention) Option {
+	return func(o *options) { o.retention = o.retention.with(r) }
+}

@@ -3,9 +3,11 @@ package eventlog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
 )
@@ -22,9 +24,9 @@ const (
 
 // Retention says when the log drops its oldest events. Consumers do not hold events back.
 type Retention struct {
-	// MaxAge is measured in log time, and enforced once a second. Zero means no limit. At most 100 years.
+	// MaxAge is measured in log time, and enforced once a second. It is at most 100 years. A new log has none.
 	MaxAge time.Duration
-	// MaxBytes bounds the size of all events. Zero means DefaultMaxBytes.
+	// MaxBytes bounds the size of all events. A new log has DefaultMaxBytes.
 	MaxBytes int64
 }
 
@@ -38,6 +40,11 @@ func (r Retention) check() error {
 	return nil
 }
 
+// with returns r with the limits that are not zero in named.
+func (r Retention) with(named Retention) Retention {
+	return Retention{cmp.Or(named.MaxAge, r.MaxAge), cmp.Or(named.MaxBytes, r.MaxBytes)}
+}
+
 func (r Retention) encode() *eventlogpb.Retention {
 	return &eventlogpb.Retention{MaxAgeNanos: int64(r.MaxAge), MaxBytes: cmp.Or(r.MaxBytes, DefaultMaxBytes)}
 }
@@ -46,16 +53,62 @@ func decodeRetention(r *eventlogpb.Retention) Retention {
 	return Retention{time.Duration(r.GetMaxAgeNanos()), r.GetMaxBytes()}
 }
 
-// SetRetention replaces the log's retention, for all handles, and drops the events outside it at once.
+// SetRetention replaces both limits, for all handles, and drops the events outside them at once. A zero
+// limit becomes that of a new log.
 func (l *Log[T]) SetRetention(ctx context.Context, r Retention) error {
 	_, err := l.propose(ctx, "set retention", eventlogpb.Command{Op: eventlogpb.Command_SET_RETENTION, Retention: r.encode()})
 	return err
 }
 
-func (l *Log[T]) ensureRetention(ctx context.Context, r Retention) error {
-	var same bool
-	if err := l.handle.View(func() { same = *l.machine.retention.encode() == *r.encode() }); err != nil || same {
-		return l.handle.Wrap("open", err)
+// updateRetention stores the limits that are not zero in named, and keeps the others.
+//
+// Only format version 2 can do that in one command. It ends rollback, so it is used only where events are
+// at stake. Version 1 writes both limits and may overwrite a concurrent change. The command therefore says
+// what it names, and its proposer restores the rest: see machine.intended.
+func (l *Log[T]) updateRetention(ctx context.Context, named Retention) error {
+	var stored, intended Retention
+	var empty bool
+	err := l.handle.View(func() {
+		stored, intended, empty = l.machine.retention, l.machine.intended, l.machine.records.Len() == 0
+	})
+	want := intended.with(named)
+	if err != nil || want == intended && stored.with(named) == stored {
+		return err
 	}
-	return l.SetRetention(ctx, r)
+	cmd := eventlogpb.Command{Named: &eventlogpb.Retention{MaxAgeNanos: int64(named.MaxAge), MaxBytes: named.MaxBytes}}
+	if partial := named.MaxAge == 0 || named.MaxBytes == 0; partial && !empty && l.handle.Upgraded() {
+		cmd.Op = eventlogpb.Command_UPDATE_RETENTION
+		if r, err := l.handle.ProposeV2(ctx, &cmd); !errors.Is(err, copycat.ErrUpgradeRequired) {
+			return cmp.Or(err, r.err)
+		}
+	}
+	cmd.Op = eventlogpb.Command_SET_RETENTION
+	for {
+		cmd.Retention = want.encode()
+		r, err := l.handle.Propose(ctx, &cmd)
+		if err = cmp.Or(err, r.err); err != nil || r.intended == want {
+			return err
+		}
+		want, cmd.Named = r.intended, &eventlogpb.Retention{}
+	}
+}
+
+// applyRetention executes SET_RETENTION and UPDATE_RETENTION.
+func (m *machine) applyRetention(now time.Time, cmd *eventlogpb.Command) result {
+	r, named := decodeRetention(cmd.Retention), decodeRetention(cmd.Named)
+	if cmd.Op == eventlogpb.Command_UPDATE_RETENTION {
+		r = m.retention.with(named)
+	}
+	if r.MaxBytes == 0 { // a handle always resolves the default
+		return result{err: structures.ErrInvalid}
+	}
+	if err := r.check(); err != nil {
+		return result{err: err}
+	}
+	m.retention, m.intended = r, m.intended.with(named)
+	if cmd.Named == nil {
+		m.intended = r
+	}
+	m.trim(now)
+	return result{intended: m.intended}
 }
