@@ -1,6 +1,10 @@
 package copycat
 
-import "encoding/json"
+import (
+	"encoding/json"
+
+	"github.com/copycat-replication/copycat/internal/roundtrip"
+)
 
 // Codec converts values to bytes and back. Its methods must be safe for concurrent use, and their
 // results must share no memory with their arguments.
@@ -20,13 +24,15 @@ func DefaultCodec[T any]() Codec[T] {
 	return JSONCodec[T]{}
 }
 
-// JSONCodec is the Codec of encoding/json. It skips unexported fields, and replaces invalid UTF-8
-// in strings.
+// JSONCodec is the Codec of encoding/json. Encode refuses a value that would lose data: invalid UTF-8, an
+// integer beyond 2^53 in an `any`, a value in any other interface type, or a field that another one hides.
+// It skips unexported fields, unless a struct has no others. An `any` comes back as JSON's own types, such
+// as float64 for a number.
 type JSONCodec[T any] struct{}
 
 // Encode implements Codec.
 func (JSONCodec[T]) Encode(value T) ([]byte, error) {
-	return json.Marshal(&value) // by address, which finds a MarshalJSON with a pointer receiver
+	return roundtrip.Marshal(value, roundtrip.SameData)
 }
 
 // Decode implements Codec.
@@ -36,6 +42,14 @@ func (JSONCodec[T]) Decode(data []byte) (T, error) {
 		return zero, err
 	}
 	return value, nil
+}
+
+// stateCodec is the JSONCodec of a TypedMachine's state, where even a conversion would make a restored copy
+// behave differently.
+type stateCodec[S any] struct{ JSONCodec[S] }
+
+func (stateCodec[S]) Encode(state S) ([]byte, error) {
+	return roundtrip.Marshal(state, roundtrip.SameState)
 }
 
 // bytesCodec never returns nil, which is not a valid proposal.

@@ -20,7 +20,9 @@ type TypedMachine[S, C, R any] struct {
 	Apply func(state *S, change C, c Commit) R
 	// Initial returns the state of a new structure. The default is the zero value.
 	Initial func() S
-	// StateCodec must keep all of the state. The default is DefaultCodec, which skips unexported fields.
+	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would
+	// not bring back exactly, such as one with an int in an `any` or with an unexported field that is not
+	// tagged `json:"-"`, gets no snapshot: Errors reports ErrCodec, and new copies apply the log instead.
 	StateCodec Codec[S]
 	// ChangeCodec is DefaultCodec by default. Every copy skips a change that it cannot decode.
 	ChangeCodec Codec[C]
@@ -43,7 +45,10 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 		m.Initial = func() (zero S) { return zero }
 	}
 	m.StateCodec, m.ChangeCodec = cmp.Or(m.StateCodec, DefaultCodec[S]()), cmp.Or(m.ChangeCodec, DefaultCodec[C]())
-	machine := &typedCopy[S, C, R]{spec: m, state: m.Initial()}
+	if _, ok := m.StateCodec.(JSONCodec[S]); ok {
+		m.StateCodec = stateCodec[S]{}
+	}
+	machine := &typedCopy[S, C, R]{spec: m, state: m.Initial(), initial: true}
 	sub, err := SubscribeWith(ctx, cc, id, machine, opts...)
 	if err != nil {
 		return nil, err
@@ -106,6 +111,8 @@ type typedCopy[S, C, R any] struct {
 
 	mu    sync.RWMutex // guards state against View
 	state S
+
+	initial bool // state is what Initial returned
 }
 
 type typedResult[R any] struct {
@@ -131,6 +138,7 @@ func (m *typedCopy[S, C, R]) Apply(first uint64, changes [][]byte) []any {
 func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.initial = false
 	results := make([]any, len(changes))
 	for i, data := range changes {
 		change, err := m.decode(data)
@@ -146,6 +154,9 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 
 func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	data, err := m.spec.StateCodec.Encode(m.state)
+	if _, strict := m.spec.StateCodec.(stateCodec[S]); err != nil && strict && m.initial {
+		return func(io.Writer) error { return nil }, nil // Restore calls Initial
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
 	}
@@ -176,7 +187,7 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state = state
+	m.state, m.initial = state, len(data) == 0
 	return nil
 }
 

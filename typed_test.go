@@ -69,6 +69,33 @@ func TestTypedStateOfNoBytesIsNotTheInitialState(t *testing.T) {
 	})
 }
 
+func TestTypedStateThatJSONWouldAlterIsReplayed(t *testing.T) {
+	inVirtualCluster(t, 3, func(t *testing.T, c virtualCluster) {
+		machine := TypedMachine[map[string]any, []string, int]{
+			Initial: func() map[string]any { return map[string]any{"count": 0} },
+			Apply: func(s *map[string]any, _ []string, _ Commit) int {
+				count, _ := (*s)["count"].(int)
+				(*s)["count"] = count + 1
+				return count + 1
+			},
+		}
+		first, err := machine.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, nil)
+		_, err = first.Propose(c.ctx(), []string{"\xff"})
+		c.expect(err, ErrCodec)
+		const changes = 5
+		for range changes {
+			c.expect(first.Send(c.ctx(), nil), nil)
+		}
+		c.expect(<-first.Errors(), ErrCodec)
+		second, err := machine.Subscribe(c.ctx(), c.node(1), &c.id)
+		c.expect(err, nil)
+		if count, err := second.Propose(c.ctx(), nil); count != changes+1 || err != nil {
+			t.Fatalf("the second copy counts %d, %v", count, err)
+		}
+	})
+}
+
 func checkCodec[T any](t *testing.T, value T, want string) {
 	t.Helper()
 	data, err := DefaultCodec[T]().Encode(value)
