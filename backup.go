@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -56,13 +57,13 @@ type BackupStructure struct {
 // If a structure cannot be copied, the error is ErrBackupIncomplete together with the cause, such as
 // ErrNoQuorum or ErrUpgradeRequired. After any error, Restore refuses what was written.
 func Backup(ctx context.Context, cc CopyCat, w io.Writer, opt BackupOptions) (BackupInfo, error) {
-	n, err := nodeOf(cc)
+	n, err := node.Of(cc)
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	ctx, cancel := n.within(ctx)
+	ctx, cancel := n.Within(ctx)
 	defer cancel()
-	return backupInfo(backup.Write(ctx, n.backupNode(), w, backup.Options{
+	return backupInfo(backup.Write(ctx, n, w, backup.Options{
 		Structures: opt.Structures, Exclude: opt.Exclude, QuorumTimeout: opt.QuorumTimeout, Progress: fileProgress(opt.Progress),
 	}))
 }
@@ -105,13 +106,13 @@ func Restore(ctx context.Context, r io.Reader, dir string, opt RestoreOptions) (
 // The structure appears only after the whole stream is verified. It starts with one voter on this node;
 // WaitHealthy waits for the others. After an error it does not exist, except perhaps after ErrOutcomeUnknown.
 func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt RestoreOptions) (BackupInfo, error) {
-	n, err := nodeOf(cc)
+	n, err := node.Of(cc)
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	ctx, cancel := n.within(ctx)
+	ctx, cancel := n.Within(ctx)
 	defer cancel()
-	return backupInfo(backup.RestoreStructure(ctx, n.backupNode(), r, as, opt.internal()))
+	return backupInfo(backup.RestoreStructure(ctx, n, r, as, opt.internal()))
 }
 
 func (o RestoreOptions) internal() backup.RestoreOptions {

@@ -1,6 +1,10 @@
 package copycat
 
-import "github.com/copycat-replication/copycat/raftgroup"
+import (
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
 // log entry, and the call within that entry. It is comparable, and has the methods IsZero, Index, Compare,
@@ -46,4 +50,41 @@ type SessionObserver interface {
 	// OnSession reports a change of the session c.Session, in log order. It is called like Apply and must
 	// be as deterministic. Events that a snapshot covers are not repeated after Restore.
 	OnSession(c Commit, change SessionChange)
+}
+
+// TimerHandler is a StateMachine that acts at a log time, for example to expire a key. Both methods are
+// called like Apply and must be as deterministic.
+type TimerHandler interface {
+	// NextDeadline returns the earliest deadline in the state, or the zero time. It is called for every
+	// log entry, so it must be quick. Deadlines are part of the state: Capture and Restore must keep them.
+	NextDeadline() time.Time
+	// OnTimer handles every deadline at or before c.Time. It is called at the first log entry whose time
+	// reaches NextDeadline, before that entry's other calls. An idle structure gets an entry for the purpose.
+	OnTimer(c Commit)
+}
+
+// Durable is a StateMachine that keeps its state in storage of its own, and resumes from there without
+// Restore and without an initial Capture. Each call of ApplyCommit, OnTimer and OnSession must store
+// Commit.Position atomically with its effect, or panic. Each effect then happens once, across crashes.
+//
+// Restore is still needed, for a copy that is new or older than its node's newest snapshot. It must erase
+// the stored position before it changes any data, or atomically with that.
+type Durable interface {
+	CommitApplier
+
+	// AppliedPosition returns the stored position, or the zero Position. Subscribe calls it, and returns
+	// its error as ErrStateMachine. A foreign position leaves the state untouched: Subscribe returns
+	// ErrForeignPosition, or the subscription ends with it once the replica can tell.
+	AppliedPosition() (Position, error)
+
+	// SavePosition stores a position without a change of the data. It is called like Apply: after a snapshot
+	// was restored, and at each position where the structure takes one. An error ends the subscription.
+	SavePosition(p Position) error
+}
+
+// Digester is a StateMachine whose copies are compared with each other before each snapshot.
+type Digester interface {
+	// StateDigest returns bytes that are equal exactly when two states are, such as a hash. Nil skips the
+	// comparison. It is called like Apply, once for each snapshot, and changes wait for it.
+	StateDigest() []byte
 }

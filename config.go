@@ -1,20 +1,16 @@
 package copycat
 
 import (
-	"cmp"
 	"crypto/tls"
-	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
-	"net"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/redact"
 )
 
 // Profile is a named set of time-outs for a kind of network.
@@ -159,130 +155,58 @@ type Config struct {
 // DefaultConfig returns the published defaults.
 func DefaultConfig() *Config {
 	return &Config{
-		Hostname:       defaultHostname,
+		Hostname:       nodeconfig.DefaultHostname,
 		CopyCatPort:    11983,
-		GossipPort:     defaultGossipPort,
-		CopyCatDataDir: defaultDataDir,
-		DataCenter:     defaultPlace,
-		Rack:           defaultPlace,
+		GossipPort:     nodeconfig.DefaultGossipPort,
+		CopyCatDataDir: nodeconfig.DefaultDataDir,
+		DataCenter:     nodeconfig.DefaultPlace,
+		Rack:           nodeconfig.DefaultPlace,
 	}
 }
 
-const (
-	defaultHostname    = "127.0.0.1"
-	defaultDataDir     = "./copy-cat-db/"
-	defaultGossipPort  = 12983
-	defaultJoinTimeout = 30 * time.Second
-	defaultPlace       = "default"
-	maxProposalCeiling = 32 << 20
-)
-
-// withDefaults returns an independent copy with the defaults filled in.
-func (c *Config) withDefaults() *Config {
-	d := *c
-	setDefault(&d.Hostname, defaultHostname)
-	setDefault(&d.CopyCatDataDir, defaultDataDir)
-	setDefault(&d.JoinTimeout, defaultJoinTimeout)
-	setDefault(&d.DataCenter, defaultPlace)
-	setDefault(&d.Rack, defaultPlace)
-	setDefault(&d.Capacity, 1)
-	setDefault(&d.ReplaceAfter, time.Minute)
-	setDefault(&d.SnapshotBandwidth, 64<<20)
-	setDefault(&d.SnapshotEntries, 100_000)
-	setDefault(&d.SnapshotBytes, 64<<20)
-	setDefault(&d.MaxProposalBytes, 8<<20)
-	setDefault(&d.WindowBytes, 32<<20)
-	if d.Logger == nil {
-		d.Logger = slog.New(slog.DiscardHandler)
+// ParseClusterKey decodes a key of 16, 24 or 32 bytes from hex or from base64 (standard or URL
+// alphabet, padded or not). Surrounding white space is ignored. Text that is valid as both is
+// read as hex. The error is ErrConfig, and does not contain the text.
+func ParseClusterKey(text string) ([]byte, error) {
+	key, err := nodeconfig.DecodeClusterKey(text)
+	if err != nil {
+		return nil, fault.Config("%w", err)
 	}
-	d.ClusterKey, d.OtherClusterKeys = slices.Clone(c.ClusterKey), slices.Clone(c.OtherClusterKeys)
-	for i, key := range d.OtherClusterKeys {
-		d.OtherClusterKeys[i] = slices.Clone(key)
-	}
-	d.PeersToContact = nil
-	for _, p := range c.PeersToContact {
-		d.PeersToContact = append(d.PeersToContact, splitPeers(p, cmp.Or(c.AdvertiseGossipPort, c.GossipPort))...)
-	}
-	return &d
+	return key, nil
 }
 
-func isClusterKey(key []byte) bool { return len(key) == 16 || len(key) == 24 || len(key) == 32 }
-
-func setDefault[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
+// ParseFlags fills c from command-line arguments and the environment. It calls RegisterFlags, then
+// fs.Parse(args), then the function that RegisterFlags returned.
+func (c *Config) ParseFlags(fs *flag.FlagSet, args []string) error {
+	apply := c.RegisterFlags(fs)
+	if err := fs.Parse(args); err != nil {
+		return err
 	}
+	return apply()
 }
 
-// validate reports every fault at once. Defaults are filled in.
-func (c *Config) validate() error {
-	var faults []error
-	check := func(ok bool, format string, args ...any) {
-		if !ok {
-			faults = append(faults, fmt.Errorf(format, args...))
-		}
-	}
-	check(validPort(c.CopyCatPort), "CopyCatPort %d is not a port", c.CopyCatPort)
-	check(validPort(c.GossipPort), "GossipPort %d is not a port", c.GossipPort)
-	check(c.CopyCatPort == 0 || c.CopyCatPort != c.GossipPort, "CopyCatPort and GossipPort are both %d", c.CopyCatPort)
-	check(validPort(c.AdvertiseCopyCatPort), "AdvertiseCopyCatPort %d is not a port", c.AdvertiseCopyCatPort)
-	check(validPort(c.AdvertiseGossipPort), "AdvertiseGossipPort %d is not a port", c.AdvertiseGossipPort)
-	check(c.AdvertiseCopyCatPort == 0 || c.CopyCatPort != 0, "AdvertiseCopyCatPort needs a fixed CopyCatPort to be forwarded to")
-	check(c.AdvertiseGossipPort == 0 || c.GossipPort != 0, "AdvertiseGossipPort needs a fixed GossipPort to be forwarded to")
-	if c.AdvertiseCopyCatPort != 0 || c.AdvertiseGossipPort != 0 {
-		port := cmp.Or(c.AdvertiseCopyCatPort, c.CopyCatPort)
-		check(port != cmp.Or(c.AdvertiseGossipPort, c.GossipPort), "both advertised ports are %d", port)
-	}
-	check(!c.NonVoting || !c.Bootstrap, "NonVoting and Bootstrap are both set: the node that starts a cluster has to vote")
-	check(c.JoinTimeout > 0, "JoinTimeout %s is not positive", c.JoinTimeout)
-	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)
-	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
-	check(c.ProposalTimeout >= 0, "ProposalTimeout %s is negative", c.ProposalTimeout)
-	check(c.MaxProposalBytes > 0 && c.MaxProposalBytes <= maxProposalCeiling, "MaxProposalBytes %d is not between 1 and %d", c.MaxProposalBytes, maxProposalCeiling)
-	check(c.MemoryBytes == 0 || c.MemoryBytes >= minMemoryBytes, "MemoryBytes %d is less than %d", c.MemoryBytes, minMemoryBytes)
-	check(c.WindowBytes > 0, "WindowBytes %d is not positive", c.WindowBytes)
-	check(len(c.Hostname) <= maxHostname, "Hostname has %d bytes, at most %d", len(c.Hostname), maxHostname)
-	ip := net.ParseIP(c.Hostname)
-	check(ip != nil || !strings.Contains(c.Hostname, ":"), "Hostname %q is no IP address, and no name: it goes without a port", c.Hostname)
-	check(ip == nil || !ip.IsUnspecified(), "Hostname %s is no address that other nodes can reach: it is for BindAddress", c.Hostname)
-	check(isPlace(c.DataCenter), "DataCenter %q: %s", c.DataCenter, placeRule)
-	check(isPlace(c.Rack), "Rack %q: %s", c.Rack, placeRule)
-	check(isPlace(c.NodeName), "NodeName %q: %s", c.NodeName, placeRule)
-	check(c.Profile <= Local, "Profile %d is not known", c.Profile)
-	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %q is not an IP address", c.BindAddress)
-	faults = append(faults, tlsFaults(c.TLS)...)
-	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
-	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
-	for i, key := range c.OtherClusterKeys {
-		check(isClusterKey(key), "OtherClusterKeys: number %d has %d bytes, not 16, 24 or 32", i+1, len(key))
-	}
-	for _, p := range c.PeersToContact {
-		host, port, err := net.SplitHostPort(p)
-		n, perr := strconv.Atoi(port)
-		check(err == nil && perr == nil && host != "" && n > 0 && validPort(n), "PeersToContact: %q is not host:port", p)
-	}
-	if len(faults) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %w", ErrConfig, errors.Join(faults...))
+// RegisterFlags defines flags on fs for every field of c, with c's values as the defaults. Each flag
+// has an environment variable, such as COPYCAT_GOSSIP_PORT for -gossip-port, which the flag overrides.
+// A name that fs already defines is skipped, so define the program's own flags first.
+//
+// Call apply after parsing fs. It reads the environment and the key and certificate files, and fills c.
+// If any value is malformed, it leaves c unchanged and reports them all in one ErrConfig. Neither the
+// error nor the usage text contains a key. docs/reference/config.md lists the flags.
+func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
+	return (*nodeconfig.Config)(c).RegisterFlags(fs)
 }
 
-// Bounds of what gossip tells of a node.
-const (
-	maxHostname = 253 // the longest DNS name
-	maxPlace    = 64
-	placeRule   = "must be text of at most 64 bytes, without control characters"
-)
-
-// isPlace reports whether a name can stand for a data center or a rack. A line
-// feed that came along from a file would make two data centers of one.
-func isPlace(name string) bool {
-	return len(name) <= maxPlace && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
+// String returns the configuration on one line, without keys.
+func (c *Config) String() string {
+	if c == nil {
+		return "<nil>"
+	}
+	return redact.String(*c)
 }
 
-func validPort(p int) bool { return p >= 0 && p <= 65535 }
+// Format implements fmt.Formatter: every verb prints what String returns.
+func (c Config) Format(f fmt.State, verb rune) { redact.Format(f, verb, c) }
 
-// minSnapshotBandwidth gives each of the 64 streams that a node serves a piece every 8 s. After 15 s
-// without one, its reader would give up.
-const minSnapshotBandwidth = 256 << 10
+// LogValue implements slog.LogValuer: it logs the fields without keys. encoding/json is not
+// affected, so a stored Config keeps its keys.
+func (c Config) LogValue() slog.Value { return redact.LogValue(c) }

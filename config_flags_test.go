@@ -203,11 +203,12 @@ func TestTLSFlagsFollowARenewal(t *testing.T) {
 		if err := os.WriteFile(a+file, []byte(fromWindows), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		own := presentedCertificates(t.Context(), c, "127.0.0.1", nil)
-		if own.err != nil {
-			t.Fatal(own.err)
+		server, serverErr := c.GetCertificate(nil)
+		client, clientErr := c.GetClientCertificate(nil)
+		if err := errors.Join(serverErr, clientErr); err != nil {
+			t.Fatal(err)
 		}
-		names = append(names, own.server[0][0].Subject.CommonName, own.client[0][0].Subject.CommonName)
+		names = append(names, server.Leaf.Subject.CommonName, client.Leaf.Subject.CommonName)
 	}
 	if !slices.Equal(names, []string{"a", "a", "b", "b"}) {
 		t.Errorf("presented %v, want the old certificate until both files are new", names)

@@ -1,7 +1,6 @@
 package copycat
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -166,34 +165,4 @@ func TestDigestsBesideOlderNodes(t *testing.T) {
 		c.expect(<-sub.Errors(), ErrUpgradeRequired)
 		c.Wait(time.Minute, "quiescence", func() bool { return c.status(0).Quiet })
 	})
-}
-
-func TestDivergenceCondition(t *testing.T) {
-	t.Parallel()
-	cfg := testConfig(t, "dc1")
-	cfg.SnapshotEntries = 4
-	cc := start(t, cfg)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var wrong *Subscription
-	for _, digest := range [][]byte{nil, {1}, {1}, {2}} {
-		var err error
-		if wrong, err = cc.Subscribe(NamedID("words"), digestOnly{&wordList{}, digest}); err == nil {
-			_, err = wrong.Propose(ctx, []byte("a"))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	reported := func(s Status) bool {
-		return slices.ContainsFunc(s.Conditions, func(c Condition) bool {
-			e, ok := errors.AsType[*DivergenceError](c.Cause)
-			return ok && c.Kind == ConditionDiverged && c.Severity == SeverityCritical && slices.Equal(e.Outvoted, []string{s.NodeID})
-		})
-	}
-	waitStatus(t, cc, "the condition", reported)
-	if err := wrong.Unsubscribe(ctx); err != nil {
-		t.Fatal(err)
-	}
-	waitStatus(t, cc, "the condition to clear", func(s Status) bool { return !reported(s) })
 }

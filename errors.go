@@ -1,20 +1,14 @@
 package copycat
 
 import (
-	"errors"
-	"fmt"
-	"syscall"
-
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
-	"github.com/copycat-replication/copycat/internal/errno"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -177,23 +171,27 @@ var (
 	ErrNoReplica = fault.ErrNoReplica
 )
 
-// listenError makes the errors of the two layers that listen those of this package.
-func listenError(err error) error {
-	switch {
-	case err == nil || errors.Is(err, ErrAddressInUse):
-		return err
-	case errors.Is(err, transport.ErrAddressInUse), errors.Is(err, gossip.ErrAddressInUse):
-		return addressInUse{err}
-	case errors.Is(err, gossip.ErrConfig), errors.Is(err, gossip.ErrNoAddress):
-		return fmt.Errorf("%w: %w", ErrConfig, err)
-	case errno.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%w: %w (set BindAddress to an address of this machine, or to 0.0.0.0 for all)", ErrListen, err)
-	}
-	return fmt.Errorf("%w: %w", ErrListen, err)
-}
+// ErrForeignPosition means that a Position is of another cluster, structure or incarnation, or names an entry
+// that the log does not have, as after a restore from a backup.
+var ErrForeignPosition = raftgroup.ErrForeignPosition
 
-// addressInUse is ErrAddressInUse in the words of the layer that met it.
-type addressInUse struct{ error }
+// ErrDiverged means that copies of a structure had different digests at the same log position.
+var ErrDiverged = raftgroup.ErrDiverged
 
-func (e addressInUse) Unwrap() error        { return e.error }
-func (e addressInUse) Is(target error) bool { return target == ErrAddressInUse }
+// DivergenceError is ErrDiverged with the node IDs concerned. The subscription continues.
+//
+//   - Outvoted copies differ from most others. Their snapshots are not adopted.
+//   - Tied copies differ from each other, and no digest had the most votes.
+//   - Agreeing are the other copies that were compared.
+//   - Own says that the subscription which gets the error is outvoted or tied.
+//   - Structure and Index say where they disagreed.
+type DivergenceError = raftgroup.DivergenceError
+
+// ErrDuplicateNode says that another running process has this node's ID, because one of the two
+// data directories is a copy of the other. NewCopyCat returns it for a copy whose original
+// answers. It is also the cause of ConditionDuplicateNode.
+var ErrDuplicateNode = gossip.ErrDuplicateNode
+
+// UpgradeError is ErrUpgradeRequired with the nodes that block a feature. Nodes lists the IDs of the
+// structure's members that run an older version, and Unknown those that are down with no known version.
+type UpgradeError = raftgroup.UpgradeError

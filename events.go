@@ -7,7 +7,6 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -32,6 +31,15 @@ const (
 	// one that lost it tells of EventLeaderChanged alone: so either one ends an alarm. Neither comes if the replica here
 	// stops or is removed meanwhile: look at DataStructureStatus before an alarm is raised again.
 	EventQuorumRegained = raftgroup.EventQuorumRegained
+)
+
+// Events about other nodes, for an EventSubscription that has asked with WithNodes. Event.Structure is zero.
+// They are hints from gossip: nodes may disagree, and a quick restart may pass unnoticed.
+const (
+	// EventNodeJoined: Event.Node is new, or is back.
+	EventNodeJoined = raftgroup.EventNodeJoined
+	// EventNodeDown: Event.Node has stopped answering, or has left.
+	EventNodeDown = raftgroup.EventNodeDown
 )
 
 // Event is something that happened to a data structure, as this node's replica
@@ -62,6 +70,13 @@ type EventSubscription struct {
 	mu      sync.Mutex // guards sending on ch, closing it, and the rest
 	closed  bool
 	dropped uint64
+}
+
+// WithNodes adds EventNodeJoined and EventNodeDown to the subscription, and returns it. For the nodes that
+// are already up, call Status afterwards.
+func (s *EventSubscription) WithNodes() *EventSubscription {
+	s.nodes.Store(true)
+	return s
 }
 
 // Dropped is the number of events that were dropped because nobody read.
@@ -104,8 +119,6 @@ func (s *EventSubscription) publish(e Event) {
 
 // eventBus gives each event to all who subscribe.
 type eventBus struct {
-	recent clusterstatus.History // for the status page
-
 	mu     sync.Mutex
 	subs   map[*EventSubscription]struct{}
 	closed bool
@@ -148,11 +161,11 @@ func (b *eventBus) all() []*EventSubscription {
 	return out
 }
 
-// tell is the engine's observer; it must not block.
-func (b *eventBus) tell(e raftgroup.Event) {
+// tell publishes an event of the node; it must not block.
+func (b *eventBus) tell(e raftgroup.Event, nodeName string) {
 	out := Event{
 		Kind: e.Kind, Structure: e.Group.Structure, Incarnation: e.Group.Incarnation, At: e.At,
-		Catalog: e.Group.Structure == catalog.ID,
+		Catalog: e.Group.Structure == catalog.ID, NodeName: nodeName,
 	}
 	if !e.Node.IsZero() {
 		out.Node = e.Node.String()
@@ -160,21 +173,12 @@ func (b *eventBus) tell(e raftgroup.Event) {
 	if !e.ByNode.IsZero() {
 		out.ByNode = e.ByNode.String()
 	}
-	b.remember(out)
+	aboutNode := e.Kind == EventNodeJoined || e.Kind == EventNodeDown
 	for _, s := range b.all() {
-		s.publish(out)
+		if !aboutNode || s.nodes.Load() {
+			s.publish(out)
+		}
 	}
-}
-
-// remember adds an event to the recent ones.
-func (b *eventBus) remember(e Event) {
-	kept := clusterstatus.Event{At: e.At, Kind: e.Kind.String(), Node: e.Node, NodeName: e.NodeName, ByNode: e.ByNode}
-	if e.Catalog {
-		kept.Structure = "catalog"
-	} else if !e.Structure.IsZero() {
-		kept.Structure = e.Structure.String()
-	}
-	b.recent.Add(kept)
 }
 
 // close ends all subscriptions.
@@ -188,4 +192,4 @@ func (b *eventBus) close() {
 }
 
 // Events implements CopyCat.
-func (n *node) Events(buffer int) *EventSubscription { return n.events.add(buffer) }
+func (a *api) Events(buffer int) *EventSubscription { return a.events.add(buffer) }

@@ -8,9 +8,186 @@ import (
 	"strings"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
+
+// ConditionKind names a class of fault. Its value is stable: it is a metric label and a JSON field.
+type ConditionKind string
+
+// Severity says whether a condition makes the node unhealthy.
+type Severity string
+
+// The severities of a Condition.
+const (
+	// SeverityWarning needs an operator's attention, but WaitHealthy does not wait for it.
+	SeverityWarning Severity = "warning"
+	// SeverityCritical threatens data or availability. WaitHealthy waits until it clears.
+	SeverityCritical Severity = "critical"
+)
+
+// Condition is a lasting fault of a node, with its cause and remedy. The same conditions appear
+// in Status, WaitHealthy, the copycat command, the metrics and the log. A condition clears when
+// its cause is gone.
+type Condition struct {
+	Kind     ConditionKind
+	Severity Severity
+	// Structure is the data structure concerned, or zero if the condition is about the node.
+	Structure ID
+	// Peer is the NodeID or address of the other node concerned, if there is one.
+	Peer string
+	// Cause says what is wrong. It is never nil, and errors.Is finds this package's errors in it.
+	Cause error
+	// Remedy says what an operator can do.
+	Remedy string
+	// Since is when this process first saw the condition.
+	Since time.Time
+}
+
+// String returns the kind, cause and remedy on one line.
+func (c Condition) String() string {
+	return fmt.Sprintf("%s: %v (%s)", c.Kind, c.Cause, c.Remedy)
+}
+
+// Conditions of the data directory.
+const (
+	// ConditionStorageFailed: the node has stopped writing. The cause is ErrStorageFailed.
+	ConditionStorageFailed ConditionKind = "storage_failed"
+	// ConditionDiskFull: the log refuses new entries until there is space. The cause is ErrDiskFull.
+	ConditionDiskFull ConditionKind = "disk_full"
+	// ConditionLogStalled: a write to the log has not completed for seconds. The cause is ErrDataDir.
+	ConditionLogStalled ConditionKind = "log_stalled"
+	// ConditionLogLost: this process started without a part of its log, or has found entries that it
+	// cannot read. The cause is ErrDataDir.
+	ConditionLogLost ConditionKind = "log_lost"
+	// ConditionColdStoreFailed: old entries cannot move to the cold store, so the log grows. The cause is ErrDataDir.
+	ConditionColdStoreFailed ConditionKind = "cold_store_failed"
+)
+
+// Conditions of the configuration. Their cause is ErrConfig.
+const (
+	// ConditionSuspectConfig: a setting is valid, but most likely not what was meant.
+	ConditionSuspectConfig ConditionKind = "suspect_config"
+	// ConditionDataCenterSpelling: names of data centers differ only in case or white space.
+	// They count as one site, except on nodes of the first release.
+	ConditionDataCenterSpelling ConditionKind = "data_center_spelling"
+)
+
+// Conditions of Config.TLS. Their cause is ErrConfig.
+const (
+	// ConditionCertificateInvalid: this node's certificate has expired or is not valid yet.
+	ConditionCertificateInvalid ConditionKind = "certificate_invalid"
+	// ConditionCertificateUnsuitable: other nodes will refuse this node's certificate, because it
+	// lacks the node's name or a usage; or a callback fails to supply one.
+	ConditionCertificateUnsuitable ConditionKind = "certificate_unsuitable"
+	// ConditionUnauthenticated: TLS encrypts, but neither it nor a ClusterKey keeps outsiders away.
+	ConditionUnauthenticated ConditionKind = "unauthenticated"
+)
+
+// Conditions of conflicting identities. Both sides of a conflict report it.
+const (
+	// ConditionDuplicateNode: two processes have one node ID, this node's or a peer's. It is
+	// critical on the process that is refused. The cause is ErrDuplicateNode.
+	ConditionDuplicateNode ConditionKind = "duplicate_node"
+	// ConditionWrongCluster: this node and a node of another cluster contact each other.
+	// The cause is ErrWrongCluster.
+	ConditionWrongCluster ConditionKind = "wrong_cluster"
+	// ConditionWrongNode: one node is being dialed at an address where another one listens.
+	// The cause is ErrUnreachable.
+	ConditionWrongNode ConditionKind = "wrong_node"
+)
+
+// Conditions of other nodes, as this node sees them.
+const (
+	// ConditionPeerUnreachable: gossip reports a peer alive, but this node cannot connect to it.
+	// It is critical if the peer leads a group with a replica here. The cause is ErrUnreachable.
+	ConditionPeerUnreachable ConditionKind = "peer_unreachable"
+	// ConditionIsolated: this node can connect to none of its live peers. The cause is ErrUnreachable.
+	ConditionIsolated ConditionKind = "isolated"
+	// ConditionVoterDown: a node with voters of groups replicated here is down, or does not answer
+	// their leaders. It is critical if a group could not lose another voter. The cause is ErrUnderReplicated.
+	ConditionVoterDown ConditionKind = "voter_down"
+)
+
+// ConditionClockSkew: this node's clock is more than a second from the other nodes' clocks. The cause is ErrClockSkew.
+const ConditionClockSkew ConditionKind = "clock_skew"
+
+// ConditionNoCatalog says that no live node has a replica of the catalog, so structures cannot be
+// created, listed or deleted. The cause is ErrCatalogUnavailable.
+const ConditionNoCatalog ConditionKind = "no_catalog"
+
+// ConditionDuplicateStructure says that this node leads one incarnation of a structure while the catalog
+// records another. They do not share changes. The cause is ErrOtherLife.
+const ConditionDuplicateStructure ConditionKind = "duplicate_structure"
+
+// Conditions of the placement of structures that this node leads.
+const (
+	// ConditionGrowthBlocked: a structure has fewer voters than its options ask for, although
+	// enough nodes are alive. The cause is ErrUnderReplicated.
+	ConditionGrowthBlocked ConditionKind = "growth_blocked"
+	// ConditionUnknownDataCenter: a structure is pinned to, or prefers, a data center without a
+	// live voting node. The cause is ErrNoNodes.
+	ConditionUnknownDataCenter ConditionKind = "unknown_data_center"
+)
+
+// Conditions of the replicas on this node.
+const (
+	// ConditionNoQuorum: a replica has known no leader for several election timeouts, so nothing
+	// commits. The cause is ErrNoQuorum.
+	ConditionNoQuorum ConditionKind = "no_quorum"
+	// ConditionReplicaStopped: a replica stopped after an error. The cause is ErrReplicaStopped.
+	ConditionReplicaStopped ConditionKind = "replica_stopped"
+	// ConditionAwaitingSnapshot: a replica cannot start until it has fetched its lost or corrupt
+	// snapshot from another node. The cause is ErrNoReplica.
+	ConditionAwaitingSnapshot ConditionKind = "awaiting_snapshot"
+	// ConditionSnapshotLost: a running replica's snapshot file is missing or corrupt, and no other node has
+	// supplied it. The replica could not restart. The cause is ErrDataDir.
+	ConditionSnapshotLost ConditionKind = "snapshot_lost"
+	// ConditionSnapshotNotFetched: a replica cannot get its group's snapshot, so it cannot compact
+	// its log, and may be unable to catch up. The cause is that of the last attempt.
+	ConditionSnapshotNotFetched ConditionKind = "snapshot_not_fetched"
+)
+
+// Conditions of replicas that contradict each other, or that a node keeps and does not use.
+const (
+	// ConditionHistoryConflict: the replica here and the one on Peer contradict each other. The cause is
+	// ErrHistoryConflict. It is critical until a leader has ruled which one is right, and then a
+	// warning for ten minutes on the nodes whose replicas stay.
+	ConditionHistoryConflict ConditionKind = "history_conflict"
+	// ConditionReplicaQuarantined: a replica here contradicted its group, whose leader was on Peer. The cause
+	// is ErrHistoryConflict. It is critical while the node gets a new replica, and then a warning until it is purged.
+	ConditionReplicaQuarantined ConditionKind = "replica_quarantined"
+	// ConditionReplicaCorrupt: the log of a replica here is corrupt. It is critical while the node
+	// gets a new replica, and then a warning until it is purged.
+	ConditionReplicaCorrupt ConditionKind = "replica_corrupt"
+	// ConditionReplicaSuperseded: an operator rebuilt the structure from another replica than the one
+	// here. The cause is ErrRebuilt. It is a warning until the replica is purged.
+	ConditionReplicaSuperseded ConditionKind = "replica_superseded"
+)
+
+// Conditions of the subscriptions on this node.
+const (
+	// ConditionNoReplica: a subscription receives nothing, because this node has not got a replica
+	// of its structure. The cause is ErrNoReplica.
+	ConditionNoReplica ConditionKind = "no_replica"
+	// ConditionNoSession: a structure refuses a subscription. The cause is ErrTooManySessions.
+	ConditionNoSession ConditionKind = "no_session"
+	// ConditionStateMachineFailed: a state machine panicked, which ended its subscription, and the
+	// program has not subscribed to that structure again. The cause is ErrStateMachine.
+	ConditionStateMachineFailed ConditionKind = "state_machine_failed"
+	// ConditionProviderFailed: a snapshot provider, Capture or Restore fails, panics or hangs. It is critical
+	// while the structure has no initial state, because nothing commits. The cause is the program's error.
+	ConditionProviderFailed ConditionKind = "provider_failed"
+	// ConditionSlowConsumer: a consumer or state machine is stalled. The cause is ErrSlowConsumer.
+	ConditionSlowConsumer ConditionKind = "slow_consumer"
+	// ConditionSnapshotLoop: a subscriber is on its third or later snapshot load without having caught up,
+	// because the log outgrows what is retained for it. The cause is ErrSlowConsumer.
+	ConditionSnapshotLoop ConditionKind = "snapshot_loop"
+)
+
+// ConditionDiverged means that copies of a structure disagree. It is critical on the nodes whose copies
+// are outvoted or tied. The cause is a *DivergenceError.
+const ConditionDiverged ConditionKind = "diverged"
 
 // UnhealthyError says what WaitHealthy was still waiting for when it gave up.
 type UnhealthyError struct {
@@ -46,77 +223,24 @@ func (e *UnhealthyError) Is(target error) bool {
 	return slices.ContainsFunc(e.Conditions, func(c Condition) bool { return errors.Is(c.Cause, target) })
 }
 
-// WaitHealthy implements CopyCat.
-func (n *node) WaitHealthy(ctx context.Context) error { return n.waitHealthy(ctx, false) }
-
-// waitHealthy is WaitHealthy, and waits for the program too if it is to. Critical conditions
-// count from their first moment: a grace period must not pass for health.
-func (n *node) waitHealthy(ctx context.Context, program bool) error {
-	ctx, cancel := n.within(ctx)
-	defer cancel()
-	if n.ctx.Err() != nil {
-		return fmt.Errorf("wait until healthy: %w", ErrClosed)
-	}
-	n.monitor.probeSoon()
-	for {
-		err := n.host.Load().AwaitHealthy(ctx, program)
-		conditions := critical(n.observeConditions())
-		var left *raftgroup.UnhealthyError
-		switch {
-		case errors.As(err, &left):
-			return &UnhealthyError{Structures: n.structureStatuses(left.Left), Conditions: conditions, Err: left.Err}
-		case err != nil || len(conditions) == 0:
-			return err
-		}
-		if conditions = n.awaitNoCritical(ctx); len(conditions) > 0 {
-			return &UnhealthyError{Conditions: conditions, Err: context.Cause(ctx)}
-		}
-	}
-}
-
-// conditionPoll is how often WaitHealthy checks whether the critical conditions have cleared.
-const conditionPoll = 100 * time.Millisecond
-
-// awaitNoCritical returns nothing once no critical condition is left, or those left when ctx ends.
-func (n *node) awaitNoCritical(ctx context.Context) []Condition {
-	tick := time.NewTicker(conditionPoll)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-		if left := critical(n.observeConditions()); len(left) == 0 || ctx.Err() != nil {
-			return left
-		}
-	}
-}
-
-// health waits for the command copycat, and says what is missing when ctx has ended.
-func (n *node) health(ctx context.Context) (out nodestatus.Health, err error) {
-	err = n.waitHealthy(ctx, true)
-	var left *UnhealthyError
-	switch {
-	case err == nil:
-		out.Healthy = true
-	case errors.As(err, &left) && ctx.Err() != nil:
-		out.Conditions = publicConditions(left.Conditions)
-		for _, s := range left.Structures {
-			out.Left = append(out.Left, nodestatus.Lack{ID: s.ID.String(), Catalog: s.Catalog, Role: s.Role, Lacks: s.Waits})
-		}
-		return out, nil
-	}
-	return out, err
-}
-
-// publicConditions are conditions as the command gets them.
-func publicConditions(conditions []Condition) (out []nodestatus.Condition) {
+func publicConditions(conditions []health.Condition) (out []Condition) {
 	for _, c := range conditions {
-		one := nodestatus.Condition{Kind: string(c.Kind), Severity: string(c.Severity), Peer: c.Peer, Cause: text(c.Cause), Remedy: c.Remedy, Since: c.Since}
-		if !c.Structure.IsZero() {
-			one.Structure = c.Structure.String()
-		}
-		out = append(out, one)
+		out = append(out, Condition{
+			Kind: ConditionKind(c.Kind), Severity: Severity(c.Severity), Structure: c.Structure, Peer: c.Peer,
+			Cause: c.Cause, Remedy: c.Remedy, Since: c.Since,
+		})
 	}
 	return out
+}
+
+// WaitHealthy implements CopyCat.
+func (a *api) WaitHealthy(ctx context.Context) error {
+	return a.unhealthy(a.Node.WaitHealthy(ctx, false))
+}
+
+func (a *api) unhealthy(conditions []health.Condition, err error) error {
+	if left, ok := errors.AsType[*raftgroup.UnhealthyError](err); ok {
+		return &UnhealthyError{Structures: a.structureStatuses(left.Left), Conditions: publicConditions(conditions), Err: left.Err}
+	}
+	return err
 }

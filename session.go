@@ -40,6 +40,3 @@ func (s *Session) Done() <-chan struct{} { return (*raftgroup.Session)(s).Done()
 
 // Err is nil until Done is closed. Then it wraps ErrSessionEnded, and ErrClosed after Unsubscribe or Shutdown.
 func (s *Session) Err() error { return (*raftgroup.Session)(s).Err() }
-
-// ExpireSessions serves copycattest, which finds it by a type assertion.
-func (n *node) ExpireSessions(ctx context.Context) error { return n.host.Load().ExpireSessions(ctx) }

@@ -65,7 +65,7 @@ type Subscription struct {
 }
 
 // Subscribe implements CopyCat.
-func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
 	}
@@ -77,7 +77,7 @@ func (n *node) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	sub, err := n.subscribe(req.ctx, id, req.config, creation)
+	sub, err := a.structures.Subscribe(req.ctx, id, req.config, creation)
 	if err != nil {
 		return nil, err
 	}

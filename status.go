@@ -2,11 +2,13 @@ package copycat
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -178,43 +180,45 @@ func publicOptions(o raftgroup.Options) Options {
 }
 
 // Status implements CopyCat.
-func (n *node) Status() Status {
-	self := n.dir.Identity()
+func (a *api) Status() Status { return a.status(a.Node.Health.Conditions()) }
+
+func (a *api) status(conditions []health.Condition) Status {
+	self := a.Node.Stores.Dir.Identity()
 	s := Status{
-		NodeID: self.NodeID, NodeName: n.cfg.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
-		CopyCatAddress: n.advertised(n.cfg.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: n.advertised(n.cfg.AdvertiseGossipPort, self.GossipPort),
-		DataDir: n.cfg.CopyCatDataDir, DataCenter: n.cfg.DataCenter, Rack: n.cfg.Rack, Storage: n.explain(n.wal.Health()),
-		WrongCluster: n.gossip.Load().WrongCluster(), Leaving: n.leaving.Load(),
+		NodeID: self.NodeID, NodeName: a.Node.Config.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
+		CopyCatAddress: a.Node.Advertised(a.Node.Config.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: a.Node.Advertised(a.Node.Config.AdvertiseGossipPort, self.GossipPort),
+		DataDir: a.Node.Config.CopyCatDataDir, DataCenter: a.Node.Config.DataCenter, Rack: a.Node.Config.Rack, Storage: a.Node.Explain(a.Node.Stores.Log.Health()),
+		WrongCluster: a.Node.Peers.Gossip().WrongCluster(), Leaving: a.Node.Leaving.Load(),
 	}
 	if s.Leaving {
-		s.LeaveWaits = n.host.Load().Unsettled()
+		s.LeaveWaits = a.Node.Host.Unsettled()
 	}
-	s.Conditions = n.conditions()
-	s.Nodes = n.nodeStatuses()
-	s.Structures = n.structureStatuses(n.host.Load().Groups())
-	for _, a := range n.host.Load().Aside() {
+	s.Conditions = publicConditions(conditions)
+	s.Nodes = a.nodeStatuses()
+	s.Structures = a.structureStatuses(a.Node.Host.Groups())
+	for _, a := range a.Node.Host.Aside() {
 		s.SetAside = append(s.SetAside, SetAsideStatus{ID: a.Group.Structure, ReplicaID: uint64(a.Replica), Why: a.Why, File: a.File, Offset: a.Offset})
 	}
-	for _, k := range n.host.Load().Kept() {
+	for _, k := range a.Node.Host.Kept() {
 		s.Superseded = append(s.Superseded, SupersededStatus{ID: k.Structure, Incarnation: k.Incarnation})
 	}
 	return s
 }
 
 // DataStructureStatus implements CopyCat.
-func (n *node) DataStructureStatus(id *ID) (StructureStatus, bool) {
+func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if id == nil {
 		return StructureStatus{}, false
 	}
-	g, here := n.host.Load().GroupStatus(*id)
+	g, here := a.Node.Host.GroupStatus(*id)
 	if !here {
 		return StructureStatus{}, false
 	}
-	return structureStatus(g, byNodeID(n.nodeStatuses())), true
+	return structureStatus(g, byNodeID(a.nodeStatuses())), true
 }
 
-func (n *node) nodeStatuses() (all []NodeStatus) {
-	for _, o := range n.gossip.Load().Nodes() {
+func (a *api) nodeStatuses() (all []NodeStatus) {
+	for _, o := range a.Node.Peers.Gossip().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Since: o.Since,
@@ -223,8 +227,8 @@ func (n *node) nodeStatuses() (all []NodeStatus) {
 	return all
 }
 
-func (n *node) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
-	where := byNodeID(n.nodeStatuses())
+func (a *api) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
+	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
 		all = append(all, structureStatus(g, where))
 	}
@@ -278,4 +282,12 @@ func memberStatuses(g raftgroup.GroupStatus, where map[string]NodeStatus) []Memb
 	add(g.Learners, false)
 	slices.SortFunc(all, func(a, b MemberStatus) int { return cmp.Compare(a.ReplicaID, b.ReplicaID) })
 	return all
+}
+
+func nodeNames(members map[id.Replica]id.Node) []string {
+	names := make([]string, 0, len(members))
+	for _, r := range slices.Sorted(maps.Keys(members)) {
+		names = append(names, members[r].String())
+	}
+	return names
 }

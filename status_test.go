@@ -12,7 +12,7 @@ func TestJointIsShown(t *testing.T) {
 	t.Parallel()
 	for _, joint := range []bool{false, true} {
 		s := structureStatus(raftgroup.GroupStatus{Joint: joint}, nil)
-		told := publicStatus(Status{Structures: []StructureStatus{s}}).Structures[0]
+		told := wireStatus(Status{Structures: []StructureStatus{s}}, nil).Structures[0]
 		if s.Joint != joint || told.Joint != joint {
 			t.Errorf("joint %t: Status says %t, and the command is told %t", joint, s.Joint, told.Joint)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node"
 )
 
 // Handler returns the HTTP interface of a node. It routes by the last path segment, so it works under any
@@ -15,8 +16,8 @@ import (
 // CopyCat, status.json answers 501.
 func Handler(cc copycat.CopyCat) http.Handler {
 	h := &handler{cc: cc, page: newPage()}
-	if node, ok := cc.(surveyor); ok {
-		h.cluster = &clusterCache{node: node}
+	if n, err := node.Of(cc); err == nil {
+		h.cluster = &clusterCache{survey: n.Survey}
 	}
 	return h
 }

@@ -16,14 +16,9 @@ const (
 	reusePerStructure = 500 * time.Microsecond
 )
 
-// surveyor is a real node. A survey ends within a few seconds, whatever the peers do.
-type surveyor interface {
-	SurveyCluster() (clusterstatus.Survey, error)
-}
-
 // clusterCache makes the load on the cluster independent of the number of requests.
 type clusterCache struct {
-	node surveyor
+	survey func() (clusterstatus.Survey, error)
 
 	mu      sync.Mutex // held during a survey, so that concurrent requests share it
 	status  clusterstatus.Cluster
@@ -36,7 +31,7 @@ func (c *clusterCache) get() (clusterstatus.Cluster, error) {
 	if time.Now().Before(c.expires) {
 		return c.status, nil
 	}
-	survey, err := c.node.SurveyCluster()
+	survey, err := c.survey()
 	if err != nil {
 		return clusterstatus.Cluster{}, err
 	}

@@ -142,7 +142,7 @@ func (c *countingSurveyor) SurveyCluster() (clusterstatus.Survey, error) {
 func TestRequestsShareASurvey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := new(countingSurveyor)
-		cache := clusterCache{node: node}
+		cache := clusterCache{survey: node.SurveyCluster}
 		for round := 1; round <= 2; round++ {
 			var requests sync.WaitGroup
 			for range 20 {
@@ -177,7 +177,7 @@ func TestSurveyOfQuiescedCluster(t *testing.T) {
 		size := request(h, "GET", path, "").Body.Len()
 		t.Logf("%s: %d bytes in %s", path, size, time.Since(start))
 	}
-	survey, err := nodes[0].(surveyor).SurveyCluster()
+	survey, err := h.(*handler).cluster.survey()
 	must(t, errors.Join(err, survey.Peers[0].Err))
 	report, err := survey.Peers[0].Report.Encode()
 	must(t, err)

@@ -71,7 +71,7 @@ func (c *Cluster) Start(node int) copycat.CopyCat {
 	}
 	c.t.Cleanup(n.Shutdown)
 	c.Nodes[node] = n
-	c.controls(node).AdvanceLogTime(c.advanced)
+	c.host(node).AdvanceLogTime(c.advanced)
 	return n
 }
 

@@ -3,24 +3,21 @@ package copycattest
 import (
 	"context"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// controls are the methods that a real node has beside those of copycat.CopyCat.
-type controls interface {
-	AdvanceLogTime(d time.Duration)
-	ExpireSessions(ctx context.Context) error
-}
-
-func (c *Cluster) controls(node int) controls {
+func (c *Cluster) host(i int) *raftgroup.Host {
 	c.t.Helper()
-	if node < 0 || node >= len(c.Nodes) {
-		c.t.Fatalf("copycattest: no node %d among %d", node, len(c.Nodes))
+	if i < 0 || i >= len(c.Nodes) {
+		c.t.Fatalf("copycattest: no node %d among %d", i, len(c.Nodes))
 	}
-	n, ok := c.Nodes[node].(controls)
-	if !ok {
-		c.t.Fatalf("copycattest: node %d was not started by this cluster", node)
+	n, err := node.Of(c.Nodes[i])
+	if err != nil {
+		c.t.Fatalf("copycattest: node %d was not started by this cluster", i)
 	}
-	return n
+	return n.Host
 }
 
 // AdvanceTime moves the log time of all structures forward by d, which must not be negative. Timers that
@@ -33,7 +30,7 @@ func (c *Cluster) AdvanceTime(d time.Duration) {
 	}
 	c.advanced += d
 	for node := range c.Nodes {
-		c.controls(node).AdvanceLogTime(d)
+		c.host(node).AdvanceLogTime(d)
 	}
 }
 
@@ -43,7 +40,7 @@ func (c *Cluster) ExpireSessions(node int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), startPatience)
 	defer cancel()
-	if err := c.controls(node).ExpireSessions(ctx); err != nil {
+	if err := c.host(node).ExpireSessions(ctx); err != nil {
 		c.t.Fatalf("copycattest: expire the sessions of node %d: %v", node, err)
 	}
 }

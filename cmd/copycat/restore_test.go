@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
@@ -102,7 +103,11 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 	noError(t, tryLock(restored, "lock"))
 	m = openMap(t, restored, "map")
 	expectKeys(m, "plain ttl")
-	restored.(interface{ AdvanceLogTime(time.Duration) }).AdvanceLogTime(2 * time.Hour)
+	inner, err := node.Of(restored)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inner.Host.AdvanceLogTime(2 * time.Hour)
 	expectKeys(m, "plain")
 }
 

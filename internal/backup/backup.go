@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -17,24 +16,9 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
-
-// Node is the running node that a backup or a restore goes through.
-type Node struct {
-	Cluster id.Cluster
-	Host    *raftgroup.Host
-	Catalog *catalog.Service
-	Log     *slog.Logger
-	// Gossiped lists the structures that any node advertises.
-	Gossiped func() []id.Structure
-	// CheckID refuses an ID that cannot name a user's structure.
-	CheckID func(*id.Structure) error
-	// CheckVoter fails if the node cannot take a structure's first replica.
-	CheckVoter func() error
-	// Explain adds to an error the state of the node that caused it.
-	Explain func(error) error
-}
 
 // Options configures Write. See copycat.BackupOptions.
 type Options struct {
@@ -70,19 +54,19 @@ func (b *Info) add(s id.Structure, x raftgroup.ExportInfo) {
 const defaultQuorumTimeout = 30 * time.Second
 
 // Write streams the cluster's structures to w.
-func Write(ctx context.Context, n Node, w io.Writer, opt Options) (Info, error) {
+func Write(ctx context.Context, n *node.Node, w io.Writer, opt Options) (Info, error) {
 	opt.QuorumTimeout = cmp.Or(opt.QuorumTimeout, defaultQuorumTimeout)
 	if w == nil || opt.QuorumTimeout < 0 {
 		return Info{}, fault.Config("a backup needs a writer and a QuorumTimeout that is not negative")
 	}
 	began := time.Now()
-	records, err := n.records(ctx, opt)
+	listed, err := records(ctx, n, opt)
 	if err != nil {
 		return Info{}, n.Explain(err)
 	}
-	header := backupfile.Header{Cluster: n.Cluster, Began: began.UnixNano(), Structures: uint32(len(records))}
+	header := backupfile.Header{Cluster: n.Stores.Dir.Identity().Cluster, Began: began.UnixNano(), Structures: uint32(len(listed))}
 	b := &copier{node: n, opt: opt, out: backupfile.NewWriter(w, header, opt.Progress), info: newInfo(header)}
-	if err := n.Explain(b.copyAll(ctx, records)); err != nil {
+	if err := n.Explain(b.copyAll(ctx, listed)); err != nil {
 		b.out.Fail(err)
 		return Info{}, fmt.Errorf("%w: %w", backupfile.ErrIncomplete, err)
 	}
@@ -91,7 +75,7 @@ func Write(ctx context.Context, n Node, w io.Writer, opt Options) (Info, error) 
 }
 
 // records returns the structures to copy, ordered by ID.
-func (n Node) records(ctx context.Context, opt Options) ([]catalog.Record, error) {
+func records(ctx context.Context, n *node.Node, opt Options) ([]catalog.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
 	defer cancel()
 	listed, err := n.Catalog.List(ctx)
@@ -100,7 +84,7 @@ func (n Node) records(ctx context.Context, opt Options) ([]catalog.Record, error
 	}
 	known, wanted, all := make(map[id.Structure]catalog.Record, len(listed)), slices.Clone(opt.Structures), len(opt.Structures) == 0
 	if all { // a recovered catalog lacks some structures until their leaders have registered them again
-		wanted = slices.DeleteFunc(n.Gossiped(), func(s id.Structure) bool { return s == catalog.ID })
+		wanted = slices.DeleteFunc(n.Peers.Gossip().Structures(), func(s id.Structure) bool { return s == catalog.ID })
 	}
 	for _, r := range listed {
 		if known[r.Structure] = r; all {

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -33,7 +34,7 @@ const (
 
 // copier copies structures into one backup.
 type copier struct {
-	node Node
+	node *node.Node
 	opt  Options
 	out  *backupfile.Writer
 	info Info

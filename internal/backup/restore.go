@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -76,7 +76,7 @@ func seedStores(to Target, self id.Node, fill func(*catalog.Seed) error) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, snapshots.Close()) }()
-	seed := &catalog.Seed{Node: self, Seeder: raftgroup.NewSeeder(raftgroup.Config{Node: self, Log: log, Snapshots: snapshots, Clock: systemClock{}})}
+	seed := &catalog.Seed{Node: self, Seeder: raftgroup.NewSeeder(raftgroup.Config{Node: self, Log: log, Snapshots: snapshots, Clock: node.SystemClock{}})}
 	if err := fill(seed); err != nil {
 		return err
 	}
@@ -84,8 +84,8 @@ func seedStores(to Target, self id.Node, fill func(*catalog.Seed) error) (err er
 }
 
 // RestoreStructure creates the structure as in n's cluster from one structure in a backup.
-func RestoreStructure(ctx context.Context, n Node, r io.Reader, as *id.Structure, opt RestoreOptions) (_ Info, err error) {
-	if err := n.checkRestoreTarget(ctx, as); err != nil {
+func RestoreStructure(ctx context.Context, n *node.Node, r io.Reader, as *id.Structure, opt RestoreOptions) (_ Info, err error) {
+	if err := checkRestoreTarget(ctx, n, as); err != nil {
 		return Info{}, n.Explain(err)
 	}
 	var replica *raftgroup.Imported
@@ -116,9 +116,14 @@ func RestoreStructure(ctx context.Context, n Node, r io.Reader, as *id.Structure
 }
 
 // checkRestoreTarget refuses, before any data is read, what would fail at the end.
-func (n Node) checkRestoreTarget(ctx context.Context, as *id.Structure) error {
-	if err := cmp.Or(n.CheckID(as), n.CheckVoter()); err != nil {
+func checkRestoreTarget(ctx context.Context, n *node.Node, as *id.Structure) error {
+	switch err := n.CheckID(as); {
+	case err != nil:
 		return err
+	case n.Config.NonVoting:
+		return fault.Config("a NonVoting node cannot hold the first replica: restore through another node")
+	case n.Leaving.Load():
+		return raftgroup.ErrLeaving
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultQuorumTimeout)
 	defer cancel()
@@ -174,7 +179,3 @@ func restoreError(err error) error {
 	}
 	return err
 }
-
-type systemClock struct{}
-
-func (systemClock) Now() time.Time { return time.Now() }

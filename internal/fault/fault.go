@@ -25,3 +25,14 @@ var (
 func Config(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))
 }
+
+// Also returns an error with the text of err that matches sentinel too.
+func Also(err, sentinel error) error { return also{err, sentinel} }
+
+type also struct {
+	error
+	sentinel error
+}
+
+func (e also) Unwrap() error        { return e.error }
+func (e also) Is(target error) bool { return target == e.sentinel }

@@ -12,3 +12,11 @@ type Condition struct {
 	Remedy    string    `json:"remedy"`
 	Since     time.Time `json:"since"`
 }
+
+// Text returns the text of an error, or nothing for nil.
+func Text(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -9,23 +9,24 @@ import (
 )
 
 // TestReferenceMatchesCode checks that each reference table has exactly one complete row for
-// each name that the root package declares.
+// each name that a package declares.
 func TestReferenceMatchesCode(t *testing.T) {
 	t.Parallel()
 	sources := library(t)
 	for _, c := range []struct {
-		page, title string
-		declares    func(ast.Node) []string
+		pkg, page, title string
+		declares         func(ast.Node) []string
 	}{
-		{"docs/reference/config.md", "Field", configFields},
-		{"docs/reference/errors.md", "Error", errorNames},
-		{"docs/reference/conditions.md", "Kind", conditionKinds},
-		{"docs/reference/metrics.md", "Metric", metricNames},
-		{"docs/guide/structures.md", "Option", optionNames},
+		{".", "docs/reference/config.md", "Field", configFields},
+		{".", "docs/reference/errors.md", "Error", errorNames},
+		{".", "docs/reference/conditions.md", "Kind", conditionKinds},
+		{"internal/health", "docs/reference/conditions.md", "Kind", conditionKinds},
+		{"internal/metrics", "docs/reference/metrics.md", "Metric", metricNames},
+		{".", "docs/guide/structures.md", "Option", optionNames},
 	} {
 		declared := make(map[string]bool)
 		for _, s := range sources {
-			if s.pkg != "." {
+			if s.pkg != c.pkg {
 				continue
 			}
 			for n := range ast.Preorder(s.file) {

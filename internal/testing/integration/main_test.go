@@ -1,15 +1,17 @@
 package integration
 
 import (
+	"context"
+	"fmt"
+	"io"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
-
-func TestMain(m *testing.M) { os.Exit(nodetest.Run(m)) }
 
 // waitStatus waits until a node's status satisfies cond.
 func waitStatus(t testing.TB, cc copycat.CopyCat, what string, cond func(copycat.Status) bool) {
@@ -37,15 +39,6 @@ func hasVoters(st copycat.StructureStatus, n int) bool { return len(st.Voters) =
 
 const sampleID = "01CFR5R4JJE9KNRAJFFEAQ2SAJ"
 
-func newList(t testing.TB, cc copycat.CopyCat, id string) *nodetest.List {
-	t.Helper()
-	l, err := nodetest.Subscribe(t, cc.SubscribeToDataStructureWithStringID, id, nil)
-	if err != nil {
-		t.Fatalf("subscribe: %v", err)
-	}
-	return l
-}
-
 // testConfig is a node on loopback with ports of its own.
 func testConfig(t testing.TB, dc string, peers ...string) *copycat.Config {
 	return &copycat.Config{
@@ -70,6 +63,62 @@ func alive(s copycat.Status) (n int) {
 		if o.Alive {
 			n++
 		}
+	}
+	return n
+}
+
+// holdDirEnv makes this binary a second process that holds a data directory:
+// it starts a node on it, says so, and ends with its standard input.
+const holdDirEnv = "COPYCAT_TEST_HOLD_DIR"
+
+func TestMain(m *testing.M) {
+	if dir := os.Getenv(holdDirEnv); dir != "" {
+		os.Exit(holdDir(dir))
+	}
+	os.Exit(nodetest.Run(m))
+}
+
+func holdDir(dir string) int {
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local})
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer cc.Shutdown()
+	fmt.Println("ready")
+	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
+}
+
+// newListBy is newList with something in front of its provider.
+func newListBy(t testing.TB, cc copycat.CopyCat, id string, wrap func(copycat.SnapshotProvider) copycat.SnapshotProvider) *nodetest.List {
+	t.Helper()
+	l, err := nodetest.Subscribe(t, cc.SubscribeToDataStructureWithStringID, id, wrap)
+	if err != nil {
+		t.Fatalf("subscribe: %v", err)
+	}
+	return l
+}
+
+func newList(t testing.TB, cc copycat.CopyCat, id string) *nodetest.List {
+	t.Helper()
+	return newListBy(t, cc, id, nil)
+}
+
+// startIn starts a node with another disk or resolver.
+func startIn(cfg *copycat.Config, env node.Environment) (copycat.CopyCat, error) {
+	return copycat.NewCopyCatContext(node.WithEnvironment(context.Background(), env), cfg)
+}
+
+// nodeOf returns the node behind the public API.
+func nodeOf(t testing.TB, cc copycat.CopyCat) *node.Node {
+	t.Helper()
+	n, err := node.Of(cc)
+	if err != nil {
+		t.Fatal(err)
 	}
 	return n
 }

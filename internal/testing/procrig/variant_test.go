@@ -58,7 +58,7 @@ var (
 	major = &variant{edits: []overlay.Edit{
 		{File: "transport/record.go", Old: "versionMajor = 1", New: "versionMajor = 2"},
 		{File: "gossip/codec.go", Old: "formatVersion = 1", New: "formatVersion = 2"},
-		{File: "features.go", Old: "const protocolVersion = 1", New: "const protocolVersion = 2"},
+		{File: "internal/node/listen.go", Old: "const protocolVersion = 1", New: "const protocolVersion = 2"},
 	}}
 	variants = []*variant{minor, major}
 )

@@ -1,0 +1,104 @@
+package copycat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/copycat-replication/copycat/internal/control"
+	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// control returns the handlers of the socket that the command copycat uses.
+func (a *api) control(n *node.Node) nodestatus.Answers {
+	a.Node, a.structures.Node = n, n
+	answers := control.Answers(n)
+	answers.Status = func() nodestatus.Status {
+		conditions := n.Health.Conditions()
+		return wireStatus(a.status(conditions), conditions)
+	}
+	answers.Health, answers.Leave, answers.Backup, answers.Restore = a.serveHealth, a.serveLeave, a.serveBackup, a.serveRestore
+	return answers
+}
+
+// serveHealth answers copycat wait, and says what is missing when ctx has ended.
+func (a *api) serveHealth(ctx context.Context) (nodestatus.Health, error) {
+	conditions, err := a.Node.WaitHealthy(ctx, true)
+	left, ok := errors.AsType[*raftgroup.UnhealthyError](err)
+	if !ok || ctx.Err() == nil {
+		return nodestatus.Health{Healthy: err == nil}, a.unhealthy(conditions, err)
+	}
+	out := nodestatus.Health{Conditions: health.Wire(conditions)}
+	for _, s := range a.structureStatuses(left.Left) {
+		out.Left = append(out.Left, nodestatus.Lack{ID: s.ID.String(), Catalog: s.Catalog, Role: s.Role, Lacks: s.Waits})
+	}
+	return out, nil
+}
+
+// serveLeave is Leave for copycat leave. Shutdown waits for the answer to that request, so it
+// runs beside it. The program's own call of Shutdown waits for it in turn.
+func (a *api) serveLeave(ctx context.Context) error { return a.leave(ctx, func() { go a.Shutdown() }) }
+
+// serveBackup answers copycat backup.
+func (a *api) serveBackup(ctx context.Context, req nodestatus.BackupRequest, w io.Writer) error {
+	_, err := Backup(ctx, a, w, BackupOptions{Structures: req.Structures, Exclude: req.Exclude, QuorumTimeout: req.QuorumTimeout})
+	return err
+}
+
+// serveRestore answers copycat restore -as.
+func (a *api) serveRestore(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader) error {
+	_, err := RestoreStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures})
+	return err
+}
+
+// wireStatus is a Status as the command gets it.
+func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
+	out := nodestatus.Status{
+		Version: nodestatus.Version, NodeID: s.NodeID, Name: s.NodeName, ClusterID: s.ClusterID, Incarnation: s.Incarnation,
+		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
+		Storage: nodestatus.Text(s.Storage), WrongCluster: nodestatus.Text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
+	}
+	out.Conditions = health.Wire(conditions)
+	for _, o := range s.Nodes {
+		out.Nodes = append(out.Nodes, nodestatus.Node{
+			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Since: o.Since,
+		})
+	}
+	for _, g := range s.Structures {
+		one := nodestatus.Structure{
+			ID: g.ID.String(), Incarnation: g.Incarnation.String(), Catalog: g.Catalog, Replica: g.ReplicaID, Role: g.Role,
+			Interactive: g.Interactive, Leader: g.Leader, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
+			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
+			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
+			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{},
+		}
+		for _, m := range g.Members {
+			member := nodestatus.Member{
+				Replica: m.ReplicaID, NodeID: m.NodeID, DataCenter: m.DataCenter, Voter: m.Voter, Leader: m.Leader, Alive: m.Alive,
+				Missing: m.Missing.Seconds(), ReplacedIn: m.ReplacedIn.Seconds(), Lost: m.Lost, Fate: m.Fate,
+			}
+			if m.Known {
+				lag := m.Lag
+				member.Lag = &lag
+			}
+			one.Members = append(one.Members, member)
+		}
+		out.Structures = append(out.Structures, one)
+	}
+	for _, a := range s.SetAside {
+		kept := nodestatus.Kept{Replica: a.ReplicaID, Why: fmt.Sprintf("%s (%s at %d)", a.Why, a.File, a.Offset)}
+		if !a.ID.IsZero() {
+			kept.ID = a.ID.String()
+		}
+		out.SetAside = append(out.SetAside, kept)
+	}
+	for _, o := range s.Superseded {
+		out.Superseded = append(out.Superseded, nodestatus.Kept{ID: o.ID.String(), Incarnation: o.Incarnation.String()})
+	}
+	return out
+}

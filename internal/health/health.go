@@ -1,0 +1,167 @@
+// Package health derives a node's conditions from observed facts. The rules are functions of [Facts]
+// alone. A [Monitor] applies them, remembers how long each condition has lasted, and probes the peers.
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/certs"
+	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// Condition is a lasting fault of a node. copycat.Condition documents its fields.
+type Condition struct {
+	Kind      ConditionKind
+	Severity  Severity
+	Structure id.Structure
+	Peer      string
+	Cause     error
+	Remedy    string
+	Since     time.Time
+}
+
+// ConditionKind names a class of fault.
+type ConditionKind string
+
+// The root package documents each kind.
+const (
+	ConditionStorageFailed         ConditionKind = "storage_failed"
+	ConditionDiskFull              ConditionKind = "disk_full"
+	ConditionLogStalled            ConditionKind = "log_stalled"
+	ConditionLogLost               ConditionKind = "log_lost"
+	ConditionColdStoreFailed       ConditionKind = "cold_store_failed"
+	ConditionSuspectConfig         ConditionKind = "suspect_config"
+	ConditionDataCenterSpelling    ConditionKind = "data_center_spelling"
+	ConditionCertificateInvalid    ConditionKind = "certificate_invalid"
+	ConditionCertificateUnsuitable ConditionKind = "certificate_unsuitable"
+	ConditionUnauthenticated       ConditionKind = "unauthenticated"
+	ConditionDuplicateNode         ConditionKind = "duplicate_node"
+	ConditionWrongCluster          ConditionKind = "wrong_cluster"
+	ConditionWrongNode             ConditionKind = "wrong_node"
+	ConditionPeerUnreachable       ConditionKind = "peer_unreachable"
+	ConditionIsolated              ConditionKind = "isolated"
+	ConditionVoterDown             ConditionKind = "voter_down"
+	ConditionClockSkew             ConditionKind = "clock_skew"
+	ConditionNoCatalog             ConditionKind = "no_catalog"
+	ConditionDuplicateStructure    ConditionKind = "duplicate_structure"
+	ConditionGrowthBlocked         ConditionKind = "growth_blocked"
+	ConditionUnknownDataCenter     ConditionKind = "unknown_data_center"
+	ConditionNoQuorum              ConditionKind = "no_quorum"
+	ConditionReplicaStopped        ConditionKind = "replica_stopped"
+	ConditionAwaitingSnapshot      ConditionKind = "awaiting_snapshot"
+	ConditionSnapshotLost          ConditionKind = "snapshot_lost"
+	ConditionSnapshotNotFetched    ConditionKind = "snapshot_not_fetched"
+	ConditionHistoryConflict       ConditionKind = "history_conflict"
+	ConditionReplicaQuarantined    ConditionKind = "replica_quarantined"
+	ConditionReplicaCorrupt        ConditionKind = "replica_corrupt"
+	ConditionReplicaSuperseded     ConditionKind = "replica_superseded"
+	ConditionNoReplica             ConditionKind = "no_replica"
+	ConditionNoSession             ConditionKind = "no_session"
+	ConditionStateMachineFailed    ConditionKind = "state_machine_failed"
+	ConditionProviderFailed        ConditionKind = "provider_failed"
+	ConditionSlowConsumer          ConditionKind = "slow_consumer"
+	ConditionSnapshotLoop          ConditionKind = "snapshot_loop"
+	ConditionDiverged              ConditionKind = "diverged"
+)
+
+// Severity says whether a condition makes the node unhealthy.
+type Severity string
+
+// The severities.
+const (
+	SeverityWarning  Severity = "warning"
+	SeverityCritical Severity = "critical"
+)
+
+// Facts are what a node has observed of itself at one moment. The zero value of a field is healthy.
+type Facts struct {
+	Now            time.Time
+	Self           id.Node
+	Config         nodeconfig.Config
+	ConfigWarnings []nodeconfig.Warning
+	Certificates   certs.Own
+	Skew           time.Duration // of this node's clock, if it is excessive
+
+	LogHealth error
+	LogFaults wal.Faults
+	LogLoss   error         // what the log was missing at the start
+	LogWait   time.Duration // of a pending write
+
+	Nodes              []gossip.Node    // all that gossip knows
+	Peers              []gossip.Node    // the others that are alive and not leaving
+	Voters             []placement.Node // the live nodes that may vote
+	Probes             map[id.Node]ProbeResult
+	GossipConflicts    []gossip.Conflict
+	TransportConflicts []transport.Conflict
+
+	NoCatalog  bool                        // no live node has a replica of it
+	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
+
+	Groups      []*raftgroup.GroupStatus
+	Leaderless  map[id.Structure]string // why, for the groups that have lost their quorum
+	Conflicts   []raftgroup.Conflict
+	Quarantined []raftgroup.Quarantine
+	Aside       []raftgroup.Aside
+	Superseded  []id.Group
+	Joining     map[id.Structure]bool // a replica that is quarantined or aside is being replaced
+	Obstacles   raftgroup.SubscriptionObstacles
+	Holders     map[id.Structure]int // live ones, for Obstacles.NoReplica
+}
+
+// Conditions applies every rule. A rule neither blocks nor logs, and leaves Condition.Since zero. Kind,
+// Structure and Peer together identify a condition. A kind that also occurs briefly in normal operation
+// is listed in gracePeriods.
+func (f *Facts) Conditions() []Condition {
+	return slices.Concat(
+		f.storageConditions(),
+		f.configConditions(),
+		f.tlsConditions(),
+		f.conflictConditions(),
+		f.connectionConditions(),
+		f.voterConditions(),
+		f.clockConditions(),
+		f.catalogConditions(),
+		f.duplicateStructureConditions(),
+		f.placementConditions(),
+		f.replicaConditions(),
+		f.quarantineConditions(),
+		f.subscriptionConditions(),
+		f.divergenceConditions(),
+	)
+}
+
+// Wire converts conditions for the command and for other nodes.
+func Wire(conditions []Condition) (out []nodestatus.Condition) {
+	for _, c := range conditions {
+		one := nodestatus.Condition{Kind: string(c.Kind), Severity: string(c.Severity), Peer: c.Peer, Cause: c.Cause.Error(), Remedy: c.Remedy, Since: c.Since}
+		if !c.Structure.IsZero() {
+			one.Structure = c.Structure.String()
+		}
+		out = append(out, one)
+	}
+	return out
+}
+
+func criticalIf(is bool) Severity {
+	if is {
+		return SeverityCritical
+	}
+	return SeverityWarning
+}
+
+// withLast adds the most recent error, if there is one, to a cause.
+func withLast(cause, last error) error {
+	if last == nil {
+		return cause
+	}
+	return fmt.Errorf("%w; last error: %w", cause, last)
+}

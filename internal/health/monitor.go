@@ -1,0 +1,82 @@
+package health
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// Monitor is the one source of a node's health conditions. It is safe for concurrent use.
+type Monitor struct {
+	facts   func() (f *Facts, current bool)
+	tracker conditionTracker
+	prober  prober
+	log     conditionLog
+}
+
+// NewMonitor returns a monitor of the node that facts describes, except for Now and Probes. Once the
+// facts are not current, as after Shutdown, the last conditions stand. connect probes one peer.
+func NewMonitor(facts func() (f *Facts, current bool), connect func(context.Context, id.Node) error, log *slog.Logger) *Monitor {
+	return &Monitor{facts: facts, prober: prober{connect: connect}, log: conditionLog{log: log}}
+}
+
+// Conditions are what Status, the metrics and the log report.
+func (m *Monitor) Conditions() []Condition { return lasting(m.Observe(), time.Now()) }
+
+// Observe includes the conditions within their grace periods.
+func (m *Monitor) Observe() []Condition {
+	return m.tracker.observe(time.Now(), func() ([]Condition, bool) {
+		f, current := m.facts()
+		f.Now, f.Probes = time.Now(), m.prober.last()
+		return f.Conditions(), current
+	})
+}
+
+// LogChanges logs what has changed since its last call. Calls must not overlap.
+func (m *Monitor) LogChanges() { m.log.report(m.Conditions()) }
+
+// Probe runs one round of connection checks, which can take seconds.
+func (m *Monitor) Probe(ctx context.Context, peers []gossip.Node) {
+	var live []id.Node
+	for _, peer := range peers {
+		live = append(live, peer.ID)
+	}
+	m.prober.probe(ctx, live)
+}
+
+// Await waits for healthy replicas and the end of all critical conditions. Those count from their first
+// moment: a grace period must not pass for health. When ctx ends, it returns the conditions that are left
+// and a *raftgroup.UnhealthyError.
+func (m *Monitor) Await(ctx context.Context, replicas func() error) ([]Condition, error) {
+	for {
+		err := replicas()
+		if conditions := Critical(m.Observe()); err != nil || len(conditions) == 0 {
+			return conditions, err
+		}
+		if conditions := m.awaitNoCritical(ctx); len(conditions) > 0 {
+			return conditions, &raftgroup.UnhealthyError{Err: context.Cause(ctx)}
+		}
+	}
+}
+
+// conditionPoll is how often WaitHealthy checks whether the critical conditions have cleared.
+const conditionPoll = 100 * time.Millisecond
+
+// awaitNoCritical returns nothing once no critical condition is left, or those left when ctx ends.
+func (m *Monitor) awaitNoCritical(ctx context.Context) []Condition {
+	tick := time.NewTicker(conditionPoll)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+		if left := Critical(m.Observe()); len(left) == 0 || ctx.Err() != nil {
+			return left
+		}
+	}
+}

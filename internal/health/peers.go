@@ -1,0 +1,98 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const connectRemedy = "check the firewall for CopyCatPort, and Hostname, TLS and ClusterKey on both nodes"
+
+func (f *Facts) connectionConditions() (found []Condition) {
+	reached := false
+	var first error
+	var leaders map[id.Node]bool
+	for _, peer := range f.Peers {
+		r := f.Probes[peer.ID]
+		if reached = reached || r.Reached; r.Err == nil {
+			continue
+		}
+		if leaders == nil {
+			first, leaders = r.Err, f.leaderNodes()
+		}
+		found = append(found, Condition{
+			Kind: ConditionPeerUnreachable, Severity: criticalIf(leaders[peer.ID]), Peer: peer.ID.String(), Remedy: connectRemedy,
+			Cause: fmt.Errorf("%w: node %s at %s is alive in gossip: %w", fault.ErrUnreachable, peer.ID, peer.Transport, r.Err),
+		})
+	}
+	if reached || len(f.Peers) == 0 {
+		return found
+	}
+	return append(found, Condition{
+		Kind: ConditionIsolated, Severity: SeverityCritical, Remedy: connectRemedy,
+		Cause: fmt.Errorf("%w: none of %d live peers is connected: %w", fault.ErrUnreachable, len(f.Peers), cmp.Or(first, errNoHandshake)),
+	})
+}
+
+var errNoHandshake = errors.New("no handshake has completed yet")
+
+// leaderNodes are the nodes that lead a group with a replica here.
+func (f *Facts) leaderNodes() map[id.Node]bool {
+	leaders := make(map[id.Node]bool)
+	for _, g := range f.Groups {
+		leaders[g.LeaderNode] = true
+	}
+	return leaders
+}
+
+func (f *Facts) voterConditions() []Condition {
+	alive := make(map[id.Node]bool)
+	for _, o := range f.Nodes {
+		alive[o.ID] = o.Alive
+	}
+	return downVoters(slices.Values(f.Groups), alive)
+}
+
+// downVoters returns one condition for each node with missing voters, however many groups that affects.
+func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool) (found []Condition) {
+	type impact struct{ groups, atRisk int }
+	impacts := make(map[id.Node]impact)
+	var down []id.Node
+	for g := range groups {
+		if g.Deleted || g.Failed || g.Role == raftgroup.RolePrepared {
+			continue
+		}
+		down = down[:0]
+		for r, node := range g.Voters {
+			if _, missing := g.Missing[r]; missing || !alive[node] {
+				down = append(down, node)
+			}
+		}
+		for _, node := range down {
+			i := impacts[node]
+			i.groups++
+			if len(g.Voters)-len(down) <= len(g.Voters)/2+1 {
+				i.atRisk++
+			}
+			impacts[node] = i
+		}
+	}
+	for node, i := range impacts {
+		state := "is down"
+		if alive[node] {
+			state = "is alive in gossip, but does not answer the leader"
+		}
+		found = append(found, Condition{
+			Kind: ConditionVoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
+			Cause:  fmt.Errorf("%w: node %s %s; it votes in %d groups here, of which %d cannot lose another voter", fault.ErrUnderReplicated, node, state, i.groups, i.atRisk),
+			Remedy: "start that node or read its status; if it is permanently gone, add a node to take its place, or see copycat remove-node -h",
+		})
+	}
+	return found
+}

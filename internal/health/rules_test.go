@@ -1,0 +1,61 @@
+package health
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+func TestDownVotersAreCriticalWithoutMargin(t *testing.T) {
+	t.Parallel()
+	group := func(voters byte) *raftgroup.GroupStatus {
+		g := &raftgroup.GroupStatus{Voters: make(map[id.Replica]id.Node)}
+		for i := range voters {
+			g.Voters[id.Replica(i+1)] = id.Node{i + 1}
+		}
+		return g
+	}
+	alive := map[id.Node]bool{{2}: true, {3}: true, {4}: true, {5}: true}
+	check := func(want Severity, cause string, groups ...*raftgroup.GroupStatus) {
+		t.Helper()
+		got := downVoters(slices.Values(groups), alive)
+		if len(got) != 1 || got[0].Severity != want || !errors.Is(got[0].Cause, fault.ErrUnderReplicated) || !strings.Contains(got[0].Cause.Error(), cause) {
+			t.Errorf("got %v, want one %s with %q", got, want, cause)
+		}
+	}
+	check(SeverityWarning, "is down; it votes in 1 groups here, of which 0", group(5))
+	check(SeverityCritical, "2 groups here, of which 1", group(5), group(3))
+	alive[id.Node{1}] = true
+	if got := downVoters(slices.Values([]*raftgroup.GroupStatus{group(3)}), alive); len(got) != 0 {
+		t.Errorf("all are alive: %v", got)
+	}
+	silent := group(3)
+	silent.Missing = map[id.Replica]raftgroup.Missing{2: {}}
+	check(SeverityCritical, "does not answer the leader", silent)
+}
+
+func TestGrowthBlocked(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		voters, wished, established, newcomers int
+		blocked                                bool
+	}{
+		{1, 3, 2, 0, false}, {1, 3, 2, 1, true}, {1, 1, 3, 0, false}, {3, 5, 4, 0, false}, {3, 5, 3, 2, false}, {3, 5, 5, 0, true},
+	} {
+		g := &raftgroup.GroupStatus{IsLeader: true, Options: raftgroup.Options{Voters: uint32(c.wished)}, Voters: map[id.Replica]id.Node{}}
+		for r := range c.voters {
+			g.Voters[id.Replica(r+1)] = id.Node{}
+		}
+		nodes := append(slices.Repeat([]placement.Node{{Newcomer: true}}, c.newcomers), make([]placement.Node, c.established)...)
+		found := misplaced(slices.Values([]*raftgroup.GroupStatus{g, g}), nodes)
+		if blocked := len(found) == 1 && errors.Is(found[0].Cause, fault.ErrUnderReplicated); blocked != c.blocked {
+			t.Errorf("%+v: %v", c, found)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/fault"
+)
+
+// enterCluster finds the cluster, or starts one.
+func (n *Node) enterCluster(self datadir.Identity) (err error) {
+	switch {
+	case !self.Cluster.IsZero():
+		n.Peers.Gossip().Found(self.Cluster)
+	case len(n.Config.PeersToContact) == 0:
+		err = n.foundCluster()
+	default:
+		err = n.joinCluster()
+	}
+	if err != nil {
+		return err
+	}
+	n.ready.Store(true)
+	if !n.Stores.Dir.Identity().Founding {
+		return nil
+	}
+	return n.foundCatalog()
+}
+
+// joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.
+func (n *Node) joinCluster() error {
+	began := time.Now()
+	cluster, err := n.askPeers()
+	if errors.Is(err, gossip.ErrNoCluster) && n.Config.Bootstrap && time.Since(began) > n.Config.JoinTimeout+joinOverrun {
+		cluster, err = n.askPeers() // this process may have stood still: a second cluster cannot be taken back
+	}
+	switch {
+	case err == nil:
+		return n.Stores.Dir.Change(func(i *datadir.Identity) { i.Cluster = cluster })
+	case !errors.Is(err, gossip.ErrNoCluster):
+		return err
+	case n.Config.Bootstrap:
+		n.Log.Warn("no peer answered: starting a cluster, as Bootstrap says", "peers", n.Config.PeersToContact)
+		return n.foundCluster()
+	}
+	if errors.Is(err, gossip.ErrPeerLooking) {
+		err = fmt.Errorf("%w (one node has to start the cluster: without PeersToContact, or with Bootstrap)", err)
+	}
+	return fmt.Errorf("peers %s, within %s: %w", strings.Join(n.Config.PeersToContact, " "), n.Config.JoinTimeout, err)
+}
+
+// joinOverrun is by how much a busy machine may be late for JoinTimeout.
+const joinOverrun = time.Second
+
+func (n *Node) askPeers() (id.Cluster, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, n.Config.JoinTimeout)
+	defer cancel()
+	n.Log.Info("looking for the cluster", "peers", n.Config.PeersToContact, "within", n.Config.JoinTimeout)
+	return n.Peers.Gossip().Join(ctx)
+}
+
+// foundCluster makes a cluster of this node. That it did so is durable before
+// anything follows from it: a crash in between is made good at the next start.
+func (n *Node) foundCluster() error {
+	if err := n.ctx.Err(); err != nil { // the peers have not had their time to answer
+		return err
+	}
+	if n.Config.NonVoting {
+		return fault.Config("a NonVoting node cannot start a cluster: set PeersToContact")
+	}
+	cluster, err := id.NewCluster(time.Now(), rand.Reader)
+	if err != nil {
+		return fmt.Errorf("make cluster ID: %w", err)
+	}
+	if err := n.Stores.Dir.Change(func(i *datadir.Identity) { i.Cluster, i.Founding = cluster, true }); err != nil {
+		return err
+	}
+	n.Log.Info("starting a new cluster", "cluster", cluster.String())
+	n.Peers.Gossip().Found(cluster)
+	return nil
+}
+
+func (n *Node) foundCatalog() error {
+	if err := n.Catalog.FoundCatalog(); err != nil {
+		return err
+	}
+	return n.Stores.Dir.Change(func(i *datadir.Identity) { i.Founding = false })
+}

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// farewellTime bounds how long the last word to the other nodes may take: they
+// find out by themselves that the node is gone.
+const farewellTime = 5 * time.Second
+
+// Depart moves all replicas away and tells the other nodes. A *raftgroup.VacateError says what is left.
+func (n *Node) Depart(ctx context.Context) error {
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	if n.Closed() {
+		return fmt.Errorf("leave: %w", raftgroup.ErrClosed)
+	}
+	if !n.Leaving.CompareAndSwap(false, true) {
+		return fmt.Errorf("leave: %w", raftgroup.ErrLeaving)
+	}
+	if err := n.vacate(ctx); err != nil {
+		n.Leaving.Store(false)
+		return err
+	}
+	n.Log.Info("no replica is left here: leaving the cluster")
+	farewell, end := context.WithTimeout(ctx, farewellTime)
+	defer end()
+	if err := n.Peers.Gossip().Leave(farewell); err != nil {
+		n.Log.Warn("the others were not told", "error", err)
+	}
+	return nil
+}
+
+// vacate has all replicas of this node moved, or says which are left.
+func (n *Node) vacate(ctx context.Context) error {
+	g, h := n.Peers.Gossip(), n.Host
+	heir := slices.ContainsFunc(n.Peers.Live(), func(o gossip.Node) bool { return !o.NonVoting })
+	if !heir && len(h.Groups()) > 0 {
+		return &raftgroup.VacateError{Left: h.Groups(), Err: fault.ErrNoOtherNode}
+	}
+	n.Log.Info("leaving: the replicas here move to other nodes", "replicas", len(h.Groups()))
+	g.SetLeaving(true)
+	err := h.Vacate(ctx)
+	if err == nil {
+		return nil
+	}
+	g.SetLeaving(false)
+	return fmt.Errorf("leave: %w", err)
+}

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"cmp"
+	"net"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/calls"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+// protocolVersion advertises this build's feature level in gossip. The first release, at level 0, sends 1.
+const protocolVersion = 1 + raftgroup.FeatureLevel
+
+// engineCalls is how many calls about other groups a node serves at least, however many wait for the catalog.
+const engineCalls = 128
+
+// listen opens the two ports. A port that was chosen freely once is kept, so
+// that a restarted node is where the others look for it. own is this node's address.
+func (n *Node) listen(self datadir.Identity, own string) error {
+	bind := cmp.Or(n.Config.BindAddress, own)
+	err := listenOnPort(n.Config.CopyCatPort, self.CopyCatPort, func(port int) (err error) {
+		n.Transport, err = transport.New(transport.Config{
+			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
+			BindAddress: bind, Port: port, TLS: n.Config.TLS, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys,
+			Resolve: n.Peers.Resolve, LastSeen: n.Peers.LastSeen, Handler: inbound{n}, Logger: n.Log, Compress: n.Peers.Far,
+			TotalQueueBytes: n.Config.MemoryShares().Unsent,
+			MaxCalls:        2 * (catalog.MaxServed + engineCalls + calls.MaxRunning), // one node gets half
+		})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	port := n.Transport.Addr().(*net.TCPAddr).Port
+	var gossipPort int
+	err = listenOnPort(n.Config.GossipPort, self.GossipPort, func(candidate int) error {
+		gossipPort = candidate
+		g, err := gossip.Start(gossip.Config{
+			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
+			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.Config.Hostname, AdvertiseAddress: own,
+			AdvertisePort: n.Config.AdvertiseGossipPort, TransportPort: cmp.Or(n.Config.AdvertiseCopyCatPort, port),
+			Name: n.Config.NodeName, DataCenter: n.Config.DataCenter, Rack: n.Config.Rack, Capacity: n.Config.Capacity, NonVoting: n.Config.NonVoting, Version: protocolVersion,
+			Peers: n.Config.PeersToContact, Remembered: self.Peers, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys, Profile: n.Config.Profile, Logger: n.Log,
+			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
+		})
+		if err == nil {
+			n.Peers.Attach(g)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if self.CopyCatPort == port && self.GossipPort == gossipPort {
+		return nil
+	}
+	return n.Stores.Dir.Change(func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort = port, gossipPort })
+}
+
+// clusterWhenReady is the transport's question whom to talk to: nobody, until
+// the node can answer, or after it has withdrawn.
+func (n *Node) clusterWhenReady() id.Cluster {
+	if !n.ready.Load() || n.tenure.withdrawn.Load() {
+		return id.Cluster{}
+	}
+	return n.Stores.Dir.Identity().Cluster
+}
+
+// remember keeps the addresses of peers for the next start.
+func (n *Node) remember(addresses []string) {
+	if err := n.Stores.Dir.Change(func(i *datadir.Identity) { i.Peers = addresses }); err != nil {
+		n.Log.Warn("addresses of peers not stored", "error", err)
+	}
+}

@@ -1,0 +1,200 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/certs"
+	"github.com/copycat-replication/copycat/internal/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/metrics"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// monitorInterval is how often a node probes its peers and logs changes of its conditions.
+const monitorInterval = time.Second
+
+// startMonitor logs the conditions that the node starts with, and keeps watching until Shutdown.
+func (n *Node) startMonitor() {
+	n.probeNow = make(chan struct{}, 1)
+	n.probeNow <- struct{}{}
+	n.Health.LogChanges()
+	n.running.Go(func() { n.repeat(nil, n.Health.LogChanges) })
+	n.running.Go(func() { n.repeat(n.probeNow, func() { n.Health.Probe(n.ctx, n.Peers.Live()) }) }) // apart, because a probe can take seconds
+	n.running.Go(func() { n.repeat(nil, n.Removal.Readmit) })
+	known := n.Peers.LiveNames()
+	n.running.Go(func() { n.watchNodes(known) })
+}
+
+// repeat calls f every monitorInterval, and when woken, until Shutdown.
+func (n *Node) repeat(wake <-chan struct{}, f func()) {
+	tick := time.NewTicker(monitorInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-wake:
+		case <-n.ctx.Done():
+			return
+		}
+		f()
+	}
+}
+
+// facts observes the node for its health monitor.
+func (n *Node) facts() (_ *health.Facts, current bool) {
+	h, g, log := n.Host, n.Peers.Gossip(), n.Stores.Log
+	f := &health.Facts{
+		Self: n.Peers.Self, Config: *n.Config, ConfigWarnings: n.configWarnings, Certificates: *n.certificates.Load(),
+		LogHealth: log.LastHealth(), LogFaults: log.Faults(), LogLoss: n.Stores.Loss, LogWait: h.Troubles().LogWait,
+		Nodes: g.Nodes(), Peers: n.Peers.Live(), Voters: n.Peers.LiveVoters(), GossipConflicts: g.Conflicts(), TransportConflicts: n.Transport.Conflicts(),
+		Duplicates: n.Catalog.Duplicates(), Groups: slices.Collect(h.Statuses()), Obstacles: h.SubscriptionObstacles(),
+		Conflicts: h.Conflicts(), Quarantined: h.Quarantined(), Aside: h.Aside(), Superseded: h.Kept(),
+		Leaderless: map[id.Structure]string{}, Joining: map[id.Structure]bool{}, Holders: map[id.Structure]int{},
+	}
+	if skew, excessive := h.ClockSkew(); excessive {
+		f.Skew = skew
+	}
+	_, here := h.Group(catalog.ID)
+	f.NoCatalog = !here && len(n.Peers.Holders(catalog.ID)) == 0
+	for _, g := range f.Groups {
+		if g.QuorumLost {
+			explained, _ := h.GroupStatus(g.Group.Structure)
+			f.Leaderless[g.Group.Structure] = explained.Waits
+		}
+	}
+	for _, q := range f.Quarantined {
+		f.Joining[q.Group.Structure] = h.Joining(q.Group.Structure)
+	}
+	for _, a := range f.Aside {
+		f.Joining[a.Group.Structure] = h.Joining(a.Group.Structure)
+	}
+	for s := range f.Obstacles.NoReplica {
+		f.Holders[s] = len(n.Peers.Holders(s))
+	}
+	return f, !n.Closed()
+}
+
+// WaitHealthy returns the results of health.Monitor.Await. program makes it also wait for the program's subscriptions.
+func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Condition, error) {
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	if n.Closed() {
+		return nil, fmt.Errorf("wait until healthy: %w", raftgroup.ErrClosed)
+	}
+	select {
+	case n.probeNow <- struct{}{}:
+	default:
+	}
+	return n.Health.Await(ctx, func() error { return n.Host.AwaitHealthy(ctx, program) })
+}
+
+// WriteMetrics writes the node's metrics in the Prometheus text format.
+func (n *Node) WriteMetrics(w io.Writer) error {
+	return n.meters.Write(w, metrics.Sources{
+		Host: n.Host, Log: n.Stores.Log, Transport: n.Transport, Gossip: n.Peers.Gossip(),
+		Conditions: n.Health.Conditions(), Expiry: n.certificates.Load().Expiry(),
+	})
+}
+
+// Survey collects the reports of all nodes. It ends within a few seconds, whatever the peers do.
+func (n *Node) Survey() (clusterstatus.Survey, error) { return n.surveyor.Collect(n.ctx) }
+
+// auditBatch is how many replicas have their snapshot files checked in one monitorInterval.
+const auditBatch = 256
+
+// watchStores checks the data directory, and has snapshot files replaced that vanish from an intact one.
+func (n *Node) watchStores() {
+	var audited uint
+	n.running.Go(func() {
+		n.repeat(nil, func() {
+			if n.Stores.Check() && n.ready.Load() {
+				audited = n.Host.AuditSnapshots(audited, auditBatch)
+			}
+		})
+	})
+}
+
+// watchCertificates sets n.certificates, and keeps it current if callbacks supply them. Watching real
+// handshakes would not do: connections outlive certificates, so a renewal would go unseen.
+func (n *Node) watchCertificates(ownAddress string) {
+	c := cmp.Or(n.Config.TLS, &tls.Config{})
+	own, all := certs.Static(c)
+	if n.certificates.Store(own); all {
+		return
+	}
+	var asked time.Time
+	refresh := func() {
+		if time.Since(asked) >= certs.Interval || cmp.Or(n.certificates.Load().Check(n.Config, time.Now())) != nil {
+			asked = time.Now()
+			n.certificates.Store(certs.Presented(n.ctx, c, n.Config.Hostname, net.ParseIP(ownAddress)))
+		}
+	}
+	first := make(chan struct{})
+	n.running.Go(func() {
+		refresh()
+		close(first)
+		n.repeat(nil, refresh)
+	})
+	select {
+	case <-first:
+	case <-time.After(monitorInterval): // a callback may wait for the program to finish starting
+	}
+}
+
+// nodeEventPause spaces the looks at gossip, which also signals each change of the replica directory.
+const nodeEventPause = 100 * time.Millisecond
+
+// watchNodes publishes each change to the live nodes, starting from known, until Shutdown.
+func (n *Node) watchNodes(known map[id.Node]string) {
+	for n.ctx.Err() == nil {
+		changed := n.Peers.Gossip().Changed()
+		live := n.Peers.LiveNames()
+		n.tellNodes(raftgroup.EventNodeDown, known, live)
+		n.tellNodes(raftgroup.EventNodeJoined, live, known)
+		known = live
+		select {
+		case <-time.After(nodeEventPause):
+		case <-n.ctx.Done():
+		}
+		select {
+		case <-changed:
+		case <-n.ctx.Done():
+		}
+	}
+}
+
+// tellNodes publishes an event for each of the nodes that is not in except.
+func (n *Node) tellNodes(kind raftgroup.EventKind, nodes, except map[id.Node]string) {
+	for node, name := range nodes {
+		if _, skip := except[node]; !skip {
+			n.tell(raftgroup.Event{Kind: kind, At: time.Now(), Node: node}, name)
+		}
+	}
+}
+
+// tell adds an event to the recent ones and passes it to the owner. It does not block.
+func (n *Node) tell(e raftgroup.Event, nodeName string) {
+	kept := clusterstatus.Event{At: e.At, Kind: e.Kind.String(), NodeName: nodeName}
+	if !e.Node.IsZero() {
+		kept.Node = e.Node.String()
+	}
+	if !e.ByNode.IsZero() {
+		kept.ByNode = e.ByNode.String()
+	}
+	if s := e.Group.Structure; s == catalog.ID {
+		kept.Structure = "catalog"
+	} else if !s.IsZero() {
+		kept.Structure = s.String()
+	}
+	n.recent.Add(kept)
+	n.owner.Event(e, nodeName)
+}

@@ -1,0 +1,215 @@
+// Package node starts and stops one CopyCat node: it opens the stores and ports, wires the layers, joins or
+// leaves the cluster, and runs the periodic checks. The root package adapts it to the public API.
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/calls"
+	"github.com/copycat-replication/copycat/internal/certs"
+	"github.com/copycat-replication/copycat/internal/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/metrics"
+	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/peers"
+	"github.com/copycat-replication/copycat/internal/removal"
+	"github.com/copycat-replication/copycat/internal/stores"
+	"github.com/copycat-replication/copycat/internal/survey"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// Node wires the layers and owns their life cycle. Its exported fields are set by Start, and are
+// read-only afterwards.
+type Node struct {
+	Config    *nodeconfig.Config
+	Log       *slog.Logger
+	Stores    stores.Stores
+	Transport *transport.Transport
+	Peers     peers.View
+	Host      *raftgroup.Host
+	Catalog   *catalog.Service
+	Health    *health.Monitor
+	Removal   removal.Service
+	Services  calls.Services
+	Leaving   atomic.Bool // Leave runs, or has ended well
+
+	env            Environment
+	owner          Owner
+	certificates   atomic.Pointer[certs.Own] // of Config.TLS
+	configWarnings []nodeconfig.Warning
+	wired          atomic.Bool // the fields above are set; the transport starts before that
+	ready          atomic.Bool // the node belongs to a cluster and answers
+	tenure         tenure
+	meters         metrics.Meters
+	recent         clusterstatus.History // events, for the status page
+	surveyor       survey.Surveyor
+	socket         *nodestatus.Server // for the command copycat; nil: there is none
+	probeNow       chan struct{}      // cap 1
+	running        sync.WaitGroup     // Shutdown waits for it
+
+	ctx      context.Context // of calls that wait: ends with Shutdown
+	cancel   context.CancelFunc
+	shutdown sync.Once
+}
+
+// Owner connects a node with the public API.
+type Owner struct {
+	// Event must not block. nodeName is set in events about nodes.
+	Event func(e raftgroup.Event, nodeName string)
+	// EndEvents is called by Shutdown, after the last event.
+	EndEvents func()
+	// Control returns the handlers of the control socket. It is called once, before they are served.
+	Control func(*Node) nodestatus.Answers
+}
+
+// Start implements copycat.NewCopyCatContext.
+func Start(ctx context.Context, config *nodeconfig.Config, owner Owner) (*Node, error) {
+	if config == nil {
+		return nil, fault.Config("config is nil")
+	}
+	cfg := config.WithDefaults()
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	warnings := cfg.CorrectInput()
+	// Files are opened as long as the node runs; the program may change its
+	// working directory meanwhile.
+	dir, err := filepath.Abs(cfg.CopyCatDataDir)
+	if err != nil {
+		return nil, fmt.Errorf("start CopyCat: %w: %s: %w", datadir.ErrUnusable, cfg.CopyCatDataDir, err)
+	}
+	cfg.CopyCatDataDir = filepath.ToSlash(dir)
+	n := &Node{Config: cfg, Log: cfg.Logger, env: environmentOf(ctx), owner: owner, configWarnings: warnings}
+	n.Stores.Path, n.Stores.FS = cfg.CopyCatDataDir, n.env.FS
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	detach := context.AfterFunc(ctx, n.cancel)
+	if err = ctx.Err(); err == nil {
+		err = n.start()
+	}
+	if !detach() {
+		err = ctx.Err()
+	}
+	if err != nil {
+		n.Shutdown()
+		return nil, fmt.Errorf("start CopyCat: %w", err)
+	}
+	return n, nil
+}
+
+func (n *Node) start() error {
+	own, err := n.findAddress()
+	if err != nil {
+		return err
+	}
+	if err := n.Stores.Lock(); err != nil {
+		return err
+	}
+	self := n.Stores.Dir.Identity()
+	n.Log = n.Log.With("self", self.NodeID)
+	n.Peers.Config, n.Peers.Self = n.Config, self.Node
+	if err := n.Stores.Open(wal.Options{Cold: n.env.Cold, Syncs: &n.meters.Fsync, CacheBytes: n.Config.MemoryShares().Cache, Logger: n.Log}); err != nil {
+		return err
+	}
+	n.watchStores()
+	n.watchCertificates(own)
+	if err := n.listen(self, own); err != nil {
+		return err
+	}
+	if err := n.claimID(self); err != nil {
+		return err
+	}
+	if err := n.startEngine(self); err != nil {
+		return err
+	}
+	if err := n.enterCluster(self); err != nil {
+		return err
+	}
+	n.startMonitor()
+	if n.socket, err = nodestatus.Serve(n.Config.CopyCatDataDir, self.NodeID, n.Log, n.owner.Control(n)); err != nil {
+		n.Log.Warn("copycat status will not reach this node", "error", err)
+	}
+	self = n.Stores.Dir.Identity() // with cluster and ports
+	n.Log.Info("node started", "cluster", self.ClusterID, "incarnation", self.Incarnation,
+		"address", n.Advertised(n.Config.AdvertiseCopyCatPort, self.CopyCatPort), "gossip", n.Advertised(n.Config.AdvertiseGossipPort, self.GossipPort), "dir", n.Config.CopyCatDataDir)
+	return nil
+}
+
+func (n *Node) startEngine(self datadir.Identity) error {
+	memory := n.Config.MemoryShares()
+	h, err := raftgroup.NewHost(raftgroup.Config{
+		Cluster: func() id.Cluster { return n.Stores.Dir.Identity().Cluster },
+		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.Stores.Log, Snapshots: n.Stores.Snapshots,
+		Network: outbound{n.Transport}, Directory: &n.Peers, Clock: SystemClock{}, Logger: n.Log,
+		ObserveCommit: n.meters.Commit.Observe, ObserveApply: n.meters.Apply.Observe,
+		RTT: n.Transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Unhosted: n.unhosted,
+		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,
+		ReplaceAfter: n.Config.ReplaceAfter, SnapshotBandwidth: n.Config.SnapshotBandwidth, DisableBalancing: n.Config.DisableBalancing,
+		FeatureLevel: n.Peers.FeatureLevel,
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %s: %w", datadir.ErrUnusable, n.Config.CopyCatDataDir, err)
+	}
+	n.Host = h
+	c, err := catalog.New(catalog.Config{
+		Node: self.Node, Engine: catalog.ForHost(h), Network: outbound{n.Transport}, Directory: &n.Peers,
+		Clock: SystemClock{}, Logger: n.Log, Deferral: deferral{n},
+	})
+	if err != nil {
+		return err
+	}
+	n.Catalog = c
+	n.Health = health.NewMonitor(n.facts, n.Transport.Probe, n.Log)
+	n.Removal = removal.Service{Dir: n.Stores.Dir, Host: h, Transport: n.Transport, Peers: &n.Peers, Log: n.Log}
+	n.surveyor = survey.Surveyor{Dir: n.Stores.Dir, Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Health: n.Health, Events: &n.recent}
+	n.wired.Store(true)
+	h.Start()
+	return nil
+}
+
+// Shutdown implements copycat.CopyCat.Shutdown. It also takes down a node that did not come up
+// whole.
+func (n *Node) Shutdown() {
+	n.shutdown.Do(func() {
+		n.cancel()
+		if n.ready.Load() { // else it has not come up
+			n.Log.Info("node shuts down")
+		}
+		n.running.Wait()
+		var errs []error
+		if n.socket != nil {
+			errs = append(errs, n.socket.Close())
+		}
+		// Subscriptions first, while the layers below can still serve them;
+		// then the network; the disk last.
+		if n.Catalog != nil {
+			errs = append(errs, n.Catalog.Close())
+		}
+		if n.Host != nil {
+			errs = append(errs, n.Host.Close())
+		}
+		n.owner.EndEvents()
+		n.ready.Store(false)
+		if g := n.Peers.Gossip(); g != nil {
+			errs = append(errs, g.Close())
+		}
+		if n.Transport != nil {
+			errs = append(errs, n.Transport.Close())
+		}
+		if err := errors.Join(append(errs, n.Stores.Close())...); err != nil {
+			n.Log.Error("shutdown", "error", err)
+		}
+	})
+}

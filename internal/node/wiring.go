@@ -1,0 +1,172 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/calls"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/peers"
+	"github.com/copycat-replication/copycat/internal/removal"
+	"github.com/copycat-replication/copycat/internal/survey"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+// The layers do not know one another: each declares what it needs, and the
+// types here give it that.
+
+// SystemClock is the clock of a real node.
+type SystemClock struct{}
+
+// Now implements raftgroup.Clock.
+func (SystemClock) Now() time.Time { return time.Now() }
+
+// outbound is the transport as the engine and the catalog see it.
+type outbound struct{ t *transport.Transport }
+
+func (o outbound) Send(to id.Node, m raftgroup.Message) error {
+	err := o.t.Queue(to, transport.Message(m))
+	if errors.Is(err, transport.ErrQueueFull) {
+		return raftgroup.ErrBusy
+	}
+	return err
+}
+
+func (o outbound) HasRoom(to id.Node, group id.Group, size int, patient bool) bool {
+	return o.t.HasRoom(to, group, size, patient)
+}
+
+func (o outbound) Flush() { o.t.Flush() }
+
+func (o outbound) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
+	return o.t.Call(ctx, to, method, request)
+}
+
+func (o outbound) Fetch(ctx context.Context, to id.Node, request []byte) (io.ReadCloser, error) {
+	in, err := o.t.Fetch(ctx, to, request)
+	if err != nil {
+		return nil, err
+	}
+	return fetched{in}, nil
+}
+
+// fetched is a stream whose errors are the engine's.
+type fetched struct{ io.ReadCloser }
+
+func (f fetched) Read(b []byte) (int, error) {
+	n, err := f.ReadCloser.Read(b)
+	if errors.Is(err, transport.ErrBusy) {
+		err = fmt.Errorf("%w: %w", raftgroup.ErrBusy, err)
+	}
+	return n, err
+}
+
+// inbound is the node as the transport sees it. Nothing comes in before the
+// engine stands: until then the node has no cluster to be in.
+type inbound struct{ n *Node }
+
+func (i inbound) HandleMessages(from id.Node, batch []transport.Message) {
+	if i.n.wired.Load() {
+		for _, m := range batch {
+			i.n.Host.HandleMessage(from, raftgroup.Message(m))
+		}
+	}
+}
+
+func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, request []byte) ([]byte, error) {
+	switch {
+	case !i.n.wired.Load():
+		return nil, raftgroup.ErrClosed
+	case method == removal.Method:
+		return i.n.Removal.Serve(request)
+	case method == survey.MethodReport:
+		return i.n.surveyor.Serve(ctx)
+	case method == survey.MethodPing:
+		return nil, nil
+	case method == calls.Method:
+		return i.n.Services.Serve(ctx, request)
+	case method <= raftgroup.MaxMethod:
+		return i.n.Host.HandleCall(ctx, from, method, request)
+	}
+	return i.n.Catalog.HandleCall(ctx, from, method, request)
+}
+
+func (i inbound) HandleStream(ctx context.Context, from id.Node, request []byte, w io.Writer) error {
+	if !i.n.wired.Load() {
+		return raftgroup.ErrClosed
+	}
+	return i.n.Host.HandleStream(ctx, from, request, w)
+}
+
+func (i inbound) PeerUp(node id.Node, incarnation uint64) {
+	if i.n.wired.Load() {
+		i.n.Host.PeerUp(node, incarnation)
+	}
+}
+
+func (i inbound) PeerDown(node id.Node, err error) {
+	if i.n.wired.Load() {
+		i.n.Host.PeerDown(node)
+		if errors.Is(err, transport.ErrRefused) {
+			i.n.Host.PeerRefused(node)
+		}
+	}
+}
+
+// distant reports whether a node is in another data center, and measurably far away.
+func (n *Node) distant(other id.Node) bool { return n.Transport.Distant(other) && n.Peers.Far(other) }
+
+// deferral implements catalog.Deferral.
+type deferral struct{ n *Node }
+
+// Voters puts the catalog's voters first: they stay known after gossip has forgotten them.
+func (d deferral) Voters(opt raftgroup.Options) (nodes []id.Node) {
+	status, held := d.n.Host.GroupStatus(catalog.ID)
+	if held && len(status.Voters) < peers.FirstVoters && opt.Voters < peers.FirstVoters {
+		return nil // a cluster of two, whatever other nodes gossip remembers
+	}
+	possible := d.n.Peers.PossibleVoters(opt)
+	for _, voter := range slices.SortedFunc(maps.Values(status.Voters), id.Node.Compare) {
+		_, known := d.n.Peers.Known(voter)
+		forgotten := !known && len(opt.PinnedDataCenters) == 0 && !d.n.isRemoved(voter)
+		if forgotten || slices.ContainsFunc(possible, func(o gossip.Node) bool { return o.ID == voter }) {
+			nodes = append(nodes, voter)
+		}
+	}
+	for _, o := range possible {
+		nodes = append(nodes, o.ID)
+	}
+	return nodes
+}
+
+func (d deferral) Claim(births []uint64) (claimed []uint64, err error) {
+	if !slices.ContainsFunc(births, d.n.Stores.Dir.Identity().Claims.IsOpen) {
+		return nil, nil
+	}
+	if err := d.n.Stores.Log.Health(); err != nil {
+		return nil, err // the claim would be wasted
+	}
+	if err := d.n.Stores.Dir.Change(func(i *datadir.Identity) { i.Claims, claimed = i.Claims.With(births) }); err != nil {
+		return nil, err
+	}
+	return claimed, nil
+}
+
+// isRemoved implements raftgroup.Config.Removed.
+func (n *Node) isRemoved(other id.Node) bool { return removal.IsRemoved(n.Stores.Dir, other) }
+
+// unhosted implements raftgroup.Config.Unhosted.
+func (n *Node) unhosted(g id.Group) {
+	if n.wired.Load() {
+		n.Catalog.Unhosted(g)
+	}
+}

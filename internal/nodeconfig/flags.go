@@ -1,0 +1,146 @@
+package nodeconfig
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/setting"
+)
+
+// RegisterFlags implements copycat.Config.RegisterFlags.
+func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
+	parsed := &flagValues{Config: *c}
+	set := setting.Register(fs, "COPYCAT_", parsed.settings())
+	return func() error {
+		*parsed = flagValues{Config: *c}
+		err := set.Apply(os.LookupEnv)
+		if parsed.tls != (tlsFiles{}) {
+			var tlsErr error
+			parsed.TLS, tlsErr = parsed.tls.load()
+			err = errors.Join(err, tlsErr)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", fault.ErrConfig, err)
+		}
+		if parsed.log.given {
+			parsed.Logger = parsed.log.logger(fs.Output())
+		}
+		*c = parsed.Config
+		return nil
+	}
+}
+
+// flagValues is a Config with the parts of those fields that several flags make up.
+type flagValues struct {
+	Config
+	tls tlsFiles
+	log logFlags
+}
+
+func (v *flagValues) settings() []setting.Setting {
+	return []setting.Setting{
+		setting.String("host", &v.Hostname, "`name` or address at which other nodes reach this one"),
+		setting.String("bind", &v.BindAddress, "IP `address` to listen on (default: that of -host)"),
+		setting.Port("port", &v.CopyCatPort, "TCP `port` for replication; 0 picks a free one and keeps it"),
+		setting.Port("gossip-port", &v.GossipPort, "UDP and TCP `port` for gossip; 0 picks a free one and keeps it"),
+		setting.Port("advertise-port", &v.AdvertiseCopyCatPort, "`port` on -host that is forwarded to -port"),
+		setting.Port("advertise-gossip-port", &v.AdvertiseGossipPort, "`port` on -host that is forwarded to -gossip-port"),
+		setting.String("dir", &v.CopyCatDataDir, "data `directory`"),
+		{Name: "peers", Default: strings.Join(v.PeersToContact, ","), Parse: v.parsePeers,
+			Usage: "gossip `addresses` of other nodes, separated by commas or spaces; without any, a new node creates a cluster"},
+		setting.Bool("bootstrap", &v.Bootstrap, "create a cluster if no peer answers; set it on one node only"),
+		setting.Duration("join-timeout", &v.JoinTimeout, "`time` to wait for a peer at startup, and for the creation of a structure"),
+		setting.String("name", &v.NodeName, "`label` of this node in status and events"),
+		setting.String("dc", &v.DataCenter, "`name` of this node's data center"),
+		setting.String("rack", &v.Rack, "`name` of this node's rack"),
+		setting.Number("capacity", &v.Capacity, "this node's `weight` in placement"),
+		setting.Bool("non-voting", &v.NonVoting, "subscribe and propose, but never vote"),
+		setting.Bool("disable-balancing", &v.DisableBalancing, "exempt this node from evening out leaders and voters"),
+		{Name: "profile", Default: strings.ToLower(v.Profile.String()), Parse: v.parseProfile, Usage: "`network` that gossip timeouts are set for: lan, wan or local"},
+		setting.Duration("replace-after", &v.ReplaceAfter, "`time` after which an absent node's replicas are replaced"),
+		setting.Size("snapshot-bandwidth", &v.SnapshotBandwidth, "limit for snapshots as a `size` per second, such as 64MiB"),
+		setting.Number("snapshot-entries", &v.SnapshotEntries, "`number` of changes after which a snapshot is due, for structures created here"),
+		setting.Size("snapshot-bytes", &v.SnapshotBytes, "`size` of changes after which a snapshot is due, for structures created here"),
+		setting.Size("max-proposal-bytes", &v.MaxProposalBytes, "`size` of the largest change"),
+		setting.Size("window-bytes", &v.WindowBytes, "`size` of pending proposals per subscription"),
+		setting.Size("memory-bytes", &v.MemoryBytes, "`size` of the budget for changes in transit (default 1GiB)"),
+		setting.Duration("proposal-timeout", &v.ProposalTimeout, "`time` after which uncommitted proposals are canceled; 0 disables it"),
+		{Name: "cluster-key", Secret: true, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
+		{Name: "other-cluster-keys", Secret: true, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
+		setting.Path("tls-dir", &v.tls.dir, "`directory` with tls.crt, tls.key and ca.crt, for mutual TLS"),
+		setting.Path("tls-cert", &v.tls.cert, "PEM `file` with this node's certificate"),
+		setting.Path("tls-key", &v.tls.key, "PEM `file` with this node's private key"),
+		setting.Path("tls-ca", &v.tls.ca, "PEM `file` with the cluster's CA certificates"),
+		{Name: "log", Parse: v.log.parseLevel, Usage: "log `level`: debug, info, warn or error"},
+		{Name: "log-format", Parse: v.log.parseFormat, Usage: "log `format`: text or json"},
+	}
+}
+
+func (v *flagValues) parsePeers(text string) error {
+	v.PeersToContact = strings.Fields(text) // NewCopyCat splits at the other separators
+	return nil
+}
+
+func (v *flagValues) parseProfile(text string) error {
+	for _, p := range []gossip.Profile{gossip.LAN, gossip.WAN, gossip.Local} {
+		if strings.EqualFold(strings.TrimSpace(text), p.String()) {
+			v.Profile = p
+			return nil
+		}
+	}
+	return fmt.Errorf("%q is none of lan, wan, local", text)
+}
+
+func (v *flagValues) parseKey(text string) (err error) {
+	v.ClusterKey, err = DecodeClusterKey(text)
+	return err
+}
+
+func (v *flagValues) parseOtherKeys(text string) error {
+	v.OtherClusterKeys = nil
+	for i, field := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
+		key, err := DecodeClusterKey(field)
+		if err != nil {
+			return fmt.Errorf("number %d: %w", i+1, err)
+		}
+		v.OtherClusterKeys = append(v.OtherClusterKeys, key)
+	}
+	return nil
+}
+
+type logFlags struct {
+	given, json bool
+	level       slog.Level
+}
+
+func (l *logFlags) parseLevel(text string) error {
+	if l.level.UnmarshalText([]byte(strings.TrimSpace(text))) != nil {
+		return fmt.Errorf("%q is none of debug, info, warn, error", text)
+	}
+	l.given = true
+	return nil
+}
+
+func (l *logFlags) parseFormat(text string) error {
+	format := strings.ToLower(strings.TrimSpace(text))
+	if format != "text" && format != "json" {
+		return fmt.Errorf("%q is neither text nor json", text)
+	}
+	l.given, l.json = true, format == "json"
+	return nil
+}
+
+func (l *logFlags) logger(w io.Writer) *slog.Logger {
+	options := &slog.HandlerOptions{Level: l.level}
+	if l.json {
+		return slog.New(slog.NewJSONHandler(w, options))
+	}
+	return slog.New(slog.NewTextHandler(w, options))
+}

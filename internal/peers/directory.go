@@ -1,0 +1,86 @@
+package peers
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// Nodes returns the live nodes, with one spelling for each data center.
+func (v *View) Nodes() []raftgroup.Node {
+	nodes := v.Gossip().Nodes()
+	newcomers := v.newcomers(nodes)
+	out := make([]raftgroup.Node, 0, len(nodes))
+	for _, n := range nodes {
+		if n.Alive {
+			out = append(out, raftgroup.Node{
+				ID: n.ID, Incarnation: n.Incarnation, DataCenter: placement.DataCenterKey(n.DataCenter), Rack: n.Rack, Capacity: n.Capacity,
+				Leaving: n.Left, NonVoting: n.NonVoting, Newcomer: newcomers[n.ID],
+			})
+		}
+	}
+	return out
+}
+
+// Holders returns the live nodes with a replica of a structure, the most credible first.
+func (v *View) Holders(s id.Structure) []id.Node {
+	holders := v.Gossip().Holders(s)
+	slices.SortStableFunc(holders, func(a, b gossip.Holding) int {
+		switch {
+		case a.Group.Incarnation == b.Group.Incarnation:
+			return cmp.Compare(b.Role, a.Role)
+		case a.Group.Incarnation.Less(b.Group.Incarnation):
+			return 1
+		}
+		return -1
+	})
+	var out []id.Node
+	for _, h := range holders {
+		if n, ok := v.Gossip().Node(h.Node); ok && n.Alive && !slices.Contains(out, h.Node) {
+			out = append(out, h.Node)
+		}
+	}
+	return out
+}
+
+// Incarnations says which life of a structure each holder says that it has.
+func (v *View) Incarnations(s id.Structure) map[id.Node]id.Incarnation {
+	out := make(map[id.Node]id.Incarnation)
+	for _, h := range v.Gossip().Holders(s) {
+		if life := h.Group.Incarnation; out[h.Node].Less(life) {
+			out[h.Node] = life
+		}
+	}
+	return out
+}
+
+// Rebuilt returns the structures of which a holder says that it was rebuilt, each with
+// its newest life.
+func (v *View) Rebuilt() map[id.Structure]id.Incarnation { return v.Gossip().Rebuilt() }
+
+// The roles that travel in the directory.
+const (
+	RoleLearner uint8 = iota
+	RoleVoter
+	RoleLeader
+)
+
+// Publish advertises this node's replicas.
+func (v *View) Publish(replicas []raftgroup.Hosted) {
+	out := make([]gossip.Replica, 0, len(replicas))
+	for _, r := range replicas {
+		role := RoleLearner
+		switch {
+		case r.Leader:
+			role = RoleLeader
+		case r.Voter:
+			role = RoleVoter
+		}
+		out = append(out, gossip.Replica{Group: r.Group, ID: r.Replica, Role: role})
+	}
+	v.Gossip().Publish(out)
+}

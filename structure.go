@@ -1,0 +1,212 @@
+package copycat
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// NamedID derives a structure's ID from a name, so that programs can agree on a structure without
+// passing IDs around. Any string is a name, and names are compared byte by byte. The result is the
+// same on every node and in every version of CopyCat. Nothing is created.
+func NamedID(name string) *ID {
+	sum := sha256.Sum256([]byte("copycat structure name\x00" + name))
+	return new(ID(sum[:len(ID{})]))
+}
+
+// DataStructure is what the catalog knows of a data structure.
+type DataStructure struct {
+	ID          ID
+	Incarnation id.Incarnation
+	Options     Options
+	// Replicas are the NodeIDs where replicas are, as far as the structure's
+	// leader has told the catalog: a hint, and up to 32 of them.
+	Replicas []string
+}
+
+// AllocationOption is an option of a data structure: for AllocateNewDataStructure
+// and CreateDataStructure, and for AlterDataStructure later. One that makes no
+// sense is ErrInvalidOptions there. It may be used any number of times.
+type AllocationOption func(*allocation) error
+
+// allocation collects options.
+type allocation struct {
+	change      raftgroup.OptionsChange
+	dataCenters int // WithDataCenterReplicas; 0: not given
+}
+
+// maxDataCenters bounds the voters of a group: each commit waits for a majority of them.
+const maxDataCenters = 9
+
+// WithDataCenterReplicas asks for a voter in each of n data centers, 1 to 9. A
+// group has an odd number of voters, so an even n gives one of them a second one.
+// It sets the number of voters too (to n or n+1), also in AlterDataStructure,
+// unless WithVoters is given beside it.
+// With voters in only two data centers, losing the one that has the majority
+// stops writes. While there are nodes in fewer than n, Waits in the leader's status says so.
+func WithDataCenterReplicas(n int) AllocationOption {
+	return func(a *allocation) error {
+		if n < 1 || n > maxDataCenters {
+			return invalidOption("WithDataCenterReplicas(%d): must be 1 to %d", n, maxDataCenters)
+		}
+		a.dataCenters = n
+		a.set(raftgroup.OptionDataCenters, func(o *raftgroup.Options) { o.DataCenters = uint32(n) })
+		return nil
+	}
+}
+
+// WithVoters asks for n voters: an odd number up to nine. n voters survive the
+// loss of (n-1)/2 of them, and each commit waits for the fastest majority.
+// Default 3. There are fewer as long as the cluster has too few nodes; if it has three
+// and only one answers, creation waits (ErrNoNodes). Fewer than the data
+// centers of WithDataCenterReplicas is ErrInvalidOptions: to lower both, give both.
+func WithVoters(n int) AllocationOption {
+	return func(a *allocation) error {
+		if n < 1 || n > maxDataCenters || n%2 == 0 {
+			return invalidOption("WithVoters(%d): must be odd, 1 to %d", n, maxDataCenters)
+		}
+		a.set(raftgroup.OptionVoters, func(o *raftgroup.Options) { o.Voters = uint32(n) })
+		return nil
+	}
+}
+
+// WithLearnersPerDataCenter asks for n replicas more in each data center, 0 to 16,
+// which hold everything and have no vote: they make copies near, and do not slow
+// commits. Default 0.
+func WithLearnersPerDataCenter(n int) AllocationOption {
+	return func(a *allocation) error {
+		if n < 0 || n > maxLearners {
+			return invalidOption("WithLearnersPerDataCenter(%d): must be 0 to %d", n, maxLearners)
+		}
+		a.set(raftgroup.OptionLearnersPerDataCenter, func(o *raftgroup.Options) { o.LearnersPerDataCenter = uint32(n) })
+		return nil
+	}
+}
+
+// maxLearners bounds the learners in one data center: each gets every change.
+const maxLearners = 16
+
+// WithPinnedDataCenters allows replicas in these data centers only, 32 at most.
+// None: in all. A subscription elsewhere still gets a replica on its own node, which has
+// no vote; a node that only creates the structure gets none. A voter that is elsewhere already stays, and gets
+// all changes, until a node inside can take its place (see Waits in Status): with too few there, give WithVoters too.
+func WithPinnedDataCenters(names ...string) AllocationOption {
+	names = slices.Clone(names)
+	return func(a *allocation) error {
+		a.set(raftgroup.OptionPinnedDataCenters, func(o *raftgroup.Options) { o.PinnedDataCenters = names })
+		return nil
+	}
+}
+
+// WithPreferredDataCenter asks for the leader to be in a data center, if a
+// voter there can lead. Empty: anywhere.
+func WithPreferredDataCenter(name string) AllocationOption {
+	return func(a *allocation) error {
+		a.set(raftgroup.OptionPreferredDataCenter, func(o *raftgroup.Options) { o.PreferredDataCenter = name })
+		return nil
+	}
+}
+
+func invalidOption(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrInvalidOptions, fmt.Errorf(format, args...))
+}
+
+func (a *allocation) set(option raftgroup.Option, f func(*raftgroup.Options)) {
+	f(&a.change.Options)
+	if !slices.Contains(a.change.Fields, option) {
+		a.change.Fields = append(a.change.Fields, option)
+	}
+}
+
+// collect makes one change of several options.
+func collect(opts []AllocationOption) (raftgroup.OptionsChange, error) {
+	var a allocation
+	for _, o := range opts {
+		if o == nil {
+			return a.change, invalidOption("an option is nil")
+		}
+		if err := o(&a); err != nil {
+			return a.change, err
+		}
+	}
+	if a.dataCenters > 0 && !slices.Contains(a.change.Fields, raftgroup.OptionVoters) {
+		a.set(raftgroup.OptionVoters, func(o *raftgroup.Options) { o.Voters = uint32(a.dataCenters | 1) }) // odd
+	}
+	return a.change, nil
+}
+
+// NewDataStructureID implements CopyCat.
+func (a *api) NewDataStructureID() (*ID, error) {
+	s, err := id.NewStructure(time.Now(), rand.Reader)
+	if err != nil {
+		return nil, fmt.Errorf("make data structure ID: %w", err)
+	}
+	return &s, nil
+}
+
+// AllocateNewDataStructure implements CopyCat.
+func (a *api) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
+	change, err := collect(opts)
+	if err != nil {
+		return nil, err
+	}
+	s, err := a.NewDataStructureID()
+	if err != nil {
+		return nil, err
+	}
+	return s, a.structures.Ensure(context.Background(), *s, change) // the ID also with an error: nobody else knows it
+}
+
+// DataStructures implements CopyCat.
+func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
+	if a.Node.Closed() {
+		return nil, fmt.Errorf("list data structures: %w", ErrClosed)
+	}
+	ctx, cancel := a.Node.Within(ctx)
+	defer cancel()
+	records, err := a.Node.Catalog.List(ctx)
+	if err != nil {
+		return nil, a.Node.Explain(err)
+	}
+	out := make([]DataStructure, 0, len(records))
+	for _, r := range records {
+		d := DataStructure{ID: r.Structure, Incarnation: r.Incarnation, Options: publicOptions(r.Options)}
+		where := r.Hint
+		if len(where) == 0 {
+			where = r.Members
+		}
+		d.Replicas = nodeNames(where)
+		out = append(out, d)
+	}
+	return out, nil
+}
+
+// CreateDataStructure implements CopyCat.
+func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+	change, err := collect(opts)
+	if err := cmp.Or(a.Node.CheckID(s), err); err != nil {
+		return err
+	}
+	return a.structures.Create(ctx, s, change)
+}
+
+// AlterDataStructure implements CopyCat.
+func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+	change, err := collect(opts)
+	if err := cmp.Or(a.Node.CheckID(s), err); err != nil {
+		return err
+	}
+	return a.structures.Alter(ctx, s, change)
+}
+
+// DeleteDataStructure implements CopyCat.
+func (a *api) DeleteDataStructure(ctx context.Context, s *ID) error {
+	return a.structures.Delete(ctx, s)
+}

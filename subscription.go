@@ -1,0 +1,132 @@
+package copycat
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// SubscribeOption configures SubscribeWith.
+type SubscribeOption func(*subscribeRequest) error
+
+// subscribeRequest carries the arguments of SubscribeWith through CopyCat.Subscribe, so that they also
+// pass through a caller's wrapper of that interface.
+type subscribeRequest struct {
+	StateMachine
+	ctx        context.Context
+	config     raftgroup.SubscriptionConfig
+	allocation []AllocationOption
+	feed       *feedBinding
+}
+
+// WithAllocation sets the options of the structure if this call creates it. An existing one keeps its own.
+func WithAllocation(opts ...AllocationOption) SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.allocation = append(r.allocation, opts...)
+		return nil
+	}
+}
+
+// SubscribeWith is CopyCat.Subscribe with a context and options. ctx bounds the call, not the subscription.
+//
+// Log time, timers and sessions need support from every member of the structure's group. SubscribeWith
+// waits until that is established, or returns an *UpgradeError. Subscribe does not wait: its subscription
+// ends with that error instead.
+func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine, opts ...SubscribeOption) (*Subscription, error) {
+	if machine == nil {
+		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
+	}
+	req := newSubscribeRequest(ctx, machine)
+	for _, opt := range opts {
+		if opt == nil {
+			continue
+		}
+		if err := opt(req); err != nil {
+			return nil, fmt.Errorf("structure %s: %w", id, err)
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("structure %s: %w", id, err)
+	}
+	if req.feed != nil {
+		return req.feed.bind(func() (*Subscription, error) { return cc.Subscribe(id, req) })
+	}
+	sub, err := cc.Subscribe(id, req)
+	if err != nil || sub == nil || sub.sub == nil { // cc may be a mock
+		return sub, err
+	}
+	if err := sub.sub.AwaitLevel(ctx); err != nil {
+		_ = sub.Unsubscribe(ctx) // it ends even if ctx has
+		return nil, fmt.Errorf("subscribe: %w", err)
+	}
+	return sub, nil
+}
+
+func newSubscribeRequest(ctx context.Context, machine StateMachine) *subscribeRequest {
+	return &subscribeRequest{StateMachine: machine, ctx: ctx, config: raftgroup.SubscriptionConfig{Machine: machine}}
+}
+
+// ReadLevel says how current a copy must be for a read. It is comparable. The zero value is Linearizable.
+type ReadLevel struct {
+	byPosition bool
+	position   Position
+	staleness  time.Duration
+}
+
+var (
+	// Linearizable reads see everything that was committed before the call. They cost a ReadBarrier.
+	Linearizable = ReadLevel{}
+	// LocalRead reads see the copy as it is, however old. They never wait or fail.
+	LocalRead = AtLeast(Position{})
+)
+
+// BoundedStaleness reads see everything that was committed more than d before the call. The first one costs a
+// ReadBarrier. While reads continue, CopyCat repeats the barrier in the background every d/2, so they need no
+// round trip if a barrier takes less than that. Without a quorum they wait once d has passed. Only this
+// node's monotonic clock is used. A d of zero or less means Linearizable.
+func BoundedStaleness(d time.Duration) ReadLevel { return ReadLevel{staleness: max(d, 0)} }
+
+// Staleness returns the bound of a BoundedStaleness level, and zero for any other.
+func (l ReadLevel) Staleness() time.Duration { return l.staleness }
+
+// AtLeast reads see everything up to p, which may come from another node. They send no message, and wait
+// only if this copy is behind. The zero Position means LocalRead.
+func AtLeast(p Position) ReadLevel { return ReadLevel{byPosition: true, position: p} }
+
+// Read waits until the state machine is as current as level requires. Read from the state machine
+// afterwards. The errors are those of ReadBarrier, and ErrForeignPosition. Do not call it from within
+// the state machine.
+func (s *Subscription) Read(ctx context.Context, level ReadLevel) error {
+	if level.byPosition {
+		return s.sub.ReadAtLeast(ctx, level.position)
+	}
+	return s.sub.ReadFresh(ctx, level.staleness)
+}
+
+// Position covers every Propose that has returned here, and everything that has been read from the state
+// machine. Pass it to AtLeast on another node for read-your-writes and monotonic reads. It is zero until
+// delivery begins. It includes a call that is still running, so a Durable stores Commit.Position instead.
+func (s *Subscription) Position() Position { return s.sub.Position() }
+
+// SubscribeToDataStructureWithStringID implements CopyCat.
+func (a *api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	s, err := ParseID(text)
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return a.SubscribeToDataStructure(s, provider)
+}
+
+// SubscribeToDataStructure implements CopyCat.
+func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	if provider == nil {
+		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
+	}
+	sub, err := a.structures.Subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider)}, raftgroup.OptionsChange{})
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return sub.Propose(), sub.Commits(), sub.Errors(), sub.Consume, nil
+}
