@@ -2,22 +2,19 @@
 //
 //	apicheck OLD... NEW
 //
-// It runs apidiff on all non-internal packages. apidiff takes a type that has moved behind an alias for
-// a different type, and does not look inside it. So the declarations that raftgroup aliases from
-// internal/api are compared as if they stood in raftgroup, fields and methods included.
+// It runs apidiff on all non-internal packages.
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"log"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -48,7 +45,8 @@ func check(oldDirs []string, newDir string) error {
 			return err
 		}
 		for _, c := range apidiff.ModuleChanges(before, after).Changes {
-			if !c.Compatible {
+			// FeatureLevel is meant to rise.
+			if !c.Compatible && !strings.HasPrefix(c.Message, "./raftgroup.FeatureLevel: value changed") {
 				breaks = append(breaks, fmt.Errorf("incompatible with %s: %s", filepath.Base(dir), c.Message))
 			}
 		}
@@ -56,64 +54,11 @@ func check(oldDirs []string, newDir string) error {
 	return errors.Join(breaks...)
 }
 
-var alias = regexp.MustCompile(`(?m)^(?:type |\t)(\w+) += api\.(\w+)\b.*$`)
-
-// inlineAliases returns an overlay in which the package in dir declares what it aliases from internal/api.
-// A name without an alias stays hidden, so that dropping an alias is reported.
-func inlineAliases(dir string) (map[string][]byte, error) {
-	files, err := filepath.Glob(filepath.Join(dir, "internal", "api", "*.go"))
-	if err != nil || len(files) == 0 { // the first release has no aliases
-		return nil, err
-	}
-	overlay, aliased := make(map[string][]byte), make(map[string]bool)
-	for _, name := range []string{"types.go", "errors.go"} {
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			return nil, err
-		}
-		for _, m := range alias.FindAllSubmatch(text, -1) {
-			aliased[string(m[1])] = bytes.Equal(m[1], m[2])
-		}
-		overlay[filepath.Join(dir, name)] = alias.ReplaceAll(text, nil)
-	}
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			return nil, err
-		}
-		f, err := parseDeclarations(token.NewFileSet(), name, text)
-		if err != nil {
-			return nil, err
-		}
-		hide := func(names ...*ast.Ident) {
-			for _, n := range names {
-				if n.IsExported() && !aliased[n.Name] {
-					text[n.Pos()-f.FileStart] = '_'
-				}
-			}
-		}
-		for n := range ast.Preorder(f) {
-			switch n := n.(type) {
-			case *ast.TypeSpec:
-				hide(n.Name)
-			case *ast.ValueSpec:
-				hide(n.Names...)
-			}
-		}
-		overlay[filepath.Join(dir, "inlined_"+filepath.Base(name))] = bytes.Replace(text, []byte("package api\n"), []byte("package raftgroup\n"), 1)
-	}
-	return overlay, nil
-}
-
 // load type-checks the declarations of a module's public packages. Without function bodies there are
 // type errors, such as unused imports. They are ignored: the compiler checks the real code.
 func load(dir string) (*apidiff.Module, error) {
-	overlay, err := inlineAliases(filepath.Join(dir, "raftgroup"))
-	if err != nil {
-		return nil, err
-	}
 	pkgs, err := packages.Load(&packages.Config{
-		Mode: packages.LoadAllSyntax | packages.NeedModule, Dir: dir, Overlay: overlay, ParseFile: parseDeclarations,
+		Mode: packages.LoadAllSyntax | packages.NeedModule, Dir: dir, ParseFile: parseDeclarations,
 		Env: append(os.Environ(), "CGO_ENABLED=0"),
 	}, "./...")
 	if err != nil {
@@ -124,14 +69,39 @@ func load(dir string) (*apidiff.Module, error) {
 		if i := slices.IndexFunc(p.Errors, func(e packages.Error) bool { return e.Kind != packages.TypeError }); i >= 0 {
 			return nil, p.Errors[i]
 		}
-		if !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
+		if !isInternal(p.PkgPath) {
 			m.Path, m.Packages = p.Module.Path, append(m.Packages, p.Types)
 		}
 	}
 	if len(m.Packages) == 0 {
 		return nil, fmt.Errorf("no packages in %s", dir)
 	}
+	for p := range packages.Postorder(pkgs) {
+		if slices.Contains(m.Packages, p.Types) {
+			adoptAliased(p.Types, m.Path+"/raftgroup/api")
+		}
+	}
 	return m, nil
+}
+
+func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
+
+// adoptAliased makes pkg the declarer of the types that it aliases from an internal package or from package
+// shared. Otherwise apidiff would report such a type as changed when it moves, and would never compare its members.
+func adoptAliased(pkg *types.Package, shared string) {
+	for _, name := range pkg.Scope().Names() {
+		alias, ok := pkg.Scope().Lookup(name).(*types.TypeName)
+		if !ok || !alias.Exported() || !alias.IsAlias() {
+			continue
+		}
+		target, ok := types.Unalias(alias.Type()).(*types.Named)
+		if !ok || target.Obj().Pkg() == nil {
+			continue
+		}
+		if from := target.Obj().Pkg().Path(); isInternal(from) || from == shared {
+			*target.Obj() = *types.NewTypeName(alias.Pos(), pkg, name, target)
+		}
+	}
 }
 
 func parseDeclarations(fset *token.FileSet, name string, text []byte) (*ast.File, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-// EventType says how a key changed.
+// EventType says how a key changed. See [kv.EventType].
 type EventType = kv.EventType
 
 // The types of events.
