@@ -12,6 +12,8 @@ import (
 //
 // Keep only its Index in replicated state: after copycat recover, old entries are replayed under the
 // new incarnation.
+//
+// See [github.com/copycat-replication/copycat/raftgroup/api.Position].
 type Position = raftgroup.Position
 
 // Commit is the context of one call to a state machine. It is the same on every replica.
@@ -20,6 +22,8 @@ type Position = raftgroup.Position
 //   - Time is the log time, in UTC. It never decreases.
 //   - Session proposed the changes, or is the subject of a session event.
 //   - Position increases with every call.
+//
+// See [github.com/copycat-replication/copycat/raftgroup/api.Commit].
 type Commit = raftgroup.Commit
 
 // CommitApplier is a StateMachine that needs the time, proposer or position of its changes.
@@ -30,9 +34,11 @@ type CommitApplier interface {
 
 // SessionID identifies a session within its structure. Every subscription proposes through a session.
 // Later sessions have greater IDs. Zero means none.
+// See [github.com/copycat-replication/copycat/raftgroup/api.SessionID].
 type SessionID = raftgroup.SessionID
 
 // SessionChange says what happened to a session.
+// See [github.com/copycat-replication/copycat/raftgroup/api.SessionChange].
 type SessionChange = raftgroup.SessionChange
 
 // A session opens once and ends once, as closed or as expired.

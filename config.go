@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/redact"
 )
 
-// Profile is a named set of time-outs for a kind of network.
+// Profile is a named set of time-outs for a kind of network. See [gossip.Profile].
 type Profile = gossip.Profile
 
 // The profiles.

@@ -72,7 +72,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 )
 
-// ID names a data structure: a ULID, printed as 26 characters.
+// ID names a data structure: a ULID, printed as 26 characters. See [id.Structure].
 type ID = id.Structure
 
 // ParseID reads the 26 characters of a data structure's ID, strictly: anything

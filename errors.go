@@ -15,6 +15,7 @@ import (
 // ProposalError is an error about one proposal: Structure is the ID of the data
 // structure, Proposal the bytes as they were proposed, which belong to whoever receives
 // the error, and Err the cause, which errors.Is finds.
+// See [github.com/copycat-replication/copycat/raftgroup/api.ProposalError].
 type ProposalError = raftgroup.ProposalError
 
 // Causes of a ProposalError.
@@ -185,6 +186,8 @@ var ErrDiverged = raftgroup.ErrDiverged
 //   - Agreeing are the other copies that were compared.
 //   - Own says that the subscription which gets the error is outvoted or tied.
 //   - Structure and Index say where they disagreed.
+//
+// See [github.com/copycat-replication/copycat/raftgroup/api.DivergenceError].
 type DivergenceError = raftgroup.DivergenceError
 
 // ErrDuplicateNode says that another running process has this node's ID, because one of the two
@@ -194,4 +197,5 @@ var ErrDuplicateNode = gossip.ErrDuplicateNode
 
 // UpgradeError is ErrUpgradeRequired with the nodes that block a feature. Nodes lists the IDs of the
 // structure's members that run an older version, and Unknown those that are down with no known version.
+// See [github.com/copycat-replication/copycat/raftgroup/api.UpgradeError].
 type UpgradeError = raftgroup.UpgradeError

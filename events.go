@@ -11,6 +11,7 @@ import (
 )
 
 // EventKind says what an Event is about.
+// See [github.com/copycat-replication/copycat/raftgroup/api.EventKind].
 type EventKind = raftgroup.EventKind
 
 // The kinds of events.

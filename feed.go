@@ -2,6 +2,7 @@ package copycat
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -17,9 +18,17 @@ var (
 	ErrSnapshotJump = feed.ErrSnapshotJump
 )
 
-// GapError tells a listener that events up to and including the Position in its field Resume may be
-// missing. Its field Err is ErrLagged or ErrSnapshotJump. The listener continues after Resume.
-type GapError = feed.GapError
+// GapError tells a listener that events may be missing. The listener continues after Resume.
+type GapError struct {
+	Resume Position // events up to and including this position may be missing
+	Err    error    // ErrLagged or ErrSnapshotJump
+}
+
+// Error names the cause and the end of the gap.
+func (e *GapError) Error() string { return fmt.Sprintf("%v: resuming after %s", e.Err, e.Resume) }
+
+// Unwrap returns the cause.
+func (e *GapError) Unwrap() error { return e.Err }
 
 // Feed carries events from a state machine to listeners in the same process. Every copy publishes the
 // same events at the same positions, so a leader change loses and repeats none. Create it with NewFeed.
@@ -84,6 +93,9 @@ type Listener[E any] struct{ cursor *feed.Cursor[E] }
 // again. Other errors are final: ErrForeignPosition, or, after the last event, why the subscription ended.
 func (l *Listener[E]) Next(ctx context.Context) (FeedEvent[E], error) {
 	at, value, err := l.cursor.Next(ctx)
+	if gap, ok := errors.AsType[*feed.GapError](err); ok {
+		err = (*GapError)(gap)
+	}
 	return FeedEvent[E]{Position: at, Value: value}, err
 }
 

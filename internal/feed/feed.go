@@ -5,7 +5,6 @@ package feed
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -17,17 +16,14 @@ var (
 	ErrSnapshotJump = errors.New("the state was restored without its events")
 )
 
-// GapError says that events up to and including Resume may be missing.
+// GapError is converted to copycat.GapError.
 type GapError struct {
 	Resume raftgroup.Position
 	Err    error
 }
 
-// Error names the cause and the end of the gap.
-func (e *GapError) Error() string { return fmt.Sprintf("%v: resuming after %s", e.Err, e.Resume) }
-
-// Unwrap returns the cause.
-func (e *GapError) Unwrap() error { return e.Err }
+// Error returns the cause.
+func (e *GapError) Error() string { return e.Err.Error() }
 
 // record is an event, or marks a jump to its position.
 type record[E any] struct {
