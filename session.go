@@ -30,6 +30,20 @@ func (s *Subscription) Session(ctx context.Context) (*Session, error) {
 	return (*Session)(session), err
 }
 
+// ProposeInSession is Propose for a change that commits in the given session of this subscription, or
+// never. If that session has ended, the error is ErrProposalExpired or ErrNeverCommitted. Zero means any session.
+// A node that proposes for another one uses it, so that the other can settle the change with CloseSession.
+func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (result any, err error) {
+	return s.sub.ProposeInSession(ctx, session, change)
+}
+
+// CloseSession ends a session of any subscription to this structure, and returns when that is committed.
+// Nothing commits in the session afterwards. Its owner gets the warning ErrSessionEnded and opens another one.
+// The errors are those of ReadBarrier, and ErrInvalidOptions for a session with a TTL.
+func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
+	return s.sub.CloseSession(ctx, session)
+}
+
 // ID returns the ID under which state machines see the session.
 func (s *Session) ID() SessionID { return (*raftgroup.Session)(s).ID() }
 

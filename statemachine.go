@@ -96,6 +96,9 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 // for it here, or has not returned: this node got the change as a part of a snapshot, or the
 // subscription has ended.
 //
+// Once ctx has ended, the change is not sent again, although a copy in the network may still commit. The next
+// linearizable read on this subscription waits for that outcome: a change that it does not show never commits.
+//
 // To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
 // that wraps nothing else, or only the error of ctx: then with a new one. Other refusals come again,
 // and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
@@ -116,7 +119,8 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error { return s
 // anywhere before the call: what is read from it after that is not out of date
 // (linearizable). Without it, reads see a state that was everybody's at some time, and
 // may be behind. What Send has taken and is not committed yet is not waited for: a
-// Propose after it is, since changes keep their order. It takes a round trip to the
+// Propose after it is, since changes keep their order. A Propose that has returned ErrOutcomeUnknown
+// is settled first, which may take a commit. Otherwise it takes a round trip to the
 // structure's leader, and from there one to a majority, unless this node has one of its
 // three voters. It writes nothing, but may wait for changes that are on their way to the
 // disks of a majority. Without a quorum it waits until ctx ends. Many at a time cost as

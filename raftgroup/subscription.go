@@ -41,9 +41,21 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 }
 
 // ProposeAndWait proposes a change, and waits until the state machine here has applied it.
-// It returns what Apply has returned for it.
+// It returns what Apply has returned for it. If ctx ends first, the change is not sent again, and
+// ReadBarrier waits until it has committed or never will.
 func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
 	return s.inner().ProposeAndWait(ctx, change)
+}
+
+// ProposeInSession is ProposeAndWait for a change that commits in the given session or never.
+// See copycat.Subscription.ProposeInSession.
+func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (any, error) {
+	return s.inner().ProposeInSession(ctx, session, change)
+}
+
+// CloseSession ends a session of any node, unless it has a TTL. See copycat.Subscription.CloseSession.
+func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
+	return s.inner().CloseSession(ctx, session)
 }
 
 // ReadBarrier returns when the state machine has applied all that was committed

@@ -51,7 +51,11 @@ const (
 type Proposal struct {
 	Payload []byte
 	Waiter  any // for the subscription: who waits for the outcome; nil: nobody
+	OnlyIn uint64 // under any other session it is void; 0: any will do
 }
+
+// fits reports whether it may commit under a session.
+func (p *Proposal) fits(session uint64) bool { return p.OnlyIn == 0 || p.OnlyIn == session }
 
 // Cost is what it takes of the window.
 func (p *Proposal) Cost() int64 { return int64(len(p.Payload) + ProposalOverhead) }
@@ -78,7 +82,7 @@ type Fate uint8
 // The fates of a proposal.
 const (
 	FateCommitted Fate = iota + 1
-	FateVoided         // the deadline passed before it counted: never committed
+	FateVoided         // it was given up before it counted: never committed
 	FateNever          // the session ended before it counted: never committed
 	FateUnknown        // the record of it is gone
 )
@@ -111,8 +115,9 @@ func (p *Proposer) Add(what Proposal, deadline time.Time) {
 	if len(p.window) == cap(p.window) {
 		p.makeRoom()
 	}
-	p.window = append(p.window, pending{Proposal: what, deadline: deadline})
-	p.waiting += len(what.Payload)
+	w := pending{Proposal: what, deadline: deadline, void: !what.fits(p.Session)}
+	p.window = append(p.window, w)
+	p.waiting += w.size()
 	p.expireBy(deadline)
 }
 
@@ -352,20 +357,34 @@ func (p *Proposer) Tick(now time.Time) {
 	}
 }
 
-// Expire gives up what is past its deadline. What has never left is settled at once,
-// since nobody else knows of its number. What has left is proposed as void from now on:
-// the copy that comes first in the log decides.
+// Expire withdraws what is past its deadline.
 func (p *Proposer) Expire(now time.Time, settle func(Settlement)) {
 	if p.nextDeadline.IsZero() || now.Before(p.nextDeadline) {
 		return
 	}
 	p.nextDeadline = time.Time{}
-	kept := p.window[:0]
-	for i, w := range p.window {
-		switch {
-		case w.void || w.deadline.IsZero():
-		case now.Before(w.deadline):
+	p.withdraw(func(w *pending) bool {
+		if now.Before(w.deadline) {
 			p.expireBy(w.deadline)
+			return false
+		}
+		return !w.deadline.IsZero()
+	}, settle)
+}
+
+// Withdraw gives up the selected proposals. What has never left is settled at once,
+// since nobody else knows of its number. What has left is proposed as void from now on:
+// the copy that comes first in the log decides.
+func (p *Proposer) Withdraw(selected func(*Proposal) bool, settle func(Settlement)) {
+	p.withdraw(func(w *pending) bool { return selected(&w.Proposal) }, settle)
+}
+
+func (p *Proposer) withdraw(selected func(*pending) bool, settle func(Settlement)) {
+	kept := p.window[:0]
+	for i := range p.window {
+		w := &p.window[i]
+		switch {
+		case w.void || !selected(w):
 		case i < p.everSent:
 			w.void = true
 			p.voidDue = p.voidDue || i < p.sent
@@ -373,7 +392,7 @@ func (p *Proposer) Expire(now time.Time, settle func(Settlement)) {
 			settle(Settlement{Proposal: w.Proposal, Fate: FateVoided})
 			continue
 		}
-		kept = append(kept, w)
+		kept = append(kept, *w)
 	}
 	clear(p.window[len(kept):])
 	p.window = kept
@@ -390,6 +409,9 @@ func (p *Proposer) expireBy(deadline time.Time) {
 // Opened starts a new session. What was never sent goes on under it.
 func (p *Proposer) Opened(session uint64, now time.Time) {
 	p.Session, p.settled, p.sent, p.everSent, p.attempt = session, 0, 0, 0, 0
+	for i := range p.window {
+		p.window[i].void = p.window[i].void || !p.window[i].fits(session)
+	}
 	p.recount()
 	p.flow.flight, p.refused, p.overdue = 0, 0, 0
 	p.progress, p.timeouts, p.refusedWait = now, 0, 0

@@ -173,6 +173,7 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	delete(ss.byNonce, sub.nonce)
 	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
 	sub.prop.Opened(session, g.now)
+	sub.port.SessionReplaced()
 	sub.port.OpenSession(g.host.Leases, g.key, session, sub.firstAsked)
 	ss.bySession[session] = sub
 	if err := sub.port.CheckSession(session, g.state.BaseSet); err != nil {
@@ -363,6 +364,9 @@ func (ss *sessions) settleStopped(g *Replica) {
 func (ss *sessions) abandonWindow(g *Replica, sub *Session) {
 	if sub.prop.Unsettled() == 0 {
 		return
+	}
+	if sub.prop.InFlight() > 0 {
+		sub.port.AbandonSession()
 	}
 	sub.prop.Abandon(sub.settle)
 	if s := sub.prop.Session; s != 0 {

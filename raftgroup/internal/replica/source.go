@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -87,6 +88,30 @@ func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 func (s source) RaiseLevel(ctx context.Context, sub *subscription.Subscription, want grouplog.Level) *api.UpgradeError {
 	blocked, _ := Ask(ctx, s.g, levelQuery{sub, want}) // the caller repeats it
 	return blocked
+}
+
+func (s source) CloseSession(ctx context.Context, session uint64) (bool, error) {
+	return Ask(ctx, s.g, closeRequest{session})
+}
+
+// closeRequest has a session of any node closed. The answer says whether it has ended.
+type closeRequest struct{ session uint64 }
+
+func (r closeRequest) serve(g *Replica, reply func(bool, error)) {
+	if g.rn == nil || g.failure != nil {
+		reply(false, nil)
+		return
+	}
+	switch live := g.state.Sessions.Live[r.session]; {
+	case live == nil:
+		reply(true, nil)
+	case live.TTL > 0:
+		reply(false, fmt.Errorf("%w: the session has a TTL, so its owner must learn of its end first", api.ErrInvalidOptions))
+	default:
+		g.sessions.closeSession(g, r.session)
+		g.sessions.retryClosing(g)
+		reply(false, nil)
+	}
 }
 
 // providerFailed shows a fault of user code in the status.

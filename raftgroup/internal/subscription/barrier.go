@@ -116,6 +116,9 @@ func (q *readRounds) serve() {
 
 // confirm asks until there is an answer, or nobody waits for one.
 func (q *readRounds) confirm(r *readRound) (ReadPoint, error) {
+	if err := q.m.awaitAbandoned(); err != nil {
+		return ReadPoint{}, err
+	}
 	for {
 		ctx, cancel := context.WithCancel(q.m.ctx)
 		q.asking(cancel)

@@ -85,18 +85,20 @@ func (p Port) ClearGroup() bool {
 	return true
 }
 
-// TakeInbox moves the inbox into the window. Runs in the step.
+// TakeInbox moves the inbox into the window, and withdraws what callers have abandoned. Runs in the step.
 func (p Port) TakeInbox(now time.Time) {
 	s := p.s
 	s.mu.Lock()
-	inbox := s.inbox
-	s.inbox, s.spare = s.spare, nil
+	inbox, hasAbandoned := s.inbox, s.hasAbandoned
+	s.inbox, s.spare, s.hasAbandoned = s.spare, nil, false
 	s.mu.Unlock()
-	if inbox == nil {
-		return
+	if inbox != nil {
+		s.addToWindow(inbox, now)
 	}
-	s.addToWindow(inbox, now)
-	if cap(inbox) <= maxSpareInbox {
+	if hasAbandoned {
+		s.prop.Withdraw(isAbandoned, s.settle)
+	}
+	if inbox != nil && cap(inbox) <= maxSpareInbox {
 		s.mu.Lock()
 		s.spare = inbox[:0]
 		s.mu.Unlock()

@@ -22,6 +22,10 @@ type reply struct {
 	done      chan struct{} // closed, or holds a token if pooled: result and err are there
 	pooled    bool
 	abandoned atomic.Bool // nobody waits any more
+
+	// Guarded by applyWaiters.mu.
+	settled bool       // the step has reported the outcome
+	awaited *undecided // not nil if it was abandoned before that
 }
 
 func (r *reply) answer(result any, err error) {
@@ -47,7 +51,7 @@ func (s *Subscription) newReply() *reply {
 func (r *reply) take(pool *sync.Pool) (any, error) {
 	result, err := r.result, r.err
 	if r.pooled && !r.abandoned.Load() {
-		r.result, r.err = nil, nil
+		r.result, r.err, r.settled = nil, nil, false
 		pool.Put(r)
 	}
 	return result, err
@@ -68,6 +72,9 @@ type applyWaiters struct {
 	replies []*reply      // of changes that are committed, in their order
 	reads   []*readWaiter // of read barriers
 	ended   error         // nil: delivery goes on
+
+	undecided  *undecided // what the next read round waits for; may be nil
+	oldSession *undecided // see Port.AbandonSession
 }
 
 // readWaiter is told when all up to an entry is applied.
@@ -86,6 +93,7 @@ func (r *readWaiter) answer(err error) {
 func (w *applyWaiters) committed(r *reply) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	r.settleLocked()
 	w.count.Add(1)
 	switch {
 	case w.ended != nil:
@@ -97,6 +105,19 @@ func (w *applyWaiters) committed(r *reply) {
 		return
 	}
 	w.count.Add(-1)
+}
+
+// failed answers a proposal that is not committed, or may not be.
+func (w *applyWaiters) failed(r *reply, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r.settleLocked()
+	r.answer(nil, err)
+}
+
+func (r *reply) settleLocked() {
+	r.settled = true
+	r.awaited.decideLocked()
 }
 
 // awaitApplied has r answered when all up to its entry is applied.
@@ -148,15 +169,18 @@ func (w *applyWaiters) advance(index uint64, last *grouplog.Delivery, results []
 	w.answerReadsLocked(index)
 }
 
-// forgetReply lets go of a reply that nobody waits for any more.
-func (w *applyWaiters) forgetReply(r *reply) {
-	r.abandoned.Store(true)
+// forgetReply lets go of a reply that nobody waits for any more, and reports whether its proposal is pending.
+func (w *applyWaiters) forgetReply(r *reply) (pending bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if i := slices.Index(w.replies, r); i >= 0 {
+	r.abandoned.Store(true)
+	if !r.settled {
+		r.awaited = w.addUndecidedLocked()
+	} else if i := slices.Index(w.replies, r); i >= 0 {
 		w.replies = slices.Delete(w.replies, i, i+1)
 		w.count.Add(-1)
 	}
+	return !r.settled
 }
 
 // forgetRead does the same of a read.
@@ -211,19 +235,21 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 
 // ProposeAndWait implements raftgroup.Subscription.ProposeAndWait, which has the contract.
 func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
+	return s.ProposeInSession(ctx, 0, change)
+}
+
+// ProposeInSession implements raftgroup.Subscription.ProposeInSession, which has the contract.
+func (s *Subscription) ProposeInSession(ctx context.Context, session api.SessionID, change []byte) (any, error) {
 	s.machine.callers.Add(1)
 	defer s.machine.callers.Add(-1)
 	r := s.newReply()
-	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r}); err != nil {
+	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r, OnlyIn: uint64(session)}); err != nil {
 		return nil, err
 	}
-	if s.env.Tasks.Await(ctx, r.done) != nil {
-		s.machine.forgetReply(r)
-		if !isClosed(r.done) { // what is known counts before the context does
-			// The error's bytes are its receiver's, and the change is still on its way. The context's cause is
-			// not wrapped: under an errgroup it says what became of another change.
-			return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
-		}
+	if s.env.Tasks.Await(ctx, r.done) != nil && s.abandon(r) {
+		// The error's bytes are its receiver's, and the window may still hold the change. The context's cause is
+		// not wrapped: under an errgroup it says what became of another change.
+		return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
 	}
 	return r.take(&s.env.Replies)
 }

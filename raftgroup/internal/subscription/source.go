@@ -31,6 +31,8 @@ type Source interface {
 	ReadIndex(ctx context.Context) (ReadPoint, error)
 	// RaiseLevel proposes a feature level without waiting for the commit, or returns the nodes that prevent it.
 	RaiseLevel(ctx context.Context, s *Subscription, want grouplog.Level) *api.UpgradeError
+	// CloseSession has a session closed, and reports whether the replica has applied its end or never knew it.
+	CloseSession(ctx context.Context, session uint64) (ended bool, err error)
 
 	// SnapshotIndex is the index of the newest snapshot, or 0.
 	SnapshotIndex() uint64

@@ -77,6 +77,8 @@ type Subscription struct {
 	unsettled bool  // while it has no group: the fate of some proposals in its window is open
 	ending    bool  // the commit channel is closed, or about to be
 
+	hasAbandoned bool // guarded by mu: a caller has given up since the last TakeInbox
+
 	manual      bool           // driven by a Manual: nothing may wait
 	slowTimer   *time.Timer    // of the delivery's goroutine
 	commitBytes channelBytes   // its too: what lies in commitCh
@@ -180,7 +182,7 @@ func (s *Subscription) reportUncommitted(p grouplog.Proposal, err error) {
 	err = s.proposalError(p.Payload, err)
 	if r, waits := p.Waiter.(*reply); waits {
 		s.windowBytes.release(p.Cost())
-		r.answer(nil, err)
+		s.machine.failed(r, err)
 		return
 	}
 	s.errs.proposal(err, func() { s.windowBytes.release(p.Cost()) })

@@ -1,0 +1,111 @@
+package subscription
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// A proposal whose caller has given up is never sent again: the step drops it if it has not left, and
+// replaces it by a void otherwise. A copy in the network may still win against that void. So each read round
+// first waits for the log's decision, and a change that a linearizable read has missed never commits.
+
+// undecided counts the proposals that were abandoned since the last read round began and may still commit.
+// It is guarded by applyWaiters.mu.
+type undecided struct {
+	count   int
+	decided chan struct{} // closed when count reaches zero
+}
+
+// addUndecidedLocked makes the next read round wait for a call of decideLocked.
+func (w *applyWaiters) addUndecidedLocked() *undecided {
+	if w.undecided == nil || w.undecided.count == 0 {
+		w.undecided = &undecided{decided: make(chan struct{})}
+	}
+	w.undecided.count++
+	return w.undecided
+}
+
+// decideLocked does nothing on nil.
+func (u *undecided) decideLocked() {
+	if u == nil {
+		return
+	}
+	if u.count--; u.count == 0 {
+		close(u.decided)
+	}
+}
+
+// awaitAbandoned waits for the outcome of everything abandoned so far. Only read rounds call it, one at a
+// time. It fails only when the subscription has ended.
+func (m *machine) awaitAbandoned() error {
+	m.mu.Lock()
+	u := m.undecided
+	m.undecided = nil
+	m.mu.Unlock()
+	if u != nil && m.sub.env.Tasks.Await(m.ctx, u.decided) != nil {
+		return m.why()
+	}
+	return nil
+}
+
+// abandon gives up a proposal. It returns false if the reply has an answer after all.
+func (s *Subscription) abandon(r *reply) bool {
+	if !s.machine.forgetReply(r) {
+		return !isClosed(r.done)
+	}
+	s.mu.Lock()
+	s.hasAbandoned = true
+	s.mu.Unlock()
+	s.wakeSource()
+	return true
+}
+
+func isAbandoned(p *grouplog.Proposal) bool {
+	r, waits := p.Waiter.(*reply)
+	return waits && r.abandoned.Load()
+}
+
+// AbandonSession makes reads wait for SessionReplaced. The replica has stopped and reports unknown outcomes
+// for proposals that can commit until their session is closed.
+func (p Port) AbandonSession() {
+	if m := p.s.machine; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.oldSession == nil {
+			m.oldSession = m.addUndecidedLocked()
+		}
+	}
+}
+
+// SessionReplaced notes that a new session has opened, which happens only after an abandoned one is closed.
+func (p Port) SessionReplaced() {
+	if m := p.s.machine; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.oldSession.decideLocked()
+		m.oldSession = nil
+	}
+}
+
+// CloseSession implements raftgroup.Subscription.CloseSession, which has the contract.
+func (s *Subscription) CloseSession(ctx context.Context, session api.SessionID) error {
+	for pause := time.Millisecond; ; pause = min(2*pause, lastReadRetry) {
+		err := s.ReadBarrier(ctx) // the replica then knows of the session
+		if g := s.source(); err == nil && g != nil {
+			var ended bool
+			if ended, err = g.CloseSession(ctx, uint64(session)); ended {
+				return nil
+			}
+		}
+		if err == nil && s.env.Sleep(ctx, pause) != nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			return fmt.Errorf("close session %d: %w", session, err)
+		}
+	}
+}
