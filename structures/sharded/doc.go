@@ -12,6 +12,16 @@
 // inside Apply and after a read barrier, whether it owns a point. If the point has moved, the router
 // computes the next shard and asks there.
 //
+// # Abandoned writes
+//
+// A write that failed with an unknown outcome may still be in the network, or with a server that cannot be
+// reached. So the router binds each write to the serving replica's session, and keeps a failed one as a doubt.
+// Before its next write or linearizable read of that key, it has any replica close that session in the shard's
+// log. If the server is known to have withdrawn the write, a read barrier there is enough.
+//
+// A server below feature level 2 ignores the binding. A write to a server that has not named its session
+// therefore gets a random idempotency token, and the router settles it by committing a rival with that token.
+//
 // # Adding a shard
 //
 // The map records the target, and shards are added one at a time. Each existing shard, the source, passes

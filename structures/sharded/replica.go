@@ -23,6 +23,8 @@ type replica struct {
 	state  *shard.Machine // guarded by handle
 	wake   signal         // for the mover
 
+	current atomic.Pointer[copycat.Session] // the last one that a write has used
+
 	// Cached, because a status costs more than a read.
 	identity   atomic.Pointer[pb.Replica]
 	quorumLost atomic.Bool
@@ -57,7 +59,9 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	newEvents := func() bool { return r.state.Sequence() > req.Sequence }
 	switch req.Type {
 	case pb.Request_COMMAND:
-		return r.propose(ctx, req.Command)
+		return r.propose(ctx, req)
+	case pb.Request_FENCE:
+		return &pb.Response{}, r.fence(ctx, req)
 	case pb.Request_GET:
 		return r.get(ctx, req)
 	case pb.Request_LIST:
@@ -86,16 +90,47 @@ func (r *replica) wait(ctx context.Context, ready func() bool) {
 	_ = r.handle.Wait(ctx, ready) // the caller answers in any case
 }
 
-func (r *replica) propose(ctx context.Context, cmd *pb.Command) (*pb.Response, error) {
-	if cmd == nil {
+func (r *replica) propose(ctx context.Context, req *pb.Request) (*pb.Response, error) {
+	if req.Command == nil {
 		return &pb.Response{Code: pb.Code_MALFORMED}, nil
 	}
-	out, err := r.handle.Propose(ctx, cmd)
+	if req.Session != 0 {
+		if own, err := r.session(ctx); err != nil || own != req.Session {
+			return &pb.Response{Code: pb.Code_WRONG_SESSION, Session: own}, err
+		}
+	}
+	out, err := r.handle.ProposeInSession(ctx, copycat.SessionID(req.Session), req.Command)
 	if out.Code == pb.Code_MOVING {
-		point, _ := shard.WritePoint(cmd.Write)
+		point, _ := shard.WritePoint(req.Command.Write)
 		r.wait(ctx, func() bool { return r.state.Decides(point) })
 	}
-	return &pb.Response{Code: out.Code, Revision: out.Revision, Existed: out.Existed, Replayed: out.Replayed}, err
+	resp := &pb.Response{Code: out.Code, Revision: out.Revision, Existed: out.Existed, Replayed: out.Replayed}
+	if err != nil {
+		resp = failure(err)
+	}
+	resp.Session = req.Session
+	return resp, nil
+}
+
+// session waits until this replica has a session, and returns its ID.
+func (r *replica) session(ctx context.Context) (uint64, error) {
+	s := r.current.Load()
+	if s == nil || s.Err() != nil {
+		var err error
+		if s, err = r.handle.Subscription().Session(ctx); err != nil {
+			return 0, err
+		}
+		r.current.Store(s)
+	}
+	return uint64(s.ID()), nil
+}
+
+// fence returns when the abandoned writes of a session have committed or never will.
+func (r *replica) fence(ctx context.Context, req *pb.Request) error {
+	if own := r.current.Load(); req.Arrived && own != nil && uint64(own.ID()) == req.Session {
+		return r.handle.Sync(ctx, nil)
+	}
+	return r.handle.Subscription().CloseSession(ctx, copycat.SessionID(req.Session))
 }
 
 func (r *replica) get(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {

@@ -36,6 +36,7 @@ type router struct {
 	host     *host
 	running  context.Context
 	routes   [MaxShards]atomic.Pointer[route]
+	ledgers  [MaxShards]ledger
 }
 
 // route caches the order in which to try the other servers for one shard.
@@ -82,8 +83,10 @@ func (rt *router) route(index uint32) *route {
 type attempts struct {
 	req      *pb.Request
 	patience time.Duration
-	unknown  bool   // a command may have been committed
-	detail   string // of the latest failure that had one
+	fence    bool     // the request settles a doubt, and changes no key
+	unknown  bool     // a command may have been committed
+	doubts   []*doubt // of a write
+	detail   string   // of the latest failure that had one
 }
 
 func (a *attempts) repeatable() bool {
@@ -91,11 +94,23 @@ func (a *attempts) repeatable() bool {
 	return w == nil || w.Token != 0
 }
 
+// followsWrites reports whether the request must not overtake the failed writes of its router.
+func (a *attempts) followsWrites() bool {
+	reads := a.req.Type == pb.Request_GET || a.req.Type == pb.Request_LIST
+	return !a.fence && (reads && a.req.Staleness == 0 || a.req.Command.GetWrite() != nil)
+}
+
 // note records a response and reports whether the shard itself gave it.
 func (a *attempts) note(resp *pb.Response) (answered bool) {
 	a.detail = cmp.Or(resp.Detail, a.detail)
-	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil
-	return resp.Code != pb.Code_UNAVAILABLE && resp.Code != pb.Code_OUTCOME_UNKNOWN
+	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil && !a.fence
+	switch resp.Code {
+	case pb.Code_UNAVAILABLE, pb.Code_OUTCOME_UNKNOWN, pb.Code_WRONG_SESSION:
+		return false
+	case pb.Code_MALFORMED:
+		return a.req.Type != pb.Request_FENCE // which an older server does not know
+	}
+	return true
 }
 
 // mustStop reports whether another attempt could apply a write twice.
@@ -106,6 +121,11 @@ func (a *attempts) failed(cause error) error {
 	if cause != nil {
 		err = fmt.Errorf("%w: %w", err, cause)
 	}
+	return a.qualify(err)
+}
+
+// qualify adds to an error that the request may have had an effect, if so.
+func (a *attempts) qualify(err error) error {
 	if a.unknown {
 		err = fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, err)
 	}
@@ -114,7 +134,7 @@ func (a *attempts) failed(cause error) error {
 
 // ask sends a request to req.Shard until it gets an answer.
 func (rt *router) ask(ctx context.Context, req *pb.Request) (*pb.Response, error) {
-	return rt.follow(ctx, req, shard.EndPoint)
+	return rt.follow(ctx, &attempts{req: req}, shard.EndPoint)
 }
 
 // askOwner is ask for the shard that owns a point, which it leaves in req.Shard.
@@ -123,11 +143,20 @@ func (rt *router) askOwner(ctx context.Context, req *pb.Request, point uint64) (
 		return nil, ErrInconsistent
 	}
 	req.Shard = shard.Owner(point, rt.settled())
-	return rt.follow(ctx, req, point)
+	a := &attempts{req: req}
+	resp, err := rt.follow(ctx, a, point)
+	if resp == nil { // otherwise the shard's receipt makes the earlier attempts harmless
+		for _, d := range a.doubts {
+			rt.ledgers[d.shard].add(d)
+		}
+	}
+	return resp, err
 }
 
-func (rt *router) follow(ctx context.Context, req *pb.Request, point uint64) (*pb.Response, error) {
-	a := attempts{req: req, patience: firstPatience}
+// follow returns a response exactly if a shard has decided the request.
+func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Response, error) {
+	req := a.req
+	a.patience = firstPatience
 	for backoff := firstBackoff; ; {
 		if rt.running.Err() != nil {
 			return nil, a.failed(context.Cause(rt.running))
@@ -135,7 +164,12 @@ func (rt *router) follow(ctx context.Context, req *pb.Request, point uint64) (*p
 		if ctx.Err() != nil || a.mustStop() || req.Shard >= MaxShards {
 			return nil, a.failed(ctx.Err())
 		}
-		switch resp := rt.round(ctx, &a); {
+		if a.followsWrites() {
+			if err := rt.settle(ctx, req.Shard, point); err != nil {
+				return nil, a.qualify(fmt.Errorf("settle an earlier write: %w", err))
+			}
+		}
+		switch resp := rt.round(ctx, a); {
 		case resp == nil:
 			pause(ctx, backoff)
 			backoff = min(2*backoff, tick)
@@ -153,14 +187,14 @@ func (rt *router) follow(ctx context.Context, req *pb.Request, point uint64) (*p
 
 // round tries this server and then each other one. It returns nil if none can answer.
 func (rt *router) round(ctx context.Context, a *attempts) *pb.Response {
-	if resp := rt.host.serve(ctx, a.req); a.note(resp) {
+	if resp := rt.try(ctx, a, rt.self.Node); a.note(resp) {
 		return resp
 	}
 	r := rt.route(a.req.Shard)
 	start, n := r.start.Load(), uint32(len(r.nodes))
 	for i := uint32(0); i < n && ctx.Err() == nil && !a.mustStop(); i++ {
 		at := (start + i) % n
-		if resp := rt.forward(ctx, a, r.nodes[at]); a.note(resp) {
+		if resp := rt.try(ctx, a, r.nodes[at]); a.note(resp) {
 			return resp
 		}
 		if !errors.Is(ctx.Err(), context.Canceled) {
@@ -170,14 +204,44 @@ func (rt *router) round(ctx context.Context, a *attempts) *pb.Response {
 	return nil
 }
 
-func (rt *router) forward(ctx context.Context, a *attempts, node string) *pb.Response {
+// try asks one server. It binds a write to that server's session, which it may have to learn first.
+func (rt *router) try(ctx context.Context, a *attempts, node string) (resp *pb.Response) {
+	if a.req.Command.GetWrite() == nil || a.fence {
+		return rt.send(ctx, a, node, a.req)
+	}
+	l := &rt.ledgers[a.req.Shard]
+	for range 2 {
+		bound := l.bind(a.req, node)
+		resp = rt.send(ctx, a, node, bound)
+		switch resp.Code {
+		case pb.Code_UNAVAILABLE:
+		case pb.Code_OUTCOME_UNKNOWN:
+			if d := newDoubt(a.req, bound, resp); d != nil && !slices.ContainsFunc(a.doubts, func(o *doubt) bool { return *o == *d }) {
+				a.doubts = append(a.doubts, d)
+			}
+		default:
+			if resp.Session != bound.Session {
+				l.learn(node, resp.Session)
+			}
+		}
+		if resp.Code != pb.Code_WRONG_SESSION {
+			break
+		}
+	}
+	return resp
+}
+
+func (rt *router) send(ctx context.Context, a *attempts, node string, req *pb.Request) *pb.Response {
+	if node == rt.self.Node {
+		return rt.host.serve(ctx, req)
+	}
 	if a.repeatable() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, a.patience)
 		defer cancel()
 	}
 	began, resp := time.Now(), new(pb.Response)
-	answer, err := copycat.Call(ctx, rt.cc, node, rt.service, base.Encode(a.req))
+	answer, err := copycat.Call(ctx, rt.cc, node, rt.service, base.Encode(req))
 	a.patience = max(a.patience, min(2*time.Since(began), movePatience))
 	if err == nil {
 		err = resp.Unmarshal(answer)

@@ -50,8 +50,8 @@ const (
 // Proposal is what a subscription gives to its proposer.
 type Proposal struct {
 	Payload []byte
-	Waiter  any // for the subscription: who waits for the outcome; nil: nobody
-	OnlyIn uint64 // under any other session it is void; 0: any will do
+	Waiter  any    // for the subscription: who waits for the outcome; nil: nobody
+	OnlyIn  uint64 // under any other session it is void; 0: any will do
 }
 
 // fits reports whether it may commit under a session.

@@ -105,7 +105,12 @@ func (h *Handle[R]) Subscription() *copycat.Subscription { return h.sub }
 // the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,
 // the command is committed, typically inside a snapshot, and the state may tell its result.
 func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
-	return h.propose(ctx, h.format, command)
+	return h.propose(ctx, 0, h.format, command)
+}
+
+// ProposeInSession is Propose for a command that commits in the given session or never. Zero means any.
+func (h *Handle[R]) ProposeInSession(ctx context.Context, session copycat.SessionID, command Message) (R, error) {
+	return h.propose(ctx, session, h.format, command)
 }
 
 // ProposeV2 is Propose for a command of format version 2. The first one raises the structure's feature level,
@@ -115,7 +120,7 @@ func (h *Handle[R]) ProposeV2(ctx context.Context, command Message) (R, error) {
 		var none R
 		return none, err
 	}
-	return h.propose(ctx, h.format.V2(), command)
+	return h.propose(ctx, 0, h.format.V2(), command)
 }
 
 // RequireV2 raises the structure's feature level to that of format version 2.
@@ -132,7 +137,7 @@ func (h *Handle[R]) Upgraded() bool {
 	return h.sub.AvailableFeatureLevel() >= uint32(h.format.V2().Version)
 }
 
-func (h *Handle[R]) propose(ctx context.Context, format Format, command Message) (R, error) {
+func (h *Handle[R]) propose(ctx context.Context, session copycat.SessionID, format Format, command Message) (R, error) {
 	var none R
 	data, err := format.Command(command)
 	if err != nil {
@@ -143,8 +148,8 @@ func (h *Handle[R]) propose(ctx context.Context, format Format, command Message)
 		return none, h.Err()
 	default:
 	}
-	answer, err := h.sub.Propose(ctx, data)
-	for isDropped(err) {
+	answer, err := h.sub.ProposeInSession(ctx, session, data)
+	for session == 0 && isDropped(err) {
 		answer, err = h.sub.Propose(ctx, data)
 	}
 	if result, ok := answer.(R); ok && err == nil {

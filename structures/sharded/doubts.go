@@ -1,0 +1,138 @@
+package sharded
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+const (
+	// unknownSession is Request.Session for a server that has not named its session.
+	unknownSession = math.MaxUint64
+	// maxDoubts bounds a shard's doubts. From there on, a request for any of its keys settles them all.
+	maxDoubts = 1024
+)
+
+// doubt is an attempt of a write that may still commit. See "Abandoned writes" in the package comment.
+type doubt struct {
+	point   uint64
+	shard   uint32
+	session uint64    // the only one in which it can commit, or unknownSession
+	arrived bool      // the server has seen the attempt end
+	rival   *pb.Write // with unknownSession: a write without effect that has the attempt's token
+}
+
+// ledger is what a router knows about its writes to one shard.
+type ledger struct {
+	pending atomic.Bool // there are doubts
+
+	mu       sync.Mutex
+	sessions map[string]uint64 // by node, as last reported
+	doubts   []*doubt
+}
+
+// bind returns a copy of a write request that can be settled without the server's help.
+func (l *ledger) bind(req *pb.Request, node string) *pb.Request {
+	bound := *req
+	l.mu.Lock()
+	bound.Session = l.sessions[node]
+	l.mu.Unlock()
+	if bound.Session != 0 {
+		return &bound
+	}
+	bound.Session = unknownSession
+	if w := *req.Command.Write; w.Token == 0 {
+		w.Token = rand.Uint64() | 1
+		bound.Command = &pb.Command{Write: &w}
+	}
+	return &bound
+}
+
+// learn records the session in a server's answer to a write. Zero means that the server binds no writes.
+func (l *ledger) learn(node string, session uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.sessions == nil || len(l.sessions) > MaxShards { // forgets the servers that have left
+		l.sessions = map[string]uint64{}
+	}
+	l.sessions[node] = session
+}
+
+// newDoubt describes a bound copy of req with an unknown outcome. It returns nil if nothing can settle it.
+func newDoubt(req, bound *pb.Request, resp *pb.Response) *doubt {
+	w := bound.Command.Write
+	d := &doubt{shard: bound.Shard, session: bound.Session, arrived: resp.Session == bound.Session}
+	d.point, _ = shard.WritePoint(w)
+	switch {
+	case d.session != unknownSession:
+	case req.Command.Write.Token != 0:
+		return nil // a rival would take the caller's idempotency key, which makes a retry safe anyway
+	default:
+		d.rival = &pb.Write{Token: w.Token, Revisions: []*kvpb.KeyCondition{{Key: shard.Keys(w)[0], Revision: math.MaxUint64}}, Fingerprint: 1}
+	}
+	return d
+}
+
+func (l *ledger) add(d *doubt) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.doubts = append(l.doubts, d)
+	l.pending.Store(true)
+}
+
+// concerning returns the doubts that precede a request for a point. shard.EndPoint stands for all points.
+func (l *ledger) concerning(point uint64) []*doubt {
+	if !l.pending.Load() {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := point == shard.EndPoint || len(l.doubts) >= maxDoubts
+	return slices.DeleteFunc(slices.Clone(l.doubts), func(d *doubt) bool { return !all && d.point != point })
+}
+
+// coveredBy returns the doubts that a fence for d settles if it begins now.
+func (l *ledger) coveredBy(d *doubt) map[*doubt]bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	covered := map[*doubt]bool{d: true}
+	for _, other := range l.doubts {
+		if d.rival == nil && other.session == d.session && (other.arrived || !d.arrived) {
+			covered[other] = true
+		}
+	}
+	return covered
+}
+
+func (l *ledger) remove(settled map[*doubt]bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.doubts = slices.DeleteFunc(l.doubts, func(d *doubt) bool { return settled[d] })
+	l.pending.Store(len(l.doubts) > 0)
+}
+
+// settle returns when each failed write to a point of a shard has committed or never will.
+func (rt *router) settle(ctx context.Context, index uint32, point uint64) error {
+	l := &rt.ledgers[index]
+	for doubts := l.concerning(point); len(doubts) > 0; {
+		d := doubts[0]
+		covered := l.coveredBy(d)
+		fence := &pb.Request{Type: pb.Request_FENCE, Shard: index, Session: d.session, Arrived: d.arrived}
+		if d.rival != nil {
+			fence = &pb.Request{Type: pb.Request_COMMAND, Shard: index, Command: &pb.Command{Write: d.rival}}
+		}
+		if resp, err := rt.follow(ctx, &attempts{req: fence, fence: true}, d.point); resp == nil {
+			return err
+		}
+		l.remove(covered)
+		doubts = slices.DeleteFunc(doubts, func(d *doubt) bool { return covered[d] })
+	}
+	return nil
+}
