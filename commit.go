@@ -22,6 +22,7 @@ type Position = raftgroup.Position
 //   - Time is the log time, in UTC. It never decreases.
 //   - Session proposed the changes, or is the subject of a session event.
 //   - Position increases with every call.
+//   - Epoch and the method Serial give numbers that never repeat. See EpochObserver.
 //
 // See [github.com/copycat-replication/copycat/raftgroup/api.Commit].
 type Commit = raftgroup.Commit
@@ -70,7 +71,7 @@ type TimerHandler interface {
 }
 
 // Durable is a StateMachine that keeps its state in storage of its own, and resumes from there without
-// Restore and without an initial Capture. Each call of ApplyCommit, OnTimer and OnSession must store
+// Restore and without an initial Capture. Each call of ApplyCommit, OnTimer, OnSession and OnEpoch must store
 // Commit.Position atomically with its effect, or panic. Each effect then happens once, across crashes.
 //
 // Restore is still needed, for a copy that is new or older than its node's newest snapshot. It must erase
@@ -93,4 +94,20 @@ type Digester interface {
 	// StateDigest returns bytes that are equal exactly when two states are, such as a hash. Nil skips the
 	// comparison. It is called like Apply, once for each snapshot, and changes wait for it.
 	StateDigest() []byte
+}
+
+// Epoch is the part of a structure's history that follows a restore, a recovery or a re-creation. Its field
+// Floor is greater than all numbers of earlier histories. See
+// [github.com/copycat-replication/copycat/raftgroup/api.Epoch].
+type Epoch = raftgroup.Epoch
+
+// EpochObserver is a StateMachine whose numbers live on in other systems, such as fencing tokens or
+// revisions. After a restore, a recovery or a re-creation, Commit.First repeats numbers of the lost history.
+// Commit.Serial does not, and neither does a counter that continues from Commit.Epoch.Floor.
+//
+// The first such subscriber begins the epoch, before it proposes anything. That raises the structure to
+// feature level 2, so the epoch is postponed while any running node is older.
+type EpochObserver interface {
+	// OnEpoch reports that c.Epoch begins. It is called like Apply and must be as deterministic.
+	OnEpoch(c Commit)
 }

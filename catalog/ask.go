@@ -52,7 +52,11 @@ func living(structure id.Structure, rec Record) (Record, error) {
 // before, by its own log. Doing it again changes nothing. ErrUnknown says that
 // there is no such incarnation.
 func (s *Service) Delete(ctx context.Context, structure id.Structure, birth uint64) error {
-	res, err := s.command(ctx, deleteCommand{structure: structure, birth: birth})
+	return s.markDeleted(ctx, structure, birth, &raftgroup.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
+}
+
+func (s *Service) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *raftgroup.Leases) error {
+	res, err := s.command(ctx, deleteCommand{structure: structure, birth: birth, leases: leases})
 	if err == nil && res.Outcome == Unknown {
 		err = fmt.Errorf("structure %s, born at %d: %w", structure, birth, ErrUnknown)
 	}

@@ -124,10 +124,12 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		now, err = s.command(ctx, barrierCommand{b.structure})
 		rec, index = now.Record, now.Index
 	}
-	if err == nil && rec.Lives() && b.anew && s.hasEndedHere(rec) {
+	if err == nil && rec.Lives() && b.anew {
 		// Subscribers hear of a deletion before the catalog does.
-		if err = s.Delete(ctx, b.structure, rec.Incarnation.Birth); err == nil {
-			err = fmt.Errorf("%w: the life before has just ended", errNextAttempt)
+		if g := s.endedHere(rec); g != nil {
+			if err = s.markDeleted(ctx, b.structure, rec.Incarnation.Birth, s.endedLeases(g.LeaseTTL)); err == nil {
+				err = fmt.Errorf("%w: the life before has just ended", errNextAttempt)
+			}
 		}
 	}
 	if err != nil || rec.Lives() {
@@ -150,7 +152,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		}
 		return Record{}, false, fmt.Errorf("%w: %w", errNextAttempt, ErrNoNodes)
 	}
-	genesis := raftgroup.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options}
+	genesis := raftgroup.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options, Succession: rec.succession(b.reached)}
 	token, err := s.newToken(genesis, deferred)
 	if err != nil {
 		return Record{}, false, err

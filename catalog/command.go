@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Commands, snapshots and calls begin with a magic byte each, so that stray
@@ -53,6 +54,7 @@ type abandonCommand struct {
 type deleteCommand struct {
 	structure id.Structure
 	birth     uint64
+	leases    *raftgroup.Leases
 }
 
 type updateCommand struct {
@@ -115,7 +117,7 @@ func (c abandonCommand) proto() *catalogpb.Command {
 }
 
 func (c deleteCommand) proto() *catalogpb.Command {
-	return &catalogpb.Command{Delete: &catalogpb.Delete{Structure: c.structure[:], Birth: c.birth}}
+	return &catalogpb.Command{Delete: &catalogpb.Delete{Structure: c.structure[:], Birth: c.birth, Leases: c.leases.Encode()}}
 }
 
 func (c updateCommand) proto() *catalogpb.Command {
@@ -162,7 +164,7 @@ func decodeDelete(m *catalogpb.Delete) (command, error) {
 	if err == nil && m.Birth == 0 {
 		err = fmt.Errorf("%w: delete without a birth", ErrInvalid)
 	}
-	return deleteCommand{structure: s, birth: m.Birth}, err
+	return deleteCommand{structure: s, birth: m.Birth, leases: api.DecodeLeases(m.Leases)}, err
 }
 
 func decodeUpdate(m *catalogpb.UpdateMembers, version byte) (command, error) {

@@ -48,7 +48,7 @@ func (b *birth) deferredMembers(nodes []id.Node) map[id.Replica]id.Node {
 func seal(g raftgroup.Genesis) (raftgroup.Token, error) {
 	half := g.Token[len(g.Token)/2:]
 	clear(half)
-	g.Options = g.Options.WithDefaults()
+	g.Options, g.Succession = g.Options.WithDefaults(), nil // older builds do not hash it
 	data, err := encodeGenesis(g).Marshal()
 	sum := sha256.Sum256(data)
 	copy(half, sum[:])
@@ -70,7 +70,10 @@ func preparedMembers(g raftgroup.Genesis) map[id.Replica]id.Node {
 }
 
 func (r Record) genesis() raftgroup.Genesis {
-	return raftgroup.Genesis{Group: id.Group{Structure: r.Structure}, Members: r.Members, Options: r.Options, Token: r.Token}
+	return raftgroup.Genesis{
+		Group: id.Group{Structure: r.Structure}, Members: r.Members, Options: r.Options, Token: r.Token,
+		Succession: r.succession(r.Incarnation.Birth),
+	}
 }
 
 // defersTo reports whether a node has a deferred voter that is still a member, as far as the record says.

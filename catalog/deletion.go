@@ -54,10 +54,10 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 	defer cancel()
 	for {
 		attempt, done := s.tasks.Within(ctx, 2*s.cfg.CallTimeout)
-		err := s.cfg.Engine.EndGroup(attempt, structure, rec.Incarnation.Birth, rec.Nodes()...)
+		ttl, err := s.endGroup(attempt, rec)
 		done()
 		if err == nil {
-			break
+			return s.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
 		}
 		if s.ctx.Err() != nil {
 			return ErrClosed
@@ -73,17 +73,16 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 			return err
 		}
 	}
-	return s.Delete(ctx, structure, rec.Incarnation.Birth)
 }
 
-// hasEndedHere reports whether a replica here has applied the end of the life that a record tells of.
-func (s *Service) hasEndedHere(rec Record) bool {
+// endedHere returns the status of the replica here if it has applied the deletion of a record's group, or nil.
+func (s *Service) endedHere(rec Record) *raftgroup.GroupStatus {
 	for g := range s.cfg.Engine.Statuses() {
 		if g.Deleted && g.Group == rec.Group() {
-			return true
+			return g
 		}
 	}
-	return false
+	return nil
 }
 
 // endedGroup is a group that was deleted, and has a replica here.
@@ -173,11 +172,12 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool
 		if st.budget--; st.budget < 0 {
 			return false, nil
 		}
-		err := s.Delete(ctx, g.Group.Structure, g.Group.Incarnation.Birth)
+		leases := s.endedLeases(g.LeaseTTL)
+		err := s.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 		if errors.Is(err, ErrUnknown) {
 			// A rebuilt catalog that has lost the birth: it has to know both.
 			if err = s.Describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err == nil {
-				err = s.Delete(ctx, g.Group.Structure, g.Group.Incarnation.Birth)
+				err = s.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 			}
 		}
 		if err != nil {

@@ -124,7 +124,7 @@ func TestSkippedCommandsAreAskedAgain(t *testing.T) {
 			for nonce = range s.waiting {
 			}
 			s.mu.Unlock()
-			p, err := encodeCommand(deleteCommand{structure(1), 1}, nonce)
+			p, err := encodeCommand(deleteCommand{structure: structure(1), birth: 1}, nonce)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -218,7 +218,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 		behind, fresh := holders[0], holders[1]
 		for _, h := range holders {
 			born := mustCommit(t, h, create(5, 1, 0))
-			mustCommit(t, h, deleteCommand{structure(5), born.Index})
+			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born.Index})
 		}
 		next := create(5, 2, fresh.machine.Index())
 		next.strict, next.after = true, 1
@@ -236,7 +236,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 		if len(e.givenUp) > 0 {
 			t.Error("given up what was created anew")
 		}
-		mustCommit(t, fresh, deleteCommand{structure(5), again.Index})
+		mustCommit(t, fresh, deleteCommand{structure: structure(5), birth: again.Index})
 		if _, err := s.checkAwaited(structure(5)); err != nil || len(e.givenUp) != 1 {
 			t.Errorf("what is deleted: %v, given up %v", err, e.givenUp)
 		}
@@ -262,7 +262,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 		var born uint64
 		for _, h := range holders {
 			born = mustCommit(t, h, create(5, 1, 0)).Index
-			mustCommit(t, h, deleteCommand{structure(5), born})
+			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born})
 		}
 		next := create(5, 2, fresh.machine.Index())
 		next.strict, next.after = true, born
@@ -284,7 +284,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 			mustCommit(t, h, live)
 		}
 		rec, _ := fresh.machine.Record(structure(6))
-		mustCommit(t, fresh, deleteCommand{structure(6), rec.Incarnation.Birth})
+		mustCommit(t, fresh, deleteCommand{structure: structure(6), birth: rec.Incarnation.Birth})
 		engines[0].set(func() { engines[0].deaf = true })
 		ask("deleted", func() {
 			if _, err := s.Confirm(t.Context(), structure(6)); !errors.Is(err, ErrDeleted) {
@@ -308,12 +308,12 @@ func TestCreatedAnewByWhoIsBehind(t *testing.T) {
 		d.set(Incarnation, fresh.cfg.Node)
 		for _, h := range holders {
 			born := mustCommit(t, h, create(5, 1, 0))
-			mustCommit(t, h, deleteCommand{structure(5), born.Index})
+			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born.Index})
 		}
 		next := create(5, 2, fresh.machine.Index())
 		next.strict, next.after = true, 1
 		again := mustCommit(t, fresh, next)
-		mustCommit(t, fresh, deleteCommand{structure(5), again.Index})
+		mustCommit(t, fresh, deleteCommand{structure: structure(5), birth: again.Index})
 		engines[0].set(func() { engines[0].deaf = true })
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()

@@ -85,6 +85,7 @@ type Machine struct {
 type tombstone struct {
 	incarnation      id.Incarnation
 	deleted, follows uint64
+	leases           *raftgroup.Leases
 }
 
 type abandonment struct {
@@ -112,7 +113,7 @@ func (m *Machine) Record(s id.Structure) (Record, bool) {
 	if !ok {
 		return Record{}, false
 	}
-	return Record{Structure: s, Incarnation: t.incarnation, Deleted: t.deleted, Follows: t.follows}, true
+	return Record{Structure: s, Incarnation: t.incarnation, Deleted: t.deleted, Follows: t.follows, Leases: t.leases}, true
 }
 
 // put replaces the record of a structure.
@@ -123,7 +124,7 @@ func (m *Machine) put(r Record) {
 		return
 	}
 	delete(m.living, r.Structure)
-	m.deleted[r.Structure] = tombstone{incarnation: r.Incarnation, deleted: r.Deleted, follows: r.Follows}
+	m.deleted[r.Structure] = tombstone{incarnation: r.Incarnation, deleted: r.Deleted, follows: r.Follows, leases: r.Leases}
 }
 
 // Records is the number of structures, deleted ones included.
@@ -188,6 +189,7 @@ func (m *Machine) create(c createCommand) Outcome {
 	m.put(Record{
 		Structure: c.structure, Incarnation: id.Incarnation{Birth: m.index},
 		Token: c.token, Members: m.members.Share(c.members), Options: c.options, Follows: rec.Incarnation.Birth, // which is deleted, if there is one
+		Leases: rec.Leases,
 	})
 	return Created
 }
@@ -211,7 +213,7 @@ func (m *Machine) delete(c deleteCommand) Outcome {
 	if rec.Token != (raftgroup.Token{}) {
 		m.abandon(rec.Token)
 	}
-	rec.Deleted = m.index
+	rec.Deleted, rec.Leases = m.index, c.leases
 	m.put(rec)
 	return Deleted
 }

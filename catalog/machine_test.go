@@ -76,7 +76,7 @@ func TestMachineStory(t *testing.T) {
 	expect(create(1, 1, 0), Created, 3)                        // its retry
 	expect(create(1, 2, 2), Exists, 3)                         // the loser
 	expect(abandonCommand{structure(1), token(1)}, Created, 3) // a sweeper of the winner: start
-	expect(deleteCommand{structure(1), 4}, Unknown, 3)
+	expect(deleteCommand{structure: structure(1), birth: 4}, Unknown, 3)
 	hint := updateCommand{structure: structure(1), incarnation: id.Incarnation{Birth: 3}, asOf: 7, members: members(5)}
 	expect(hint, Updated, 3)
 	hint.asOf, hint.members = 6, members(1)
@@ -84,14 +84,14 @@ func TestMachineStory(t *testing.T) {
 	if r, _ := m.Record(structure(1)); len(r.Hint) != 5 || r.HintAsOf != 7 || len(r.Nodes()) != 5 {
 		t.Fatalf("an older hint replaced a newer one: %+v", r)
 	}
-	expect(deleteCommand{structure(1), 3}, Deleted, 3)
-	expect(deleteCommand{structure(1), 3}, Deleted, 3)
+	expect(deleteCommand{structure: structure(1), birth: 3}, Deleted, 3)
+	expect(deleteCommand{structure: structure(1), birth: 3}, Deleted, 3)
 	expect(create(1, 1, 0), Abandoned, 3) // a copy of the winner's Create must not bear a ghost
 	expect(create(1, 2, 2), Abandoned, 3) // nor one of the loser's
 	expect(hint, Deleted, 3)
 	expect(abandonCommand{structure(1), token(1)}, Abandoned, 3)
 	expect(create(1, 3, 14), Created, 16) // another life
-	expect(deleteCommand{structure(1), 3}, Deleted, 16)
+	expect(deleteCommand{structure: structure(1), birth: 3}, Deleted, 16)
 	if r, _ := m.Record(structure(1)); !r.Lives() {
 		t.Fatal("a late Delete of the first life ended the second")
 	}
@@ -120,7 +120,7 @@ func TestMachineRefusesMalformed(t *testing.T) {
 		t.Fatal(err)
 	}
 	cases := [][]byte{{}, {0}, {commandMagic}, {commandMagic, 0}, {commandMagic, 1}, {0x7f, 9, 9}, good[:len(good)-1], good[2:]}
-	for _, c := range []command{even, gap, twice, own, createCommand{structure: structure(2)}, deleteCommand{structure(1), 0}, abandonCommand{}} {
+	for _, c := range []command{even, gap, twice, own, createCommand{structure: structure(2)}, deleteCommand{structure: structure(1), birth: 0}, abandonCommand{}} {
 		data, err := encodeCommand(c, Nonce{})
 		if err != nil {
 			t.Fatal(err)
@@ -299,7 +299,7 @@ func TestMachineModel(t *testing.T) {
 				if b, ok := living[s]; ok && rapid.Bool().Draw(t, "exact") {
 					birth = b
 				}
-				res := apply(deleteCommand{structure(s), birth})
+				res := apply(deleteCommand{structure: structure(s), birth: birth})
 				if b, ok := living[s]; ok && b == birth {
 					if res.Outcome != Deleted {
 						t.Fatalf("delete came to %s", res.Outcome)

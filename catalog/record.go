@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // ID is the well-known ID of the catalog's own group. Its time is the first
@@ -30,11 +31,13 @@ type Record struct {
 	Members     map[id.Replica]id.Node // the first ones
 	Options     raftgroup.Options
 	// Deleted is the index of the deletion; 0 if the structure lives. Of a
-	// deleted structure only the ID, the incarnation and Follows are kept.
+	// deleted structure only the ID, the incarnation, Follows and Leases are kept.
 	Deleted uint64
 	// Follows is the birth of the deleted incarnation that the catalog knew when
 	// this one was created; 0 if it knew of none, or if that is not known any more.
 	Follows uint64
+	// Leases are those of the last deleted incarnation. Nil: none is known to outlast it.
+	Leases *raftgroup.Leases
 	// Hint is who the members are by now, as far as somebody said, as of
 	// HintAsOf in the group's own log. Nil: nobody did.
 	Hint     map[id.Replica]id.Node
@@ -91,6 +94,7 @@ func (r Record) Nodes() []id.Node {
 func (r Record) encode() *catalogpb.Record {
 	m := &catalogpb.Record{
 		Structure: r.Structure[:], Birth: r.Incarnation.Birth, Recovery: r.Incarnation.Recovery, Deleted: r.Deleted, Follows: r.Follows,
+		Leases: r.Leases.Encode(),
 	}
 	if r.Deleted != 0 {
 		return m
@@ -111,7 +115,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows}
+	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows, Leases: api.DecodeLeases(m.Leases)}
 	if r.Deleted != 0 {
 		return r, nil
 	}
@@ -190,7 +194,7 @@ func checkFirstMembers(members map[id.Replica]id.Node) error {
 func encodeGenesis(g raftgroup.Genesis) *grouppb.Genesis {
 	return &grouppb.Genesis{
 		Structure: g.Group.Structure[:], Members: encodeMembers(g.Members),
-		Options: g.Options.Encode(), Token: g.Token[:],
+		Options: g.Options.Encode(), Token: g.Token[:], Succession: g.Succession.Encode(),
 	}
 }
 
@@ -204,7 +208,7 @@ func decodeGenesis(m *grouppb.Genesis) (raftgroup.Genesis, error) {
 	if err != nil {
 		return raftgroup.Genesis{}, err
 	}
-	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options)}
+	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: api.DecodeSuccession(m.Succession)}
 	if g.Token, err = decodeToken(m.Token); err != nil {
 		return raftgroup.Genesis{}, err
 	}

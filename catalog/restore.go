@@ -17,9 +17,12 @@ type Seed struct {
 	commands [][]byte
 }
 
+// seedIndex is the index of a restored catalog after its first command, which marks it like a recovered one.
+const seedIndex = 1 + recoveryGap
+
 // Import stores a structure's export.
 func (s *Seed) Import(from io.Reader, structure id.Structure) (raftgroup.ExportInfo, error) {
-	index := uint64(len(s.commands))
+	index := seedIndex + uint64(len(s.commands))
 	genesis, info, err := s.Seeder.Import(from, id.Group{Structure: structure, Incarnation: id.Incarnation{Birth: index + 1}})
 	if err != nil {
 		return info, err
@@ -31,7 +34,13 @@ func (s *Seed) Import(from io.Reader, structure id.Structure) (raftgroup.ExportI
 }
 
 // Finish stores the catalog.
-func (s *Seed) Finish() error { return s.Seeder.Found(foundingGenesis(s.Node), s.commands) }
+func (s *Seed) Finish() error {
+	advance, err := encodeCommand(advanceCommand{by: recoveryGap}, Nonce{})
+	if err != nil {
+		return err
+	}
+	return s.Seeder.Found(foundingGenesis(s.Node), append([][]byte{advance}, s.commands...))
+}
 
 // Adopt is Create for a structure whose first replica was imported on this node.
 func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error {
@@ -52,6 +61,9 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 	}
 	s.holdToken(genesis.Token)
 	defer s.forgetToken(genesis.Token)
+	if err := replica.Outlast(rec.Leases); err != nil {
+		return err
+	}
 	if err := replica.Prepare(); err != nil {
 		return err
 	}

@@ -179,7 +179,7 @@ func TestCreatedAndDeletedUnheard(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, c := range []command{create, deleteCommand{structure(1), 1}} {
+		for _, c := range []command{create, deleteCommand{structure: structure(1), birth: 1}} {
 			data, err := encodeCommand(c, Nonce{}) // nobody here waits for these
 			if err != nil {
 				t.Fatal(err)

@@ -98,7 +98,7 @@ func TestSweepAsksAboutAll(t *testing.T) {
 		deleted := mustCommit(t, holder, create(lost+1, 1, 0)).Record.Group()
 		awaited := mustCommit(t, holder, create(lost+2, 2, 0)).Record.Group()
 		for _, g := range []id.Group{deleted, awaited} {
-			mustCommit(t, holder, deleteCommand{g.Structure, g.Incarnation.Birth})
+			mustCommit(t, holder, deleteCommand{structure: g.Structure, birth: g.Incarnation.Birth})
 		}
 		e.set(func() {
 			for i := range uint64(lost) {
@@ -136,7 +136,7 @@ func TestFailedRemovalIsNotDone(t *testing.T) {
 		holder := holders[0]
 		d.set(Incarnation, holder.cfg.Node)
 		g := mustCommit(t, holder, create(1, 1, 0)).Record.Group()
-		mustCommit(t, holder, deleteCommand{g.Structure, g.Incarnation.Birth})
+		mustCommit(t, holder, deleteCommand{structure: g.Structure, birth: g.Incarnation.Birth})
 		failed := errors.New("the disk has failed")
 		e.set(func() { e.refusal = failed })
 		if deleted, err := s.checkLeaderless(g); deleted || !errors.Is(err, failed) {

@@ -11,6 +11,9 @@ var ErrMalformedPosition = api.ErrMalformedPosition
 // Commit is the context of one call to a state machine. See [api.Commit] and copycat.Commit.
 type Commit = api.Commit
 
+// Epoch follows a restore, a recovery or a re-creation. See [api.Epoch].
+type Epoch = api.Epoch
+
 // SessionID identifies a session within its structure. See [api.SessionID].
 type SessionID = api.SessionID
 

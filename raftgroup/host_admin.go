@@ -44,12 +44,18 @@ func (h *Host) Alter(ctx context.Context, s id.Structure, change OptionsChange, 
 // The replicas are left to be removed (RemoveEnded). Doing it again changes
 // nothing. It goes on trying until the context ends; errors as for Alter.
 func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
-	req := &grouppb.DeleteRequest{Structure: s[:], Birth: birth}
-	err := h.askGroup(ctx, s, hints, wire.MethodDelete, req, &grouppb.DeleteResponse{})
+	_, err := h.EndGroupLeases(ctx, s, birth, hints...)
+	return err
+}
+
+// EndGroupLeases is EndGroup, and returns the longest TTL that an owner of a session may still rely on.
+func (h *Host) EndGroupLeases(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error) {
+	var resp grouppb.DeleteResponse
+	err := h.askGroup(ctx, s, hints, wire.MethodDelete, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &resp)
 	if err != nil && !errors.Is(err, ErrDeleted) {
-		return fmt.Errorf("delete structure %s, born at %d: %w", s, birth, err)
+		return 0, fmt.Errorf("delete structure %s, born at %d: %w", s, birth, err)
 	}
-	return nil
+	return time.Duration(resp.LeaseTtl), nil
 }
 
 // askGroup asks the leader of a structure's group, wherever it is.

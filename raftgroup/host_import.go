@@ -41,6 +41,16 @@ func (h *Host) Import(ctx context.Context, from io.Reader, s id.Structure) (*Imp
 	return &Imported{Genesis: b.Genesis, Info: info, host: h, stored: b}, nil
 }
 
+// Outlast records, before Prepare, the leases of the deleted structure that the replica replaces.
+func (i *Imported) Outlast(leases *Leases) error {
+	if leases == nil {
+		return nil
+	}
+	i.Genesis.Succession = &Succession{Shared: i.Genesis.Succession.Shared, Leases: leases}
+	i.stored.Genesis = i.Genesis
+	return i.stored.Commit()
+}
+
 // Prepare hands the replica to the host, with the effect and the errors of Host.Prepare.
 func (i *Imported) Prepare() error {
 	h := i.host

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -104,6 +105,7 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 		return wal.Update{}, Rebuild{}, fmt.Errorf("group %s: %w", genesis.Group, err)
 	}
 	genesis.Group.Incarnation = r.To
+	genesis.Succession = &Succession{Shared: st.LastIndex, Leases: leasesAtRecovery(genesis.Succession, how.At)}
 	u := wal.Update{Group: st.Group}
 	if u.Meta, err = wire.EncodeReplica(meta, genesis); err != nil {
 		return wal.Update{}, Rebuild{}, err
@@ -129,6 +131,15 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 	}
 	u.HardState = &raftpb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(st.LastIndex + uint64(len(u.Entries)))}
 	return u, r, nil
+}
+
+// leasesAtRecovery keeps the TTL of an earlier history whose leases may last still. The replica finds those of
+// its own history in its log.
+func leasesAtRecovery(earlier *Succession, at time.Time) *Leases {
+	if earlier != nil && earlier.Leases != nil && at.Sub(earlier.Leases.Ended) < lease.Bound(earlier.Leases.TTL) {
+		return &Leases{Ended: at, TTL: earlier.Leases.TTL}
+	}
+	return &Leases{Ended: at}
 }
 
 // addCommit adds a session that proposes one change, and ends.

@@ -18,6 +18,29 @@ type Commit struct {
 	Session SessionID
 	// Position increases with every call.
 	Position Position
+	// Epoch is zero until the structure's first epoch begins. See copycat.EpochObserver.
+	Epoch Epoch
+}
+
+// Serial is First, except that it continues from the floor of each epoch. The following changes count up
+// from it. In an EpochObserver it never repeats, so it can serve as a fencing token.
+func (c Commit) Serial() uint64 { return c.Epoch.Floor + c.First - c.Epoch.First }
+
+// Epoch is the part of a structure's history that follows a restore, a recovery or a re-creation.
+type Epoch struct {
+	// Floor is greater than all numbers of earlier histories, lost ones included. It is the log time at
+	// which the epoch began, in Unix microseconds.
+	Floor uint64
+	// First is Commit.First of the epoch's first change.
+	First uint64
+	// Shared is a log index. The calls for later entries, up to OnEpoch, were timers and session expiries that
+	// the replaced history did not have. No snapshot covers them, so OnEpoch may renumber their effects.
+	Shared uint64
+}
+
+// EpochObserver is an optional interface of a StateMachine. See copycat.EpochObserver.
+type EpochObserver interface {
+	OnEpoch(c Commit)
 }
 
 // SessionChange says what happened to a session.

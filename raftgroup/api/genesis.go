@@ -1,7 +1,10 @@
 package api
 
 import (
+	"time"
+
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
 // Token names one attempt at a birth.
@@ -13,4 +16,54 @@ type Genesis struct {
 	Members map[id.Replica]id.Node
 	Options Options
 	Token   Token
+	// Succession is nil unless the group replaces another history. It is shared and must not be changed.
+	Succession *Succession
+}
+
+// Succession describes the history that a restored, recovered or re-created group replaces.
+type Succession struct {
+	// Shared is the index of the last log entry that both histories have.
+	Shared uint64
+	// Leases is nil if no owner can still rely on a lease of the replaced history.
+	Leases *Leases
+}
+
+// Leases describes the sessions whose owners may not know yet that their history has ended.
+type Leases struct {
+	// Ended is a time after which none was renewed.
+	Ended time.Time
+	// TTL is the longest that is known. Zero means that none is.
+	TTL time.Duration
+}
+
+// Encode converts s, which may be nil, to its protobuf form.
+func (s *Succession) Encode() *grouppb.Succession {
+	if s == nil {
+		return nil
+	}
+	return &grouppb.Succession{Shared: s.Shared, Leases: s.Leases.Encode()}
+}
+
+// DecodeSuccession reverses Succession.Encode.
+func DecodeSuccession(m *grouppb.Succession) *Succession {
+	if m == nil {
+		return nil
+	}
+	return &Succession{Shared: m.Shared, Leases: DecodeLeases(m.Leases)}
+}
+
+// Encode converts l, which may be nil, to its protobuf form.
+func (l *Leases) Encode() *grouppb.Leases {
+	if l == nil {
+		return nil
+	}
+	return &grouppb.Leases{Ended: l.Ended.UnixNano(), Ttl: int64(l.TTL)}
+}
+
+// DecodeLeases reverses Leases.Encode.
+func DecodeLeases(m *grouppb.Leases) *Leases {
+	if m == nil {
+		return nil
+	}
+	return &Leases{Ended: time.Unix(0, m.Ended), TTL: time.Duration(m.Ttl)}
 }

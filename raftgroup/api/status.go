@@ -49,9 +49,10 @@ type GroupStatus struct {
 	Subscriptions int
 	Orphaned      bool // an earlier process of this node had a subscription, and this one has none yet
 	DiskFull      bool
-	Leaderless    bool // no leader is known, a learner has not heard of its leader for long, or the disk is full
-	QuorumLost    bool // no leader has been known for several election time-outs
-	Deleted       bool // the structure has ended; the replica waits to be removed
+	Leaderless    bool          // no leader is known, a learner has not heard of its leader for long, or the disk is full
+	QuorumLost    bool          // no leader has been known for several election time-outs
+	Deleted       bool          // the structure has ended; the replica waits to be removed
+	LeaseTTL      time.Duration // if Deleted: the longest TTL that an owner may still rely on
 	Options       Options
 	Quiet         bool      // it rests: nothing is to be done
 	Clock         time.Time // leader's clock as of the last applied entry

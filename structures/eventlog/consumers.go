@@ -12,7 +12,7 @@ import (
 const MaxConsumers = 1 << 16
 
 // SetOffset stores where a consumer continues: one past the last event that it has processed. The offset
-// may move backward, but not beyond Status.Next.
+// may move backward, but not beyond Status.Next. One from a lost history is a *TruncatedError.
 func (l *Log[T]) SetOffset(ctx context.Context, name string, offset uint64) error {
 	return l.changeConsumer(ctx, "set offset", eventlogpb.Command_SET_OFFSET, name, offset)
 }

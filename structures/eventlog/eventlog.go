@@ -1,4 +1,4 @@
-// Package eventlog is an append-only log with consecutive offsets, named consumers and retention by age and
+// Package eventlog is an append-only log with increasing offsets, named consumers and retention by age and
 // size. A change that returns an error has had no effect, unless the error matches
 // structures.ErrOutcomeUnknown. See docs/structures/eventlog.md.
 package eventlog

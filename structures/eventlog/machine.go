@@ -41,7 +41,8 @@ type result struct {
 type machine struct {
 	retention Retention
 	next      uint64
-	records   *btree.BTreeG[record] // consecutive, up to next
+	records   *btree.BTreeG[record] // consecutive up to next, except for gaps
+	gaps      base.Gaps
 	consumers *btree.BTreeG[consumer]
 	bytes     int64
 	sum       base.Digest
@@ -62,7 +63,17 @@ func newMachine() *machine {
 	}
 }
 
-func (m *machine) oldest() uint64 { return m.next - uint64(m.records.Len()) }
+func (m *machine) oldest() uint64 {
+	if r, ok := m.records.Min(); ok {
+		return r.offset
+	}
+	return m.next
+}
+
+// OnEpoch implements copycat.EpochObserver.
+func (m *machine) OnEpoch(c copycat.Commit) {
+	m.gaps, m.next = m.gaps.Skip(m.next, c.Epoch.Floor), max(m.next, c.Epoch.Floor)
+}
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	var cmd eventlogpb.Command
@@ -121,6 +132,9 @@ func (m *machine) setOffset(c consumer) error {
 	if c.offset > m.next {
 		return fmt.Errorf("%w: offset %d is beyond the next offset, %d", structures.ErrInvalid, c.offset, m.next)
 	}
+	if next, lost := m.gaps.Resolve(c.offset); lost {
+		return &TruncatedError{Offset: c.offset, Oldest: max(next, m.oldest())}
+	}
 	if m.consumers.Len() >= MaxConsumers && !m.consumers.Has(c) {
 		return fmt.Errorf("%w: %d consumers", structures.ErrFull, MaxConsumers)
 	}
@@ -159,8 +173,8 @@ const pageRecords = 64
 
 // page returns the first records from an offset up to, but excluding, end.
 func (m *machine) page(from, end uint64) (page []record, err error) {
-	if from < m.oldest() {
-		return nil, &TruncatedError{Offset: from, Oldest: m.oldest()}
+	if next, lost := m.gaps.Resolve(from); lost || next < m.oldest() {
+		return nil, &TruncatedError{Offset: from, Oldest: max(next, m.oldest())}
 	}
 	m.records.AscendRange(record{offset: from}, record{offset: end}, func(r record) bool {
 		page = append(page, r)
@@ -170,11 +184,12 @@ func (m *machine) page(from, end uint64) (page []record, err error) {
 }
 
 func (m *machine) Digest() base.Digest {
-	return m.sum + base.Hash("", nil, m.next, uint64(m.retention.MaxAge), uint64(m.retention.MaxBytes))
+	return m.sum + m.gaps.Digest() + base.Hash("", nil, m.next, uint64(m.retention.MaxAge), uint64(m.retention.MaxBytes))
 }
 
 func (m *machine) Capture() func(*base.Writer) error {
 	header := eventlogpb.Header{Oldest: m.oldest(), Next: m.next, Consumers: uint64(m.consumers.Len()), Retention: m.retention.encode()}
+	header.Gaps = m.gaps.Encode()
 	records, consumers := m.records.Clone(), m.consumers.Clone()
 	return func(w *base.Writer) error {
 		err := w.Write(&header)
@@ -195,7 +210,12 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 	if err := r.Read(&header); err != nil {
 		return nil, err
 	}
+	gaps, err := base.DecodeGaps(header.Gaps)
+	if err != nil {
+		return nil, err
+	}
 	restored := newMachine()
+	restored.gaps = gaps
 	restored.next, restored.retention = header.Oldest, decodeRetention(header.Retention)
 	restored.intended = restored.retention
 	for restored.next < header.Next {
@@ -204,6 +224,7 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 			return nil, err
 		}
 		restored.push(e.UnixNanos, e.Value)
+		restored.next, _ = gaps.Resolve(restored.next)
 	}
 	for range header.Consumers {
 		var c eventlogpb.Consumer

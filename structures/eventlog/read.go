@@ -12,16 +12,17 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// Oldest starts Read or Follow at the oldest retained event. The first event of a log has offset 1.
+// Oldest starts Read or Follow at the oldest retained event. The first event of a new log has offset 1.
 const Oldest uint64 = 0
 
-// ErrTruncated means that retention has dropped the event that a reader needs. See [TruncatedError].
+// ErrTruncated means that retention has dropped the event that a reader needs, or that the reader has
+// seen events that a restore, a recovery or a deletion has lost. See [TruncatedError].
 var ErrTruncated = errors.New("log is truncated")
 
 // TruncatedError says where a reader can continue. It matches [ErrTruncated].
 type TruncatedError struct {
 	Offset uint64 // the first event that the reader missed
-	Oldest uint64 // the oldest retained offset
+	Oldest uint64 // the oldest retained offset after it
 }
 
 // Error names both offsets.
@@ -89,9 +90,9 @@ func (l *Log[T]) scan(ctx context.Context, from uint64, level []copycat.ReadLeve
 			if err := ctx.Err(); err != nil || !visit(r) {
 				return err
 			}
-			from++
+			from = r.offset + 1
 		}
-		if from >= end {
+		if len(page) == 0 || from >= end {
 			return nil
 		}
 	}

@@ -10,14 +10,15 @@ var (
 	ErrNotFound = errors.New("key not found")
 	// ErrConflict means that a key did not have the required revision. Nothing was changed.
 	ErrConflict = errors.New("revision conflict")
-	// ErrCompacted means that a watch needs events that are no longer retained. See [CompactedError].
+	// ErrCompacted means that a watch needs events that are no longer retained, or has seen
+	// events that a restore, a recovery or a deletion has lost. See [CompactedError].
 	ErrCompacted = errors.New("revision is compacted")
 )
 
 // CompactedError ends a watch that starts or falls behind the retained history. It matches [ErrCompacted].
 type CompactedError struct {
 	Revision uint64 // the next revision that the watch needs
-	Oldest   uint64 // the oldest retained revision
+	Oldest   uint64 // the oldest retained revision after it
 }
 
 // Error names both revisions.

@@ -49,7 +49,7 @@ type Event[T any] struct {
 //
 // The loop may continue after structures.ErrDecode. Any other error is the last element, and comes only
 // between revisions: ctx's error, the reason why the handle stopped, or [ErrCompacted] if the watch is behind
-// the retained history. A slow loop delays nobody else.
+// the retained history or comes from one that a restore, a recovery or a deletion has lost. A slow loop delays nobody else.
 func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Event[T], error] {
 	if from == 0 {
 		_ = m.handle.View(func() { from = m.state.Revision + 1 }) // the loop reports a stopped handle
@@ -80,7 +80,12 @@ func (m *Map[T]) await(ctx context.Context, revision uint64) ([]kvstate.Event, e
 		return nil, err
 	}
 	var h kvstate.History
-	if err := m.handle.Wait(ctx, func() bool { h = m.state.History; return m.state.Revision >= revision }); err != nil {
+	err := m.handle.Wait(ctx, func() bool {
+		h = m.state.History
+		next, lost := h.Gaps.Resolve(revision)
+		return lost || m.state.Revision >= next
+	})
+	if err != nil {
 		return nil, err
 	}
 	return since(h, revision)
@@ -88,8 +93,12 @@ func (m *Map[T]) await(ctx context.Context, revision uint64) ([]kvstate.Event, e
 
 // since returns the events from a revision on.
 func since(h kvstate.History, revision uint64) ([]kvstate.Event, error) {
-	if len(h.Events) > 0 && revision < h.Events[0].Revision {
+	next, lost := h.Gaps.Resolve(revision)
+	if len(h.Events) > 0 && next < h.Events[0].Revision {
 		return nil, &CompactedError{Revision: revision, Oldest: h.Events[0].Revision}
+	}
+	if lost {
+		return nil, &CompactedError{Revision: revision, Oldest: next}
 	}
 	return h.Events[sort.Search(len(h.Events), func(i int) bool { return h.Events[i].Revision >= revision }):], nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/shard"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
 )
 
@@ -66,7 +67,7 @@ func (c Cursor) resolve(ctx context.Context, rt *router) (sequences []uint64, er
 			sequences[i] = h.GetSequence()
 		case sequences[i] > h.GetSequence():
 			return nil, fmt.Errorf("%w: it is ahead of shard %d", ErrBadCursor, i)
-		case sequences[i] < h.GetCompacted():
+		case !shard.Retains(h, sequences[i]):
 			return nil, fmt.Errorf("shard %d: %w", i, ErrCompacted)
 		}
 	}

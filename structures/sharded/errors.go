@@ -14,7 +14,8 @@ var (
 	ErrNotFound = kv.ErrNotFound
 	// ErrConflict means that a condition did not hold. Nothing changed.
 	ErrConflict = kv.ErrConflict
-	// ErrCompacted means that a watch needs events that a shard no longer retains.
+	// ErrCompacted means that a watch needs events that a shard no longer retains, or has seen
+	// events that a shard's recovery has lost.
 	ErrCompacted = kv.ErrCompacted
 	// ErrCrossShard means that the keys of a batch do not share a tag. Nothing changed.
 	ErrCrossShard = errors.New("a batch must stay within one shard: give all its keys the same {tag}")

@@ -32,7 +32,7 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 		return result{m.state, structures.ErrInvalid}
 	}
 	old := m.state
-	next := valuepb.State{Revision: old.Revision + 1, Value: cmd.Value, Count: cmd.Count}
+	next := valuepb.State{Revision: max(old.Revision+1, c.Epoch.Floor), Value: cmd.Value, Count: cmd.Count}
 	switch cmd.Op {
 	case valuepb.Command_SET:
 	case valuepb.Command_SET_IF_REVISION:

@@ -19,7 +19,7 @@ var ErrConflict = errors.New("comparison failed")
 // Entry is a value at one revision. Before the first write both fields are zero.
 type Entry[T any] struct {
 	Value    T
-	Revision uint64 // the number of writes so far
+	Revision uint64 // counts the writes, and jumps after a restore, a recovery or a re-creation
 }
 
 // Value is a handle on an atomic value. It is safe for concurrent use.

@@ -99,7 +99,7 @@ func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, api.Exp
 	if err != nil {
 		return nil, api.ExportInfo{}, err
 	}
-	genesis := api.Genesis{Group: group, Members: base.Members, Options: base.Options}
+	genesis := api.Genesis{Group: group, Members: base.Members, Options: base.Options, Succession: &api.Succession{Shared: d.head.LastIndex}}
 	if err := env.ReadRandom(genesis.Token[:]); err != nil {
 		return nil, api.ExportInfo{}, err
 	}

@@ -66,6 +66,7 @@ type Delivery struct {
 	Base     []byte
 	request  SnapshotRequest
 	Sessions []SessionEvent // of an entry of any kind
+	Epoch    bool           // the epoch of the cursor's state begins here
 }
 
 // Proposer is the session that proposed the payloads.
@@ -136,9 +137,9 @@ func (c *Cursor) Apply(e *raftpb.Entry) (Delivery, error) {
 	switch {
 	case !c.State.BaseSet || c.State.Deleted:
 	case !hadBase:
-		d.Sessions = c.State.InitialSessionEvents()
+		d.Sessions, d.Epoch = c.State.InitialSessionEvents(), c.State.Epoch != nil
 	case o.Kind != KindBatch:
-		d.Sessions = o.sessionEvents()
+		d.Sessions, d.Epoch = o.sessionEvents(), o.Kind == KindEpoch && o.OK
 	}
 	return d, nil
 }

@@ -17,5 +17,5 @@
 // termhistory.go.
 //
 // level.go has the feature level, and sessionevents.go the session events that state machines see.
-// fork.go rewrites a history for a restore.
+// fork.go rewrites a history for a restore, and epoch.go keeps its numbers from repeating.
 package grouplog

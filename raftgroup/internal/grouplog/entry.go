@@ -57,8 +57,9 @@ const (
 	KindFeatureLevel     Kind = 13
 	KindTick             Kind = 14
 	KindDigest           Kind = 15
+	KindEpoch            Kind = 16
 
-	lastKind = KindDigest
+	lastKind = KindEpoch
 )
 
 // Errors of the entry format.

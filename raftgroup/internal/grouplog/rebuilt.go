@@ -20,7 +20,7 @@ func (s *State) applyRebuilt(data []byte, o *Outcome) error {
 	if err != nil || m.Replica == 0 {
 		return fmt.Errorf("%w: rebuilt around replica %d: %w", ErrMalformedEntry, m.Replica, err)
 	}
-	o.Node, o.OK = node, true
+	o.Node, o.OK, o.EndedTTL = node, true, s.Sessions.LongestTTL()
 	for _, live := range s.Sessions.Sorted() {
 		if s.Sessions.end(live.ID) {
 			o.Ended = append(o.Ended, live.ID)

@@ -40,6 +40,7 @@ type State struct {
 	Deleted   bool
 	Level     Level
 	Digests   *divergence.Tally // nil until a copy has voted
+	Epoch     *Epoch            // nil until one has begun
 }
 
 // Announcement is the newest snapshot that the log knows.
@@ -75,6 +76,7 @@ type Outcome struct {
 	OK       bool // the record took effect
 	Repeated bool // the session that it opens lives already
 	Ended    []uint64
+	EndedTTL time.Duration // the longest of the sessions that a recovery has ended
 
 	Base     []byte
 	Intent   id.Replica
@@ -147,6 +149,8 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 		return s.applyLevel(data, clock, o)
 	case KindDigest:
 		return s.applyDigest(data, o)
+	case KindEpoch:
+		return s.applyEpoch(data, o)
 	case KindRebuilt:
 		return s.applyRebuilt(data, o)
 	}

@@ -58,7 +58,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if g.timing != nil {
 			g.timing.leases.Opened()
 		}
-	case grouplog.KindFeatureLevel:
+	case grouplog.KindFeatureLevel, grouplog.KindEpoch:
 		g.schedule() // subscriptions may be waiting for it
 	case grouplog.KindSessionClose, grouplog.KindSessionExpire:
 		if o.OK {

@@ -78,8 +78,9 @@ type Replica struct {
 	disk appender
 	tail tail // of the log, in bytes
 
-	sessions sessions
-	timing   *timing // nil until the group or a subscription needs a feature level
+	sessions   sessions
+	timing     *timing // nil until the group or a subscription needs a feature level
+	succession *succession
 
 	*activeState // nil between two steps of a replica that rests, most of the time
 	*leaderState // the same, of one that does not lead

@@ -182,7 +182,7 @@ type Delete struct{}
 // serve has the end of the structure committed.
 func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	if g.state != nil && g.state.Deleted {
-		reply(&grouppb.DeleteResponse{}, nil) // applied here, so it is committed, whoever leads
+		reply(&grouppb.DeleteResponse{LeaseTtl: int64(leaseTTL(g))}, nil) // applied here, so it is committed, whoever leads
 		return
 	}
 	if err := g.requireLeader(); err != nil {
@@ -190,7 +190,7 @@ func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		return
 	}
 	g.records.commitRecord(g, grouplog.KindDeleted, func(nonce [16]byte) wire.ProtoMessage { return &grouppb.Deleted{Nonce: nonce[:]} }, func(_ grouplog.Outcome, err error) {
-		reply(&grouppb.DeleteResponse{}, err)
+		reply(&grouppb.DeleteResponse{LeaseTtl: int64(leaseTTL(g))}, err)
 	})
 }
 
@@ -209,6 +209,7 @@ func (g *Replica) onDeleted() {
 
 // onRebuilt follows a rebuilding that stands in the log.
 func (g *Replica) onRebuilt(o *grouplog.Outcome) {
+	g.succession.noteEnded(o.EndedTTL)
 	for _, session := range o.Ended {
 		g.sessions.onSessionEnd(g, session)
 	}

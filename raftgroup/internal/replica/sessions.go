@@ -111,7 +111,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if g.rn == nil || g.failure != nil || ss.isClosing(g, sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
 		return
 	}
-	if g.state.Level < sub.Level() {
+	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted {
 		return // see requestLevel
 	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
@@ -174,6 +174,9 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
 	sub.prop.Opened(session, g.now)
 	sub.port.SessionReplaced()
+	if ttl := sub.Config().SessionTTL; ttl > 0 && sub.Level() > grouplog.LevelBase {
+		sub.port.HoldOff(g.now.Add(g.succession.holdOff(g, ttl)))
+	}
 	sub.port.OpenSession(g.host.Leases, g.key, session, sub.firstAsked)
 	ss.bySession[session] = sub
 	if err := sub.port.CheckSession(session, g.state.BaseSet); err != nil {

@@ -76,6 +76,9 @@ func (g *Replica) votes(r uint64) bool {
 func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Applied, st.Commits, st.Clock = g.state.Index, g.state.Commits, time.Unix(0, g.state.Clock)
 	st.Deleted, st.Options = g.state.Deleted, g.state.Options
+	if st.Deleted {
+		st.LeaseTTL = leaseTTL(g)
+	}
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.SnapshotError = g.snaps.fetchError()
 	st.Divergence = divergenceOf(g.state)

@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
 
-// The calls for one entry are, in order: OnTimer, OnSession for each event, and then Apply or Capture.
+// The calls for one entry are, in order: OnTimer, OnSession for each event, OnEpoch, and then Apply or Capture.
 // They depend only on the entry, the cursor's state and the machine's state. A snapshot holds both states,
 // so a restored copy gets the same calls as one that replayed the log.
 
@@ -17,6 +17,7 @@ type extensions struct {
 	applier  api.CommitApplier
 	observer api.SessionObserver
 	timers   api.TimerHandler
+	epochs   api.EpochObserver
 	durable  api.Durable
 	digester api.Digester
 }
@@ -25,6 +26,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.applier, _ = user.(api.CommitApplier)
 	x.observer, _ = user.(api.SessionObserver)
 	x.timers, _ = user.(api.TimerHandler)
+	x.epochs, _ = user.(api.EpochObserver)
 	x.durable, _ = user.(api.Durable)
 	x.digester, _ = user.(api.Digester)
 	return x
@@ -32,7 +34,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 
 // needsLevel reports whether the machine depends on anything that the first release lacks.
 func (x *extensions) needsLevel() bool {
-	return x.applier != nil || x.observer != nil || x.timers != nil
+	return x.applier != nil || x.observer != nil || x.timers != nil || x.epochs != nil
 }
 
 // position names a call for the entry that a state has applied last.
@@ -47,6 +49,7 @@ func (m *machine) commit(at *grouplog.State, e *grouplog.Delivery, call uint32, 
 		Time:     time.Unix(0, at.Clock).UTC(),
 		Session:  api.SessionID(session),
 		Position: m.position(at, call),
+		Epoch:    at.Epoch.Public(),
 	}
 }
 
@@ -63,7 +66,7 @@ func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
 	}
 	for i, event := range e.Sessions {
 		if m.observer == nil || m.broken != nil {
-			return
+			break
 		}
 		call := position.CallFirstSession + uint32(i)
 		if m.resume.covers(at.Index, call) {
@@ -72,11 +75,15 @@ func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
 		c := m.commit(at, e, call, event.Session)
 		_ = m.call("OnSession", func() error { m.observer.OnSession(c, sessionChange(event.Kind)); return nil })
 	}
+	if call := position.CallFirstSession + uint32(len(e.Sessions)); e.Epoch && m.epochs != nil && m.broken == nil && !m.resume.covers(at.Index, call) {
+		c := m.commit(at, e, call, 0)
+		_ = m.call("OnEpoch", func() error { m.epochs.OnEpoch(c); return nil })
+	}
 }
 
 // beginHistory is beginEntry for the base, once the machine has restored it.
 func (m *machine) beginHistory(at *grouplog.State) {
-	m.beginEntry(at, &grouplog.Delivery{Sessions: at.InitialSessionEvents()})
+	m.beginEntry(at, &grouplog.Delivery{Sessions: at.InitialSessionEvents(), Epoch: at.Epoch != nil})
 }
 
 // applyChanges calls ApplyCommit or Apply.

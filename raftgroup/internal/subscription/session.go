@@ -18,6 +18,7 @@ type sessionSlot struct {
 	lease    *lease.Lease
 	ended    error         // why no session follows; nil: one may
 	admitted bool          // the group has the feature level that the machine needs
+	holdOff  time.Time     // see Port.HoldOff
 	changed  chan struct{} // closed at the next change; nil while nobody waits
 }
 
@@ -57,6 +58,9 @@ func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
 		err := s.awaitSlot(ctx, func(t *sessionSlot) bool { l = t.lease; return l != nil && l.Err() == nil })
 		if err == nil && s.env.Tasks.Await(ctx, l.Settled()) != nil {
 			err = s.explainLeaderless(ctx.Err())
+		}
+		if err == nil {
+			err = s.awaitHoldOff(ctx, l)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("structure %s: wait for a session: %w", s.cfg.Structure, err)

@@ -13,6 +13,12 @@
 // A command is written in version 1 unless it needs version 2 ([Handle.ProposeV2]). A snapshot has the
 // newest version of the commands in it, so a structure that uses nothing new stays readable by older builds.
 //
+// # Numbers
+//
+// A number that callers see must not repeat after a restore, a recovery or a re-creation. A machine's
+// Commit.First is the engine's Commit.Serial, so tokens and IDs taken from it need nothing more. A counter of
+// the machine's own continues from Commit.Epoch.Floor. If cursors follow it, the machine records [Gaps] in OnEpoch.
+//
 // # Kinds
 //
 // The first subscriber's empty snapshot becomes the structure's base, which fixes the kind before any

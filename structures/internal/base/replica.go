@@ -14,7 +14,7 @@ import (
 )
 
 // Machine is a structure's deterministic state, whose commands have results of type R. It needs no lock
-// of its own. It may also implement copycat.TimerHandler and copycat.SessionObserver.
+// of its own. It may also implement copycat.TimerHandler, copycat.SessionObserver and copycat.EpochObserver.
 type Machine[R any] interface {
 	// Apply executes one protobuf command, whose number is c.First. It must skip a malformed command.
 	Apply(c copycat.Commit, command []byte) R
@@ -132,6 +132,7 @@ func (r *Replica[R]) Apply(first uint64, changes [][]byte) []any {
 // ApplyCommit implements copycat.CommitApplier. A result is an R, or nil for a command that was not applied.
 func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 	results := make([]any, len(changes))
+	c = renumber(c)
 	r.update(func() error {
 		for i, change := range changes {
 			version, command, err := r.format.open(change)
@@ -203,13 +204,13 @@ func (r *Replica[R]) NextDeadline() (deadline time.Time) {
 // OnTimer implements copycat.TimerHandler.
 func (r *Replica[R]) OnTimer(c copycat.Commit) {
 	if r.timers != nil {
-		r.update(func() error { r.timers.OnTimer(c); return nil })
+		r.update(func() error { r.timers.OnTimer(renumber(c)); return nil })
 	}
 }
 
 // OnSession implements copycat.SessionObserver.
 func (r *Replica[R]) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	if r.sessions != nil {
-		r.update(func() error { r.sessions.OnSession(c, change); return nil })
+		r.update(func() error { r.sessions.OnSession(renumber(c), change); return nil })
 	}
 }

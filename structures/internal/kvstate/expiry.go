@@ -57,6 +57,7 @@ func (m *Machine) NextDeadline() time.Time {
 
 // OnTimer implements copycat.TimerHandler.
 func (m *Machine) OnTimer(c copycat.Commit) {
+	m.noteCall(c)
 	if first, ok := m.deadlines.tree.Min(); ok {
 		m.expire(m.deadlines.between(first.by, c.Time.UnixNano()))
 	}
@@ -64,6 +65,7 @@ func (m *Machine) OnTimer(c copycat.Commit) {
 
 // OnSession implements copycat.SessionObserver.
 func (m *Machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
+	m.noteCall(c)
 	if change == copycat.SessionClosed || change == copycat.SessionExpired {
 		m.expire(m.sessions.between(c.Session, c.Session))
 	}

@@ -2,6 +2,8 @@ package kvstate
 
 import (
 	"slices"
+
+	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
 // The retention of a new map. It is stored with the map, so other defaults would not affect existing ones.
@@ -45,7 +47,8 @@ type History struct {
 	Events              []Event
 	Bytes               uint64
 	MaxEvents, MaxBytes uint64
-	dropped             uint64 // at most this many bytes of trimmed events are still pinned by the array
+	Gaps                base.Gaps // the revisions of lost histories
+	dropped             uint64    // at most this many bytes of trimmed events are still pinned by the array
 }
 
 func (h *History) add(e Event) {

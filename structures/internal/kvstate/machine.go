@@ -27,6 +27,8 @@ type Machine struct {
 	deadlines index[int64]
 	sessions  index[copycat.SessionID]
 	digest    base.Digest
+
+	calls []call // since the last command
 }
 
 // Outcome is the result of a command.
@@ -58,6 +60,7 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 
 // Execute applies a decoded command.
 func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
+	m.calls = nil
 	if slices.ContainsFunc(cmd.Writes, malformed) || !m.satisfies(cmd) {
 		return Outcome{Revision: m.Revision}
 	}
@@ -186,5 +189,5 @@ func (m *Machine) untrack(key string, r *Record) {
 // Digest implements base.Machine.
 func (m *Machine) Digest() base.Digest {
 	h := &m.History
-	return m.digest + base.Hash("", nil, m.Revision, uint64(len(h.Events)), h.Bytes, h.MaxEvents, h.MaxBytes)
+	return m.digest + h.Gaps.Digest() + base.Hash("", nil, m.Revision, uint64(len(h.Events)), h.Bytes, h.MaxEvents, h.MaxBytes)
 }

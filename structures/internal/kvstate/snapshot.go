@@ -14,6 +14,7 @@ func (m *Machine) Capture() func(*base.Writer) error {
 	header := &kvpb.Header{
 		Revision: m.Revision, Entries: uint64(entries.Len()), Events: uint64(len(events)),
 		Retention: &kvpb.Retention{Events: m.History.MaxEvents, Bytes: m.History.MaxBytes},
+		Gaps:      m.History.Gaps.Encode(),
 	}
 	return func(w *base.Writer) error {
 		if err := w.Write(header); err != nil {
@@ -46,9 +47,13 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	if err := from.Read(&header); err != nil {
 		return nil, fmt.Errorf("read header: %w", err)
 	}
+	gaps, err := base.DecodeGaps(header.Gaps)
+	if err != nil {
+		return nil, err
+	}
 	next := NewMachine()
 	next.Revision = header.Revision
-	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes()}
+	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes(), Gaps: gaps}
 	var entry kvpb.Entry
 	for range header.Entries {
 		if err := from.Read(&entry); err != nil {

@@ -26,7 +26,8 @@ type Machine struct {
 
 // state is what a shard adds to its map.
 type state struct {
-	sequence uint64 // the number of events so far
+	sequence uint64    // the number of events so far
+	gaps     base.Gaps // between the sequence numbers that callers see
 	receipts receipts
 	points   *btree.BTreeG[placed] // derived: the keys in the order of their points
 
@@ -114,9 +115,15 @@ func (m *Machine) NextDeadline() time.Time { return m.data.NextDeadline() }
 // OnTimer implements copycat.TimerHandler.
 func (m *Machine) OnTimer(c copycat.Commit) { m.data.OnTimer(c) }
 
+// OnEpoch implements copycat.EpochObserver.
+func (m *Machine) OnEpoch(c copycat.Commit) {
+	shared := m.sequence - m.data.BeginEpoch(c.Epoch)
+	m.gaps = m.gaps.Skip(m.gaps.Number(shared+1), c.Epoch.Floor)
+}
+
 // Digest implements base.Machine.
 func (m *Machine) Digest() base.Digest {
-	d := m.data.Digest() + m.receipts.digest +
+	d := m.data.Digest() + m.receipts.digest + m.gaps.Digest() +
 		base.Hash("outbox", m.outbox.data, m.sequence, uint64(m.progress.Layout), m.progress.Point, m.outbox.segment.GetEnd())
 	for source, point := range m.received {
 		d += base.Hash("source", m.staged[source], uint64(source), point)

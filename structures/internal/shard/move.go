@@ -42,7 +42,7 @@ func (m *Machine) freeze(f *pb.Freeze) {
 	m.mark(kvstate.Event{Kind: eventDeparture, Revision: m.data.Revision + 1})
 	data := base.Encode(&items)
 	m.outbox = outbox{data: data, entries: items.Entries, segment: &pb.Segment{
-		Source: m.index, Start: m.progress.Point, End: end, Bytes: uint64(len(data)), Revision: m.data.Revision, Sequence: m.sequence,
+		Source: m.index, Start: m.progress.Point, End: end, Bytes: uint64(len(data)), Revision: m.data.Revision, Sequence: m.Sequence(),
 	}}
 }
 

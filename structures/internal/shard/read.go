@@ -2,9 +2,11 @@ package shard
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
@@ -19,8 +21,14 @@ const (
 // Decides reports whether a request for the point would get another answer than MOVING.
 func (m *Machine) Decides(point uint64) bool { return m.locate(point) != pb.Code_MOVING }
 
-// Sequence returns the number of events so far.
-func (m *Machine) Sequence() uint64 { return m.sequence }
+// Sequence returns the sequence number that the next event follows.
+func (m *Machine) Sequence() uint64 { return m.sequenceAfter(m.sequence) }
+
+// sequenceAfter returns the greatest sequence number that covers only so many events.
+func (m *Machine) sequenceAfter(events uint64) uint64 { return m.gaps.Number(events+1) - 1 }
+
+// compacted returns the number of events that are no longer retained.
+func (m *Machine) compacted() uint64 { return m.sequence - uint64(len(m.data.History.Events)) }
 
 // Settled reports whether this copy has applied all moves among the first n shards.
 func (m *Machine) Settled(n uint32) bool {
@@ -40,7 +48,7 @@ func (m *Machine) Get(key []byte) *pb.Response {
 // Head describes the shard's history and moves.
 func (m *Machine) Head() *pb.Head {
 	h := &pb.Head{
-		Sequence: m.sequence, Compacted: m.sequence - uint64(len(m.data.History.Events)),
+		Sequence: m.Sequence(), Compacted: m.gaps.Number(m.compacted()), Gaps: m.gaps.Encode(),
 		Shards: m.progress.Layout, Received: slices.Clone(m.received), Keys: uint64(m.data.Entries.Len()),
 		Progress: new(m.progress), FrozenEnd: m.outbox.segment.GetEnd(),
 	}
@@ -58,22 +66,30 @@ func (m *Machine) Head() *pb.Head {
 // Events answers with the changes under a prefix and the arrivals that follow a sequence number.
 func (m *Machine) Events(prefix string, after uint64) *pb.Response {
 	h := m.Head()
-	if after < h.Compacted {
+	if !Retains(h, after) {
 		return &pb.Response{Code: pb.Code_COMPACTED}
 	}
-	events := m.data.History.Events[min(after, m.sequence)-h.Compacted:]
+	seen := m.gaps.Rank(min(after, math.MaxInt64)+1) - 1
+	events := m.data.History.Events[min(seen, m.sequence)-m.compacted():]
 	r, size := &pb.Response{Head: h}, 0
-	h.Sequence = after
 	for _, e := range events[:min(len(events), maxEventsExamined)] {
-		h.Sequence++
+		seen++
 		if out := export(e, prefix); out != nil {
-			out.Sequence, r.Events = h.Sequence, append(r.Events, out)
+			out.Sequence, r.Events = m.gaps.Number(seen), append(r.Events, out)
 			if size += out.Size(); size >= maxResponseBytes {
 				break
 			}
 		}
 	}
+	h.Sequence = m.sequenceAfter(seen)
 	return r
+}
+
+// Retains reports whether a shard has all events after a sequence number, and that number is of no lost history.
+func Retains(h *pb.Head, after uint64) bool {
+	gaps, err := base.DecodeGaps(h.GetGaps())
+	_, lost := gaps.Resolve(after + 1)
+	return err == nil && !lost && after >= h.GetCompacted()
 }
 
 // export returns nil for an event that a watcher of the prefix does not need.

@@ -16,7 +16,7 @@ func (m *Machine) Capture() func(*base.Writer) error {
 	data, queue, blobs := m.data.Capture(), m.receipts.queue, append([][]byte{m.outbox.data}, m.staged...)
 	header := &pb.Header{
 		Progress: new(m.progress), Sequence: m.sequence, Receipts: uint64(len(queue)),
-		Frozen: m.outbox.segment, Received: slices.Clone(m.received),
+		Frozen: m.outbox.segment, Received: slices.Clone(m.received), Gaps: m.gaps.Encode(),
 	}
 	for _, blob := range m.staged {
 		header.Staged = append(header.Staged, uint64(len(blob)))
@@ -61,6 +61,9 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	install()
 	data.Observe = m.observe
 	next := state{sequence: header.Sequence, points: newPoints(), progress: *header.Progress, received: header.Received}
+	if next.gaps, err = base.DecodeGaps(header.Gaps); err != nil {
+		return nil, err
+	}
 	for key := range data.Entries.Ascend(kvstate.Span{}) {
 		next.points.ReplaceOrInsert(placed{Point(key), key})
 	}

@@ -1,0 +1,39 @@
+package catalog
+
+import (
+	"context"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// succession describes the history that a structure created after r replaces, or is nil if there is none.
+// A catalog whose index has passed recoveryGap was recovered or restored, and may have lost any name.
+func (r Record) succession(index uint64) *raftgroup.Succession {
+	if r.Deleted == 0 && r.Follows == 0 && index < recoveryGap {
+		return nil
+	}
+	return &raftgroup.Succession{Leases: r.Leases}
+}
+
+// leaseReporter is an Engine that tells which leases outlast a deletion, as *raftgroup.Host does.
+type leaseReporter interface {
+	EndGroupLeases(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error)
+}
+
+// endGroup commits the end of a record's group, and returns the longest TTL of its sessions.
+func (s *Service) endGroup(ctx context.Context, rec Record) (time.Duration, error) {
+	if e, ok := s.cfg.Engine.(leaseReporter); ok {
+		return e.EndGroupLeases(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
+	}
+	return 0, s.cfg.Engine.EndGroup(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
+}
+
+// endedLeases describes the sessions of a group that has just ended. It is nil if none had a TTL.
+func (s *Service) endedLeases(ttl time.Duration) *raftgroup.Leases {
+	if ttl == 0 {
+		return nil
+	}
+	return &raftgroup.Leases{Ended: s.cfg.Clock.Now(), TTL: ttl}
+}

@@ -1,0 +1,90 @@
+package replica
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
+)
+
+// A restored, recovered or re-created group replaces a history whose numbers and leases live on elsewhere.
+// Its genesis says so. The offline tools write nothing else, since they cannot know which builds will run
+// the group. The running group begins an epoch when a subscriber needs one and no node is too old for it.
+
+const (
+	// upgradeCheck is how often a replica looks whether older nodes still prevent its epoch.
+	upgradeCheck = time.Second
+	// maxClockOffset is by how much the clock that dated a deletion or a recovery may be behind log time.
+	maxClockOffset = time.Minute
+)
+
+// succession is a replica's state for a genesis with a Succession. It is nil otherwise.
+type succession struct {
+	since     time.Time     // when this replica started, which is after the replaced history ended
+	ttl       time.Duration // the longest that is known of that history
+	level     levelRequest
+	proposing retry
+	blockedAt time.Time // when older nodes were last seen to prevent the epoch
+}
+
+func newSuccession(g *Replica) *succession {
+	replaced := g.genesis.Succession
+	if replaced == nil {
+		return nil
+	}
+	s := &succession{since: g.host.Clock.Now()}
+	if replaced.Leases != nil {
+		s.ttl = replaced.Leases.TTL
+	}
+	return s
+}
+
+// beginEpoch proposes the group's epoch if it is due, and reports whether it is worth waiting for.
+func (s *succession) beginEpoch(g *Replica) (pending bool) {
+	switch {
+	case s == nil || g.state.Epoch.BelongsTo(&g.genesis):
+		return false
+	case g.state.Level >= grouplog.Level2:
+		if g.lead != raft.None && s.proposing.isDue(g.now, g.host.TickInterval/2) {
+			s.proposing.tried(g.now)
+			proposeOrRetry(g, grouplog.KindEpoch, grouplog.BeginEpoch(&g.genesis))
+		}
+	case !s.blockedAt.IsZero() && g.now.Sub(s.blockedAt) < upgradeCheck:
+		return false
+	case g.host.ClusterLevel() < grouplog.Level2 || s.level.raise(g, grouplog.Level2) != nil:
+		s.blockedAt = g.now
+		return false
+	}
+	return true
+}
+
+// noteEnded records the longest TTL of the sessions that a recovery has ended.
+func (s *succession) noteEnded(ttl time.Duration) {
+	if s != nil {
+		s.ttl = max(s.ttl, ttl)
+	}
+}
+
+// holdOff returns for how long an owner may still rely on a lease of the replaced history. own stands in
+// for the TTLs that were lost with it. Each of the three bounds starts no earlier than that history ended.
+func (s *succession) holdOff(g *Replica, own time.Duration) time.Duration {
+	if s == nil || g.genesis.Succession.Leases == nil {
+		return 0
+	}
+	elapsed := max(g.now.Sub(s.since), time.Unix(0, g.state.Clock).Sub(g.genesis.Succession.Leases.Ended.Add(maxClockOffset)))
+	if e := g.state.Epoch; e.BelongsTo(&g.genesis) {
+		elapsed = max(elapsed, time.Duration(g.state.Clock-e.Clock))
+	}
+	return max(lease.Bound(max(s.ttl, own))-elapsed, 0)
+}
+
+// leaseTTL returns the longest TTL that an owner may rely on, in this history or in the one before.
+func leaseTTL(g *Replica) time.Duration {
+	ttl := g.state.Sessions.LongestTTL()
+	if s := g.succession; s.holdOff(g, 0) > 0 {
+		ttl = max(ttl, s.ttl)
+	}
+	return ttl
+}
