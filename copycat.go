@@ -300,5 +300,8 @@ type CopyCat interface {
 	// call it, and a provider. Calling it again does nothing, but waits for a call that is
 	// under way. The other nodes take the node for crashed, until it is back. One goroutine
 	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
+	//
+	// Sessions with a TTL expire at once, so that their locks pass on. Shutdown waits up to
+	// two seconds for that to commit.
 	Shutdown()
 }

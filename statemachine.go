@@ -140,6 +140,9 @@ func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 // subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
 // and a panic its own, without waiting until all that is committed is applied.
 // Not from within the state machine, or the function that Capture returns: it would wait for itself.
+//
+// If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end
+// of the session has committed. Without a quorum it stops waiting for that after five seconds and returns nil.
 func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }
 
 // RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.

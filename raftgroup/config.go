@@ -24,6 +24,9 @@ type Config struct {
 	Network           Network
 	Directory         Directory
 	Clock             Clock // its differences are what counts: it must not jump
+	// BootClock is like Clock, but also advances while the machine is suspended. The owners of sessions
+	// count their TTLs on it. Default Clock.
+	BootClock Clock
 	// Wall gives the time of day that a leader stamps on entries, and that a replica
 	// was made at. It may jump: nothing waits by it alone. Default Clock.Now.
 	Wall   func() time.Time

@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -127,7 +128,7 @@ func (h *Host) Tick() {
 func (h *Host) Step() bool { return h.rt.Step() }
 
 // Close ends all subscriptions and goroutines. Proposals that are not settled
-// are reported on their error channels first. It does not close the log store,
+// are reported on their error channels first, and sessions with a TTL expire. It does not close the log store,
 // the snapshot store or the network, and must be called before those are closed.
 func (h *Host) Close() error {
 	h.mu.Lock()
@@ -149,6 +150,9 @@ func (h *Host) Close() error {
 	}
 	for _, s := range subs {
 		<-s.Ended()
+	}
+	if started {
+		h.awaitClosedSessions(context.Background())
 	}
 	h.env.Wait()
 	for _, g := range h.registry.replicas() {

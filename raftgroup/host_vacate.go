@@ -98,6 +98,7 @@ func (h *Host) vacate(ctx context.Context) error {
 			return &VacateError{Left: h.Groups(), Also: h.Unsettled(), Err: err}
 		}
 	}
+	h.awaitClosedSessions(ctx)
 	asked, reported, turn, told := time.Time{}, h.env.Clock.Now(), 0, 0
 	for {
 		if h.isVacant() {

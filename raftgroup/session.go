@@ -58,6 +58,18 @@ func (h *Host) ExpireSessions(ctx context.Context) error {
 	return nil
 }
 
+// handOverWait bounds how long a host that stops waits for groups that may have lost their quorum.
+const handOverWait = 2 * time.Second
+
+// awaitClosedSessions lets the ends of this node's sessions commit, so that what they own passes on at once.
+func (h *Host) awaitClosedSessions(ctx context.Context) {
+	ctx, cancel := h.env.Tasks.Within(ctx, handOverWait)
+	defer cancel()
+	for _, g := range h.registry.replicas() {
+		g.AwaitClosed(ctx)
+	}
+}
+
 // KeepAlive implements replica.Registry.
 func (r replicaRegistry) KeepAlive(from id.Node, group id.Group, m *grouppb.KeepAlive) {
 	if g := r.host.registry.replica(group); g != nil && g.SharedStatus().IsLeader {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/bootclock"
 	"github.com/copycat-replication/copycat/internal/calls"
 	"github.com/copycat-replication/copycat/internal/certs"
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
@@ -152,7 +153,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
 		Cluster: func() id.Cluster { return n.Stores.Dir.Identity().Cluster },
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.Stores.Log, Snapshots: n.Stores.Snapshots,
-		Network: outbound{n.Transport}, Directory: &n.Peers, Clock: SystemClock{}, Logger: n.Log,
+		Network: outbound{n.Transport}, Directory: &n.Peers, Clock: SystemClock{}, BootClock: bootclock.New(), Logger: n.Log,
 		ObserveCommit: n.meters.Commit.Observe, ObserveApply: n.meters.Apply.Observe,
 		RTT: n.Transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Unhosted: n.unhosted,
 		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,

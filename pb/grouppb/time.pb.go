@@ -75,9 +75,10 @@ func (m *FeatureLevel) GetNodes() [][]byte {
 	return nil
 }
 
-// Advances log time to the entry's timestamp, and has no other effect.
+// Advances log time to the entry's timestamp, and has no other effect on the applied state.
 type Tick struct {
-	Deadline int64 `protobuf:"varint,1,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Deadline   int64            `protobuf:"varint,1,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Checkpoint *LeaseCheckpoint `protobuf:"bytes,2,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 }
 
 func (m *Tick) Reset()         { *m = Tick{} }
@@ -120,6 +121,118 @@ func (m *Tick) GetDeadline() int64 {
 	return 0
 }
 
+func (m *Tick) GetCheckpoint() *LeaseCheckpoint {
+	if m != nil {
+		return m.Checkpoint
+	}
+	return nil
+}
+
+// Tells the next leader which sessions are silent. It replaces the checkpoint before it.
+type LeaseCheckpoint struct {
+	Serial uint64     `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	Silent []*Silence `protobuf:"bytes,2,rep,name=silent,proto3" json:"silent,omitempty"`
+}
+
+func (m *LeaseCheckpoint) Reset()         { *m = LeaseCheckpoint{} }
+func (m *LeaseCheckpoint) String() string { return proto.CompactTextString(m) }
+func (*LeaseCheckpoint) ProtoMessage()    {}
+func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
+	return fileDescriptor_90df09c505bb527e, []int{2}
+}
+func (m *LeaseCheckpoint) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *LeaseCheckpoint) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_LeaseCheckpoint.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *LeaseCheckpoint) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_LeaseCheckpoint.Merge(m, src)
+}
+func (m *LeaseCheckpoint) XXX_Size() int {
+	return m.Size()
+}
+func (m *LeaseCheckpoint) XXX_DiscardUnknown() {
+	xxx_messageInfo_LeaseCheckpoint.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_LeaseCheckpoint proto.InternalMessageInfo
+
+func (m *LeaseCheckpoint) GetSerial() uint64 {
+	if m != nil {
+		return m.Serial
+	}
+	return 0
+}
+
+func (m *LeaseCheckpoint) GetSilent() []*Silence {
+	if m != nil {
+		return m.Silent
+	}
+	return nil
+}
+
+type Silence struct {
+	Session  uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Duration int64  `protobuf:"varint,2,opt,name=duration,proto3" json:"duration,omitempty"`
+}
+
+func (m *Silence) Reset()         { *m = Silence{} }
+func (m *Silence) String() string { return proto.CompactTextString(m) }
+func (*Silence) ProtoMessage()    {}
+func (*Silence) Descriptor() ([]byte, []int) {
+	return fileDescriptor_90df09c505bb527e, []int{3}
+}
+func (m *Silence) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Silence) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Silence.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Silence) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Silence.Merge(m, src)
+}
+func (m *Silence) XXX_Size() int {
+	return m.Size()
+}
+func (m *Silence) XXX_DiscardUnknown() {
+	xxx_messageInfo_Silence.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Silence proto.InternalMessageInfo
+
+func (m *Silence) GetSession() uint64 {
+	if m != nil {
+		return m.Session
+	}
+	return 0
+}
+
+func (m *Silence) GetDuration() int64 {
+	if m != nil {
+		return m.Duration
+	}
+	return 0
+}
+
 // Asks for the receiver's time of day. The reply repeats the request and adds wall.
 type ClockProbe struct {
 	Incarnation uint64 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -131,7 +244,7 @@ func (m *ClockProbe) Reset()         { *m = ClockProbe{} }
 func (m *ClockProbe) String() string { return proto.CompactTextString(m) }
 func (*ClockProbe) ProtoMessage()    {}
 func (*ClockProbe) Descriptor() ([]byte, []int) {
-	return fileDescriptor_90df09c505bb527e, []int{2}
+	return fileDescriptor_90df09c505bb527e, []int{4}
 }
 func (m *ClockProbe) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -188,13 +301,14 @@ type KeepAlive struct {
 	Recovery  uint32   `protobuf:"varint,3,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	Sessions  []uint64 `protobuf:"varint,4,rep,packed,name=sessions,proto3" json:"sessions,omitempty"`
 	Sent      int64    `protobuf:"varint,5,opt,name=sent,proto3" json:"sent,omitempty"`
+	Applied   uint64   `protobuf:"varint,6,opt,name=applied,proto3" json:"applied,omitempty"`
 }
 
 func (m *KeepAlive) Reset()         { *m = KeepAlive{} }
 func (m *KeepAlive) String() string { return proto.CompactTextString(m) }
 func (*KeepAlive) ProtoMessage()    {}
 func (*KeepAlive) Descriptor() ([]byte, []int) {
-	return fileDescriptor_90df09c505bb527e, []int{3}
+	return fileDescriptor_90df09c505bb527e, []int{5}
 }
 func (m *KeepAlive) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -258,6 +372,13 @@ func (m *KeepAlive) GetSent() int64 {
 	return 0
 }
 
+func (m *KeepAlive) GetApplied() uint64 {
+	if m != nil {
+		return m.Applied
+	}
+	return 0
+}
+
 type KeepAlives struct {
 	Groups []*KeepAlive `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 }
@@ -266,7 +387,7 @@ func (m *KeepAlives) Reset()         { *m = KeepAlives{} }
 func (m *KeepAlives) String() string { return proto.CompactTextString(m) }
 func (*KeepAlives) ProtoMessage()    {}
 func (*KeepAlives) Descriptor() ([]byte, []int) {
-	return fileDescriptor_90df09c505bb527e, []int{4}
+	return fileDescriptor_90df09c505bb527e, []int{6}
 }
 func (m *KeepAlives) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -305,6 +426,8 @@ func (m *KeepAlives) GetGroups() []*KeepAlive {
 func init() {
 	proto.RegisterType((*FeatureLevel)(nil), "copycat.pb.group.FeatureLevel")
 	proto.RegisterType((*Tick)(nil), "copycat.pb.group.Tick")
+	proto.RegisterType((*LeaseCheckpoint)(nil), "copycat.pb.group.LeaseCheckpoint")
+	proto.RegisterType((*Silence)(nil), "copycat.pb.group.Silence")
 	proto.RegisterType((*ClockProbe)(nil), "copycat.pb.group.ClockProbe")
 	proto.RegisterType((*KeepAlive)(nil), "copycat.pb.group.KeepAlive")
 	proto.RegisterType((*KeepAlives)(nil), "copycat.pb.group.KeepAlives")
@@ -313,30 +436,36 @@ func init() {
 func init() { proto.RegisterFile("pb/grouppb/time.proto", fileDescriptor_90df09c505bb527e) }
 
 var fileDescriptor_90df09c505bb527e = []byte{
-	// 354 bytes of a gzipped FileDescriptorProto
-	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x5c, 0x91, 0xb1, 0x6a, 0xeb, 0x30,
-	0x14, 0x86, 0xe3, 0xd8, 0x09, 0x37, 0x4a, 0x02, 0x17, 0x71, 0x2f, 0x98, 0x7b, 0x8b, 0x31, 0x9e,
-	0xbc, 0xd4, 0xa6, 0xcd, 0xd6, 0x2d, 0x2d, 0x74, 0x49, 0x87, 0x22, 0x4a, 0x87, 0x6e, 0xb6, 0x72,
-	0x48, 0x44, 0x14, 0x4b, 0x48, 0x72, 0x4a, 0x9e, 0xa1, 0x4b, 0x1f, 0xab, 0x63, 0xc6, 0x8e, 0x25,
-	0x79, 0x91, 0x22, 0x39, 0x75, 0x4a, 0xb7, 0xf3, 0x7f, 0xe7, 0xe8, 0xe7, 0xd7, 0x39, 0xe8, 0xaf,
-	0x2c, 0xf3, 0x85, 0x12, 0xb5, 0x94, 0x65, 0x6e, 0xd8, 0x1a, 0x32, 0xa9, 0x84, 0x11, 0xf8, 0x37,
-	0x15, 0x72, 0x4b, 0x0b, 0x93, 0xc9, 0x32, 0x73, 0xed, 0xe4, 0x0a, 0x8d, 0x6e, 0xa1, 0x30, 0xb5,
-	0x82, 0x3b, 0xd8, 0x00, 0xc7, 0x7f, 0x50, 0x8f, 0xdb, 0x22, 0xf4, 0x62, 0x2f, 0x1d, 0x93, 0x46,
-	0x58, 0x5a, 0x89, 0x39, 0xe8, 0xb0, 0x1b, 0xfb, 0xe9, 0x88, 0x34, 0x22, 0x49, 0x50, 0xf0, 0xc0,
-	0xe8, 0x0a, 0xff, 0x43, 0xbf, 0xe6, 0x50, 0xcc, 0x39, 0xab, 0xc0, 0x3d, 0xf3, 0x49, 0xab, 0x93,
-	0x47, 0x84, 0x6e, 0xb8, 0xa0, 0xab, 0x7b, 0x25, 0x4a, 0xc0, 0x31, 0x1a, 0xb2, 0x8a, 0x16, 0xaa,
-	0x2a, 0x0c, 0x13, 0x95, 0x1b, 0x0e, 0xc8, 0x77, 0x84, 0x31, 0x0a, 0x34, 0x54, 0x26, 0xec, 0x3a,
-	0x1f, 0x57, 0x5b, 0xf6, 0x5c, 0x70, 0x1e, 0xfa, 0x0d, 0xb3, 0x75, 0xf2, 0xe2, 0xa1, 0xc1, 0x0c,
-	0x40, 0x4e, 0x39, 0xdb, 0x00, 0x3e, 0x43, 0x03, 0x6d, 0x54, 0x4d, 0xed, 0x3f, 0x9c, 0xeb, 0x88,
-	0x9c, 0x80, 0x4d, 0x5f, 0x32, 0x65, 0x96, 0xce, 0x34, 0x20, 0x8d, 0xb0, 0xa9, 0x15, 0x50, 0xb1,
-	0x01, 0xb5, 0x75, 0xce, 0x63, 0xd2, 0x6a, 0xdb, 0xd3, 0xa0, 0x35, 0x13, 0x95, 0x0e, 0x83, 0xd8,
-	0x4f, 0x03, 0xd2, 0xea, 0x36, 0x61, 0xef, 0x94, 0x30, 0x99, 0x22, 0xd4, 0x86, 0xd1, 0x78, 0x82,
-	0xfa, 0x6e, 0xb9, 0x3a, 0xf4, 0x62, 0x3f, 0x1d, 0x5e, 0xfe, 0xcf, 0x7e, 0xae, 0x3d, 0x6b, 0xa7,
-	0xc9, 0x71, 0xf4, 0x7a, 0xf6, 0xb6, 0x8f, 0xbc, 0xdd, 0x3e, 0xf2, 0x3e, 0xf6, 0x91, 0xf7, 0x7a,
-	0x88, 0x3a, 0xbb, 0x43, 0xd4, 0x79, 0x3f, 0x44, 0x9d, 0xa7, 0x8b, 0x05, 0x33, 0xcb, 0xba, 0xcc,
-	0xa8, 0x58, 0xe7, 0x47, 0xa3, 0x73, 0x05, 0x92, 0x33, 0xea, 0x56, 0xf6, 0xc5, 0xf2, 0xd3, 0xc9,
-	0xcb, 0xbe, 0x3b, 0xf7, 0xe4, 0x33, 0x00, 0x00, 0xff, 0xff, 0x7f, 0x82, 0x6a, 0xa7, 0x07, 0x02,
-	0x00, 0x00,
+	// 454 bytes of a gzipped FileDescriptorProto
+	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x64, 0x52, 0x3d, 0x6f, 0xdb, 0x30,
+	0x10, 0xb5, 0x2c, 0x45, 0x6e, 0xce, 0x0e, 0x5a, 0x10, 0x6d, 0xa1, 0x7e, 0x40, 0x50, 0x35, 0x69,
+	0xa9, 0x8c, 0x24, 0x5b, 0x97, 0xc2, 0x0d, 0xd0, 0x25, 0x19, 0x0a, 0xb6, 0xe8, 0x50, 0x74, 0x91,
+	0xe8, 0x43, 0x4c, 0x98, 0x11, 0x09, 0x52, 0x72, 0x91, 0x7f, 0xd1, 0x3f, 0xd1, 0xff, 0xd2, 0x31,
+	0x63, 0xc7, 0xc2, 0xfe, 0x23, 0x01, 0x29, 0x46, 0x31, 0x92, 0x8d, 0xef, 0xdd, 0xe3, 0xe3, 0xbb,
+	0x3b, 0xc2, 0x0b, 0x55, 0xcf, 0x2f, 0xb5, 0xec, 0x94, 0xaa, 0xe7, 0x2d, 0xbf, 0xc2, 0x52, 0x69,
+	0xd9, 0x4a, 0xf2, 0x8c, 0x49, 0x75, 0xcd, 0xaa, 0xb6, 0x54, 0x75, 0xe9, 0xca, 0xf9, 0x07, 0x98,
+	0x7d, 0xc6, 0xaa, 0xed, 0x34, 0x5e, 0xe0, 0x06, 0x05, 0x79, 0x0e, 0x07, 0xc2, 0x1e, 0x92, 0x20,
+	0x0b, 0x8a, 0x23, 0xda, 0x03, 0xcb, 0x36, 0x72, 0x89, 0x26, 0x19, 0x67, 0x61, 0x31, 0xa3, 0x3d,
+	0xc8, 0x11, 0xa2, 0x6f, 0x9c, 0xad, 0xc9, 0x6b, 0x78, 0xb2, 0xc4, 0x6a, 0x29, 0x78, 0x83, 0xee,
+	0x5a, 0x48, 0x07, 0x4c, 0x16, 0x00, 0x6c, 0x85, 0x6c, 0xad, 0x24, 0x6f, 0xda, 0x64, 0x9c, 0x05,
+	0xc5, 0xf4, 0xe4, 0x5d, 0xf9, 0x30, 0x46, 0x79, 0x81, 0x95, 0xc1, 0xb3, 0x41, 0x48, 0xf7, 0x2e,
+	0xe5, 0x3f, 0xe1, 0xe9, 0x83, 0x32, 0x79, 0x09, 0xb1, 0x41, 0xcd, 0xab, 0x3e, 0x66, 0x44, 0x3d,
+	0x22, 0xc7, 0x10, 0x1b, 0x2e, 0xd0, 0xbd, 0x14, 0x16, 0xd3, 0x93, 0x57, 0x8f, 0x5f, 0xfa, 0x6a,
+	0xeb, 0x0c, 0xa9, 0x17, 0xe6, 0x1f, 0x61, 0xe2, 0x29, 0x92, 0xc0, 0xc4, 0xa0, 0x31, 0x5c, 0x36,
+	0xde, 0xf6, 0x0e, 0xba, 0x0e, 0x3b, 0x5d, 0xb5, 0xb6, 0x34, 0xf6, 0x1d, 0x7a, 0x9c, 0x7f, 0x07,
+	0x38, 0x13, 0x92, 0xad, 0xbf, 0x68, 0x59, 0x23, 0xc9, 0x60, 0xca, 0x1b, 0x56, 0xe9, 0xa6, 0x17,
+	0xf7, 0x3e, 0xfb, 0x14, 0x21, 0x10, 0x19, 0xf4, 0xb3, 0x08, 0xa9, 0x3b, 0x5b, 0xee, 0x57, 0x25,
+	0x44, 0x12, 0xf6, 0x9c, 0x3d, 0xe7, 0x7f, 0x02, 0x38, 0x3c, 0x47, 0x54, 0x0b, 0xc1, 0x37, 0x48,
+	0xde, 0xc2, 0xa1, 0x69, 0x75, 0xc7, 0xec, 0xa6, 0x9c, 0xeb, 0x8c, 0xde, 0x13, 0x76, 0x3f, 0x35,
+	0xd7, 0xed, 0xca, 0x99, 0x46, 0xb4, 0x07, 0x36, 0xb5, 0x46, 0x26, 0x37, 0xa8, 0xaf, 0x9d, 0xf3,
+	0x11, 0x1d, 0xb0, 0xad, 0xf9, 0xe6, 0x4c, 0x12, 0x65, 0x61, 0x11, 0xd1, 0x01, 0x0f, 0x09, 0x0f,
+	0xf6, 0x12, 0x26, 0x30, 0xa9, 0x94, 0x12, 0x1c, 0x97, 0x49, 0xdc, 0xcf, 0xc6, 0xc3, 0x7c, 0x01,
+	0x30, 0xc4, 0x34, 0xe4, 0x14, 0x62, 0x37, 0x67, 0x93, 0x04, 0x6e, 0x03, 0x6f, 0x1e, 0x6f, 0x60,
+	0x50, 0x53, 0x2f, 0xfd, 0x74, 0xfe, 0x77, 0x9b, 0x06, 0x37, 0xdb, 0x34, 0xf8, 0xbf, 0x4d, 0x83,
+	0xdf, 0xbb, 0x74, 0x74, 0xb3, 0x4b, 0x47, 0xff, 0x76, 0xe9, 0xe8, 0xc7, 0xf1, 0x25, 0x6f, 0x57,
+	0x5d, 0x5d, 0x32, 0x79, 0x35, 0xf7, 0x46, 0xef, 0x35, 0x2a, 0xc1, 0x99, 0x1b, 0xe6, 0x1d, 0x37,
+	0xbf, 0xff, 0xee, 0x75, 0xec, 0xbe, 0xfa, 0xe9, 0x6d, 0x00, 0x00, 0x00, 0xff, 0xff, 0x86, 0xaa,
+	0x56, 0x9a, 0x03, 0x03, 0x00, 0x00,
 }
 
 func (m *FeatureLevel) Marshal() (dAtA []byte, err error) {
@@ -396,8 +525,95 @@ func (m *Tick) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Checkpoint != nil {
+		{
+			size, err := m.Checkpoint.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintTime(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x12
+	}
 	if m.Deadline != 0 {
 		i = encodeVarintTime(dAtA, i, uint64(m.Deadline))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *LeaseCheckpoint) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *LeaseCheckpoint) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *LeaseCheckpoint) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if len(m.Silent) > 0 {
+		for iNdEx := len(m.Silent) - 1; iNdEx >= 0; iNdEx-- {
+			{
+				size, err := m.Silent[iNdEx].MarshalToSizedBuffer(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = encodeVarintTime(dAtA, i, uint64(size))
+			}
+			i--
+			dAtA[i] = 0x12
+		}
+	}
+	if m.Serial != 0 {
+		i = encodeVarintTime(dAtA, i, uint64(m.Serial))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Silence) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Silence) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Silence) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Duration != 0 {
+		i = encodeVarintTime(dAtA, i, uint64(m.Duration))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.Session != 0 {
+		i = encodeVarintTime(dAtA, i, uint64(m.Session))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -462,26 +678,31 @@ func (m *KeepAlive) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Applied != 0 {
+		i = encodeVarintTime(dAtA, i, uint64(m.Applied))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Sent != 0 {
 		i = encodeVarintTime(dAtA, i, uint64(m.Sent))
 		i--
 		dAtA[i] = 0x28
 	}
 	if len(m.Sessions) > 0 {
-		dAtA2 := make([]byte, len(m.Sessions)*10)
-		var j1 int
+		dAtA3 := make([]byte, len(m.Sessions)*10)
+		var j2 int
 		for _, num := range m.Sessions {
 			for num >= 1<<7 {
-				dAtA2[j1] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA3[j2] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j1++
+				j2++
 			}
-			dAtA2[j1] = uint8(num)
-			j1++
+			dAtA3[j2] = uint8(num)
+			j2++
 		}
-		i -= j1
-		copy(dAtA[i:], dAtA2[:j1])
-		i = encodeVarintTime(dAtA, i, uint64(j1))
+		i -= j2
+		copy(dAtA[i:], dAtA3[:j2])
+		i = encodeVarintTime(dAtA, i, uint64(j2))
 		i--
 		dAtA[i] = 0x22
 	}
@@ -580,6 +801,43 @@ func (m *Tick) Size() (n int) {
 	if m.Deadline != 0 {
 		n += 1 + sovTime(uint64(m.Deadline))
 	}
+	if m.Checkpoint != nil {
+		l = m.Checkpoint.Size()
+		n += 1 + l + sovTime(uint64(l))
+	}
+	return n
+}
+
+func (m *LeaseCheckpoint) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Serial != 0 {
+		n += 1 + sovTime(uint64(m.Serial))
+	}
+	if len(m.Silent) > 0 {
+		for _, e := range m.Silent {
+			l = e.Size()
+			n += 1 + l + sovTime(uint64(l))
+		}
+	}
+	return n
+}
+
+func (m *Silence) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Session != 0 {
+		n += 1 + sovTime(uint64(m.Session))
+	}
+	if m.Duration != 0 {
+		n += 1 + sovTime(uint64(m.Duration))
+	}
 	return n
 }
 
@@ -626,6 +884,9 @@ func (m *KeepAlive) Size() (n int) {
 	}
 	if m.Sent != 0 {
 		n += 1 + sovTime(uint64(m.Sent))
+	}
+	if m.Applied != 0 {
+		n += 1 + sovTime(uint64(m.Applied))
 	}
 	return n
 }
@@ -796,6 +1057,233 @@ func (m *Tick) Unmarshal(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Deadline |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthTime
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthTime
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Checkpoint == nil {
+				m.Checkpoint = &LeaseCheckpoint{}
+			}
+			if err := m.Checkpoint.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipTime(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthTime
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *LeaseCheckpoint) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowTime
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: LeaseCheckpoint: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: LeaseCheckpoint: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Serial", wireType)
+			}
+			m.Serial = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Serial |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Silent", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthTime
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthTime
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Silent = append(m.Silent, &Silence{})
+			if err := m.Silent[len(m.Silent)-1].Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipTime(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthTime
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Silence) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowTime
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Silence: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Silence: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Session", wireType)
+			}
+			m.Session = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Session |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Duration", wireType)
+			}
+			m.Duration = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Duration |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -1120,6 +1608,25 @@ func (m *KeepAlive) Unmarshal(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Sent |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Applied", wireType)
+			}
+			m.Applied = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowTime
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Applied |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -158,4 +158,16 @@ var bugs = []bug{
 		edits: []edit{{"raftgroup/internal/subscription/direct.go", `d.ready = got.Payloads[i:]`, `d.ready = nil`}},
 		units: []string{"raftgroup/internal/subscription"}, sim: true,
 	},
+	{
+		name:  "renew an expiring session",
+		why:   "a leader acknowledges a keep-alive although the session's expiry is in its log",
+		edits: []edit{{"raftgroup/internal/lease/table.go", `s.TTL == 0 || !t.grants[s.ID].expiring.IsZero()`, `s.TTL == 0`}},
+		units: []string{"raftgroup/internal/lease"},
+	},
+	{
+		name:  "count a lease from the acknowledgement",
+		why:   "a slow acknowledgement lets the owner's lease outlast the leader's",
+		edits: []edit{{"raftgroup/internal/lease/keeper.go", `k.epoch.Add(min(time.Duration(m.Sent), k.lastTick))`, `k.env.BootClock.Now()`}},
+		units: []string{"raftgroup/internal/lease"},
+	},
 }

@@ -31,6 +31,7 @@ type node struct {
 	fs     *memfs.FS
 	cold   *wal.MemCold
 
+	mono     monotonic
 	outdated bool // it advertises feature level 0
 
 	// Of the present process.
@@ -67,8 +68,7 @@ var (
 // logFailed reports whether the node's log takes nothing any more.
 func (n *node) logFailed() bool { return errors.Is(n.log.Health(), wal.ErrFailed) }
 
-// Now is the node's clock for durations; wall is its time of day.
-func (n *node) Now() time.Time  { return n.s.now }
+// wall is the node's time of day.
 func (n *node) wall() time.Time { return n.s.now.Add(n.clock) }
 
 func (n *node) start() error {
@@ -91,7 +91,7 @@ func (n *node) start() error {
 	}
 	cfg := raftgroup.Config{
 		Node: n.id, Incarnation: n.life, Log: watchedLog{n.log, n, n.life}, Snapshots: n.snaps, Network: endpoint{n}, Directory: n.directory(),
-		Clock: n, Wall: n.wall, Tasks: tasks{n}, Random: n.s.random(n, 2), Logger: n.logger(), CompactionTail: 8, FeatureLevel: n.s.featureLevel,
+		Clock: n, BootClock: bootClock{n}, Wall: n.wall, Tasks: tasks{n}, Random: n.s.random(n, 2), Logger: n.logger(), CompactionTail: 8, FeatureLevel: n.s.featureLevel,
 		// Shorter than most faults last, so that sessions of the living expire too.
 		SessionTimeout: 2 * time.Second, SnapshotTimeout: 5 * time.Second,
 		// In every other run, short enough that voters are replaced while

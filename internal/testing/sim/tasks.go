@@ -77,7 +77,7 @@ func (s *Sim) park(k *task) {
 // Within gives a context that ends in virtual time.
 func (t tasks) Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	t.n.s.after(d, cancel)
+	t.n.at(t.n.Now().Add(d), cancel)
 	return ctx, cancel
 }
 

@@ -33,7 +33,7 @@ func TestOwnerLearnsOfTheLossFirst(t *testing.T) {
 						c.Wait(time.Minute, "a new leader", func() bool { return c.status((node+1)%3).IsLeader || c.status((node+2)%3).IsLeader })
 						cut = time.Now()
 					}
-					c.Wait(ttl+time.Second-time.Since(cut), "the expiry", func() bool { return observer.State().Expired == 1 })
+					c.Wait(ttl*5/4+time.Second-time.Since(cut), "the expiry", func() bool { return observer.State().Expired == 1 })
 					c.Net.Heal()
 					if next := owner.session(); next.ID() <= session.ID() || owner.after(0).Session != next.ID() {
 						t.Errorf("session %d follows %d", next.ID(), session.ID())
@@ -125,7 +125,7 @@ func TestSessionEndsReachTheMachine(t *testing.T) {
 		c.Nodes[a].Crash(1)
 		time.Sleep(80 * time.Second)
 		ends(s, "a dead node", 0, 1, 3)
-		time.Sleep(15 * time.Second)
+		time.Sleep(35 * time.Second)
 		ends(patient, "a TTL beyond the default timeout", 0, 1, 4)
 	})
 }

@@ -22,6 +22,7 @@ type Config struct {
 	Network           api.Network
 	Directory         api.Directory
 	Clock             api.Clock
+	BootClock         api.Clock
 	Wall              func() time.Time
 	Random            io.Reader
 	Logger            *slog.Logger
@@ -62,6 +63,9 @@ func WithDefaults(c Config) Config {
 	}
 	if c.Random == nil {
 		c.Random = rand.Reader
+	}
+	if c.BootClock == nil {
+		c.BootClock = c.Clock
 	}
 	if c.Wall == nil && c.Clock != nil {
 		c.Wall = c.Clock.Now

@@ -51,7 +51,7 @@ func (k *Keeper) Keep(l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.epoch.IsZero() {
-		k.epoch = k.env.Clock.Now()
+		k.epoch = k.env.BootClock.Now()
 	}
 	k.leases, k.byKey[l.key] = append(k.leases, l), l
 }
@@ -76,36 +76,49 @@ func (k *Keeper) Tick() {
 
 	due, sent := k.takeDue()
 	out, byGroup := make(batches), make(map[id.Group]*grouppb.KeepAlive)
-	for _, l := range due {
-		g := l.key.group
+	for _, r := range due {
+		g := r.key.group
 		if byGroup[g] == nil {
 			byGroup[g] = &grouppb.KeepAlive{Structure: g.Structure[:], Birth: g.Incarnation.Birth, Recovery: g.Incarnation.Recovery, Sent: int64(sent)}
-			for _, node := range k.targets(l) {
+			for _, node := range k.targets(r) {
 				out[node] = append(out[node], byGroup[g])
 			}
 		}
-		byGroup[g].Sessions = append(byGroup[g].Sessions, l.key.session)
+		byGroup[g].Sessions = append(byGroup[g].Sessions, r.key.session)
 	}
 	k.send(wire.KindKeepAlive, out)
 }
 
+// renewal is a keep-alive to send.
+type renewal struct {
+	key     key
+	leader  id.Node
+	overdue bool // the lease has missed an acknowledgement
+}
+
 // takeDue drops the leases that have ended, and returns those to renew now. Intervals count from the epoch,
-// so that leases share messages. A lease that has missed an acknowledgement is due at every tick.
-func (k *Keeper) takeDue() (due []*Lease, elapsed time.Duration) {
+// so that leases share messages. A lease is also due in a new term, and at every tick while it is overdue.
+func (k *Keeper) takeDue() (due []renewal, elapsed time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.leases) == 0 {
 		return nil, 0
 	}
-	now := k.env.Clock.Now()
+	now := k.env.BootClock.Now()
 	elapsed = now.Sub(k.epoch)
 	k.leases = slices.DeleteFunc(k.leases, func(l *Lease) bool {
+		l.remainingAt(now) // the timer of watch does not count suspend
 		if l.ctx.Err() != nil {
 			delete(k.byKey, l.key)
 			return true
 		}
-		if every := interval(l.ttl); elapsed/every != k.lastTick/every || l.isOverdue(now) {
-			due = append(due, l)
+		every, holder := interval(l.ttl), l.holder.Status()
+		overdue := now.Sub(l.confirmedAt()) > 3*every
+		l.due = l.due || overdue || elapsed/every != k.lastTick/every || holder.Term != l.sent.Term && !holder.Leader.IsZero()
+		if l.due && holder.canAct(l.sent) {
+			holder.Committed = max(holder.Committed, l.leaderApplied)
+			l.due, l.sent = false, holder
+			due = append(due, renewal{l.key, holder.Leader, overdue})
 		}
 		return false
 	})
@@ -113,18 +126,21 @@ func (k *Keeper) takeDue() (due []*Lease, elapsed time.Duration) {
 	return due, elapsed
 }
 
-func (l *Lease) isOverdue(now time.Time) bool { return now.Sub(l.confirmedAt()) > 3*interval(l.ttl) }
+// canAct reports whether a holder could learn of a grant and release it. A holder that lags can, if it has
+// made progress since its last keep-alive.
+func (h HolderStatus) canAct(before HolderStatus) bool {
+	return h.Running && (h.Applied >= before.Committed || h.Applied > before.Applied)
+}
 
 // targets returns the leader. If it is unknown or silent, the other replicas are tried too: the local one
-// may be stopped, or in the middle of being replaced.
-func (k *Keeper) targets(l *Lease) (nodes []id.Node) {
-	leader := l.holder.Leader()
-	if leader.IsZero() || l.isOverdue(k.env.Clock.Now()) {
-		holders := k.env.Directory.Holders(l.key.group.Structure)
+// may not have heard of its successor.
+func (k *Keeper) targets(r renewal) (nodes []id.Node) {
+	if r.leader.IsZero() || r.overdue {
+		holders := k.env.Directory.Holders(r.key.group.Structure)
 		nodes = append(nodes, holders[:min(len(holders), maxGuesses)]...)
 	}
-	if !leader.IsZero() && !slices.Contains(nodes, leader) {
-		nodes = append(nodes, leader)
+	if !r.leader.IsZero() && !slices.Contains(nodes, r.leader) {
+		nodes = append(nodes, r.leader)
 	}
 	return nodes
 }
@@ -172,6 +188,9 @@ func (k *Keeper) receive(from id.Node, kind byte, groups []*grouppb.KeepAlive) e
 		for _, session := range m.Sessions {
 			k.mu.Lock()
 			l, sent := k.byKey[key{group, session}], k.epoch.Add(min(time.Duration(m.Sent), k.lastTick))
+			if l != nil {
+				l.leaderApplied = max(l.leaderApplied, m.Applied)
+			}
 			k.mu.Unlock()
 			if l != nil {
 				l.renew(sent)

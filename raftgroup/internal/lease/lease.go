@@ -24,17 +24,27 @@ func interval(ttl time.Duration) time.Duration { return max(300*time.Millisecond
 // sending and acknowledging wait for ticks. The extra time lets a lease survive any outage shorter than its TTL.
 func holderTerm(ttl time.Duration) time.Duration { return ttl + interval(ttl) + 300*time.Millisecond }
 
-// leaderTerm adds time for the holder to be scheduled, and for clock rates that differ by 0.1 %.
-func leaderTerm(ttl time.Duration) time.Duration {
-	return holderTerm(ttl) + 150*time.Millisecond + ttl/1000
+// LeaderTerm is how long another node must wait to be sure that a lease has ended. Each of the two clocks
+// may be off by 1/12, which is chrony's default limit for slewing. It adds time for the holder to be scheduled.
+func LeaderTerm(ttl time.Duration) time.Duration {
+	return holderTerm(ttl)/11*13 + 150*time.Millisecond
 }
 
 // Holder is the subscription that owns a lease. Its methods must not block.
 type Holder interface {
-	// Leader returns the node that leads the group, or zero if the local replica does not know.
-	Leader() id.Node
+	// Status describes the holder now.
+	Status() HolderStatus
 	// Wake is called when the lease has ended.
 	Wake()
+}
+
+// HolderStatus is what a subscription knows of its group. The zero value says that it has no replica.
+type HolderStatus struct {
+	Leader    id.Node // zero: unknown
+	Term      uint64
+	Running   bool   // the replica can store and propose entries
+	Committed uint64 // as far as the replica knows
+	Applied   uint64 // by the state machine
 }
 
 // Lease is a session as its holder sees it. It is safe for concurrent use.
@@ -51,6 +61,11 @@ type Lease struct {
 
 	mu        sync.Mutex
 	confirmed time.Time // when the last acknowledged keep-alive was sent; zero: none yet
+
+	// Guarded by the keeper's mu.
+	due           bool         // a keep-alive is to be sent as soon as the holder can act
+	sent          HolderStatus // as of the last keep-alive
+	leaderApplied uint64       // from the last acknowledgement
 }
 
 type key struct {
@@ -58,7 +73,7 @@ type key struct {
 	session uint64
 }
 
-// New returns the lease of a session that was first proposed at asked.
+// New returns the lease of a session that was first proposed at asked, on the boot clock.
 func New(env *hostenv.Env, holder Holder, group id.Group, session uint64, ttl time.Duration, asked time.Time) *Lease {
 	l := &Lease{env: env, holder: holder, key: key{group, session}, ttl: ttl, settled: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
@@ -66,7 +81,7 @@ func New(env *hostenv.Env, holder Holder, group id.Group, session uint64, ttl ti
 	switch {
 	case ttl == 0:
 		l.settle()
-	case env.Clock.Now().Sub(asked) < interval(ttl): // else it would begin nearly expired
+	case env.BootClock.Now().Sub(asked) < interval(ttl): // else it would begin nearly expired
 		l.renew(asked)
 	}
 	return l
@@ -105,13 +120,15 @@ func (l *Lease) confirmedAt() time.Time {
 	return l.confirmed
 }
 
-// remaining returns how long a confirmed lease lasts, and ends one that has run out.
-func (l *Lease) remaining() time.Duration {
+func (l *Lease) remaining() time.Duration { return l.remainingAt(l.env.BootClock.Now()) }
+
+// remainingAt returns how long a confirmed lease lasts, and ends one that has run out.
+func (l *Lease) remainingAt(now time.Time) time.Duration {
 	confirmed := l.confirmedAt()
 	if confirmed.IsZero() || l.ctx.Err() != nil {
 		return 0
 	}
-	left := holderTerm(l.ttl) - l.env.Clock.Now().Sub(confirmed)
+	left := holderTerm(l.ttl) - now.Sub(confirmed)
 	if left <= 0 {
 		l.End(fmt.Errorf("%w: no leader confirmed a keep-alive within the TTL of %s", api.ErrSessionEnded, l.ttl))
 	}

@@ -29,6 +29,9 @@ func (g *Replica) apply(m *raftpb.Message) {
 			return
 		}
 		g.tail.add(e.GetIndex(), len(e.GetData()))
+		if g.state.Level > grouplog.LevelBase {
+			timingOf(g).followCheckpoints(g, e, o.Kind)
+		}
 		if g.onApplied(&o); g.failure != nil {
 			return
 		}

@@ -18,7 +18,7 @@
 //   - snapshotKeeper (snapshot*.go) and tail (compaction.go): snapshots and log compaction.
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
-//   - timing (timing.go, features.go): feature levels, log time, timers and session TTLs.
+//   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - raftClock, slowClock, earlyCampaign and quietness: timeouts, elections and quiescence.
 //   - commitHints, hintReceiver, relayQueue and heartbeatFilter: fewer messages and round trips.
 //   - leaderContact (standing.go) and historyGuard (conflict.go): whether it still belongs to its group.

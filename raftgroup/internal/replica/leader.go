@@ -410,15 +410,19 @@ func isMissing(s *grouplog.Session, nodes []api.Node) bool {
 // expireSessions ends the sessions of processes that have been missing for longer than
 // a restart takes.
 func (d *leaderDuties) expireSessions(g *Replica, nodes []api.Node) {
+	if g.state.Term != g.term() {
+		return // the previous leader's count is not known yet
+	}
 	for _, s := range g.state.Sessions.Sorted() {
 		if !isMissing(s, nodes) {
 			delete(d.missingSessions, s.ID)
+			notePresent(g, s)
 			continue
 		}
 		m, known := d.missingSessions[s.ID]
 		back := slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == s.Node })
 		if !known || back && !m.back {
-			lazymap.Put(&d.missingSessions, s.ID, missingSession{since: g.now, back: back})
+			lazymap.Put(&d.missingSessions, s.ID, missingSession{since: noteAbsent(g, s, back), back: back})
 			continue
 		}
 		timeout := g.host.SessionTimeout
@@ -428,7 +432,7 @@ func (d *leaderDuties) expireSessions(g *Replica, nodes []api.Node) {
 		if g.now.Sub(m.since) < timeout || s.TTL > 0 && !m.back { // its owner may still rely on the TTL
 			continue
 		}
-		m.since = g.now // if it is void, start over
+		m.since = noteAbsent(g, s, m.back) // if it is void, start over
 		d.missingSessions[s.ID] = m
 		g.log.Info("expiring session of a node that is gone", "session", s.ID, "node", s.Node.String(), "last", s.Last)
 		if err := g.proposeRecord(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last}); err != nil {

@@ -30,7 +30,8 @@ type leadConfirmation struct {
 	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
 	done  func(error)
 
-	keepAlive bool // it does not keep the group from quiescing
+	keepAlive bool        // it does not keep the group from quiescing
+	ready     func() bool // if not nil, a further condition on the applied state
 }
 
 // isWaiting reports whether anything but keep-alives waits for a confirmation.
@@ -108,7 +109,7 @@ func (ri *readIndex) answerConfirmations(g *Replica) {
 		}
 		// Raft answers a lone voter by the commit index that it knows. That may be older
 		// than what it has acknowledged, until the first entry of its term is committed.
-		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.term() && r.check.complete(g, r.index)
+		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.term() && r.check.complete(g, r.index) && (r.ready == nil || r.ready())
 	})
 }
 

@@ -25,7 +25,7 @@ type Session struct {
 	nonce            [16]byte           // of the SessionOpen under way
 	abandonedSession uint64             // the last session that was given up, to be closed before another one opens; 0: none
 	opening          retry              // of the SessionOpen, and then of the expiry of a lost lease
-	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before
+	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before, on the boot clock
 	level            levelRequest
 	voter            digestVoter
 	refused          bool // the structure had no room for its session

@@ -122,7 +122,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 			sub.Report(fmt.Errorf("group %s: open session: %w", g.key, err))
 			return
 		}
-		ss.byNonce[sub.nonce], sub.firstAsked = sub, g.now
+		ss.byNonce[sub.nonce], sub.firstAsked = sub, g.host.BootClock.Now()
 	}
 	if s := g.state.Sessions.Opened(g.host.Node, sub.nonce); s != nil {
 		// The entry that opened it was skipped here, by a snapshot that has the
@@ -381,7 +381,7 @@ func (ss *sessions) abandonWindow(g *Replica, sub *Session) {
 }
 
 // detach takes a subscription that is done off this replica. One that ends with the host leaves
-// its session: whoever restarts the node has to know that its program will subscribe again.
+// its session, unless that has a TTL: whoever restarts the node has to know that its program will subscribe again.
 func (ss *sessions) detach(g *Replica, sub *Session) {
 	g.statusDirty = true
 	ss.subs = slices.DeleteFunc(ss.subs, func(s *Session) bool { return s == sub })
@@ -390,6 +390,7 @@ func (ss *sessions) detach(g *Replica, sub *Session) {
 	sub.port.Closing()
 	switch {
 	case g.host.Ctx.Err() != nil:
+		ss.expireAtShutdown(g, sub)
 	case sub.prop.Session != 0:
 		ss.closeSession(g, sub.prop.Session)
 	case sub.nonce != [16]byte{}:

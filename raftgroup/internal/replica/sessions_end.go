@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"context"
 	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
@@ -59,6 +61,7 @@ func (ss *sessions) closeOrphanSessions(g *Replica) {
 // closingSession is a session of this node that nobody uses any more.
 type closingSession struct {
 	session uint64
+	expires bool // state machines see an expiry: its owner has not unsubscribed
 	retry
 }
 
@@ -85,9 +88,66 @@ func (ss *sessions) retryClosing(g *Replica) {
 			continue
 		}
 		c.tried(g.now)
-		if err := g.proposeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: c.session}); err != nil {
+		if err := c.propose(g); err != nil {
 			c.dropped()
 			g.log.Debug("session not closed, will try again", "session", c.session, "error", err)
+		}
+	}
+}
+
+func (c *closingSession) propose(g *Replica) error {
+	if c.expires {
+		return g.proposeRecord(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: c.session})
+	}
+	return g.proposeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: c.session})
+}
+
+// expireAtShutdown ends a session with a TTL now. Its owner has been told, and nothing can renew it.
+func (ss *sessions) expireAtShutdown(g *Replica, sub *Session) {
+	if s := sub.prop.Session; s != 0 && sub.Config().SessionTTL > 0 && !ss.isClosing(g, s) && g.mayCommit() {
+		g.closing = append(g.closing, closingSession{session: s, expires: true})
+		ss.retryClosing(g)
+	}
+}
+
+// mayCommit is false if a proposal is known to be futile for now.
+func (g *Replica) mayCommit() bool {
+	if g.rn == nil || g.failure != nil || g.diskFull || g.quorumLost || g.retired || g.state.Deleted {
+		return false
+	}
+	voters, refusing := g.state.Conf.GetVoters(), 0
+	for _, voter := range voters {
+		if g.host.Refusals.Refuses(g.state.Members[id.Replica(voter)]) {
+			refusing++
+		}
+	}
+	return 2*refusing < len(voters)
+}
+
+// anySession selects all sessions that a replica is closing.
+const anySession = 0
+
+// closingQuery proposes the ends of sessions without waiting for a tick, and asks whether it is worth
+// waiting for that of one session. At the base level no state machine can see a session's end.
+type closingQuery struct{ session uint64 }
+
+func (q closingQuery) serve(g *Replica, reply func(pending bool, err error)) {
+	if len(g.closing) == 0 || !g.mayCommit() || g.state.Level == grouplog.LevelBase {
+		reply(false, nil)
+		return
+	}
+	g.sessions.retryClosing(g)
+	reply(g.sessions.isClosing(g, q.session) || q.session == anySession && len(g.closing) > 0, nil)
+}
+
+// AwaitClosed waits until the log has the end of every session that this node has given up, the replica
+// cannot commit them, or ctx ends. It needs no ticks, so it works while the host closes.
+func (g *Replica) AwaitClosed(ctx context.Context) { g.awaitClosed(ctx, anySession) }
+
+func (g *Replica) awaitClosed(ctx context.Context, session uint64) {
+	for pause := time.Millisecond; ; pause = min(2*pause, g.host.TickInterval/4) {
+		if pending, _ := Ask(ctx, g, closingQuery{session}); !pending || g.host.Sleep(ctx, pause) != nil {
+			return
 		}
 	}
 }

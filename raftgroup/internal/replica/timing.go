@@ -2,12 +2,10 @@ package replica
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/clustertime"
@@ -30,6 +28,7 @@ const (
 type timing struct {
 	holdover clustertime.Holdover
 	alarm    time.Time
+	ledger   lease.Ledger
 
 	tickFor  int64 // the deadline of the last tick proposed here
 	tickedAt time.Time
@@ -96,8 +95,11 @@ func (t *timing) stamp(g *Replica, kind grouplog.Kind, data []byte) bool {
 	}
 	if kind == grouplog.KindTick {
 		var m grouppb.Tick
-		if grouplog.DecodeRecord(data, &m) != nil || m.Deadline > now || m.Deadline <= g.state.Clock ||
-			m.Deadline <= t.stamped && time.Duration(now-t.stamped).Abs() < tickInFlight {
+		if grouplog.DecodeRecord(data, &m) != nil {
+			return false
+		}
+		redundant := m.Deadline <= g.state.Clock || m.Deadline <= t.stamped && time.Duration(now-t.stamped).Abs() < tickInFlight
+		if m.Checkpoint == nil && (m.Deadline > now || redundant) {
 			return false
 		}
 	}
@@ -152,64 +154,5 @@ func withLogTime(g *Replica, reply func(subscription.ReadPoint, error)) func(uin
 			}
 		}
 		reply(point, err)
-	}
-}
-
-// expireLeases has the leader expire the sessions that were not renewed. It returns when to look again.
-func (t *timing) expireLeases(g *Replica) time.Time {
-	if !g.leadsNow() {
-		return time.Time{}
-	}
-	expired, next := t.leases.Expired(g.now, g.state.Sessions.Live)
-	for _, session := range expired {
-		g.log.Debug("expiring session after its TTL", "session", session)
-		proposeOrRetry(g, grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: session})
-	}
-	return next
-}
-
-// KeepAlive asks the leader to renew a node's sessions.
-type KeepAlive struct {
-	From    id.Node
-	Request *grouppb.KeepAlive
-}
-
-func (r KeepAlive) handle(g *Replica) {
-	if !g.leadsNow() || g.state.Level == grouplog.LevelBase {
-		return
-	}
-	ack, term := *r.Request, g.term()
-	ack.Sessions = slices.DeleteFunc(slices.Clone(ack.Sessions), func(session uint64) bool {
-		s := g.state.Sessions.Live[session]
-		return s == nil || s.Node != r.From || !timingOf(g).leases.Renew(g.now, s)
-	})
-	if len(ack.Sessions) == 0 {
-		return
-	}
-	if pending := g.reads.confirmations; len(pending) > 0 && g.now.After(pending[0].until) {
-		g.reads.expireConfirmations(g) // a quiesced leader has no tick to do it
-	}
-	g.reads.confirmWith(g, &leadConfirmation{read: true, keepAlive: true, done: func(err error) {
-		if err != nil || g.term() != term {
-			return
-		}
-		// An expiry by an earlier leader has been applied by now, or will never commit.
-		ack.Sessions = slices.DeleteFunc(ack.Sessions, func(session uint64) bool { return g.state.Sessions.Live[session] == nil })
-		g.host.Leases.Acknowledge(r.From, &ack)
-	}})
-}
-
-// hasLostLease reports whether the owner has been told of a session's end that the log does not have yet.
-func (s *Session) hasLostLease() bool {
-	l := s.Lease()
-	return l != nil && !s.finished && uint64(l.ID()) == s.prop.Session && l.Err() != nil
-}
-
-// expireLostLease has the log end a session whose owner has given it up, so that the next one can open.
-func (s *Session) expireLostLease(g *Replica) {
-	if s.hasLostLease() && g.host.Ctx.Err() == nil && s.opening.isDue(g.now, g.host.TickInterval) {
-		s.opening.tried(g.now)
-		last, _, _ := g.state.Sessions.Last(s.prop.Session)
-		proposeOrRetry(g, grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.prop.Session, Last: last})
 	}
 }

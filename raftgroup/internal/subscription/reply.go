@@ -301,6 +301,7 @@ func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	s.seal()
 	select {
 	case <-s.commitsClosed:
+		s.awaitClosed(ctx)
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, ctx.Err())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 )
 
@@ -71,6 +72,19 @@ func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
 	}
 }
 
+// closeWait bounds how long Unsubscribe waits for a group that may have lost its quorum.
+const closeWait = 5 * time.Second
+
+// awaitClosed waits until the log has the end of the last session, so that the process may exit without
+// leaving what the session owns to its timeout.
+func (s *Subscription) awaitClosed(ctx context.Context) {
+	if l, g := s.Lease(), s.source(); l != nil && g != nil && s.Level() > grouplog.LevelBase {
+		ctx, cancel := s.env.Tasks.Within(ctx, closeWait)
+		defer cancel()
+		g.AwaitClosed(ctx, uint64(l.ID()))
+	}
+}
+
 // Lease returns the lease of the latest session, or nil. Only state machines have leases.
 func (s *Subscription) Lease() *lease.Lease {
 	if s.machine == nil {
@@ -127,11 +141,16 @@ func (p Port) Closing() {
 // leaseHolder implements lease.Holder.
 type leaseHolder struct{ s *Subscription }
 
-func (h leaseHolder) Leader() id.Node {
-	if g := h.s.source(); g != nil {
-		return g.Status().LeaderNode
+func (h leaseHolder) Status() lease.HolderStatus {
+	g := h.s.source()
+	if g == nil {
+		return lease.HolderStatus{}
 	}
-	return id.Node{}
+	st := g.Status()
+	return lease.HolderStatus{
+		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && !st.DiskFull,
+		Committed: st.Commit, Applied: h.s.machine.applied.Load(),
+	}
 }
 
 func (h leaseHolder) Wake() { h.s.wakeSource() }

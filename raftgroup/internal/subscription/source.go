@@ -51,6 +51,8 @@ type Source interface {
 	OfferBase(s *Subscription, data []byte) bool
 	// Detach takes a subscription off the replica. The channel is closed when no step uses its Port any more.
 	Detach(s *Subscription) <-chan struct{}
+	// AwaitClosed waits until the log has the end of a session, the replica cannot commit it, or ctx ends.
+	AwaitClosed(ctx context.Context, session uint64)
 }
 
 // Owner is the host's record of one subscription.

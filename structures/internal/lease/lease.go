@@ -118,7 +118,7 @@ func (l *Lease) keep() {
 func (l *Lease) release() error {
 	k, uncertain := l.keeper, false
 	for k.err() == nil {
-		err := k.release(k.ctx, l.id, l.reason)
+		err := k.release(context.WithoutCancel(k.ctx), l.id, l.reason) // Close settles it
 		switch gone := errors.Is(err, structures.ErrSessionLost); {
 		case err == nil, gone && !uncertain:
 			return err
