@@ -15,7 +15,7 @@ import (
 
 // control returns the handlers of the socket that the command copycat uses.
 func (a *api) control(n *node.Node) nodestatus.Answers {
-	a.Node, a.structures.Node = n, n
+	a.Handle, a.node, a.structures.Node = node.NewHandle(n), n, n
 	answers := control.Answers(n)
 	answers.Status = func() nodestatus.Status {
 		conditions := n.Health.Conditions()
@@ -27,7 +27,7 @@ func (a *api) control(n *node.Node) nodestatus.Answers {
 
 // serveHealth answers copycat wait, and says what is missing when ctx has ended.
 func (a *api) serveHealth(ctx context.Context) (nodestatus.Health, error) {
-	conditions, err := a.Node.WaitHealthy(ctx, true)
+	conditions, err := a.node.WaitHealthy(ctx, true)
 	left, ok := errors.AsType[*raftgroup.UnhealthyError](err)
 	if !ok || ctx.Err() == nil {
 		return nodestatus.Health{Healthy: err == nil}, a.unhealthy(conditions, err)

@@ -1,68 +1,52 @@
-// Package copycat replicates data structures between programs, across machines and
-// data centers. A program keeps its map, queue or index in its own memory. CopyCat
-// delivers every change to all programs that subscribe to the structure, in one
-// order and exactly once, after a majority has it on disk. There is no server to run.
+// Package copycat replicates data structures between programs, across machines and data centers. A
+// program keeps its map, queue or index in its own memory. CopyCat delivers every change to all
+// subscribers of the structure in one order and exactly once, after a majority has it on disk. Each
+// structure is a Raft group of its own, and there is no server to run.
 //
-// # A node
+// # Starting a node
 //
-// [NewCopyCat] starts one, from a [Config]; [DefaultConfig] has what is usual. A
-// program has one node in general, and each node a data directory of its own.
-// [CopyCat.Status] and [CopyCat.Events] say how it does, [CopyCat.Shutdown] ends
-// it for a restart, [CopyCat.Leave] takes it out of the cluster.
+// [NewCopyCat] starts a node from a [Config], usually one per program, each with its own data directory.
+// Begin with [DefaultConfig], or read flags and the environment with [Config.ParseFlags].
+// [CopyCat.Shutdown] stops the node for a restart, and [CopyCat.Leave] removes it from the cluster.
 //
-// # Subscribing with a state machine
+// # Replicating data
 //
-// [CopyCat.Subscribe] takes a [StateMachine]: your data structure, with a method that
-// applies changes and two for snapshots. The [Subscription] proposes changes, and
-// returns what applying them returned:
+// The first subscriber creates a structure. [NamedID] gives all programs the same ID for a name.
+// Choose the first of these that fits:
 //
-//	sub, err := cc.Subscribe(id, machine)
-//	// if err != nil, there is no subscription
-//	result, err := sub.Propose(ctx, []byte("a change"))
+//   - The ready-made structures below [github.com/copycat-replication/copycat/structures] need no
+//     replication code: a map, a sharded store, a lock, a leader election, a membership group, a
+//     queue, an event log and a single value.
+//   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
+//   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
+//     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
+//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels.
 //
-// The first subscriber creates the structure. The package copycattest checks state
-// machines, and starts clusters for tests.
+// A replicated counter:
 //
-// # Subscribing with channels
+//	counter, err := copycat.TypedMachine[int, int, int]{
+//		Apply: func(sum *int, add int, _ copycat.Commit) int { *sum += add; return *sum },
+//	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
+//	if err != nil {
+//		return err
+//	}
+//	sum, err := counter.Propose(ctx, 1)
 //
-// [CopyCat.SubscribeToDataStructure] returns three channels and a function instead.
-// Send changes on the first; receive all changes, everybody's and your own,
-// from the second, and apply them to your data in that order; log what comes
-// from the third. A nil on the commit channel means: call the
-// [SnapshotConsumer] and replace your data by what it returns.
+// Reads are local, and a [ReadLevel] says how current they must be. Package
+// [github.com/copycat-replication/copycat/copycattest] checks state machines and starts clusters for tests.
 //
-//	proposeCh, commitCh, errorCh, consume, err := cc.SubscribeToDataStructure(id, provider)
-//	// if err != nil, there is no subscription
-//	go func() {
-//		for err := range errorCh {
-//			// log it; a *ProposalError has the bytes of a change that did not get through
-//		}
-//	}()
-//	go func() {
-//		for change := range commitCh {
-//			if change == nil {
-//				snapshot, err := consume()
-//				// replace all of it; with an error, something was missed
-//				continue
-//			}
-//			// apply one change
-//		}
-//	}()
-//	proposeCh <- []byte("a change")
+// # Operating
 //
-// To unsubscribe, close the propose channel, when nobody sends on it any more,
-// and go on as before, applying commits and calling the SnapshotConsumer for a nil:
-// what was sent is still delivered or reported, then the commit channel is closed,
-// then the error channel. A subscription that nobody reads to its end stays until Shutdown.
+// [Backup] streams the structures of a running cluster. [Restore] turns a backup into a new cluster, and
+// [RestoreStructure] brings one structure back into a running one. [CopyCat.Status], [CopyCat.WaitHealthy],
+// [CopyCat.Events] and [CopyCat.WriteMetrics] report on a node, and package
+// [github.com/copycat-replication/copycat/admin] serves a status page.
 //
-// # What is promised
+// # Guarantees
 //
-// Every subscriber sees the same sequence of changes, of which a beginning may be
-// replaced by a snapshot. A proposal appears in it once or never. "Never", and
-// "cannot know", are reported.
-//
-// docs/guarantees.md says for each fault what you see, docs/reference/errors.md what to
-// do about each error, and docs/design/overview.md how it works.
+// Every subscriber sees the same sequence of changes, of which a prefix may be replaced by a snapshot. A
+// proposal appears in it once or never, and the proposer is told if it never will or if that is unknown.
+// docs/README.md is the index of the manual, and docs/guarantees.md says what each fault looks like.
 package copycat
 
 import (

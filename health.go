@@ -235,7 +235,7 @@ func publicConditions(conditions []health.Condition) (out []Condition) {
 
 // WaitHealthy implements CopyCat.
 func (a *api) WaitHealthy(ctx context.Context) error {
-	return a.unhealthy(a.Node.WaitHealthy(ctx, false))
+	return a.unhealthy(a.node.WaitHealthy(ctx, false))
 }
 
 func (a *api) unhealthy(conditions []health.Condition, err error) error {

@@ -39,21 +39,22 @@ func NewCopyCatContext(ctx context.Context, config *Config) (CopyCat, error) {
 // api is the one implementation of CopyCat. It converts between the public types and those of the node.
 type api struct {
 	node.Handle
+	node       *node.Node
 	structures lifecycle.Service
 	events     eventBus
 }
 
 // WriteMetrics implements CopyCat.
-func (a *api) WriteMetrics(w io.Writer) error { return a.Node.WriteMetrics(w) }
+func (a *api) WriteMetrics(w io.Writer) error { return a.node.WriteMetrics(w) }
 
 // Shutdown implements CopyCat.
-func (a *api) Shutdown() { a.Node.Shutdown() }
+func (a *api) Shutdown() { a.node.Shutdown() }
 
 // Leave implements CopyCat.
 func (a *api) Leave(ctx context.Context) error { return a.leave(ctx, a.Shutdown) }
 
 func (a *api) leave(ctx context.Context, shutdown func()) error {
-	err := a.Node.Depart(ctx)
+	err := a.node.Depart(ctx)
 	if left, ok := errors.AsType[*raftgroup.VacateError](err); ok {
 		return &LeaveError{Structures: a.structureStatuses(left.Left), Also: left.Also, Err: left.Err}
 	}

@@ -180,26 +180,26 @@ func publicOptions(o raftgroup.Options) Options {
 }
 
 // Status implements CopyCat.
-func (a *api) Status() Status { return a.status(a.Node.Health.Conditions()) }
+func (a *api) Status() Status { return a.status(a.node.Health.Conditions()) }
 
 func (a *api) status(conditions []health.Condition) Status {
-	self := a.Node.Stores.Dir.Identity()
+	self := a.node.Stores.Dir.Identity()
 	s := Status{
-		NodeID: self.NodeID, NodeName: a.Node.Config.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
-		CopyCatAddress: a.Node.Advertised(a.Node.Config.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: a.Node.Advertised(a.Node.Config.AdvertiseGossipPort, self.GossipPort),
-		DataDir: a.Node.Config.CopyCatDataDir, DataCenter: a.Node.Config.DataCenter, Rack: a.Node.Config.Rack, Storage: a.Node.Explain(a.Node.Stores.Log.Health()),
-		WrongCluster: a.Node.Peers.Gossip().WrongCluster(), Leaving: a.Node.Leaving.Load(),
+		NodeID: self.NodeID, NodeName: a.node.Config.NodeName, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
+		CopyCatAddress: a.node.Advertised(a.node.Config.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: a.node.Advertised(a.node.Config.AdvertiseGossipPort, self.GossipPort),
+		DataDir: a.node.Config.CopyCatDataDir, DataCenter: a.node.Config.DataCenter, Rack: a.node.Config.Rack, Storage: a.node.Explain(a.node.Stores.Log.Health()),
+		WrongCluster: a.node.Peers.Gossip().WrongCluster(), Leaving: a.node.Leaving.Load(),
 	}
 	if s.Leaving {
-		s.LeaveWaits = a.Node.Host.Unsettled()
+		s.LeaveWaits = a.node.Host.Unsettled()
 	}
 	s.Conditions = publicConditions(conditions)
 	s.Nodes = a.nodeStatuses()
-	s.Structures = a.structureStatuses(a.Node.Host.Groups())
-	for _, a := range a.Node.Host.Aside() {
+	s.Structures = a.structureStatuses(a.node.Host.Groups())
+	for _, a := range a.node.Host.Aside() {
 		s.SetAside = append(s.SetAside, SetAsideStatus{ID: a.Group.Structure, ReplicaID: uint64(a.Replica), Why: a.Why, File: a.File, Offset: a.Offset})
 	}
-	for _, k := range a.Node.Host.Kept() {
+	for _, k := range a.node.Host.Kept() {
 		s.Superseded = append(s.Superseded, SupersededStatus{ID: k.Structure, Incarnation: k.Incarnation})
 	}
 	return s
@@ -210,7 +210,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if id == nil {
 		return StructureStatus{}, false
 	}
-	g, here := a.Node.Host.GroupStatus(*id)
+	g, here := a.node.Host.GroupStatus(*id)
 	if !here {
 		return StructureStatus{}, false
 	}
@@ -218,7 +218,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 }
 
 func (a *api) nodeStatuses() (all []NodeStatus) {
-	for _, o := range a.Node.Peers.Gossip().Nodes() {
+	for _, o := range a.node.Peers.Gossip().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Since: o.Since,

@@ -166,14 +166,14 @@ func (a *api) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
 
 // DataStructures implements CopyCat.
 func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
-	if a.Node.Closed() {
+	if a.node.Closed() {
 		return nil, fmt.Errorf("list data structures: %w", ErrClosed)
 	}
-	ctx, cancel := a.Node.Within(ctx)
+	ctx, cancel := a.node.Within(ctx)
 	defer cancel()
-	records, err := a.Node.Catalog.List(ctx)
+	records, err := a.node.Catalog.List(ctx)
 	if err != nil {
-		return nil, a.Node.Explain(err)
+		return nil, a.node.Explain(err)
 	}
 	out := make([]DataStructure, 0, len(records))
 	for _, r := range records {
@@ -191,7 +191,7 @@ func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
 // CreateDataStructure implements CopyCat.
 func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
 	change, err := collect(opts)
-	if err := cmp.Or(a.Node.CheckID(s), err); err != nil {
+	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
 	}
 	return a.structures.Create(ctx, s, change)
@@ -200,7 +200,7 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 // AlterDataStructure implements CopyCat.
 func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
 	change, err := collect(opts)
-	if err := cmp.Or(a.Node.CheckID(s), err); err != nil {
+	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
 	}
 	return a.structures.Alter(ctx, s, change)

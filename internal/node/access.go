@@ -39,9 +39,13 @@ func environmentOf(ctx context.Context) Environment {
 }
 
 // Handle gives Of, and nothing outside this module, access to the node behind the value that embeds it.
-type Handle struct{ Node *Node }
+// It has no exported field, so that encoding that value cannot reveal the cluster key.
+type Handle struct{ n *Node }
 
-func (h Handle) node() *Node { return h.Node }
+// NewHandle returns the handle of n.
+func NewHandle(n *Node) Handle { return Handle{n} }
+
+func (h Handle) node() *Node { return h.n }
 
 // Of returns the node behind a copycat.CopyCat. For a wrapper or a mock the error is errors.ErrUnsupported.
 func Of(cc interface{ Shutdown() }) (*Node, error) {
