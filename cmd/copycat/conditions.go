@@ -6,7 +6,6 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
@@ -26,7 +25,7 @@ func describeConditions(conditions []nodestatus.Condition) string {
 		}
 		subject := ""
 		if c.Structure != "" {
-			subject = " of " + groupName(c.Structure, c.Structure == catalog.ID.String())
+			subject = " of " + groupName(c.Structure)
 		}
 		fmt.Fprintf(&out, "%s %s%s, since %s\n  cause:  %s\n  remedy: %s\n", strings.ToUpper(c.Severity), c.Kind, subject,
 			c.Since.UTC().Format("2006-01-02 15:04:05Z"), printable(c.Cause), printable(c.Remedy))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -70,7 +71,7 @@ func printReport(out io.Writer, r operator.Report) {
 }
 
 func printGroup(out io.Writer, g operator.Group) {
-	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", groupName(g.Structure, g.Catalog), g.Incarnation, g.Replica, g.Phase, g.Local)
+	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
 		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
 	}
@@ -105,8 +106,8 @@ func printGroup(out io.Writer, g operator.Group) {
 	}
 }
 
-func groupName(structure string, isCatalog bool) string {
-	if isCatalog {
+func groupName(structure string) string {
+	if structure == catalog.ID.String() {
 		return "catalog"
 	}
 	return structure

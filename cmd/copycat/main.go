@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 )
 
 func main() {
@@ -90,38 +89,4 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		return 3
 	}
 	return 1
-}
-
-// explain has -h print how a command is typed, what it does, and its flags.
-func explain(flags *flag.FlagSet, args, text string) {
-	flags.Usage = func() {
-		heading := ""
-		flags.VisitAll(func(*flag.Flag) { heading = "\nflags:\n" })
-		_, _ = fmt.Fprintf(flags.Output(), "usage: %s %s\n\n%s\n%s", flags.Name(), args, text, heading)
-		flags.PrintDefaults()
-	}
-}
-
-// parse reads the flags, and wants one directory, or with many more of them.
-func parse(flags *flag.FlagSet, args []string, many bool) ([]string, error) {
-	if err := flags.Parse(args); err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return nil, err
-		}
-		return nil, errUsage
-	}
-	dirs := flags.Args()
-	late := slices.IndexFunc(dirs, func(a string) bool { return strings.HasPrefix(a, "-") })
-	what := ""
-	switch {
-	case len(dirs) == 0:
-		what = "which DIR?"
-	case late >= 0: // it would be taken for a directory
-		what = dirs[late] + " comes after DIR: flags come first"
-	case len(dirs) > 1 && !many:
-		what = "one DIR at a time"
-	default:
-		return dirs, nil
-	}
-	return nil, usageError(flags, what)
 }

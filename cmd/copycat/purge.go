@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -102,13 +103,6 @@ func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen
 	return chosen, report.Identity.NodeID, nil
 }
 
-func leftoverName(g operator.Group) string {
-	if g.Structure == "" {
-		return unknownName
-	}
-	return groupName(g.Structure, g.Catalog)
-}
-
 func printLeftover(out io.Writer, l operator.Leftover) {
 	g := l.Group
 	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", leftoverName(g), g.Incarnation, g.Replica, g.Phase, g.Local)
@@ -134,3 +128,5 @@ func printLeftover(out io.Writer, l operator.Leftover) {
 		fmt.Fprintln(out, "  no other replica of it is in this directory")
 	}
 }
+
+func leftoverName(g operator.Group) string { return cmp.Or(groupName(g.Structure), unknownName) }

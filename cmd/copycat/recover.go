@@ -116,7 +116,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	rebuilt := false
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
 		rebuilt = true
-		fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group, r.Case.Catalog), r.From, r.To)
+		fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
 	})
 	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
@@ -215,7 +215,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 }
 
 func printCase(out io.Writer, c operator.Case) {
-	fmt.Fprintf(out, "\n%s@%s\n", groupName(c.Structure, c.Catalog), c.Survivors[0].Group.Incarnation)
+	fmt.Fprintf(out, "\n%s@%s\n", groupName(c.Structure), c.Survivors[0].Group.Incarnation)
 	w := tabwriter.NewWriter(out, 2, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  NODE\tREPLICA\tKIND\tLAST INDEX (TERM)\tCHANGES\tNEWEST ENTRY\tDIRECTORY")
 	for i, s := range c.Survivors {
@@ -268,7 +268,7 @@ at its end that were perhaps never acknowledged. What only other nodes have is L
 `)
 	asked := true
 	for _, c := range cases {
-		name := groupName(c.Structure, c.Catalog)
+		name := groupName(c.Structure)
 		if c.Later != "" {
 			fmt.Fprintf(out, "LATER LIFE of %s: %s. What it holds is lost.\n", name, c.Later)
 		}

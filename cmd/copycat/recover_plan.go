@@ -53,11 +53,11 @@ func (p *recoveryPlan) summary() string {
 func (p *recoveryPlan) describeBetterCopies(b *strings.Builder) {
 	for _, c := range p.skipped {
 		if better := c.Better(); better != nil && c.Ended == "" && !c.HasQuorum() && !better.Group.IsRecovered() {
-			fmt.Fprintf(b, "BETTER COPY of %s in %s: it is left alone here. Run recover on that node too.\n", groupName(c.Structure, c.Catalog), better.Dir)
+			fmt.Fprintf(b, "BETTER COPY of %s in %s: it is left alone here. Run recover on that node too.\n", groupName(c.Structure), better.Dir)
 		}
 	}
 	for _, c := range p.chosen {
-		name := groupName(c.Structure, c.Catalog)
+		name := groupName(c.Structure)
 		if better := c.Better(); better != nil {
 			fmt.Fprintf(b, "BETTER COPY of %s in %s: -force discards what only that one has.\n", name, better.Dir)
 		}

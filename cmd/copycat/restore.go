@@ -39,7 +39,7 @@ func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in i
 		return err
 	}
 	if as != nil && (*verify || len(opt.Structures) > 1) {
-		return wrongArguments(flags, "-as takes at most one -structure, and no -verify")
+		return usageError(flags, "-as takes at most one -structure, and no -verify")
 	}
 	if operands[0] != "-" {
 		file, err := os.Open(operands[0])

@@ -15,7 +15,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -84,10 +83,10 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 		fmt.Fprintln(out, "\nkept, and not used; copycat purge removes it")
 	}
 	for _, k := range s.SetAside {
-		fmt.Fprintf(out, "  set aside   %s replica %d: %s\n", keptName(k), k.Replica, k.Why)
+		fmt.Fprintf(out, "  set aside   %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
 	}
 	for _, k := range s.Superseded {
-		fmt.Fprintf(out, "  superseded  %s@%s\n", keptName(k), k.Incarnation)
+		fmt.Fprintf(out, "  superseded  %s@%s\n", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
 	}
 	alive := 0
 	for _, n := range s.Nodes {
@@ -98,13 +97,6 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 	for _, g := range s.Structures {
 		printStructure(out, g, alive)
 	}
-}
-
-func keptName(k nodestatus.Kept) string {
-	if k.ID == "" {
-		return unknownName
-	}
-	return groupName(k.ID, k.ID == catalog.ID.String())
 }
 
 // remark says what else is to be known of a node.
@@ -229,11 +221,7 @@ func unled(g nodestatus.Structure) string {
 
 // printStructure prints what is known of a structure. alive is how many nodes are.
 func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
-	name := g.ID
-	if g.Catalog {
-		name = "catalog"
-	}
-	fmt.Fprintf(out, "\n%s@%s  %s, replica %d, term %d\n", name, g.Incarnation, g.Role, g.Replica, g.Term)
+	fmt.Fprintf(out, "\n%s@%s  %s, replica %d, term %d\n", groupName(g.ID), g.Incarnation, g.Role, g.Replica, g.Term)
 	if g.Leader == "" {
 		fmt.Fprintf(out, "  %s\n", unled(g))
 	} else {
@@ -320,12 +308,7 @@ func health(g nodestatus.Structure, m nodestatus.Member) string {
 // seconds rounds up: what is left is not over.
 func seconds(s float64) string { return fmt.Sprintf("%.0f s", math.Ceil(s)) }
 
-func known(place string) string {
-	if place == "" {
-		return "?"
-	}
-	return place
-}
+func known(place string) string { return cmp.Or(place, "?") }
 
 func yes(b bool) string {
 	if b {

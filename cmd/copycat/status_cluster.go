@@ -7,7 +7,6 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
 )
 
@@ -75,7 +74,7 @@ func (p *clusterPrinter) conditions() {
 		}
 		subject := ""
 		if c.Structure != "" {
-			subject = ", " + groupName(c.Structure, c.Structure == catalog.ID.String())
+			subject = ", " + groupName(c.Structure)
 		}
 		if c.More > 0 {
 			subject += fmt.Sprintf(" (%d more like it)", c.More)
@@ -131,7 +130,7 @@ func (p *clusterPrinter) structures() {
 		if s.Lag != nil {
 			lag = strconv.FormatUint(*s.Lag, 10)
 		}
-		p.row(groupName(s.ID, s.Catalog), string(s.State), p.name(s.Leader), fmt.Sprintf("%d/%d", up, voters), lag, cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
+		p.row(groupName(s.ID), string(s.State), p.name(s.Leader), fmt.Sprintf("%d/%d", up, voters), lag, cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
 	}
 	if next := p.Offset + len(p.Structures); next < p.Matched {
 		p.row(fmt.Sprintf("and %d more; append ?offset=%d or ?q=NAME to the URL", p.Matched-next, next))

@@ -155,7 +155,7 @@ const nodeEventPause = 100 * time.Millisecond
 
 // watchNodes publishes each change to the live nodes, starting from known, until Shutdown.
 func (n *Node) watchNodes(known map[id.Node]string) {
-	for n.ctx.Err() == nil {
+	for !n.Closed() {
 		changed := n.Peers.Gossip().Changed()
 		live := n.Peers.LiveNames()
 		n.tellNodes(raftgroup.EventNodeDown, known, live)

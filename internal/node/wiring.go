@@ -31,28 +31,18 @@ type SystemClock struct{}
 func (SystemClock) Now() time.Time { return time.Now() }
 
 // outbound is the transport as the engine and the catalog see it.
-type outbound struct{ t *transport.Transport }
+type outbound struct{ *transport.Transport }
 
 func (o outbound) Send(to id.Node, m raftgroup.Message) error {
-	err := o.t.Queue(to, transport.Message(m))
+	err := o.Queue(to, transport.Message(m))
 	if errors.Is(err, transport.ErrQueueFull) {
 		return raftgroup.ErrBusy
 	}
 	return err
 }
 
-func (o outbound) HasRoom(to id.Node, group id.Group, size int, patient bool) bool {
-	return o.t.HasRoom(to, group, size, patient)
-}
-
-func (o outbound) Flush() { o.t.Flush() }
-
-func (o outbound) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
-	return o.t.Call(ctx, to, method, request)
-}
-
 func (o outbound) Fetch(ctx context.Context, to id.Node, request []byte) (io.ReadCloser, error) {
-	in, err := o.t.Fetch(ctx, to, request)
+	in, err := o.Transport.Fetch(ctx, to, request)
 	if err != nil {
 		return nil, err
 	}

@@ -27,11 +27,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
-	"syscall"
 	"time"
-
-	"github.com/copycat-replication/copycat/internal/errno"
 )
 
 // Version is that of the answer.
@@ -179,6 +175,32 @@ type Member struct {
 	Fate       string  `json:"fate,omitempty"`
 }
 
+// Condition is a lasting fault of a node, with its cause and remedy.
+type Condition struct {
+	Kind      string    `json:"kind"`
+	Severity  string    `json:"severity"`            // "critical" or "warning"
+	Structure string    `json:"structure,omitempty"` // absent: it is about the node
+	Peer      string    `json:"peer,omitempty"`
+	Cause     string    `json:"cause"`
+	Remedy    string    `json:"remedy"`
+	Since     time.Time `json:"since"`
+}
+
+// Text returns the text of an error, or nothing for nil.
+func Text(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// Removal is what the live nodes know of a node that is gone.
+type Removal struct {
+	Listed     int      `json:"listed"`              // replicas that list it as a member
+	Leaderless int      `json:"leaderless"`          // of those, how many know no leader
+	Unreached  []string `json:"unreached,omitempty"` // live nodes that did not answer, and why
+}
+
 // Server answers on the socket of a data directory.
 type Server struct {
 	http   *http.Server
@@ -229,11 +251,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 	}
 	mux := http.NewServeMux()
 	handleBackups(mux, answers)
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		// An error here is that of a client that has gone.
-		_ = json.NewEncoder(w).Encode(answers.Status())
-	})
+	mux.HandleFunc("GET /status", answer(callTimeout, func(context.Context, url.Values) (Status, error) { return answers.Status(), nil }))
 	mux.HandleFunc("GET /holdings", answer(callTimeout, func(ctx context.Context, q url.Values) (any, error) {
 		return answers.Holdings(ctx, q.Get("structure"))
 	}))
@@ -320,126 +338,16 @@ func (s *Server) Close() error {
 	return err
 }
 
-// Ask asks the node that runs on a data directory. ErrNotRunning says that there is none.
-func Ask(ctx context.Context, dir string) (Status, error) {
-	var s Status
-	if err := call(ctx, http.MethodGet, dir, "/status", &s); err != nil {
-		return Status{}, err
-	}
-	if s.Version > Version {
-		return Status{}, fmt.Errorf("node on %s: its answer is of version %d, this command knows %d", dir, s.Version, Version)
-	}
-	return s, nil
-}
-
-// AskHoldings asks the node that runs on a data directory what all nodes say of
-// their replicas of a structure, and what the catalog says of it, as of now.
-// ErrNotRunning says that there is no node.
-func AskHoldings(ctx context.Context, dir, structure string) (Holdings, error) {
-	var h Holdings
-	err := call(ctx, http.MethodGet, dir, "/holdings?structure="+url.QueryEscape(structure), &h)
-	return h, err
-}
-
-// AskHealth asks the node that runs on a data directory whether its structures are
-// healthy. It waits for that for so long, and 25 seconds at most. ErrNotRunning says that
-// there is no node.
-func AskHealth(ctx context.Context, dir string, within time.Duration) (Health, error) {
-	var h Health
-	err := call(ctx, http.MethodGet, dir, "/health?within="+within.String(), &h)
-	return h, err
-}
-
-// Forget has the node that runs on a data directory give up a structure that was
-// born at birth, and of which no replica is left.
-func Forget(ctx context.Context, dir, structure string, birth uint64) error {
-	return call(ctx, http.MethodPost, dir, fmt.Sprintf("/forget?structure=%s&birth=%d", url.QueryEscape(structure), birth), &struct{}{})
-}
-
-// call asks for one thing.
-func call(ctx context.Context, method, dir, what string, answer any) error {
-	body, err := open(ctx, method, dir, what, nil)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(json.NewDecoder(body).Decode(answer), body.Close()); err != nil {
-		return fmt.Errorf("node on %s: %w", dir, err)
-	}
-	return nil
-}
-
-// open sends a request, and returns the body of a successful response.
-func open(ctx context.Context, method, dir, what string, body io.Reader) (io.ReadCloser, error) {
-	path, err := find(dir)
-	if err != nil {
-		return nil, err
-	}
-	var d net.Dialer
-	client := &http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return d.DialContext(ctx, "unix", path)
-		},
-	}}
-	req, err := http.NewRequestWithContext(ctx, method, "http://node"+what, body)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := client.Do(req)
-	switch {
-	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
-		return nil, fmt.Errorf("%w: %s", ErrNotRunning, dir)
-	case errors.Is(err, fs.ErrPermission):
-		return nil, forbidden(dir)
-	case err != nil:
-		return nil, fmt.Errorf("the node on %s does not answer: %w", dir, err)
-	}
-	if resp.StatusCode == http.StatusOK {
-		return resp.Body, nil
-	}
-	if resp.StatusCode == http.StatusNotFound {
-		return nil, errors.Join(fmt.Errorf("node on %s: %s: it runs a version without this command: %w", dir, resp.Status, errors.ErrUnsupported), resp.Body.Close())
-	}
-	text, err := io.ReadAll(resp.Body)
-	return nil, errors.Join(fmt.Errorf("node on %s: %s: %s", dir, resp.Status, strings.TrimSpace(string(text))), err, resp.Body.Close())
-}
-
-// forbidden is for a directory that belongs to somebody else: whether a node runs on
-// it cannot be told, and must not be taken for a no.
-func forbidden(dir string) error {
-	return fmt.Errorf("%s: %w: use the user that the node runs as", dir, fs.ErrPermission)
-}
-
-func find(dir string) (string, error) {
-	written, err := os.ReadFile(filepath.Join(dir, addressName))
-	switch {
-	case err == nil:
-		return strings.TrimSpace(string(written)), nil
-	case errors.Is(err, fs.ErrPermission):
-		return "", forbidden(dir)
-	}
-	path := filepath.Join(dir, socketName)
-	if _, err := os.Stat(path); err != nil {
-		if _, err := os.Stat(dir); err != nil {
-			return "", fmt.Errorf("%w: %w", ErrNotRunning, err)
+func serveLeave(leave func(context.Context) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		within, err := time.ParseDuration(req.URL.Query().Get("within"))
+		if err == nil {
+			err = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // snapshots take longer than the server's
 		}
-		if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
-			return "", fmt.Errorf("%w: %s is no data directory, it has no node.json", ErrNotRunning, dir)
-		}
-		return "", fmt.Errorf("%w: %s", ErrNotRunning, dir)
-	}
-	if len(path) > maxSocketPath { // dialing has the same limit
-		abs, err := filepath.Abs(path)
 		if err != nil {
-			return "", err
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
 		}
-		wd, err := os.Getwd()
-		if err != nil {
-			return "", err
-		}
-		if rel, err := filepath.Rel(wd, abs); err == nil && len(rel) < len(path) {
-			return rel, nil
-		}
+		answer(within, func(ctx context.Context, _ url.Values) (struct{}, error) { return struct{}{}, leave(ctx) })(w, req)
 	}
-	return path, nil
 }
