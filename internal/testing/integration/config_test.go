@@ -3,6 +3,7 @@ package integration
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"math"
@@ -252,5 +253,12 @@ func TestPeersThatAreOnlySeparators(t *testing.T) {
 	t.Parallel()
 	if err := (&nodeconfig.Config{PeersToContact: []string{" , "}}).WithDefaults().Validate(); !errors.Is(err, copycat.ErrConfig) {
 		t.Errorf("got %v, want ErrConfig", err)
+	}
+}
+
+func TestEncodedNodeShowsNoConfig(t *testing.T) {
+	t.Parallel()
+	if data, err := json.Marshal(start(t, testConfig(t, ""))); err != nil || string(data) != "{}" {
+		t.Errorf("%s, %v", data, err)
 	}
 }
