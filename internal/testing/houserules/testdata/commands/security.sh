@@ -1,0 +1,13 @@
+{{$page := "docs/operations/security.md"}}
+{{doc $page "keygen"}}
+{{doc $page "berlin=10.1.0.1"}}
+ip address add 10.1.0.1 dev lo
+ip address add 10.3.0.1 dev lo
+copycat serve -dir berlin -host 10.1.0.1 -dc berlin -profile wan -tls-dir certs/berlin -cluster-key-file cluster.key &
+await copycat status berlin
+{{doc "docs/operations/deploy.md" "-dc lisbon -profile wan"}} &
+await copycat wait lib/copycat
+{{doc $page "berlin-2"}}
+
+{{doc "docs/operations/kubernetes.md" "copycat certs"}}
+{{doc "docs/operations/kubernetes.md" "copycat keygen"}}
