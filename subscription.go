@@ -130,3 +130,7 @@ func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 	}
 	return sub.Propose(), sub.Commits(), sub.Errors(), sub.Consume, nil
 }
+
+// ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
+// time have fired. The time is zero for a structure that does not use log time.
+func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) { return s.sub.ReadTime(ctx) }

@@ -31,3 +31,9 @@ func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error
 func (s *Subscription) ReadAtLeast(ctx context.Context, p Position) error {
 	return s.inner().ReadAtLeast(ctx, p)
 }
+
+// ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
+// time have fired. The time is zero for a structure that does not use log time.
+func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
+	return s.inner().ReadTime(ctx)
+}

@@ -1,4 +1,4 @@
-// Package kv is a replicated ordered map with transactions, expiring keys and watches.
+// Package kv is a replicated ordered map with transactions, expiring keys, leases, fences and watches.
 //
 // Keys are non-empty strings of arbitrary bytes, in byte order. Every [Map] holds all entries in memory
 // and serves reads from there. Reads are linearizable unless the caller passes another copycat.ReadLevel.

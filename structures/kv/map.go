@@ -16,8 +16,7 @@ var format = base.Format{Kind: base.KV, Version: 1}
 
 // Map is a handle on a replicated map with values of type T. It is safe for concurrent use.
 type Map[T any] struct {
-	handle *base.Handle[kvstate.Outcome]
-	state  *kvstate.Machine // guarded by handle
+	store
 	values base.Values[T]
 	bound  atomic.Bool // keys may be bound to the session
 }
@@ -36,7 +35,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, fmt.Errorf("kv %q: open: %w", name, err)
 	}
-	m := &Map[T]{state: kvstate.NewMachine(), values: values}
+	m := &Map[T]{store: store{state: kvstate.NewMachine()}, values: values}
 	if m.handle, err = base.Open(ctx, cc, o.Config, m.state); err != nil {
 		return nil, err
 	}

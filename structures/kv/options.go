@@ -35,18 +35,29 @@ func WithSessionTTL(ttl time.Duration) Option {
 	return func(o *options) { o.SessionTTL = ttl }
 }
 
-// PutOption limits the lifetime of a key. Each put replaces the key's earlier options.
+// PutOption limits the lifetime of a key, or guards the put. Each put replaces the key's earlier lifetime,
+// unless it has [KeepTTL].
 type PutOption func(*kvpb.Write) error
 
 // WithTTL makes the key expire after ttl, counted in log time from the put.
 func WithTTL(ttl time.Duration) PutOption {
 	return func(w *kvpb.Write) error {
-		if ttl <= 0 || ttl > kvstate.MaxTTL {
-			return fmt.Errorf("%w: TTL %v must be positive and at most 100 years", structures.ErrInvalid, ttl)
-		}
 		w.Ttl = int64(ttl)
-		return nil
+		return checkTTL(ttl)
 	}
+}
+
+func checkTTL(ttl time.Duration) error {
+	if ttl <= 0 || ttl > kvstate.MaxTTL {
+		return fmt.Errorf("%w: TTL %v must be positive and at most 100 years", structures.ErrInvalid, ttl)
+	}
+	return nil
+}
+
+// KeepTTL leaves an existing key's deadline, session and lease as they are. [WithTTL], [WithSession] and
+// [WithLease] then apply only if the put creates the key.
+func KeepTTL() PutOption {
+	return func(w *kvpb.Write) error { w.KeepTtl = true; return nil }
 }
 
 // WithSession makes the key expire when this handle is closed or loses its session. See [Map.Session].

@@ -21,6 +21,7 @@ type Entry[T any] struct {
 	Version        uint64            // the number of puts since then, that one included
 	Expires        time.Time         // in log time; zero without a TTL
 	Session        copycat.SessionID // zero unless put WithSession
+	Lease          LeaseID           // zero unless put WithLease
 }
 
 // entry decodes a record. A nil record is ErrNotFound, unwrapped because misses are common.
@@ -28,7 +29,7 @@ func (m *Map[T]) entry(key string, r *kvstate.Record) (e Entry[T], err error) {
 	if r == nil {
 		return e, ErrNotFound
 	}
-	e = Entry[T]{Key: key, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version, Session: r.Session}
+	e = Entry[T]{Key: key, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version, Session: r.Session, Lease: LeaseID(r.Lease)}
 	if r.Expires != 0 {
 		e.Expires = time.Unix(0, r.Expires)
 	}
@@ -37,8 +38,6 @@ func (m *Map[T]) entry(key string, r *kvstate.Record) (e Entry[T], err error) {
 	}
 	return e, err
 }
-
-// sync waits until the local copy satisfies every level, or is linearizable if there is none.
 
 // Get returns the key's entry or [ErrNotFound]. The read satisfies all given levels, and is linearizable
 // without one.

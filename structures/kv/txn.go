@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -17,42 +16,90 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
-// The pause after a conflict is random, below a bound that doubles.
-const firstBackoff, maxBackoff = time.Millisecond, 250 * time.Millisecond
-
 var errTxnEnded = fmt.Errorf("%w: transaction used after its function returned", structures.ErrInvalid)
 
 // Txn runs body as a strictly serializable transaction. body reads one revision of the map plus its own
 // writes. The writes commit atomically if the keys and spans that it read are still as it saw them.
-// Otherwise body runs again after a pause, so it should have no other side effects. If ctx ends during a
-// pause, the error matches both [ErrConflict] and ctx's error.
+// Otherwise body runs again, so it should have no other side effects. If ctx ends between attempts, the
+// error matches both [ErrConflict] and ctx's error.
+//
+// A transaction that keeps conflicting reserves what it reads, and other writers of those keys wait for it.
+// So body must not wait for such a write: that lasts until the reservation runs out.
 //
 // An error from body aborts the transaction and is returned as it is. A transaction without writes adds
 // nothing to the log and never conflicts. Txn does not retry after structures.ErrOutcomeUnknown.
 func (m *Map[T]) Txn(ctx context.Context, body func(tx *Txn[T]) error) error {
+	_, err := m.TxnRevision(ctx, body)
+	return err
+}
+
+// TxnRevision is [Map.Txn], and also returns the map's revision after the commit. For a transaction without
+// writes that is the revision that it read.
+func (m *Map[T]) TxnRevision(ctx context.Context, body func(tx *Txn[T]) error) (uint64, error) {
+	const op = "transaction"
 	if body == nil {
-		return m.handle.Wrap("transaction", fmt.Errorf("%w: nil function", structures.ErrInvalid))
+		return 0, m.handle.Wrap(op, fmt.Errorf("%w: nil function", structures.ErrInvalid))
 	}
-	level := copycat.Linearizable
-	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	var conflict error // why the last attempt has failed
+	retry := retrier{store: &m.store, began: time.Now()}
+	defer retry.release(ctx)
+	// After the first attempt the local copy has applied a command that is newer than this call.
+	for level := copycat.Linearizable; ; level = copycat.LocalRead {
+		began := time.Now()
 		view, err := m.View(ctx, level)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		cmd, err := prepare(view, body)
-		if err != nil || cmd == nil {
-			return err
+		if err != nil {
+			return 0, err
 		}
-		if _, err = m.commit(ctx, "transaction", cmd); !errors.Is(err, ErrConflict) {
-			return err
+		if cmd == nil {
+			return view.revision, nil
 		}
-		select {
-		case <-time.After(rand.N(backoff)):
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", err, ctx.Err())
+		cmd.Ticket = retry.ticket
+		took := time.Since(began)
+		out, err := m.attempt(ctx, cmd)
+		if out.Applied {
+			retry.reserved = false // the commit has ended it
+			return out.Revision, nil
 		}
-		level = copycat.LocalRead // the local copy has applied the rejected attempt, which is newer than this call
+		refused, conflicted := errors.AsType[*ConflictError](err)
+		if conflicted {
+			conflict, took = view.nameDeleted(refused, cmd.Spans), time.Since(began)
+		} else if out.Refusal != nil && conflict == nil {
+			conflict = ErrConflict
+		}
+		if err == nil || conflicted {
+			retry.ticket = max(retry.ticket, out.Ticket)
+			err = retry.prepare(ctx, cmd, conflicted, took)
+		}
+		if err != nil && conflict != nil && errors.Is(err, ctx.Err()) && !errors.Is(err, structures.ErrOutcomeUnknown) {
+			err = fmt.Errorf("%w: %w", conflict, err)
+		}
+		if err != nil {
+			return 0, m.handle.Wrap(op, err)
+		}
 	}
+}
+
+// nameDeleted completes a conflict that names no key with one that has left the spans since the view.
+func (v *View[T]) nameDeleted(conflict *ConflictError, spans []*kvpb.SpanCondition) error {
+	if conflict.Key != "" {
+		return conflict
+	}
+	named := ErrConflict
+	_ = v.m.handle.View(func() { // a stopped handle fails the next attempt
+		for _, s := range spans {
+			for key, then := range v.entries.Ascend(kvstate.Span{Start: string(s.Start), End: string(s.End)}) {
+				if now := v.m.state.Entries.Get(key).RevisionOrZero(); now != then.Revision {
+					named = &ConflictError{Key: key, Revision: now}
+					return
+				}
+			}
+		}
+	})
+	return named
 }
 
 // Txn is one attempt of a transaction. It is not safe for concurrent use. A failed Put or Delete aborts
@@ -63,6 +110,7 @@ type Txn[T any] struct {
 	keys    map[string]uint64
 	spans   []*Span
 	writes  map[string]*kvpb.Write
+	fences  []*kvpb.Fence // apart from the writes, which replace each other
 	err     error
 }
 
@@ -73,18 +121,21 @@ func prepare[T any](view *View[T], body func(*Txn[T]) error) (*kvpb.Command, err
 	if err := body(tx); err != nil {
 		return nil, err
 	}
-	if tx.err != nil || len(tx.writes) == 0 {
+	if tx.err != nil || len(tx.writes)+len(tx.fences) == 0 {
 		return nil, tx.err
 	}
 	cmd := &kvpb.Command{BaseRevision: view.revision}
 	for _, key := range slices.Sorted(maps.Keys(tx.writes)) {
 		cmd.Writes = append(cmd.Writes, tx.writes[key])
 	}
-	for key, revision := range tx.keys {
-		cmd.Keys = append(cmd.Keys, &kvpb.KeyCondition{Key: []byte(key), Revision: revision})
+	if len(tx.fences) > 0 {
+		cmd.Writes = append(cmd.Writes, &kvpb.Write{Type: kvpb.Write_CHECK, Fences: tx.fences})
+	}
+	for _, key := range slices.Sorted(maps.Keys(tx.keys)) {
+		cmd.Keys = append(cmd.Keys, &kvpb.KeyCondition{Key: []byte(key), Revision: tx.keys[key]})
 	}
 	for _, s := range tx.spans {
-		count, _ := view.entries.Summarize(kvstate.Span(*s))
+		count := view.entries.Count(kvstate.Span(*s))
 		cmd.Spans = append(cmd.Spans, &kvpb.SpanCondition{Start: []byte(s.Start), End: []byte(s.End), Count: count})
 	}
 	return cmd, nil
@@ -139,7 +190,16 @@ func (tx *Txn[T]) add(w *kvpb.Write, err error) error {
 	if tx.err != nil {
 		return tx.err
 	}
+	tx.fences, w.Fences = append(tx.fences, w.Fences...), nil
+	if w.Type == kvpb.Write_CHECK {
+		return nil
+	}
 	key := string(w.Key)
+	if earlier := tx.writes[key]; earlier != nil && w.KeepTtl { // the lifetime to keep is that of the replaced write
+		if w.KeepTtl = earlier.KeepTtl; earlier.Type == kvpb.Write_PUT {
+			w.Ttl, w.Session, w.Lease = earlier.Ttl, earlier.Session, earlier.Lease
+		}
+	}
 	tx.writes[key] = w
 	if w.Type == kvpb.Write_DELETE {
 		tx.entries.Delete(key)

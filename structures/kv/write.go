@@ -1,7 +1,9 @@
 package kv
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
@@ -59,6 +61,16 @@ func (m *Map[T]) CompareAndDelete(ctx context.Context, key string, revision uint
 	return m.write(ctx, "compare and delete", key, w, &kvpb.KeyCondition{Key: w.Key, Revision: revision})
 }
 
+// Renew makes the key expire ttl from now, or returns [ErrNotFound]. The key keeps its value and revision,
+// and watches see no event.
+func (m *Map[T]) Renew(ctx context.Context, key string, ttl time.Duration) error {
+	if err := cmp.Or(base.CheckKey("key", key), checkTTL(ttl)); err != nil {
+		return m.handle.Wrap("renew", err)
+	}
+	_, err := m.write(ctx, "renew", key, &kvpb.Write{Type: kvpb.Write_RENEW, Key: []byte(key), Ttl: int64(ttl)})
+	return err
+}
+
 // DeleteRange removes all keys in span atomically and returns their number.
 func (m *Map[T]) DeleteRange(ctx context.Context, span Span) (int, error) {
 	out, err := m.commit(ctx, "delete range", &kvpb.Command{Writes: []*kvpb.Write{newDeleteRange(span)}})
@@ -71,14 +83,6 @@ func (m *Map[T]) write(ctx context.Context, op, key string, w *kvpb.Write, condi
 		return Result[T]{}, err
 	}
 	return Result[T]{Revision: out.Revision, m: m, key: key, previous: out.Previous}, nil
-}
-
-func (m *Map[T]) commit(ctx context.Context, op string, cmd *kvpb.Command) (kvstate.Outcome, error) {
-	out, err := m.handle.Propose(ctx, cmd)
-	if err == nil && !out.Applied {
-		return kvstate.Outcome{}, m.handle.Wrap(op, ErrConflict)
-	}
-	return out, m.handle.Wrap(op, err)
 }
 
 func (m *Map[T]) newPut(key string, value T, opts []PutOption) (*kvpb.Write, error) {

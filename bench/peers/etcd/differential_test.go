@@ -20,7 +20,7 @@ import (
 )
 
 // TestMapAgreesWithEtcd sends the same random calls to structures/kv and to etcd. Values, revisions,
-// versions, previous entries, verdicts and watch events must all be equal.
+// versions, previous entries, verdicts, leases and watch events must all be equal.
 func TestMapAgreesWithEtcd(t *testing.T) {
 	nodes := copycattest.StartCluster(t, 3, func(c *copycat.Config) { c.SnapshotEntries = 200 }).Nodes
 	for seed := range uint64(5) {
@@ -30,7 +30,10 @@ func TestMapAgreesWithEtcd(t *testing.T) {
 			p.check(err)
 			defer func() { p.check(system.Close()) }()
 			p.etcd = system.(*cluster).members[0].client
-			steps := []func(){p.put, p.put, p.put, p.delete, p.deleteRange, p.list, p.list, p.swap, p.swap}
+			steps := []func(){
+				p.put, p.put, p.put, p.delete, p.deleteRange, p.list, p.list, p.swap, p.swap,
+				p.grant, p.attach, p.attach, p.attach, p.keepLease, p.renew, p.revoke,
+			}
 			for _, node := range nodes { // later handles start from a snapshot
 				p.ours, err = kv.Open[string](t.Context(), node, t.Name())
 				p.check(err)
@@ -50,6 +53,7 @@ type pair struct {
 	random *rand.Rand
 	ours   *kv.Map[string]
 	etcd   *clientv3.Client
+	leases []leasePair
 }
 
 type entry = kv.Entry[string]
@@ -73,7 +77,9 @@ func listOf(e *entry) []entry {
 	if e == nil || e.Key == "" {
 		return nil
 	}
-	return []entry{*e}
+	plain := *e
+	plain.Lease = 0 // the IDs differ, so renew compares each lease's keys
+	return []entry{plain}
 }
 
 func (p *pair) check(errs ...error) {
@@ -157,7 +163,7 @@ func (p *pair) list() {
 	var ours []entry
 	for e, err := range entries {
 		p.check(err)
-		ours = append(ours, e)
+		ours = append(ours, listOf(&e)...)
 	}
 	theirs, err := p.etcd.Get(p.Context(), span.Start, opts...)
 	p.check(err)

@@ -16,6 +16,7 @@ func TestMain(m *testing.M) {
 		kvWorkload.service(),
 		lockWorkload.service(),
 		queueWorkload.service(),
+		tenantWorkload.service(),
 		valueWorkload.service(),
 	)
 	if !child {

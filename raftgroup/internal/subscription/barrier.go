@@ -50,12 +50,21 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 	return err
 }
 
-// barrier is ReadBarrier, and returns the index that it has waited for.
-func (s *Subscription) barrier(ctx context.Context) (uint64, error) {
+// ReadTime implements raftgroup.Subscription.ReadTime, which has the contract.
+func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
+	point, err := s.barrier(ctx)
+	if point.Time == 0 {
+		return time.Time{}, err
+	}
+	return time.Unix(0, point.Time), nil
+}
+
+// barrier is ReadBarrier, and returns the index that it has waited for with the leader's log time.
+func (s *Subscription) barrier(ctx context.Context) (ReadPoint, error) {
 	q := &s.machine.reads
 	r := q.join()
 	if r == nil {
-		return 0, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
+		return ReadPoint{}, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
 	}
 	defer q.leave(r)
 	var err error
@@ -72,9 +81,9 @@ func (s *Subscription) barrier(ctx context.Context) (uint64, error) {
 		index, err = s.machine.awaitTimers(ctx, r.point)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
+		return ReadPoint{}, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
 	}
-	return index, nil
+	return ReadPoint{Index: index, Time: r.point.Time}, nil
 }
 
 // join takes part in the next round; nil: there is none any more.

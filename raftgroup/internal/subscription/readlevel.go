@@ -57,9 +57,11 @@ func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error
 // confirm runs a barrier and records it.
 func (f *freshness) confirm(ctx context.Context, s *Subscription) (err error) {
 	c := &confirmation{began: s.env.Clock.Now()}
-	if c.index, err = s.barrier(ctx); err != nil {
+	point, err := s.barrier(ctx)
+	if err != nil {
 		return err
 	}
+	c.index = point.Index
 	for {
 		if old := f.newest.Load(); old != nil && old.began.After(c.began) || f.newest.CompareAndSwap(old, c) {
 			return nil

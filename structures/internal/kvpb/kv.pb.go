@@ -28,18 +28,28 @@ const (
 	Write_PUT          Write_Type = 0
 	Write_DELETE       Write_Type = 1
 	Write_DELETE_RANGE Write_Type = 2
+	// Version 2.
+	Write_RENEW        Write_Type = 3
+	Write_CHECK        Write_Type = 4
+	Write_DELETE_FENCE Write_Type = 5
 )
 
 var Write_Type_name = map[int32]string{
 	0: "PUT",
 	1: "DELETE",
 	2: "DELETE_RANGE",
+	3: "RENEW",
+	4: "CHECK",
+	5: "DELETE_FENCE",
 }
 
 var Write_Type_value = map[string]int32{
 	"PUT":          0,
 	"DELETE":       1,
 	"DELETE_RANGE": 2,
+	"RENEW":        3,
+	"CHECK":        4,
+	"DELETE_FENCE": 5,
 }
 
 func (x Write_Type) String() string {
@@ -50,6 +60,34 @@ func (Write_Type) EnumDescriptor() ([]byte, []int) {
 	return fileDescriptor_ca197ff3eb915ead, []int{1, 0}
 }
 
+type LeaseChange_Type int32
+
+const (
+	LeaseChange_RENEW  LeaseChange_Type = 0
+	LeaseChange_GRANT  LeaseChange_Type = 1
+	LeaseChange_REVOKE LeaseChange_Type = 2
+)
+
+var LeaseChange_Type_name = map[int32]string{
+	0: "RENEW",
+	1: "GRANT",
+	2: "REVOKE",
+}
+
+var LeaseChange_Type_value = map[string]int32{
+	"RENEW":  0,
+	"GRANT":  1,
+	"REVOKE": 2,
+}
+
+func (x LeaseChange_Type) String() string {
+	return proto.EnumName(LeaseChange_Type_name, int32(x))
+}
+
+func (LeaseChange_Type) EnumDescriptor() ([]byte, []int) {
+	return fileDescriptor_ca197ff3eb915ead, []int{3, 0}
+}
+
 // Command applies all writes, in order, if all conditions hold.
 type Command struct {
 	Writes       []*Write         `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
@@ -58,6 +96,10 @@ type Command struct {
 	BaseRevision uint64           `protobuf:"varint,4,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
 	Retention    *Retention       `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"`
 	Release      bool             `protobuf:"varint,6,opt,name=release,proto3" json:"release,omitempty"`
+	// Version 2.
+	Ticket  uint64       `protobuf:"varint,10,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Reserve *Reservation `protobuf:"bytes,11,opt,name=reserve,proto3" json:"reserve,omitempty"`
+	Lease   *LeaseChange `protobuf:"bytes,12,opt,name=lease,proto3" json:"lease,omitempty"`
 }
 
 func (m *Command) Reset()         { *m = Command{} }
@@ -135,6 +177,27 @@ func (m *Command) GetRelease() bool {
 	return false
 }
 
+func (m *Command) GetTicket() uint64 {
+	if m != nil {
+		return m.Ticket
+	}
+	return 0
+}
+
+func (m *Command) GetReserve() *Reservation {
+	if m != nil {
+		return m.Reserve
+	}
+	return nil
+}
+
+func (m *Command) GetLease() *LeaseChange {
+	if m != nil {
+		return m.Lease
+	}
+	return nil
+}
+
 type Write struct {
 	Type    Write_Type `protobuf:"varint,1,opt,name=type,proto3,enum=copycat.structures.kv.Write_Type" json:"type,omitempty"`
 	Key     []byte     `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
@@ -142,6 +205,10 @@ type Write struct {
 	Ttl     int64      `protobuf:"varint,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Session bool       `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	End     []byte     `protobuf:"bytes,6,opt,name=end,proto3" json:"end,omitempty"`
+	// Version 2.
+	Lease   uint64   `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	KeepTtl bool     `protobuf:"varint,11,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	Fences  []*Fence `protobuf:"bytes,12,rep,name=fences,proto3" json:"fences,omitempty"`
 }
 
 func (m *Write) Reset()         { *m = Write{} }
@@ -219,6 +286,275 @@ func (m *Write) GetEnd() []byte {
 	return nil
 }
 
+func (m *Write) GetLease() uint64 {
+	if m != nil {
+		return m.Lease
+	}
+	return 0
+}
+
+func (m *Write) GetKeepTtl() bool {
+	if m != nil {
+		return m.KeepTtl
+	}
+	return false
+}
+
+func (m *Write) GetFences() []*Fence {
+	if m != nil {
+		return m.Fences
+	}
+	return nil
+}
+
+type Fence struct {
+	Name  []byte `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+}
+
+func (m *Fence) Reset()         { *m = Fence{} }
+func (m *Fence) String() string { return proto.CompactTextString(m) }
+func (*Fence) ProtoMessage()    {}
+func (*Fence) Descriptor() ([]byte, []int) {
+	return fileDescriptor_ca197ff3eb915ead, []int{2}
+}
+func (m *Fence) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Fence) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Fence.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Fence) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Fence.Merge(m, src)
+}
+func (m *Fence) XXX_Size() int {
+	return m.Size()
+}
+func (m *Fence) XXX_DiscardUnknown() {
+	xxx_messageInfo_Fence.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Fence proto.InternalMessageInfo
+
+func (m *Fence) GetName() []byte {
+	if m != nil {
+		return m.Name
+	}
+	return nil
+}
+
+func (m *Fence) GetToken() uint64 {
+	if m != nil {
+		return m.Token
+	}
+	return 0
+}
+
+type LeaseChange struct {
+	Type LeaseChange_Type `protobuf:"varint,1,opt,name=type,proto3,enum=copycat.structures.kv.LeaseChange_Type" json:"type,omitempty"`
+	Id   uint64           `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Ttl  int64            `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+}
+
+func (m *LeaseChange) Reset()         { *m = LeaseChange{} }
+func (m *LeaseChange) String() string { return proto.CompactTextString(m) }
+func (*LeaseChange) ProtoMessage()    {}
+func (*LeaseChange) Descriptor() ([]byte, []int) {
+	return fileDescriptor_ca197ff3eb915ead, []int{3}
+}
+func (m *LeaseChange) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *LeaseChange) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_LeaseChange.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *LeaseChange) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_LeaseChange.Merge(m, src)
+}
+func (m *LeaseChange) XXX_Size() int {
+	return m.Size()
+}
+func (m *LeaseChange) XXX_DiscardUnknown() {
+	xxx_messageInfo_LeaseChange.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_LeaseChange proto.InternalMessageInfo
+
+func (m *LeaseChange) GetType() LeaseChange_Type {
+	if m != nil {
+		return m.Type
+	}
+	return LeaseChange_RENEW
+}
+
+func (m *LeaseChange) GetId() uint64 {
+	if m != nil {
+		return m.Id
+	}
+	return 0
+}
+
+func (m *LeaseChange) GetTtl() int64 {
+	if m != nil {
+		return m.Ttl
+	}
+	return 0
+}
+
+type Lease struct {
+	Id      uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ttl     int64  `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Expires int64  `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`
+}
+
+func (m *Lease) Reset()         { *m = Lease{} }
+func (m *Lease) String() string { return proto.CompactTextString(m) }
+func (*Lease) ProtoMessage()    {}
+func (*Lease) Descriptor() ([]byte, []int) {
+	return fileDescriptor_ca197ff3eb915ead, []int{4}
+}
+func (m *Lease) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Lease) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Lease.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Lease) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Lease.Merge(m, src)
+}
+func (m *Lease) XXX_Size() int {
+	return m.Size()
+}
+func (m *Lease) XXX_DiscardUnknown() {
+	xxx_messageInfo_Lease.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Lease proto.InternalMessageInfo
+
+func (m *Lease) GetId() uint64 {
+	if m != nil {
+		return m.Id
+	}
+	return 0
+}
+
+func (m *Lease) GetTtl() int64 {
+	if m != nil {
+		return m.Ttl
+	}
+	return 0
+}
+
+func (m *Lease) GetExpires() int64 {
+	if m != nil {
+		return m.Expires
+	}
+	return 0
+}
+
+type Reservation struct {
+	Ticket      uint64           `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Session     uint64           `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Expires     int64            `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`
+	Spans       []*SpanCondition `protobuf:"bytes,4,rep,name=spans,proto3" json:"spans,omitempty"`
+	PauseExpiry bool             `protobuf:"varint,5,opt,name=pause_expiry,json=pauseExpiry,proto3" json:"pause_expiry,omitempty"`
+}
+
+func (m *Reservation) Reset()         { *m = Reservation{} }
+func (m *Reservation) String() string { return proto.CompactTextString(m) }
+func (*Reservation) ProtoMessage()    {}
+func (*Reservation) Descriptor() ([]byte, []int) {
+	return fileDescriptor_ca197ff3eb915ead, []int{5}
+}
+func (m *Reservation) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Reservation) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Reservation.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Reservation) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Reservation.Merge(m, src)
+}
+func (m *Reservation) XXX_Size() int {
+	return m.Size()
+}
+func (m *Reservation) XXX_DiscardUnknown() {
+	xxx_messageInfo_Reservation.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Reservation proto.InternalMessageInfo
+
+func (m *Reservation) GetTicket() uint64 {
+	if m != nil {
+		return m.Ticket
+	}
+	return 0
+}
+
+func (m *Reservation) GetSession() uint64 {
+	if m != nil {
+		return m.Session
+	}
+	return 0
+}
+
+func (m *Reservation) GetExpires() int64 {
+	if m != nil {
+		return m.Expires
+	}
+	return 0
+}
+
+func (m *Reservation) GetSpans() []*SpanCondition {
+	if m != nil {
+		return m.Spans
+	}
+	return nil
+}
+
+func (m *Reservation) GetPauseExpiry() bool {
+	if m != nil {
+		return m.PauseExpiry
+	}
+	return false
+}
+
 // KeyCondition holds if the key has this revision; 0: if it is absent.
 type KeyCondition struct {
 	Key      []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -229,7 +565,7 @@ func (m *KeyCondition) Reset()         { *m = KeyCondition{} }
 func (m *KeyCondition) String() string { return proto.CompactTextString(m) }
 func (*KeyCondition) ProtoMessage()    {}
 func (*KeyCondition) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{2}
+	return fileDescriptor_ca197ff3eb915ead, []int{6}
 }
 func (m *KeyCondition) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -283,7 +619,7 @@ func (m *SpanCondition) Reset()         { *m = SpanCondition{} }
 func (m *SpanCondition) String() string { return proto.CompactTextString(m) }
 func (*SpanCondition) ProtoMessage()    {}
 func (*SpanCondition) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{3}
+	return fileDescriptor_ca197ff3eb915ead, []int{7}
 }
 func (m *SpanCondition) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -342,7 +678,7 @@ func (m *Retention) Reset()         { *m = Retention{} }
 func (m *Retention) String() string { return proto.CompactTextString(m) }
 func (*Retention) ProtoMessage()    {}
 func (*Retention) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{4}
+	return fileDescriptor_ca197ff3eb915ead, []int{8}
 }
 func (m *Retention) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -385,20 +721,24 @@ func (m *Retention) GetBytes() uint64 {
 	return 0
 }
 
-// A snapshot is a Header, its Entries in key order, and its Events, oldest first.
+// A snapshot is a Header, its Entries in key order, its Events, oldest first, and then its
+// Leases, Fences and Reservations.
 type Header struct {
-	Revision  uint64     `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Entries   uint64     `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
-	Events    uint64     `protobuf:"varint,3,opt,name=events,proto3" json:"events,omitempty"`
-	Retention *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
-	Gaps      []uint64   `protobuf:"varint,40,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
+	Revision     uint64     `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Entries      uint64     `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
+	Events       uint64     `protobuf:"varint,3,opt,name=events,proto3" json:"events,omitempty"`
+	Retention    *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	Gaps         []uint64   `protobuf:"varint,40,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
+	Leases       uint64     `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
+	Fences       uint64     `protobuf:"varint,11,opt,name=fences,proto3" json:"fences,omitempty"`
+	Reservations uint64     `protobuf:"varint,12,opt,name=reservations,proto3" json:"reservations,omitempty"`
 }
 
 func (m *Header) Reset()         { *m = Header{} }
 func (m *Header) String() string { return proto.CompactTextString(m) }
 func (*Header) ProtoMessage()    {}
 func (*Header) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{5}
+	return fileDescriptor_ca197ff3eb915ead, []int{9}
 }
 func (m *Header) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -462,6 +802,27 @@ func (m *Header) GetGaps() []uint64 {
 	return nil
 }
 
+func (m *Header) GetLeases() uint64 {
+	if m != nil {
+		return m.Leases
+	}
+	return 0
+}
+
+func (m *Header) GetFences() uint64 {
+	if m != nil {
+		return m.Fences
+	}
+	return 0
+}
+
+func (m *Header) GetReservations() uint64 {
+	if m != nil {
+		return m.Reservations
+	}
+	return 0
+}
+
 type Entry struct {
 	Key            []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value          []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
@@ -470,13 +831,14 @@ type Entry struct {
 	Version        uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Expires        int64  `protobuf:"varint,6,opt,name=expires,proto3" json:"expires,omitempty"`
 	Session        uint64 `protobuf:"varint,7,opt,name=session,proto3" json:"session,omitempty"`
+	Lease          uint64 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
 }
 
 func (m *Entry) Reset()         { *m = Entry{} }
 func (m *Entry) String() string { return proto.CompactTextString(m) }
 func (*Entry) ProtoMessage()    {}
 func (*Entry) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{6}
+	return fileDescriptor_ca197ff3eb915ead, []int{10}
 }
 func (m *Entry) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -554,6 +916,13 @@ func (m *Entry) GetSession() uint64 {
 	return 0
 }
 
+func (m *Entry) GetLease() uint64 {
+	if m != nil {
+		return m.Lease
+	}
+	return 0
+}
+
 type Event struct {
 	Type     uint32 `protobuf:"varint,1,opt,name=type,proto3" json:"type,omitempty"`
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -566,7 +935,7 @@ func (m *Event) Reset()         { *m = Event{} }
 func (m *Event) String() string { return proto.CompactTextString(m) }
 func (*Event) ProtoMessage()    {}
 func (*Event) Descriptor() ([]byte, []int) {
-	return fileDescriptor_ca197ff3eb915ead, []int{7}
+	return fileDescriptor_ca197ff3eb915ead, []int{11}
 }
 func (m *Event) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -632,8 +1001,13 @@ func (m *Event) GetAfter() *Entry {
 
 func init() {
 	proto.RegisterEnum("copycat.structures.kv.Write_Type", Write_Type_name, Write_Type_value)
+	proto.RegisterEnum("copycat.structures.kv.LeaseChange_Type", LeaseChange_Type_name, LeaseChange_Type_value)
 	proto.RegisterType((*Command)(nil), "copycat.structures.kv.Command")
 	proto.RegisterType((*Write)(nil), "copycat.structures.kv.Write")
+	proto.RegisterType((*Fence)(nil), "copycat.structures.kv.Fence")
+	proto.RegisterType((*LeaseChange)(nil), "copycat.structures.kv.LeaseChange")
+	proto.RegisterType((*Lease)(nil), "copycat.structures.kv.Lease")
+	proto.RegisterType((*Reservation)(nil), "copycat.structures.kv.Reservation")
 	proto.RegisterType((*KeyCondition)(nil), "copycat.structures.kv.KeyCondition")
 	proto.RegisterType((*SpanCondition)(nil), "copycat.structures.kv.SpanCondition")
 	proto.RegisterType((*Retention)(nil), "copycat.structures.kv.Retention")
@@ -645,49 +1019,67 @@ func init() {
 func init() { proto.RegisterFile("structures/internal/kvpb/kv.proto", fileDescriptor_ca197ff3eb915ead) }
 
 var fileDescriptor_ca197ff3eb915ead = []byte{
-	// 668 bytes of a gzipped FileDescriptorProto
-	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x94, 0x54, 0x4d, 0x6f, 0x13, 0x3b,
-	0x14, 0x8d, 0x33, 0x93, 0xa4, 0xbd, 0x4d, 0xfb, 0x22, 0xeb, 0xbd, 0xa7, 0xd1, 0xd3, 0x53, 0x34,
-	0x9d, 0x22, 0x31, 0x9b, 0x26, 0x52, 0x28, 0x42, 0x20, 0x04, 0x82, 0x12, 0x81, 0xc4, 0x87, 0x90,
-	0x29, 0x42, 0xb0, 0xa9, 0x9c, 0xe4, 0xb6, 0x8c, 0x92, 0x7a, 0x46, 0xb6, 0x13, 0x98, 0x7f, 0xc1,
-	0xef, 0x60, 0xdb, 0x7f, 0xc0, 0x8a, 0x65, 0x25, 0x36, 0x2c, 0x51, 0xfb, 0x47, 0x90, 0x3d, 0x1f,
-	0x49, 0xa0, 0xa9, 0xc4, 0xce, 0xe7, 0xea, 0x1e, 0xfb, 0x9e, 0xe3, 0x63, 0xc3, 0xb6, 0xd2, 0x72,
-	0x3a, 0xd4, 0x53, 0x89, 0xaa, 0x1b, 0x09, 0x8d, 0x52, 0xf0, 0x49, 0x77, 0x3c, 0x4b, 0x06, 0xdd,
-	0xf1, 0xac, 0x93, 0xc8, 0x58, 0xc7, 0xf4, 0x9f, 0x61, 0x9c, 0xa4, 0x43, 0xae, 0x3b, 0xf3, 0xd6,
-	0xce, 0x78, 0x16, 0x9c, 0x56, 0xa1, 0xb1, 0x1f, 0x9f, 0x9c, 0x70, 0x31, 0xa2, 0x7b, 0x50, 0xff,
-	0x20, 0x23, 0x8d, 0xca, 0x23, 0xbe, 0x13, 0x6e, 0xf4, 0xfe, 0xef, 0x5c, 0xca, 0xe9, 0xbc, 0x31,
-	0x4d, 0x2c, 0xef, 0xa5, 0xb7, 0xc0, 0x1d, 0x63, 0xaa, 0xbc, 0xaa, 0xe5, 0xec, 0xac, 0xe0, 0x3c,
-	0xc5, 0x74, 0x3f, 0x16, 0xa3, 0x48, 0x47, 0xb1, 0x60, 0x96, 0x40, 0xef, 0x40, 0x4d, 0x25, 0x5c,
-	0x28, 0xcf, 0xb1, 0xcc, 0x6b, 0x2b, 0x98, 0xaf, 0x12, 0x2e, 0xe6, 0xd4, 0x8c, 0x42, 0x77, 0x60,
-	0x73, 0xc0, 0x15, 0x1e, 0x4a, 0x9c, 0x45, 0x2a, 0x8a, 0x85, 0xe7, 0xfa, 0x24, 0x74, 0x59, 0xd3,
-	0x14, 0x59, 0x5e, 0xa3, 0xf7, 0x60, 0x5d, 0xa2, 0x46, 0x61, 0x88, 0x5e, 0xcd, 0x27, 0xe1, 0x46,
-	0xcf, 0x5f, 0x71, 0x08, 0x2b, 0xfa, 0xd8, 0x9c, 0x42, 0x3d, 0x68, 0x48, 0x9c, 0x20, 0x57, 0xe8,
-	0xd5, 0x7d, 0x12, 0xae, 0xb1, 0x02, 0x06, 0xdf, 0x08, 0xd4, 0xac, 0x0b, 0xf4, 0x26, 0xb8, 0x3a,
-	0x4d, 0xd0, 0x23, 0x3e, 0x09, 0xb7, 0x7a, 0xdb, 0x57, 0x39, 0xd6, 0x39, 0x48, 0x13, 0x64, 0xb6,
-	0x9d, 0xb6, 0xc0, 0x19, 0x63, 0xea, 0x55, 0x7d, 0x12, 0x36, 0x99, 0x59, 0xd2, 0xbf, 0xa1, 0x36,
-	0xe3, 0x93, 0x29, 0x7a, 0x8e, 0xad, 0x65, 0xc0, 0xf4, 0x69, 0x3d, 0xb1, 0xea, 0x1c, 0x66, 0x96,
-	0x66, 0x28, 0x85, 0x4a, 0x15, 0x92, 0xd6, 0x58, 0x01, 0x4d, 0x2f, 0x8a, 0x91, 0x1d, 0xb5, 0xc9,
-	0xcc, 0x32, 0xd8, 0x05, 0xd7, 0x9c, 0x49, 0x1b, 0xe0, 0xbc, 0x7c, 0x7d, 0xd0, 0xaa, 0x50, 0x80,
-	0xfa, 0xa3, 0xfe, 0xb3, 0xfe, 0x41, 0xbf, 0x45, 0x68, 0x0b, 0x9a, 0xd9, 0xfa, 0x90, 0x3d, 0x78,
-	0xf1, 0xb8, 0xdf, 0xaa, 0x06, 0x77, 0xa1, 0xb9, 0x78, 0x4d, 0xc5, 0x90, 0x64, 0x3e, 0xe4, 0x7f,
-	0xb0, 0x56, 0x3a, 0x5e, 0xb5, 0x8e, 0x97, 0x38, 0x78, 0x0e, 0x9b, 0x4b, 0x57, 0x65, 0x14, 0x29,
-	0xcd, 0xa5, 0xce, 0x37, 0xc8, 0x40, 0x31, 0x65, 0xb5, 0x9c, 0xd2, 0xf4, 0x0d, 0xe3, 0xa9, 0xd0,
-	0x56, 0xb9, 0xcb, 0x32, 0x10, 0xdc, 0x86, 0xf5, 0xf2, 0x52, 0xe8, 0xbf, 0x50, 0xc7, 0x19, 0x0a,
-	0xad, 0xec, 0x5e, 0x2e, 0xcb, 0x91, 0xa1, 0x0e, 0x52, 0x13, 0xd8, 0x6c, 0x98, 0x0c, 0x04, 0x9f,
-	0x09, 0xd4, 0x9f, 0x20, 0x1f, 0xa1, 0x5c, 0x1a, 0x98, 0x2c, 0x0f, 0x6c, 0x9c, 0x44, 0xa1, 0x65,
-	0x54, 0xd2, 0x0b, 0xb8, 0x70, 0x9c, 0xb3, 0x74, 0xdc, 0x52, 0xa0, 0xdc, 0x3f, 0x0f, 0x14, 0x05,
-	0xf7, 0x98, 0x27, 0xca, 0x0b, 0x7d, 0x27, 0x74, 0x99, 0x5d, 0x07, 0x5f, 0x08, 0xd4, 0xfa, 0x42,
-	0xcb, 0xf4, 0x12, 0xbb, 0xcb, 0x4c, 0x54, 0x17, 0x33, 0xb1, 0xa8, 0xc9, 0xf9, 0x45, 0xd3, 0x75,
-	0xf8, 0x6b, 0x28, 0x91, 0xeb, 0xdf, 0x5e, 0xc6, 0x56, 0x56, 0x66, 0x0b, 0xe2, 0x67, 0x28, 0xcb,
-	0x18, 0xb9, 0xac, 0x80, 0xd6, 0x96, 0x8f, 0x49, 0x24, 0x51, 0xd9, 0x28, 0x39, 0xac, 0x80, 0x8b,
-	0xd1, 0x6b, 0x64, 0x9c, 0x1c, 0x06, 0xa7, 0x46, 0x84, 0xf1, 0xc8, 0x48, 0x2c, 0xdf, 0xc3, 0x66,
-	0x1e, 0xf6, 0x2b, 0x52, 0x53, 0x88, 0x76, 0xe6, 0xa2, 0xf7, 0xa0, 0x3e, 0xc0, 0xa3, 0x58, 0x62,
-	0xee, 0xf0, 0xaa, 0x5f, 0xc8, 0x9a, 0xc6, 0xf2, 0x5e, 0xda, 0x83, 0x1a, 0x3f, 0xd2, 0x28, 0xf3,
-	0x77, 0x7e, 0x35, 0x29, 0x6b, 0x7d, 0xf8, 0xf6, 0xeb, 0x79, 0x9b, 0x9c, 0x9d, 0xb7, 0xc9, 0x8f,
-	0xf3, 0x36, 0xf9, 0x74, 0xd1, 0xae, 0x9c, 0x5d, 0xb4, 0x2b, 0xdf, 0x2f, 0xda, 0x95, 0x77, 0xf7,
-	0x8f, 0x23, 0xfd, 0x7e, 0x3a, 0xe8, 0x0c, 0xe3, 0x93, 0x6e, 0xbe, 0xd1, 0xae, 0xc4, 0x64, 0x12,
-	0x0d, 0xb9, 0xb9, 0xc8, 0xa2, 0xd6, 0x5d, 0xf5, 0xed, 0x0e, 0xea, 0xf6, 0xd3, 0xbd, 0xf1, 0x33,
-	0x00, 0x00, 0xff, 0xff, 0x6b, 0xd5, 0x77, 0x37, 0x99, 0x05, 0x00, 0x00,
+	// 953 bytes of a gzipped FileDescriptorProto
+	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x94, 0x56, 0x4f, 0x8f, 0xe3, 0xc4,
+	0x13, 0x4d, 0xfb, 0x4f, 0x66, 0xa6, 0xe2, 0x99, 0x9f, 0xd5, 0xfa, 0x81, 0x0c, 0x42, 0x51, 0xc6,
+	0x8b, 0xb4, 0xb9, 0x90, 0x88, 0x61, 0x11, 0xff, 0x56, 0xa0, 0x25, 0x78, 0x77, 0xa5, 0x59, 0x06,
+	0xd4, 0x64, 0x59, 0xc1, 0x65, 0xe4, 0x24, 0x35, 0xb3, 0x56, 0x32, 0xb6, 0xd5, 0xdd, 0x09, 0xe4,
+	0x5b, 0x70, 0xe2, 0x8b, 0x70, 0xe1, 0xce, 0x85, 0xe3, 0x1e, 0xf7, 0x88, 0x66, 0xbe, 0x07, 0x42,
+	0xdd, 0x6d, 0x3b, 0xf6, 0x32, 0x09, 0xda, 0x5b, 0xbf, 0x52, 0xbd, 0x2a, 0xf7, 0xab, 0xea, 0x97,
+	0xc0, 0xb1, 0x90, 0x7c, 0x39, 0x95, 0x4b, 0x8e, 0x62, 0x98, 0xa4, 0x12, 0x79, 0x1a, 0x2f, 0x86,
+	0xf3, 0x55, 0x3e, 0x19, 0xce, 0x57, 0x83, 0x9c, 0x67, 0x32, 0xa3, 0x6f, 0x4c, 0xb3, 0x7c, 0x3d,
+	0x8d, 0xe5, 0x60, 0x93, 0x3a, 0x98, 0xaf, 0xc2, 0x3f, 0x6c, 0xd8, 0x1b, 0x65, 0x57, 0x57, 0x71,
+	0x3a, 0xa3, 0xf7, 0xa0, 0xfd, 0x13, 0x4f, 0x24, 0x8a, 0x80, 0xf4, 0xec, 0x7e, 0xe7, 0xe4, 0x9d,
+	0xc1, 0xad, 0x9c, 0xc1, 0x33, 0x95, 0xc4, 0x8a, 0x5c, 0xfa, 0x11, 0x38, 0x73, 0x5c, 0x8b, 0xc0,
+	0xd2, 0x9c, 0x3b, 0x5b, 0x38, 0xa7, 0xb8, 0x1e, 0x65, 0xe9, 0x2c, 0x91, 0x49, 0x96, 0x32, 0x4d,
+	0xa0, 0x9f, 0x82, 0x2b, 0xf2, 0x38, 0x15, 0x81, 0xad, 0x99, 0xef, 0x6e, 0x61, 0x7e, 0x97, 0xc7,
+	0xe9, 0x86, 0x6a, 0x28, 0xf4, 0x0e, 0x1c, 0x4e, 0x62, 0x81, 0xe7, 0x1c, 0x57, 0x89, 0x48, 0xb2,
+	0x34, 0x70, 0x7a, 0xa4, 0xef, 0x30, 0x4f, 0x05, 0x59, 0x11, 0xa3, 0x9f, 0xc3, 0x01, 0x47, 0x89,
+	0xa9, 0x22, 0x06, 0x6e, 0x8f, 0xf4, 0x3b, 0x27, 0xbd, 0x2d, 0x4d, 0x58, 0x99, 0xc7, 0x36, 0x14,
+	0x1a, 0xc0, 0x1e, 0xc7, 0x05, 0xc6, 0x02, 0x83, 0x76, 0x8f, 0xf4, 0xf7, 0x59, 0x09, 0xe9, 0x9b,
+	0xd0, 0x96, 0xc9, 0x74, 0x8e, 0x32, 0x00, 0xdd, 0xb7, 0x40, 0xf4, 0xbe, 0x62, 0x08, 0xe4, 0x2b,
+	0x0c, 0x3a, 0xba, 0x5f, 0xb8, 0xb5, 0x9f, 0xca, 0x8a, 0x75, 0xc7, 0x92, 0x42, 0x3f, 0x06, 0xd7,
+	0x74, 0xf3, 0x76, 0x72, 0x9f, 0xa8, 0x9c, 0xd1, 0xf3, 0x38, 0xbd, 0x44, 0x66, 0x08, 0xe1, 0xb5,
+	0x05, 0xae, 0x9e, 0x0a, 0xfd, 0x10, 0x1c, 0xb9, 0xce, 0x31, 0x20, 0x3d, 0xd2, 0x3f, 0x3a, 0x39,
+	0xde, 0x35, 0xc1, 0xc1, 0x78, 0x9d, 0x23, 0xd3, 0xe9, 0xd4, 0x07, 0x7b, 0x8e, 0xeb, 0xc0, 0xea,
+	0x91, 0xbe, 0xc7, 0xd4, 0x91, 0xfe, 0x1f, 0xdc, 0x55, 0xbc, 0x58, 0x62, 0x60, 0xeb, 0x98, 0x01,
+	0x2a, 0x4f, 0xca, 0x85, 0x56, 0xdb, 0x66, 0xea, 0xa8, 0x44, 0x12, 0x28, 0x44, 0x29, 0xf1, 0x3e,
+	0x2b, 0xa1, 0xca, 0xc5, 0x74, 0xa6, 0xa5, 0xf3, 0x98, 0x3a, 0xaa, 0x9a, 0xe6, 0x82, 0x46, 0x35,
+	0x03, 0xe8, 0x5b, 0xb0, 0x3f, 0x47, 0xcc, 0xcf, 0x55, 0xe1, 0x8e, 0x29, 0xa1, 0xf0, 0x58, 0x2e,
+	0xd4, 0x46, 0x5e, 0x60, 0x3a, 0x45, 0x11, 0x78, 0x3b, 0x37, 0xf2, 0xa1, 0x4a, 0x62, 0x45, 0x6e,
+	0xf8, 0x14, 0x1c, 0x75, 0x35, 0xba, 0x07, 0xf6, 0xb7, 0x4f, 0xc7, 0x7e, 0x8b, 0x02, 0xb4, 0xbf,
+	0x8a, 0x9e, 0x44, 0xe3, 0xc8, 0x27, 0xd4, 0x07, 0xcf, 0x9c, 0xcf, 0xd9, 0x83, 0xb3, 0x47, 0x91,
+	0x6f, 0xd1, 0x03, 0x70, 0x59, 0x74, 0x16, 0x3d, 0xf3, 0x6d, 0x75, 0x1c, 0x3d, 0x8e, 0x46, 0xa7,
+	0xbe, 0x53, 0xcb, 0x7b, 0x18, 0x9d, 0x8d, 0x22, 0xdf, 0x0d, 0xdf, 0x07, 0x57, 0xf7, 0xa1, 0x14,
+	0x9c, 0x34, 0xbe, 0x32, 0x1a, 0x7b, 0x4c, 0x9f, 0xd5, 0xd5, 0x64, 0x36, 0xc7, 0x54, 0x4b, 0xe8,
+	0x30, 0x03, 0xc2, 0x5f, 0x09, 0x74, 0x6a, 0xe3, 0xa2, 0x9f, 0x35, 0xa6, 0x73, 0xf7, 0xbf, 0x07,
+	0x5c, 0x9f, 0xd1, 0x11, 0x58, 0xc9, 0xac, 0xa8, 0x6f, 0x25, 0xb3, 0x72, 0x16, 0x76, 0x35, 0x8b,
+	0xb0, 0x5f, 0x5c, 0xbc, 0xba, 0x51, 0x4b, 0x1d, 0x1f, 0xb1, 0x07, 0x67, 0x63, 0x9f, 0x28, 0x15,
+	0x58, 0xf4, 0xfd, 0x37, 0xa7, 0x91, 0x6f, 0x85, 0x23, 0x70, 0x75, 0x97, 0xa2, 0x28, 0x79, 0xb5,
+	0xa8, 0xd5, 0x18, 0x30, 0xfe, 0x9c, 0x27, 0x1c, 0x45, 0xd1, 0xaa, 0x84, 0xe1, 0xef, 0x04, 0x3a,
+	0xb5, 0x45, 0xae, 0xbd, 0x0a, 0xd2, 0x78, 0x15, 0xb5, 0x15, 0x31, 0x5f, 0x5f, 0xad, 0xc8, 0xd6,
+	0xda, 0x1b, 0x73, 0x70, 0x5e, 0xdf, 0x1c, 0x8e, 0xc1, 0xcb, 0xe3, 0xa5, 0xc0, 0x73, 0x5d, 0x6c,
+	0x5d, 0xec, 0x65, 0x47, 0xc7, 0x22, 0x1d, 0x0a, 0xef, 0x83, 0x57, 0x77, 0xa4, 0x72, 0xff, 0xc9,
+	0x66, 0xff, 0xdf, 0x86, 0xfd, 0xca, 0x5c, 0xcc, 0x57, 0x57, 0x38, 0xfc, 0x1a, 0x0e, 0x1b, 0x8d,
+	0xd5, 0xf4, 0x85, 0x8c, 0xb9, 0x2c, 0x0a, 0x18, 0x50, 0x3e, 0x00, 0xab, 0xf1, 0x00, 0xa6, 0xd9,
+	0x32, 0x95, 0xfa, 0xb6, 0x0e, 0x33, 0x20, 0xfc, 0x04, 0x0e, 0x2a, 0xff, 0x51, 0x22, 0xe2, 0x0a,
+	0x53, 0x29, 0x4a, 0x11, 0x0d, 0x52, 0xd4, 0xc9, 0x5a, 0x79, 0x73, 0xb1, 0x60, 0x1a, 0x84, 0x7f,
+	0x13, 0x68, 0x3f, 0xc6, 0x78, 0x86, 0xbc, 0xf1, 0xc1, 0xa4, 0xf9, 0xc1, 0x5a, 0xe7, 0x54, 0xf2,
+	0xa4, 0xa2, 0x97, 0xb0, 0xd6, 0xce, 0x6e, 0xb4, 0x6b, 0x78, 0xa7, 0xf3, 0xfa, 0xde, 0x49, 0xc1,
+	0xb9, 0x8c, 0x73, 0x11, 0xf4, 0x7b, 0x76, 0xdf, 0x61, 0xfa, 0xac, 0x7a, 0xe9, 0x17, 0x2f, 0x4a,
+	0xd7, 0x34, 0x48, 0xc5, 0x8b, 0x57, 0xde, 0x31, 0x71, 0x83, 0x68, 0x08, 0x1e, 0xdf, 0xac, 0x97,
+	0xd0, 0xb6, 0xe8, 0xb0, 0x46, 0x2c, 0x7c, 0x49, 0xc0, 0x8d, 0x52, 0xc9, 0xd7, 0xb7, 0x8c, 0xb0,
+	0xb2, 0x30, 0xab, 0x6e, 0x61, 0x75, 0x9d, 0xec, 0x57, 0x74, 0xba, 0x0b, 0xff, 0x9b, 0x72, 0x8c,
+	0xe5, 0xbf, 0x7e, 0x58, 0x8e, 0x4c, 0x98, 0xd5, 0x04, 0x5d, 0x21, 0xaf, 0x5c, 0xcf, 0x61, 0x25,
+	0xac, 0xaf, 0x74, 0xbb, 0xb9, 0xd2, 0xb5, 0x67, 0xb0, 0xd7, 0x7c, 0x06, 0xb7, 0xfa, 0x62, 0xf8,
+	0x9b, 0xba, 0x9a, 0x9a, 0x86, 0x12, 0xb3, 0xb2, 0x8d, 0xc3, 0xc2, 0x0d, 0x76, 0xec, 0x67, 0x29,
+	0x85, 0xbd, 0x91, 0xe2, 0x1e, 0xb4, 0x27, 0x78, 0x91, 0x71, 0x2c, 0x66, 0xb9, 0xcd, 0x48, 0xb5,
+	0x94, 0xac, 0xc8, 0xa5, 0x27, 0xe0, 0xc6, 0x17, 0x12, 0x79, 0xf1, 0xe3, 0xb9, 0x9b, 0x64, 0x52,
+	0xbf, 0xfc, 0xe1, 0xcf, 0xeb, 0x2e, 0x79, 0x71, 0xdd, 0x25, 0x7f, 0x5d, 0x77, 0xc9, 0x2f, 0x37,
+	0xdd, 0xd6, 0x8b, 0x9b, 0x6e, 0xeb, 0xe5, 0x4d, 0xb7, 0xf5, 0xe3, 0x17, 0x97, 0x89, 0x7c, 0xbe,
+	0x9c, 0x0c, 0xa6, 0xd9, 0xd5, 0xb0, 0x28, 0xf4, 0x1e, 0xc7, 0x7c, 0x91, 0x4c, 0xf5, 0x2c, 0xcb,
+	0xd8, 0x70, 0xdb, 0x7f, 0x99, 0x49, 0x5b, 0xff, 0x93, 0xf9, 0xe0, 0x9f, 0x00, 0x00, 0x00, 0xff,
+	0xff, 0x16, 0x0d, 0xfe, 0x24, 0xee, 0x08, 0x00, 0x00,
 }
 
 func (m *Command) Marshal() (dAtA []byte, err error) {
@@ -710,6 +1102,35 @@ func (m *Command) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Lease != nil {
+		{
+			size, err := m.Lease.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintKv(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x62
+	}
+	if m.Reserve != nil {
+		{
+			size, err := m.Reserve.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintKv(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x5a
+	}
+	if m.Ticket != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Ticket))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Release {
 		i--
 		if m.Release {
@@ -802,6 +1223,35 @@ func (m *Write) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if len(m.Fences) > 0 {
+		for iNdEx := len(m.Fences) - 1; iNdEx >= 0; iNdEx-- {
+			{
+				size, err := m.Fences[iNdEx].MarshalToSizedBuffer(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = encodeVarintKv(dAtA, i, uint64(size))
+			}
+			i--
+			dAtA[i] = 0x62
+		}
+	}
+	if m.KeepTtl {
+		i--
+		if m.KeepTtl {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.Lease != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Lease))
+		i--
+		dAtA[i] = 0x50
+	}
 	if len(m.End) > 0 {
 		i -= len(m.End)
 		copy(dAtA[i:], m.End)
@@ -840,6 +1290,179 @@ func (m *Write) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	}
 	if m.Type != 0 {
 		i = encodeVarintKv(dAtA, i, uint64(m.Type))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Fence) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Fence) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Fence) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Token != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Token))
+		i--
+		dAtA[i] = 0x10
+	}
+	if len(m.Name) > 0 {
+		i -= len(m.Name)
+		copy(dAtA[i:], m.Name)
+		i = encodeVarintKv(dAtA, i, uint64(len(m.Name)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *LeaseChange) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *LeaseChange) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *LeaseChange) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Ttl != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Ttl))
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.Id != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Id))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.Type != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Type))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Lease) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Lease) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Lease) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Expires != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Expires))
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.Ttl != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Ttl))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.Id != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Id))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Reservation) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Reservation) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Reservation) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.PauseExpiry {
+		i--
+		if m.PauseExpiry {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
+	if len(m.Spans) > 0 {
+		for iNdEx := len(m.Spans) - 1; iNdEx >= 0; iNdEx-- {
+			{
+				size, err := m.Spans[iNdEx].MarshalToSizedBuffer(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = encodeVarintKv(dAtA, i, uint64(size))
+			}
+			i--
+			dAtA[i] = 0x22
+		}
+	}
+	if m.Expires != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Expires))
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.Session != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Session))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.Ticket != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Ticket))
 		i--
 		dAtA[i] = 0x8
 	}
@@ -977,24 +1600,39 @@ func (m *Header) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	var l int
 	_ = l
 	if len(m.Gaps) > 0 {
-		dAtA3 := make([]byte, len(m.Gaps)*10)
-		var j2 int
+		dAtA5 := make([]byte, len(m.Gaps)*10)
+		var j4 int
 		for _, num := range m.Gaps {
 			for num >= 1<<7 {
-				dAtA3[j2] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA5[j4] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j2++
+				j4++
 			}
-			dAtA3[j2] = uint8(num)
-			j2++
+			dAtA5[j4] = uint8(num)
+			j4++
 		}
-		i -= j2
-		copy(dAtA[i:], dAtA3[:j2])
-		i = encodeVarintKv(dAtA, i, uint64(j2))
+		i -= j4
+		copy(dAtA[i:], dAtA5[:j4])
+		i = encodeVarintKv(dAtA, i, uint64(j4))
 		i--
 		dAtA[i] = 0x2
 		i--
 		dAtA[i] = 0xc2
+	}
+	if m.Reservations != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Reservations))
+		i--
+		dAtA[i] = 0x60
+	}
+	if m.Fences != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Fences))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.Leases != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Leases))
+		i--
+		dAtA[i] = 0x50
 	}
 	if m.Retention != nil {
 		{
@@ -1046,6 +1684,11 @@ func (m *Entry) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Lease != 0 {
+		i = encodeVarintKv(dAtA, i, uint64(m.Lease))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Session != 0 {
 		i = encodeVarintKv(dAtA, i, uint64(m.Session))
 		i--
@@ -1197,6 +1840,17 @@ func (m *Command) Size() (n int) {
 	if m.Release {
 		n += 2
 	}
+	if m.Ticket != 0 {
+		n += 1 + sovKv(uint64(m.Ticket))
+	}
+	if m.Reserve != nil {
+		l = m.Reserve.Size()
+		n += 1 + l + sovKv(uint64(l))
+	}
+	if m.Lease != nil {
+		l = m.Lease.Size()
+		n += 1 + l + sovKv(uint64(l))
+	}
 	return n
 }
 
@@ -1226,6 +1880,97 @@ func (m *Write) Size() (n int) {
 	l = len(m.End)
 	if l > 0 {
 		n += 1 + l + sovKv(uint64(l))
+	}
+	if m.Lease != 0 {
+		n += 1 + sovKv(uint64(m.Lease))
+	}
+	if m.KeepTtl {
+		n += 2
+	}
+	if len(m.Fences) > 0 {
+		for _, e := range m.Fences {
+			l = e.Size()
+			n += 1 + l + sovKv(uint64(l))
+		}
+	}
+	return n
+}
+
+func (m *Fence) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Name)
+	if l > 0 {
+		n += 1 + l + sovKv(uint64(l))
+	}
+	if m.Token != 0 {
+		n += 1 + sovKv(uint64(m.Token))
+	}
+	return n
+}
+
+func (m *LeaseChange) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Type != 0 {
+		n += 1 + sovKv(uint64(m.Type))
+	}
+	if m.Id != 0 {
+		n += 1 + sovKv(uint64(m.Id))
+	}
+	if m.Ttl != 0 {
+		n += 1 + sovKv(uint64(m.Ttl))
+	}
+	return n
+}
+
+func (m *Lease) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Id != 0 {
+		n += 1 + sovKv(uint64(m.Id))
+	}
+	if m.Ttl != 0 {
+		n += 1 + sovKv(uint64(m.Ttl))
+	}
+	if m.Expires != 0 {
+		n += 1 + sovKv(uint64(m.Expires))
+	}
+	return n
+}
+
+func (m *Reservation) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Ticket != 0 {
+		n += 1 + sovKv(uint64(m.Ticket))
+	}
+	if m.Session != 0 {
+		n += 1 + sovKv(uint64(m.Session))
+	}
+	if m.Expires != 0 {
+		n += 1 + sovKv(uint64(m.Expires))
+	}
+	if len(m.Spans) > 0 {
+		for _, e := range m.Spans {
+			l = e.Size()
+			n += 1 + l + sovKv(uint64(l))
+		}
+	}
+	if m.PauseExpiry {
+		n += 2
 	}
 	return n
 }
@@ -1300,6 +2045,15 @@ func (m *Header) Size() (n int) {
 		l = m.Retention.Size()
 		n += 1 + l + sovKv(uint64(l))
 	}
+	if m.Leases != 0 {
+		n += 1 + sovKv(uint64(m.Leases))
+	}
+	if m.Fences != 0 {
+		n += 1 + sovKv(uint64(m.Fences))
+	}
+	if m.Reservations != 0 {
+		n += 1 + sovKv(uint64(m.Reservations))
+	}
 	if len(m.Gaps) > 0 {
 		l = 0
 		for _, e := range m.Gaps {
@@ -1338,6 +2092,9 @@ func (m *Entry) Size() (n int) {
 	}
 	if m.Session != 0 {
 		n += 1 + sovKv(uint64(m.Session))
+	}
+	if m.Lease != 0 {
+		n += 1 + sovKv(uint64(m.Lease))
 	}
 	return n
 }
@@ -1581,6 +2338,97 @@ func (m *Command) Unmarshal(dAtA []byte) error {
 				}
 			}
 			m.Release = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+			}
+			m.Ticket = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Ticket |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Reserve", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthKv
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthKv
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Reserve == nil {
+				m.Reserve = &Reservation{}
+			}
+			if err := m.Reserve.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 12:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthKv
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthKv
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Lease == nil {
+				m.Lease = &LeaseChange{}
+			}
+			if err := m.Lease.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := skipKv(dAtA[iNdEx:])
@@ -1791,6 +2639,557 @@ func (m *Write) Unmarshal(dAtA []byte) error {
 				m.End = []byte{}
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			m.Lease = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Lease |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeepTtl", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KeepTtl = bool(v != 0)
+		case 12:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Fences", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthKv
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthKv
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Fences = append(m.Fences, &Fence{})
+			if err := m.Fences[len(m.Fences)-1].Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipKv(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthKv
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Fence) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowKv
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Fence: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Fence: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthKv
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthKv
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Name = append(m.Name[:0], dAtA[iNdEx:postIndex]...)
+			if m.Name == nil {
+				m.Name = []byte{}
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Token", wireType)
+			}
+			m.Token = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Token |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		default:
+			iNdEx = preIndex
+			skippy, err := skipKv(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthKv
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *LeaseChange) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowKv
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: LeaseChange: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: LeaseChange: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Type", wireType)
+			}
+			m.Type = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Type |= LeaseChange_Type(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+			}
+			m.Id = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Id |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ttl", wireType)
+			}
+			m.Ttl = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Ttl |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		default:
+			iNdEx = preIndex
+			skippy, err := skipKv(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthKv
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Lease) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowKv
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Lease: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Lease: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Id", wireType)
+			}
+			m.Id = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Id |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ttl", wireType)
+			}
+			m.Ttl = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Ttl |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Expires", wireType)
+			}
+			m.Expires = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Expires |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		default:
+			iNdEx = preIndex
+			skippy, err := skipKv(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthKv
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Reservation) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowKv
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Reservation: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Reservation: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+			}
+			m.Ticket = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Ticket |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Session", wireType)
+			}
+			m.Session = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Session |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Expires", wireType)
+			}
+			m.Expires = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Expires |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Spans", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthKv
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthKv
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Spans = append(m.Spans, &SpanCondition{})
+			if err := m.Spans[len(m.Spans)-1].Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PauseExpiry", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.PauseExpiry = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := skipKv(dAtA[iNdEx:])
@@ -2262,6 +3661,63 @@ func (m *Header) Unmarshal(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Leases", wireType)
+			}
+			m.Leases = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Leases |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Fences", wireType)
+			}
+			m.Fences = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Fences |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Reservations", wireType)
+			}
+			m.Reservations = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Reservations |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		case 40:
 			if wireType == 0 {
 				var v uint64
@@ -2547,6 +4003,25 @@ func (m *Entry) Unmarshal(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Session |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lease", wireType)
+			}
+			m.Lease = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowKv
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Lease |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -2,14 +2,16 @@ package kvstate
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/google/btree"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
 )
 
-// index orders keys by deadline or by session. It omits the keys that have none.
+// index orders keys by deadline, session or lease. It omits the keys that have none.
 type index[N cmp.Ordered] struct{ tree *btree.BTreeG[indexed[N]] }
 
 type indexed[N cmp.Ordered] struct {
@@ -49,17 +51,30 @@ func (x index[N]) between(first, last N) (keys []string) {
 
 // NextDeadline implements copycat.TimerHandler.
 func (m *Machine) NextDeadline() time.Time {
-	if first, ok := m.deadlines.tree.Min(); ok {
-		return time.Unix(0, first.by)
+	next := int64(math.MaxInt64)
+	for _, r := range m.reservations {
+		next = min(next, r.stored.Expires)
 	}
-	return time.Time{}
+	if !m.reservations.pauseExpiry() {
+		if first, ok := m.deadlines.tree.Min(); ok {
+			next = min(next, first.by)
+		}
+		if first, ok := m.Leases.byDeadline.Min(); ok {
+			next = min(next, first.Expires)
+		}
+	}
+	if next == math.MaxInt64 {
+		return time.Time{}
+	}
+	return time.Unix(0, next)
 }
 
 // OnTimer implements copycat.TimerHandler.
 func (m *Machine) OnTimer(c copycat.Commit) {
 	m.noteCall(c)
-	if first, ok := m.deadlines.tree.Min(); ok {
-		m.expire(m.deadlines.between(first.by, c.Time.UnixNano()))
+	m.endReservations(c, func(r *kvpb.Reservation) bool { return r.Expires <= c.Time.UnixNano() })
+	if !m.reservations.pauseExpiry() {
+		m.expireDue(c)
 	}
 }
 
@@ -67,14 +82,22 @@ func (m *Machine) OnTimer(c copycat.Commit) {
 func (m *Machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	m.noteCall(c)
 	if change == copycat.SessionClosed || change == copycat.SessionExpired {
-		m.expire(m.sessions.between(c.Session, c.Session))
+		m.removeAll(m.sessions.between(c.Session, c.Session), EventExpire)
+		m.endReservations(c, func(r *kvpb.Reservation) bool { return r.Session == uint64(c.Session) })
 	}
 }
 
-func (m *Machine) expire(keys []string) {
+// expireDue removes the keys and leases whose deadline has come.
+func (m *Machine) expireDue(c copycat.Commit) {
+	now := c.Time.UnixNano()
+	m.removeAll(append(m.deadlines.between(math.MinInt64, now), m.Leases.takeDue(now)...), EventExpire)
+}
+
+// removeAll removes keys in one revision.
+func (m *Machine) removeAll(keys []string, why EventType) {
 	revision := m.Revision + 1
 	for _, key := range keys {
-		m.remove(revision, key, EventExpire)
+		m.remove(revision, key, why)
 	}
 	m.History.Trim()
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
 )
@@ -20,8 +19,12 @@ type Machine struct {
 	Revision uint64
 	Entries  Table
 	History  History
+	Leases   Leases
+	Fences   Fences
 	// Observe, if set, is called with each event. Restore clears it.
 	Observe func(Event)
+
+	reservations reservations
 
 	// Derived from entries.
 	deadlines index[int64]
@@ -35,8 +38,11 @@ type Machine struct {
 type Outcome struct {
 	Applied  bool
 	Revision uint64
-	Previous *Record // replaced by the last put or delete
-	Deleted  int     // by range deletions
+	Previous *Record  // replaced by the last put or delete
+	Deleted  int      // by range deletions
+	Refusal  *Refusal // unless Applied
+	Ticket   uint64   // of a command that has reserved, or that a reservation has refused
+	LeaseID  uint64   // granted
 }
 
 // NewMachine returns an empty map.
@@ -44,6 +50,8 @@ func NewMachine() *Machine {
 	return &Machine{
 		Entries:   newTable(),
 		History:   History{MaxEvents: defaultHistoryEvents, MaxBytes: defaultHistoryBytes},
+		Leases:    newLeases(),
+		Fences:    newFences(),
 		deadlines: newIndex[int64](),
 		sessions:  newIndex[copycat.SessionID](),
 	}
@@ -53,7 +61,7 @@ func NewMachine() *Machine {
 func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 	var cmd kvpb.Command
 	if cmd.Unmarshal(command) != nil {
-		return Outcome{Revision: m.Revision}
+		return m.refuse(Refusal{Why: Malformed})
 	}
 	return m.Execute(c, &cmd)
 }
@@ -61,14 +69,41 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 // Execute applies a decoded command.
 func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	m.calls = nil
-	if slices.ContainsFunc(cmd.Writes, malformed) || !m.satisfies(cmd) {
-		return Outcome{Revision: m.Revision}
+	switch {
+	case cmd.Reserve != nil:
+		return m.reserve(c, cmd)
+	case cmd.Lease != nil:
+		return m.executeLease(c, cmd)
 	}
+	if refusal, ok := m.permits(cmd.Writes); !ok {
+		return m.refuse(refusal)
+	}
+	written := func(s Span) bool {
+		return slices.ContainsFunc(cmd.Writes, func(w *kvpb.Write) bool { return touches(w, s) })
+	}
+	if r := m.reservations.blocking(cmd.Ticket, written); r != nil {
+		return m.block(c, cmd, r)
+	}
+	if refusal, ok := m.satisfies(cmd); !ok {
+		return m.refuse(refusal)
+	}
+	out := m.write(c, cmd)
+	if cmd.Ticket != 0 {
+		m.endReservations(c, func(r *kvpb.Reservation) bool { return r.Ticket == cmd.Ticket })
+	}
+	return out
+}
+
+// write applies a command whose conditions hold.
+func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	out, revision := Outcome{Applied: true}, m.Revision+1
 	for _, w := range cmd.Writes {
+		for _, f := range w.Fences {
+			m.Fences.raise(string(f.Name), f.Token)
+		}
 		switch key := string(w.Key); w.Type {
 		case kvpb.Write_PUT:
-			out.Previous = m.put(key, newRecord(revision, c, w))
+			out.Previous = m.put(key, newRecord(revision, c, w), w.KeepTtl)
 		case kvpb.Write_DELETE:
 			out.Previous = m.remove(revision, key, EventDelete)
 		case kvpb.Write_DELETE_RANGE:
@@ -76,6 +111,11 @@ func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
 				m.remove(revision, doomed, EventDelete)
 				out.Deleted++
 			}
+		case kvpb.Write_RENEW:
+			m.renew(key, c.Time.UnixNano()+w.Ttl)
+		case kvpb.Write_DELETE_FENCE:
+			m.Fences.delete(key)
+		case kvpb.Write_CHECK:
 		}
 	}
 	if cmd.Release {
@@ -89,38 +129,8 @@ func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	return out
 }
 
-// malformed reports a write that no Map proposes. Any subscriber can append bytes to the log.
-func malformed(w *kvpb.Write) bool {
-	if w.Type != kvpb.Write_PUT {
-		return w.Type != kvpb.Write_DELETE && w.Type != kvpb.Write_DELETE_RANGE
-	}
-	return len(w.Key) == 0 || len(w.Key) > structures.MaxKeyBytes || len(w.Value) > structures.MaxValueBytes ||
-		w.Ttl < 0 || w.Ttl > int64(MaxTTL)
-}
-
-// satisfies checks a command's conditions against the live entries alone, so the verdict depends on neither
-// History nor tombstones. In a span, an insertion or update leaves a newer revision, and a deletion without
-// one lowers the count.
-func (m *Machine) satisfies(cmd *kvpb.Command) bool {
-	for _, k := range cmd.Keys {
-		if m.Entries.Get(string(k.Key)).RevisionOrZero() != k.Revision {
-			return false
-		}
-	}
-	if cmd.BaseRevision == m.Revision {
-		return true
-	}
-	for _, s := range cmd.Spans {
-		count, newest := m.Entries.Summarize(Span{string(s.Start), string(s.End)})
-		if count != s.Count || newest > cmd.BaseRevision {
-			return false
-		}
-	}
-	return true
-}
-
 func newRecord(revision uint64, c copycat.Commit, w *kvpb.Write) *Record {
-	r := &Record{Value: w.Value, Revision: revision, Created: revision, Version: 1}
+	r := &Record{Value: w.Value, Revision: revision, Created: revision, Version: 1, Lease: w.Lease}
 	if w.Ttl > 0 {
 		r.Expires = c.Time.UnixNano() + w.Ttl
 	}
@@ -130,14 +140,26 @@ func newRecord(revision uint64, c copycat.Commit, w *kvpb.Write) *Record {
 	return r
 }
 
-func (m *Machine) put(key string, r *Record) (old *Record) {
+func (m *Machine) put(key string, r *Record, keepTTL bool) (old *Record) {
 	if old = m.Entries.Set(key, r); old != nil {
 		r.Created, r.Version = old.Created, old.Version+1
+		if keepTTL {
+			r.Expires, r.Session, r.Lease = old.Expires, old.Session, old.Lease
+		}
 		m.untrack(key, old)
 	}
 	m.track(key, r)
 	m.Publish(Event{Kind: EventPut, Revision: r.Revision, Key: key, Before: old, After: r})
 	return old
+}
+
+// renew replaces a key's deadline and keeps its revision.
+func (m *Machine) renew(key string, expires int64) {
+	if old := m.Entries.Get(key); old != nil {
+		r := *old
+		r.Expires = expires
+		m.Insert(key, &r)
+	}
 }
 
 func (m *Machine) remove(revision uint64, key string, why EventType) (old *Record) {
@@ -178,16 +200,22 @@ func (m *Machine) track(key string, r *Record) {
 	m.digest += r.digest(key)
 	m.deadlines.add(r.Expires, key)
 	m.sessions.add(r.Session, key)
+	m.Leases.keys.add(r.Lease, key)
 }
 
 func (m *Machine) untrack(key string, r *Record) {
 	m.digest -= r.digest(key)
 	m.deadlines.remove(r.Expires, key)
 	m.sessions.remove(r.Session, key)
+	m.Leases.keys.remove(r.Lease, key)
 }
 
 // Digest implements base.Machine.
 func (m *Machine) Digest() base.Digest {
 	h := &m.History
-	return m.digest + h.Gaps.Digest() + base.Hash("", nil, m.Revision, uint64(len(h.Events)), h.Bytes, h.MaxEvents, h.MaxBytes)
+	d := m.digest + h.Gaps.Digest() + m.Leases.digest + m.Fences.digest
+	for _, r := range m.reservations {
+		d += r.digest
+	}
+	return d + base.Hash("", nil, m.Revision, uint64(len(h.Events)), h.Bytes, h.MaxEvents, h.MaxBytes)
 }

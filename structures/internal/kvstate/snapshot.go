@@ -2,6 +2,7 @@ package kvstate
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/internal/base"
@@ -11,7 +12,9 @@ import (
 // Capture implements base.Machine.
 func (m *Machine) Capture() func(*base.Writer) error {
 	entries, events := m.Entries.Clone(), m.History.Events
+	leases, fences, reserved := m.Leases.byID.Clone(), m.Fences.tree.Clone(), slices.Clone(m.reservations)
 	header := &kvpb.Header{
+		Leases: uint64(leases.Len()), Fences: uint64(fences.Len()), Reservations: uint64(len(reserved)),
 		Revision: m.Revision, Entries: uint64(entries.Len()), Events: uint64(len(events)),
 		Retention: &kvpb.Retention{Events: m.History.MaxEvents, Bytes: m.History.MaxBytes},
 		Gaps:      m.History.Gaps.Encode(),
@@ -34,6 +37,21 @@ func (m *Machine) Capture() func(*base.Writer) error {
 				Before: e.Before.Store(&before), After: e.After.Store(&after),
 			}
 			if err := w.Write(&stored); err != nil {
+				return err
+			}
+		}
+		for l := range ascend(leases) {
+			if err := w.Write(&kvpb.Lease{Id: l.ID, Ttl: l.TTL, Expires: l.Expires}); err != nil {
+				return err
+			}
+		}
+		for f := range ascend(fences) {
+			if err := w.Write(&kvpb.Fence{Name: []byte(f.name), Token: f.token}); err != nil {
+				return err
+			}
+		}
+		for _, r := range reserved {
+			if err := w.Write(r.stored); err != nil {
 				return err
 			}
 		}
@@ -71,7 +89,33 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 			Before: LoadRecord(e.Before), After: LoadRecord(e.After),
 		})
 	}
-	return func() { *m = *next }, nil
+	return func() { *m = *next }, next.readGuards(from, &header)
+}
+
+// readGuards reads the leases, fences and reservations of a snapshot.
+func (m *Machine) readGuards(from *base.Reader, header *kvpb.Header) error {
+	for range header.Leases {
+		var l kvpb.Lease
+		if err := from.Read(&l); err != nil {
+			return fmt.Errorf("read lease: %w", err)
+		}
+		m.Leases.set(Lease{ID: l.Id, TTL: l.Ttl, Expires: l.Expires})
+	}
+	for range header.Fences {
+		var f kvpb.Fence
+		if err := from.Read(&f); err != nil {
+			return fmt.Errorf("read fence: %w", err)
+		}
+		m.Fences.raise(string(f.Name), f.Token)
+	}
+	for range header.Reservations {
+		var r kvpb.Reservation
+		if err := from.Read(&r); err != nil {
+			return fmt.Errorf("read reservation: %w", err)
+		}
+		m.reservations.set(&r)
+	}
+	return nil
 }
 
 // Store fills e, except its key, and returns it. It returns nil for a nil record.
@@ -81,7 +125,7 @@ func (r *Record) Store(e *kvpb.Entry) *kvpb.Entry {
 	}
 	*e = kvpb.Entry{
 		Key: e.Key, Value: r.Value, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version,
-		Expires: r.Expires, Session: uint64(r.Session),
+		Expires: r.Expires, Session: uint64(r.Session), Lease: r.Lease,
 	}
 	return e
 }
@@ -93,6 +137,6 @@ func LoadRecord(e *kvpb.Entry) *Record {
 	}
 	return &Record{
 		Value: e.Value, Revision: e.Revision, Created: e.CreateRevision, Version: e.Version,
-		Expires: e.Expires, Session: copycat.SessionID(e.Session),
+		Expires: e.Expires, Session: copycat.SessionID(e.Session), Lease: e.Lease,
 	}
 }

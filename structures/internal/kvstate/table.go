@@ -18,6 +18,7 @@ type Record struct {
 	Revision, Created, Version uint64
 	Expires                    int64 // Unix nanoseconds; 0: never
 	Session                    copycat.SessionID
+	Lease                      uint64
 }
 
 // RevisionOrZero returns 0 for an absent key's nil record.
@@ -29,7 +30,11 @@ func (r *Record) RevisionOrZero() uint64 {
 }
 
 func (r *Record) digest(key string) base.Digest {
-	return base.Hash(key, r.Value, r.Revision, r.Created, r.Version, uint64(r.Expires), uint64(r.Session))
+	d := base.Hash(key, r.Value, r.Revision, r.Created, r.Version, uint64(r.Expires), uint64(r.Session))
+	if r.Lease != 0 {
+		d += base.Hash(key, nil, r.Lease)
+	}
+	return d
 }
 
 type item struct {
@@ -89,12 +94,12 @@ func (t Table) Descend(s Span) iter.Seq2[string, *Record] {
 	}
 }
 
-// Summarize returns the number of keys in s and their highest revision.
-func (t Table) Summarize(s Span) (count, newest uint64) {
-	for _, r := range t.Ascend(s) {
-		count, newest = count+1, max(newest, r.Revision)
+// Count returns the number of keys in s.
+func (t Table) Count(s Span) (count uint64) {
+	for range t.Ascend(s) {
+		count++
 	}
-	return count, newest
+	return count
 }
 
 // Span selects the keys from Start up to but excluding End. An empty End means no upper bound.

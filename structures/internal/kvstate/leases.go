@@ -1,0 +1,98 @@
+package kvstate
+
+import (
+	"iter"
+
+	"github.com/google/btree"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+)
+
+// Lease is a deadline that keys share.
+type Lease struct {
+	ID      uint64 // the number of the command that granted it
+	TTL     int64  // nanoseconds
+	Expires int64  // log time in Unix nanoseconds
+}
+
+func (l Lease) digest() base.Digest {
+	return base.Hash("lease", nil, l.ID, uint64(l.TTL), uint64(l.Expires))
+}
+
+// Leases holds a map's leases.
+type Leases struct {
+	byID, byDeadline *btree.BTreeG[Lease]
+	keys             index[uint64] // derived from the entries
+	digest           base.Digest
+}
+
+func newLeases() Leases {
+	return Leases{
+		byID: btree.NewG(degree, func(a, b Lease) bool { return a.ID < b.ID }),
+		byDeadline: btree.NewG(degree, func(a, b Lease) bool {
+			return a.Expires < b.Expires || a.Expires == b.Expires && a.ID < b.ID
+		}),
+		keys: newIndex[uint64](),
+	}
+}
+
+// Get returns a lease that has not ended.
+func (t *Leases) Get(id uint64) (Lease, bool) { return t.byID.Get(Lease{ID: id}) }
+
+// All iterates over the leases in the order of their IDs.
+func (t *Leases) All() iter.Seq[Lease] { return ascend(t.byID) }
+
+// Keys returns the keys that are attached to a lease, in order.
+func (t *Leases) Keys(id uint64) []string { return t.keys.between(id, id) }
+
+func (t *Leases) set(l Lease) {
+	t.delete(l.ID)
+	t.byID.ReplaceOrInsert(l)
+	t.byDeadline.ReplaceOrInsert(l)
+	t.digest += l.digest()
+}
+
+func (t *Leases) delete(id uint64) {
+	if old, ok := t.byID.Delete(Lease{ID: id}); ok {
+		t.byDeadline.Delete(old)
+		t.digest -= old.digest()
+	}
+}
+
+// takeDue ends the leases that have expired, and returns their keys.
+func (t *Leases) takeDue(now int64) (keys []string) {
+	for l, ok := t.byDeadline.Min(); ok && l.Expires <= now; l, ok = t.byDeadline.Min() {
+		keys = append(keys, t.Keys(l.ID)...)
+		t.delete(l.ID)
+	}
+	return keys
+}
+
+// executeLease grants, renews or revokes a lease.
+func (m *Machine) executeLease(c copycat.Commit, cmd *kvpb.Command) Outcome {
+	op := cmd.Lease
+	l, exists := m.Leases.Get(op.Id)
+	switch {
+	case op.Type == kvpb.LeaseChange_GRANT && op.Ttl > 0 && op.Ttl <= int64(MaxTTL) && c.First != 0:
+		l = Lease{ID: c.First, TTL: op.Ttl}
+	case !exists:
+		return m.refuse(Refusal{Why: NoLease, Number: op.Id})
+	case op.Type == kvpb.LeaseChange_REVOKE:
+		keys := m.Leases.Keys(l.ID)
+		if r := m.reservations.blocking(cmd.Ticket, func(s Span) bool { return s.containsAny(keys) }); r != nil {
+			return m.block(c, cmd, r)
+		}
+		m.Leases.delete(l.ID)
+		m.removeAll(keys, EventDelete)
+		return Outcome{Applied: true, Revision: m.Revision, Deleted: len(keys)}
+	}
+	l.Expires = c.Time.UnixNano() + l.TTL
+	m.Leases.set(l)
+	return Outcome{Applied: true, Revision: m.Revision, LeaseID: l.ID}
+}
+
+func ascend[T comparable](tree *btree.BTreeG[T]) iter.Seq[T] {
+	return func(yield func(T) bool) { tree.Ascend(yield) }
+}

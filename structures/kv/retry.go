@@ -1,0 +1,110 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/internal/kvpb"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+)
+
+const (
+	// The pause after a conflict is random, below a bound that doubles.
+	firstBackoff, maxBackoff = time.Millisecond, 250 * time.Millisecond
+	// A transaction is starving after this many conflicts and this much time, and then reserves what it reads.
+	starvingConflicts, starvingTime = 4, 250 * time.Millisecond
+	// A reservation lasts this long plus twice the duration of the last attempt.
+	minReservation = time.Second
+)
+
+// retrier makes one transaction progress. It first retries after random pauses, then reserves the spans that
+// the transaction has read, and at last reserves the whole map and pauses expiry.
+type retrier struct {
+	store   *store
+	began   time.Time
+	backoff time.Duration
+
+	conflicts int    // since the start, and later since the first reservation
+	ticket    uint64 // 0 until the transaction has reserved or waited
+	reserved  bool
+	spans     []*kvpb.SpanCondition
+}
+
+// prepare waits or reserves before the next attempt. last is the attempt that failed, and took its duration.
+func (r *retrier) prepare(ctx context.Context, last *kvpb.Command, conflict bool, took time.Duration) error {
+	if conflict {
+		r.conflicts++
+	}
+	starving := r.ticket != 0 || r.conflicts >= starvingConflicts && time.Since(r.began) >= starvingTime
+	if starving && r.store.handle.Upgraded() {
+		if err := r.reserve(ctx, last, took); !errors.Is(err, copycat.ErrUpgradeRequired) {
+			return err
+		}
+	}
+	r.backoff = min(max(2*r.backoff, firstBackoff), maxBackoff)
+	select {
+	case <-time.After(rand.N(r.backoff)):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (r *retrier) reserve(ctx context.Context, last *kvpb.Command, took time.Duration) error {
+	r.remember(last)
+	reservation := &kvpb.Reservation{Spans: r.spans, Expires: int64(minReservation + 2*took)}
+	if r.reserved && r.conflicts >= starvingConflicts { // it reads other keys each time, or they expire
+		reservation.Spans, reservation.PauseExpiry = []*kvpb.SpanCondition{{}}, true
+	}
+	out, err := r.store.attempt(ctx, &kvpb.Command{Ticket: r.ticket, Reserve: reservation})
+	switch {
+	case err == nil && !r.reserved:
+		r.ticket, r.reserved, r.conflicts = out.Ticket, true, 0
+	case errors.Is(err, copycat.ErrOutcomeUnknown): // that is the reservation's: the transaction has had no effect
+		return cmp.Or(ctx.Err(), r.store.handle.Err())
+	}
+	return err
+}
+
+// remember adds what an attempt has read to the spans to reserve. Too many become one that covers them.
+func (r *retrier) remember(cmd *kvpb.Command) {
+	for _, k := range cmd.Keys {
+		r.spans = append(r.spans, &kvpb.SpanCondition{Start: k.Key, End: []byte(Key(string(k.Key)).End)})
+	}
+	for _, s := range cmd.Spans {
+		r.spans = append(r.spans, &kvpb.SpanCondition{Start: s.Start, End: s.End})
+	}
+	compare := func(a, b *kvpb.SpanCondition) int {
+		return cmp.Or(slices.Compare(a.Start, b.Start), slices.Compare(a.End, b.End))
+	}
+	slices.SortFunc(r.spans, compare)
+	r.spans = slices.CompactFunc(r.spans, func(a, b *kvpb.SpanCondition) bool { return compare(a, b) == 0 })
+	if len(r.spans) <= kvstate.MaxReservedSpans {
+		return
+	}
+	hull := *r.spans[0]
+	for _, s := range r.spans {
+		if len(hull.End) > 0 && (len(s.End) == 0 || slices.Compare(s.End, hull.End) > 0) {
+			hull.End = s.End
+		}
+	}
+	r.spans = []*kvpb.SpanCondition{&hull}
+}
+
+// release ends the reservation of a transaction that has not committed. It does not wait, and if the
+// command is lost, the reservation runs out.
+func (r *retrier) release(ctx context.Context) {
+	if !r.reserved {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxBackoff)
+	defer cancel()
+	if data, err := format.V2().Command(&kvpb.Command{Ticket: r.ticket}); err == nil {
+		_ = r.store.handle.Subscription().Send(ctx, data)
+	}
+}
