@@ -1,110 +1,128 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"sync"
+	"time"
 
-	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
 
-// Take waits for the oldest ready item. ctx bounds the wait, not the delivery. After an error the caller
-// owns nothing: an item that was taken meanwhile returns to its place, with no attempt counted. That
-// includes structures.ErrDecode, after which this handle passes over the item and leaves it to others.
-func (q *Queue[T]) Take(ctx context.Context) (*Delivery[T], error) {
-	enough := func(calls int) bool { return q.machine.ready.Len()-len(q.skipped.ready(q.machine)) >= calls }
-	for {
-		if err := q.takes.enter(ctx, enough); err != nil {
-			return nil, q.handle.Wrap("take", err)
-		}
-		it, l, err := q.acquire(ctx)
-		q.takes.leave()
-		if err == nil {
-			return q.deliver(ctx, it, l)
-		}
-		if !errors.Is(err, ErrEmpty) {
-			return nil, q.handle.Wrap("take", err)
-		}
-	}
-}
+// ErrTimeout means that a delivery has outlasted its timeout, which counts as a failed attempt.
+var ErrTimeout = errors.New("delivery timed out")
 
-// TryTake is Take, but returns ErrEmpty instead of waiting for an item.
-func (q *Queue[T]) TryTake(ctx context.Context) (*Delivery[T], error) {
-	it, l, err := q.acquire(ctx)
-	if err != nil {
-		return nil, q.handle.Wrap("take", err)
-	}
-	return q.deliver(ctx, it, l)
-}
-
-func (q *Queue[T]) acquire(ctx context.Context) (it item, l *lease.Lease, err error) {
-	l, err = q.leases.Acquire(ctx, func(id lease.ID) (err error) {
-		cmd := queuepb.Command{Op: queuepb.Command_TAKE, Session: id.Session, Serial: id.Serial}
-		if err := q.handle.View(func() { cmd.Skip = q.skipped.ready(q.machine) }); err != nil {
-			return err
-		}
-		it, err = q.propose(ctx, cmd)
-		if errors.Is(err, copycat.ErrNoResult) {
-			// If the lookup fails, the outcome stays unknown and Acquire starts over.
-			_ = q.handle.Read(ctx, nil, func() {
-				if taken, ok := q.machine.inFlight.Get(item{owner: id}); ok {
-					it, err = taken, nil
-				}
-			})
-		}
-		return err
-	})
-	return it, l, err
-}
-
-func (q *Queue[T]) deliver(ctx context.Context, it item, l *lease.Lease) (*Delivery[T], error) {
-	value, err := q.values.Decode(it.value)
-	if err != nil {
-		// The item returns even if these fail: in the background, or with the session.
-		_ = q.handle.View(func() { q.skipped.add(q.machine, it.id) })
-		_ = l.End(ctx, lease.Unused)
-		return nil, q.handle.Wrap("take", fmt.Errorf("item %d: %w", it.id, err))
-	}
-	return &Delivery[T]{ID: it.id, Value: value, Attempt: int(it.attempts), handle: q.handle, lease: l}, nil
-}
-
-var releaseOps = map[lease.Reason]queuepb.Command_Op{
-	lease.Completed: queuepb.Command_ACK, lease.Failed: queuepb.Command_NACK, lease.Unused: queuepb.Command_UNDO,
-}
-
-func (q *Queue[T]) release(ctx context.Context, id lease.ID, reason lease.Reason) error {
-	_, err := q.propose(ctx, queuepb.Command{Op: releaseOps[reason], Session: id.Session, Serial: id.Serial})
-	return err
-}
-
-// Delivery is an item that one consumer owns until it calls Ack or Nack, or loses its session. Its methods
-// are safe for concurrent use.
+// Delivery is an item that one consumer owns until it calls Ack or Nack, times out, or loses its session.
+// Its methods are safe for concurrent use.
 type Delivery[T any] struct {
 	ID      uint64 // as returned by Put; the same in every attempt
 	Value   T
 	Attempt int // starts at 1
 
-	handle *base.Handle[result]
-	lease  *lease.Lease
+	queue   *Queue[T]
+	lease   *lease.Lease
+	timeout *timeout // nil without one
 }
 
 // Ack removes the item from the queue. If ctx ends first, that continues in the background and the error
 // matches structures.ErrOutcomeUnknown. If the delivery had already ended, Ack returns why and has no effect.
 func (d *Delivery[T]) Ack(ctx context.Context) error {
-	return d.handle.Wrap("ack", d.lease.End(ctx, lease.Completed))
+	return d.queue.handle.Wrap("ack", d.end(ctx, lease.Completed))
 }
 
-// Nack returns the item to its original place, for immediate redelivery. Its errors are those of Ack.
+// Nack reports a failed attempt. The queue's [Retry] says what becomes of the item. Its errors are those of Ack.
 func (d *Delivery[T]) Nack(ctx context.Context) error {
-	return d.handle.Wrap("nack", d.lease.End(ctx, lease.Failed))
+	return d.queue.handle.Wrap("nack", d.end(ctx, lease.Failed))
+}
+
+func (d *Delivery[T]) end(ctx context.Context, reason lease.Reason) error {
+	if d.timeout == nil {
+		return d.lease.End(ctx, reason)
+	}
+	d.timeout.check()
+	defer d.timeout.timer.Stop()
+	err := d.lease.End(ctx, reason)
+	if errors.Is(err, structures.ErrSessionLost) && errors.Is(d.lease.Err(), structures.ErrReleased) {
+		return ErrTimeout // the session was alive, so the queue has timed it out
+	}
+	return err
+}
+
+// Extend moves the delivery's timeout to at least the given time from now, in one commit. It has no effect on
+// a delivery without a timeout. If the delivery has ended, Extend returns why. After any other error the
+// earlier timeout holds.
+func (d *Delivery[T]) Extend(ctx context.Context, by time.Duration) error {
+	return d.queue.handle.Wrap("extend", d.extend(ctx, by))
+}
+
+func (d *Delivery[T]) extend(ctx context.Context, by time.Duration) error {
+	if err := cmp.Or(checkDuration("extension", by, 1), d.cause()); err != nil || d.timeout == nil {
+		return err
+	}
+	id, deadline := d.lease.ID(), time.Now().Add(by)
+	_, err := d.queue.propose(ctx, queuepb.Command{Op: queuepb.Command_EXTEND, Session: id.Session, Serial: id.Serial, Nanos: withMargin(by)})
+	if err == nil {
+		d.timeout.extend(deadline)
+	} else if errors.Is(err, structures.ErrSessionLost) && d.cause() == nil {
+		d.lease.Expire(ErrTimeout)
+	}
+	return cmp.Or(d.cause(), err)
 }
 
 // Done closes when the delivery ends. In a running process that is before the item is delivered again.
-func (d *Delivery[T]) Done() <-chan struct{} { return d.lease.Done() }
+func (d *Delivery[T]) Done() <-chan struct{} {
+	d.timeout.check()
+	return d.lease.Done()
+}
 
-// Err returns nil during the delivery, and then why it ended: structures.ErrReleased,
+// Err returns nil during the delivery, and then why it ended: structures.ErrReleased, ErrTimeout,
 // structures.ErrSessionLost, or the error that stopped the handle.
-func (d *Delivery[T]) Err() error { return d.handle.Wrap("delivery", d.lease.Err()) }
+func (d *Delivery[T]) Err() error { return d.queue.handle.Wrap("delivery", d.cause()) }
+
+func (d *Delivery[T]) cause() error {
+	d.timeout.check()
+	return d.lease.Err()
+}
+
+// timeout fails a delivery on the consumer's clock. The queue does so too, for a consumer that is paused
+// or cut off.
+type timeout struct {
+	lease *lease.Lease
+	timer *time.Timer
+
+	mu       sync.Mutex
+	deadline time.Time
+}
+
+// withMargin is how long the queue waits for a consumer's timeout, whose clock may be slower.
+func withMargin(d time.Duration) int64 { return int64(d + d/4) }
+
+func startTimeout(l *lease.Lease, deadline time.Time) *timeout {
+	t := &timeout{lease: l, deadline: deadline}
+	t.timer = time.AfterFunc(time.Until(deadline), t.check)
+	return t
+}
+
+// check notices the deadline without waiting for the timer. t may be nil.
+func (t *timeout) check() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Until(t.deadline) <= 0 {
+		t.lease.Expire(ErrTimeout)
+	}
+}
+
+func (t *timeout) extend(deadline time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if deadline.After(t.deadline) {
+		t.deadline = deadline
+		t.timer.Reset(time.Until(deadline))
+	}
+}

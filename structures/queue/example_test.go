@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/queue"
@@ -16,14 +17,22 @@ func check(err error) {
 	}
 }
 
-func Example() {
-	ctx := context.Background()
+// start starts a one-node cluster.
+func start() (cc copycat.CopyCat, stop func()) {
 	dir, err := os.MkdirTemp("", "queue-example")
 	check(err)
-	defer func() { check(os.RemoveAll(dir)) }()
-	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	cc, err = copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
 	check(err)
-	defer cc.Shutdown()
+	return cc, func() {
+		cc.Shutdown()
+		check(os.RemoveAll(dir))
+	}
+}
+
+func Example() {
+	ctx := context.Background()
+	cc, stop := start()
+	defer stop()
 
 	q, err := queue.Open[string](ctx, cc, "thumbnails", queue.WithCapacity(1000))
 	check(err)
@@ -38,4 +47,76 @@ func Example() {
 	check(q.Close(ctx))
 	// Output:
 	// cat.jpg attempt 1
+}
+
+func ExampleQueue_PutAfter() {
+	ctx := context.Background()
+	cc, stop := start()
+	defer stop()
+
+	q, err := queue.Open[string](ctx, cc, "reminders")
+	check(err)
+	_, err = q.PutAfter(ctx, "call back", 50*time.Millisecond)
+	check(err)
+
+	job, err := q.Take(ctx) // waits for the delay
+	check(err)
+	fmt.Println(job.Value)
+	check(job.Ack(ctx))
+	// Output:
+	// call back
+}
+
+func ExampleDelivery_Extend() {
+	ctx := context.Background()
+	cc, stop := start()
+	defer stop()
+
+	q, err := queue.Open[[]string](ctx, cc, "videos", queue.WithDeliveryTimeout(time.Minute))
+	check(err)
+	_, err = q.Put(ctx, []string{"decode", "encode"})
+	check(err)
+
+	job, err := q.Take(ctx)
+	check(err)
+	for _, step := range job.Value {
+		check(job.Extend(ctx, time.Minute)) // fails if the job has timed out
+		fmt.Println(step)
+	}
+	check(job.Ack(ctx))
+	// Output:
+	// decode
+	// encode
+}
+
+func ExampleQueue_DeadLetters() {
+	ctx := context.Background()
+	cc, stop := start()
+	defer stop()
+
+	q, err := queue.Open[string](ctx, cc, "mail", queue.WithRetry(queue.Retry{MaxAttempts: 2}))
+	check(err)
+	_, err = q.Put(ctx, "welcome")
+	check(err)
+	for range 2 {
+		job, err := q.Take(ctx)
+		check(err)
+		check(job.Nack(ctx))
+	}
+
+	var ids []uint64
+	for letter, err := range q.DeadLetters(ctx) {
+		check(err)
+		fmt.Println(letter.Value, "failed", letter.Attempts, "times")
+		ids = append(ids, letter.ID)
+	}
+	check(q.Requeue(ctx, ids...))
+
+	job, err := q.Take(ctx)
+	check(err)
+	fmt.Println(job.Value, "attempt", job.Attempt)
+	check(job.Ack(ctx))
+	// Output:
+	// welcome failed 2 times
+	// welcome attempt 1
 }

@@ -49,6 +49,11 @@ func (g *gate) enter(ctx context.Context, enough func(calls int) bool) error {
 
 func (g *gate) leave() {
 	g.admitted.Add(-1)
+	g.recheck()
+}
+
+// recheck makes the waiting call evaluate its condition again.
+func (g *gate) recheck() {
 	select {
 	case g.left <- struct{}{}:
 	default:

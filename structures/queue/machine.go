@@ -2,12 +2,9 @@ package queue
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
-
-	"github.com/google/btree"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -18,16 +15,8 @@ import (
 
 var format = base.Format{Kind: base.Queue, Version: 1}
 
-type item struct {
-	id       uint64 // the number of the command that put it
-	value    []byte
-	attempts uint64
-	owner    lease.ID // zero unless in flight
-}
-
-func (it item) digest() base.Digest {
-	return base.Hash("", it.value, it.id, it.attempts, it.owner.Session, it.owner.Serial)
-}
+// timerStep is the resolution of delays and timeouts. It bounds the log entries that they cost.
+const timerStep = 10 * time.Millisecond
 
 type result struct {
 	item item
@@ -35,42 +24,15 @@ type result struct {
 }
 
 type machine struct {
-	limits   queuepb.Limits
-	ready    *btree.BTreeG[item] // by id
-	inFlight *btree.BTreeG[item] // by owner
-	bytes    uint64
-	sum      base.Digest
+	items
+	limits queuepb.Limits
+	retry  Retry // zero until the first RETRY command: every failed item returns at once
+	line   line
 }
 
 func newMachine() *machine {
-	const degree = 32
-	return &machine{
-		limits:   queuepb.Limits{Items: DefaultCapacity, Bytes: DefaultMaxBytes},
-		ready:    btree.NewG(degree, func(a, b item) bool { return a.id < b.id }),
-		inFlight: btree.NewG(degree, func(a, b item) bool { return a.owner.Less(b.owner) }),
-	}
+	return &machine{items: newItems(), limits: queuepb.Limits{Items: DefaultCapacity, Bytes: DefaultMaxBytes}}
 }
-
-func (m *machine) treeOf(it item) *btree.BTreeG[item] {
-	if it.owner.Serial == 0 {
-		return m.ready
-	}
-	return m.inFlight
-}
-
-func (m *machine) insert(it item) {
-	m.treeOf(it).ReplaceOrInsert(it)
-	m.bytes += uint64(len(it.value))
-	m.sum += it.digest()
-}
-
-func (m *machine) remove(it item) {
-	m.treeOf(it).Delete(it)
-	m.bytes -= uint64(len(it.value))
-	m.sum -= it.digest()
-}
-
-func (m *machine) length() int { return m.ready.Len() + m.inFlight.Len() }
 
 // fits reports whether the queue has room for count more values of this size.
 func (m *machine) fits(count, size int) bool {
@@ -87,23 +49,34 @@ func (m *machine) limitsAfter(l *queuepb.Limits) queuepb.Limits {
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	var cmd queuepb.Command
-	if cmd.Unmarshal(data) != nil || len(cmd.Skip) > maxSkipped {
+	if cmd.Unmarshal(data) != nil || len(cmd.Skip) > maxSkipped || cmd.Nanos < 0 || cmd.Nanos > int64(2*longestDuration) {
 		return result{err: structures.ErrInvalid}
 	}
-	owner := lease.ID{Session: cmd.Session, Serial: cmd.Serial}
+	now, due := c.Time.UnixNano(), int64(0)
+	if cmd.Nanos > 0 {
+		due = now + cmd.Nanos
+	}
 	switch cmd.Op {
 	case queuepb.Command_PUT:
-		return m.put(item{id: c.First, value: cmd.Value})
+		return m.put(item{id: c.First, value: cmd.Value, schedule: schedule{due: due}})
 	case queuepb.Command_TAKE:
-		return m.take(c, owner, cmd.Skip)
-	case queuepb.Command_ACK, queuepb.Command_NACK, queuepb.Command_UNDO:
-		it, ok := m.inFlight.Get(item{owner: owner})
+		return m.take(c, &cmd, due)
+	case queuepb.Command_ACK, queuepb.Command_NACK, queuepb.Command_UNDO, queuepb.Command_EXTEND:
+		it, ok := m.inFlight.Get(item{owner: lease.ID{Session: cmd.Session, Serial: cmd.Serial}})
 		if !ok {
 			return result{err: structures.ErrSessionLost}
 		}
-		m.settle(it, cmd.Op)
+		m.settle(it, cmd.Op, now, due)
 	case queuepb.Command_LIMIT:
 		m.limits = m.limitsAfter(cmd.Limits)
+	case queuepb.Command_WAIT:
+		m.line.join(c.Session)
+	case queuepb.Command_LEAVE:
+		m.line.leave(c.Session)
+	case queuepb.Command_RETRY:
+		return result{err: m.setRetry(decodeRetry(cmd.Retry))}
+	case queuepb.Command_REQUEUE, queuepb.Command_DISCARD:
+		return result{err: m.removeDead(cmd.Ids, cmd.Op == queuepb.Command_REQUEUE, now)}
 	default:
 		return result{err: structures.ErrInvalid}
 	}
@@ -121,7 +94,8 @@ func (m *machine) put(it item) result {
 	return result{item: it}
 }
 
-func (m *machine) take(c copycat.Commit, owner lease.ID, skip []uint64) result {
+func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result {
+	owner := lease.ID{Session: cmd.Session, Serial: cmd.Serial}
 	if !owner.Grantable(c) {
 		return result{err: structures.ErrSessionLost}
 	}
@@ -131,29 +105,53 @@ func (m *machine) take(c copycat.Commit, owner lease.ID, skip []uint64) result {
 	var it item
 	found := false
 	m.ready.Ascend(func(next item) bool {
-		it, found = next, !slices.Contains(skip, next.id)
+		it, found = next, !slices.Contains(cmd.Skip, next.id)
 		return !found
 	})
 	if !found {
+		if cmd.Wait {
+			m.line.join(c.Session)
+		}
 		return result{err: ErrEmpty}
 	}
 	m.remove(it)
-	it.owner = owner
+	it.owner, it.due = owner, due
 	it.attempts++
 	m.insert(it)
+	m.line.served(c.Session, m.ready.Len())
 	return result{item: it}
 }
 
-// settle ends a delivery. Unless it is acknowledged, the item returns to its original place.
-func (m *machine) settle(it item, op queuepb.Command_Op) {
-	m.remove(it)
-	if op == queuepb.Command_ACK {
+// settle applies a command to a delivery.
+func (m *machine) settle(it item, op queuepb.Command_Op, now, due int64) {
+	if op == queuepb.Command_NACK {
+		m.fail(it, now)
 		return
 	}
-	if op == queuepb.Command_UNDO {
+	m.remove(it)
+	switch op {
+	case queuepb.Command_ACK:
+		return
+	case queuepb.Command_UNDO:
+		it.owner, it.due = lease.ID{}, 0
 		it.attempts--
+	case queuepb.Command_EXTEND:
+		if it.due != 0 {
+			it.due = max(it.due, due)
+		}
 	}
-	it.owner = lease.ID{}
+	m.insert(it)
+}
+
+// fail ends a delivery without success. The item dies, is delayed, or returns to its place.
+func (m *machine) fail(it item, now int64) {
+	m.remove(it)
+	it.owner, it.due = lease.ID{}, 0
+	if m.retry.exhausted(it.attempts) {
+		it.schedule = schedule{since: now, dead: true}
+	} else if delay := m.retry.backoff(it.attempts); delay > 0 {
+		it.schedule = schedule{due: now + int64(delay)}
+	}
 	m.insert(it)
 }
 
@@ -161,6 +159,7 @@ func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	if change == copycat.SessionOpened {
 		return
 	}
+	m.line.leave(c.Session)
 	var orphans []item
 	m.inFlight.AscendGreaterOrEqual(item{owner: lease.ID{Session: uint64(c.Session)}}, func(it item) bool {
 		if it.owner.Session != uint64(c.Session) {
@@ -170,42 +169,27 @@ func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 		return true
 	})
 	for _, it := range orphans {
-		m.settle(it, queuepb.Command_NACK)
+		m.fail(it, c.Time.UnixNano())
 	}
 }
 
-func (m *machine) Digest() base.Digest {
-	return m.sum + base.Hash("", nil, m.limits.Items, m.limits.Bytes)
+func (m *machine) NextDeadline() time.Time {
+	delayed, _ := m.delayed.Min()
+	timeout, _ := m.timeouts.Min()
+	due := min(cmp.Or(delayed.due, timeout.due), cmp.Or(timeout.due, delayed.due))
+	if due == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, due).Add(timerStep - 1).Truncate(timerStep)
 }
 
-func (m *machine) Capture() func(*base.Writer) error {
-	limits, ready, inFlight := m.limits, m.ready.Clone(), m.inFlight.Clone()
-	return func(w *base.Writer) error {
-		err := w.Write(&limits)
-		write := func(it item) bool {
-			if err == nil {
-				err = w.Write(&queuepb.Item{Id: it.id, Value: it.value, Attempts: it.attempts, Session: it.owner.Session, Serial: it.owner.Serial})
-			}
-			return err == nil
-		}
-		ready.Ascend(write)
-		inFlight.Ascend(write)
-		return err
+func (m *machine) OnTimer(c copycat.Commit) {
+	now := c.Time.UnixNano()
+	for it, ok := m.timeouts.Min(); ok && it.due <= now; it, ok = m.timeouts.Min() {
+		m.fail(it, now)
 	}
-}
-
-func (m *machine) Restore(r *base.Reader) (func(), error) {
-	restored := newMachine()
-	if err := r.Read(&restored.limits); err != nil {
-		return nil, err
-	}
-	for {
-		var it queuepb.Item
-		if err := r.Read(&it); errors.Is(err, io.EOF) {
-			return func() { *m = *restored }, nil
-		} else if err != nil {
-			return nil, err
-		}
-		restored.insert(item{it.Id, it.Value, it.Attempts, lease.ID{Session: it.Session, Serial: it.Serial}})
+	for it, ok := m.delayed.Min(); ok && it.due <= now; it, ok = m.delayed.Min() {
+		m.remove(it)
+		m.insertLast(it, now)
 	}
 }

@@ -1,11 +1,14 @@
 package queue
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
 
 // Option configures Open.
@@ -17,6 +20,8 @@ type options struct {
 	codec     base.CodecOption
 	capacity  int
 	maxBytes  int64
+	retry     Retry
+	timeout   time.Duration
 }
 
 func newOptions(opts []Option) options {
@@ -27,6 +32,17 @@ func newOptions(opts []Option) options {
 		}
 	}
 	return o
+}
+
+func (o options) check() error {
+	if o.capacity < 0 || o.maxBytes < 0 {
+		return fmt.Errorf("%w: negative bound (%d items, %d bytes)", structures.ErrInvalid, o.capacity, o.maxBytes)
+	}
+	err := cmp.Or(lease.CheckTTL(o.ttl), o.retry.check())
+	if o.timeout != 0 {
+		err = cmp.Or(err, checkDuration("delivery timeout", o.timeout, time.Second))
+	}
+	return err
 }
 
 // WithPlacement sets where the replicas go, if Open creates the structure.
@@ -43,9 +59,18 @@ func WithCodec[T any](codec copycat.Codec[T]) Option {
 	return func(o *options) { o.codec = base.WithCodec(codec) }
 }
 
-// WithCapacity bounds the number of items, including those in flight. Open stores the bound in the queue,
+// WithCapacity bounds the number of items, whatever their state. Open stores the bound in the queue,
 // for all handles. Zero keeps the present bound. Lowering it drops nothing.
 func WithCapacity(items int) Option { return func(o *options) { o.capacity = items } }
 
 // WithMaxBytes bounds the total size of the encoded values, in the same way as WithCapacity.
 func WithMaxBytes(bytes int64) Option { return func(o *options) { o.maxBytes = bytes } }
+
+// WithRetry makes Open store the settings that are not zero in the queue, for all handles. They apply from
+// each item's next failure on. It needs feature level 2.
+func WithRetry(r Retry) Option { return func(o *options) { o.retry = o.retry.with(r) } }
+
+// WithDeliveryTimeout fails each of this handle's deliveries that is not settled or extended in time. The
+// minimum is one second. By default, and with zero, a live consumer keeps a delivery for as long as it
+// likes. It needs feature level 2.
+func WithDeliveryTimeout(d time.Duration) Option { return func(o *options) { o.timeout = d } }

@@ -1,5 +1,6 @@
 // Package queue is a bounded FIFO work queue with at-least-once delivery. An item stays in the queue until
-// a consumer acknowledges it, and is delivered again if that consumer dies. See docs/structures/queue.md.
+// a consumer acknowledges it, and is delivered again if that consumer fails or dies. Items that keep failing
+// back off, and can become dead letters. See docs/structures/queue.md.
 package queue
 
 import (
@@ -7,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -30,22 +32,21 @@ var (
 
 // Queue is a handle on a queue of T. It is safe for concurrent use.
 type Queue[T any] struct {
-	handle      *base.Handle[result]
-	machine     *machine
-	values      base.Values[T]
-	leases      *lease.Keeper
-	puts, takes *gate
-	skipped     skipped
+	handle  *base.Handle[result]
+	machine *machine
+	values  base.Values[T]
+	timeout time.Duration // of a delivery; zero for none
+	leases  *lease.Keeper
+	puts    *gate
+	turns   *turns
+	skipped skipped
 }
 
 // Open opens the named queue, and creates it if necessary.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Queue[T], error) {
 	o := newOptions(opts)
 	values, err := base.NewValues[T](o.codec)
-	if o.capacity < 0 || o.maxBytes < 0 {
-		err = fmt.Errorf("%w: negative bound (%d items, %d bytes)", structures.ErrInvalid, o.capacity, o.maxBytes)
-	}
-	if err = cmp.Or(err, lease.CheckTTL(o.ttl)); err != nil {
+	if err = cmp.Or(err, o.check()); err != nil {
 		return nil, fmt.Errorf("queue: open: %w", err)
 	}
 	m := newMachine()
@@ -53,13 +54,26 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, err
 	}
-	q := &Queue[T]{handle: h, machine: m, values: values, puts: newGate(h.Replica), takes: newGate(h.Replica)}
-	q.leases = lease.NewKeeper(h, q.release)
-	if err := q.setLimits(ctx, &queuepb.Limits{Items: uint64(o.capacity), Bytes: uint64(o.maxBytes)}); err != nil {
+	q := &Queue[T]{handle: h, machine: m, values: values, timeout: o.timeout, puts: newGate(h.Replica)}
+	q.leases, q.turns = lease.NewKeeper(h, q.release), startTurns(h, m, &q.skipped)
+	if err := q.configure(ctx, o); err != nil {
 		_ = q.Close(ctx) // finishes in the background if ctx has ended
 		return nil, h.Wrap("open", err)
 	}
 	return q, nil
+}
+
+// configure stores the settings that o names. If they need an upgrade, it changes nothing.
+func (q *Queue[T]) configure(ctx context.Context, o options) (err error) {
+	if o.retry != (Retry{}) {
+		err = q.setRetry(ctx, o.retry)
+	} else if o.timeout > 0 {
+		err = q.handle.RequireV2(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return q.setLimits(ctx, &queuepb.Limits{Items: uint64(o.capacity), Bytes: uint64(o.maxBytes)})
 }
 
 func (q *Queue[T]) setLimits(ctx context.Context, limits *queuepb.Limits) error {
@@ -71,25 +85,42 @@ func (q *Queue[T]) setLimits(ctx context.Context, limits *queuepb.Limits) error 
 	return err
 }
 
+// propose commits a command in the lowest format version that has it.
 func (q *Queue[T]) propose(ctx context.Context, cmd queuepb.Command) (item, error) {
-	r, err := q.handle.Propose(ctx, &cmd)
+	propose := q.handle.Propose
+	if cmd.Op >= queuepb.Command_RETRY || cmd.Nanos != 0 {
+		propose = q.handle.ProposeV2
+	}
+	r, err := propose(ctx, &cmd)
 	return r.item, cmp.Or(err, r.err)
 }
 
 // Put appends an item and returns its ID. It waits while the queue is full. After an error the item
 // is not in the queue, unless the error matches structures.ErrOutcomeUnknown.
 func (q *Queue[T]) Put(ctx context.Context, value T) (id uint64, err error) {
-	data, err := q.values.Encode(value)
+	return q.PutAfter(ctx, value, 0)
+}
+
+// TryPut is Put, but returns ErrFull instead of waiting for room.
+func (q *Queue[T]) TryPut(ctx context.Context, value T) (id uint64, err error) {
+	return q.TryPutAfter(ctx, value, 0)
+}
+
+// PutAfter is Put for an item that joins the back of the queue after a delay, counted in log time from the
+// commit. A delay that is not positive is none. Any other needs feature level 2.
+func (q *Queue[T]) PutAfter(ctx context.Context, value T, delay time.Duration) (id uint64, err error) {
+	cmd, err := q.newPut(value, delay)
 	if err != nil {
 		return 0, q.handle.Wrap("put", err)
 	}
 	// A value that can never fit passes the gate, to be refused.
-	enough := func(calls int) bool { return q.machine.fits(calls, len(data)) || len(data) > q.machine.maxValueBytes() }
+	size := len(cmd.Value)
+	enough := func(calls int) bool { return q.machine.fits(calls, size) || size > q.machine.maxValueBytes() }
 	for {
 		if err := q.puts.enter(ctx, enough); err != nil {
 			return 0, q.handle.Wrap("put", err)
 		}
-		it, err := q.propose(ctx, queuepb.Command{Op: queuepb.Command_PUT, Value: data})
+		it, err := q.propose(ctx, cmd)
 		q.puts.leave()
 		if !errors.Is(err, ErrFull) {
 			return it.id, q.handle.Wrap("put", err)
@@ -97,34 +128,48 @@ func (q *Queue[T]) Put(ctx context.Context, value T) (id uint64, err error) {
 	}
 }
 
-// TryPut is Put, but returns ErrFull instead of waiting for room.
-func (q *Queue[T]) TryPut(ctx context.Context, value T) (id uint64, err error) {
-	data, err := q.values.Encode(value)
+// TryPutAfter is PutAfter, but returns ErrFull instead of waiting for room.
+func (q *Queue[T]) TryPutAfter(ctx context.Context, value T, delay time.Duration) (id uint64, err error) {
+	cmd, err := q.newPut(value, delay)
 	if err != nil {
 		return 0, q.handle.Wrap("put", err)
 	}
-	it, err := q.propose(ctx, queuepb.Command{Op: queuepb.Command_PUT, Value: data})
+	it, err := q.propose(ctx, cmd)
 	return it.id, q.handle.Wrap("put", err)
 }
 
-// Status describes a queue at one moment.
+func (q *Queue[T]) newPut(value T, delay time.Duration) (queuepb.Command, error) {
+	delay = max(delay, 0)
+	data, err := q.values.Encode(value)
+	return queuepb.Command{Op: queuepb.Command_PUT, Value: data, Nanos: int64(delay)}, cmp.Or(err, checkDuration("delay", delay, 0))
+}
+
+// Status describes a queue at one moment. All work is done when Ready and InFlight are zero.
 type Status struct {
-	Ready    int   // items that wait for a consumer
+	Ready    int   // items that wait for a consumer, including the delayed ones
 	InFlight int   // items that are taken and not yet acknowledged
 	Bytes    int64 // of all encoded values
 	Capacity int
 	MaxBytes int64
+	Delayed  int // the part of Ready whose delay or backoff has not ended
+	Dead     int // dead letters
 }
 
 // Status reads the queue's size and bounds, linearizably by default.
 func (q *Queue[T]) Status(ctx context.Context, level ...copycat.ReadLevel) (s Status, err error) {
 	err = q.handle.Read(ctx, level, func() {
 		m := q.machine
-		s = Status{m.ready.Len(), m.inFlight.Len(), int64(m.bytes), int(m.limits.Items), int64(m.limits.Bytes)}
+		s = Status{
+			Ready: m.ready.Len() + m.delayed.Len(), InFlight: m.inFlight.Len(), Delayed: m.delayed.Len(), Dead: m.dead.Len(),
+			Bytes: int64(m.bytes), Capacity: int(m.limits.Items), MaxBytes: int64(m.limits.Bytes),
+		}
 	})
 	return s, q.handle.Wrap("status", err)
 }
 
-// Close returns this handle's unacknowledged items to the queue, and fails its blocked calls with
+// Close ends this handle's deliveries as failed attempts, and fails its blocked calls with
 // structures.ErrClosed.
-func (q *Queue[T]) Close(ctx context.Context) error { return q.leases.Close(ctx) }
+func (q *Queue[T]) Close(ctx context.Context) error {
+	defer q.turns.close()
+	return q.leases.Close(ctx)
+}

@@ -33,16 +33,31 @@ const (
 	// UNDO is a NACK that counts no attempt.
 	Command_UNDO  Command_Op = 5
 	Command_LIMIT Command_Op = 6
+	// WAIT and LEAVE concern only the line of waiting consumers, which is not replicated state.
+	// Builds that do not know them skip them.
+	Command_WAIT  Command_Op = 7
+	Command_LEAVE Command_Op = 8
+	// The rest needs format version 2.
+	Command_RETRY   Command_Op = 9
+	Command_EXTEND  Command_Op = 10
+	Command_REQUEUE Command_Op = 11
+	Command_DISCARD Command_Op = 12
 )
 
 var Command_Op_name = map[int32]string{
-	0: "UNKNOWN",
-	1: "PUT",
-	2: "TAKE",
-	3: "ACK",
-	4: "NACK",
-	5: "UNDO",
-	6: "LIMIT",
+	0:  "UNKNOWN",
+	1:  "PUT",
+	2:  "TAKE",
+	3:  "ACK",
+	4:  "NACK",
+	5:  "UNDO",
+	6:  "LIMIT",
+	7:  "WAIT",
+	8:  "LEAVE",
+	9:  "RETRY",
+	10: "EXTEND",
+	11: "REQUEUE",
+	12: "DISCARD",
 }
 
 var Command_Op_value = map[string]int32{
@@ -53,6 +68,12 @@ var Command_Op_value = map[string]int32{
 	"NACK":    4,
 	"UNDO":    5,
 	"LIMIT":   6,
+	"WAIT":    7,
+	"LEAVE":   8,
+	"RETRY":   9,
+	"EXTEND":  10,
+	"REQUEUE": 11,
+	"DISCARD": 12,
 }
 
 func (x Command_Op) String() string {
@@ -63,7 +84,7 @@ func (Command_Op) EnumDescriptor() ([]byte, []int) {
 	return fileDescriptor_90b04eace3308925, []int{0, 0}
 }
 
-// Command is format version 1 of queues.
+// Command is a change of a queue.
 type Command struct {
 	Op    Command_Op `protobuf:"varint,1,opt,name=op,proto3,enum=copycat.structures.queue.Command_Op" json:"op,omitempty"`
 	Value []byte     `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
@@ -74,6 +95,14 @@ type Command struct {
 	Skip []uint64 `protobuf:"varint,5,rep,packed,name=skip,proto3" json:"skip,omitempty"`
 	// A zero field keeps the present limit.
 	Limits *Limits `protobuf:"bytes,6,opt,name=limits,proto3" json:"limits,omitempty"`
+	// A TAKE that finds no item is also a WAIT.
+	Wait bool `protobuf:"varint,7,opt,name=wait,proto3" json:"wait,omitempty"`
+	// The delay of a PUT, or the timeout of a TAKE or EXTEND.
+	Nanos int64 `protobuf:"varint,8,opt,name=nanos,proto3" json:"nanos,omitempty"`
+	// A zero field keeps the present setting, or else takes the default.
+	Retry *Retry `protobuf:"bytes,9,opt,name=retry,proto3" json:"retry,omitempty"`
+	// The dead letters of a REQUEUE or DISCARD.
+	Ids []uint64 `protobuf:"varint,10,rep,packed,name=ids,proto3" json:"ids,omitempty"`
 }
 
 func (m *Command) Reset()         { *m = Command{} }
@@ -151,7 +180,34 @@ func (m *Command) GetLimits() *Limits {
 	return nil
 }
 
-// A snapshot is the Limits followed by every Item.
+func (m *Command) GetWait() bool {
+	if m != nil {
+		return m.Wait
+	}
+	return false
+}
+
+func (m *Command) GetNanos() int64 {
+	if m != nil {
+		return m.Nanos
+	}
+	return 0
+}
+
+func (m *Command) GetRetry() *Retry {
+	if m != nil {
+		return m.Retry
+	}
+	return nil
+}
+
+func (m *Command) GetIds() []uint64 {
+	if m != nil {
+		return m.Ids
+	}
+	return nil
+}
+
 type Limits struct {
 	Items uint64 `protobuf:"varint,1,opt,name=items,proto3" json:"items,omitempty"`
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -204,6 +260,136 @@ func (m *Limits) GetBytes() uint64 {
 	return 0
 }
 
+type Retry struct {
+	MaxAttempts     int32 `protobuf:"varint,1,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	BackoffAfter    int32 `protobuf:"varint,2,opt,name=backoff_after,json=backoffAfter,proto3" json:"backoff_after,omitempty"`
+	MinBackoffNanos int64 `protobuf:"varint,3,opt,name=min_backoff_nanos,json=minBackoffNanos,proto3" json:"min_backoff_nanos,omitempty"`
+	MaxBackoffNanos int64 `protobuf:"varint,4,opt,name=max_backoff_nanos,json=maxBackoffNanos,proto3" json:"max_backoff_nanos,omitempty"`
+}
+
+func (m *Retry) Reset()         { *m = Retry{} }
+func (m *Retry) String() string { return proto.CompactTextString(m) }
+func (*Retry) ProtoMessage()    {}
+func (*Retry) Descriptor() ([]byte, []int) {
+	return fileDescriptor_90b04eace3308925, []int{2}
+}
+func (m *Retry) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Retry) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Retry.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Retry) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Retry.Merge(m, src)
+}
+func (m *Retry) XXX_Size() int {
+	return m.Size()
+}
+func (m *Retry) XXX_DiscardUnknown() {
+	xxx_messageInfo_Retry.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Retry proto.InternalMessageInfo
+
+func (m *Retry) GetMaxAttempts() int32 {
+	if m != nil {
+		return m.MaxAttempts
+	}
+	return 0
+}
+
+func (m *Retry) GetBackoffAfter() int32 {
+	if m != nil {
+		return m.BackoffAfter
+	}
+	return 0
+}
+
+func (m *Retry) GetMinBackoffNanos() int64 {
+	if m != nil {
+		return m.MinBackoffNanos
+	}
+	return 0
+}
+
+func (m *Retry) GetMaxBackoffNanos() int64 {
+	if m != nil {
+		return m.MaxBackoffNanos
+	}
+	return 0
+}
+
+// A snapshot is a Header followed by every Item.
+type Header struct {
+	MaxItems uint64 `protobuf:"varint,1,opt,name=max_items,json=maxItems,proto3" json:"max_items,omitempty"`
+	MaxBytes uint64 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// Version 2. Without it every failed item returns at once.
+	Retry *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
+}
+
+func (m *Header) Reset()         { *m = Header{} }
+func (m *Header) String() string { return proto.CompactTextString(m) }
+func (*Header) ProtoMessage()    {}
+func (*Header) Descriptor() ([]byte, []int) {
+	return fileDescriptor_90b04eace3308925, []int{3}
+}
+func (m *Header) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Header) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Header.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Header) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Header.Merge(m, src)
+}
+func (m *Header) XXX_Size() int {
+	return m.Size()
+}
+func (m *Header) XXX_DiscardUnknown() {
+	xxx_messageInfo_Header.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Header proto.InternalMessageInfo
+
+func (m *Header) GetMaxItems() uint64 {
+	if m != nil {
+		return m.MaxItems
+	}
+	return 0
+}
+
+func (m *Header) GetMaxBytes() uint64 {
+	if m != nil {
+		return m.MaxBytes
+	}
+	return 0
+}
+
+func (m *Header) GetRetry() *Retry {
+	if m != nil {
+		return m.Retry
+	}
+	return nil
+}
+
 type Item struct {
 	Id       uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Value    []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
@@ -211,13 +397,18 @@ type Item struct {
 	// The serial is zero unless the item is in flight.
 	Session uint64 `protobuf:"varint,4,opt,name=session,proto3" json:"session,omitempty"`
 	Serial  uint64 `protobuf:"varint,5,opt,name=serial,proto3" json:"serial,omitempty"`
+	// Version 2. See the type item of package queue.
+	Place uint64 `protobuf:"varint,6,opt,name=place,proto3" json:"place,omitempty"`
+	Since int64  `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
+	Due   int64  `protobuf:"varint,8,opt,name=due,proto3" json:"due,omitempty"`
+	Dead  bool   `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 }
 
 func (m *Item) Reset()         { *m = Item{} }
 func (m *Item) String() string { return proto.CompactTextString(m) }
 func (*Item) ProtoMessage()    {}
 func (*Item) Descriptor() ([]byte, []int) {
-	return fileDescriptor_90b04eace3308925, []int{2}
+	return fileDescriptor_90b04eace3308925, []int{4}
 }
 func (m *Item) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -281,10 +472,40 @@ func (m *Item) GetSerial() uint64 {
 	return 0
 }
 
+func (m *Item) GetPlace() uint64 {
+	if m != nil {
+		return m.Place
+	}
+	return 0
+}
+
+func (m *Item) GetSince() int64 {
+	if m != nil {
+		return m.Since
+	}
+	return 0
+}
+
+func (m *Item) GetDue() int64 {
+	if m != nil {
+		return m.Due
+	}
+	return 0
+}
+
+func (m *Item) GetDead() bool {
+	if m != nil {
+		return m.Dead
+	}
+	return false
+}
+
 func init() {
 	proto.RegisterEnum("copycat.structures.queue.Command_Op", Command_Op_name, Command_Op_value)
 	proto.RegisterType((*Command)(nil), "copycat.structures.queue.Command")
 	proto.RegisterType((*Limits)(nil), "copycat.structures.queue.Limits")
+	proto.RegisterType((*Retry)(nil), "copycat.structures.queue.Retry")
+	proto.RegisterType((*Header)(nil), "copycat.structures.queue.Header")
 	proto.RegisterType((*Item)(nil), "copycat.structures.queue.Item")
 }
 
@@ -293,33 +514,50 @@ func init() {
 }
 
 var fileDescriptor_90b04eace3308925 = []byte{
-	// 406 bytes of a gzipped FileDescriptorProto
-	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x7c, 0x92, 0x4f, 0x8b, 0xd4, 0x30,
-	0x18, 0xc6, 0x27, 0x99, 0xb4, 0x5d, 0xdf, 0x95, 0xa5, 0x04, 0x91, 0xe0, 0xa1, 0x94, 0x22, 0xd8,
-	0x8b, 0x2d, 0xac, 0x7b, 0xf0, 0xba, 0xbb, 0x7a, 0x18, 0x66, 0x6c, 0xa5, 0xcc, 0x20, 0x88, 0x97,
-	0xb6, 0x13, 0x34, 0xd8, 0x36, 0xb1, 0x49, 0x85, 0xf5, 0x53, 0xf8, 0x1d, 0xfc, 0x32, 0x1e, 0xf7,
-	0xe8, 0x51, 0x66, 0xbe, 0x88, 0xf4, 0xcf, 0xea, 0x5e, 0xea, 0x29, 0xef, 0xf3, 0xbc, 0xef, 0x13,
-	0x92, 0x1f, 0x2f, 0x3c, 0xd3, 0xa6, 0xed, 0x4a, 0xd3, 0xb5, 0x5c, 0xc7, 0xa2, 0x31, 0xbc, 0x6d,
-	0xf2, 0x2a, 0xfe, 0xd2, 0xf1, 0x8e, 0xab, 0x62, 0x3c, 0x23, 0xd5, 0x4a, 0x23, 0x29, 0x2b, 0xa5,
-	0xba, 0x29, 0x73, 0x13, 0xfd, 0x0b, 0x44, 0x43, 0x3f, 0xf8, 0x81, 0xc1, 0xb9, 0x96, 0x75, 0x9d,
-	0x37, 0x7b, 0x7a, 0x01, 0x58, 0x2a, 0x86, 0x7c, 0x14, 0x9e, 0x9d, 0x3f, 0x8d, 0xe6, 0x22, 0xd1,
-	0x34, 0x1e, 0xa5, 0x2a, 0xc3, 0x52, 0xd1, 0x47, 0x60, 0x7d, 0xcd, 0xab, 0x8e, 0x33, 0xec, 0xa3,
-	0xf0, 0x61, 0x36, 0x0a, 0xca, 0xc0, 0xd1, 0x5c, 0x6b, 0x21, 0x1b, 0xb6, 0xf4, 0x51, 0x48, 0xb2,
-	0x3b, 0x49, 0x1f, 0x83, 0xad, 0x79, 0x2b, 0xf2, 0x8a, 0x91, 0xa1, 0x31, 0x29, 0x4a, 0x81, 0xe8,
-	0xcf, 0x42, 0x31, 0xcb, 0x5f, 0x86, 0x24, 0x1b, 0x6a, 0xfa, 0x12, 0xec, 0x4a, 0xd4, 0xc2, 0x68,
-	0x66, 0xfb, 0x28, 0x3c, 0x3d, 0xf7, 0xe7, 0x5f, 0xb5, 0x19, 0xe6, 0xb2, 0x69, 0x3e, 0xd8, 0x00,
-	0x4e, 0x15, 0x3d, 0x05, 0x67, 0x97, 0xac, 0x93, 0xf4, 0x5d, 0xe2, 0x2e, 0xa8, 0x03, 0xcb, 0xb7,
-	0xbb, 0xad, 0x8b, 0xe8, 0x09, 0x90, 0xed, 0xe5, 0xfa, 0xb5, 0x8b, 0x7b, 0xeb, 0xf2, 0x7a, 0xed,
-	0x2e, 0x7b, 0x2b, 0xe9, 0x2b, 0xd2, 0x57, 0xbb, 0xe4, 0x55, 0xea, 0x5a, 0xf4, 0x01, 0x58, 0x9b,
-	0xd5, 0x9b, 0xd5, 0xd6, 0xb5, 0x83, 0x0b, 0xb0, 0xc7, 0xfb, 0xfb, 0xdf, 0x0a, 0xc3, 0x6b, 0x3d,
-	0x60, 0x22, 0xd9, 0x28, 0x7a, 0xb7, 0xb8, 0x31, 0x5c, 0x0f, 0x0c, 0x48, 0x36, 0x8a, 0xe0, 0x1b,
-	0x90, 0x95, 0xe1, 0x35, 0x3d, 0x03, 0x2c, 0xf6, 0x53, 0x00, 0x8b, 0xfd, 0x0c, 0xb1, 0x27, 0x70,
-	0x92, 0x1b, 0xc3, 0x6b, 0x65, 0xf4, 0x84, 0xec, 0xaf, 0xbe, 0x4f, 0x93, 0xcc, 0xd1, 0xb4, 0xee,
-	0xd3, 0xbc, 0xfa, 0xf0, 0xf3, 0xe0, 0xa1, 0xdb, 0x83, 0x87, 0x7e, 0x1f, 0x3c, 0xf4, 0xfd, 0xe8,
-	0x2d, 0x6e, 0x8f, 0xde, 0xe2, 0xd7, 0xd1, 0x5b, 0xbc, 0xbf, 0xfa, 0x28, 0xcc, 0xa7, 0xae, 0x88,
-	0x4a, 0x59, 0xc7, 0x13, 0xcd, 0xe7, 0x2d, 0x57, 0x95, 0x28, 0x73, 0x23, 0x64, 0x73, 0xe7, 0xc5,
-	0xff, 0xd9, 0xad, 0xc2, 0x1e, 0xd6, 0xea, 0xc5, 0x9f, 0x00, 0x00, 0x00, 0xff, 0xff, 0xf9, 0xad,
-	0x75, 0x5b, 0x81, 0x02, 0x00, 0x00,
+	// 673 bytes of a gzipped FileDescriptorProto
+	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0x94, 0x54, 0x5d, 0x6b, 0x13, 0x4d,
+	0x14, 0xce, 0x64, 0x3f, 0x92, 0x9c, 0xe4, 0xed, 0xbb, 0xef, 0x50, 0x5e, 0x16, 0x85, 0xb8, 0x46,
+	0xc1, 0x20, 0x98, 0x40, 0xad, 0xe0, 0x6d, 0xd2, 0x2c, 0x18, 0x5a, 0x37, 0x3a, 0x26, 0x56, 0x45,
+	0x28, 0x93, 0xdd, 0xa9, 0x0e, 0xcd, 0x7e, 0xb8, 0x3b, 0xab, 0xc9, 0xbf, 0x10, 0xff, 0x84, 0x7f,
+	0xc5, 0x0b, 0x2f, 0x7a, 0xe9, 0x8d, 0x20, 0xed, 0x1f, 0x91, 0x99, 0xdd, 0xb6, 0x51, 0x88, 0xe0,
+	0xd5, 0x3e, 0xcf, 0x33, 0xcf, 0xcc, 0x99, 0x33, 0xe7, 0x9c, 0x85, 0x3b, 0x99, 0x48, 0x73, 0x5f,
+	0xe4, 0x29, 0xcb, 0xfa, 0x3c, 0x12, 0x2c, 0x8d, 0xe8, 0xa2, 0xff, 0x2e, 0x67, 0x39, 0x4b, 0xe6,
+	0xc5, 0xb7, 0x97, 0xa4, 0xb1, 0x88, 0xb1, 0xed, 0xc7, 0xc9, 0xca, 0xa7, 0xa2, 0x77, 0xb5, 0xa1,
+	0xa7, 0xd6, 0x3b, 0xdf, 0x35, 0xa8, 0xed, 0xc5, 0x61, 0x48, 0xa3, 0x00, 0xef, 0x42, 0x35, 0x4e,
+	0x6c, 0xe4, 0xa0, 0xee, 0xd6, 0xce, 0xed, 0xde, 0xa6, 0x2d, 0xbd, 0xd2, 0xde, 0x9b, 0x24, 0xa4,
+	0x1a, 0x27, 0x78, 0x1b, 0x8c, 0xf7, 0x74, 0x91, 0x33, 0xbb, 0xea, 0xa0, 0x6e, 0x8b, 0x14, 0x04,
+	0xdb, 0x50, 0xcb, 0x58, 0x96, 0xf1, 0x38, 0xb2, 0x35, 0x07, 0x75, 0x75, 0x72, 0x41, 0xf1, 0xff,
+	0x60, 0x66, 0x2c, 0xe5, 0x74, 0x61, 0xeb, 0x6a, 0xa1, 0x64, 0x18, 0x83, 0x9e, 0x9d, 0xf0, 0xc4,
+	0x36, 0x1c, 0xad, 0xab, 0x13, 0x85, 0xf1, 0x43, 0x30, 0x17, 0x3c, 0xe4, 0x22, 0xb3, 0x4d, 0x07,
+	0x75, 0x9b, 0x3b, 0xce, 0xe6, 0x5b, 0x1d, 0x28, 0x1f, 0x29, 0xfd, 0xf2, 0xb4, 0x0f, 0x94, 0x0b,
+	0xbb, 0xe6, 0xa0, 0x6e, 0x9d, 0x28, 0x2c, 0x6f, 0x1a, 0xd1, 0x28, 0xce, 0xec, 0xba, 0x83, 0xba,
+	0x1a, 0x29, 0x08, 0x7e, 0x00, 0x46, 0xca, 0x44, 0xba, 0xb2, 0x1b, 0x2a, 0xc4, 0x8d, 0xcd, 0x21,
+	0x88, 0xb4, 0x91, 0xc2, 0x8d, 0x2d, 0xd0, 0x78, 0x90, 0xd9, 0xa0, 0x6e, 0x2b, 0x61, 0xe7, 0x13,
+	0x82, 0xea, 0x24, 0xc1, 0x4d, 0xa8, 0xcd, 0xbc, 0x7d, 0x6f, 0x72, 0xe8, 0x59, 0x15, 0x5c, 0x03,
+	0xed, 0xc9, 0x6c, 0x6a, 0x21, 0x5c, 0x07, 0x7d, 0x3a, 0xd8, 0x77, 0xad, 0xaa, 0x94, 0x06, 0x7b,
+	0xfb, 0x96, 0x26, 0x25, 0x4f, 0x22, 0x5d, 0xa2, 0x99, 0x37, 0x9a, 0x58, 0x06, 0x6e, 0x80, 0x71,
+	0x30, 0x7e, 0x3c, 0x9e, 0x5a, 0xa6, 0x14, 0x0f, 0x07, 0xe3, 0xa9, 0x55, 0x53, 0xa2, 0x3b, 0x78,
+	0xee, 0x5a, 0x75, 0x09, 0x89, 0x3b, 0x25, 0x2f, 0xad, 0x06, 0x06, 0x30, 0xdd, 0x17, 0x53, 0xd7,
+	0x1b, 0x59, 0x20, 0x63, 0x12, 0xf7, 0xe9, 0xcc, 0x9d, 0xb9, 0x56, 0x53, 0x92, 0xd1, 0xf8, 0xd9,
+	0xde, 0x80, 0x8c, 0xac, 0x56, 0x67, 0x17, 0xcc, 0xe2, 0x65, 0x64, 0xf6, 0x5c, 0xb0, 0x30, 0x53,
+	0x05, 0xd6, 0x49, 0x41, 0xa4, 0x3a, 0x5f, 0x09, 0x96, 0xa9, 0xea, 0xe9, 0xa4, 0x20, 0x9d, 0xcf,
+	0x08, 0x0c, 0x95, 0x2d, 0xbe, 0x09, 0xad, 0x90, 0x2e, 0x8f, 0xa8, 0x10, 0x2c, 0x4c, 0x44, 0xb1,
+	0xd9, 0x20, 0xcd, 0x90, 0x2e, 0x07, 0xa5, 0x84, 0x6f, 0xc1, 0x3f, 0x73, 0xea, 0x9f, 0xc4, 0xc7,
+	0xc7, 0x47, 0xf4, 0x58, 0xb0, 0x54, 0x1d, 0x65, 0x90, 0x56, 0x29, 0x0e, 0xa4, 0x86, 0xef, 0xc2,
+	0x7f, 0x21, 0x8f, 0x8e, 0x2e, 0x8c, 0x45, 0x1d, 0x34, 0x55, 0x87, 0x7f, 0x43, 0x1e, 0x0d, 0x0b,
+	0xdd, 0x53, 0x15, 0x91, 0x5e, 0xba, 0xfc, 0xcd, 0xab, 0x97, 0x5e, 0xba, 0x5c, 0xf7, 0x76, 0x56,
+	0x60, 0x3e, 0x62, 0x34, 0x60, 0x29, 0xbe, 0x0e, 0x0d, 0xb9, 0x6b, 0x3d, 0xc7, 0x7a, 0x48, 0x97,
+	0x63, 0x95, 0x66, 0xb9, 0xb8, 0x9e, 0xaa, 0x5c, 0x1c, 0x4a, 0x7e, 0xd5, 0x01, 0xda, 0xdf, 0x74,
+	0x40, 0xe7, 0x2b, 0x02, 0x5d, 0x9e, 0x8e, 0xb7, 0xa0, 0xca, 0x83, 0x32, 0x64, 0x95, 0x07, 0x1b,
+	0x26, 0xe2, 0x1a, 0xd4, 0x2f, 0x5f, 0xb1, 0x18, 0x89, 0x4b, 0xbe, 0x3e, 0x2d, 0xfa, 0xa6, 0x69,
+	0x31, 0x7e, 0x99, 0x96, 0x6d, 0x30, 0x92, 0x05, 0xf5, 0x99, 0x1a, 0x0c, 0x9d, 0x14, 0x44, 0xaa,
+	0x19, 0x8f, 0x7c, 0xa6, 0xda, 0x5e, 0x23, 0x05, 0x91, 0xad, 0x1a, 0xe4, 0xac, 0xec, 0x7a, 0x09,
+	0xe5, 0x74, 0x04, 0x8c, 0x06, 0xaa, 0xe5, 0xeb, 0x44, 0xe1, 0xe1, 0xeb, 0x2f, 0x67, 0x6d, 0x74,
+	0x7a, 0xd6, 0x46, 0x3f, 0xce, 0xda, 0xe8, 0xe3, 0x79, 0xbb, 0x72, 0x7a, 0xde, 0xae, 0x7c, 0x3b,
+	0x6f, 0x57, 0x5e, 0x0d, 0xdf, 0x70, 0xf1, 0x36, 0x9f, 0xf7, 0xfc, 0x38, 0xec, 0x97, 0x4f, 0x73,
+	0x2f, 0x65, 0xc9, 0x82, 0xfb, 0x54, 0xf0, 0x38, 0xba, 0xd0, 0xfa, 0x7f, 0xf8, 0x1b, 0xcd, 0x4d,
+	0xf5, 0x23, 0xba, 0xff, 0x33, 0x00, 0x00, 0xff, 0xff, 0x9e, 0xff, 0x79, 0xc7, 0xb3, 0x04, 0x00,
+	0x00,
 }
 
 func (m *Command) Marshal() (dAtA []byte, err error) {
@@ -342,6 +580,51 @@ func (m *Command) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if len(m.Ids) > 0 {
+		dAtA2 := make([]byte, len(m.Ids)*10)
+		var j1 int
+		for _, num := range m.Ids {
+			for num >= 1<<7 {
+				dAtA2[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA2[j1] = uint8(num)
+			j1++
+		}
+		i -= j1
+		copy(dAtA[i:], dAtA2[:j1])
+		i = encodeVarintQueue(dAtA, i, uint64(j1))
+		i--
+		dAtA[i] = 0x52
+	}
+	if m.Retry != nil {
+		{
+			size, err := m.Retry.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintQueue(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x4a
+	}
+	if m.Nanos != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.Nanos))
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.Wait {
+		i--
+		if m.Wait {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.Limits != nil {
 		{
 			size, err := m.Limits.MarshalToSizedBuffer(dAtA[:i])
@@ -355,20 +638,20 @@ func (m *Command) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 		dAtA[i] = 0x32
 	}
 	if len(m.Skip) > 0 {
-		dAtA3 := make([]byte, len(m.Skip)*10)
-		var j2 int
+		dAtA6 := make([]byte, len(m.Skip)*10)
+		var j5 int
 		for _, num := range m.Skip {
 			for num >= 1<<7 {
-				dAtA3[j2] = uint8(uint64(num)&0x7f | 0x80)
+				dAtA6[j5] = uint8(uint64(num)&0x7f | 0x80)
 				num >>= 7
-				j2++
+				j5++
 			}
-			dAtA3[j2] = uint8(num)
-			j2++
+			dAtA6[j5] = uint8(num)
+			j5++
 		}
-		i -= j2
-		copy(dAtA[i:], dAtA3[:j2])
-		i = encodeVarintQueue(dAtA, i, uint64(j2))
+		i -= j5
+		copy(dAtA[i:], dAtA6[:j5])
+		i = encodeVarintQueue(dAtA, i, uint64(j5))
 		i--
 		dAtA[i] = 0x2a
 	}
@@ -430,6 +713,94 @@ func (m *Limits) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+func (m *Retry) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Retry) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Retry) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.MaxBackoffNanos != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.MaxBackoffNanos))
+		i--
+		dAtA[i] = 0x20
+	}
+	if m.MinBackoffNanos != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.MinBackoffNanos))
+		i--
+		dAtA[i] = 0x18
+	}
+	if m.BackoffAfter != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.BackoffAfter))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.MaxAttempts != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.MaxAttempts))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Header) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Header) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Header) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Retry != nil {
+		{
+			size, err := m.Retry.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintQueue(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x1a
+	}
+	if m.MaxBytes != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.MaxBytes))
+		i--
+		dAtA[i] = 0x10
+	}
+	if m.MaxItems != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.MaxItems))
+		i--
+		dAtA[i] = 0x8
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *Item) Marshal() (dAtA []byte, err error) {
 	size := m.Size()
 	dAtA = make([]byte, size)
@@ -450,6 +821,31 @@ func (m *Item) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Dead {
+		i--
+		if m.Dead {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Due != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.Due))
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.Since != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.Since))
+		i--
+		dAtA[i] = 0x38
+	}
+	if m.Place != 0 {
+		i = encodeVarintQueue(dAtA, i, uint64(m.Place))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Serial != 0 {
 		i = encodeVarintQueue(dAtA, i, uint64(m.Serial))
 		i--
@@ -521,6 +917,23 @@ func (m *Command) Size() (n int) {
 		l = m.Limits.Size()
 		n += 1 + l + sovQueue(uint64(l))
 	}
+	if m.Wait {
+		n += 2
+	}
+	if m.Nanos != 0 {
+		n += 1 + sovQueue(uint64(m.Nanos))
+	}
+	if m.Retry != nil {
+		l = m.Retry.Size()
+		n += 1 + l + sovQueue(uint64(l))
+	}
+	if len(m.Ids) > 0 {
+		l = 0
+		for _, e := range m.Ids {
+			l += sovQueue(uint64(e))
+		}
+		n += 1 + sovQueue(uint64(l)) + l
+	}
 	return n
 }
 
@@ -535,6 +948,46 @@ func (m *Limits) Size() (n int) {
 	}
 	if m.Bytes != 0 {
 		n += 1 + sovQueue(uint64(m.Bytes))
+	}
+	return n
+}
+
+func (m *Retry) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.MaxAttempts != 0 {
+		n += 1 + sovQueue(uint64(m.MaxAttempts))
+	}
+	if m.BackoffAfter != 0 {
+		n += 1 + sovQueue(uint64(m.BackoffAfter))
+	}
+	if m.MinBackoffNanos != 0 {
+		n += 1 + sovQueue(uint64(m.MinBackoffNanos))
+	}
+	if m.MaxBackoffNanos != 0 {
+		n += 1 + sovQueue(uint64(m.MaxBackoffNanos))
+	}
+	return n
+}
+
+func (m *Header) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.MaxItems != 0 {
+		n += 1 + sovQueue(uint64(m.MaxItems))
+	}
+	if m.MaxBytes != 0 {
+		n += 1 + sovQueue(uint64(m.MaxBytes))
+	}
+	if m.Retry != nil {
+		l = m.Retry.Size()
+		n += 1 + l + sovQueue(uint64(l))
 	}
 	return n
 }
@@ -560,6 +1013,18 @@ func (m *Item) Size() (n int) {
 	}
 	if m.Serial != 0 {
 		n += 1 + sovQueue(uint64(m.Serial))
+	}
+	if m.Place != 0 {
+		n += 1 + sovQueue(uint64(m.Place))
+	}
+	if m.Since != 0 {
+		n += 1 + sovQueue(uint64(m.Since))
+	}
+	if m.Due != 0 {
+		n += 1 + sovQueue(uint64(m.Due))
+	}
+	if m.Dead {
+		n += 2
 	}
 	return n
 }
@@ -802,6 +1267,157 @@ func (m *Command) Unmarshal(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Wait", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Wait = bool(v != 0)
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Nanos", wireType)
+			}
+			m.Nanos = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Nanos |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Retry", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthQueue
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthQueue
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Retry == nil {
+				m.Retry = &Retry{}
+			}
+			if err := m.Retry.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 10:
+			if wireType == 0 {
+				var v uint64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return ErrIntOverflowQueue
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Ids = append(m.Ids, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return ErrIntOverflowQueue
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return ErrInvalidLengthQueue
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return ErrInvalidLengthQueue
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Ids) == 0 {
+					m.Ids = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return ErrIntOverflowQueue
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Ids = append(m.Ids, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ids", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := skipQueue(dAtA[iNdEx:])
@@ -890,6 +1506,256 @@ func (m *Limits) Unmarshal(dAtA []byte) error {
 					break
 				}
 			}
+		default:
+			iNdEx = preIndex
+			skippy, err := skipQueue(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthQueue
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Retry) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowQueue
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Retry: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Retry: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxAttempts", wireType)
+			}
+			m.MaxAttempts = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxAttempts |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BackoffAfter", wireType)
+			}
+			m.BackoffAfter = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BackoffAfter |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MinBackoffNanos", wireType)
+			}
+			m.MinBackoffNanos = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MinBackoffNanos |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxBackoffNanos", wireType)
+			}
+			m.MaxBackoffNanos = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxBackoffNanos |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		default:
+			iNdEx = preIndex
+			skippy, err := skipQueue(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthQueue
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Header) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowQueue
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Header: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Header: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxItems", wireType)
+			}
+			m.MaxItems = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxItems |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaxBytes", wireType)
+			}
+			m.MaxBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MaxBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Retry", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthQueue
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthQueue
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Retry == nil {
+				m.Retry = &Retry{}
+			}
+			if err := m.Retry.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := skipQueue(dAtA[iNdEx:])
@@ -1050,6 +1916,83 @@ func (m *Item) Unmarshal(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Place", wireType)
+			}
+			m.Place = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Place |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Since", wireType)
+			}
+			m.Since = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Since |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Due", wireType)
+			}
+			m.Due = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Due |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Dead", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowQueue
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Dead = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := skipQueue(dAtA[iNdEx:])

@@ -1,0 +1,67 @@
+package queue
+
+import (
+	"errors"
+	"io"
+
+	"github.com/google/btree"
+
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/lease"
+	"github.com/copycat-replication/copycat/structures/internal/queuepb"
+)
+
+// itemOverhead is about what an item takes in a snapshot beside its value.
+const itemOverhead = 48
+
+// Size estimates the size of a snapshot.
+func (m *machine) Size() int64 { return int64(m.bytes) + int64(m.length())*itemOverhead }
+
+func (m *machine) Digest() base.Digest {
+	d := m.sum + base.Hash("", nil, m.limits.Items, m.limits.Bytes)
+	if r := m.retry; r != (Retry{}) {
+		d += base.Hash("retry", nil, uint64(r.MaxAttempts), uint64(r.BackoffAfter), uint64(r.MinBackoff), uint64(r.MaxBackoff))
+	}
+	return d
+}
+
+func (m *machine) Capture() func(*base.Writer) error {
+	header := queuepb.Header{MaxItems: m.limits.Items, MaxBytes: m.limits.Bytes}
+	if m.retry != (Retry{}) {
+		header.Retry = m.retry.encode()
+	}
+	trees := []*btree.BTreeG[item]{m.ready.Clone(), m.inFlight.Clone(), m.delayed.Clone(), m.dead.Clone()}
+	return func(w *base.Writer) error {
+		err := w.Write(&header)
+		for _, tree := range trees {
+			tree.Ascend(func(it item) bool {
+				if err == nil {
+					err = w.Write(&queuepb.Item{
+						Id: it.id, Value: it.value, Attempts: it.attempts, Session: it.owner.Session, Serial: it.owner.Serial,
+						Place: it.place, Since: it.since, Due: it.due, Dead: it.dead,
+					})
+				}
+				return err == nil
+			})
+		}
+		return err
+	}
+}
+
+func (m *machine) Restore(r *base.Reader) (func(), error) {
+	var header queuepb.Header
+	if err := r.Read(&header); err != nil {
+		return nil, err
+	}
+	restored := newMachine()
+	restored.limits, restored.retry = queuepb.Limits{Items: header.MaxItems, Bytes: header.MaxBytes}, decodeRetry(header.Retry)
+	for {
+		var it queuepb.Item
+		if err := r.Read(&it); errors.Is(err, io.EOF) {
+			return func() { *m = *restored }, nil
+		} else if err != nil {
+			return nil, err
+		}
+		restored.insert(item{it.Id, it.Value, it.Attempts, lease.ID{Session: it.Session, Serial: it.Serial}, schedule{it.Place, it.Since, it.Due, it.Dead}})
+	}
+}
