@@ -17,6 +17,7 @@ func TestMain(m *testing.M) {
 		lockWorkload.service(),
 		queueWorkload.service(),
 		tenantWorkload.service(),
+		jobsWorkload.service(),
 		valueWorkload.service(),
 	)
 	if !child {

@@ -3,6 +3,7 @@ package workloads
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -35,7 +36,8 @@ type consumer struct {
 var queueWorkload = workload[*consumer, queueOp, queueAnswer]{
 	name: "queue",
 	open: func(ctx context.Context, cc copycat.CopyCat, name string) (*consumer, error) {
-		q, err := queue.Open[int](ctx, cc, name, queue.WithTTL(sessionTTL), queue.WithCapacity(queueCapacity))
+		inPlace := queue.WithRetry(queue.Retry{BackoffAfter: math.MaxInt32}) // as the model has it
+		q, err := queue.Open[int](ctx, cc, name, queue.WithTTL(sessionTTL), queue.WithCapacity(queueCapacity), inPlace)
 		return &consumer{Queue: q}, err
 	},
 	do: func(ctx context.Context, c *consumer, q queueOp) (a queueAnswer, err error) {
