@@ -136,7 +136,7 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 // leasesAtRecovery keeps the TTL of an earlier history whose leases may last still. The replica finds those of
 // its own history in its log.
 func leasesAtRecovery(earlier *Succession, at time.Time) *Leases {
-	if earlier != nil && earlier.Leases != nil && at.Sub(earlier.Leases.Ended) < lease.Bound(earlier.Leases.TTL) {
+	if earlier != nil && earlier.Leases != nil && at.Sub(earlier.Leases.Ended) < lease.LeaderTerm(earlier.Leases.TTL) {
 		return &Leases{Ended: at, TTL: earlier.Leases.TTL}
 	}
 	return &Leases{Ended: at}

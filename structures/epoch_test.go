@@ -220,13 +220,12 @@ func TestShardedCursorsAfterARecovery(t *testing.T) {
 	}
 }
 
-// A holder that is cut off learns of a deletion or a recovery only when its own TTL has passed.
+// A holder that is cut off learns of a deletion only when its own TTL has passed.
 func TestNewLockOutwaitsTheOldHolder(t *testing.T) {
 	long.Only(t)
 	const ttl = 4 * time.Second
 	id := copycat.NamedID("lock")
 	for name, save := range map[string]func(*scene, []string) func(){
-		"recovery":    accidents["recovery"].save,
 		"re-creation": accidents["re-creation"].save,
 		"two re-creations": func(s *scene, names []string) func() {
 			recreate := accidents["re-creation"].save(s, names)

@@ -21,6 +21,7 @@ type Machine interface {
 	copycat.CommitApplier
 	copycat.TimerHandler
 	copycat.SessionObserver
+	copycat.EpochObserver
 	StateDigest() []byte
 }
 
@@ -82,6 +83,13 @@ func (d *Driver[R]) Session(session uint64, change copycat.SessionChange) {
 	c := d.Next
 	c.Session = copycat.SessionID(session)
 	d.step(func(m Machine) { m.OnSession(c, change) })
+}
+
+// BeginEpoch commits the beginning of an epoch.
+func (d *Driver[R]) BeginEpoch(floor uint64) {
+	d.Next.Epoch = copycat.Epoch{Floor: floor, First: d.Next.First}
+	c := d.Next
+	d.step(func(m Machine) { m.OnEpoch(c) })
 }
 
 // Advance moves log time and fires the timer if it is due.

@@ -2,6 +2,7 @@ package timed_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/wal"
 )
 
 // replace continues the test with a group that replaces another history.
@@ -129,4 +131,39 @@ func TestSessionsOutwaitReplacedLeases(t *testing.T) {
 			})
 		})
 	}
+}
+
+// recoverFrom rebuilds the group from one node's replica.
+func (c *cluster) recoverFrom(n *rig.Node) {
+	n.Stop()
+	log, err := wal.Open(wal.Options{FS: n.FS, Dir: "wal", SegmentSize: 4 << 20, Cold: n.Cold, Logger: c.Logger()})
+	c.must(err)
+	log.Start()
+	replica := log.Groups()[0]
+	term, err := log.Term(replica.Group, replica.LastIndex)
+	c.must(err)
+	update, _, err := raftgroup.PlanRebuild(replica, term, raftgroup.RebuildOrder{Node: n.ID, At: time.Now()}, rand.Reader)
+	c.must(err)
+	done := make(chan error, 1)
+	log.Submit([]wal.Update{update}, func(err error) { done <- err })
+	c.must(errors.Join(<-done, log.Close()))
+	n.Start()
+}
+
+func TestRecoveryOutwaitsACutOffOwner(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		old, _ := c.observeEpochs(1, 30*time.Second)
+		held, token := old.session(), old.after(0).Serial()
+		c.Wait(time.Minute, "quiescence", c.isQuiesced)
+		c.Nodes[2].Stop()
+		c.isolate(1)
+		c.recoverFrom(c.Nodes[0])
+		k, _ := c.observeEpochs(0, time.Second)
+		if next := k.after(0); next.Epoch.Floor <= token || held.Err() != nil {
+			t.Errorf("change %+v follows token %d, and the old session has %v", next, token, held.Err())
+		}
+		if k.session(); held.Err() == nil {
+			t.Error("both owners have a session")
+		}
+	})
 }

@@ -77,7 +77,7 @@ func (s *succession) holdOff(g *Replica, own time.Duration) time.Duration {
 	if e := g.state.Epoch; e.BelongsTo(&g.genesis) {
 		elapsed = max(elapsed, time.Duration(g.state.Clock-e.Clock))
 	}
-	return max(lease.Bound(max(s.ttl, own))-elapsed, 0)
+	return max(lease.LeaderTerm(max(s.ttl, own))-elapsed, 0)
 }
 
 // leaseTTL returns the longest TTL that an owner may rely on, in this history or in the one before.
