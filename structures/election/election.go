@@ -52,7 +52,7 @@ func (e *Election[T]) Campaign(ctx context.Context, value T) (*Leadership[T], er
 	if err != nil {
 		return nil, e.list.Wrap("campaign", err)
 	}
-	own, err := e.list.Lead(ctx, data)
+	own, err := e.list.Acquire(ctx, claims.Request{Value: data})
 	if err != nil {
 		return nil, e.list.Wrap("campaign", err)
 	}

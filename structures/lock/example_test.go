@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
 )
 
@@ -40,4 +41,31 @@ func Example() {
 	check(l.Close(ctx))
 	// Output:
 	// compacting with token 1
+}
+
+func ExampleOpenSet() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "lock-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
+	m, err := kv.Open[int](ctx, cc, "stock")
+	check(err)
+
+	orders, err := lock.OpenSet(ctx, cc, "orders", lock.WithTTL(2*time.Second), lock.WithLabel("worker-1"))
+	check(err)
+	hold, err := orders.Lock(ctx, "order-17")
+	check(err)
+	_, err = m.Put(ctx, "k", 1, kv.WithFence("order-17", hold.Token())) // kv.ErrFenced after a higher token
+	check(err)
+	status, err := orders.Status(ctx, "order-17")
+	check(err)
+	fmt.Println("held by", status.Label)
+	check(hold.Unlock(ctx))
+
+	check(orders.Close(ctx))
+	// Output:
+	// held by worker-1
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/copycat-replication/copycat/structures"
 )
 
-// Option configures Open.
+// Option configures Open and OpenSet.
 type Option func(*options)
 
 type options struct {
 	placement []copycat.AllocationOption
 	ttl       time.Duration
+	label     string
 }
 
 func newOptions(opts []Option) options {
@@ -33,3 +34,9 @@ func WithPlacement(placement ...copycat.AllocationOption) Option {
 // WithTTL sets how long this handle's holds outlive its process or its connection to the cluster.
 // The default is structures.DefaultTTL, and the minimum is one second.
 func WithTTL(ttl time.Duration) Option { return func(o *options) { o.ttl = ttl } }
+
+// MaxLabelBytes bounds a label.
+const MaxLabelBytes = 256
+
+// WithLabel names this handle's holds in Status, for example by host and process. The default is empty.
+func WithLabel(label string) Option { return func(o *options) { o.label = label } }

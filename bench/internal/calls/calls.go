@@ -20,6 +20,8 @@ const (
 	Put  Kind = "put"
 	Get  Kind = "get"
 	Lock Kind = "lock"
+	// KeyedLock is Lock, but a system that can keep many locks in one structure does so.
+	KeyedLock Kind = "keyed-lock"
 )
 
 const keyCount = 10_000
@@ -29,7 +31,7 @@ var ErrOneProcess = fmt.Errorf("%w: -call needs all nodes in one process", load.
 
 // Flag registers k as -call.
 func (k *Kind) Flag(f *flag.FlagSet) {
-	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nor lock (each caller locks and unlocks its own lock)", "", Put, Get, Lock)
+	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock) or keyed-lock (its own key of one lock set)", "", Put, Get, Lock, KeyedLock)
 }
 
 // Store is a running cluster with a client on each node.
@@ -92,7 +94,7 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 		return func(ctx context.Context, payload []byte) error {
 			return s.store.Put(ctx, node, s.keys[rand.IntN(keyCount)], payload)
 		}, nil
-	case Lock:
+	case Lock, KeyedLock:
 		cycle, err := s.store.NewLock(ctx, node, fmt.Sprintf("lock/%d", caller))
 		return func(ctx context.Context, _ []byte) error { return cycle(ctx) }, err
 	}

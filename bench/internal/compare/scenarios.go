@@ -119,6 +119,7 @@ func structures(*options) []preset {
 	return []preset{
 		row("puts, 256 callers", "put", 256),
 		row("gets, 256 callers", "get", 256),
+		row("keyed lock and unlock, 256 callers", "keyed-lock", 256),
 		row("uncontended lock and unlock, 256 callers", "lock", 256),
 		row("uncontended lock and unlock, 1 caller", "lock", 1),
 	}

@@ -9,10 +9,11 @@ import (
 	"github.com/copycat-replication/copycat/structures/lock"
 )
 
-// store is one map that is open on every node. Each lock is a structure of its own.
+// store is one map that is open on every node. Each lock is a structure of its own, or a key of sets.
 type store struct {
 	*cluster
 	maps []*kv.Map[[]byte]
+	sets []*lock.Set // nil unless the calls are keyed locks
 }
 
 func (c *cluster) startCalls(ctx context.Context, kind calls.Kind) (load.System, error) {
@@ -23,6 +24,13 @@ func (c *cluster) startCalls(ctx context.Context, kind calls.Kind) (load.System,
 			return nil, err
 		}
 		s.maps = append(s.maps, m)
+		if kind == calls.KeyedLock {
+			set, err := lock.OpenSet(ctx, node, "locks")
+			if err != nil {
+				return nil, err
+			}
+			s.sets = append(s.sets, set)
+		}
 	}
 	if err := c.awaitVoters(ctx, false); err != nil {
 		return nil, err
@@ -41,12 +49,19 @@ func (s *store) Get(ctx context.Context, node int, key string) ([]byte, error) {
 }
 
 func (s *store) NewLock(ctx context.Context, node int, name string) (func(context.Context) error, error) {
-	l, err := lock.Open(ctx, s.nodes[node], name)
+	acquire := func(ctx context.Context) (*lock.Hold, error) { return s.sets[node].Lock(ctx, name) }
+	if s.sets == nil {
+		l, err := lock.Open(ctx, s.nodes[node], name)
+		if err != nil {
+			return nil, err
+		}
+		acquire = l.Lock
+	}
 	return func(ctx context.Context) error {
-		hold, err := l.Lock(ctx)
+		hold, err := acquire(ctx)
 		if err != nil {
 			return err
 		}
 		return hold.Unlock(ctx)
-	}, err
+	}, nil
 }

@@ -8,7 +8,7 @@ import (
 
 // Calls briefly measures each kind of -call.
 func Calls(t *testing.T, command *cli.Command) {
-	for _, kind := range []string{"put", "get", "lock"} {
+	for _, kind := range []string{"put", "get", "lock", "keyed-lock"} {
 		r := Run(t.Context(), t, command, "-call", kind, "-proposers", "all", "-outstanding", "32", "-rate", "500", "-seconds", Window, "-warmup", "0")
 		if r.Ops == 0 || r.Errors.Any() {
 			t.Errorf("%s: %d operations, errors %+v", kind, r.Ops, r.Errors)

@@ -21,12 +21,13 @@ const (
 	EventLog
 	ShardMap
 	Shard
+	LockSet
 )
 
 var kindNames = map[Kind]string{
 	KV: "kv", Lock: "lock", Election: "election", Group: "group",
 	Queue: "queue", Value: "value", Counter: "counter", EventLog: "eventlog",
-	ShardMap: "sharded", Shard: "shard",
+	ShardMap: "sharded", Shard: "shard", LockSet: "lock set",
 }
 
 // String returns the name that errors use.

@@ -15,7 +15,13 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
 
-const formatVersion = 1
+func formatOf(kind base.Kind) base.Format {
+	format := base.Format{Kind: kind, Version: 1}
+	if kind == base.LockSet {
+		return format.V2()
+	}
+	return format
+}
 
 // List is a handle on a list of claims. Pass its errors through Wrap, except those of Open and Close.
 type List struct {
@@ -29,13 +35,19 @@ func Open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, 
 	if err := lease.CheckTTL(ttl); err != nil {
 		return nil, fmt.Errorf("%s: open: %w", kind, err)
 	}
-	m := newMachine()
+	m := newMachine(kind)
 	h, err := base.Open(ctx, cc, base.Config{
-		Format: base.Format{Kind: kind, Version: formatVersion}, Name: name,
+		Format: formatOf(kind), Name: name,
 		Placement: placement, SessionTTL: ttl, Subscribe: m.events.Options(),
 	}, m)
 	if err != nil {
 		return nil, err
+	}
+	if m.keyed {
+		if err := h.RequireV2(ctx); err != nil {
+			_ = h.Close(ctx) // finishes in the background if ctx has ended
+			return nil, h.Wrap("open", err)
+		}
 	}
 	l := &List{handle: h, machine: m}
 	l.leases = lease.NewKeeper(h, func(ctx context.Context, id lease.ID, _ lease.Reason) error {
@@ -45,16 +57,17 @@ func Open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, 
 	return l, nil
 }
 
-func (l *List) propose(ctx context.Context, id lease.ID, cmd claimspb.Command) (token uint64, err error) {
+func (l *List) propose(ctx context.Context, id lease.ID, cmd claimspb.Command) (result, error) {
 	cmd.Session, cmd.Serial = id.Session, id.Serial
 	r, err := l.handle.Propose(ctx, &cmd)
-	return r.token, cmp.Or(err, r.err)
+	return r, cmp.Or(err, r.err)
 }
 
 // Owned is a claim of this handle.
 type Owned struct {
 	*lease.Lease
-	Token uint64
+	Token   uint64
+	granted bool // when it was added
 }
 
 // Add appends a claim.
@@ -62,19 +75,15 @@ func (l *List) Add(ctx context.Context, name string, value []byte) (Owned, error
 	return l.add(ctx, claimspb.Command{Op: claimspb.Command_ADD, Name: []byte(name), Value: value})
 }
 
-// TryLead adds a claim only if it would be the head, and returns ErrLocked otherwise.
-func (l *List) TryLead(ctx context.Context) (Owned, error) {
-	return l.add(ctx, claimspb.Command{Op: claimspb.Command_ADD_IF_EMPTY})
-}
-
 func (l *List) add(ctx context.Context, cmd claimspb.Command) (own Owned, err error) {
-	own.Lease, err = l.leases.Acquire(ctx, func(id lease.ID) (err error) {
-		own.Token, err = l.propose(ctx, id, cmd)
+	own.Lease, err = l.leases.Acquire(ctx, func(id lease.ID) error {
+		r, err := l.propose(ctx, id, cmd)
+		own.Token, own.granted = r.token, r.granted
 		if errors.Is(err, copycat.ErrNoResult) {
 			// If the lookup fails, the outcome stays unknown and Acquire starts over.
 			_ = l.handle.Read(ctx, nil, func() {
 				if c, ok := l.machine.find(id); ok {
-					own.Token, err = c.Token, nil
+					own.Token, own.granted, err = c.Token, c.granted, nil
 				}
 			})
 		}
@@ -83,14 +92,26 @@ func (l *List) add(ctx context.Context, cmd claimspb.Command) (own Owned, err er
 	return own, err
 }
 
-// Lead appends a claim and waits until it is the head. After a lost session it appends another.
-func (l *List) Lead(ctx context.Context, value []byte) (Owned, error) {
+// Request describes a claim to acquire.
+type Request struct {
+	Key    string
+	Value  []byte
+	Shared bool
+	Try    bool // return ErrLocked instead of waiting
+}
+
+// Acquire appends a claim and waits until it is granted. After a lost session it appends another.
+func (l *List) Acquire(ctx context.Context, r Request) (Owned, error) {
+	cmd := claimspb.Command{Op: claimspb.Command_ADD, Key: []byte(r.Key), Value: r.Value, Shared: r.Shared}
+	if r.Try {
+		cmd.Op = claimspb.Command_ADD_IF_EMPTY
+	}
 	for {
-		own, err := l.Add(ctx, "", value)
-		if err != nil {
-			return Owned{}, err
+		own, err := l.add(ctx, cmd)
+		if err != nil || own.granted {
+			return own, err
 		}
-		if err = l.awaitHead(ctx, own); err == nil {
+		if err = l.awaitGrant(ctx, own); err == nil {
 			return own, nil
 		}
 		own.Abort()
@@ -100,10 +121,10 @@ func (l *List) Lead(ctx context.Context, value []byte) (Owned, error) {
 	}
 }
 
-func (l *List) awaitHead(ctx context.Context, own Owned) error {
+func (l *List) awaitGrant(ctx context.Context, own Owned) error {
 	var turn <-chan struct{}
 	err := l.handle.View(func() {
-		if l.machine.head().ID != own.ID() {
+		if !l.machine.isGranted(own.ID()) {
 			turn = l.machine.waiters.add(own.ID())
 		}
 	})
@@ -129,8 +150,14 @@ func (l *List) Update(ctx context.Context, own Owned, value []byte) error {
 
 // First returns the first claims, up to limit, and the length of the list.
 func (l *List) First(ctx context.Context, level []copycat.ReadLevel, limit int) (claims []Claim, length int, err error) {
-	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.byToken.Len() })
+	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.queues.Len() })
 	return claims, length, err
+}
+
+// Queue reads the claims on one key.
+func (l *List) Queue(ctx context.Context, level []copycat.ReadLevel, key string) (q Queue, err error) {
+	err = l.handle.Read(ctx, level, func() { q = l.machine.queue(key) })
+	return q, err
 }
 
 // Watch is changes.Watch. A state is the first claims, up to limit.

@@ -41,7 +41,7 @@ func TestUnknownOutcomes(t *testing.T) {
 
 	withhold.Store(true)
 	rig.Is(t, held.End(ctx, lease.Completed), nil)
-	rig.Must(l.TryLead(ctx))(t)
+	rig.Must(l.Acquire(ctx, Request{Try: true}))(t)
 	rig.Is(t, keeper.Close(ctx), nil)
 }
 
@@ -51,7 +51,7 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	fast := rig.Must(Open(ctx, cc, base.Lock, "l", time.Minute, nil))(t)
 	slow := rig.Must(Open(ctx, cc, base.Lock, "l", time.Minute, nil))(t)
 	rig.Must(slow.handle.Subscription().Session(ctx))(t)
-	holder := rig.Must(fast.Lead(ctx, nil))(t)
+	holder := rig.Must(fast.Acquire(ctx, Request{}))(t)
 	advance := func(entries int) {
 		for range entries {
 			rig.Is(t, fast.Update(ctx, holder, nil), nil)
@@ -61,7 +61,7 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	var queued []Claim
 	rig.Is(t, slow.handle.Exclusive(func() { // stalls its subscription
 		advance(100)
-		wait = rig.Go(func() (Owned, error) { return slow.Lead(ctx, nil) })
+		wait = rig.Go(func() (Owned, error) { return slow.Acquire(ctx, Request{}) })
 		rig.Is(t, fast.handle.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
 		const logTail = 1024
 		compacted := fast.handle.Subscription().Position().Index() + logTail

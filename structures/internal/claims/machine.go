@@ -1,6 +1,7 @@
-// Package claims is the replicated list behind locks, elections and groups. Each claim belongs to a session
-// and ends with it. Claims keep the order in which they were committed: the first one holds a lock or
-// leads an election, and all of them together form a group.
+// Package claims is the replicated list behind locks, lock sets, elections and groups. Each claim belongs to
+// a session and ends with it. The claims on one key queue in the order in which they were committed. The first
+// one is granted: it holds a lock or leads an election. A shared claim is also granted if only shared ones
+// precede it. All claims together form a group. Only lock sets have more than one key.
 package claims
 
 import (
@@ -9,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-
-	"github.com/google/btree"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -26,18 +25,6 @@ var (
 	ErrNameTaken = errors.New("member name is taken")
 )
 
-// Claim is an immutable element of the list. The zero Claim stands for none.
-type Claim struct {
-	Token uint64 // the number of the command that added it
-	ID    lease.ID
-	Name  string // unique unless empty
-	Value []byte
-}
-
-func (c Claim) digest() base.Digest {
-	return base.Hash(c.Name, c.Value, c.Token, c.ID.Session, c.ID.Serial)
-}
-
 // Event reports that a claim was added, updated or removed.
 type Event struct {
 	Claim   Claim
@@ -45,62 +32,25 @@ type Event struct {
 	Head    Claim // the first claim afterwards
 }
 
+// MaxSetClaims bounds the holds and waiters of all keys of a lock set.
+const MaxSetClaims = 1 << 20
+
 type result struct {
-	token uint64
-	err   error
-}
-
-// state is the replicated part of a machine.
-type state struct {
-	revision uint64 // counts events
-	byToken  *btree.BTreeG[Claim]
-	byID     *btree.BTreeG[Claim]
-	names    map[string]bool
-	sum      base.Digest
-}
-
-func newState() state {
-	const degree = 16
-	return state{
-		byToken: btree.NewG(degree, func(a, b Claim) bool { return a.Token < b.Token }),
-		byID:    btree.NewG(degree, func(a, b Claim) bool { return a.ID.Less(b.ID) }),
-		names:   make(map[string]bool),
-	}
-}
-
-func (s *state) store(c Claim) {
-	if old, replaced := s.byToken.ReplaceOrInsert(c); replaced {
-		s.sum -= old.digest()
-	}
-	s.byID.ReplaceOrInsert(c)
-	if c.Name != "" {
-		s.names[c.Name] = true
-	}
-	s.sum += c.digest()
-}
-
-func (s *state) find(id lease.ID) (Claim, bool) { return s.byID.Get(Claim{ID: id}) }
-
-func (s *state) head() Claim {
-	c, _ := s.byToken.Min()
-	return c
-}
-
-func (s *state) first(limit int) (claims []Claim) {
-	s.byToken.Ascend(func(c Claim) bool {
-		claims = append(claims, c)
-		return len(claims) < limit
-	})
-	return claims
+	token   uint64
+	granted bool
+	err     error
 }
 
 type machine struct {
 	state
+	keyed   bool
 	events  *changes.Stream[Event]
 	waiters waiters
 }
 
-func newMachine() *machine { return &machine{state: newState(), events: changes.NewStream[Event]()} }
+func newMachine(kind base.Kind) *machine {
+	return &machine{state: newState(), keyed: kind == base.LockSet, events: changes.NewStream[Event]()}
+}
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	var cmd claimspb.Command
@@ -108,92 +58,103 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 		return result{err: structures.ErrInvalid}
 	}
 	id := lease.ID{Session: cmd.Session, Serial: cmd.Serial}
-	claim, exists := m.find(id)
+	old, exists := m.find(id)
 	switch cmd.Op {
 	case claimspb.Command_ADD, claimspb.Command_ADD_IF_EMPTY:
-		if exists {
+		e := &entry{Claim: Claim{Token: c.First, ID: id, Name: string(cmd.Name), Value: cmd.Value}}
+		if m.keyed {
+			e.Key, e.Shared = string(cmd.Key), cmd.Shared
+		}
+		if exists || m.keyed && base.CheckKey("key", e.Key) != nil {
 			return result{err: structures.ErrInvalid}
 		}
-		return m.add(c, Claim{c.First, id, string(cmd.Name), cmd.Value}, cmd.Op == claimspb.Command_ADD_IF_EMPTY)
+		return m.add(c, e, cmd.Op == claimspb.Command_ADD)
 	case claimspb.Command_UPDATE:
 		if !exists {
 			return result{err: structures.ErrSessionLost}
 		}
-		claim.Value = cmd.Value
-		m.store(claim)
-		m.announce(c, Event{Claim: claim})
+		updated := *old
+		updated.Value = cmd.Value
+		m.store(&updated)
+		m.announce(c, Event{Claim: updated.Claim})
 	case claimspb.Command_REMOVE:
 		if !exists {
 			return result{err: structures.ErrSessionLost}
 		}
-		m.remove(c, claim)
+		m.remove(c, old)
 	default:
 		return result{err: structures.ErrInvalid}
 	}
 	return result{}
 }
 
-func (m *machine) add(c copycat.Commit, claim Claim, ifEmpty bool) result {
-	switch {
-	case !claim.ID.Grantable(c):
-		return result{err: structures.ErrSessionLost}
-	case ifEmpty && m.byToken.Len() > 0:
-		return result{err: ErrLocked}
-	case m.names[claim.Name]:
-		return result{err: fmt.Errorf("%w: %q", ErrNameTaken, claim.Name)}
-	case m.byToken.Len() >= structures.MaxLeases:
-		return result{err: fmt.Errorf("%w: %d participants", structures.ErrFull, structures.MaxLeases)}
+func (m *machine) add(c copycat.Commit, e *entry, mayWait bool) result {
+	limit := structures.MaxLeases
+	if m.keyed {
+		limit = MaxSetClaims
 	}
-	m.store(claim)
-	m.announce(c, Event{Claim: claim})
-	return result{token: claim.Token}
+	switch e.granted = m.admits(e); {
+	case !e.ID.Grantable(c):
+		return result{err: structures.ErrSessionLost}
+	case !e.granted && !mayWait:
+		return result{err: ErrLocked}
+	case m.names[e.Name]:
+		return result{err: fmt.Errorf("%w: %q", ErrNameTaken, e.Name)}
+	case m.queues.Len() >= limit:
+		return result{err: fmt.Errorf("%w: %d participants", structures.ErrFull, limit)}
+	}
+	m.store(e)
+	m.announce(c, Event{Claim: e.Claim})
+	return result{token: e.Token, granted: e.granted}
 }
 
-func (m *machine) remove(c copycat.Commit, claim Claim) {
-	m.byToken.Delete(claim)
-	m.byID.Delete(claim)
-	delete(m.names, claim.Name)
-	m.sum -= claim.digest()
-	m.announce(c, Event{Claim: claim, Removed: true})
+func (m *machine) remove(c copycat.Commit, e *entry) {
+	m.drop(e, m.waiters.wake)
+	m.announce(c, Event{Claim: e.Claim, Removed: true})
 }
 
 func (m *machine) announce(c copycat.Commit, e Event) {
-	m.revision++
-	e.Head = m.head()
-	m.events.Publish(c, m.revision, e)
-	m.waiters.wake(e.Head.ID)
+	if m.revision++; !m.keyed { // a lock set has no watchers
+		e.Head = m.head()
+		m.events.Publish(c, m.revision, e)
+	}
 }
 
 func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	if change == copycat.SessionOpened {
 		return
 	}
-	var ended []Claim
-	m.byID.AscendGreaterOrEqual(Claim{ID: lease.ID{Session: uint64(c.Session)}}, func(claim Claim) bool {
-		if claim.ID.Session != uint64(c.Session) {
+	var ended []*entry
+	m.byID.AscendGreaterOrEqual(&entry{Claim: Claim{ID: lease.ID{Session: uint64(c.Session)}}}, func(e *entry) bool {
+		if e.ID.Session != uint64(c.Session) {
 			return false
 		}
-		ended = append(ended, claim)
+		ended = append(ended, e)
 		return true
 	})
-	// Newest first, so that no claim of the ended session becomes the head on the way.
-	slices.SortFunc(ended, func(a, b Claim) int { return cmp.Compare(b.Token, a.Token) })
-	for _, claim := range ended {
-		m.remove(c, claim)
+	// Newest first, so that no claim of the ended session is granted on the way.
+	slices.SortFunc(ended, func(a, b *entry) int { return cmp.Compare(b.Token, a.Token) })
+	for _, e := range ended {
+		m.remove(c, e)
 	}
 }
 
 func (m *machine) Digest() base.Digest { return m.sum + base.Hash("", nil, m.revision) }
 
+// Size lets the log be compacted once most claims have ended.
+func (m *machine) Size() int64 { return m.bytes }
+
 func (m *machine) Capture() func(*base.Writer) error {
-	header, claims := claimspb.Header{Revision: m.revision}, m.byToken.Clone()
+	header, entries := claimspb.Header{Revision: m.revision}, m.queues.Clone()
 	return func(w *base.Writer) error {
 		err := w.Write(&header)
 		if err != nil {
 			return err
 		}
-		claims.Ascend(func(c Claim) bool {
-			err = w.Write(&claimspb.Claim{Token: c.Token, Session: c.ID.Session, Serial: c.ID.Serial, Name: []byte(c.Name), Value: c.Value})
+		entries.Ascend(func(e *entry) bool {
+			err = w.Write(&claimspb.Claim{
+				Token: e.Token, Session: e.ID.Session, Serial: e.ID.Serial, Name: []byte(e.Name), Value: e.Value, Key: []byte(e.Key), Shared: e.Shared,
+			})
 			return err == nil
 		})
 		return err
@@ -214,10 +175,12 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 		} else if err != nil {
 			return nil, err
 		}
-		s.store(Claim{c.Token, lease.ID{Session: c.Session, Serial: c.Serial}, string(c.Name), c.Value})
+		e := &entry{Claim: Claim{c.Token, lease.ID{Session: c.Session, Serial: c.Serial}, string(c.Name), c.Value, string(c.Key), c.Shared}}
+		e.granted = s.admits(e)
+		s.store(e)
 	}
 	return func() {
 		m.state = s
-		m.waiters.wake(s.head().ID)
+		m.waiters.wakeIf(s.isGranted)
 	}, nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
 
-// waiters wakes only the goroutine whose claim has become the head, however many wait.
+// waiters wakes only the goroutine whose claim was granted, however many wait.
 type waiters struct {
 	mu    sync.Mutex
 	turns map[lease.ID]chan struct{}
@@ -30,5 +30,17 @@ func (w *waiters) wake(id lease.ID) {
 	if turn, ok := w.turns[id]; ok {
 		close(turn)
 		delete(w.turns, id)
+	}
+}
+
+// wakeIf is wake for every waiter whose claim is granted.
+func (w *waiters) wakeIf(granted func(lease.ID) bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, turn := range w.turns {
+		if granted(id) {
+			close(turn)
+			delete(w.turns, id)
+		}
 	}
 }
