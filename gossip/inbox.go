@@ -30,24 +30,13 @@ type nodeEvent struct {
 type inbox struct {
 	kick chan struct{} // capacity 1
 
-	mu       sync.Mutex
-	messages [][]byte
-	bytes    int
-	events   map[id.Node]nodeEvent
-	list     uint64            // the memberlist that counts
-	refusals map[string]string // who was refused by NotifyAlive or NotifyMerge, and why
-	dropped  uint64
+	mu sync.Mutex
+	contents
+	bytes int // of the messages
 }
 
 func newInbox() *inbox {
-	return &inbox{kick: make(chan struct{}, 1), events: make(map[id.Node]nodeEvent), refusals: make(map[string]string)}
-}
-
-func (in *inbox) wake() {
-	select {
-	case in.kick <- struct{}{}:
-	default:
-	}
+	return &inbox{kick: make(chan struct{}, 1), contents: contents{events: make(map[id.Node]nodeEvent), refusals: make(map[string]string)}}
 }
 
 // putMessage copies b.
@@ -60,7 +49,7 @@ func (in *inbox) putMessage(b []byte) {
 		in.bytes += len(b)
 	}
 	in.mu.Unlock()
-	in.wake()
+	signal(in.kick)
 }
 
 func (in *inbox) putEvent(e nodeEvent) {
@@ -69,7 +58,7 @@ func (in *inbox) putEvent(e nodeEvent) {
 		in.events[e.node] = e
 	}
 	in.mu.Unlock()
-	in.wake()
+	signal(in.kick)
 }
 
 // follow says that another memberlist counts from now on.
@@ -77,7 +66,7 @@ func (in *inbox) follow(list uint64) {
 	in.mu.Lock()
 	in.list = list
 	in.mu.Unlock()
-	in.wake()
+	signal(in.kick)
 }
 
 // putRefusal notes a refused node, to be logged once.
@@ -88,15 +77,15 @@ func (in *inbox) putRefusal(who, why string) {
 		in.refusals[who] = why
 	}
 	in.mu.Unlock()
-	in.wake()
+	signal(in.kick)
 }
 
 // contents is what take hands over.
 type contents struct {
 	messages [][]byte
 	events   map[id.Node]nodeEvent
-	list     uint64
-	refusals map[string]string
+	list     uint64            // the memberlist that counts
+	refusals map[string]string // who was refused by NotifyAlive or NotifyMerge, and why
 	dropped  uint64
 }
 
@@ -104,7 +93,7 @@ type contents struct {
 func (in *inbox) take() contents {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	c := contents{in.messages, in.events, in.list, in.refusals, in.dropped}
+	c := in.contents
 	in.messages, in.bytes, in.dropped = nil, 0, 0
 	if len(c.events) > 0 {
 		in.events = make(map[id.Node]nodeEvent)

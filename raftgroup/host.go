@@ -52,7 +52,7 @@ func NewHost(cfg Config) (*Host, error) {
 // newHost returns a host without replicas.
 func newHost(cfg Config) *Host {
 	h := &Host{env: hostenv.New(hostenv.Config(cfg))}
-	h.rt = replica.NewRuntime(h.env, replicaRegistry{h})
+	h.rt = replica.NewRuntime(h.env, replicaRegistry{h, &h.registry, &h.offline, &h.subscribers, &h.joins})
 	h.registry, h.subscribers, h.joins, h.offline.host = newRegistry(h), newSubscribers(h), newJoins(h), h
 	h.balancer.host = h
 	return h

@@ -70,13 +70,11 @@ func (reg *registry) endCreate(token Token) {
 // StartPrepared starts the replica that was prepared under a token: the birth
 // is decided, and born is its incarnation. Doing it again changes nothing.
 func (h *Host) StartPrepared(ctx context.Context, token Token, born id.Incarnation) error {
-	h.mu.Lock()
-	g := h.registry.prepared[token].group
-	h.mu.Unlock()
-	if g == nil {
+	p, ok := h.PreparedUnder(token)
+	if !ok {
 		return nil
 	}
-	_, err := replica.Ask(ctx, g, replica.Start{Born: born})
+	_, err := replica.Ask(ctx, p.group, replica.Start{Born: born})
 	return err
 }
 
@@ -108,13 +106,11 @@ func (h *Host) startDecided(born Genesis) (*replica.Replica, error) {
 // caller has made sure that the birth can not be decided for this token any
 // more. A started replica is left alone.
 func (h *Host) DiscardPrepared(ctx context.Context, token Token) error {
-	h.mu.Lock()
-	g := h.registry.prepared[token].group
-	h.mu.Unlock()
-	if g == nil {
+	p, ok := h.PreparedUnder(token)
+	if !ok {
 		return nil
 	}
-	_, err := h.offline.remove(g, replica.Retire{Ctx: ctx})
+	_, err := h.offline.remove(p.group, replica.Retire{Ctx: ctx})
 	return err
 }
 
@@ -129,12 +125,7 @@ type PreparedReplica struct {
 func (h *Host) Prepared() []PreparedReplica {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var out []PreparedReplica
-	for _, p := range h.registry.prepared {
-		out = append(out, p)
-	}
-	slices.SortFunc(out, func(a, b PreparedReplica) int { return bytes.Compare(a.Genesis.Token[:], b.Genesis.Token[:]) })
-	return out
+	return slices.SortedFunc(maps.Values(h.registry.prepared), func(a, b PreparedReplica) int { return bytes.Compare(a.Genesis.Token[:], b.Genesis.Token[:]) })
 }
 
 // NumPrepared is how many replicas Prepared would list.

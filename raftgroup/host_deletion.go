@@ -9,9 +9,9 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
-// notCurrent takes a group that has ended, or was superseded, out of the way
+// NotCurrent takes a group that has ended, or was superseded, out of the way
 // of what asks for its structure. Its replica stays until it is removed.
-func (reg *registry) notCurrent(g *replica.Replica) {
+func (reg *registry) NotCurrent(g *replica.Replica) {
 	h := reg.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,7 +56,7 @@ func (h *Host) RemoveEnded(ctx context.Context, key id.Group) error {
 // stays until it is removed, for the subscriptions that it has.
 func (h *Host) PassOver(s id.Structure, ended func(birth uint64) bool) {
 	if g, here := h.registry.currentOf(s); here && ended(g.Key().Incarnation.Birth) {
-		h.registry.notCurrent(g)
+		h.registry.NotCurrent(g)
 	}
 }
 
@@ -90,18 +90,15 @@ func (h *Host) GiveUp(s id.Structure, deleted func() bool) {
 	}
 	var ended []*replica.Session
 	h.mu.Lock()
-	h.subscribers.waiting[s] = slices.DeleteFunc(h.subscribers.waiting[s], func(sub *replica.Session) bool {
+	h.subscribers.takeWaitingLocked(s, func(sub *replica.Session) bool {
 		if h.subscribers.subs[sub] >= asked {
 			return false
 		}
 		ended = append(ended, sub)
 		return true
 	})
-	if len(h.subscribers.waiting[s]) == 0 {
-		delete(h.subscribers.waiting, s)
-		if j := h.joins.joining[s]; j != nil {
-			j.gone = true
-		}
+	if j := h.joins.joining[s]; j != nil && len(h.subscribers.waiting[s]) == 0 {
+		j.gone = true
 	}
 	h.mu.Unlock()
 	for _, sub := range ended {

@@ -218,23 +218,20 @@ func (js *joins) useFirstReplica(n *joiner) (*replica.Replica, error) {
 // asked for it, at the same time. Those that are stuck do not count.
 const maxPlaced = 8
 
-func (js *joins) isJoining(s id.Structure) bool {
+func (js *joins) IsJoining(s id.Structure) bool {
 	js.host.mu.Lock()
 	defer js.host.mu.Unlock()
 	return js.joining[s] != nil
 }
 
 // Joining reports whether this node is getting a replica of a structure.
-func (h *Host) Joining(s id.Structure) bool { return h.joins.isJoining(s) }
+func (h *Host) Joining(s id.Structure) bool { return h.joins.IsJoining(s) }
 
-// joinIfAwaited has a replica got if subscriptions wait for one, since the one that
+// JoinIfAwaited has a replica got if subscriptions wait for one, since the one that
 // was here has just been removed.
-func (js *joins) joinIfAwaited(s id.Structure, hint id.Node) {
+func (js *joins) JoinIfAwaited(s id.Structure, hint id.Node) {
 	h := js.host
-	h.mu.Lock()
-	awaited := h.subscribers.awaitedLocked(s)
-	h.mu.Unlock()
-	if !awaited || h.env.Leaving.Load() {
+	if !h.subscribers.awaits(s) || h.env.Leaving.Load() {
 		return
 	}
 	if err := h.Join(s, hint); err != nil {

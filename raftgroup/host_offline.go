@@ -61,8 +61,8 @@ func (o *offlineReplicas) anyRestarting() bool {
 	return false
 }
 
-// markOffline records that a replica, in its last step, is about to be removed or to start again.
-func (o *offlineReplicas) markOffline(g *replica.Replica, again bool) {
+// MarkOffline records that a replica, in its last step, is about to be removed or to start again.
+func (o *offlineReplicas) MarkOffline(g *replica.Replica, again bool) {
 	phase := offlineRemoving
 	if again {
 		phase = offlineWaiting
@@ -72,7 +72,7 @@ func (o *offlineReplicas) markOffline(g *replica.Replica, again bool) {
 	lazymap.Put(&o.phases, g, phase)
 }
 
-// endOffline ends what markOffline has begun.
+// endOffline ends what MarkOffline has begun.
 func (o *offlineReplicas) endOffline(g *replica.Replica) {
 	o.host.mu.Lock()
 	defer o.host.mu.Unlock()
@@ -108,7 +108,7 @@ func (o *offlineReplicas) restarting() []*replica.Replica {
 
 // claimErase reports whether the caller is to remove what is left of a replica that has
 // been taken off before. If not, it is being removed, or has been; or it was being
-// started again, and restartReplica sees to it; or it runs again, as another Replica under
+// started again, and Restart sees to it; or it runs again, as another Replica under
 // which the log must not go.
 func (o *offlineReplicas) claimErase(g *replica.Replica) bool {
 	o.host.mu.Lock()
@@ -162,7 +162,7 @@ func (o *offlineReplicas) currentOrOffline(s id.Structure) (*replica.Replica, er
 	return h.registry.current[s], nil
 }
 
-// erase removes the log and the snapshots of a replica that markOffline has taken
+// erase removes the log and the snapshots of a replica that MarkOffline has taken
 // off. After an error because of a full disk it goes on beside the caller, until
 // there is room.
 func (o *offlineReplicas) erase(g *replica.Replica) error {
@@ -206,10 +206,10 @@ func (o *offlineReplicas) eraseWhenRoom(g *replica.Replica) {
 	}
 }
 
-// restartReplica starts a replica again that markOffline has taken off: it tries until it
+// Restart starts a replica again that MarkOffline has taken off: it tries until it
 // has, or the log takes nothing any more, or the host closes, or the group has
 // said meanwhile that it was removed.
-func (o *offlineReplicas) restartReplica(g *replica.Replica, behind wire.ToldSnapshot) error {
+func (o *offlineReplicas) Restart(g *replica.Replica, behind wire.ToldSnapshot) error {
 	h := o.host
 	for pause := replica.RepairPause; o.beginRestart(g); pause = min(2*pause, replica.MaxRepairPause) {
 		now, err := h.rt.Reopen(g, behind)
@@ -241,7 +241,7 @@ func (o *offlineReplicas) removeRestarted(g, now *replica.Replica) (err error) {
 		_, err = o.remove(now, replica.Retire{Ctx: o.host.env.Ctx})
 		o.endOffline(g)
 	}
-	o.host.joins.joinIfAwaited(g.Key().Structure, id.Node{})
+	o.host.joins.JoinIfAwaited(g.Key().Structure, id.Node{})
 	return err
 }
 

@@ -45,9 +45,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 // probed instead of streamed to.
 func (h *Host) PeerDown(node id.Node) {
 	h.rt.Watch.Suspect(node)
-	h.mu.Lock()
-	groups := h.registry.replicasLocked()
-	h.mu.Unlock()
+	groups := h.registry.replicas()
 	peers, votes := pinger{h}.electionPeers(node)
 	for _, g := range groups {
 		st := g.SharedStatus()

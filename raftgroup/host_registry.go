@@ -42,10 +42,10 @@ func newRegistry(h *Host) registry {
 	}
 }
 
-// register makes a group known to the host, and attaches the subscriptions
+// Register makes a group known to the host, and attaches the subscriptions
 // that waited for it. Of two replicas of one group, the one that was made last
 // counts: see duplicateLocked.
-func (reg *registry) register(g *replica.Replica) {
+func (reg *registry) Register(g *replica.Replica) {
 	h := reg.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -71,20 +71,12 @@ func (reg *registry) register(g *replica.Replica) {
 	if cur := reg.current[g.Key().Structure]; cur == nil || cur.Key().Incarnation.Less(g.Key().Incarnation) || cur.Key() == g.Key() {
 		reg.current[g.Key().Structure] = reg.groups[g.Key()]
 	}
-	still := h.subscribers.waiting[g.Key().Structure][:0]
-	for _, s := range h.subscribers.waiting[g.Key().Structure] {
-		if !g.Post(replica.Attach{Session: s}) {
-			still = append(still, s)
-		}
-	}
-	if h.subscribers.waiting[g.Key().Structure] = still; len(still) == 0 {
-		delete(h.subscribers.waiting, g.Key().Structure)
-	}
+	h.subscribers.takeWaitingLocked(g.Key().Structure, func(s *replica.Session) bool { return g.Post(replica.Attach{Session: s}) })
 	reg.publishDue = true
 }
 
-// drop takes a group off the host's lists.
-func (reg *registry) drop(g *replica.Replica) {
+// Drop takes a group off the host's lists.
+func (reg *registry) Drop(g *replica.Replica) {
 	h := reg.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -171,8 +163,8 @@ func replicaFor(members map[id.Replica]id.Node, node id.Node) (id.Replica, bool)
 // With ten thousand it is told once a second then, and at once in quieter times.
 const publishShare = 1000
 
-// hostedChanged has the directory told with the next tick.
-func (reg *registry) hostedChanged() {
+// HostedChanged has the directory told with the next tick.
+func (reg *registry) HostedChanged() {
 	reg.host.mu.Lock()
 	reg.publishDue = true
 	reg.host.mu.Unlock()
@@ -207,8 +199,8 @@ func (reg *registry) replica(key id.Group) *replica.Replica {
 	return reg.groups[key]
 }
 
-// hasReplica reports whether a replica is still one of this host's.
-func (reg *registry) hasReplica(g *replica.Replica) bool {
+// Has reports whether a replica is still one of this host's.
+func (reg *registry) Has(g *replica.Replica) bool {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	return reg.groups[g.Key()] == g

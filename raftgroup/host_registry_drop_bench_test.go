@@ -36,6 +36,6 @@ func BenchmarkDrop(b *testing.B) {
 			groups = h.registry.replicas()
 			b.StartTimer()
 		}
-		h.registry.drop(groups[i%replicas])
+		h.registry.Drop(groups[i%replicas])
 	}
 }

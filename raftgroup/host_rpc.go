@@ -28,7 +28,9 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodJoin:
 		body, err = srv.serveJoin(ctx, request)
 	case wire.MethodReady:
-		body, err = srv.serveReady(ctx, request)
+		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReadyRequest) (wire.ProtoMessage, error) {
+			return replica.Ask(ctx, g, replica.AddLearner{Request: req})
+		})
 	case wire.MethodPlace:
 		body, err = srv.servePlace(from, request)
 	case wire.MethodAlter:
@@ -36,15 +38,20 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodDelete:
 		body, err = srv.serveDelete(ctx, request)
 	case wire.MethodStanding:
-		body, err = srv.serveStanding(ctx, from, request)
+		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
+			return replica.Ask(ctx, g, replica.Standing{Request: req, From: from})
+		})
 	case wire.MethodHosting:
 		body, err = srv.serveHosting(request)
 	case wire.MethodEntries:
-		body, err = srv.serveEntries(request)
+		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:
 		body, err = srv.serveLives(request)
 	case wire.MethodRead:
-		body, err = srv.serveRead(ctx, request)
+		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
+			point, err := replica.Ask(ctx, g, replica.Read{Question: req})
+			return &grouppb.ReadResponse{Index: point.Index, Time: point.Time}, err
+		})
 	case wire.MethodHealth:
 		body, err = srv.serveHealth(ctx, request)
 	case wire.MethodWritable:
@@ -65,11 +72,27 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	return answer.Marshal()
 }
 
-// replicaAsked reads a request into req, and finds the replica here that it is for.
-func (srv rpcServer) replicaAsked(request []byte, req interface {
+// replicaRequest is a request for the replica of one incarnation of a group.
+type replicaRequest interface {
 	wire.ProtoMessage
 	wire.GroupNamer
-}) (*replica.Replica, error) {
+}
+
+// serveReplica decodes a request, and has the replica that it names answer it.
+func serveReplica[M any, P interface {
+	*M
+	replicaRequest
+}](srv rpcServer, request []byte, answer func(*replica.Replica, P) (wire.ProtoMessage, error)) (wire.ProtoMessage, error) {
+	req := P(new(M))
+	g, err := srv.replicaAsked(request, req)
+	if err != nil {
+		return nil, err
+	}
+	return answer(g, req)
+}
+
+// replicaAsked reads a request into req, and finds the replica here that it is for.
+func (srv rpcServer) replicaAsked(request []byte, req replicaRequest) (*replica.Replica, error) {
 	h := srv.host
 	if err := wire.Decode(request, req); err != nil {
 		return nil, err
@@ -114,18 +137,6 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 
 // rpcServer answers the RPCs of other hosts.
 type rpcServer struct{ host *Host }
-
-// serveRead answers a read barrier on another node: at once if the question itself confirms that
-// this replica leads, and else see readStep.
-func (srv rpcServer) serveRead(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
-	var question grouppb.ReplicaRequest
-	g, err := srv.replicaAsked(request, &question)
-	if err != nil {
-		return nil, err
-	}
-	point, err := replica.Ask(ctx, g, replica.Read{Question: &question})
-	return &grouppb.ReadResponse{Index: point.Index, Time: point.Time}, err
-}
 
 // serveHosting says whether this node has a replica. That it has not is for
 // good: a member was durable here before the group added it, nobody makes a
@@ -175,16 +186,6 @@ func (srv rpcServer) serveJoin(ctx context.Context, request []byte) (wire.ProtoM
 	return replica.Ask(ctx, g, replica.Join{Request: &req, Node: node})
 }
 
-// serveReady answers a replica that is there: see replica.AddLearner.
-func (srv rpcServer) serveReady(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
-	var req grouppb.ReadyRequest
-	g, err := srv.replicaAsked(request, &req)
-	if err != nil {
-		return nil, err
-	}
-	return replica.Ask(ctx, g, replica.AddLearner{Request: &req})
-}
-
 // servePlace answers a leader that asks this node to get a replica. It agrees only to what
 // it can begin now: the leader asks again, or asks another node.
 func (srv rpcServer) servePlace(from id.Node, request []byte) (wire.ProtoMessage, error) {
@@ -230,24 +231,4 @@ func (srv rpcServer) servePlace(from id.Node, request []byte) (wire.ProtoMessage
 		return nil, fmt.Errorf("structure %s: %w: the new replica waits for its turn", s, ErrBusy)
 	}
 	return &grouppb.PlaceResponse{}, nil
-}
-
-// serveStanding answers a replica that asks what it is: see replica.Standing.
-func (srv rpcServer) serveStanding(ctx context.Context, from id.Node, request []byte) (wire.ProtoMessage, error) {
-	var req grouppb.ReplicaRequest
-	g, err := srv.replicaAsked(request, &req)
-	if err != nil {
-		return nil, err
-	}
-	return replica.Ask(ctx, g, replica.Standing{Request: &req, From: from})
-}
-
-// serveEntries gives committed entries to a replica that cannot read its own.
-func (srv rpcServer) serveEntries(request []byte) (wire.ProtoMessage, error) {
-	var req grouppb.EntriesRequest
-	g, err := srv.replicaAsked(request, &req)
-	if err != nil {
-		return nil, err
-	}
-	return g.Entries(&req)
 }

@@ -101,7 +101,7 @@ func (h *Host) Quarantined() []Quarantine {
 	return slices.Clone(h.registry.quarantined)
 }
 
-func (reg *registry) keepQuarantined(q Quarantine) {
+func (reg *registry) KeepQuarantined(q Quarantine) {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	reg.quarantined = append(reg.quarantined, q)

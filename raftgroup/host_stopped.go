@@ -37,9 +37,7 @@ func (h *Host) tickFailedLog() {
 		return
 	}
 	h.logFailed = true
-	h.mu.Lock()
-	groups := h.registry.replicasLocked()
-	h.mu.Unlock()
+	groups := h.registry.replicas()
 	err := fmt.Errorf("%w: %w", ErrGroupFailed, h.env.Log.Failure())
 	for _, g := range groups {
 		g.Post(replica.Stop{Cause: err})

@@ -90,20 +90,18 @@ func (ss *subscribers) removeSubscription(s *replica.Session) {
 func (ss *subscribers) unqueue(s *replica.Session) {
 	ss.host.mu.Lock()
 	defer ss.host.mu.Unlock()
-	waiting := ss.waiting[s.Config().Structure]
-	for i, w := range waiting {
-		if w == s {
-			ss.waiting[s.Config().Structure] = append(waiting[:i:i], waiting[i+1:]...)
-			break
-		}
-	}
-	if len(ss.waiting[s.Config().Structure]) == 0 {
-		delete(ss.waiting, s.Config().Structure)
+	ss.takeWaitingLocked(s.Config().Structure, func(w *replica.Session) bool { return w == s })
+}
+
+// takeWaitingLocked takes the subscriptions for which take returns true out of a structure's line.
+func (ss *subscribers) takeWaitingLocked(s id.Structure, take func(*replica.Session) bool) {
+	if ss.waiting[s] = slices.DeleteFunc(ss.waiting[s], take); len(ss.waiting[s]) == 0 {
+		delete(ss.waiting, s)
 	}
 }
 
-// requeue has a subscription wait for a replica again.
-func (ss *subscribers) requeue(s *replica.Session) {
+// Requeue has a subscription wait for a replica again.
+func (ss *subscribers) Requeue(s *replica.Session) {
 	h := ss.host
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -121,8 +119,8 @@ func (ss *subscribers) inOrderLocked() []*replica.Session {
 	return slices.SortedFunc(maps.Keys(ss.subs), func(a, b *replica.Session) int { return cmp.Compare(ss.subs[a], ss.subs[b]) })
 }
 
-// hasSession reports whether a subscription here has a session.
-func (ss *subscribers) hasSession(s id.Structure, session uint64) bool {
+// HasSession reports whether a subscription here has a session.
+func (ss *subscribers) HasSession(s id.Structure, session uint64) bool {
 	ss.host.mu.Lock()
 	defer ss.host.mu.Unlock()
 	for sub := range ss.subs {

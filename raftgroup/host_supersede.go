@@ -80,15 +80,13 @@ func (h *Host) Supersede(ctx context.Context, key id.Group, by id.Incarnation) e
 // Warn reports an error to the subscriptions that hang on this node's replica of
 // a group. They go on; with none, or no replica, it is dropped.
 func (h *Host) Warn(key id.Group, err error) {
-	g := h.registry.replica(key)
-	if g == nil {
-		return
+	if g := h.registry.replica(key); g != nil {
+		g.Post(replica.Warn{Err: err})
 	}
-	g.Post(replica.Warn{Err: err})
 }
 
-// keepSuperseded notes a replica that is kept and not used.
-func (reg *registry) keepSuperseded(key id.Group) {
+// KeepSuperseded notes a replica that is kept and not used.
+func (reg *registry) KeepSuperseded(key id.Group) {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	if !slices.Contains(reg.superseded, key) {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -178,31 +179,21 @@ type Config struct {
 
 // withDefaults returns a copy of c with the zero values filled in.
 func (c Config) withDefaults() Config {
-	setInt := func(p *int, v int) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	setTime := func(p *time.Duration, v time.Duration) {
-		if *p == 0 {
-			*p = v
-		}
-	}
-	setInt(&c.MaxFrame, 64<<20)
-	setInt(&c.QueueBytes, max(64<<20, c.MaxFrame)+1<<10)
-	setInt(&c.PieceBytes, min(256<<10, c.MaxFrame/4))
-	setInt(&c.MaxCalls, 512)
-	setInt(&c.MaxFetches, 64)
-	setInt(&c.MaxPeers, 4096)
-	setInt(&c.MaxHandshakes, 1024)
-	setTime(&c.DialTimeout, 5*time.Second)
-	setTime(&c.HandshakeTimeout, 10*time.Second)
-	setTime(&c.PingInterval, time.Second)
-	setTime(&c.StallTimeout, 10*time.Second)
-	setTime(&c.IdleTimeout, max(60*time.Second, c.StallTimeout))
-	setTime(&c.FetchTimeout, 60*time.Second)
-	setTime(&c.BackoffMin, 20*time.Millisecond)
-	setTime(&c.BackoffMax, max(2*time.Second, c.BackoffMin))
+	c.MaxFrame = cmp.Or(c.MaxFrame, 64<<20)
+	c.QueueBytes = cmp.Or(c.QueueBytes, max(64<<20, c.MaxFrame)+1<<10)
+	c.PieceBytes = cmp.Or(c.PieceBytes, min(256<<10, c.MaxFrame/4))
+	c.MaxCalls = cmp.Or(c.MaxCalls, 512)
+	c.MaxFetches = cmp.Or(c.MaxFetches, 64)
+	c.MaxPeers = cmp.Or(c.MaxPeers, 4096)
+	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, 1024)
+	c.DialTimeout = cmp.Or(c.DialTimeout, 5*time.Second)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
+	c.PingInterval = cmp.Or(c.PingInterval, time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, 10*time.Second)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, max(60*time.Second, c.StallTimeout))
+	c.FetchTimeout = cmp.Or(c.FetchTimeout, 60*time.Second)
+	c.BackoffMin = cmp.Or(c.BackoffMin, 20*time.Millisecond)
+	c.BackoffMax = cmp.Or(c.BackoffMax, max(2*time.Second, c.BackoffMin))
 	if c.network == nil {
 		c.network = tcp{}
 	}

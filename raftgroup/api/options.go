@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,18 +35,10 @@ type Options struct {
 
 // WithDefaults puts the defaults in place of zeros.
 func (o Options) WithDefaults() Options {
-	if o.Voters == 0 {
-		o.Voters = 3
-	}
-	if o.MaxSessions == 0 {
-		o.MaxSessions = 4096
-	}
-	if o.SnapshotEntries == 0 {
-		o.SnapshotEntries = 100_000
-	}
-	if o.SnapshotBytes == 0 {
-		o.SnapshotBytes = 64 << 20
-	}
+	o.Voters = cmp.Or(o.Voters, 3)
+	o.MaxSessions = cmp.Or(o.MaxSessions, 4096)
+	o.SnapshotEntries = cmp.Or(o.SnapshotEntries, 100_000)
+	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 64<<20)
 	return o
 }
 
