@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -16,6 +17,14 @@ const (
 	askPause    = 50 * time.Millisecond
 	maxAskPause = 2 * time.Second
 )
+
+// client sends commands and lookups to the catalog's replica on this node, or on another.
+type client struct {
+	*env
+	follower *follower
+	slots    semaphore     // for requests to holders
+	turn     atomic.Uint64 // next holder to ask
+}
 
 // Confirm returns the record of a structure that lives, as of a moment after the call:
 // by a commit, so it needs the catalog's quorum, and waits for it until ctx ends
@@ -32,7 +41,11 @@ func (s *Service) Confirm(ctx context.Context, structure id.Structure) (Record, 
 // Record is Confirm of whatever the catalog has: also the record of what was
 // deleted, and its zero if there never was such a structure.
 func (s *Service) Record(ctx context.Context, structure id.Structure) (Record, error) {
-	now, err := s.command(ctx, barrierCommand{structure})
+	return s.client.record(ctx, structure)
+}
+
+func (cl *client) record(ctx context.Context, structure id.Structure) (Record, error) {
+	now, err := cl.command(ctx, barrierCommand{structure})
 	return now.Record, err
 }
 
@@ -52,11 +65,11 @@ func living(structure id.Structure, rec Record) (Record, error) {
 // before, by its own log. Doing it again changes nothing. ErrUnknown says that
 // there is no such incarnation.
 func (s *Service) Delete(ctx context.Context, structure id.Structure, birth uint64) error {
-	return s.markDeleted(ctx, structure, birth, &raftgroup.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
+	return s.client.markDeleted(ctx, structure, birth, &raftgroup.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
 }
 
-func (s *Service) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *raftgroup.Leases) error {
-	res, err := s.command(ctx, deleteCommand{structure: structure, birth: birth, leases: leases})
+func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *raftgroup.Leases) error {
+	res, err := cl.command(ctx, deleteCommand{structure: structure, birth: birth, leases: leases})
 	if err == nil && res.Outcome == Unknown {
 		err = fmt.Errorf("structure %s, born at %d: %w", structure, birth, ErrUnknown)
 	}
@@ -68,7 +81,11 @@ func (s *Service) markDeleted(ctx context.Context, structure id.Structure, birth
 // the incarnation is deleted. A structure that the catalog does not know, because it was
 // rebuilt and has lost the record, is known from then on.
 func (s *Service) Describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options raftgroup.Options) error {
-	res, err := s.command(ctx, updateCommand{structure: group.Structure, incarnation: group.Incarnation, asOf: asOf, members: members, options: &options})
+	return s.client.describe(ctx, group, asOf, members, options)
+}
+
+func (cl *client) describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options raftgroup.Options) error {
+	res, err := cl.command(ctx, updateCommand{structure: group.Structure, incarnation: group.Incarnation, asOf: asOf, members: members, options: &options})
 	switch {
 	case err != nil:
 		return err
@@ -83,20 +100,20 @@ func (s *Service) Describe(ctx context.Context, group id.Group, asOf uint64, mem
 // command has a command committed, by this node or by a holder, and returns
 // what it came to. Every command may be committed more than once without harm,
 // so it is given again until somebody has the result.
-func (s *Service) command(ctx context.Context, c command) (Result, error) {
+func (cl *client) command(ctx context.Context, c command) (Result, error) {
 	if _, err := fromProto(c.proto(), c.version()); err != nil {
 		return Result{}, fmt.Errorf("structure %s: %w", c.about(), err)
 	}
-	res, err := ask(ctx, s, func(ctx context.Context, node id.Node) (Result, error) {
-		if node == s.cfg.Node {
-			return s.commit(ctx, c)
+	res, err := ask(ctx, cl, func(ctx context.Context, node id.Node) (Result, error) {
+		if node == cl.cfg.Node {
+			return cl.follower.commit(ctx, c)
 		}
 		var m catalogpb.Result
 		method := methodCommand
 		if c.version() > 1 {
 			method = methodCommand2
 		}
-		if err := s.call(ctx, node, method, c.proto(), &m); err != nil {
+		if err := cl.call(ctx, node, method, c.proto(), &m); err != nil {
 			return Result{}, err
 		}
 		return decodeResult(&m)
@@ -115,18 +132,18 @@ func (s *Service) command(ctx context.Context, c command) (Result, error) {
 
 // lookup returns a holder's record, zero if it has none, and the index that
 // the holder has reached.
-func (s *Service) lookup(ctx context.Context, structure id.Structure) (Record, uint64, error) {
+func (cl *client) lookup(ctx context.Context, structure id.Structure) (Record, uint64, error) {
 	type found struct {
 		record Record
 		index  uint64
 	}
-	f, err := ask(ctx, s, func(ctx context.Context, node id.Node) (found, error) {
-		if node == s.cfg.Node {
-			rec, index, err := s.localRecord(structure)
+	f, err := ask(ctx, cl, func(ctx context.Context, node id.Node) (found, error) {
+		if node == cl.cfg.Node {
+			rec, index, err := cl.follower.localRecord(structure)
 			return found{rec, index}, err
 		}
 		var m catalogpb.LookupResponse
-		if err := s.call(ctx, node, methodLookup, &catalogpb.LookupRequest{Structure: structure[:]}, &m); err != nil {
+		if err := cl.call(ctx, node, methodLookup, &catalogpb.LookupRequest{Structure: structure[:]}, &m); err != nil {
 			return found{}, err
 		}
 		rec, err := decodeRecord(m.Record)
@@ -139,30 +156,30 @@ func (s *Service) lookup(ctx context.Context, structure id.Structure) (Record, u
 }
 
 // localRecord looks the structure up in the machine here.
-func (s *Service) localRecord(structure id.Structure) (Record, uint64, error) {
-	if !s.follows() {
+func (f *follower) localRecord(structure id.Structure) (Record, uint64, error) {
+	if !f.follows() {
 		return Record{}, 0, errNotHolder
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	rec, _ := s.machine.Record(structure)
-	return rec, s.machine.Index(), nil
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	rec, _ := f.machine.Record(structure)
+	return rec, f.machine.Index(), nil
 }
 
 // ask tries holders one after another, with growing pauses after each round,
 // until one has an answer, the question is refused, or ctx ends.
-func ask[T any](ctx context.Context, s *Service, one func(context.Context, id.Node) (T, error)) (T, error) {
+func ask[T any](ctx context.Context, cl *client, one func(context.Context, id.Node) (T, error)) (T, error) {
 	var zero T
-	ctx, cancel := s.within(ctx)
+	ctx, cancel := cl.within(ctx)
 	defer cancel()
-	if s.slots.acquire(ctx, s.tasks) != nil {
-		return zero, s.unavailable(ctx, ErrBusy)
+	if cl.slots.acquire(ctx, cl.tasks) != nil {
+		return zero, cl.unavailable(ctx, ErrBusy)
 	}
-	defer s.slots.release()
+	defer cl.slots.release()
 	last, asked := fmt.Errorf("%w: gossip knows no holder", errNotHolder), false
 	for wait := askPause; ; wait = min(2*wait, maxAskPause) {
-		for _, node := range s.holders() {
-			attempt, done := s.tasks.Within(ctx, s.cfg.CallTimeout)
+		for _, node := range cl.holders() {
+			attempt, done := cl.tasks.Within(ctx, cl.cfg.CallTimeout)
 			got, err := one(attempt, node)
 			done()
 			if err == nil || errors.Is(err, ErrInvalid) {
@@ -172,18 +189,18 @@ func ask[T any](ctx context.Context, s *Service, one func(context.Context, id.No
 				last, asked = fmt.Errorf("node %s: %w", node, err), true
 			}
 			if ctx.Err() != nil {
-				return zero, s.unavailable(ctx, last)
+				return zero, cl.unavailable(ctx, last)
 			}
 		}
-		if !s.pause(ctx, s.jitter(wait)) {
-			return zero, s.unavailable(ctx, last)
+		if !cl.pause(ctx, cl.jitter(wait)) {
+			return zero, cl.unavailable(ctx, last)
 		}
 	}
 }
 
 // unavailable says why a wait ended without an answer.
-func (s *Service) unavailable(ctx context.Context, last error) error {
-	if s.ctx.Err() != nil {
+func (e *env) unavailable(ctx context.Context, last error) error {
+	if e.ctx.Err() != nil {
 		return ErrClosed
 	}
 	return fmt.Errorf("%w: %w; last: %w", ErrCatalogUnavailable, ctx.Err(), last)
@@ -191,19 +208,16 @@ func (s *Service) unavailable(ctx context.Context, last error) error {
 
 // holders lists whom to ask: this node if it can answer, then the others, each
 // time from another one on.
-func (s *Service) holders() []id.Node {
-	local := s.follows()
-	others := slices.DeleteFunc(slices.Clone(s.cfg.Directory.Holders(ID)), func(n id.Node) bool { return n == s.cfg.Node })
+func (cl *client) holders() []id.Node {
+	local := cl.follower.follows()
+	others := slices.DeleteFunc(slices.Clone(cl.cfg.Directory.Holders(ID)), func(n id.Node) bool { return n == cl.cfg.Node })
 	var out []id.Node
 	if local {
-		out = append(out, s.cfg.Node)
+		out = append(out, cl.cfg.Node)
 	}
 	if len(others) == 0 {
 		return out
 	}
-	s.mu.Lock()
-	s.turn++
-	first := int(s.turn % uint(len(others)))
-	s.mu.Unlock()
+	first := cl.turn.Add(1) % uint64(len(others))
 	return append(append(out, others[first:]...), others[:first]...)
 }

@@ -26,6 +26,15 @@ const (
 // stand-in for one of those is often in its data center. It must not keep or change them.
 type Picker func(without []id.Node) []id.Node
 
+// creator creates structures, and prepares replicas for creations on any node.
+type creator struct {
+	*env
+	client    *client
+	births    semaphore    // for births
+	preparing atomic.Int64 // replicas that are being made: more than one may wait for a disk
+	active    sync.Map     // has the tokens of this process's births that are under way
+}
+
 // Birth returns the record of a structure, and has the structure born if there
 // never was one: what was deleted stays so (a *DeletedError). pick
 // is asked anew for each attempt, and nodes that do not
@@ -39,7 +48,7 @@ type Picker func(without []id.Node) []id.Node
 // settled by the nodes' sweepers. After Close it is ErrClosed.
 // The record may come from a lookup, and is then as old as a hint may be.
 func (s *Service) Birth(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
-	rec, _, err := s.birth(ctx, structure, options, false, pick)
+	rec, _, err := s.creator.birth(ctx, structure, options, false, pick)
 	return rec, err
 }
 
@@ -48,7 +57,7 @@ func (s *Service) Birth(ctx context.Context, structure id.Structure, options raf
 // as another incarnation. Either way nobody who subscribes here after it gets
 // what was deleted.
 func (s *Service) Create(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
-	rec, created, err := s.birth(ctx, structure, options, true, pick)
+	rec, created, err := s.creator.birth(ctx, structure, options, true, pick)
 	if err != nil {
 		return Record{}, err
 	}
@@ -63,32 +72,32 @@ func (s *Service) Create(ctx context.Context, structure id.Structure, options ra
 // nothing that could: the next one may do better.
 var errNextAttempt = errors.New("attempt failed")
 
-func (s *Service) birth(ctx context.Context, structure id.Structure, options raftgroup.Options, anew bool, pick Picker) (rec Record, created bool, err error) {
+func (cr *creator) birth(ctx context.Context, structure id.Structure, options raftgroup.Options, anew bool, pick Picker) (rec Record, created bool, err error) {
 	if structure.IsZero() || structure == ID || pick == nil {
 		return Record{}, false, fmt.Errorf("%w: birth of structure %s", ErrInvalid, structure)
 	}
-	ctx, cancel := s.within(ctx)
+	ctx, cancel := cr.within(ctx)
 	defer cancel()
-	b := &birth{s: s, structure: structure, options: options, anew: anew}
+	b := &birth{s: cr, structure: structure, options: options, anew: anew}
 	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
 		if ctx.Err() != nil { // an attempt would leave prepared replicas, as fast as its caller tries again
-			err = s.unavailable(ctx, cmp.Or(err, ctx.Err()))
+			err = cr.unavailable(ctx, cmp.Or(err, ctx.Err()))
 			break
 		}
 		// A turn is for one attempt: births that wait for nodes must not keep the others out.
-		if s.births.acquire(ctx, s.tasks) != nil {
-			err = s.unavailable(ctx, cmp.Or(err, ErrBusy))
+		if cr.births.acquire(ctx, cr.tasks) != nil {
+			err = cr.unavailable(ctx, cmp.Or(err, ErrBusy))
 			break
 		}
 		rec, created, err = b.attempt(ctx, pick)
-		s.births.release()
+		cr.births.release()
 		if !errors.Is(err, errNextAttempt) {
 			break
 		}
-		s.log.Info("birth is tried again", "structure", structure.String(), "error", err)
-		if !s.pause(ctx, s.jitter(wait)) {
+		cr.log.Info("birth is tried again", "structure", structure.String(), "error", err)
+		if !cr.pause(ctx, cr.jitter(wait)) {
 			err = fmt.Errorf("%w: %w", ctx.Err(), err)
-			if s.ctx.Err() != nil {
+			if cr.ctx.Err() != nil {
 				err = ErrClosed
 			}
 			break
@@ -102,7 +111,7 @@ func (s *Service) birth(ctx context.Context, structure id.Structure, options raf
 
 // birth is one call of Birth.
 type birth struct {
-	s         *Service
+	s         *creator
 	structure id.Structure
 	options   raftgroup.Options
 	anew      bool      // also if it was deleted
@@ -117,17 +126,17 @@ type birth struct {
 // the lookup: a node that has just started sees the others by then.
 func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) {
 	s := b.s
-	rec, index, err := s.lookup(ctx, b.structure)
+	rec, index, err := s.client.lookup(ctx, b.structure)
 	if err == nil && (b.misled || rec.Lives() && b.anew || rec.Deleted != 0 && !b.anew) {
 		// The last two are what a caller would be told for good: the holder may be behind.
 		var now Result
-		now, err = s.command(ctx, barrierCommand{b.structure})
+		now, err = s.client.command(ctx, barrierCommand{b.structure})
 		rec, index = now.Record, now.Index
 	}
 	if err == nil && rec.Lives() && b.anew {
 		// Subscribers hear of a deletion before the catalog does.
 		if g := s.endedHere(rec); g != nil {
-			if err = s.markDeleted(ctx, b.structure, rec.Incarnation.Birth, s.endedLeases(g.LeaseTTL)); err == nil {
+			if err = s.client.markDeleted(ctx, b.structure, rec.Incarnation.Birth, s.endedLeases(g.LeaseTTL)); err == nil {
 				err = fmt.Errorf("%w: the life before has just ended", errNextAttempt)
 			}
 		}
@@ -136,7 +145,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		return rec, false, err
 	}
 	if b.anew {
-		if rec, err = s.orUnrecorded(ctx, b.structure, rec); err != nil || rec.Lives() {
+		if rec, err = s.client.orUnrecorded(ctx, b.structure, rec); err != nil || rec.Lives() {
 			return rec, false, err
 		}
 	}
@@ -174,7 +183,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		}
 		return Record{}, false, fmt.Errorf("%w: %w: %d of %d did not prepare", errNextAttempt, ErrNoNodes, len(silent), len(members))
 	}
-	res, err := s.command(ctx, createCommand{
+	res, err := s.client.command(ctx, createCommand{
 		structure: b.structure, token: token, members: members, options: b.options, basis: b.reached,
 		strict: true, after: rec.Incarnation.Birth,
 	})
@@ -211,8 +220,8 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 }
 
 // newToken makes a token, and notes that this process is busy with it.
-func (s *Service) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.Token, error) {
-	err := s.random(genesis.Token[:])
+func (cr *creator) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.Token, error) {
+	err := cr.random(genesis.Token[:])
 	t := genesis.Token
 	if err == nil && deferred {
 		t, err = seal(genesis)
@@ -220,22 +229,14 @@ func (s *Service) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.
 	if err != nil {
 		return t, err
 	}
-	s.holdToken(t)
+	cr.holdToken(t)
 	return t, nil
 }
 
 // holdToken keeps the sweeper away from a token until forgetToken.
-func (s *Service) holdToken(t raftgroup.Token) {
-	s.mu.Lock()
-	s.active[t] = struct{}{}
-	s.mu.Unlock()
-}
+func (cr *creator) holdToken(t raftgroup.Token) { cr.active.Store(t, nil) }
 
-func (s *Service) forgetToken(t raftgroup.Token) {
-	s.mu.Lock()
-	delete(s.active, t)
-	s.mu.Unlock()
-}
+func (cr *creator) forgetToken(t raftgroup.Token) { cr.active.Delete(t) }
 
 // chooseMembers leaves the silent nodes out. Where that means a single voter instead of three, whose commits are on one
 // disk until the group has grown, they are asked once more: a call may be lost, or a disk stall.
@@ -287,13 +288,13 @@ func (b *birth) firstMembers(nodes []id.Node) map[id.Replica]id.Node {
 
 // each runs f for every member's node at the same time and waits. f ends with
 // the context that it works under.
-func (s *Service) each(members map[id.Replica]id.Node, f func(id.Node)) {
+func (e *env) each(members map[id.Replica]id.Node, f func(id.Node)) {
 	replicas := slices.Sorted(maps.Keys(members))
-	s.atOnce(len(replicas), func(i int) { f(members[replicas[i]]) })
+	e.atOnce(len(replicas), func(i int) { f(members[replicas[i]]) })
 }
 
 // atOnce runs f for 0 to n-1 at the same time, and waits.
-func (s *Service) atOnce(n int, f func(i int)) {
+func (e *env) atOnce(n int, f func(i int)) {
 	if n == 0 {
 		return
 	}
@@ -307,28 +308,28 @@ func (s *Service) atOnce(n int, f func(i int)) {
 				close(done)
 			}
 		}
-		if !s.spawn(one) {
+		if !e.spawn(one) {
 			one() // the service closes: f finds its context ended
 		}
 	}
-	_ = s.tasks.Await(context.Background(), done) // only a context's error there is
+	_ = e.tasks.Await(context.Background(), done) // only a context's error there is
 }
 
 // prepareAll prepares a replica on every member's node, and returns those that
 // did not. Each is asked once under a token: an answer then means that no copy
 // of the request is still on its way, to make the replica again when it has
 // long been started and moved elsewhere.
-func (s *Service) prepareAll(ctx context.Context, genesis raftgroup.Genesis) map[id.Node]error {
+func (cr *creator) prepareAll(ctx context.Context, genesis raftgroup.Genesis) map[id.Node]error {
 	var mu sync.Mutex
 	failed := make(map[id.Node]error)
-	ctx, cancel := s.tasks.Within(ctx, s.cfg.CallTimeout)
+	ctx, cancel := cr.tasks.Within(ctx, cr.cfg.CallTimeout)
 	defer cancel()
-	s.each(preparedMembers(genesis), func(node id.Node) {
+	cr.each(preparedMembers(genesis), func(node id.Node) {
 		var err error
-		if node == s.cfg.Node {
-			err = s.prepareWithin(ctx, genesis)
+		if node == cr.cfg.Node {
+			err = cr.prepareWithin(ctx, genesis)
 		} else {
-			err = s.call(ctx, node, methodPrepare, &catalogpb.PrepareRequest{Genesis: encodeGenesis(genesis)}, &catalogpb.Empty{})
+			err = cr.call(ctx, node, methodPrepare, &catalogpb.PrepareRequest{Genesis: encodeGenesis(genesis)}, &catalogpb.Empty{})
 		}
 		if err != nil {
 			mu.Lock()
@@ -341,13 +342,13 @@ func (s *Service) prepareAll(ctx context.Context, genesis raftgroup.Genesis) map
 
 // prepareWithin is prepareHere for who cannot wait for a disk that hangs. A replica that is there later is
 // swept.
-func (s *Service) prepareWithin(ctx context.Context, genesis raftgroup.Genesis) error {
+func (cr *creator) prepareWithin(ctx context.Context, genesis raftgroup.Genesis) error {
 	var err error
 	done := make(chan struct{})
-	if !s.spawn(func() { defer close(done); err = s.prepareHere(genesis) }) {
+	if !cr.spawn(func() { defer close(done); err = cr.prepareHere(genesis) }) {
 		return ErrClosed
 	}
-	if ended := s.tasks.Await(ctx, done); ended != nil {
+	if ended := cr.tasks.Await(ctx, done); ended != nil {
 		return ended
 	}
 	return err
@@ -356,14 +357,14 @@ func (s *Service) prepareWithin(ctx context.Context, genesis raftgroup.Genesis) 
 // startAll starts every member's replica, in the background, and waits for a
 // majority. A node that is not reached within the patience asks the catalog
 // itself.
-func (s *Service) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
+func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
 	var mu sync.Mutex // guards left and need
 	members := preparedMembers(genesis)
 	left, need := len(members), len(genesis.Members)/2+1
 	enough := make(chan struct{})
 	for _, r := range slices.Sorted(maps.Keys(members)) {
-		if !s.spawn(func() {
-			ok := s.startOn(genesis.Members[r], genesis, born)
+		if !cr.spawn(func() {
+			ok := cr.startOn(genesis.Members[r], genesis, born)
 			mu.Lock()
 			defer mu.Unlock()
 			left--
@@ -377,30 +378,30 @@ func (s *Service) startAll(ctx context.Context, genesis raftgroup.Genesis, born 
 			return
 		}
 	}
-	_ = s.tasks.Await(ctx, enough) // the record stands, whoever has started
+	_ = cr.tasks.Await(ctx, enough) // the record stands, whoever has started
 }
 
 // startOn starts one replica; starting it again is harmless, so it is tried
 // for as long as its own node leaves it to us.
-func (s *Service) startOn(node id.Node, genesis raftgroup.Genesis, born id.Incarnation) bool {
-	ctx, cancel := s.tasks.Within(s.ctx, s.cfg.Patience)
+func (cr *creator) startOn(node id.Node, genesis raftgroup.Genesis, born id.Incarnation) bool {
+	ctx, cancel := cr.tasks.Within(cr.ctx, cr.cfg.Patience)
 	defer cancel()
 	structure := genesis.Group.Structure
 	req := &catalogpb.StartRequest{Structure: structure[:], Token: genesis.Token[:], Birth: born.Birth, Recovery: born.Recovery}
 	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
-		attempt, done := s.tasks.Within(ctx, s.cfg.CallTimeout)
+		attempt, done := cr.tasks.Within(ctx, cr.cfg.CallTimeout)
 		var err error
-		if node == s.cfg.Node {
-			err = s.cfg.Engine.StartPrepared(attempt, genesis.Token, born)
+		if node == cr.cfg.Node {
+			err = cr.cfg.Engine.StartPrepared(attempt, genesis.Token, born)
 		} else {
-			err = s.call(attempt, node, methodStart, req, &catalogpb.Empty{})
+			err = cr.call(attempt, node, methodStart, req, &catalogpb.Empty{})
 		}
 		done()
 		if err == nil {
 			return true
 		}
-		if !s.pause(ctx, s.jitter(wait)) {
-			s.log.Warn("replica not started; its node will ask the catalog", "structure", structure.String(), "peer", node.String(), "error", err)
+		if !cr.pause(ctx, cr.jitter(wait)) {
+			cr.log.Warn("replica not started; its node will ask the catalog", "structure", structure.String(), "peer", node.String(), "error", err)
 			return false
 		}
 	}
@@ -408,19 +409,19 @@ func (s *Service) startOn(node id.Node, genesis raftgroup.Genesis, born id.Incar
 
 // discardAll removes what was prepared under a token that can never succeed.
 // It is tried once, in the background: what is missed is swept.
-func (s *Service) discardAll(genesis raftgroup.Genesis) {
-	s.spawn(func() {
-		ctx, cancel := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
+func (cr *creator) discardAll(genesis raftgroup.Genesis) {
+	cr.spawn(func() {
+		ctx, cancel := cr.tasks.Within(cr.ctx, cr.cfg.CallTimeout)
 		defer cancel()
-		s.each(preparedMembers(genesis), func(node id.Node) {
+		cr.each(preparedMembers(genesis), func(node id.Node) {
 			var err error
-			if node == s.cfg.Node {
-				err = s.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
+			if node == cr.cfg.Node {
+				err = cr.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
 			} else {
-				err = s.call(ctx, node, methodDiscard, &catalogpb.DiscardRequest{Token: genesis.Token[:]}, &catalogpb.Empty{})
+				err = cr.call(ctx, node, methodDiscard, &catalogpb.DiscardRequest{Token: genesis.Token[:]}, &catalogpb.Empty{})
 			}
 			if err != nil {
-				s.log.Debug("prepared replica not discarded; it will be swept", "structure", genesis.Group.Structure.String(), "peer", node.String(), "error", err)
+				cr.log.Debug("prepared replica not discarded; it will be swept", "structure", genesis.Group.Structure.String(), "peer", node.String(), "error", err)
 			}
 		})
 	})

@@ -111,56 +111,56 @@ func (u *unhostedGroups) take() []id.Group {
 // sweep checks for a deferred voter. It does not block; see raftgroup.Config.Unhosted.
 func (s *Service) Unhosted(g id.Group) {
 	if s.cfg.Deferral != nil && g.Structure != ID && g.Incarnation.Recovery == 0 {
-		s.unhosted.add(g)
+		s.sweeper.unhosted.add(g)
 	}
 }
 
 // startDeferred creates this node's deferred voters of the groups that have addressed them. If that fails
 // after the claim, the group's leader replaces the voter like any other missing replica.
-func (s *Service) startDeferred() {
-	records := s.findDeferred(s.unhosted.take())
+func (sw *sweeper) startDeferred() {
+	records := sw.findDeferred(sw.unhosted.take())
 	if len(records) == 0 {
 		return
 	}
-	claimed, err := s.cfg.Deferral.Claim(slices.Sorted(maps.Keys(records)))
+	claimed, err := sw.cfg.Deferral.Claim(slices.Sorted(maps.Keys(records)))
 	if err != nil {
-		s.log.Warn("deferred voters not created", "structures", len(records), "error", err)
+		sw.log.Warn("deferred voters not created", "structures", len(records), "error", err)
 		return
 	}
-	ctx, cancel := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
+	ctx, cancel := sw.tasks.Within(sw.ctx, sw.cfg.CallTimeout)
 	defer cancel()
-	s.atOnce(len(claimed), func(i int) { s.startClaimed(ctx, records[claimed[i]]) })
+	sw.atOnce(len(claimed), func(i int) { sw.startClaimed(ctx, records[claimed[i]]) })
 }
 
 // findDeferred returns, by birth, the records of those groups that wait for a deferred voter here.
-func (s *Service) findDeferred(groups []id.Group) map[uint64]Record {
+func (sw *sweeper) findDeferred(groups []id.Group) map[uint64]Record {
 	if len(groups) == 0 {
 		return nil
 	}
-	quarantined := s.cfg.Engine.SetAside()
-	groups = slices.DeleteFunc(groups, func(g id.Group) bool { return s.cfg.Engine.Holds(g.Structure) || slices.Contains(quarantined, g) })
-	ctx, cancel := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
+	quarantined := sw.cfg.Engine.SetAside()
+	groups = slices.DeleteFunc(groups, func(g id.Group) bool { return sw.cfg.Engine.Holds(g.Structure) || slices.Contains(quarantined, g) })
+	ctx, cancel := sw.tasks.Within(sw.ctx, sw.cfg.CallTimeout)
 	defer cancel()
 	records := make([]Record, len(groups))
-	s.atOnce(len(groups), func(i int) {
-		records[i], _, _ = s.lookup(ctx, groups[i].Structure) // on failure, the group's next message retries
+	sw.atOnce(len(groups), func(i int) {
+		records[i], _, _ = sw.client.lookup(ctx, groups[i].Structure) // on failure, the group's next message retries
 	})
 	found := make(map[uint64]Record)
 	for i, rec := range records {
-		if rec.Group() == groups[i] && rec.defersTo(s.cfg.Node) {
+		if rec.Group() == groups[i] && rec.defersTo(sw.cfg.Node) {
 			found[rec.Incarnation.Birth] = rec
 		}
 	}
 	return found
 }
 
-func (s *Service) startClaimed(ctx context.Context, rec Record) {
-	s.log.Info("starting a deferred voter", "structure", rec.Structure.String())
-	err := s.prepareWithin(ctx, rec.genesis())
+func (sw *sweeper) startClaimed(ctx context.Context, rec Record) {
+	sw.log.Info("starting a deferred voter", "structure", rec.Structure.String())
+	err := sw.creator.prepareWithin(ctx, rec.genesis())
 	if err == nil {
-		err = s.cfg.Engine.StartPrepared(ctx, rec.Token, rec.Incarnation)
+		err = sw.cfg.Engine.StartPrepared(ctx, rec.Token, rec.Incarnation)
 	}
 	if err != nil {
-		s.log.Warn("deferred voter not started", "structure", rec.Structure.String(), "error", err)
+		sw.log.Warn("deferred voter not started", "structure", rec.Structure.String(), "error", err)
 	}
 }

@@ -38,7 +38,7 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 	// Not a lookup: a holder that is behind may not know of the newest life.
 	rec, err := s.Record(ctx, structure)
 	if err == nil && !rec.Lives() {
-		if rec, err = s.orUnrecorded(ctx, structure, rec); err == nil && rec.Lives() && len(rec.Nodes()) == 0 {
+		if rec, err = s.client.orUnrecorded(ctx, structure, rec); err == nil && rec.Lives() && len(rec.Nodes()) == 0 {
 			err = fmt.Errorf("structure %s: %w: it was rebuilt, and has not heard yet of the life born at %d", structure, ErrCatalogUnavailable, rec.Incarnation.Birth)
 		}
 	}
@@ -57,14 +57,14 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 		ttl, err := s.endGroup(attempt, rec)
 		done()
 		if err == nil {
-			return s.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
+			return s.client.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
 		}
 		if s.ctx.Err() != nil {
 			return ErrClosed
 		}
 		// The group may be gone already, and its answer lost with it.
 		short, done := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
-		now, _, lerr := s.lookup(short, structure)
+		now, _, lerr := s.client.lookup(short, structure)
 		done()
 		switch {
 		case lerr == nil && (now.Incarnation.Birth > rec.Incarnation.Birth || (now.Incarnation.Birth == rec.Incarnation.Birth && now.Deleted != 0)):
@@ -76,8 +76,8 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 }
 
 // endedHere returns the status of the replica here if it has applied the deletion of a record's group, or nil.
-func (s *Service) endedHere(rec Record) *raftgroup.GroupStatus {
-	for g := range s.cfg.Engine.Statuses() {
+func (e *env) endedHere(rec Record) *raftgroup.GroupStatus {
+	for g := range e.cfg.Engine.Statuses() {
 		if g.Deleted && g.Group == rec.Group() {
 			return g
 		}
@@ -97,14 +97,14 @@ const marksPerSweep = 32 * perSweep
 
 // findMarks notes which groups have ended, and of which the catalog knows that already. It mostly does,
 // from who has deleted them; and a program may delete many more than a sweep may commit.
-func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+func (sw *sweeper) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
 	var open []id.Group
 	for _, g := range groups {
 		if st.ended[g.Group] == nil {
 			st.ended[g.Group] = &endedGroup{seen: now}
 		}
 		ended := st.ended[g.Group]
-		ended.seen, ended.lasted = now, ended.lasted+min(now.Sub(ended.seen), 2*s.cfg.Patience)
+		ended.seen, ended.lasted = now, ended.lasted+min(now.Sub(ended.seen), 2*sw.cfg.Patience)
 		if !ended.marked && len(open) < marksPerSweep {
 			open = append(open, g.Group)
 		}
@@ -113,22 +113,22 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 		return nil
 	}
 	// One commit tells which life the catalog is in: a holder of an earlier one may have marks that it has lost.
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
-	reached, err := s.command(ctx, barrierCommand{open[0].Structure})
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
+	reached, err := sw.client.command(ctx, barrierCommand{open[0].Structure})
 	cancel()
 	if err != nil {
-		return s.sweepError(err, open[0].Structure)
+		return sw.sweepError(err, open[0].Structure)
 	}
 	for some := range slices.Chunk(open, perSweep) {
 		errs := make([]error, len(some))
-		ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
-		s.atOnce(len(some), func(i int) {
-			rec, index, err := s.lookup(ctx, some[i].Structure)
+		ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
+		sw.atOnce(len(some), func(i int) {
+			rec, index, err := sw.client.lookup(ctx, some[i].Structure)
 			errs[i], st.ended[some[i]].marked = err, index+recoveryGap/2 > reached.Index && rec.Ends(some[i].Incarnation.Birth)
 		})
 		cancel()
 		for i, err := range errs {
-			if err := s.sweepError(err, some[i].Structure); err != nil {
+			if err := sw.sweepError(err, some[i].Structure); err != nil {
 				return err
 			}
 		}
@@ -138,32 +138,32 @@ func (s *Service) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now
 
 // finishDeletions is finishDeletion for all groups here that have ended, and removes the replicas that
 // may go. The error is that of a catalog which does not answer.
-func (s *Service) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
-	silent := s.findMarks(st, groups, now)
+func (sw *sweeper) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+	silent := sw.findMarks(st, groups, now)
 	var done []id.Group
 	for _, g := range groups {
 		if silent != nil && !st.ended[g.Group].marked { // the others may give back the room that the catalog lacks
 			continue
 		}
-		mayGo, err := s.finishDeletion(st, g)
+		mayGo, err := sw.finishDeletion(st, g)
 		if mayGo {
 			done = append(done, g.Group)
 		}
-		silent = cmp.Or(silent, s.sweepError(err, g.Group.Structure))
+		silent = cmp.Or(silent, sw.sweepError(err, g.Group.Structure))
 	}
 	remove := func(g id.Group) (bool, error) {
-		ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+		ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 		defer cancel()
-		return true, s.removeEnded(ctx, g)
+		return true, sw.removeEnded(ctx, g)
 	}
-	return cmp.Or(checkAll(s, slices.Chunk(done, perSweep), remove, structureOf), silent)
+	return cmp.Or(checkAll(sw, slices.Chunk(done, perSweep), remove, structureOf), silent)
 }
 
 // finishDeletion marks the record of a group that has ended, and reports whether nobody needs
 // the replica here any more.
-func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool, error) {
+func (sw *sweeper) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool, error) {
 	ended := st.ended[g.Group]
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
 	if !ended.marked {
 		if ended.lasted == 0 { // who has deleted it is about to tell the catalog
@@ -172,12 +172,12 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool
 		if st.budget--; st.budget < 0 {
 			return false, nil
 		}
-		leases := s.endedLeases(g.LeaseTTL)
-		err := s.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
+		leases := sw.endedLeases(g.LeaseTTL)
+		err := sw.client.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 		if errors.Is(err, ErrUnknown) {
 			// A rebuilt catalog that has lost the birth: it has to know both.
-			if err = s.Describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err == nil {
-				err = s.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
+			if err = sw.client.describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err == nil {
+				err = sw.client.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 			}
 		}
 		if err != nil {
@@ -185,63 +185,63 @@ func (s *Service) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool
 		}
 		ended.marked = true
 	}
-	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && ended.lasted < s.cfg.Patience {
+	if g.IsLeader && len(g.Voters)+len(g.Learners) > 1 && ended.lasted < sw.cfg.Patience {
 		return false, nil
 	}
-	if g.Subscriptions > 0 && ended.lasted < consumerPatience*s.cfg.Patience {
+	if g.Subscriptions > 0 && ended.lasted < consumerPatience*sw.cfg.Patience {
 		return false, nil
 	}
 	return true, nil
 }
 
 // checkLeaderless asks the catalog about a replica that nobody leads.
-func (s *Service) checkLeaderless(g id.Group) (deleted bool, err error) {
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+func (sw *sweeper) checkLeaderless(g id.Group) (deleted bool, err error) {
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
-	rec, index, err := s.lookup(ctx, g.Structure)
+	rec, index, err := sw.client.lookup(ctx, g.Structure)
 	switch born := rec.Incarnation.Birth; {
 	case err != nil:
 		return false, err
 	case rec.Lives() && isLater(rec.Incarnation, g.Incarnation):
-		return false, s.yieldToRecord(ctx, g, rec)
+		return false, sw.yieldToRecord(ctx, g, rec)
 	case rec.provesDeleted(g.Incarnation.Birth, index):
-		err := s.removeEnded(ctx, g)
+		err := sw.removeEnded(ctx, g)
 		return err == nil, err
 	case born > g.Incarnation.Birth:
 		// The catalog was rebuilt or rolled back in between, and may have lost that this one
 		// lives: that another one was born is no proof of its deletion.
 		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, raftgroup.ErrOtherLife, born)
-		s.cfg.Engine.Warn(g, err)
+		sw.cfg.Engine.Warn(g, err)
 		return false, err
 	}
 	return false, nil
 }
 
-func (s *Service) removeEnded(ctx context.Context, g id.Group) error {
-	s.log.Info("removing the replica of a structure that was deleted", "group", g.String())
-	if err := s.cfg.Engine.RemoveEnded(ctx, g); err != nil {
+func (sw *sweeper) removeEnded(ctx context.Context, g id.Group) error {
+	sw.log.Info("removing the replica of a structure that was deleted", "group", g.String())
+	if err := sw.cfg.Engine.RemoveEnded(ctx, g); err != nil {
 		return fmt.Errorf("remove the replica of a deleted structure: %w", err)
 	}
 	return nil
 }
 
 // checkAwaited asks the catalog about a structure that is waited for.
-func (s *Service) checkAwaited(w id.Structure) (deleted bool, err error) {
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+func (sw *sweeper) checkAwaited(w id.Structure) (deleted bool, err error) {
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
-	rec, _, err := s.lookup(ctx, w)
+	rec, _, err := sw.client.lookup(ctx, w)
 	if err != nil || rec.Deleted == 0 {
 		return false, err
 	}
 	// A holder that is behind may not know of a life after the deletion.
-	s.cfg.Engine.GiveUp(w, func() bool {
-		if rec, err = s.Record(ctx, w); err == nil && rec.Deleted != 0 {
-			rec, err = s.orUnrecorded(ctx, w, rec)
+	sw.cfg.Engine.GiveUp(w, func() bool {
+		if rec, err = sw.client.record(ctx, w); err == nil && rec.Deleted != 0 {
+			rec, err = sw.client.orUnrecorded(ctx, w, rec)
 		}
 		if err != nil || rec.Deleted == 0 {
 			return false
 		}
-		s.log.Info("not waiting any more for a structure that was deleted", "structure", w.String())
+		sw.log.Info("not waiting any more for a structure that was deleted", "structure", w.String())
 		deleted = true
 		return true
 	})

@@ -35,7 +35,7 @@ func TestConsumerThatStoodStill(t *testing.T) {
 	st.ended[g.Group] = &endedGroup{seen: now, marked: true}
 	sweepAfter := func(d time.Duration) {
 		now = now.Add(d)
-		if err := s.finishDeletions(st, []*raftgroup.GroupStatus{g}, now); err != nil {
+		if err := s.sweeper.finishDeletions(st, []*raftgroup.GroupStatus{g}, now); err != nil {
 			t.Fatal(err)
 		}
 	}

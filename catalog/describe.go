@@ -38,13 +38,13 @@ type knownDescription struct {
 // catalog's own, as its replica here has it. What was told of groups that are not
 // led here any more is forgotten. The error is the first one that ends a sweep;
 // nobody is asked after it.
-func (s *Service) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupStatus], life id.Incarnation) error {
-	if elsewhere := s.catalogElsewhere(); life.Less(elsewhere) {
+func (sw *sweeper) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupStatus], life id.Incarnation) error {
+	if elsewhere := sw.catalogElsewhere(); life.Less(elsewhere) {
 		life = elsewhere
 	}
 	st.onCatalogLife(life, groups)
 	st.sweeps++
-	now, follows := s.cfg.Clock.Now(), s.follows()
+	now, follows := sw.cfg.Clock.Now(), sw.follower.follows()
 	led, before := 0, len(st.described)
 	var failed error
 	for g := range groups {
@@ -57,7 +57,7 @@ func (s *Service) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupSt
 			led++
 		}
 		if failed == nil && (t == nil || t.as != g) && !g.Joint && !g.Deleted && g.Group.Structure != ID {
-			failed = s.describeGroup(st, g, t, now, follows)
+			failed = sw.describeGroup(st, g, t, now, follows)
 		}
 	}
 	if led < before {
@@ -70,29 +70,29 @@ func (s *Service) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupSt
 // follows says that this node can answer for the catalog: then what the catalog
 // knows costs no more than the look at the group did, and is looked up for as many as
 // there are. Only round trips and commits are rationed.
-func (s *Service) describeGroup(st *sweepState, g *raftgroup.GroupStatus, t *knownDescription, now time.Time, follows bool) error {
+func (sw *sweeper) describeGroup(st *sweepState, g *raftgroup.GroupStatus, t *knownDescription, now time.Time, follows bool) error {
 	st.settled = false
 	d := description{life: g.Group.Incarnation, voters: g.Voters, options: g.Options}
 	if t != nil && t.equal(d) {
 		t.as = g
 		return nil
 	}
-	if at, ok := st.refused[g.Group]; ok && now.Sub(at) < askEvery*s.cfg.Patience {
+	if at, ok := st.refused[g.Group]; ok && now.Sub(at) < askEvery*sw.cfg.Patience {
 		return nil
 	}
 	unconfirmed := st.unconfirmed[g.Group.Structure]
-	known := follows && !unconfirmed && s.recordHere(g.Group.Structure).says(d)
+	known := follows && !unconfirmed && sw.follower.recordHere(g.Group.Structure).says(d)
 	if !known {
 		if st.budget <= 0 {
 			return nil
 		}
 		st.budget--
-		if err := s.sendDescription(g, d, unconfirmed); err != nil {
+		if err := sw.sendDescription(g, d, unconfirmed); err != nil {
 			if errors.Is(err, ErrDeleted) {
 				st.refused[g.Group] = now
-				err = s.endDeleted(g.Group, err)
+				err = sw.endDeleted(g.Group, err)
 			}
-			return s.sweepError(err, g.Group.Structure)
+			return sw.sweepError(err, g.Group.Structure)
 		}
 	}
 	st.described[g.Group.Structure] = &knownDescription{description: d, as: g, sweep: st.sweeps}
@@ -102,16 +102,16 @@ func (s *Service) describeGroup(st *sweepState, g *raftgroup.GroupStatus, t *kno
 }
 
 // recordHere is the record that the machine here has; zero if it has none.
-func (s *Service) recordHere(structure id.Structure) Record {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	rec, _ := s.machine.Record(structure)
+func (f *follower) recordHere(structure id.Structure) Record {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	rec, _ := f.machine.Record(structure)
 	return rec
 }
 
 // catalogElsewhere is the newest life of the catalog that other nodes tell of.
-func (s *Service) catalogElsewhere() (newest id.Incarnation) {
-	if d, ok := s.cfg.Directory.(incarnations); ok {
+func (sw *sweeper) catalogElsewhere() (newest id.Incarnation) {
+	if d, ok := sw.cfg.Directory.(incarnations); ok {
 		for _, life := range d.Incarnations(ID) {
 			if newest.Less(life) {
 				newest = life
@@ -123,7 +123,7 @@ func (s *Service) catalogElsewhere() (newest id.Incarnation) {
 
 // catalogReborn reports whether other nodes tell of a life of the catalog that is newer
 // than what onCatalogLife has heard of.
-func (s *Service) catalogReborn(st *sweepState) bool { return st.catalog.Less(s.catalogElsewhere()) }
+func (sw *sweeper) catalogReborn(st *sweepState) bool { return st.catalog.Less(sw.catalogElsewhere()) }
 
 // onCatalogLife forgets what the catalog was told before it was rebuilt: the replica that
 // it was rebuilt from may not have had it. What is here then is told by a commit, since
@@ -149,11 +149,11 @@ func (st *sweepState) onCatalogLife(life id.Incarnation, groups iter.Seq[*raftgr
 // that may be an earlier life of the catalog (unconfirmed). ErrDeleted says that the
 // group is about to learn of its deletion, or that the catalog has another life
 // of the structure beside it.
-func (s *Service) sendDescription(g *raftgroup.GroupStatus, d description, unconfirmed bool) error {
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+func (sw *sweeper) sendDescription(g *raftgroup.GroupStatus, d description, unconfirmed bool) error {
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
 	if !unconfirmed {
-		rec, _, err := s.lookup(ctx, g.Group.Structure)
+		rec, _, err := sw.client.lookup(ctx, g.Group.Structure)
 		if err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func (s *Service) sendDescription(g *raftgroup.GroupStatus, d description, uncon
 			return nil
 		}
 	}
-	if err := s.Describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err != nil {
+	if err := sw.client.describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err != nil {
 		return fmt.Errorf("tell the catalog of group %s, which is led here: %w", g.Group, err)
 	}
 	return nil
@@ -172,19 +172,19 @@ func (s *Service) sendDescription(g *raftgroup.GroupStatus, d description, uncon
 // before its record is marked; but one that an operator has rebuilt, from a
 // replica that had not heard of its end, lives again, and so may one of which all
 // replicas were taken for lost. refused is what the catalog said to the hint.
-func (s *Service) endDeleted(g id.Group, refused error) error {
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+func (sw *sweeper) endDeleted(g id.Group, refused error) error {
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
-	now, err := s.command(ctx, barrierCommand{g.Structure})
+	now, err := sw.client.command(ctx, barrierCommand{g.Structure})
 	if err != nil {
 		return err
 	}
 	if !now.Record.provesDeleted(g.Incarnation.Birth, now.Index) {
-		s.duplicates.note(g, now.Record)
+		sw.duplicates.note(g, now.Record)
 		return refused
 	}
-	s.log.Error("ending a group that is led here: its structure was deleted, and this replica had not heard of it", "group", g.String())
-	if err := s.cfg.Engine.EndGroup(ctx, g.Structure, g.Incarnation.Birth, s.cfg.Node); err != nil {
+	sw.log.Error("ending a group that is led here: its structure was deleted, and this replica had not heard of it", "group", g.String())
+	if err := sw.cfg.Engine.EndGroup(ctx, g.Structure, g.Incarnation.Birth, sw.cfg.Node); err != nil {
 		return fmt.Errorf("end group %s, which was deleted: %w", g, err)
 	}
 	return nil

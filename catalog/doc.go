@@ -18,6 +18,8 @@
 // the log to a Machine and answers for it. A node without a replica asks
 // holders, which gossip names. Every command may be committed twice without
 // harm, so whatever is lost is asked again, until the caller's context ends.
+// Its state belongs to four parts: the follower (follow.go), the client (ask.go), the
+// creator (birth.go) and the sweeper (sweep.go).
 //
 // # A birth
 //

@@ -36,9 +36,9 @@ func (d *duplicateGroups) retain(refused map[id.Group]time.Time) {
 
 // Duplicates maps groups that are led here to the different incarnation that the catalog records for their ID.
 func (s *Service) Duplicates() map[id.Group]id.Incarnation {
-	s.duplicates.mu.Lock()
-	found := maps.Clone(s.duplicates.recorded)
-	s.duplicates.mu.Unlock()
+	s.sweeper.duplicates.mu.Lock()
+	found := maps.Clone(s.sweeper.duplicates.recorded)
+	s.sweeper.duplicates.mu.Unlock()
 	if len(found) == 0 {
 		return nil
 	}

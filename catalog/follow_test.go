@@ -60,8 +60,8 @@ func TestNewerCommandStops(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, e *fakeEngine) {
 		e.sub().commits <- []byte{commandMagic, commandVersion + 1}
 		time.Sleep(time.Hour) // virtual
-		if e.lives() != 1 || s.follows() {
-			t.Fatalf("%d subscriptions, follows %t", e.lives(), s.follows())
+		if e.lives() != 1 || s.follower.follows() {
+			t.Fatalf("%d subscriptions, follows %t", e.lives(), s.follower.follows())
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -120,10 +120,10 @@ func TestSkippedCommandsAreAskedAgain(t *testing.T) {
 			synctest.Wait()
 			e.set(func() { e.deaf = false })
 			var nonce Nonce
-			s.mu.Lock()
-			for nonce = range s.waiting {
+			s.follower.mu.Lock()
+			for nonce = range s.follower.waiting {
 			}
-			s.mu.Unlock()
+			s.follower.mu.Unlock()
 			p, err := encodeCommand(deleteCommand{structure: structure(1), birth: 1}, nonce)
 			if err != nil {
 				t.Fatal(err)

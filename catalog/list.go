@@ -18,13 +18,13 @@ const page = 1000
 // catalog's quorum, and waits for it until ctx ends (ErrCatalogUnavailable).
 // Its cost is one command, and memory for all records.
 func (s *Service) List(ctx context.Context) ([]Record, error) {
-	now, err := s.command(ctx, barrierCommand{})
+	now, err := s.client.command(ctx, barrierCommand{})
 	if err != nil {
 		return nil, fmt.Errorf("list: %w", err)
 	}
 	var out []Record
 	for after := []byte(nil); ; {
-		records, last, err := s.list(ctx, now.Index, after)
+		records, last, err := s.client.list(ctx, now.Index, after)
 		if err != nil {
 			return nil, fmt.Errorf("list: %w", err)
 		}
@@ -37,14 +37,14 @@ func (s *Service) List(ctx context.Context) ([]Record, error) {
 }
 
 // list asks a holder that has reached an index for one page.
-func (s *Service) list(ctx context.Context, index uint64, after []byte) (records []Record, last []byte, err error) {
-	m, err := ask(ctx, s, func(ctx context.Context, node id.Node) (*catalogpb.ListResponse, error) {
+func (cl *client) list(ctx context.Context, index uint64, after []byte) (records []Record, last []byte, err error) {
+	m, err := ask(ctx, cl, func(ctx context.Context, node id.Node) (*catalogpb.ListResponse, error) {
 		req := &catalogpb.ListRequest{Index: index, After: after}
-		if node == s.cfg.Node {
-			return s.listHere(req)
+		if node == cl.cfg.Node {
+			return cl.follower.listHere(req)
 		}
 		m := new(catalogpb.ListResponse)
-		return m, s.call(ctx, node, methodList, req, m)
+		return m, cl.call(ctx, node, methodList, req, m)
 	})
 	if err != nil {
 		return nil, nil, err
@@ -59,27 +59,19 @@ func (s *Service) list(ctx context.Context, index uint64, after []byte) (records
 	return records, m.Last, nil
 }
 
-func (s *Service) serveList(request []byte) (protoMessage, error) {
-	var m catalogpb.ListRequest
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
-		return nil, err
-	}
-	return s.listHere(&m)
-}
-
 // listHere reads a page off the machine here.
-func (s *Service) listHere(req *catalogpb.ListRequest) (*catalogpb.ListResponse, error) {
-	if !s.follows() {
+func (f *follower) listHere(req *catalogpb.ListRequest) (*catalogpb.ListResponse, error) {
+	if !f.follows() {
 		return nil, errNotHolder
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.machine.Index() < req.Index {
-		return nil, fmt.Errorf("%w: this replica of the catalog is at %d, asked as of %d", errAgain, s.machine.Index(), req.Index)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.machine.Index() < req.Index {
+		return nil, fmt.Errorf("%w: this replica of the catalog is at %d, asked as of %d", errAgain, f.machine.Index(), req.Index)
 	}
 	var after id.Structure
 	copy(after[:], req.After)
-	records, more := s.machine.list(after, page)
+	records, more := f.machine.list(after, page)
 	m := new(catalogpb.ListResponse)
 	for _, r := range records {
 		m.Records = append(m.Records, r.encode())

@@ -43,13 +43,13 @@ func (s *Service) HoldingsOn(ctx context.Context, structure id.Structure, nodes 
 }
 
 // askHolders asks nodes for their replicas of a structure, all at once, for Config.CallTimeout at most.
-func (s *Service) askHolders(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
+func (e *env) askHolders(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
 	out := make([]Holding, len(nodes))
-	ctx, cancel := s.tasks.Within(ctx, s.cfg.CallTimeout)
+	ctx, cancel := e.tasks.Within(ctx, e.cfg.CallTimeout)
 	defer cancel()
-	s.atOnce(len(nodes), func(i int) {
+	e.atOnce(len(nodes), func(i int) {
 		out[i].Node = nodes[i]
-		out[i].Life, out[i].Err = s.cfg.Engine.Keeps(ctx, nodes[i], structure)
+		out[i].Life, out[i].Err = e.cfg.Engine.Keeps(ctx, nodes[i], structure)
 	})
 	return out
 }
@@ -57,14 +57,14 @@ func (s *Service) askHolders(ctx context.Context, structure id.Structure, nodes 
 // orUnrecorded takes the record of a structure that does not live by it, and returns a newer one if a node that
 // gossip names has a later life. A catalog that was rebuilt may have lost its birth, and hears of it only from its
 // leader: until then the record is made up here, and has no members.
-func (s *Service) orUnrecorded(ctx context.Context, structure id.Structure, rec Record) (Record, error) {
-	nodes := s.cfg.Directory.Holders(structure)
+func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec Record) (Record, error) {
+	nodes := cl.cfg.Directory.Holders(structure)
 	if len(nodes) == 0 {
 		return rec, nil
 	}
 	var life id.Incarnation
-	for _, h := range s.askHolders(ctx, structure, nodes) {
-		if d, ok := s.cfg.Directory.(incarnations); ok && h.Err != nil {
+	for _, h := range cl.askHolders(ctx, structure, nodes) {
+		if d, ok := cl.cfg.Directory.(incarnations); ok && h.Err != nil {
 			h.Life = d.Incarnations(structure)[h.Node] // what it has said last
 		}
 		if life.Less(h.Life) {
@@ -74,7 +74,7 @@ func (s *Service) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	if life.Birth <= rec.Incarnation.Birth {
 		return rec, nil
 	}
-	rec, err := s.Record(ctx, structure) // it may just have been born
+	rec, err := cl.record(ctx, structure) // it may just have been born
 	if err != nil || life.Birth <= rec.Incarnation.Birth {
 		return rec, err
 	}

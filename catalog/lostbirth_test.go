@@ -131,7 +131,7 @@ func trio(t *testing.T, f func(t *testing.T, s *Service, e *countingEngine, d *l
 
 func mustCommit(t *testing.T, s *Service, c command) Result {
 	t.Helper()
-	res, err := s.commit(t.Context(), c)
+	res, err := s.follower.commit(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,32 +156,32 @@ func TestRebuiltCatalogIsTold(t *testing.T) {
 		tell := func() {
 			t.Helper()
 			st.budget = perSweep
-			if err := s.describeAll(st, groups, id.Incarnation{}); err != nil {
+			if err := s.sweeper.describeAll(st, groups, id.Incarnation{}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		tell()
-		if rec, _, err := old.localRecord(structure(5)); err != nil || rec.Group() != g.Group {
+		if rec, _, err := old.follower.localRecord(structure(5)); err != nil || rec.Group() != g.Group {
 			t.Fatalf("the old catalog has %+v, %v", rec, err)
 		}
 		engines[0].set(func() { engines[0].deaf = true }) // the old life has no quorum any more
 		d.set(id.Incarnation{Birth: Incarnation.Birth, Recovery: 1 << 16}, old.cfg.Node, rebuilt.cfg.Node)
 		tell()
-		if rec, _, err := rebuilt.localRecord(structure(5)); err != nil || rec.Group() != g.Group {
+		if rec, _, err := rebuilt.follower.localRecord(structure(5)); err != nil || rec.Group() != g.Group {
 			t.Fatalf("the rebuilt catalog has %+v, %v", rec, err)
 		}
-		index := rebuilt.machine.Index()
-		if tell(); rebuilt.machine.Index() != index {
+		index := rebuilt.follower.machine.Index()
+		if tell(); rebuilt.follower.machine.Index() != index {
 			t.Error("told again without need")
 		}
 		// Another life beside the one that is led here is nothing to pass over.
 		other := g
 		other.Group = id.Group{Structure: structure(6), Incarnation: id.Incarnation{Birth: 8}}
 		d.set(id.Incarnation{Birth: Incarnation.Birth, Recovery: 1 << 16}, rebuilt.cfg.Node)
-		if res := mustCommit(t, rebuilt, create(6, 1, rebuilt.machine.Index())); res.Outcome != Created {
+		if res := mustCommit(t, rebuilt, create(6, 1, rebuilt.follower.machine.Index())); res.Outcome != Created {
 			t.Fatal(res.Outcome)
 		}
-		if err := s.sendDescription(&other, description{life: other.Group.Incarnation, voters: other.Voters, options: other.Options}, false); !errors.Is(err, ErrDeleted) {
+		if err := s.sweeper.sendDescription(&other, description{life: other.Group.Incarnation, voters: other.Voters, options: other.Options}, false); !errors.Is(err, ErrDeleted) {
 			t.Errorf("told of a life before the catalog's: %v", err)
 		}
 	})
@@ -194,18 +194,18 @@ func TestBirthInTheLostTailIsKept(t *testing.T) {
 		rebuilt := holders[1]
 		d.set(Incarnation, rebuilt.cfg.Node)
 		mustCommit(t, rebuilt, advanceCommand{by: recoveryGap})
-		res := mustCommit(t, rebuilt, create(5, 1, rebuilt.machine.Index()))
+		res := mustCommit(t, rebuilt, create(5, 1, rebuilt.follower.machine.Index()))
 		if res.Outcome != Created {
 			t.Fatal(res.Outcome)
 		}
 		lost := id.Group{Structure: structure(5), Incarnation: id.Incarnation{Birth: 100}}
-		if _, err := s.checkLeaderless(lost); err == nil || len(e.removed) > 0 {
+		if _, err := s.sweeper.checkLeaderless(lost); err == nil || len(e.removed) > 0 {
 			t.Errorf("born at %d, and again at %d: %v, removed %v", lost.Incarnation.Birth, res.Index, err, e.removed)
 		}
 		ended := res.Record.Group()
 		mustCommit(t, rebuilt, deleteCommand{structure: structure(5), birth: res.Index})
-		mustCommit(t, rebuilt, create(5, 2, rebuilt.machine.Index()))
-		if _, err := s.checkLeaderless(ended); err != nil || !slices.Equal(e.removed, []id.Group{ended}) {
+		mustCommit(t, rebuilt, create(5, 2, rebuilt.follower.machine.Index()))
+		if _, err := s.sweeper.checkLeaderless(ended); err != nil || !slices.Equal(e.removed, []id.Group{ended}) {
 			t.Errorf("what was deleted before: %v, removed %v", err, e.removed)
 		}
 	})
@@ -220,7 +220,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 			born := mustCommit(t, h, create(5, 1, 0))
 			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born.Index})
 		}
-		next := create(5, 2, fresh.machine.Index())
+		next := create(5, 2, fresh.follower.machine.Index())
 		next.strict, next.after = true, 1
 		again := mustCommit(t, fresh, next)
 		if again.Outcome != Created {
@@ -229,7 +229,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 		engines[0].set(func() { engines[0].deaf = true })
 		d.set(Incarnation, behind.cfg.Node, fresh.cfg.Node)
 		for range 2 { // whichever is asked first
-			if _, err := s.checkAwaited(structure(5)); err != nil {
+			if _, err := s.sweeper.checkAwaited(structure(5)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -237,7 +237,7 @@ func TestGiveUpIsConfirmed(t *testing.T) {
 			t.Error("given up what was created anew")
 		}
 		mustCommit(t, fresh, deleteCommand{structure: structure(5), birth: again.Index})
-		if _, err := s.checkAwaited(structure(5)); err != nil || len(e.givenUp) != 1 {
+		if _, err := s.sweeper.checkAwaited(structure(5)); err != nil || len(e.givenUp) != 1 {
 			t.Errorf("what is deleted: %v, given up %v", err, e.givenUp)
 		}
 	})
@@ -264,7 +264,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 			born = mustCommit(t, h, create(5, 1, 0)).Index
 			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born})
 		}
-		next := create(5, 2, fresh.machine.Index())
+		next := create(5, 2, fresh.follower.machine.Index())
 		next.strict, next.after = true, born
 		again := mustCommit(t, fresh, next)
 		engines[0].set(func() { engines[0].deaf = true })
@@ -278,12 +278,12 @@ func TestBirthIsConfirmed(t *testing.T) {
 			}
 		})
 		engines[0].set(func() { engines[0].deaf = false })
-		live := create(6, 3, fresh.machine.Index())
+		live := create(6, 3, fresh.follower.machine.Index())
 		for _, h := range holders {
-			live.basis = h.machine.Index()
+			live.basis = h.follower.machine.Index()
 			mustCommit(t, h, live)
 		}
-		rec, _ := fresh.machine.Record(structure(6))
+		rec, _ := fresh.follower.machine.Record(structure(6))
 		mustCommit(t, fresh, deleteCommand{structure: structure(6), birth: rec.Incarnation.Birth})
 		engines[0].set(func() { engines[0].deaf = true })
 		ask("deleted", func() {
@@ -310,7 +310,7 @@ func TestCreatedAnewByWhoIsBehind(t *testing.T) {
 			born := mustCommit(t, h, create(5, 1, 0))
 			mustCommit(t, h, deleteCommand{structure: structure(5), birth: born.Index})
 		}
-		next := create(5, 2, fresh.machine.Index())
+		next := create(5, 2, fresh.follower.machine.Index())
 		next.strict, next.after = true, 1
 		again := mustCommit(t, fresh, next)
 		mustCommit(t, fresh, deleteCommand{structure: structure(5), birth: again.Index})

@@ -17,8 +17,8 @@ import (
 // elsewhere, as far as gossip knows. Nodes that come back together are a majority of
 // the old life, and take changes until then: so this waits neither for the catalog nor
 // for a turn.
-func (s *Service) yieldToRebuilt() {
-	d, ok := s.cfg.Directory.(incarnations)
+func (sw *sweeper) yieldToRebuilt() {
+	d, ok := sw.cfg.Directory.(incarnations)
 	if !ok {
 		return
 	}
@@ -31,13 +31,13 @@ func (s *Service) yieldToRebuilt() {
 		later []id.Node // where a later life may be
 	}
 	var all []old
-	for g := range s.cfg.Engine.Statuses() {
+	for g := range sw.cfg.Engine.Statuses() {
 		if !g.Group.Incarnation.Less(newest[g.Group.Structure]) {
 			continue // as for ever after a recovery of all structures
 		}
 		o := old{group: g.Group}
 		for node, life := range d.Incarnations(g.Group.Structure) {
-			if node != s.cfg.Node && isLater(life, g.Group.Incarnation) {
+			if node != sw.cfg.Node && isLater(life, g.Group.Incarnation) {
 				o.later = append(o.later, node)
 			}
 		}
@@ -49,7 +49,7 @@ func (s *Service) yieldToRebuilt() {
 	var mu sync.Mutex
 	silent := make(map[id.Node]bool) // guarded by mu; nodes that failed: once in a sweep is enough, and not for each group
 	for some := range slices.Chunk(all, settledAtOnce) {
-		s.atOnce(len(some), func(i int) {
+		sw.atOnce(len(some), func(i int) {
 			for _, node := range some[i].later {
 				mu.Lock()
 				skip := silent[node]
@@ -57,8 +57,8 @@ func (s *Service) yieldToRebuilt() {
 				if skip {
 					continue
 				}
-				ctx, cancel := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
-				yielded, err := s.yieldTo(ctx, some[i].group, node)
+				ctx, cancel := sw.tasks.Within(sw.ctx, sw.cfg.CallTimeout)
+				yielded, err := sw.yieldTo(ctx, some[i].group, node)
 				cancel()
 				if yielded && err == nil {
 					return
@@ -71,7 +71,7 @@ func (s *Service) yieldToRebuilt() {
 				silent[node] = true
 				mu.Unlock()
 				if !known {
-					s.log.Warn("not known whether a replica was superseded", "group", some[i].group.String(), "peer", node.String(), "error", err)
+					sw.log.Warn("not known whether a replica was superseded", "group", some[i].group.String(), "peer", node.String(), "error", err)
 				}
 			}
 		})
@@ -81,31 +81,31 @@ func (s *Service) yieldToRebuilt() {
 // yieldToRecord is yieldToRebuilt for a replica without a leader, of whose later life
 // the catalog has a record: all that there was of that life may be lost, so one of its
 // nodes has to say that it runs that, or a later one.
-func (s *Service) yieldToRecord(ctx context.Context, g id.Group, rec Record) error {
+func (sw *sweeper) yieldToRecord(ctx context.Context, g id.Group, rec Record) error {
 	var errs []error
 	for _, node := range rec.Nodes() {
-		if node == s.cfg.Node || ctx.Err() != nil {
+		if node == sw.cfg.Node || ctx.Err() != nil {
 			continue
 		}
-		yielded, err := s.yieldTo(ctx, g, node)
+		yielded, err := sw.yieldTo(ctx, g, node)
 		if yielded {
 			return err
 		}
 		errs = append(errs, err)
 	}
-	s.log.Warn("a replica without a leader is kept in use: the catalog has a later life of its group, and no node that runs it was found",
+	sw.log.Warn("a replica without a leader is kept in use: the catalog has a later life of its group, and no node that runs it was found",
 		"group", g.String(), "later", rec.Incarnation.String(), "error", errors.Join(errs...))
 	return nil
 }
 
 // yieldTo asks a node which life of a group it runs, and sets the replica here aside
 // if that is a later one.
-func (s *Service) yieldTo(ctx context.Context, g id.Group, node id.Node) (yielded bool, err error) {
-	found, err := s.cfg.Engine.Lives(ctx, node, g.Structure)
+func (sw *sweeper) yieldTo(ctx context.Context, g id.Group, node id.Node) (yielded bool, err error) {
+	found, err := sw.cfg.Engine.Lives(ctx, node, g.Structure)
 	if err != nil || !isLater(found, g.Incarnation) {
 		return false, err
 	}
-	return true, s.cfg.Engine.Supersede(ctx, g, found)
+	return true, sw.cfg.Engine.Supersede(ctx, g, found)
 }
 
 // isLater reports whether a life of a structure is of the same birth as another one,

@@ -99,7 +99,7 @@ func TestNoLookAtWhatAllHaveRebuilt(t *testing.T) {
 		}
 		defer e.close()
 		defer s.Close()
-		s.yieldToRebuilt()
+		s.sweeper.yieldToRebuilt()
 		if n := d.looks.Load(); n != 0 {
 			t.Errorf("it looked %d times", n)
 		}

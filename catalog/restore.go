@@ -48,10 +48,10 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 	defer cancel()
 	genesis, structure := replica.Genesis, replica.Genesis.Group.Structure
 	// This index is a valid basis, because nobody can abandon the token before Prepare.
-	now, err := s.command(ctx, barrierCommand{structure})
+	now, err := s.client.command(ctx, barrierCommand{structure})
 	rec := now.Record
 	if err == nil && !rec.Lives() {
-		rec, err = s.orUnrecorded(ctx, structure, rec)
+		rec, err = s.client.orUnrecorded(ctx, structure, rec)
 	}
 	if err != nil {
 		return err
@@ -59,15 +59,15 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 	if rec.Lives() {
 		return &ExistsError{Record: rec}
 	}
-	s.holdToken(genesis.Token)
-	defer s.forgetToken(genesis.Token)
+	s.creator.holdToken(genesis.Token)
+	defer s.creator.forgetToken(genesis.Token)
 	if err := replica.Outlast(rec.Leases); err != nil {
 		return err
 	}
 	if err := replica.Prepare(); err != nil {
 		return err
 	}
-	res, err := s.command(ctx, createCommand{
+	res, err := s.client.command(ctx, createCommand{
 		structure: structure, token: genesis.Token, members: genesis.Members, options: replica.Info.Options,
 		basis: now.Index, strict: true, after: rec.Incarnation.Birth,
 	})
@@ -75,11 +75,11 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 		return fmt.Errorf("%w: %w", raftgroup.ErrOutcomeUnknown, err) // the sweeper starts or removes the replica
 	}
 	if res.Outcome == Created {
-		s.startAll(ctx, genesis, res.Record.Incarnation)
+		s.creator.startAll(ctx, genesis, res.Record.Incarnation)
 		s.cfg.Engine.PassOver(structure, res.Record.Ends)
 		return nil
 	}
-	s.discardAll(genesis)
+	s.creator.discardAll(genesis)
 	switch res.Outcome {
 	case Exists:
 		return &ExistsError{Record: res.Record}
@@ -93,7 +93,7 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 func (s *Service) Locate(ctx context.Context, structure id.Structure) (Record, error) {
 	rec, err := s.Record(ctx, structure)
 	if err == nil && !rec.Lives() {
-		rec, err = s.orUnrecorded(ctx, structure, rec)
+		rec, err = s.client.orUnrecorded(ctx, structure, rec)
 	}
 	if err != nil {
 		return Record{}, err

@@ -92,58 +92,62 @@ func (s *Service) serve(ctx context.Context, from id.Node, method uint16, reques
 	}
 	switch method {
 	case methodPrepare:
-		return s.servePrepare(ctx, request)
+		return decoded(request, func(m *catalogpb.PrepareRequest) (protoMessage, error) { return s.servePrepare(ctx, m) })
 	case methodStart:
-		return s.serveStart(ctx, from, request)
+		return decoded(request, func(m *catalogpb.StartRequest) (protoMessage, error) { return s.serveStart(ctx, from, m) })
 	case methodDiscard:
-		return s.serveDiscard(ctx, request)
+		return decoded(request, func(m *catalogpb.DiscardRequest) (protoMessage, error) { return s.serveDiscard(ctx, m) })
 	case methodCommand:
-		return s.serveCommand(ctx, request, 1)
+		return decoded(request, func(m *catalogpb.Command) (protoMessage, error) { return s.serveCommand(ctx, m, 1) })
 	case methodCommand2:
-		return s.serveCommand(ctx, request, 2)
+		return decoded(request, func(m *catalogpb.Command) (protoMessage, error) { return s.serveCommand(ctx, m, 2) })
 	case methodList:
-		return s.serveList(request)
+		return decoded(request, func(m *catalogpb.ListRequest) (protoMessage, error) { return s.follower.listHere(m) })
 	case methodLookup:
-		return s.serveLookup(request)
+		return decoded(request, s.serveLookup)
 	}
 	return nil, fmt.Errorf("%w: method %d", ErrNewerFormat, method)
 }
 
-func (s *Service) servePrepare(ctx context.Context, request []byte) (protoMessage, error) {
-	var m catalogpb.PrepareRequest
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
+// decoded decodes a request for its handler.
+func decoded[M any, P interface {
+	*M
+	protoMessage
+}](request []byte, handle func(P) (protoMessage, error)) (protoMessage, error) {
+	m := P(new(M))
+	if err := unmarshal(callMagic, callVersion, request, m); err != nil {
 		return nil, err
 	}
+	return handle(m)
+}
+
+func (s *Service) servePrepare(ctx context.Context, m *catalogpb.PrepareRequest) (protoMessage, error) {
 	genesis, err := decodeGenesis(m.Genesis)
 	if err != nil {
 		return nil, err
 	}
-	return &catalogpb.Empty{}, s.prepareWithin(ctx, genesis)
+	return &catalogpb.Empty{}, s.creator.prepareWithin(ctx, genesis)
 }
 
 // prepareHere makes this node's replica of a birth, if it is one of its nodes.
-func (s *Service) prepareHere(genesis raftgroup.Genesis) error {
+func (cr *creator) prepareHere(genesis raftgroup.Genesis) error {
 	named := false
 	for _, n := range genesis.Members {
-		named = named || n == s.cfg.Node
+		named = named || n == cr.cfg.Node
 	}
 	if !named {
-		return fmt.Errorf("%w: node %s is none of the first members of structure %s", ErrInvalid, s.cfg.Node, genesis.Group.Structure)
+		return fmt.Errorf("%w: node %s is none of the first members of structure %s", ErrInvalid, cr.cfg.Node, genesis.Group.Structure)
 	}
-	defer s.preparing.Add(-1)
-	if n := int(s.preparing.Add(1)) + s.cfg.Engine.NumPrepared(); n > s.cfg.MaxPrepared {
+	defer cr.preparing.Add(-1)
+	if n := int(cr.preparing.Add(1)) + cr.cfg.Engine.NumPrepared(); n > cr.cfg.MaxPrepared {
 		return fmt.Errorf("%w: %d prepared replicas", ErrBusy, n)
 	}
-	return s.cfg.Engine.Prepare(genesis)
+	return cr.cfg.Engine.Prepare(genesis)
 }
 
 // serveStart starts what was prepared here, and only that: a node that lost its
 // directory, or whose replica was moved away since, does not make it anew.
-func (s *Service) serveStart(ctx context.Context, from id.Node, request []byte) (protoMessage, error) {
-	var m catalogpb.StartRequest
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
-		return nil, err
-	}
+func (s *Service) serveStart(ctx context.Context, from id.Node, m *catalogpb.StartRequest) (protoMessage, error) {
 	token, err := decodeToken(m.Token)
 	if err != nil {
 		return nil, err
@@ -166,11 +170,7 @@ func (s *Service) serveStart(ctx context.Context, from id.Node, request []byte) 
 	return &catalogpb.Empty{}, s.cfg.Engine.StartPrepared(ctx, token, id.Incarnation{Birth: m.Birth, Recovery: m.Recovery})
 }
 
-func (s *Service) serveDiscard(ctx context.Context, request []byte) (protoMessage, error) {
-	var m catalogpb.DiscardRequest
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
-		return nil, err
-	}
+func (s *Service) serveDiscard(ctx context.Context, m *catalogpb.DiscardRequest) (protoMessage, error) {
 	token, err := decodeToken(m.Token)
 	if err != nil {
 		return nil, err
@@ -178,32 +178,24 @@ func (s *Service) serveDiscard(ctx context.Context, request []byte) (protoMessag
 	return &catalogpb.Empty{}, s.cfg.Engine.DiscardPrepared(ctx, token)
 }
 
-func (s *Service) serveCommand(ctx context.Context, request []byte, version byte) (protoMessage, error) {
-	var m catalogpb.Command
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
-		return nil, err
-	}
-	c, err := fromProto(&m, version)
+func (s *Service) serveCommand(ctx context.Context, m *catalogpb.Command, version byte) (protoMessage, error) {
+	c, err := fromProto(m, version)
 	if err != nil {
 		return nil, err
 	}
-	res, err := s.commit(ctx, c)
+	res, err := s.follower.commit(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	return encodeResult(res), nil
 }
 
-func (s *Service) serveLookup(request []byte) (protoMessage, error) {
-	var m catalogpb.LookupRequest
-	if err := unmarshal(callMagic, callVersion, request, &m); err != nil {
-		return nil, err
-	}
+func (s *Service) serveLookup(m *catalogpb.LookupRequest) (protoMessage, error) {
 	structure, err := decodeStructure(m.Structure)
 	if err != nil {
 		return nil, err
 	}
-	rec, index, err := s.localRecord(structure)
+	rec, index, err := s.follower.localRecord(structure)
 	if err != nil {
 		return nil, err
 	}
@@ -215,12 +207,12 @@ func (s *Service) serveLookup(request []byte) (protoMessage, error) {
 }
 
 // call asks another node's service once, and opens the envelope of its answer.
-func (s *Service) call(ctx context.Context, node id.Node, method uint16, request, response protoMessage) error {
+func (e *env) call(ctx context.Context, node id.Node, method uint16, request, response protoMessage) error {
 	data, err := marshal(callMagic, callVersion, request)
 	if err != nil {
 		return fmt.Errorf("encode call: %w", err)
 	}
-	if data, err = s.cfg.Network.Call(ctx, node, method, data); err != nil {
+	if data, err = e.cfg.Network.Call(ctx, node, method, data); err != nil {
 		return err
 	}
 	var a catalogpb.Answer

@@ -1,13 +1,13 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -47,18 +47,10 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.CallTimeout == 0 {
-		c.CallTimeout = 3 * time.Second
-	}
-	if c.Patience == 0 {
-		c.Patience = 10 * time.Second
-	}
-	if c.MaxRequests == 0 {
-		c.MaxRequests = 1024
-	}
-	if c.MaxPrepared == 0 {
-		c.MaxPrepared = 4096
-	}
+	c.CallTimeout = cmp.Or(c.CallTimeout, 3*time.Second)
+	c.Patience = cmp.Or(c.Patience, 10*time.Second)
+	c.MaxRequests = cmp.Or(c.MaxRequests, 1024)
+	c.MaxPrepared = cmp.Or(c.MaxPrepared, 4096)
 	return c
 }
 
@@ -79,53 +71,30 @@ func (c Config) check() error {
 // births, and settles what births of others have left behind. All methods are
 // safe for concurrent use.
 type Service struct {
-	cfg Config
-	log *slog.Logger
+	env
+
+	// Each part uses only those above it.
+	follower follower
+	client   client
+	creator  creator
+	sweeper  sweeper
+
+	served chan struct{} // one for each request of another node
+}
+
+// env is what all parts of a Service share: its configuration, its tasks and its lifetime.
+type env struct {
+	cfg   Config
+	log   *slog.Logger
+	tasks raftgroup.Tasks
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	tasks     raftgroup.Tasks
-	slots     semaphore     // for requests to holders
-	births    semaphore     // for births
-	preparing atomic.Int64  // replicas that are being made: more than one may wait for a disk
-	served    chan struct{} // one for each request of another node
-	more      chan struct{} // cap 1: there is something in outbox
-
-	unhosted   unhostedGroups
-	duplicates duplicateGroups
-
-	randMu sync.Mutex // guards cfg.Random
-
-	mu        sync.Mutex
-	closed    bool
-	machine   *Machine
-	followErr error                        // why this node does not follow the log at present
-	waiting   map[Nonce]*waiter            // one for each command under way
-	outbox    []outgoing                   // those of them that the subscription has not taken yet
-	active    map[raftgroup.Token]struct{} // births of this process that are under way
-	turn      uint                         // next holder to ask
-}
-
-// waiter is a request that waits for its command.
-type waiter struct {
-	done   chan struct{} // closed when the rest is set
-	result Result
-	err    error
-}
-
-// answer lets the request go on. Who answers has taken it out of waiting
-// before, so that nobody else does.
-func (w *waiter) answer(r Result, err error) {
-	w.result, w.err = r, err
-	close(w.done)
-}
-
-// outgoing is a command that is to be proposed.
-type outgoing struct {
-	nonce Nonce
-	data  []byte
+	randMu  sync.Mutex // guards cfg.Random
+	closeMu sync.Mutex // guards closed
+	closed  bool
 }
 
 // maxBirths bounds the births that a node carries out at the same time: each
@@ -139,13 +108,13 @@ func New(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	sub, err := s.subscribe()
+	sub, err := s.follower.subscribe()
 	if err != nil {
 		s.cancel()
 		return nil, err
 	}
-	s.wg.Go(func() { s.run(sub) })
-	s.tasks.Go(s.sweepLoop)
+	s.wg.Go(func() { s.follower.run(sub) })
+	s.tasks.Go(s.sweeper.sweepLoop)
 	return s, nil
 }
 
@@ -153,18 +122,21 @@ func build(cfg Config) (*Service, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
+	return assemble(cfg), nil
+}
+
+func assemble(cfg Config) *Service {
 	cfg = cfg.withDefaults()
-	s := &Service{
-		cfg: cfg, log: cfg.Logger.With("service", "catalog"), tasks: cfg.Tasks,
-		slots: semaphore{free: cfg.MaxRequests}, births: semaphore{free: maxBirths},
-		served: make(chan struct{}, MaxServed), more: make(chan struct{}, 1),
-		machine: NewMachine(), waiting: make(map[Nonce]*waiter), active: make(map[raftgroup.Token]struct{}),
-	}
+	s := &Service{env: env{cfg: cfg, log: cfg.Logger.With("service", "catalog"), tasks: cfg.Tasks}, served: make(chan struct{}, MaxServed)}
+	s.follower = follower{env: &s.env, more: make(chan struct{}, 1), machine: NewMachine(), waiting: make(map[Nonce]*waiter)}
+	s.client = client{env: &s.env, follower: &s.follower, slots: semaphore{free: cfg.MaxRequests}}
+	s.creator = creator{env: &s.env, client: &s.client, births: semaphore{free: maxBirths}}
+	s.sweeper = sweeper{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator}
 	if s.tasks == nil {
 		s.tasks = raftgroup.GoTasks{WaitGroup: &s.wg}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	return s, nil
+	return s
 }
 
 // Close ends the service and waits for its goroutines. Requests that wait end
@@ -172,9 +144,9 @@ func build(cfg Config) (*Service, error) {
 // take part. The propose channel is closed; what the subscription still has to
 // do ends with the host, which is to be closed afterwards.
 func (s *Service) Close() error {
-	s.mu.Lock()
+	s.closeMu.Lock()
 	s.closed = true
-	s.mu.Unlock()
+	s.closeMu.Unlock()
 	s.cancel()
 	s.wg.Wait()
 	return nil
@@ -201,45 +173,45 @@ func foundingGenesis(node id.Node) raftgroup.Genesis {
 }
 
 // spawn runs f as a task that Close waits for; not after Close.
-func (s *Service) spawn(f func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
+func (e *env) spawn(f func()) bool {
+	e.closeMu.Lock()
+	defer e.closeMu.Unlock()
+	if e.closed {
 		return false
 	}
-	s.tasks.Go(f)
+	e.tasks.Go(f)
 	return true
 }
 
 // within bounds a caller's context by the service's life.
-func (s *Service) within(ctx context.Context) (context.Context, context.CancelFunc) {
+func (e *env) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(s.ctx, cancel)
+	stop := context.AfterFunc(e.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
 // pause waits; false if ctx ended first.
-func (s *Service) pause(ctx context.Context, d time.Duration) bool {
-	wait, cancel := s.tasks.Within(ctx, d)
+func (e *env) pause(ctx context.Context, d time.Duration) bool {
+	wait, cancel := e.tasks.Within(ctx, d)
 	defer cancel()
-	_ = s.tasks.Await(wait, nil) // ends with the time, or with ctx
+	_ = e.tasks.Await(wait, nil) // ends with the time, or with ctx
 	return ctx.Err() == nil
 }
 
 // random fills b.
-func (s *Service) random(b []byte) error {
-	s.randMu.Lock()
-	defer s.randMu.Unlock()
-	if _, err := io.ReadFull(s.cfg.Random, b); err != nil {
+func (e *env) random(b []byte) error {
+	e.randMu.Lock()
+	defer e.randMu.Unlock()
+	if _, err := io.ReadFull(e.cfg.Random, b); err != nil {
 		return fmt.Errorf("randomness: %w", err)
 	}
 	return nil
 }
 
 // jitter returns a random part of d, at least half.
-func (s *Service) jitter(d time.Duration) time.Duration {
+func (e *env) jitter(d time.Duration) time.Duration {
 	var b [1]byte
-	if s.random(b[:]) != nil {
+	if e.random(b[:]) != nil {
 		return d
 	}
 	return d/2 + d/2*time.Duration(b[0])/255

@@ -243,7 +243,7 @@ func TestSweep(t *testing.T) {
 			})
 		}
 		commit := func(c command) Result {
-			res, err := s.command(t.Context(), c)
+			res, err := s.client.command(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -260,9 +260,7 @@ func TestSweep(t *testing.T) {
 		commit(updateCommand{structure: structure(4), incarnation: id.Incarnation{Birth: 3, Recovery: 1}, members: mine})
 		leave(4, 5, mine) // was rebuilt since
 		leave(5, 6, mine) // of a birth of this very process
-		s.mu.Lock()
-		s.active[token(6)] = struct{}{}
-		s.mu.Unlock()
+		s.creator.holdToken(token(6))
 		time.Sleep(s.cfg.Patience) // virtual
 		if n := len(e.Prepared()); n != 6 {
 			t.Fatalf("%d replicas left within the patience", n)

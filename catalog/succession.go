@@ -23,17 +23,17 @@ type leaseReporter interface {
 }
 
 // endGroup commits the end of a record's group, and returns the longest TTL of its sessions.
-func (s *Service) endGroup(ctx context.Context, rec Record) (time.Duration, error) {
-	if e, ok := s.cfg.Engine.(leaseReporter); ok {
+func (e *env) endGroup(ctx context.Context, rec Record) (time.Duration, error) {
+	if e, ok := e.cfg.Engine.(leaseReporter); ok {
 		return e.EndGroupLeases(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
 	}
-	return 0, s.cfg.Engine.EndGroup(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
+	return 0, e.cfg.Engine.EndGroup(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
 }
 
 // endedLeases describes the sessions of a group that has just ended. It is nil if none had a TTL.
-func (s *Service) endedLeases(ttl time.Duration) *raftgroup.Leases {
+func (e *env) endedLeases(ttl time.Duration) *raftgroup.Leases {
 	if ttl == 0 {
 		return nil
 	}
-	return &raftgroup.Leases{Ended: s.cfg.Clock.Now(), TTL: ttl}
+	return &raftgroup.Leases{Ended: e.cfg.Clock.Now(), TTL: ttl}
 }

@@ -32,26 +32,36 @@ const (
 	perSweep = 32
 )
 
+// sweeper periodically reconciles the replicas on this node with the catalog.
+type sweeper struct {
+	*env
+	follower   *follower
+	client     *client
+	creator    *creator
+	unhosted   unhostedGroups
+	duplicates duplicateGroups
+}
+
 // sweepLoop finds out, every now and then, about replicas here whose fate others have
 // decided: those of groups that were rebuilt elsewhere, those that were prepared for a
 // birth and left alone, and those of structures that were deleted.
-func (s *Service) sweepLoop() {
+func (sw *sweeper) sweepLoop() {
 	seen, groups := make(map[raftgroup.Token]time.Time), newSweepState()
-	often := max(s.cfg.Patience/sweepsPerPatience, time.Millisecond)
-	for wait := often; s.pause(s.ctx, wait); {
-		s.yieldToRebuilt()
-		s.startDeferred()
-		err := s.sweepPrepared(seen)
+	often := max(sw.cfg.Patience/sweepsPerPatience, time.Millisecond)
+	for wait := often; sw.pause(sw.ctx, wait); {
+		sw.yieldToRebuilt()
+		sw.startDeferred()
+		err := sw.sweepPrepared(seen)
 		if err == nil {
-			err = s.sweepGroups(groups)
+			err = sw.sweepGroups(groups)
 		}
 		if err == nil {
 			wait = often
 			continue
 		}
-		wait = min(2*wait, max(s.cfg.Patience, often))
-		if s.ctx.Err() == nil {
-			s.log.Warn("what is prepared, and what may be deleted, is left: the catalog does not answer", "prepared", len(seen), "error", err)
+		wait = min(2*wait, max(sw.cfg.Patience, often))
+		if sw.ctx.Err() == nil {
+			sw.log.Warn("what is prepared, and what may be deleted, is left: the catalog does not answer", "prepared", len(seen), "error", err)
 		}
 	}
 }
@@ -62,9 +72,9 @@ func (s *Service) sweepLoop() {
 // down for a while gives the creator time. One that cannot be settled, as on a disk that
 // has failed, has its next turn after as long. The error is that of a catalog which does
 // not answer: then the rest has to wait too.
-func (s *Service) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
-	now := s.cfg.Clock.Now()
-	prepared := s.cfg.Engine.Prepared()
+func (sw *sweeper) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
+	now := sw.cfg.Clock.Now()
+	prepared := sw.cfg.Engine.Prepared()
 	present := make(map[raftgroup.Token]bool, len(prepared))
 	for _, p := range prepared {
 		present[p.Genesis.Token] = true
@@ -77,14 +87,14 @@ func (s *Service) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
 			seen[p.Genesis.Token] = now
 			continue
 		}
-		if now.Sub(since) < s.cfg.Patience || s.busyWith(p.Genesis.Token) {
+		if now.Sub(since) < sw.cfg.Patience || sw.creator.busyWith(p.Genesis.Token) {
 			continue
 		}
 		seen[p.Genesis.Token] = now
 		due = append(due, p.Genesis)
 	}
 	for some := range slices.Chunk(due, settledAtOnce) {
-		if err := s.settleAll(some); err != nil {
+		if err := sw.settleAll(some); err != nil {
 			return err
 		}
 	}
@@ -93,53 +103,51 @@ func (s *Service) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
 
 // settleAll settles some at the same time. The error is that of a catalog which
 // does not answer.
-func (s *Service) settleAll(some []raftgroup.Genesis) error {
+func (sw *sweeper) settleAll(some []raftgroup.Genesis) error {
 	errs := make([]error, len(some))
-	s.atOnce(len(some), func(i int) { errs[i] = s.settle(some[i]) })
+	sw.atOnce(len(some), func(i int) { errs[i] = sw.settle(some[i]) })
 	for i, err := range errs {
 		switch {
 		case errors.Is(err, ErrCatalogUnavailable), errors.Is(err, ErrClosed):
 			return err
 		case err != nil:
-			s.log.Error("prepared replica not settled", "structure", some[i].Group.Structure.String(), "error", err)
+			sw.log.Error("prepared replica not settled", "structure", some[i].Group.Structure.String(), "error", err)
 		}
 	}
 	return nil
 }
 
 // busyWith reports whether a birth of this process is under way with a token.
-func (s *Service) busyWith(t raftgroup.Token) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, ok := s.active[t]
+func (cr *creator) busyWith(t raftgroup.Token) bool {
+	_, ok := cr.active.Load(t)
 	return ok
 }
 
 // settle has the catalog decide about a prepared replica: a token that has a
 // record has won, any other is abandoned, and can never win from then on.
-func (s *Service) settle(genesis raftgroup.Genesis) error {
+func (sw *sweeper) settle(genesis raftgroup.Genesis) error {
 	structure := genesis.Group.Structure
-	ctx, cancel := s.tasks.Within(s.ctx, 2*s.cfg.CallTimeout)
+	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
-	res, err := s.command(ctx, abandonCommand{structure: structure, token: genesis.Token})
+	res, err := sw.client.command(ctx, abandonCommand{structure: structure, token: genesis.Token})
 	if err != nil {
 		return err
 	}
-	log := s.log.With("structure", structure.String(), "outcome", res.Outcome.String())
+	log := sw.log.With("structure", structure.String(), "outcome", res.Outcome.String())
 	switch {
 	case res.Outcome == Created && !maps.Equal(res.Record.Members, genesis.Members):
 		// Never started, so removing it is safe; starting it would not be.
 		log.Error("prepared replica disagrees with its record about the first members; it is removed")
-		return s.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
+		return sw.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
 	case res.Outcome == Created && res.Record.Incarnation.Recovery > 0:
 		log.Info("prepared replica is of a group that was rebuilt since; it is removed")
-		return s.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
+		return sw.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
 	case res.Outcome == Created:
 		log.Info("starting a prepared replica whose creator did not", "birth", res.Record.Incarnation.Birth)
-		return s.cfg.Engine.StartPrepared(ctx, genesis.Token, res.Record.Incarnation)
+		return sw.cfg.Engine.StartPrepared(ctx, genesis.Token, res.Record.Incarnation)
 	case res.Outcome == Abandoned:
 		log.Info("removing a prepared replica whose birth came to nothing")
-		return s.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
+		return sw.cfg.Engine.DiscardPrepared(ctx, genesis.Token)
 	}
 	return fmt.Errorf("%w: abandon came to %s", ErrInvalid, res.Outcome)
 }
@@ -174,25 +182,25 @@ func newSweepState() *sweepState {
 // describes to it what is led here. The error is that of a catalog which does not answer.
 // It may look at ten thousand replicas that do nothing, every second: so it allocates
 // nothing for one that is as it should be, and does not even look while there are no news.
-func (s *Service) sweepGroups(st *sweepState) error {
-	now, news := s.cfg.Clock.Now(), s.cfg.Engine.News() // before the statuses, which may have more
+func (sw *sweeper) sweepGroups(st *sweepState) error {
+	now, news := sw.cfg.Clock.Now(), sw.cfg.Engine.News() // before the statuses, which may have more
 	// The catalog's own subscription waits on every node without a replica of it; and it has no record.
-	waiting := slices.DeleteFunc(s.cfg.Engine.Waiting(), func(w id.Structure) bool { return w == ID })
-	aside := slices.DeleteFunc(s.cfg.Engine.SetAside(), func(g id.Group) bool { return g.Structure == ID })
+	waiting := slices.DeleteFunc(sw.cfg.Engine.Waiting(), func(w id.Structure) bool { return w == ID })
+	aside := slices.DeleteFunc(sw.cfg.Engine.SetAside(), func(g id.Group) bool { return g.Structure == ID })
 	quiet := len(waiting)+len(aside) == 0
 	if st.doubted.IsZero() {
 		st.doubted = now // there is nothing to doubt yet
 	}
-	if st.budget > 0 && now.Sub(st.doubted) >= doubtEvery*s.cfg.Patience { // else the last round still goes on
+	if st.budget > 0 && now.Sub(st.doubted) >= doubtEvery*sw.cfg.Patience { // else the last round still goes on
 		clear(st.described)
 		st.doubted, st.settled = now, false
 	}
-	if quiet && st.settled && st.news == news && !s.catalogReborn(st) {
+	if quiet && st.settled && st.news == news && !sw.catalogReborn(st) {
 		return nil
 	}
 	st.budget, st.news, st.settled = perSweep, news, quiet
-	err := s.lookAtAll(st, now, waiting, aside)
-	s.duplicates.retain(st.refused)
+	err := sw.lookAtAll(st, now, waiting, aside)
+	sw.duplicates.retain(st.refused)
 	if err != nil || st.pending() {
 		st.settled = false
 	}
@@ -204,8 +212,8 @@ func (st *sweepState) pending() bool {
 	return len(st.ended)+len(st.alone)+len(st.waiting)+len(st.refused) > 0
 }
 
-func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structure, aside []id.Group) error {
-	groups := s.cfg.Engine.Statuses()
+func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structure, aside []id.Group) error {
+	groups := sw.cfg.Engine.Statuses()
 	st.forget(groups)
 	var catalog id.Incarnation // of the replica of the catalog here
 	var alone []id.Group       // nobody leads them, as far as is known here
@@ -231,31 +239,31 @@ func (s *Service) lookAtAll(st *sweepState, now time.Time, waiting []id.Structur
 		clear(st.described) // that replica may have confirmed groups whose deletion it had missed
 	}
 	st.outdated = outdated
-	if err := s.finishDeletions(st, ended, now); err != nil {
+	if err := sw.finishDeletions(st, ended, now); err != nil {
 		return err
 	}
 	aside = slices.DeleteFunc(aside, func(g id.Group) bool { return led[g] }) // it has another replica here, which does well
-	leaderless := due(st.alone, append(alone, aside...), now, s.cfg.Patience)
-	if err := checkAll(s, leaderless, s.checkLeaderless, structureOf); err != nil {
+	leaderless := due(st.alone, append(alone, aside...), now, sw.cfg.Patience)
+	if err := checkAll(sw, leaderless, sw.checkLeaderless, structureOf); err != nil {
 		return err
 	}
-	awaited := due(st.waiting, waiting, now, s.cfg.Patience)
-	if err := checkAll(s, awaited, s.checkAwaited, func(w id.Structure) id.Structure { return w }); err != nil {
+	awaited := due(st.waiting, waiting, now, sw.cfg.Patience)
+	if err := checkAll(sw, awaited, sw.checkAwaited, func(w id.Structure) id.Structure { return w }); err != nil {
 		return err
 	}
-	return s.describeAll(st, groups, catalog)
+	return sw.describeAll(st, groups, catalog)
 }
 
 func structureOf(g id.Group) id.Structure { return g.Structure }
 
 // checkAll checks a chunk at the same time, so that they share syncs, and the next one if any was deleted: such
 // questions are not asked again. The error is that of a catalog which does not answer.
-func checkAll[K any](s *Service, chunks iter.Seq[[]K], check func(K) (deleted bool, err error), about func(K) id.Structure) error {
+func checkAll[K any](sw *sweeper, chunks iter.Seq[[]K], check func(K) (deleted bool, err error), about func(K) id.Structure) error {
 	for some := range chunks {
 		deleted, errs := make([]bool, len(some)), make([]error, len(some))
-		s.atOnce(len(some), func(i int) { deleted[i], errs[i] = check(some[i]) })
+		sw.atOnce(len(some), func(i int) { deleted[i], errs[i] = check(some[i]) })
 		for i, err := range errs {
-			if err := s.sweepError(err, about(some[i])); err != nil {
+			if err := sw.sweepError(err, about(some[i])); err != nil {
 				return err
 			}
 		}
@@ -313,13 +321,13 @@ func (st *sweepState) forget(groups iter.Seq[*raftgroup.GroupStatus]) {
 }
 
 // sweepError passes on only the error that ends a sweep.
-func (s *Service) sweepError(err error, about id.Structure) error {
+func (e *env) sweepError(err error, about id.Structure) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrCatalogUnavailable), errors.Is(err, ErrClosed):
 		return err
 	}
-	s.log.Error("replica of a structure that may be deleted is left for now", "structure", about.String(), "error", err)
+	e.log.Error("replica of a structure that may be deleted is left for now", "structure", about.String(), "error", err)
 	return nil
 }

@@ -75,7 +75,7 @@ func TestSweepOnAFailedDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		_, index, err := s.localRecord(rec.Structure)
+		_, index, err := s.follower.localRecord(rec.Structure)
 		if commits := index - rec.Incarnation.Birth; err != nil || commits == 0 || commits > 6 {
 			t.Errorf("%d commits within a minute, %v", commits, err)
 		}
@@ -139,11 +139,11 @@ func TestFailedRemovalIsNotDone(t *testing.T) {
 		mustCommit(t, holder, deleteCommand{structure: g.Structure, birth: g.Incarnation.Birth})
 		failed := errors.New("the disk has failed")
 		e.set(func() { e.refusal = failed })
-		if deleted, err := s.checkLeaderless(g); deleted || !errors.Is(err, failed) {
+		if deleted, err := s.sweeper.checkLeaderless(g); deleted || !errors.Is(err, failed) {
 			t.Errorf("on a failed disk: deleted %t, %v", deleted, err)
 		}
 		e.set(func() { e.refusal = nil })
-		if deleted, err := s.checkLeaderless(g); !deleted || err != nil || !slices.Equal(e.removed, []id.Group{g}) {
+		if deleted, err := s.sweeper.checkLeaderless(g); !deleted || err != nil || !slices.Equal(e.removed, []id.Group{g}) {
 			t.Errorf("on a disk that is well again: deleted %t, %v, removed %v", deleted, err, e.removed)
 		}
 	})

@@ -62,7 +62,7 @@ func idleService(n int) (*Service, *idleEngine, *idleDirectory, *sweepState) {
 			st.described[g.Group.Structure] = &knownDescription{description: description{life: g.Group.Incarnation, voters: g.Voters, options: g.Options}}
 		}
 	}
-	return &Service{cfg: Config{Engine: e, Directory: d, Clock: wallClock{}, Patience: 10 * time.Second}}, e, d, st
+	return assemble(Config{Engine: e, Directory: d, Clock: wallClock{}, Patience: 10 * time.Second}), e, d, st
 }
 
 // TestSweepLooksAtNews: replicas are looked at when some are others than before, and
@@ -73,7 +73,7 @@ func TestSweepLooksAtNews(t *testing.T) {
 	looks := func(when string, want bool) {
 		t.Helper()
 		before := e.looks
-		if err := s.sweepGroups(st); err != nil {
+		if err := s.sweeper.sweepGroups(st); err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
 		if got := e.looks > before; got != want {
@@ -167,11 +167,11 @@ func TestSweepRationsQuestions(t *testing.T) {
 		sweep := func(who string, s *Service, st *sweepState, told int, commits uint64) {
 			t.Helper()
 			st.budget = perSweep
-			before := holder.machine.Index()
-			if err := s.describeAll(st, slices.Values(groups), id.Incarnation{}); err != nil {
+			before := holder.follower.machine.Index()
+			if err := s.sweeper.describeAll(st, slices.Values(groups), id.Incarnation{}); err != nil {
 				t.Fatal(err)
 			}
-			if n, c := len(st.described), holder.machine.Index()-before; n != told || c != commits {
+			if n, c := len(st.described), holder.follower.machine.Index()-before; n != told || c != commits {
 				t.Errorf("%s: the catalog knows of %d groups, after %d commits; want %d and %d", who, n, c, told, commits)
 			}
 		}
@@ -202,7 +202,7 @@ func BenchmarkSweepIdle(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				e.news += news
-				if err := s.sweepGroups(st); err != nil {
+				if err := s.sweeper.sweepGroups(st); err != nil {
 					b.Fatal(err)
 				}
 			}
