@@ -18,6 +18,7 @@ func TestMain(m *testing.M) {
 		queueWorkload.service(),
 		tenantWorkload.service(),
 		jobsWorkload.service(),
+		readBeforeRetryWorkload.service(),
 		valueWorkload.service(),
 	)
 	if !child {
