@@ -98,21 +98,85 @@ func TestOutvotedCopyStaysOutvotedInItsNextSession(t *testing.T) {
 	})
 }
 
-func TestTiedCopiesKeepTheLog(t *testing.T) {
+// tie returns a right and a wrong copy on different nodes, once they are reported as tied.
+func (c virtualCluster) tie(t *testing.T, opts ...SubscribeOption) (nodes [2]int, subs [2]*Subscription) {
+	wrong := &digestList{}
+	nodes[1] = c.leader()
+	nodes[0] = (nodes[1] + 1) % 3
+	subs[1], subs[0] = c.subscribe(nodes[1], wrong, opts...), c.subscribe(nodes[0], &digestList{}, opts...)
+	wrong.add(Commit{}, "wrong")
+	c.propose(subs[1], "a", "b")
+	c.Wait(time.Minute, "quiescence", func() bool { return c.status(nodes[1]).Quiet })
+	if st := c.status(nodes[1]); st.Snapshot.Index != 0 || st.Divergence == nil || len(st.Divergence.Tied) != 2 || len(subs[0].Errors()) != 1 {
+		t.Fatalf("snapshot %v, report %v, %d errors", st.Snapshot, st.Divergence, len(subs[0].Errors()))
+	}
+	return nodes, subs
+}
+
+// Whichever copy is repaired first, and however it leaves, the one that remains does not win by default.
+func TestTieIsRepairedFromTheLog(t *testing.T) {
+	for name, test := range map[string]struct {
+		first int
+		crash bool
+	}{"right first": {0, false}, "wrong first": {1, false}, "right crashes": {0, true}} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+				nodes, subs := c.tie(t)
+				away, stays := nodes[test.first], nodes[1-test.first]
+				if test.crash {
+					c.Nodes[away].Crash(1)
+				} else {
+					c.expect(subs[test.first].Unsubscribe(c.ctx()), nil)
+				}
+				c.propose(subs[1-test.first], "c", "d")
+				time.Sleep(40 * time.Second)
+				if st := c.status(stays); st.Snapshot.Index != 0 || st.Divergence == nil {
+					t.Fatalf("with one copy left: snapshot %v, report %v", st.Snapshot, st.Divergence)
+				}
+				if test.crash {
+					c.Nodes[away].Start()
+				}
+				c.subscribe(away, &digestList{})
+				c.awaitSnapshot(stays, 4)
+				c.expectFresh(t, stays, "a", "b", "c", "d")
+				if test.first == 0 {
+					c.expect(c.awaitDivergence(subs[1], stays), ErrDiverged)
+				} else {
+					c.Wait(time.Minute, "the report to clear", func() bool { return c.status(stays).Divergence == nil })
+				}
+			})
+		})
+	}
+}
+
+func TestTiedCopyIsNotTrustedInItsNextSession(t *testing.T) {
+	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
+		nodes, subs := c.tie(t, WithSessionTTL(time.Second))
+		c.expect(subs[0].Unsubscribe(c.ctx()), nil)
+		c.expect(c.Nodes[nodes[1]].Host.ExpireSessions(c.ctx()), nil)
+		c.propose(subs[1], "c", "d")
+		time.Sleep(time.Minute)
+		c.expectFresh(t, nodes[0], "a", "b", "c", "d")
+	})
+}
+
+// The log cannot decide a tie if the wrong copy's snapshot was adopted, so the copy that is kept replaces it.
+func TestTieOverTheAdoptedSnapshot(t *testing.T) {
 	inVirtualCluster(t, 2, func(t *testing.T, c virtualCluster) {
 		odd, wrong := c.subscribeWrong()
-		right := c.subscribe((odd+1)%3, &digestList{})
+		gate := make(chan struct{})
+		c.subscribe((odd+1)%3, &digestList{gate: gate})
 		c.propose(wrong, "a", "b")
-		time.Sleep(30 * time.Second)
-		if st := c.status(odd); st.Snapshot.Index != 0 || st.Divergence == nil || len(st.Divergence.Tied) != 2 || len(right.Errors()) != 1 {
-			t.Fatalf("snapshot %v, report %v, %d errors", st.Snapshot, st.Divergence, len(right.Errors()))
-		}
-		c.expect(wrong.Unsubscribe(c.ctx()), nil)
 		c.awaitSnapshot(odd, 2)
-		c.expectFresh(t, odd, "a", "b")
-		if e := c.status(odd).Divergence; e != nil {
-			t.Fatal(e)
+		close(gate)
+		time.Sleep(time.Minute)
+		if e := c.status(odd).Divergence; e == nil || len(e.Tied) != 2 || !e.SnapshotDisputed {
+			t.Fatalf("got the report %v", e)
 		}
+		disputed := c.status(odd).Snapshot
+		c.expect(wrong.Unsubscribe(c.ctx()), nil)
+		c.Wait(time.Minute, "another snapshot", func() bool { return c.status(odd).Snapshot != disputed && c.status(odd).Divergence == nil })
+		c.expectFresh(t, odd, "a", "b")
 	})
 }
 

@@ -186,6 +186,7 @@ var ErrDiverged = raftgroup.ErrDiverged
 //   - Agreeing are the other copies that were compared.
 //   - Own says that the subscription which gets the error is outvoted or tied.
 //   - Structure and Index say where they disagreed.
+//   - SnapshotDisputed says that the adopted snapshot came from one of the copies that disagree.
 //
 // See [github.com/copycat-replication/copycat/raftgroup/api.DivergenceError].
 type DivergenceError = raftgroup.DivergenceError

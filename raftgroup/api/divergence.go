@@ -25,6 +25,8 @@ type DivergenceError struct {
 	Tied      []string // these differ from each other, and no digest had the most votes
 	Agreeing  []string // the other copies that were compared
 	Own       bool     // the subscription that gets this error is outvoted or tied
+	// SnapshotDisputed means that the adopted snapshot came from one of the copies that disagree.
+	SnapshotDisputed bool
 }
 
 // Error lists the nodes.
@@ -38,6 +40,9 @@ func (e *DivergenceError) Error() string {
 	list("outvoted", e.Outvoted)
 	list("tied", e.Tied)
 	list("agreeing", e.Agreeing)
+	if e.SnapshotDisputed {
+		text += "; the adopted snapshot is disputed"
+	}
 	return text
 }
 

@@ -7,4 +7,9 @@
 //
 // The votes of an outvoted copy are discounted until it agrees with a winner again. It therefore cannot
 // win while the other copies are away.
+//
+// Neither can a tied copy, since the one that remains may be the wrong one. It produces no snapshots, and
+// votes only after a witness has: a copy that is not a suspect, such as one rebuilt from the log. If the two
+// differ, its vote is discounted. The voter and the leader apply these rules, so the tally is the same at
+// every feature level.
 package divergence

@@ -141,6 +141,23 @@ func (t *Tally) Suspects() map[uint64]Suspect {
 // IsOutvoted reports whether a session's copy is taken to be wrong.
 func (t *Tally) IsOutvoted(session uint64) bool { return t.Suspects()[session].Outvoted }
 
+// IsTied reports whether a session's copy differs from another one, and neither is known to be wrong.
+func (t *Tally) IsTied(session uint64) bool {
+	suspect, ok := t.Suspects()[session]
+	return ok && !suspect.Outvoted
+}
+
+// Witnesses looks at the votes of live copies that are not suspects. It reports whether the round of v has
+// any, and whether one of them agrees with v.
+func (t *Tally) Witnesses(v Vote, live func(session uint64) bool) (found, agreeing bool) {
+	for session, other := range t.round(v.Index).votes {
+		if _, suspect := t.suspects[session]; !suspect && !other.Discounted && live(session) {
+			found, agreeing = true, agreeing || other.Sum == v.Sum
+		}
+	}
+	return found, agreeing
+}
+
 // Agrees reports whether a session has voted in an open round and is no suspect.
 func (t *Tally) Agrees(session uint64) bool {
 	_, suspect := t.Suspects()[session]

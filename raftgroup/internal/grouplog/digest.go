@@ -23,8 +23,30 @@ func (s *State) applyDigest(data []byte, o *Outcome) error {
 	if s.Digests == nil {
 		s.Digests = &divergence.Tally{}
 	}
-	o.Session, o.OK = v.Session, s.Digests.Add(v, func(session uint64) bool { return s.Sessions.Live[session] != nil })
+	o.Session, o.OK = v.Session, s.Digests.Add(v, s.IsLive)
 	return nil
+}
+
+// IsLive reports whether a session has opened and not ended.
+func (s *State) IsLive(session uint64) bool { return s.Sessions.Live[session] != nil }
+
+// IsSnapshotDisputed reports whether late digests contradict the adopted snapshot.
+func (s *State) IsSnapshotDisputed() bool {
+	return s.Digests.Rejects(s.Announced.Ref.Maker, s.Announced.Ref.Index)
+}
+
+// NeedsWitness reports whether a session's copy is tied, and trusted only if another copy confirms it. A copy
+// rebuilt from a disputed snapshot proves nothing, so in that case the last tied copy that remains is trusted.
+func (s *State) NeedsWitness(session uint64) bool {
+	if !s.Digests.IsTied(session) {
+		return false
+	}
+	for rival := range s.Digests.Suspects() {
+		if rival != session && s.IsLive(rival) && s.Digests.IsTied(rival) {
+			return true
+		}
+	}
+	return !s.IsSnapshotDisputed()
 }
 
 // AwaitsDigests reports whether live sessions could still change the result of the round at index.

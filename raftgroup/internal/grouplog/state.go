@@ -303,8 +303,8 @@ const maxLogBehind = 1 << 30
 // maxLogBehind: the next one writes and sends all of the state again, and may hold up its
 // maker for that long.
 func (s *State) SnapshotDue() bool {
-	if s.Digests.Rejects(s.Announced.Ref.Maker, s.Announced.Ref.Index) {
-		return true // late digests contradict it
+	if s.IsSnapshotDisputed() {
+		return true
 	}
 	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes
 	commits := s.Commits - s.Announced.Ref.Commits

@@ -28,16 +28,28 @@ type digestVoter struct {
 	level     levelRequest
 	givenUp   uint64               // digests up to this index are not proposed: the group has older nodes
 	outvoted  bool                 // outlives the session
+	tied      bool                 // likewise
 	reported  *api.DivergenceError // nil: all copies agree
 }
 
-// pending returns the digests that the log still accepts.
+// pending returns the digests that are to be proposed.
 func (v *digestVoter) pending(sub *Session, st *grouplog.State) (votes []divergence.Vote) {
 	for _, vote := range sub.port.Digests() {
-		if vote.Session == sub.prop.Session && vote.Index > v.givenUp && !st.Deleted && st.Digests.Accepts(vote.Session, vote.Index) {
-			vote.Discounted = v.outvoted
-			votes = append(votes, vote)
+		if vote.Session != sub.prop.Session || vote.Index <= v.givenUp || st.Deleted || !st.Digests.Accepts(vote.Session, vote.Index) {
+			continue
 		}
+		vote.Discounted = v.outvoted
+		switch {
+		case st.NeedsWitness(vote.Session):
+			found, agreeing := st.Digests.Witnesses(vote, st.IsLive)
+			if !found {
+				continue
+			}
+			vote.Discounted = !agreeing
+		case v.tied && !st.Digests.IsTied(vote.Session): // the tally knows only the session before
+			vote.Discounted = true
+		}
+		votes = append(votes, vote)
 	}
 	return votes
 }
@@ -74,7 +86,7 @@ func (v *digestVoter) tick(g *Replica, sub *Session) {
 func (v *digestVoter) report(sub *Session, st *grouplog.State) {
 	suspect, own := st.Digests.Suspects()[sub.prop.Session]
 	if own || st.Digests.Agrees(sub.prop.Session) {
-		v.outvoted = suspect.Outvoted
+		v.outvoted, v.tied = suspect.Outvoted, own && !suspect.Outvoted
 	}
 	before, now := v.reported, divergenceOf(st)
 	if v.reported = now; now == nil {
@@ -110,11 +122,11 @@ func (c *digestCheck) verdict(g *Replica, ref snapshot.Ref) (wait, ok bool) {
 	case c == nil || producer != nil && producer.voter.givenUp >= ref.Index:
 		return false, true
 	case !st.Digests.HasVoted(ref.Maker, ref.Index):
-		return producer != nil && st.Digests.Accepts(ref.Maker, ref.Index), false
+		return producer != nil && st.Digests.Accepts(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker), false
 	}
 	sched.TrackSince(&c.votedAt, g.lead != raft.None, g.now) // nobody can vote without a leader
 	patient := c.votedAt.IsZero() || g.now.Sub(c.votedAt) < digestWait
-	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index)
+	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker)
 }
 
 // divergenceOf describes the suspects among a state's live sessions, or returns nil if there are none.
@@ -123,7 +135,7 @@ func divergenceOf(st *grouplog.State) *api.DivergenceError {
 	if len(suspects) == 0 {
 		return nil
 	}
-	e := &api.DivergenceError{Structure: st.Group.Structure}
+	e := &api.DivergenceError{Structure: st.Group.Structure, SnapshotDisputed: st.IsSnapshotDisputed()}
 	for _, s := range st.Sessions.Live {
 		suspect, accused := suspects[s.ID]
 		e.Index = max(e.Index, suspect.Index)

@@ -282,7 +282,9 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n api.Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
 	unwell := func(n id.Node) bool { r, _ := g.state.ReplicaOn(n); return d.rebalancer.IsUnwell(r) }
 	lag := func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(g, session) }
-	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool { return g.state.Digests.IsOutvoted(s.ID) })
+	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {
+		return g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)
+	})
 	return chooseMaker(trusted, nodes, g.host.Node, turn, lag, unwell)
 }
 
