@@ -7,7 +7,8 @@ import (
 )
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
-// log entry, and the call within that entry. It is comparable, and has the methods IsZero, Index, Compare,
+// log entry, and the call within that entry. That of a FeedEvent, or of a TypedMachine's change, may be
+// inside a call. It is comparable, and has the methods IsZero, Index, Compare,
 // String, MarshalBinary, UnmarshalBinary, MarshalText and UnmarshalText.
 //
 // Keep only its Index in replicated state: after copycat recover, old entries are replayed under the

@@ -38,7 +38,8 @@ type Feed[E any] struct {
 	feedBinding
 }
 
-// FeedEvent is a published value with the position of the call that published it.
+// FeedEvent is a published value with its position, which no other event has. The last event of a call to the
+// state machine has that call's position, and the others precede it.
 type FeedEvent[E any] struct {
 	Position Position
 	Value    E
@@ -83,7 +84,7 @@ func (f *Feed[E]) Listen(ctx context.Context) (*Listener[E], error) {
 }
 
 // ListenAfter returns a listener for the events after p, which may come from another node or an earlier run.
-// The zero Position asks for all events. Events of one call share a position, and are skipped together.
+// The zero Position asks for all events. A Commit's position covers all events of its call.
 func (f *Feed[E]) ListenAfter(p Position) *Listener[E] { return &Listener[E]{f.ring.After(p)} }
 
 // Listener reads a Feed in order. It holds no resources and needs no closing.

@@ -3,6 +3,8 @@ package copycat
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -62,6 +64,83 @@ func TestFeedAcrossFailoverAndRestart(t *testing.T) {
 	})
 }
 
+// burst commits changes, several to a log entry.
+func (c virtualCluster) burst(sub *Subscription, changes ...string) {
+	c.T.Helper()
+	for _, change := range changes[:len(changes)-1] {
+		c.expect(sub.Send(c.ctx(), []byte(change)), nil)
+	}
+	c.propose(sub, changes[len(changes)-1])
+}
+
+// resumesAnywhere checks that a stored position of each event of one feed resumes the other feed exactly.
+func (c virtualCluster) resumesAnywhere(here, there *Feed[string], want []string) (positions []Position) {
+	c.T.Helper()
+	l, shared := here.ListenAfter(Position{}), false
+	for i, word := range want {
+		text, _ := c.hear(l, word).MarshalText()
+		var stored Position
+		c.expect(stored.UnmarshalText(text), nil)
+		c.hear(there.ListenAfter(stored), want[i+1:]...)
+		shared = shared || i > 0 && positions[i-1].Index() == stored.Index()
+		positions = append(positions, stored)
+	}
+	if !shared {
+		c.T.Fatal("no two events share a log entry")
+	}
+	return positions
+}
+
+func TestFeedResumesInsideAnEntry(t *testing.T) {
+	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
+		sub, here, _ := c.listen(0, 100)
+		_, there, _ := c.listen(1, 100)
+		_, _, slow := c.listen(2, 2)
+		words := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
+		c.burst(sub, words...)
+		positions := c.resumesAnywhere(here, there, words)
+		if last := positions[len(words)-1]; last != sub.Position() {
+			t.Errorf("the last event is at %s, its call at %s", last, sub.Position())
+		}
+		time.Sleep(time.Second)
+		c.hearError(slow, ErrLagged)
+		c.hear(slow, "y", "z")
+
+		inside := slices.IndexFunc(positions, func(p Position) bool { return p != raftgroup.EventPosition(p, 0) })
+		_, err := SubscribeWith(c.ctx(), c.node(0), &c.id, &durableList{wordList: wordList{at: positions[inside]}})
+		c.expect(err, ErrStateMachine)
+	})
+}
+
+func TestTypedChangesHaveTheirOwnPositions(t *testing.T) {
+	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
+		var feeds [2]*Feed[string]
+		var applied [2][]Position
+		var sub *Subscription
+		for i := range feeds {
+			feeds[i] = NewFeed[string](100)
+			typed, err := TypedMachine[int, string, bool]{Apply: func(_ *int, word string, c Commit) bool {
+				applied[i] = append(applied[i], c.Position)
+				feeds[i].Publish(c, word+"1")
+				feeds[i].Publish(c, word+"2")
+				return true
+			}}.Subscribe(c.ctx(), c.node(i), &c.id, WithFeed(feeds[i]))
+			c.expect(err, nil)
+			sub = typed.Subscription
+		}
+		words := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
+		c.burst(sub, words...)
+		var events []string
+		for _, word := range words {
+			events = append(events, word+"1", word+"2")
+		}
+		c.resumesAnywhere(feeds[0], feeds[1], events)
+		for i, p := range applied[1] {
+			c.hear(feeds[0].ListenAfter(p), events[2*i+2:]...)
+		}
+	})
+}
+
 func TestFeedSignalsGaps(t *testing.T) {
 	inVirtualCluster(t, 5, func(t *testing.T, c virtualCluster) {
 		lead := c.leader()
@@ -98,6 +177,8 @@ func TestFeedMisuse(t *testing.T) {
 		c.expect(err, ErrInvalidOptions)
 		c.id = c.Born(rig.Structure(2), 1, raftgroup.Options{})
 		c.hearError(used.ListenAfter(c.subscribe(0, &wordList{}).Position()), ErrForeignPosition)
+		_, silent, _ := c.listen(0, 1)
+		c.hearError(silent.ListenAfter(sub.Position()), ErrForeignPosition)
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
@@ -16,7 +18,7 @@ var ErrCodec = errors.New("codec failed")
 // TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
 // A snapshot encodes the whole state while changes wait, so implement StateMachine for a large one.
 type TypedMachine[S, C, R any] struct {
-	// Apply makes one change, under the rules of StateMachine.Apply. c.First is the change's number.
+	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
 	Apply func(state *S, change C, c Commit) R
 	// Initial returns the state of a new structure. The default is the zero value.
 	Initial func() S
@@ -140,7 +142,11 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 	defer m.mu.Unlock()
 	m.initial = false
 	results := make([]any, len(changes))
+	call := c.Position
 	for i, data := range changes {
+		if c.Position = call; i < len(changes)-1 {
+			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
+		}
 		change, err := m.decode(data)
 		r := typedResult[R]{err: err}
 		if err == nil {

@@ -19,6 +19,21 @@ func CheckHistory(p, own Position) error {
 	return position.CheckHistory(position.PartsOf(p), position.PartsOf(own))
 }
 
+// ChangePosition returns the position of the nth change of a call, counted from 1. It precedes the call's own
+// position, which the last change keeps.
+func ChangePosition(call Position, n uint32) Position {
+	parts := position.PartsOf(call)
+	parts.Change = n
+	return Position(position.New(parts))
+}
+
+// EventPosition is ChangePosition for the nth event of a call or change.
+func EventPosition(of Position, n uint32) Position {
+	parts := position.PartsOf(of)
+	parts.Event = n
+	return Position(position.New(parts))
+}
+
 // Position covers everything that the state machine has applied or is applying. It is zero at first.
 func (s *Subscription) Position() Position { return s.inner().Position() }
 

@@ -32,7 +32,10 @@ type record[E any] struct {
 	event E
 }
 
-// Ring holds the events. It implements raftgroup.Progress, and is safe for concurrent use.
+// Ring holds the events. It implements raftgroup.Progress and api.CallObserver, and is safe for concurrent use.
+//
+// Each event has a position of its own. The last event of a call has the call's, so the ring holds the latest
+// event back until another one follows or the call returns.
 type Ring[E any] struct {
 	capacity uint64
 
@@ -42,6 +45,10 @@ type Ring[E any] struct {
 	newest   raftgroup.Position // of the last record
 	evicted  raftgroup.Position // of the last record that was overwritten
 	replayed raftgroup.Position // events up to here are repeats, after an older snapshot was restored
+	own      raftgroup.Position // any of the subscription's history; zero until one is known
+	calling  bool               // the state machine is running
+	held     record[E]          // has the position of its call
+	ordinal  uint32             // of the held event in its call; 0: none is held
 	ended    error
 	changed  chan struct{} // closed at the next record or the end; nil: nobody waits
 }
@@ -53,9 +60,48 @@ func New[E any](capacity int) *Ring[E] { return &Ring[E]{capacity: uint64(max(ca
 func (r *Ring[E]) Publish(at raftgroup.Position, event E) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.replayed.IsZero() || at.Compare(r.replayed) > 0 {
-		r.addLocked(record[E]{at: at, event: event})
+	if !r.replayed.IsZero() && at.Compare(r.replayed) <= 0 {
+		return
 	}
+	ordinal := uint32(1)
+	if r.ordinal > 0 && at == r.held.at {
+		ordinal += r.ordinal
+	}
+	r.releaseLocked(ordinal == 1)
+	r.held, r.ordinal = record[E]{at: at, event: event}, ordinal
+	if !r.calling {
+		r.releaseLocked(true)
+	}
+}
+
+// releaseLocked adds the held event, if there is one. last says that its call publishes no other.
+func (r *Ring[E]) releaseLocked(last bool) {
+	if r.ordinal == 0 {
+		return
+	}
+	if !last {
+		r.held.at = raftgroup.EventPosition(r.held.at, r.ordinal)
+	}
+	r.addLocked(r.held)
+	r.held, r.ordinal = record[E]{}, 0
+}
+
+// Calling implements api.CallObserver.
+func (r *Ring[E]) Calling(reached raftgroup.Position) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.calling = true; r.own.IsZero() && !reached.IsZero() {
+		r.own = reached
+		r.wakeLocked()
+	}
+}
+
+// Returned implements api.CallObserver.
+func (r *Ring[E]) Returned() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.calling = false
+	r.releaseLocked(true)
 }
 
 // Skipped implements raftgroup.Progress.
@@ -74,6 +120,7 @@ func (r *Ring[E]) Ended(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ended = cause
+	r.releaseLocked(false)
 	r.wakeLocked()
 }
 
@@ -85,7 +132,7 @@ func (r *Ring[E]) addLocked(rec record[E]) {
 		r.evicted, *slot = slot.at, rec
 	}
 	r.count++
-	r.newest = rec.at
+	r.newest, r.own = rec.at, rec.at
 	r.wakeLocked()
 }
 
@@ -128,8 +175,8 @@ func (c *Cursor[E]) poll() (none record[E], wait <-chan struct{}, err error) {
 	r := c.ring
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c.next == 0 && r.count > 0 && !c.after.IsZero() {
-		if err := raftgroup.CheckHistory(c.after, r.newest); err != nil {
+	if c.next == 0 && !r.own.IsZero() && !c.after.IsZero() {
+		if err := raftgroup.CheckHistory(c.after, r.own); err != nil {
 			return none, nil, err
 		}
 	}

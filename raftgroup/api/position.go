@@ -16,7 +16,8 @@ import (
 var ErrMalformedPosition = errors.New("malformed position")
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
-// log entry, and the call within that entry. Positions are comparable. The zero value precedes all others.
+// log entry, and the call within that entry. It can also name one change or event of a call.
+// Positions are comparable. The zero value precedes all others.
 type Position position.Opaque
 
 // IsZero reports whether p is the zero value.
@@ -36,25 +37,32 @@ func (p Position) Compare(q Position) int {
 		cmp.Compare(a.Group.Incarnation.Recovery, b.Group.Incarnation.Recovery),
 		cmp.Compare(a.Index, b.Index),
 		cmp.Compare(a.Call, b.Call),
+		cmp.Compare(a.Change-1, b.Change-1), // zero wraps around, and comes last
+		cmp.Compare(a.Event-1, b.Event-1),
 	)
 }
 
 // String describes the position for logs. Use MarshalText to store or send it.
 func (p Position) String() string {
-	parts := position.PartsOf(p)
-	switch {
-	case p.IsZero():
+	if p.IsZero() {
 		return "none"
-	case parts.Call == position.CallLast:
-		return fmt.Sprintf("%s@%d", parts.Group, parts.Index)
 	}
-	return fmt.Sprintf("%s@%d.%d", parts.Group, parts.Index, parts.Call)
+	parts := position.PartsOf(p)
+	text := fmt.Sprintf("%s@%d", parts.Group, parts.Index)
+	if parts.Call != position.CallLast {
+		text += fmt.Sprintf(".%d", parts.Call)
+	}
+	if parts.IsInsideCall() {
+		text += fmt.Sprintf("(%d,%d)", parts.Change, parts.Event)
+	}
+	return text
 }
 
-// An encoded position is a version byte, the big-endian fields of position.Parts and a CRC-32.
+// An encoded position is a version byte, the big-endian fields of position.Parts and a CRC-32. Version 1
+// lacks Change and Event. It is written if both are zero, so that older nodes can read it.
 const (
-	positionVersion = 1
-	positionSize    = 1 + 16 + 16 + 8 + 4 + 8 + 4 + 8 + crc32.Size
+	positionSizeV1 = 1 + 16 + 16 + 8 + 4 + 8 + 4 + 8 + crc32.Size
+	positionSizeV2 = positionSizeV1 + 4 + 4
 )
 
 // MarshalBinary encodes the position. The zero value has no bytes. It never fails.
@@ -63,7 +71,7 @@ func (p Position) MarshalBinary() ([]byte, error) {
 		return []byte{}, nil
 	}
 	parts := position.PartsOf(p)
-	data := append(make([]byte, 0, positionSize), positionVersion)
+	data := append(make([]byte, 0, positionSizeV2), 1)
 	data = append(data, parts.Cluster[:]...)
 	data = append(data, parts.Group.Structure[:]...)
 	data = binary.BigEndian.AppendUint64(data, parts.Group.Incarnation.Birth)
@@ -71,25 +79,37 @@ func (p Position) MarshalBinary() ([]byte, error) {
 	data = binary.BigEndian.AppendUint64(data, parts.Index)
 	data = binary.BigEndian.AppendUint32(data, parts.Call)
 	data = binary.BigEndian.AppendUint64(data, uint64(parts.Time))
+	if parts.IsInsideCall() {
+		data[0] = 2
+		data = binary.BigEndian.AppendUint32(data, parts.Change)
+		data = binary.BigEndian.AppendUint32(data, parts.Event)
+	}
 	return binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)), nil
 }
 
 // UnmarshalBinary decodes the result of MarshalBinary. After ErrMalformedPosition, p is unchanged.
 func (p *Position) UnmarshalBinary(data []byte) error {
-	const body = positionSize - crc32.Size
+	size := positionSizeV1
 	switch {
 	case len(data) == 0:
 		*p = Position{}
 		return nil
-	case data[0] != positionVersion:
+	case data[0] == 2:
+		size = positionSizeV2
+	case data[0] != 1:
 		return fmt.Errorf("%w: unknown version %d", ErrMalformedPosition, data[0])
-	case len(data) != positionSize:
-		return fmt.Errorf("%w: %d bytes, want %d", ErrMalformedPosition, len(data), positionSize)
+	}
+	body := size - crc32.Size
+	switch {
+	case len(data) != size:
+		return fmt.Errorf("%w: %d bytes, want %d", ErrMalformedPosition, len(data), size)
 	case crc32.ChecksumIEEE(data[:body]) != binary.BigEndian.Uint32(data[body:]):
 		return fmt.Errorf("%w: wrong checksum", ErrMalformedPosition)
 	}
+	var fields [positionSizeV2]byte
+	copy(fields[:], data[1:body])
 	var parts position.Parts
-	_, err := binary.Decode(data[1:body], binary.BigEndian, &parts)
+	_, err := binary.Decode(fields[:], binary.BigEndian, &parts)
 	*p = Position(position.New(parts))
 	return err
 }

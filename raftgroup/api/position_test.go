@@ -15,7 +15,20 @@ func TestPositionOrderAndEncoding(t *testing.T) {
 		group := id.Group{Structure: id.Structure{2}, Incarnation: id.Incarnation{Birth: 3, Recovery: recovery}}
 		return Position(position.New(position.Parts{Cluster: id.Cluster{1}, Group: group, Index: index, Call: call, Time: 4}))
 	}
-	ordered := []Position{{}, at(0, 5, position.CallTimer), at(0, 5, position.CallFirstSession), at(0, 5, position.CallLast), at(0, 6, position.CallTimer), at(1, 2, position.CallLast)}
+	inside := func(call, change, event uint32) Position {
+		parts := position.PartsOf(at(0, 5, call))
+		parts.Change, parts.Event = change, event
+		return Position(position.New(parts))
+	}
+	ordered := []Position{
+		{}, inside(position.CallTimer, 0, 1), at(0, 5, position.CallTimer), at(0, 5, position.CallFirstSession),
+		inside(position.CallLast, 1, 1), inside(position.CallLast, 1, 2), inside(position.CallLast, 1, 0), inside(position.CallLast, 2, 0),
+		inside(position.CallLast, 0, 1), at(0, 5, position.CallLast), at(0, 6, position.CallTimer), at(1, 2, position.CallLast),
+	}
+	const released = "AQEAAAAAAAAAAAAAAAAAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAMAAAAAAAAAAAAAAAX_____AAAAAAAAAATC9Kl1"
+	if text, _ := at(0, 5, position.CallLast).MarshalText(); string(text) != released {
+		t.Errorf("a whole call is encoded as %s, which older nodes may not read", text)
+	}
 	for i, p := range ordered {
 		if i > 0 && (p.Compare(ordered[i-1]) != 1 || ordered[i-1].Compare(p) != -1) {
 			t.Errorf("%s is not after %s", p, ordered[i-1])

@@ -13,3 +13,11 @@ type Progress interface {
 	// Ended says that the subscription has ended.
 	Ended(cause error)
 }
+
+// CallObserver is an optional interface of a Progress. Its methods must not block.
+type CallObserver interface {
+	// Calling precedes each call to the state machine. reached covers that call, and may be zero at first.
+	Calling(reached Position)
+	// Returned follows it, unless it has panicked.
+	Returned()
+}

@@ -19,7 +19,14 @@ type Parts struct {
 	Index   uint64
 	Call    uint32
 	Time    int64 // log time, which tells apart two histories that have reached the same index
+
+	// A position inside a call. Each counts from 1. Zero stands for the last one, and so for all of them.
+	Change uint32
+	Event  uint32 // of that change
 }
+
+// IsInsideCall reports whether the position precedes the end of its call.
+func (p Parts) IsInsideCall() bool { return p.Change != 0 || p.Event != 0 }
 
 // One entry can cause several calls. Parts.Call orders them.
 const (

@@ -34,6 +34,7 @@ type machine struct {
 	writer  sync.WaitGroup // does that
 
 	cluster id.Cluster
+	calls   api.CallObserver // may be nil
 	extensions
 	applyWaiters
 	deadline deadlines
@@ -49,6 +50,7 @@ func newMachine(s *Subscription, user api.StateMachine) *machine {
 	m := &machine{sub: s, user: user, cluster: s.env.Cluster(), extensions: extensionsOf(user)}
 	m.ctx, m.cancel = context.WithCancel(s.env.Ctx)
 	m.reads.m = m
+	m.calls, _ = s.cfg.Progress.(api.CallObserver)
 	return m
 }
 
@@ -164,8 +166,14 @@ func (m *machine) call(what string, f func() error) (err error) {
 		err = fmt.Errorf("structure %s: %w: %s: %s", m.sub.cfg.Structure, api.ErrStateMachine, what, why)
 		m.fail(err, debug.Stack())
 	}()
+	if m.calls != nil {
+		m.calls.Calling(m.sub.Position())
+	}
 	err = f()
 	returned = true
+	if m.calls != nil {
+		m.calls.Returned()
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", api.ErrStateMachine, what, err)
 	}

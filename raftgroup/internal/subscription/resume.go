@@ -40,6 +40,9 @@ func StoredPosition(cluster id.Cluster, cfg api.SubscriptionConfig) (api.Positio
 	if p.IsZero() {
 		return p, nil
 	}
+	if position.PartsOf(p).IsInsideCall() {
+		return p, fmt.Errorf("%w: AppliedPosition: %s is inside a call, whose other changes would be skipped: store Commit.Position", api.ErrStateMachine, p)
+	}
 	return p, position.CheckHistory(position.PartsOf(p), position.Parts{Cluster: cluster, Group: id.Group{Structure: cfg.Structure}})
 }
 
