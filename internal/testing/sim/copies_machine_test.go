@@ -27,6 +27,7 @@ type copyRecord struct {
 // appliedChange is a change as the first copy to reach it applied it.
 type appliedChange struct {
 	copyRecord
+	event raftgroup.Position
 	value uint64
 	when  time.Time
 }
@@ -53,12 +54,16 @@ func (c *stateCopy) ApplyCommit(commit raftgroup.Commit, changes [][]byte) []any
 		w.failf("node %d got change %d after %d", c.n.number, commit.First, c.state.Changes)
 		return nil
 	}
-	for _, change := range changes {
+	for i, change := range changes {
+		event := commit.Position
+		if i < len(changes)-1 {
+			event = raftgroup.EventPosition(event, uint32(i+1))
+		}
 		value := binary.BigEndian.Uint64(change)
 		c.state.Values[value%copyKeys] = value
 		c.state.Changes++
 		if got := (copyRecord{c.state, commit.Position}); c.state.Changes > uint64(len(w.applied)) {
-			w.applied = append(w.applied, appliedChange{got, value, w.s.now})
+			w.applied = append(w.applied, appliedChange{got, event, value, w.s.now})
 		} else if want := w.applied[c.state.Changes-1].copyRecord; got != want {
 			w.failf("node %d has %v, another copy had %v", c.n.number, got, want)
 		}

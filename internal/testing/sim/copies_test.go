@@ -125,7 +125,7 @@ func (w *copiesWorkload) start(n *node) {
 	}
 	p := &copyProgram{stateCopy: c, life: n.life, m: m, listener: c.events.After(raftgroup.Position{})}
 	if old := w.programs[n]; old != nil && old.heard > 0 {
-		p.heard, p.listener = old.heard, c.events.After(w.applied[old.heard-1].at)
+		p.heard, p.listener = old.heard, c.events.After(w.applied[old.heard-1].event)
 	}
 	w.programs[n] = p
 	p.repeat(30*time.Millisecond, p.poll)
@@ -192,10 +192,10 @@ func (p *copyProgram) listen() {
 		switch {
 		case missed:
 			w.seen["gaps"]++
-			p.heard = max(p.heard, uint64(sort.Search(len(w.applied), func(i int) bool { return w.applied[i].at.Compare(gap.Resume) > 0 })))
+			p.heard = max(p.heard, uint64(sort.Search(len(w.applied), func(i int) bool { return w.applied[i].event.Compare(gap.Resume) > 0 })))
 		case err != nil:
 			return
-		case number != p.heard+1 || at != w.applied[p.heard].at:
+		case number != p.heard+1 || at != w.applied[p.heard].event:
 			w.failf("node %d heard event %d at %s after event %d", p.n.number, number, at, p.heard)
 		default:
 			w.seen["events"]++
