@@ -71,7 +71,7 @@ func printReport(out io.Writer, r operator.Report) {
 }
 
 func printGroup(out io.Writer, g operator.Group) {
-	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, g.Replica, g.Phase, g.Local)
+	_, _ = fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
 		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
 	}

@@ -116,7 +116,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	rebuilt := false
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
 		rebuilt = true
-		fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
+		_, _ = fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
 	})
 	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
@@ -215,7 +215,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 }
 
 func printCase(out io.Writer, c operator.Case) {
-	fmt.Fprintf(out, "\n%s@%s\n", groupName(c.Structure), c.Survivors[0].Group.Incarnation)
+	_, _ = fmt.Fprintf(out, "\n%s@%s\n", groupName(c.Structure), c.Survivors[0].Group.Incarnation)
 	w := tabwriter.NewWriter(out, 2, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  NODE\tREPLICA\tKIND\tLAST INDEX (TERM)\tCHANGES\tNEWEST ENTRY\tDIRECTORY")
 	for i, s := range c.Survivors {

@@ -83,10 +83,10 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 		fmt.Fprintln(out, "\nkept, and not used; copycat purge removes it")
 	}
 	for _, k := range s.SetAside {
-		fmt.Fprintf(out, "  set aside   %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
+		_, _ = fmt.Fprintf(out, "  set aside   %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
 	}
 	for _, k := range s.Superseded {
-		fmt.Fprintf(out, "  superseded  %s@%s\n", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
+		_, _ = fmt.Fprintf(out, "  superseded  %s@%s\n", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
 	}
 	alive := 0
 	for _, n := range s.Nodes {
@@ -221,7 +221,7 @@ func unled(g nodestatus.Structure) string {
 
 // printStructure prints what is known of a structure. alive is how many nodes are.
 func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
-	fmt.Fprintf(out, "\n%s@%s  %s, replica %d, term %d\n", groupName(g.ID), g.Incarnation, g.Role, g.Replica, g.Term)
+	_, _ = fmt.Fprintf(out, "\n%s@%s  %s, replica %d, term %d\n", groupName(g.ID), g.Incarnation, g.Role, g.Replica, g.Term)
 	if g.Leader == "" {
 		fmt.Fprintf(out, "  %s\n", unled(g))
 	} else {

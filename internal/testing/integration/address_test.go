@@ -40,7 +40,7 @@ func freePort(t testing.TB, host string) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	defer func() { _ = l.Close() }()
 	return l.Addr().(*net.TCPAddr).Port
 }
 
@@ -52,13 +52,13 @@ func mustBeFree(t testing.TB, address string) {
 		t.Errorf("port is not free: %v", err)
 		return
 	}
-	defer l.Close()
+	defer func() { _ = l.Close() }()
 	p, err := net.ListenPacket("udp", address)
 	if err != nil {
 		t.Errorf("port is not free: %v", err)
 		return
 	}
-	defer p.Close()
+	defer func() { _ = p.Close() }()
 }
 
 // Each node binds another address than it advertises, so peers reach it only through the forwarded ports.
