@@ -9,13 +9,13 @@ import (
 
 // The kernel's uptime includes suspend, so the clock has to be that one.
 func TestClockIsTheUptime(t *testing.T) {
-	clock := New()
-	before := clock.Now()
+	now := systemClock()
+	before := now()
 	text, err := os.ReadFile("/proc/uptime")
 	if err != nil {
 		t.Skip(err)
 	}
-	after := clock.Now()
+	after := now()
 	var seconds float64
 	if _, err := fmt.Sscan(string(text), &seconds); err != nil {
 		t.Fatal(err)

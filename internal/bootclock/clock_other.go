@@ -4,5 +4,4 @@ package bootclock
 
 import "time"
 
-// New returns Go's monotonic clock.
-func New() Clock { return Clock{time.Now} }
+func systemClock() func() time.Time { return time.Now }

@@ -150,7 +150,7 @@ func (l *List) Update(ctx context.Context, own Owned, value []byte) error {
 
 // First returns the first claims, up to limit, and the length of the list.
 func (l *List) First(ctx context.Context, level []copycat.ReadLevel, limit int) (claims []Claim, length int, err error) {
-	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.queues.Len() })
+	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.len() })
 	return claims, length, err
 }
 

@@ -49,7 +49,7 @@ type machine struct {
 }
 
 func newMachine(kind base.Kind) *machine {
-	return &machine{state: newState(), keyed: kind == base.LockSet, events: changes.NewStream[Event]()}
+	return &machine{keyed: kind == base.LockSet, events: changes.NewStream[Event]()}
 }
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
@@ -73,10 +73,8 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 		if !exists {
 			return result{err: structures.ErrSessionLost}
 		}
-		updated := *old
-		updated.Value = cmd.Value
-		m.store(&updated)
-		m.announce(c, Event{Claim: updated.Claim})
+		m.update(old, cmd.Value)
+		m.announce(c, Event{Claim: old.Claim})
 	case claimspb.Command_REMOVE:
 		if !exists {
 			return result{err: structures.ErrSessionLost}
@@ -93,17 +91,17 @@ func (m *machine) add(c copycat.Commit, e *entry, mayWait bool) result {
 	if m.keyed {
 		limit = MaxSetClaims
 	}
-	switch e.granted = m.admits(e); {
+	switch {
 	case !e.ID.Grantable(c):
 		return result{err: structures.ErrSessionLost}
-	case !e.granted && !mayWait:
+	case !mayWait && !m.admits(e):
 		return result{err: ErrLocked}
-	case m.names[e.Name]:
+	case m.names.items[e.Name]:
 		return result{err: fmt.Errorf("%w: %q", ErrNameTaken, e.Name)}
-	case m.queues.Len() >= limit:
+	case m.len() >= limit:
 		return result{err: fmt.Errorf("%w: %d participants", structures.ErrFull, limit)}
 	}
-	m.store(e)
+	m.push(e)
 	m.announce(c, Event{Claim: e.Claim})
 	return result{token: e.Token, granted: e.granted}
 }
@@ -125,13 +123,11 @@ func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 		return
 	}
 	var ended []*entry
-	m.byID.AscendGreaterOrEqual(&entry{Claim: Claim{ID: lease.ID{Session: uint64(c.Session)}}}, func(e *entry) bool {
-		if e.ID.Session != uint64(c.Session) {
-			return false
+	for id, e := range m.byID.items {
+		if id.Session == uint64(c.Session) {
+			ended = append(ended, e)
 		}
-		ended = append(ended, e)
-		return true
-	})
+	}
 	// Newest first, so that no claim of the ended session is granted on the way.
 	slices.SortFunc(ended, func(a, b *entry) int { return cmp.Compare(b.Token, a.Token) })
 	for _, e := range ended {
@@ -145,19 +141,21 @@ func (m *machine) Digest() base.Digest { return m.sum + base.Hash("", nil, m.rev
 func (m *machine) Size() int64 { return m.bytes }
 
 func (m *machine) Capture() func(*base.Writer) error {
-	header, entries := claimspb.Header{Revision: m.revision}, m.queues.Clone()
+	header, claims := claimspb.Header{Revision: m.revision}, m.all()
 	return func(w *base.Writer) error {
-		err := w.Write(&header)
-		if err != nil {
+		if err := w.Write(&header); err != nil {
 			return err
 		}
-		entries.Ascend(func(e *entry) bool {
-			err = w.Write(&claimspb.Claim{
-				Token: e.Token, Session: e.ID.Session, Serial: e.ID.Serial, Name: []byte(e.Name), Value: e.Value, Key: []byte(e.Key), Shared: e.Shared,
+		slices.SortFunc(claims, byToken)
+		for _, c := range claims {
+			err := w.Write(&claimspb.Claim{
+				Token: c.Token, Session: c.ID.Session, Serial: c.ID.Serial, Name: []byte(c.Name), Value: c.Value, Key: []byte(c.Key), Shared: c.Shared,
 			})
-			return err == nil
-		})
-		return err
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 }
 
@@ -166,8 +164,7 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 	if err := r.Read(&header); err != nil {
 		return nil, err
 	}
-	s := newState()
-	s.revision = header.Revision
+	s := state{revision: header.Revision}
 	for {
 		var c claimspb.Claim
 		if err := r.Read(&c); errors.Is(err, io.EOF) {
@@ -175,9 +172,7 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 		} else if err != nil {
 			return nil, err
 		}
-		e := &entry{Claim: Claim{c.Token, lease.ID{Session: c.Session, Serial: c.Serial}, string(c.Name), c.Value, string(c.Key), c.Shared}}
-		e.granted = s.admits(e)
-		s.store(e)
+		s.push(&entry{Claim: Claim{c.Token, lease.ID{Session: c.Session, Serial: c.Serial}, string(c.Name), c.Value, string(c.Key), c.Shared}})
 	}
 	return func() {
 		m.state = s

@@ -2,7 +2,6 @@ package claims
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"runtime"
 	"slices"
@@ -92,7 +91,10 @@ func runModel(t *testing.T, kind base.Kind, seed uint64) {
 			rig.Equal(t, got.token, expected.token)
 			rig.Equal(t, got.granted, expected.granted)
 		}
-		rig.Equal(t, m.first(structures.MaxLeases), slices.SortedStableFunc(slices.Values(want), func(a, b Claim) int { return cmp.Compare(a.Key, b.Key) }))
+		rig.Equal(t, slices.SortedFunc(slices.Values(m.all()), byToken), want)
+		if kind != base.LockSet {
+			rig.Equal(t, m.first(structures.MaxLeases), want)
+		}
 		queues := make(map[string]Queue)
 		for i, c := range want {
 			q, holds := queues[c.Key], !want[:i].conflicts(c)

@@ -2,9 +2,7 @@ package claims
 
 import (
 	"cmp"
-	"strings"
-
-	"github.com/google/btree"
+	"maps"
 
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
@@ -32,95 +30,142 @@ func (c *Claim) digest() base.Digest {
 	return d
 }
 
+func byToken(a, b Claim) int { return cmp.Compare(a.Token, b.Token) }
+
 // size approximates the claim's bytes in a snapshot.
 func (c *Claim) size() int64 { return int64(len(c.Name) + len(c.Value) + len(c.Key) + 24) }
 
-// entry is a stored claim. The claim is immutable, so a snapshot can read it while Apply continues.
+// entry is a claim in its key's queue.
 type entry struct {
 	Claim
-	granted bool // follows from the entries before it
+	prev, next *entry
+	granted    bool // follows from the entries before it
 }
 
-// state is the replicated part of a machine. It has no maps by key, which would not shrink.
+// mayFollow reports whether e is granted behind prev, which is nil at the head of a queue.
+func (e *entry) mayFollow(prev *entry) bool {
+	return prev == nil || e.Shared && prev.Shared && prev.granted
+}
+
+type queue struct{ head, tail *entry }
+
+// index is a map that returns its memory as it empties, which Go's does not.
+type index[K comparable, V any] struct {
+	items map[K]V
+	peak  int
+}
+
+func (x *index[K, V]) put(key K, value V) {
+	if x.items == nil {
+		x.items = make(map[K]V)
+	}
+	x.items[key] = value
+	x.peak = max(x.peak, len(x.items))
+}
+
+func (x *index[K, V]) delete(key K) {
+	const small = 512
+	if delete(x.items, key); x.peak > small && len(x.items) < x.peak/4 {
+		x.items, x.peak = maps.Collect(maps.All(x.items)), len(x.items)
+	}
+}
+
+// state is the replicated part of a machine.
 type state struct {
-	revision uint64                // counts events
-	queues   *btree.BTreeG[*entry] // by key, then token
-	byID     *btree.BTreeG[*entry]
-	names    map[string]bool
+	revision uint64 // counts events
+	queues   index[string, queue]
+	byID     index[lease.ID, *entry]
+	names    index[string, bool]
 	sum      base.Digest
 	bytes    int64
 }
 
-func newState() state {
-	const degree = 16
-	return state{
-		queues: btree.NewG(degree, func(a, b *entry) bool {
-			return cmp.Or(strings.Compare(a.Key, b.Key), cmp.Compare(a.Token, b.Token)) < 0
-		}),
-		byID:  btree.NewG(degree, func(a, b *entry) bool { return a.ID.Less(b.ID) }),
-		names: make(map[string]bool),
+// admits reports whether a new entry would be granted at once.
+func (s *state) admits(e *entry) bool { return e.mayFollow(s.queues.items[e.Key].tail) }
+
+// push appends an entry to its key's queue.
+func (s *state) push(e *entry) {
+	q := s.queues.items[e.Key]
+	if e.prev, e.granted = q.tail, e.mayFollow(q.tail); q.tail == nil {
+		q.head = e
+	} else {
+		q.tail.next = e
 	}
+	s.queues.put(e.Key, queue{q.head, e})
+	s.byID.put(e.ID, e)
+	if e.Name != "" {
+		s.names.put(e.Name, true)
+	}
+	s.sum, s.bytes = s.sum+e.digest(), s.bytes+e.size()
 }
 
-// store adds an entry, or replaces the one with its key and token.
-func (s *state) store(e *entry) {
-	if old, replaced := s.queues.ReplaceOrInsert(e); replaced {
-		s.sum, s.bytes = s.sum-old.digest(), s.bytes-old.size()
-	}
-	s.byID.ReplaceOrInsert(e)
-	if e.Name != "" {
-		s.names[e.Name] = true
-	}
+func (s *state) update(e *entry, value []byte) {
+	s.sum, s.bytes = s.sum-e.digest(), s.bytes-e.size()
+	e.Value = value
 	s.sum, s.bytes = s.sum+e.digest(), s.bytes+e.size()
 }
 
 // drop removes an entry, and calls grant for each that it has kept waiting.
 func (s *state) drop(e *entry, grant func(lease.ID)) {
-	s.queues.Delete(e)
-	s.byID.Delete(e)
-	delete(s.names, e.Name)
+	s.byID.delete(e.ID)
+	s.names.delete(e.Name)
 	s.sum, s.bytes = s.sum-e.digest(), s.bytes-e.size()
-	s.queues.AscendGreaterOrEqual(e, func(next *entry) bool {
-		if next.Key != e.Key || next.granted || !s.admits(next) {
-			return false
-		}
+	if e.prev == nil && e.next == nil {
+		s.queues.delete(e.Key)
+		return
+	}
+	q := s.queues.items[e.Key]
+	if e.prev == nil {
+		q.head = e.next
+	} else {
+		e.prev.next = e.next
+	}
+	if e.next == nil {
+		q.tail = e.prev
+	} else {
+		e.next.prev = e.prev
+	}
+	s.queues.put(e.Key, q)
+	for next := e.next; next != nil && !next.granted && next.mayFollow(next.prev); next = next.next {
 		next.granted = true
 		grant(next.ID)
-		return true
-	})
+	}
 }
 
-// admits reports whether e is first in its key's queue, or it and all before it are shared.
-func (s *state) admits(e *entry) bool {
-	admitted := true
-	s.queues.DescendLessOrEqual(e, func(before *entry) bool {
-		if before.Key == e.Key && before != e {
-			admitted = e.Shared && before.Shared && before.granted
-		}
-		return before == e
-	})
-	return admitted
+func (s *state) find(id lease.ID) (*entry, bool) {
+	e, ok := s.byID.items[id]
+	return e, ok
 }
 
-func (s *state) find(id lease.ID) (*entry, bool) { return s.byID.Get(&entry{Claim: Claim{ID: id}}) }
+func (s *state) len() int { return len(s.byID.items) }
 
 func (s *state) isGranted(id lease.ID) bool {
 	e, ok := s.find(id)
 	return ok && e.granted
 }
 
+// head returns the first claim without a key.
 func (s *state) head() Claim {
-	if e, ok := s.queues.Min(); ok {
+	if e := s.queues.items[""].head; e != nil {
 		return e.Claim
 	}
 	return Claim{}
 }
 
+// first returns the first claims without a key, up to limit.
 func (s *state) first(limit int) (claims []Claim) {
-	s.queues.Ascend(func(e *entry) bool {
+	for e := s.queues.items[""].head; e != nil && len(claims) < limit; e = e.next {
 		claims = append(claims, e.Claim)
-		return len(claims) < limit
-	})
+	}
+	return claims
+}
+
+// all returns the claims on all keys, in no order.
+func (s *state) all() []Claim {
+	claims := make([]Claim, 0, s.len())
+	for _, e := range s.byID.items {
+		claims = append(claims, e.Claim)
+	}
 	return claims
 }
 
@@ -131,18 +176,15 @@ type Queue struct {
 }
 
 func (s *state) queue(key string) (q Queue) {
-	s.queues.AscendGreaterOrEqual(&entry{Claim: Claim{Key: key}}, func(e *entry) bool {
-		switch {
-		case e.Key != key:
-			return false
-		case !e.granted:
-			q.Waiting++
-		case q.Granted == 0:
-			q.Head, q.Granted = e.Claim, 1
-		default:
-			q.Granted++
+	for e := s.queues.items[key].head; e != nil; e = e.next {
+		if e.prev == nil {
+			q.Head = e.Claim
 		}
-		return true
-	})
+		if e.granted {
+			q.Granted++
+		} else {
+			q.Waiting++
+		}
+	}
 	return q
 }

@@ -150,7 +150,7 @@ func (m *Command) GetShared() bool {
 	return false
 }
 
-// A snapshot is a Header followed by every Claim, in the order of key and token.
+// A snapshot is a Header followed by every Claim, in token order.
 type Header struct {
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,7 +49,7 @@ type Handle interface {
 // Release proposes the end of a lease. It returns structures.ErrSessionLost if the lease does not exist.
 type Release func(context.Context, ID, Reason) error
 
-// Keeper owns the leases of one handle, and one goroutine for each.
+// Keeper owns the leases of one handle. It has one goroutine for the session, and one for each release.
 type Keeper struct {
 	handle  Handle
 	release Release
@@ -56,6 +57,10 @@ type Keeper struct {
 	cancel  context.CancelCauseFunc
 	serial  atomic.Uint64
 	slots   *semaphore.Weighted // one for each request or lease
+
+	mu      sync.Mutex
+	session *copycat.Session // of the latest lease
+	owned   context.Context  // ends with that session or the handle
 }
 
 // NewKeeper takes over closing h.
@@ -94,16 +99,46 @@ func (k *Keeper) attempt(ctx context.Context, request func(ID) error) (*Lease, e
 	}
 	// A subscription's proposals keep their order, so a release from here on cannot overtake the request.
 	l := &Lease{keeper: k, id: id, session: session, settled: make(chan struct{})}
-	l.ctx, l.cancel = context.WithCancelCause(k.ctx)
-	if err = cmp.Or(err, l.loss()); err != nil {
+	l.ctx, l.cancel = context.WithCancelCause(k.during(session))
+	if err = cmp.Or(err, k.loss(session)); err != nil {
 		l.Abort()
 	}
-	go l.keep()
+	context.AfterFunc(l.ctx, l.finish)
 	if err != nil {
 		_ = l.wait(ctx) // a retry must not find this lease in its way
 		return nil, err
 	}
 	return l, nil
+}
+
+// during returns a context that ends when the leases of a session do.
+func (k *Keeper) during(session *copycat.Session) context.Context {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.session != session {
+		ctx, cancel := context.WithCancelCause(k.ctx)
+		k.session, k.owned = session, ctx
+		go func() {
+			select {
+			case <-ctx.Done():
+			case <-session.Done():
+			case <-k.handle.Done():
+			}
+			cancel(k.loss(session))
+		}()
+	}
+	return k.owned
+}
+
+// loss returns why the handle or the session has ended, or nil.
+func (k *Keeper) loss(session *copycat.Session) error {
+	if err := k.err(); err != nil {
+		return err
+	}
+	if err := session.Err(); err != nil {
+		return fmt.Errorf("%w: %w", structures.ErrSessionLost, err)
+	}
+	return nil
 }
 
 // err does not wait for the replica's lock while it runs, so a slow Apply cannot delay the signal of a loss.

@@ -74,22 +74,11 @@ func (l *Lease) end(reason Reason, cause error) (first bool) {
 	return first
 }
 
-// refresh notices a loss without waiting for keep to be scheduled.
+// refresh notices a loss without waiting for the keeper's goroutine to be scheduled.
 func (l *Lease) refresh() {
-	if err := l.loss(); err != nil {
+	if err := l.keeper.loss(l.session); err != nil {
 		l.end(Failed, err)
 	}
-}
-
-// loss returns why the handle or the session has ended, or nil.
-func (l *Lease) loss() error {
-	if err := l.keeper.err(); err != nil {
-		return err
-	}
-	if err := l.session.Err(); err != nil {
-		return fmt.Errorf("%w: %w", structures.ErrSessionLost, err)
-	}
-	return nil
 }
 
 func (l *Lease) wait(ctx context.Context) error {
@@ -101,16 +90,11 @@ func (l *Lease) wait(ctx context.Context) error {
 	}
 }
 
-// keep waits for the lease to end, and releases it. It does so after a lost session too, because the
+// finish releases a lease that has ended. It does so after a lost session too, because the
 // owner gives a session up earlier than the leader does.
-func (l *Lease) keep() {
+func (l *Lease) finish() {
 	defer l.keeper.slots.Release(1)
-	select {
-	case <-l.ctx.Done():
-	case <-l.session.Done():
-	case <-l.keeper.handle.Done():
-	}
-	l.end(Failed, l.loss())
+	l.end(Failed, context.Cause(l.ctx))
 	l.result = l.release()
 	close(l.settled)
 }
