@@ -24,8 +24,8 @@ func TestGivenUpProposalIsTheCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, ls := ledgers(t, raftgroup.Options{})
 		at := (slices.Index(c.Nodes, settled(t, c, s, ls)) + 1) % len(c.Nodes) // a follower
-		c.Partition(c.Nodes[at:at+1], slices.Delete(slices.Clone(c.Nodes), at, at+1))
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		c.Net.SetLatency(20 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		_, err := ls[at].sub.ProposeAndWait(ctx, []byte("meant"))
 		var failed *raftgroup.ProposalError
@@ -33,7 +33,6 @@ func TestGivenUpProposalIsTheCallers(t *testing.T) {
 			t.Fatal(err)
 		}
 		copy(failed.Proposal, "other")
-		c.Net.Heal()
 		if _, err := ls[at].sub.ProposeAndWait(t.Context(), []byte("next")); err != nil {
 			t.Fatal(err)
 		}
