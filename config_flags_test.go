@@ -77,7 +77,7 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 		t.Run(field.Name, func(t *testing.T) {
 			row := regexp.MustCompile("(?m)^\\| `" + field.Name + "` \\|[^|]+\\| `-([a-z-]+)`").FindStringSubmatch(page)
 			if row == nil {
-				t.Fatal("no flag: add one to config_flags.go and docs/reference/config.md")
+				t.Fatal("no flag: add one to internal/nodeconfig/flags.go and docs/reference/config.md")
 			}
 			sample, special := samples[field.Type.String()]
 			if !special {

@@ -52,7 +52,7 @@ func TestNoCluster(t *testing.T) {
 		t.Errorf("%v does not name the peer %s", err, cfg.PeersToContact[0])
 	}
 	mustBeClosed(t, cfg.CopyCatDataDir)
-	refused(t, cfg, copycat.ErrNoCluster) // having tried does not make it a member
+	_ = refused(t, cfg, copycat.ErrNoCluster) // having tried does not make it a member
 	cfg.Bootstrap = true
 	start(t, cfg).Shutdown()
 	cfg.JoinTimeout = time.Minute // it bounds a birth, too
