@@ -22,6 +22,7 @@ const (
 	Lock Kind = "lock"
 	// KeyedLock is Lock, but a system that can keep many locks in one structure does so.
 	KeyedLock Kind = "keyed-lock"
+	Queue     Kind = "queue"
 )
 
 const keyCount = 10_000
@@ -31,7 +32,7 @@ var ErrOneProcess = fmt.Errorf("%w: -call needs all nodes in one process", load.
 
 // Flag registers k as -call.
 func (k *Kind) Flag(f *flag.FlagSet) {
-	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock) or keyed-lock (its own key of one lock set)", "", Put, Get, Lock, KeyedLock)
+	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock), keyed-lock (its own key of one lock set)\nor queue (each caller puts an item, takes one and acknowledges it)", "", Put, Get, Lock, KeyedLock, Queue)
 }
 
 // Store is a running cluster with a client on each node.
@@ -47,6 +48,7 @@ type call func(ctx context.Context, payload []byte) error
 
 type system struct {
 	store   Store
+	work    WorkQueue // for Queue
 	keys    []string
 	queues  []chan []byte // by node
 	ctx     context.Context
@@ -61,6 +63,12 @@ func Start(ctx context.Context, kind Kind, l *load.Load, store Store) (load.Syst
 		return nil, fmt.Errorf("%w: -call needs -proposers all, one structure and a subscriber on each node", load.ErrUnsupported)
 	}
 	s := &system{store: store}
+	if kind == Queue {
+		var err error
+		if s.work, err = newQueue(ctx, store); err != nil {
+			return nil, err
+		}
+	}
 	for i := range keyCount {
 		s.keys = append(s.keys, fmt.Sprintf("key/%012d", i))
 	}
@@ -94,6 +102,8 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 		return func(ctx context.Context, payload []byte) error {
 			return s.store.Put(ctx, node, s.keys[rand.IntN(keyCount)], payload)
 		}, nil
+	case Queue:
+		return queueCall(s.work, node, p.Payload), nil
 	case Lock, KeyedLock:
 		cycle, err := s.store.NewLock(ctx, node, fmt.Sprintf("lock/%d", caller))
 		return func(ctx context.Context, _ []byte) error { return cycle(ctx) }, err

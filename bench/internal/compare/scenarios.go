@@ -75,7 +75,7 @@ func scenarios() []scenario {
 		{name: "rate", about: "From one to many structures, at the same number of operations a second in total, spread evenly; latency counts from when each was due.", cases: rate},
 		{name: "idle", about: "Structures that nothing is proposed to, on three nodes in one process: processor time of all three together, resident memory for each replica, creation, and reopening after all nodes were closed. Woken: the median latency of one proposal to an idle structure, of 100 at most; awake: of the next one to it.", cases: idle, warmup: idleWarmup},
 		{name: "subscribers", about: "One structure with more and more subscribers, spread over three nodes; 128 B, 256 outstanding.", cases: subscribers},
-		{name: "structures", about: "The ready-made map and lock beside etcd and NATS KV, with blocking callers spread over three nodes: 10,000 keys, values of 128 B, and a lock for each caller. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.", cases: structures},
+		{name: "structures", about: "The ready-made map, queue and lock beside etcd and NATS, with blocking callers spread over three nodes: 10,000 keys, values of 128 B, and a lock for each caller. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.", cases: structures},
 		{name: "failover", about: "A process for each node; that of the leader is killed (SIGKILL) a third into the window: the longest time that a proposer on another node had nothing applied. Processor time and memory are of the proposer's process alone.", cases: failover, seconds: 18, warmup: 1, quick: 18},
 		{name: "recovery", about: "All nodes are closed and opened again, in one process. What peers have written is in the page cache then; CopyCat's log is read from the disk, since it was written past that cache.", cases: recovery, seconds: 1},
 		{name: "backpressure", about: "CopyCat under more load than it can carry, and beside a structure in trouble.", cases: backpressure},
@@ -116,9 +116,12 @@ func structures(*options) []preset {
 	row := func(name, call string, callers int) preset {
 		return preset{name: name, flags: append(outstanding(callers), "-proposers", "all", "-call", call), only: []string{copycat, "etcd", "nats"}}
 	}
+	queue := row("queue put, take and ack, 256 callers", "queue", 256)
+	queue.only = []string{copycat, "nats"}
 	return []preset{
 		row("puts, 256 callers", "put", 256),
 		row("gets, 256 callers", "get", 256),
+		queue,
 		row("keyed lock and unlock, 256 callers", "keyed-lock", 256),
 		row("uncontended lock and unlock, 256 callers", "lock", 256),
 		row("uncontended lock and unlock, 1 caller", "lock", 1),

@@ -138,5 +138,5 @@ func TestUnready(t *testing.T) {
 
 func TestCalls(t *testing.T) {
 	long.Only(t)
-	smoke.Calls(t, Command())
+	smoke.Calls(t, Command(), "queue")
 }

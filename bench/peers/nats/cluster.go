@@ -60,6 +60,7 @@ type cluster struct {
 	lanes   []*lane // structure*nodes + node
 	mu      sync.Mutex
 	consume []jetstream.ConsumeContext
+	pulling sync.WaitGroup // see takers
 	done    chan struct{}
 }
 
@@ -407,6 +408,7 @@ func (c *cluster) Close() error {
 	for _, conn := range c.conns {
 		conn.Close()
 	}
+	c.pulling.Wait()
 	for _, ln := range c.lanes {
 		ln.settling.Wait()
 	}

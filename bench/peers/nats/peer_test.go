@@ -10,7 +10,7 @@ import (
 // TestPeer measures all that the scenarios ask, for a second each.
 func TestPeer(t *testing.T) { smoke.All(t, command()) }
 
-func TestCalls(t *testing.T) { smoke.Calls(t, command()) }
+func TestCalls(t *testing.T) { smoke.Calls(t, command(), "queue") }
 
 func TestApart(t *testing.T) { smoke.Apart(t, command()) }
 
