@@ -1,11 +1,13 @@
 package queue
 
 import (
+	"bytes"
 	"errors"
 	"math"
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 )
@@ -167,4 +169,26 @@ func TestDeliveryTimesOutInTheQueue(t *testing.T) {
 	take(ctx, t, q, "a", 3)
 	rig.Is(t, second.Extend(ctx, time.Hour), ErrTimeout)
 	<-second.Done()
+}
+
+func TestRestoreKeepsDelaysAndDeadLetters(t *testing.T) {
+	ctx, c := rig.Start(t, 1)
+	retry := Retry{MaxAttempts: 1}
+	q := open[string](ctx, t, c.Nodes[0], WithRetry(retry), WithDeliveryTimeout(time.Hour))
+	id := rig.Must(q.Put(ctx, "dead"))(t)
+	rig.Is(t, take(ctx, t, q, "dead", 1).Nack(ctx), nil)
+	rig.Must(q.PutAfter(ctx, "delayed", time.Hour))(t)
+	var backup bytes.Buffer
+	rig.Must(copycat.Backup(ctx, c.Nodes[0], &backup, copycat.BackupOptions{}))(t)
+	rig.Must(copycat.RestoreStructure(ctx, c.Nodes[0], &backup, copycat.NamedID("copy"), copycat.RestoreOptions{}))(t)
+
+	restored := rig.Must(Open[string](ctx, c.Nodes[0], "copy"))(t)
+	rig.Equal(t, rig.Must(restored.Status(ctx))(t), rig.Must(q.Status(ctx))(t))
+	rig.Equal(t, rig.Must(restored.Retry(ctx))(t), defaultRetry.with(retry))
+	rig.Must(restored.Put(ctx, "new"))(t)
+	rig.Is(t, restored.Requeue(ctx, id), nil)
+	c.AdvanceTime(2 * time.Hour)
+	for _, want := range []string{"new", "dead", "delayed"} {
+		take(ctx, t, restored, want, 1)
+	}
 }
