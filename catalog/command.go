@@ -7,7 +7,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Commands, snapshots and calls begin with a magic byte each, so that stray
@@ -164,7 +163,7 @@ func decodeDelete(m *catalogpb.Delete) (command, error) {
 	if err == nil && m.Birth == 0 {
 		err = fmt.Errorf("%w: delete without a birth", ErrInvalid)
 	}
-	return deleteCommand{structure: s, birth: m.Birth, leases: api.DecodeLeases(m.Leases)}, err
+	return deleteCommand{structure: s, birth: m.Birth, leases: raftgroup.DecodeLeases(m.Leases)}, err
 }
 
 func decodeUpdate(m *catalogpb.UpdateMembers, version byte) (command, error) {

@@ -9,7 +9,6 @@ import (
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // ID is the well-known ID of the catalog's own group. Its time is the first
@@ -115,7 +114,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows, Leases: api.DecodeLeases(m.Leases)}
+	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows, Leases: raftgroup.DecodeLeases(m.Leases)}
 	if r.Deleted != 0 {
 		return r, nil
 	}
@@ -208,7 +207,7 @@ func decodeGenesis(m *grouppb.Genesis) (raftgroup.Genesis, error) {
 	if err != nil {
 		return raftgroup.Genesis{}, err
 	}
-	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: api.DecodeSuccession(m.Succession)}
+	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: raftgroup.DecodeSuccession(m.Succession)}
 	if g.Token, err = decodeToken(m.Token); err != nil {
 		return raftgroup.Genesis{}, err
 	}

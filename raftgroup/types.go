@@ -88,12 +88,6 @@ type Token = api.Token
 // Genesis is what every replica of a group starts from: the same everywhere. See [api.Genesis].
 type Genesis = api.Genesis
 
-// Succession describes the history that a group replaces. See [api.Succession].
-type Succession = api.Succession
-
-// Leases describes the sessions of a history that has ended. See [api.Leases].
-type Leases = api.Leases
-
 // Provider serializes the user's data structure. See [api.Provider] and SubscriptionConfig.
 type Provider = api.Provider
 

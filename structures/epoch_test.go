@@ -186,7 +186,7 @@ func TestLogCursorsAfterAnAccident(t *testing.T) {
 	})
 }
 
-func TestShardedCursorsAfterARecovery(t *testing.T) {
+func TestShardedCursorsAfterAnAccident(t *testing.T) {
 	long.Only(t)
 	s := newScene(t)
 	// write returns a new key's revision and the cursor after it.
@@ -218,6 +218,14 @@ func TestShardedCursorsAfterARecovery(t *testing.T) {
 		modelrig.Equal(t, modelrig.Must(w.Next(s.ctx))(t).Key, want)
 		w.Close()
 	}
+
+	goBack = accidents["restore as a new cluster"].save(s, nil)
+	lostRevision, lost = write(store, "lost")
+	goBack()
+	store = open()
+	revision, _ = write(store, "restored")
+	modelrig.Equal(t, revision > lostRevision, true)
+	modelrig.Is(t, modelrig.Err(store.Watch(s.ctx, "", lost)), sharded.ErrBadCursor)
 }
 
 // A holder that is cut off learns of a deletion only when its own TTL has passed.
