@@ -14,7 +14,7 @@
 //   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
-//   - [api] declares the types and errors that this package exports as aliases.
+//   - [api] declares the types and errors that this package exports as aliases. internal/position has the content of a Position.
 //
 // Tests of whole hosts are in internal/hosttest.
 //
