@@ -4,19 +4,33 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/setting"
 )
 
-// parseFlags returns flag.ErrHelp, or errUsage after the flag package has printed what is wrong.
+// parseFlags reads flags wherever they stand before "--", and leaves the other arguments in flags.Args.
+// It returns flag.ErrHelp, or errUsage after the flag package has printed what is wrong.
 func parseFlags(flags *flag.FlagSet, args []string) error {
-	err := flags.Parse(args)
-	if err != nil && !errors.Is(err, flag.ErrHelp) {
-		return errUsage
+	operands := []string{"--"}
+	for len(args) > 0 {
+		if err := flags.Parse(args); errors.Is(err, flag.ErrHelp) {
+			return err
+		} else if err != nil {
+			return errUsage
+		}
+		rest, take := flags.Args(), min(1, flags.NArg())
+		if used := len(args) - len(rest); used > 0 && args[used-1] == "--" {
+			take = len(rest)
+		}
+		operands, args = append(operands, rest[:take]...), rest[take:]
 	}
-	return err
+	return flags.Parse(operands)
 }
 
 // parseAtMost reads the flags of a command that takes up to limit other arguments. It does not
@@ -25,7 +39,7 @@ func parseAtMost(flags *flag.FlagSet, args []string, limit int, hint string) err
 	if err := parseFlags(flags, args); err != nil || flags.NArg() <= limit {
 		return err
 	}
-	return usageError(flags, fmt.Sprintf("argument %d is unexpected: %s", len(args)-flags.NArg()+limit+1, hint))
+	return usageError(flags, fmt.Sprintf("argument %d is unexpected: %s", slices.Index(args, flags.Arg(limit))+1, hint))
 }
 
 // usageError prints what is wrong with the arguments, and returns errUsage.
@@ -46,35 +60,51 @@ func explain(flags *flag.FlagSet, args, text string) {
 
 // parse reads the flags, and wants one directory, or with many more of them.
 func parse(flags *flag.FlagSet, args []string, many bool) ([]string, error) {
-	if err := parseFlags(flags, args); err != nil {
-		return nil, err
-	}
-	dirs := flags.Args()
-	late := slices.IndexFunc(dirs, func(a string) bool { return strings.HasPrefix(a, "-") })
-	what := ""
-	switch {
-	case len(dirs) == 0:
-		what = "which DIR?"
-	case late >= 0: // it would be taken for a directory
-		what = dirs[late] + " comes after DIR: flags come first"
-	case len(dirs) > 1 && !many:
-		what = "one DIR at a time"
-	default:
-		return dirs, nil
-	}
-	return nil, usageError(flags, what)
+	return parseOperands(flags, args, func() []string {
+		if many && flags.NArg() > 1 {
+			return slices.Repeat([]string{"DIR"}, flags.NArg())
+		}
+		return []string{"DIR"}
+	})
 }
 
-// parseOperands reads the flags, and then requires one argument for each of names. "-" is an argument.
+// parseOperands reads the flags, and then requires one argument for each of names. If one is missing,
+// $COPYCAT_DIR stands for the one named DIR. "-" is an argument.
 func parseOperands(flags *flag.FlagSet, args []string, names func() []string) ([]string, error) {
 	if err := parseFlags(flags, args); err != nil {
 		return nil, err
 	}
-	operands := flags.Args()
-	if len(operands) == len(names()) && !slices.ContainsFunc(operands, func(a string) bool { return a == "" || a != "-" && a[0] == '-' }) {
-		return operands, nil
+	want, operands := names(), flags.Args()
+	at, dir := slices.Index(want, "DIR"), strings.TrimSpace(os.Getenv("COPYCAT_DIR"))
+	if at >= 0 && dir != "" && len(operands) == len(want)-1 {
+		operands = slices.Insert(slices.Clone(operands), at, setting.ExpandHome(dir))
 	}
-	return nil, usageError(flags, "expected flags first, and then "+strings.Join(names(), " "))
+	if len(operands) != len(want) {
+		what := "expected " + strings.Join(want, " ")
+		if at >= 0 && len(operands) < len(want) {
+			what += "; COPYCAT_DIR can supply DIR"
+		}
+		return nil, usageError(flags, what)
+	}
+	for i, operand := range operands {
+		switch {
+		case operand == "" && want[i] != "VALUE":
+			return nil, usageError(flags, want[i]+" is empty")
+		case want[i] == "DIR" && isAddress(operand) && flags.Name() != "copycat status":
+			return nil, usageError(flags, "DIR must be a data directory, not a network address; write ./ before a directory of that name")
+		}
+	}
+	return operands, nil
+}
+
+// isAddress reports whether arg is a URL or host:port. An existing directory of that name wins.
+func isAddress(arg string) bool {
+	if _, err := os.Stat(arg); err == nil {
+		return false
+	}
+	host, port, err := net.SplitHostPort(arg)
+	_, portErr := strconv.ParseUint(port, 10, 16)
+	return isURL(arg) || err == nil && portErr == nil && !strings.ContainsAny(host, `/\`)
 }
 
 // parseStructure reads an ID, or name:NAME for a copycat.NamedID.

@@ -22,15 +22,14 @@ func certs(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader, o
 	explain(flags, "[FLAGS] DIR [NAME=]HOST[,HOST...]...", "Creates DIR/NAME for each node, to be used as its -tls-dir. HOST is the node's -host, and the default NAME.\n"+
 		"The CA in DIR signs the certificates, and is created if there is none. No file is ever replaced.\n\n"+
 		"  copycat certs certs berlin=10.1.0.1 paris.example.com")
-	operands, err := parse(flags, args, true)
-	if err != nil {
+	if err := parseFlags(flags, args); err != nil {
 		return err
 	}
-	dir := operands[0]
+	operands, dir := flags.Args(), flags.Arg(0)
 	if *days < 1 || *days > maxCertificateDays {
 		return usageError(flags, fmt.Sprintf("-days must be from 1 to %d", maxCertificateDays))
 	}
-	if first, err := pki.ParseNode(dir); len(operands) == 1 || err == nil && strings.HasPrefix(dir, first.Name+"=") {
+	if first, err := pki.ParseNode(dir); len(operands) < 2 || err == nil && strings.HasPrefix(dir, first.Name+"=") {
 		return usageError(flags, "give DIR first, then at least one node")
 	}
 	nodes, err := parseCertificateNodes(operands[1:])

@@ -3,9 +3,11 @@ package main
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
@@ -34,14 +36,40 @@ func TestUsage(t *testing.T) {
 		{"recover -h", 0, "FIRST try to start the lost nodes"},
 		{"purge -h", 0, "must be stopped"},
 		{"forget -h", 0, "All that the structure held is lost"},
-		{"status", 2, "which DIR?"},
-		{"status DIR -json", 2, "-json comes after DIR"},
-		{"recover DIR -structure all", 2, "-structure comes after DIR"},
-		{"inspect DIR OTHERDIR", 2, "one DIR at a time"},
+		{"help purge", 0, "must be stopped"},
+		{"help stauts", 2, `the nearest is "status"`},
+		{"status", 2, "expected DIR; COPYCAT_DIR"},
+		{"status DIR -json", 1, "no node runs"},
+		{"status DIR -jsno", 2, "not defined: -jsno"},
+		{"status -- -json", 1, "stat -json"},
+		{"leave DIR --timeout 0s -yes", 2, "-timeout must be positive"},
+		{"inspect DIR OTHERDIR", 2, "expected DIR"},
+		{"inspect localhost:8080", 2, "not a network address"},
+		{"recover DIR [::1]:8080", 2, "not a network address"},
+		{"inspect ./localhost:8080", 1, "localhost:8080"},
+		{"completion bash", 0, "complete -o default"},
+		{"completion csh", 2, "bash, zsh or fish"},
+		{"__complete rem", 0, "remove-node\n"},
+		{"__complete help ver", 0, "version\n"},
+		{"__complete serve --gossip", 0, "--gossip-port\n"},
+		{"__complete leave DIR -y", 0, "-yes\n"},
 	} {
 		var out bytes.Buffer
 		if code := run(t.Context(), strings.Fields(c.typed), strings.NewReader(""), &out, &out); code != c.code || !strings.Contains(out.String(), c.say) {
 			t.Errorf("copycat %s: %d, without %q\n%s", c.typed, code, c.say, &out)
 		}
 	}
+}
+
+func TestDirFromEnvironment(t *testing.T) {
+	dir := t.TempDir()
+	cc := start(t, &copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local})
+	t.Setenv("COPYCAT_DIR", dir)
+	file := filepath.Join(t.TempDir(), "backup")
+	expect(t, 0, cc.Status().NodeID, "status", "-json")
+	expect(t, 0, cc.Status().NodeID, "inspect")
+	expect(t, 0, "backed up", "backup", file, "-force")
+	expect(t, 1, "no node runs", "status", t.TempDir())
+	t.Setenv("COPYCAT_DIR", filepath.Join(t.TempDir(), "new"))
+	expect(t, 0, "restored", "restore", file)
 }

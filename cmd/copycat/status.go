@@ -34,6 +34,9 @@ func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 	if isURL(dirs[0]) {
 		return clusterStatus(ctx, dirs[0], *asJSON, out)
 	}
+	if isAddress(dirs[0]) {
+		return clusterStatus(ctx, "http://"+dirs[0], *asJSON, out)
+	}
 	s, err := nodestatus.Ask(ctx, dirs[0])
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ const maxFile = 1 << 20
 // ReadFile reads a small text file and drops byte order marks. Its error omits the path, where a
 // user may have put the secret itself.
 func ReadFile(path string) (content []byte, err error) {
-	f, err := os.Open(expandHome(path))
+	f, err := os.Open(ExpandHome(path))
 	if err == nil {
 		content, err = io.ReadAll(io.LimitReader(f, maxFile+1))
 		err = errors.Join(err, f.Close())
@@ -34,8 +34,8 @@ func ReadFile(path string) (content []byte, err error) {
 	return bytes.ReplaceAll(content, []byte("\ufeff"), nil), nil // concatenated files have several
 }
 
-// expandHome resolves "~/", which no shell does in -flag=~/file or in an environment file.
-func expandHome(path string) string {
+// ExpandHome resolves "~/", which no shell does in -flag=~/file or in an environment file.
+func ExpandHome(path string) string {
 	rest, found := strings.CutPrefix(path, "~/")
 	if home, err := os.UserHomeDir(); found && err == nil {
 		return filepath.Join(home, rest)

@@ -28,7 +28,7 @@ func Path(name string, to *string, usage string) Setting {
 		case strings.Contains(text, "-----BEGIN"):
 			return errors.New("expected a path, not PEM text")
 		}
-		*to, err = filepath.Abs(expandHome(text))
+		*to, err = filepath.Abs(ExpandHome(text))
 		return err
 	}}
 }

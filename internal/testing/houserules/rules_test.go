@@ -52,6 +52,7 @@ var allowed = map[string][]string{
 	"internal/exposition":               {},
 	"copycatprom":                       {"internal/exposition"},
 	"internal/setting":                  {},
+	"internal/suggest":                  {},
 	"internal/pki":                      {"internal/setting"},
 	"internal/redact":                   {},
 	"internal/testing/history":          {},

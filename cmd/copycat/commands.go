@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// command is one row of the usage text. run defines its flags, calls explain, and parses args before
+// it does anything else, so that help and completion can call it with -h.
+type command struct {
+	name    string
+	run     func(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error
+	summary string
+}
+
+type section struct {
+	heading  string
+	commands []command
+}
+
+func sections() []section {
+	return []section{
+		{"to set up a cluster", []command{
+			{"keygen", keygen, "create a cluster key"},
+			{"certs", certs, "create a cluster CA and node certificates"},
+			{"serve", serve, "run a node that stores replicas, without application code"},
+		}},
+		{"while the node runs", []command{
+			{"status", status, "show nodes, leaders, lag and health conditions; also takes a URL"},
+			{"wait", wait, "return when a node can be stopped without stopping a structure"},
+			{"backup", backUp, "write a backup of the whole cluster to a file"},
+			{"forget", forget, "delete a structure of which no replica is left"},
+			{"leave", leave, "move the replicas off the node, and take it out of the cluster"},
+			{"remove-node", removeNode, "remove another node that is permanently gone"},
+		}},
+		{"while it is stopped", []command{
+			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},
+			{"purge", purge, "remove quarantined and superseded replicas"},
+		}},
+		{"at any time", []command{
+			{"restore", restoreBackup, "verify a backup, or restore it into an empty DIR or a running cluster"},
+			{"inspect", inspect, "show what DIR holds, and what of it is corrupt; this changes nothing"},
+			{"completion", completion, "print the completion script for bash, zsh or fish"},
+			{"version", version, "print the version of this build"},
+		}},
+	}
+}
+
+func findCommand(name string) (command, bool) {
+	for _, s := range sections() {
+		if i := slices.IndexFunc(s.commands, func(c command) bool { return c.name == name }); i >= 0 {
+			return s.commands[i], true
+		}
+	}
+	return command{}, false
+}
+
+func commandNames() (names []string) {
+	for _, s := range sections() {
+		for _, c := range s.commands {
+			names = append(names, c.name)
+		}
+	}
+	return names
+}
+
+func usage() string {
+	text := "usage: copycat COMMAND [FLAGS] DIR\n\n" +
+		"DIR is the data directory of a node, by default $COPYCAT_DIR. Use the same user as the node.\n" +
+		"Flags may come before or after the arguments; -- ends them.\n\n"
+	for _, s := range sections() {
+		text += s.heading + ":\n"
+		for _, c := range s.commands {
+			text += fmt.Sprintf("  %-11s  %s\n", c.name, c.summary)
+		}
+	}
+	return text + "\ncopycat help COMMAND says more, and lists the flags.\n" +
+		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found corruption\n"
+}
