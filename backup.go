@@ -16,14 +16,18 @@ import (
 
 // BackupOptions configures Backup. The zero value backs up every structure.
 type BackupOptions struct {
-	// Structures, unless empty, are the only ones to include.
+	// Structures, unless empty, are the only ones to include. A sharded store includes its shards.
 	Structures []ID
-	// Exclude are left out.
+	// Exclude are left out, a sharded store with its shards.
 	Exclude []ID
 	// QuorumTimeout bounds the wait for the catalog, and for each structure. Default 30 s.
 	QuorumTimeout time.Duration
 	// Progress is called often, on the caller's goroutine.
 	Progress func(BackupProgress)
+	// Names of sharded stores prevent ErrUnknownShards. They select nothing.
+	Names []string
+	// AllowIncomplete accepts a sharded store that lacks shards. Structures then selects single Raft groups.
+	AllowIncomplete bool
 }
 
 // BackupProgress says how much of a backup has been written or read.
@@ -52,7 +56,8 @@ type BackupStructure struct {
 }
 
 // Backup streams the cluster's structures to w, from whichever nodes hold them. Each includes everything
-// acknowledged before the call. Different structures are copied at different moments.
+// acknowledged before the call. Different structures are copied at different moments. A sharded store is
+// whole, also while it adds shards.
 //
 // If a structure cannot be copied, the error is ErrBackupIncomplete together with the cause, such as
 // ErrNoQuorum or ErrUpgradeRequired. After any error, Restore refuses what was written.
@@ -63,22 +68,30 @@ func Backup(ctx context.Context, cc CopyCat, w io.Writer, opt BackupOptions) (Ba
 	}
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
-	return backupInfo(backup.Write(ctx, n, w, backup.Options{
-		Structures: opt.Structures, Exclude: opt.Exclude, QuorumTimeout: opt.QuorumTimeout, Progress: fileProgress(opt.Progress),
+	return backupInfo(backup.Write(ctx, backup.Through(n), w, backup.Options{
+		Structures: opt.Structures, Exclude: opt.Exclude, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete,
+		QuorumTimeout: opt.QuorumTimeout, Progress: fileProgress(opt.Progress),
 	}))
 }
 
 // RestoreOptions configures the functions that read a backup.
 type RestoreOptions struct {
 	// Structures, unless empty, are the only ones to restore and to list in the result. One that the
-	// backup lacks is ErrUnknownStructure. The checksums of the whole stream are verified regardless.
+	// backup lacks is ErrUnknownStructure. A sharded store includes its shards. The checksums of the whole
+	// stream are verified regardless.
 	Structures []ID
 	// Progress is called often, on the caller's goroutine.
 	Progress func(BackupProgress)
+	// Names of sharded stores prevent ErrUnknownShards. They select nothing. Give RestoreStructure the new
+	// name of a store too, if servers of feature level 1 must open it.
+	Names []string
+	// AllowIncomplete accepts a sharded store that lacks keys or shards. Structures then selects single Raft groups.
+	AllowIncomplete bool
 }
 
 // VerifyBackup makes the checks of Restore and writes nothing. A bad stream is ErrBackupCorrupt,
-// ErrBackupIncomplete or ErrNewerFormat.
+// ErrBackupIncomplete or ErrNewerFormat. One from which a sharded store would be restored without some of
+// its keys is ErrBackupIncomplete.
 func VerifyBackup(ctx context.Context, r io.Reader, opt RestoreOptions) (BackupInfo, error) {
 	return backupInfo(backup.Verify(ctx, r, opt.internal()))
 }
@@ -101,7 +114,7 @@ func Restore(ctx context.Context, r io.Reader, dir string, opt RestoreOptions) (
 
 // RestoreStructure creates the structure as in a running cluster, with the content and options of one
 // structure in a backup. opt.Structures must select that one, unless the backup has no other. as must be
-// unused or deleted, or the error is ErrExists.
+// unused or deleted, or the error is ErrExists. A sharded store counts as one structure.
 //
 // The structure appears only after the whole stream is verified. It starts with one voter on this node;
 // WaitHealthy waits for the others. After an error it does not exist, except perhaps after ErrOutcomeUnknown.
@@ -112,11 +125,11 @@ func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt 
 	}
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
-	return backupInfo(backup.RestoreStructure(ctx, n, r, as, opt.internal()))
+	return backupInfo(backup.RestoreStructure(ctx, backup.Through(n), r, as, opt.internal()))
 }
 
 func (o RestoreOptions) internal() backup.RestoreOptions {
-	return backup.RestoreOptions{Structures: o.Structures, Progress: fileProgress(o.Progress)}
+	return backup.RestoreOptions{Structures: o.Structures, Names: o.Names, AllowIncomplete: o.AllowIncomplete, Progress: fileProgress(o.Progress)}
 }
 
 func fileProgress(report func(BackupProgress)) func(backupfile.Progress) {

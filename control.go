@@ -45,13 +45,15 @@ func (a *api) serveLeave(ctx context.Context) error { return a.leave(ctx, func()
 
 // serveBackup answers copycat backup.
 func (a *api) serveBackup(ctx context.Context, req nodestatus.BackupRequest, w io.Writer) error {
-	_, err := Backup(ctx, a, w, BackupOptions{Structures: req.Structures, Exclude: req.Exclude, QuorumTimeout: req.QuorumTimeout})
+	_, err := Backup(ctx, a, w, BackupOptions{
+		Structures: req.Structures, Exclude: req.Exclude, QuorumTimeout: req.QuorumTimeout, Names: req.Names, AllowIncomplete: req.AllowIncomplete,
+	})
 	return err
 }
 
 // serveRestore answers copycat restore -as.
 func (a *api) serveRestore(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader) error {
-	_, err := RestoreStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures})
+	_, err := RestoreStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures, Names: req.Names, AllowIncomplete: req.AllowIncomplete})
 	return err
 }
 

@@ -132,6 +132,8 @@ type CopyCat interface {
 	// take a while. It waits until the change is committed or ctx ends; then it
 	// may still happen. Errors: ErrInvalidOptions, ErrDeleted, ErrUnknownStructure,
 	// ErrMalformedID, ErrClosed, ctx.Err(), each wrapped.
+	//
+	// A sharded store is altered with all its shards, which needs the catalog's quorum too (ErrUnknownShards).
 	AlterDataStructure(ctx context.Context, id *ID, opts ...AllocationOption) error
 
 	// CreateDataStructure creates a data structure of a given ID: ErrExists if
@@ -156,6 +158,9 @@ type CopyCat interface {
 	// deleted changes nothing. Errors: ErrUnknownStructure, ErrMalformedID, ErrClosed;
 	// when ctx ends ErrCatalogUnavailable, or ctx.Err() alone if it is the structure
 	// that has no quorum.
+	//
+	// A sharded store is deleted with all its shards (ErrUnknownShards). After an error, repeat the call:
+	// some of them may be gone.
 	DeleteDataStructure(ctx context.Context, id *ID) error
 
 	// DataStructures lists all data structures of the cluster, in the order of

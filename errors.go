@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -34,10 +35,14 @@ var (
 
 // Errors of backup and restore.
 var (
-	// ErrBackupIncomplete: Backup failed, or the stream being read is that of a failed Backup.
+	// ErrBackupIncomplete: Backup failed, or the stream being read is that of a failed Backup or lacks
+	// keys of a sharded store.
 	ErrBackupIncomplete = backupfile.ErrIncomplete
 	// ErrBackupCorrupt: the stream is truncated, altered, or not a backup.
 	ErrBackupCorrupt = backupfile.ErrCorrupt
+	// ErrUnknownShards: the shards of a sharded store cannot be told from those of another, because only
+	// servers of feature level 1 have opened it. Open it once, or give its name in the options.
+	ErrUnknownShards = shardset.ErrUnknownShards
 	// ErrNotEmpty: the target directory of Restore has other content.
 	ErrNotEmpty = datadir.ErrNotEmpty
 )

@@ -50,6 +50,12 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 	case !rec.Lives():
 		return fmt.Errorf("structure %s: %w", structure, ErrUnknown)
 	}
+	return s.DeleteRecord(ctx, rec)
+}
+
+// DeleteRecord is DeleteStructure for the incarnation that a record describes. It spares any later one.
+func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
+	structure := rec.Structure
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	for {

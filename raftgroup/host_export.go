@@ -176,3 +176,14 @@ func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.E
 
 // VerifyExport reads the export of a structure, and checks that it could be imported.
 func VerifyExport(from io.Reader, s id.Structure) (ExportInfo, error) { return export.Verify(from, s) }
+
+// ScanExport passes on what a state machine would get from an export, in the export's order: a base, the
+// changes, and last a snapshot that precedes them, for which final is set. A callback's error ends the scan.
+func ScanExport(from io.Reader, change func([]byte) error, state func(from io.Reader, final bool) error) (ExportInfo, error) {
+	return export.Scan(from, change, state)
+}
+
+// SnapshotExport returns the export of a structure that starts from a snapshot of size bytes.
+func SnapshotExport(opt Options, snapshot io.Reader, size int64) (io.Reader, error) {
+	return export.OfSnapshot(opt, snapshot, size)
+}

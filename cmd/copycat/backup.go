@@ -17,8 +17,9 @@ import (
 // backUp streams a backup from a running node into a file, and verifies it on the way.
 func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	var req nodestatus.BackupRequest
-	flags.Func("structure", "include only this `ID` or name:NAME; may be repeated", appendStructure(&req.Structures))
-	flags.Func("exclude", "leave out this `ID` or name:NAME; may be repeated", appendStructure(&req.Exclude))
+	flags.Func("structure", "include only this `ID` or name:NAME; may be repeated", appendStructure(&req.Structures, &req.Names))
+	flags.Func("exclude", "leave out this `ID` or name:NAME; may be repeated", appendStructure(&req.Exclude, &req.Names))
+	storeFlags(flags, &req.Names, &req.AllowIncomplete)
 	flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for the quorum of the catalog and of each structure")
 	force := flags.Bool("force", false, "replace FILE if it exists")
 	explain(flags, "[FLAGS] DIR FILE", "Backs up the whole cluster through the node that runs on DIR. FILE appears only when it is complete.\n"+
@@ -36,7 +37,7 @@ func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 		bar := newProgressBar(flags.Output())
 		defer bar.erase()
 		saved := &teeReader{from: stream, to: w}
-		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show})
+		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show, Names: req.Names, AllowIncomplete: req.AllowIncomplete})
 		if saved.err != nil {
 			err = saved.err
 		}

@@ -21,9 +21,11 @@ import (
 func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
 	var opt copycat.RestoreOptions
 	var as *copycat.ID
-	flags.Func("structure", "restore only this `ID` or name:NAME; may be repeated", appendStructure(&opt.Structures))
+	flags.Func("structure", "restore only this `ID` or name:NAME; may be repeated", appendStructure(&opt.Structures, &opt.Names))
+	storeFlags(flags, &opt.Names, &opt.AllowIncomplete)
 	flags.Func("as", "restore one structure into the cluster that runs on DIR, under this `ID`, name:NAME, or new for a fresh ID", func(text string) (err error) {
 		as, err = parseRestoreTarget(text)
+		noteName(&opt.Names, text)
 		return err
 	})
 	verify := flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
@@ -89,7 +91,7 @@ func upload(ctx context.Context, backup io.Reader, dir string, as copycat.ID, op
 	r, w := io.Pipe()
 	answer := make(chan error, 1)
 	go func() {
-		err := nodestatus.Restore(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as}, r)
+		err := nodestatus.Restore(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete}, r)
 		answer <- errors.Join(err, r.Close())
 	}()
 	sent := &teeReader{from: backup, to: w}

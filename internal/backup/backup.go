@@ -3,7 +3,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,20 +11,31 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
+// Node is the running node that a backup or a restore goes through.
+type Node struct {
+	*node.Node
+	Groups shardset.Cluster
+}
+
+// Through returns the Node for n.
+func Through(n *node.Node) Node { return Node{n, shardset.Of(n)} }
+
 // Options configures Write. See copycat.BackupOptions.
 type Options struct {
-	Structures    []id.Structure
-	Exclude       []id.Structure
-	QuorumTimeout time.Duration
-	Progress      func(backupfile.Progress)
+	Structures      []id.Structure
+	Exclude         []id.Structure
+	Names           []string
+	AllowIncomplete bool
+	QuorumTimeout   time.Duration
+	Progress        func(backupfile.Progress)
 }
 
 // Info describes a backup. See copycat.BackupInfo.
@@ -51,60 +61,60 @@ func (b *Info) add(s id.Structure, x raftgroup.ExportInfo) {
 	b.Structures = append(b.Structures, Structure{ID: s, ExportInfo: x})
 }
 
+func (b *Info) finish(size int64) Info {
+	b.Bytes = size
+	slices.SortFunc(b.Structures, func(x, y Structure) int { return x.ID.CompareTo(&y.ID) })
+	return *b
+}
+
 const defaultQuorumTimeout = 30 * time.Second
 
 // Write streams the cluster's structures to w.
-func Write(ctx context.Context, n *node.Node, w io.Writer, opt Options) (Info, error) {
+func Write(ctx context.Context, n Node, w io.Writer, opt Options) (Info, error) {
 	opt.QuorumTimeout = cmp.Or(opt.QuorumTimeout, defaultQuorumTimeout)
 	if w == nil || opt.QuorumTimeout < 0 {
 		return Info{}, fault.Config("a backup needs a writer and a QuorumTimeout that is not negative")
 	}
 	began := time.Now()
-	listed, err := records(ctx, n, opt)
+	listed, err := n.plan(ctx, opt)
 	if err != nil {
 		return Info{}, n.Explain(err)
 	}
 	header := backupfile.Header{Cluster: n.Stores.Dir.Identity().Cluster, Began: began.UnixNano(), Structures: uint32(len(listed))}
-	b := &copier{node: n, opt: opt, out: backupfile.NewWriter(w, header, opt.Progress), info: newInfo(header)}
+	b := newCopier(n, opt, listed, backupfile.NewWriter(w, header, opt.Progress), newInfo(header))
 	if err := n.Explain(b.copyAll(ctx, listed)); err != nil {
 		b.out.Fail(err)
 		return Info{}, fmt.Errorf("%w: %w", backupfile.ErrIncomplete, err)
 	}
-	b.info.Bytes = b.out.Size()
-	return b.info, nil
+	return b.info.finish(b.out.Size()), nil
 }
 
-// records returns the structures to copy, ordered by ID.
-func records(ctx context.Context, n *node.Node, opt Options) ([]catalog.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
-	defer cancel()
-	listed, err := n.Catalog.List(ctx)
-	if err != nil {
-		return nil, err
+// scanning passes a section to use, and summarizes it on the way.
+func scanning(from io.Reader, s id.Structure, use func(io.Reader) error) (g *shardset.Group, _ error) {
+	r, w := io.Pipe()
+	scanned := make(chan error, 1)
+	go func() {
+		var err error
+		g, err = shardset.Scan(r, s, shardset.DepthAll)
+		scanned <- errors.Join(err, r.Close())
+	}()
+	err := func() error {
+		defer func() { _ = w.Close() }() // always nil
+		return use(io.TeeReader(from, &lenientWriter{to: w}))
+	}()
+	err = cmp.Or(err, <-scanned)
+	return g, err
+}
+
+// lenientWriter keeps the first error to itself, and drops all data from then on.
+type lenientWriter struct {
+	to  io.Writer
+	err error
+}
+
+func (w *lenientWriter) Write(p []byte) (int, error) {
+	if w.err == nil {
+		_, w.err = w.to.Write(p)
 	}
-	known, wanted, all := make(map[id.Structure]catalog.Record, len(listed)), slices.Clone(opt.Structures), len(opt.Structures) == 0
-	if all { // a recovered catalog lacks some structures until their leaders have registered them again
-		wanted = slices.DeleteFunc(n.Peers.Gossip().Structures(), func(s id.Structure) bool { return s == catalog.ID })
-	}
-	for _, r := range listed {
-		if known[r.Structure] = r; all {
-			wanted = append(wanted, r.Structure)
-		}
-	}
-	wanted = slices.DeleteFunc(wanted, func(s id.Structure) bool { return slices.Contains(opt.Exclude, s) })
-	slices.SortFunc(wanted, func(a, b id.Structure) int { return bytes.Compare(a[:], b[:]) })
-	var records []catalog.Record
-	for _, s := range slices.Compact(wanted) {
-		r, ok := known[s]
-		if err = n.CheckID(&s); err == nil && !ok {
-			r, err = n.Catalog.Locate(ctx, s)
-		}
-		switch {
-		case err == nil:
-			records = append(records, r)
-		case !all || !errors.Is(err, raftgroup.ErrDeleted) && !errors.Is(err, catalog.ErrUnknown):
-			return nil, err
-		}
-	}
-	return records, nil
+	return len(p), nil
 }

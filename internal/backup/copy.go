@@ -2,150 +2,228 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
-	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 const (
-	// Up to prefetchCount structures of at most prefetchBytes are read at once, because a small one
-	// costs round trips rather than bandwidth.
-	prefetchCount = 16
+	// Several structures of at most prefetchBytes are read at once, because a small one costs round trips
+	// rather than bandwidth.
 	prefetchBytes = 256 << 10
 	// maxBrokenExports bounds how often one structure's stream may break. Each time leaves dead bytes in the backup.
 	maxBrokenExports = 4
-
-	// lookupTimeout bounds a prefetch or a catalog lookup. It is longer than an election.
-	lookupTimeout = 3 * time.Second
-
-	exportPause, maxExportPause = 50 * time.Millisecond, time.Second
 )
+
+// errUnreadable means that a whole section was written, which a restore would refuse.
+var errUnreadable = errors.New("its copy cannot be read")
 
 // copier copies structures into one backup.
 type copier struct {
-	node *node.Node
-	opt  Options
-	out  *backupfile.Writer
-	info Info
+	node    Node
+	opt     Options
+	out     *backupfile.Writer
+	info    Info
+	pending map[id.Structure]catalog.Record // counted in the header, and not copied yet
+	groups  []*shardset.Group               // the copies, except those of KindOther
 }
 
+func newCopier(n Node, opt Options, records []catalog.Record, out *backupfile.Writer, info Info) *copier {
+	n.Groups = n.Groups.WithPatience(opt.QuorumTimeout)
+	b := &copier{node: n, opt: opt, out: out, info: info, pending: make(map[id.Structure]catalog.Record, len(records))}
+	for _, r := range records {
+		b.pending[r.Structure] = r
+	}
+	return b
+}
+
+// copyAll copies ordinary structures first, then each store, and then what no store has claimed.
 func (b *copier) copyAll(ctx context.Context, records []catalog.Record) error {
-	for some := range slices.Chunk(records, prefetchCount) {
-		small := make([]*raftgroup.Export, len(some))
-		var wg sync.WaitGroup
-		for i, r := range some {
-			wg.Go(func() { small[i] = b.prefetch(ctx, r) })
+	later := map[shardset.Kind][]catalog.Record{}
+	err := b.copyEach(ctx, records, func(r catalog.Record, kind shardset.Kind) bool {
+		if kind != shardset.KindOther {
+			later[kind] = append(later[kind], r)
 		}
-		wg.Wait()
-		for i, r := range some {
-			var err error
-			if small[i] != nil {
-				err = b.write(r.Structure, small[i])
-			} else {
-				err = b.copy(ctx, r)
-			}
-			if errors.Is(err, raftgroup.ErrDeleted) && len(b.opt.Structures) == 0 {
-				b.out.Deleted(r.Structure)
-				b.info.Deleted = append(b.info.Deleted, r.Structure)
-			} else if err != nil {
-				return fmt.Errorf("structure %s: %w", r.Structure, err)
-			}
+		return kind == shardset.KindOther
+	})
+	if err != nil {
+		return err
+	}
+	for _, r := range later[shardset.KindMap] {
+		if err := b.copyStore(ctx, r); err != nil {
+			return err
+		}
+	}
+	// The shards of a store without a name were created in the order of their indexes, as far as that matters.
+	shards := b.stillPending(later[shardset.KindShard])
+	slices.SortFunc(shards, func(x, y catalog.Record) int { return cmp.Compare(x.Incarnation.Birth, y.Incarnation.Birth) })
+	for _, r := range shards {
+		if _, err := b.copy(ctx, r, nil); err != nil {
+			return err
+		}
+	}
+	if err := b.copyEach(ctx, b.stillPending(later[shardset.KindEmpty]), func(catalog.Record, shardset.Kind) bool { return true }); err != nil {
+		return err
+	}
+	for _, s := range shardset.Resolve(b.groups, b.opt.Names) {
+		if err := s.Check(); err != nil && !b.opt.AllowIncomplete {
+			return err
 		}
 	}
 	return b.out.Finish()
 }
 
-// prefetch reads a small structure into memory. It returns nil for a large one, or after any error.
-func (b *copier) prefetch(ctx context.Context, r catalog.Record) *raftgroup.Export {
-	ctx, cancel := context.WithTimeout(ctx, min(b.opt.QuorumTimeout, lookupTimeout))
+func (b *copier) stillPending(records []catalog.Record) []catalog.Record {
+	return slices.DeleteFunc(records, func(r catalog.Record) bool { return !b.pending[r.Structure].Lives() })
+}
+
+// copyEach copies the records that now accepts. Their copies are taken in no particular order.
+func (b *copier) copyEach(ctx context.Context, records []catalog.Record, now func(catalog.Record, shardset.Kind) bool) error {
+	for some := range slices.Chunk(records, shardset.Parallel) {
+		groups, small := make([]*shardset.Group, len(some)), make([]*raftgroup.Export, len(some))
+		var wg sync.WaitGroup
+		for i, r := range some {
+			wg.Go(func() { groups[i], small[i] = b.prefetch(ctx, r) })
+		}
+		wg.Wait()
+		for i, r := range some {
+			var err error
+			if groups[i] == nil {
+				groups[i], err = b.node.Groups.Scan(ctx, r, shardset.DepthKind)
+			}
+			if err != nil {
+				err = b.failed(r, err)
+			} else if now(r, groups[i].Kind) {
+				_, err = b.copy(ctx, r, small[i])
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// copyStore copies a shard map, and then its shards strictly in order, including those added meanwhile.
+func (b *copier) copyStore(ctx context.Context, r catalog.Record) error {
+	m, err := b.copy(ctx, r, nil)
+	if m == nil || m.Kind != shardset.KindMap {
+		return err
+	}
+	s := shardset.NewStore(m, b.opt.Names)
+	for i := uint32(0); s.Name != "" && i < max(s.Map.Listed(), s.Needed()); i++ {
+		shard := shardset.ShardID(s.Name, i)
+		r, planned := b.pending[shard]
+		if !planned {
+			if i >= s.Needed() || slices.Contains(b.opt.Exclude, shard) || b.opt.AllowIncomplete && len(b.opt.Structures) > 0 {
+				continue
+			}
+			lookup, done := context.WithTimeout(ctx, b.opt.QuorumTimeout)
+			r, err = b.node.Catalog.Locate(lookup, shard)
+			if done(); errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
+				continue // the final check reports it
+			} else if err != nil {
+				return s.Wrap(err)
+			}
+			b.out.Extra()
+		}
+		if s.Shards[i], err = b.copy(ctx, r, nil); err != nil {
+			return s.Wrap(err)
+		}
+	}
+	return nil
+}
+
+// prefetch finds a structure's kind, and reads it into memory if it is small. After an error it returns nil.
+func (b *copier) prefetch(ctx context.Context, r catalog.Record) (*shardset.Group, *raftgroup.Export) {
+	ctx, cancel := context.WithTimeout(ctx, min(b.opt.QuorumTimeout, shardset.LookupTimeout))
 	defer cancel()
 	x, err := b.node.Host.Export(ctx, r.Group(), r.Nodes(), nil)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	defer func() { _ = x.Close() }() // it was only read
-	if x.Info.Bytes > prefetchBytes {
-		return nil
-	}
 	var data bytes.Buffer
-	if _, err := io.CopyN(&data, x, prefetchBytes); err != io.EOF {
-		return nil
-	}
-	return &raftgroup.Export{Reader: &data, Info: x.Info}
-}
-
-func (b *copier) write(s id.Structure, x *raftgroup.Export) error {
-	err := b.out.Section(s, x.Info.Bytes, x)
-	if err == nil {
-		b.info.add(s, x.Info)
-	}
-	return err
-}
-
-// copy streams one structure, and starts over with another replica if the stream breaks.
-func (b *copier) copy(ctx context.Context, r catalog.Record) error {
-	for broken := []id.Node(nil); ; {
-		source, err := b.copyOnce(ctx, r, broken)
-		broken = append(broken, source)
-		if err == nil || source.IsZero() || len(broken) == maxBrokenExports || b.out.Err() != nil || ctx.Err() != nil {
-			return err
+	var small *raftgroup.Export
+	if x.Info.Bytes <= prefetchBytes {
+		if _, err = io.CopyN(&data, x, prefetchBytes); err == io.EOF {
+			small = &raftgroup.Export{Reader: &data, Info: x.Info}
+		} else if err != nil {
+			return nil, nil
 		}
-		b.node.Log.Warn("backup of a structure starts over", "structure", r.Structure.String(), "peer", source.String(), "error", err)
 	}
+	g, err := shardset.Scan(io.MultiReader(bytes.NewReader(data.Bytes()), x), r.Structure, shardset.DepthKind)
+	if err != nil {
+		return nil, nil
+	}
+	return g, small
 }
 
-// copyOnce returns a zero source if no stream was opened.
-func (b *copier) copyOnce(ctx context.Context, r catalog.Record, avoid []id.Node) (source id.Node, _ error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timeout := time.AfterFunc(b.opt.QuorumTimeout, func() {
-		cancel(fmt.Errorf("%w or no readable replica within %s", fault.ErrNoQuorum, b.opt.QuorumTimeout))
+// copy writes one group, from small unless that is nil. It returns a nil summary if the group was deleted.
+func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Export) (g *shardset.Group, err error) {
+	if small != nil {
+		g, err = b.write(r, small)
+	} else {
+		g, err = b.stream(ctx, r)
+	}
+	if err != nil {
+		return nil, b.failed(r, fmt.Errorf("structure %s: %w", r.Structure, err))
+	}
+	delete(b.pending, r.Structure)
+	b.info.add(r.Structure, g.Info)
+	if g.Kind != shardset.KindOther {
+		b.groups = append(b.groups, g)
+	}
+	return g, nil
+}
+
+// failed returns err, unless it says that a structure which nobody selected was deleted.
+func (b *copier) failed(r catalog.Record, err error) error {
+	if !errors.Is(err, raftgroup.ErrDeleted) || len(b.opt.Structures) > 0 {
+		return err
+	}
+	delete(b.pending, r.Structure)
+	b.out.Deleted(r.Structure)
+	b.info.Deleted = append(b.info.Deleted, r.Structure)
+	return nil
+}
+
+func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, error) {
+	complete := false
+	g, err := scanning(x, r.Structure, func(from io.Reader) error {
+		err := b.out.Section(r.Structure, x.Info.Bytes, from)
+		complete = err == nil
+		return err
 	})
-	x, err := b.open(ctx, r, avoid)
-	if timeout.Stop(); err != nil {
-		return id.Node{}, err
+	if complete && err != nil {
+		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
 	}
-	defer func() { _ = x.Close() }() // it was only read
-	return x.Source, b.write(r.Structure, x)
+	return g, err
 }
 
-// open tries until ctx ends. It returns ErrDeleted only if the catalog confirms the deletion.
-func (b *copier) open(ctx context.Context, r catalog.Record, avoid []id.Node) (*raftgroup.Export, error) {
-	var last error
-	for pause := exportPause; ctx.Err() == nil; pause = min(2*pause, maxExportPause) {
-		x, err := b.node.Host.Export(ctx, r.Group(), r.Nodes(), avoid)
-		if err == nil {
-			return x, nil
-		}
-		if ctx.Err() == nil {
-			last = err
-		}
-		lookup, done := context.WithTimeout(ctx, lookupTimeout)
-		now, lookupErr := b.node.Catalog.Record(lookup, r.Structure)
-		done()
-		switch {
-		case lookupErr == nil && now.Ends(r.Incarnation.Birth):
-			return nil, raftgroup.ErrDeleted
-		case errors.Is(err, raftgroup.ErrUpgradeRequired):
+// stream starts over with another replica if the stream breaks.
+func (b *copier) stream(ctx context.Context, r catalog.Record) (*shardset.Group, error) {
+	for broken := []id.Node(nil); ; {
+		x, err := b.node.Groups.Export(ctx, r, broken)
+		if err != nil {
 			return nil, err
-		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
-			r = now
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		g, err := b.write(r, x)
+		_ = x.Close() // it was only read
+		broken = append(broken, x.Source)
+		if err == nil || errors.Is(err, errUnreadable) || len(broken) == maxBrokenExports || b.out.Err() != nil || ctx.Err() != nil {
+			return g, err
 		}
+		b.node.Log.Warn("backup of a structure starts over", "structure", r.Structure.String(), "peer", x.Source.String(), "error", err)
 	}
-	return nil, errors.Join(context.Cause(ctx), last)
 }

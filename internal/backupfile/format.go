@@ -31,6 +31,7 @@ const (
 	kindDeleted kind = 6 // the ID of a structure that was deleted during the backup
 	kindTrailer kind = 7
 	kindFailure kind = 8 // why the backup ends here, as text
+	kindExtra   kind = 9 // one structure more than the header counts: a shard that was added during the backup
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -39,7 +40,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 var (
 	// ErrCorrupt means that a stream is truncated, altered, or no backup at all.
 	ErrCorrupt = errors.New("backup is corrupt or truncated")
-	// ErrIncomplete means that a backup has failed before it included every structure.
+	// ErrIncomplete means that a backup has failed before it included every structure, or lacks a part of one.
 	ErrIncomplete = errors.New("backup is incomplete")
 	// ErrNewerVersion means that this build cannot read the stream's version.
 	ErrNewerVersion = errors.New("unknown backup version")
@@ -51,7 +52,7 @@ var (
 type Header struct {
 	Cluster    id.Cluster
 	Began      int64  // Unix nanoseconds
-	Structures uint32 // complete sections plus deleted structures
+	Structures uint32 // complete sections plus deleted structures, except the extra ones
 }
 
 type sectionHead struct {
@@ -84,6 +85,8 @@ func (m *meter) count(k kind, size int) {
 		m.section = 0
 	case kindAbandon:
 		m.section = 0
+	case kindExtra:
+		m.Total++
 	case kindTrailer:
 		m.Fraction = 1
 	default:

@@ -75,6 +75,8 @@ func (r *Reader) Next() (id.Structure, error) {
 		case k == kindDeleted && decode(body, &head.Structure) && !r.finished[head.Structure]:
 			r.finished[head.Structure], r.Deleted = true, append(r.Deleted, head.Structure)
 			continue
+		case k == kindExtra:
+			continue
 		case k == kindTrailer:
 			r.err = r.checkEnd()
 		default:

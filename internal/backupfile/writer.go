@@ -70,6 +70,9 @@ func fill(from io.Reader, p []byte) (n int, err error) {
 // Deleted records that a structure has no section because it was deleted during the backup.
 func (w *Writer) Deleted(s id.Structure) { writeRecord(w, kindDeleted, s) }
 
+// Extra announces a structure that the header does not count.
+func (w *Writer) Extra() { w.writeFrame(kindExtra, 0) }
+
 // Fail ends the stream with the reason why it is incomplete.
 func (w *Writer) Fail(cause error) { w.writeFrame(kindFailure, copy(w.body(), cause.Error())) }
 

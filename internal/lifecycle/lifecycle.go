@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -44,11 +45,26 @@ func (l *Service) Create(ctx context.Context, s *id.Structure, change raftgroup.
 func (l *Service) Alter(ctx context.Context, s *id.Structure, change raftgroup.OptionsChange) error {
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
+	if err := l.alterGroup(ctx, *s, change); err != nil {
+		return err
+	}
+	known := id.Group{Structure: *s}
+	for _, incarnation := range l.Node.Peers.Incarnations(*s) {
+		if known.Incarnation.Less(incarnation) {
+			known.Incarnation = incarnation
+		}
+	}
+	return l.Node.Explain(shardset.Of(l.Node).AlterShards(ctx, known, func(ctx context.Context, shard id.Structure) error {
+		return l.alterGroup(ctx, shard, change)
+	}))
+}
+
+func (l *Service) alterGroup(ctx context.Context, s id.Structure, change raftgroup.OptionsChange) error {
 	var hints []id.Node
 	for pause := alterPause; ; pause = min(2*pause, alterAttempt) {
 		// Gossip's hints may be old: after a while the catalog is asked too.
 		attempt, done := context.WithTimeout(ctx, alterAttempt)
-		_, err := l.Node.Host.Alter(attempt, *s, l.Node.Peers.Respell(change), hints...)
+		_, err := l.Node.Host.Alter(attempt, s, l.Node.Peers.Respell(change), hints...)
 		done()
 		if err == nil || errors.Is(err, raftgroup.ErrInvalidOptions) {
 			return l.Node.Explain(err)
@@ -62,7 +78,7 @@ func (l *Service) Alter(ctx context.Context, s *id.Structure, change raftgroup.O
 		// That a replica has ended, or that a holder of the catalog knows of no
 		// life, may be behind a new creation: a commit of the catalog tells.
 		lookup, done := context.WithTimeout(ctx, alterAttempt)
-		rec, lerr := l.Node.Catalog.Confirm(lookup, *s)
+		rec, lerr := l.Node.Catalog.Confirm(lookup, s)
 		done()
 		switch {
 		case errors.Is(lerr, catalog.ErrUnknown), errors.Is(lerr, raftgroup.ErrDeleted), errors.Is(lerr, raftgroup.ErrClosed):
@@ -92,7 +108,7 @@ func (l *Service) Delete(ctx context.Context, s *id.Structure) error {
 	}
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
-	return l.Node.Explain(l.Node.Catalog.DeleteStructure(ctx, *s))
+	return l.Node.Explain(shardset.Of(l.Node).Delete(ctx, *s))
 }
 
 // newOptions are the options of a structure that this node is to create.

@@ -16,15 +16,19 @@ const maxStreamRequest = 16 << 20
 
 // BackupRequest is copycat.BackupOptions.
 type BackupRequest struct {
-	Structures    []id.Structure `json:"structures"`
-	Exclude       []id.Structure `json:"exclude"`
-	QuorumTimeout time.Duration  `json:"quorum_timeout"`
+	Structures      []id.Structure `json:"structures"`
+	Exclude         []id.Structure `json:"exclude"`
+	QuorumTimeout   time.Duration  `json:"quorum_timeout"`
+	Names           []string       `json:"names"`
+	AllowIncomplete bool           `json:"allow_incomplete"`
 }
 
 // RestoreRequest has the arguments of copycat.RestoreStructure. The backup follows it in the body.
 type RestoreRequest struct {
-	Structures []id.Structure `json:"structures"`
-	As         id.Structure   `json:"as"`
+	Structures      []id.Structure `json:"structures"`
+	As              id.Structure   `json:"as"`
+	Names           []string       `json:"names"`
+	AllowIncomplete bool           `json:"allow_incomplete"`
 }
 
 type streamRequest interface{ BackupRequest | RestoreRequest }

@@ -50,8 +50,9 @@
 //
 // # Restores
 //
-// A backup copies the map and the shards at different moments. The map records the store's identity, which a
-// restore changes. Until a server has compared each source's progress with its destinations' and recorded the
-// new identity, no Open returns and no keys move. If the shards disagree, the map lists the affected ranges,
-// routers refuse their keys, and moves stay stopped.
+// A backup copies the map and then the shards in order, so a moving key is in at least one copy. Package
+// shardset does that for the node. The map records the store's identity, which a restore changes. Until a
+// server has compared each source's progress with its destinations' and recorded the new identity, no Open
+// returns and no keys move. A source that is behind drops what its destinations already have. If keys are
+// lost, the map lists the affected ranges, routers refuse their keys, and moves stay stopped.
 package sharded

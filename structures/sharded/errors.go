@@ -26,7 +26,7 @@ var (
 	// ErrUnavailable means that a shard or the shard map did not answer. A write may have happened only if
 	// the error also matches structures.ErrOutcomeUnknown.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrInconsistent means that the store was restored from a backup whose shards disagree about keys that
+	// ErrInconsistent means that the store was restored from an incomplete backup, which lacks keys that
 	// were moving. It is permanent, and nothing changed.
 	ErrInconsistent = errors.New("the store was restored from a backup that was taken while keys moved between shards")
 

@@ -3,12 +3,12 @@ package sharded
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
@@ -21,7 +21,6 @@ const maxMoves = 2
 // host subscribes to the shards that the map gives this server.
 type host struct {
 	cc        copycat.CopyCat
-	name      string
 	placement []copycat.AllocationOption
 	member    *member
 	replicas  [MaxShards]atomic.Pointer[replica] // nil unless it has caught up
@@ -29,11 +28,11 @@ type host struct {
 	moves     chan struct{}                      // a semaphore
 }
 
-func newHost(cc copycat.CopyCat, name string, placement []copycat.AllocationOption, m *member) *host {
-	return &host{cc: cc, name: name, placement: placement, member: m, moves: make(chan struct{}, maxMoves)}
+func newHost(cc copycat.CopyCat, placement []copycat.AllocationOption, m *member) *host {
+	return &host{cc: cc, placement: placement, member: m, moves: make(chan struct{}, maxMoves)}
 }
 
-func shardName(store string, index uint32) string { return fmt.Sprintf("%s/shard/%d", store, index) }
+func shardName(store string, index uint32) string { return shardset.ShardName(store, index) }
 
 // run starts and stops a goroutine for each shard. It never waits for a quorum.
 func (h *host) run(ctx context.Context, rt *router) {
@@ -85,7 +84,10 @@ func (h *host) keep(ctx context.Context, index uint32, rt *router) {
 }
 
 func (h *host) subscribe(ctx context.Context, index uint32, rt *router) (err error) {
-	cfg := base.Config{Format: shard.Format, Name: shardName(h.name, index), Placement: h.placement}
+	cfg := base.Config{Format: shard.Format, Name: shardName(h.member.prefix(), index)}
+	if cfg.Placement, err = h.placementOf(ctx, index); err != nil {
+		return err
+	}
 	r := &replica{
 		cc: h.cc, id: copycat.NamedID(cfg.Name), server: &h.member.self,
 		state: shard.New(index, h.member.state.Current().Initial), wake: newSignal(),

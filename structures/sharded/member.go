@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
@@ -21,6 +22,8 @@ type member struct {
 	handle  *base.Handle[bool]
 	state   shardmap.Machine
 	self    pb.Server
+	name    string       // of the store
+	alias   string       // see shardset.Alias
 	store   uint64       // see storeIdentity
 	shards  uint32       // of the store, should this server create it
 	leaving atomic.Int32 // calls of leave that are running or have succeeded
@@ -28,7 +31,7 @@ type member struct {
 }
 
 func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options) (*member, error) {
-	m := &member{shards: uint32(o.shards), wake: newSignal()}
+	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: newSignal()}
 	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
 	var err error
 	if m.handle, err = base.Open(ctx, cc, cfg, &m.state); err != nil {
@@ -39,7 +42,10 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 	brief, cancel := context.WithTimeout(ctx, mapPatience)
 	defer cancel()
 	_ = m.handle.Sync(brief, nil) // an old map is safe, but may make the server load shards that it no longer owns
-	if m.store, err = storeIdentity(ctx, cc, name, m.handle); err != nil {
+	if m.store, err = storeIdentity(ctx, cc, name, m.handle); err == nil && m.shards > 0 && m.state.Current().Initial == 0 {
+		err = m.createShards(ctx, cc, o.placement)
+	}
+	if err != nil {
 		_ = m.handle.Close(ctx) // finishes in the background if ctx has ended
 		return nil, m.handle.Wrap("open", err)
 	}
@@ -47,6 +53,14 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 }
 
 func (m *member) listed(current *pb.Map) bool { return shardmap.Find(current, m.self.Node) != nil }
+
+// prefix returns what the names of the shards start with.
+func (m *member) prefix() string {
+	if m.state.Current().Name == m.alias {
+		return m.alias
+	}
+	return m.name
+}
 
 func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
 	report := shardmap.Report{Server: m.self}
@@ -62,6 +76,9 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
 				}
 				next.Store = m.store
 				next.Initial, next.Settled, next.Target = m.shards, m.shards, m.shards
+			}
+			if next.Name != m.alias {
+				next.Name = m.name
 			}
 			if m.unaudited(next) { // the servers in a backup do not return
 				next.Servers = slices.DeleteFunc(next.Servers, func(s *pb.Server) bool { return !shardmap.Up(s) })

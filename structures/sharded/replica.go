@@ -94,6 +94,10 @@ func (r *replica) propose(ctx context.Context, req *pb.Request) (*pb.Response, e
 	if req.Command == nil {
 		return &pb.Response{Code: pb.Code_MALFORMED}, nil
 	}
+	if shard.NeedsV2(req.Command) {
+		out, err := r.handle.ProposeV2(ctx, req.Command)
+		return &pb.Response{Code: out.Code}, err
+	}
 	if req.Session != 0 {
 		if own, err := r.session(ctx); err != nil || own != req.Session {
 			return &pb.Response{Code: pb.Code_WRONG_SESSION, Session: own}, err

@@ -33,26 +33,57 @@ func (m *member) unaudited(current *pb.Map) bool { return current.Store != m.sto
 // audit makes a restored map agree with the shards. No keys move until one server's audit is committed,
 // so that one has read all heads in the same state.
 func (m *member) audit(ctx context.Context, rt *router) error {
-	if !m.unaudited(m.state.Current()) {
-		return nil
-	}
-	return m.update(ctx, func(next *pb.Map) error {
-		if !m.unaudited(next) {
-			return nil
-		}
-		heads, err := askHeads(ctx, rt, uint32(len(next.Shards)))
+	for m.unaudited(m.state.Current()) {
+		err := m.update(ctx, func(next *pb.Map) error {
+			if !m.unaudited(next) {
+				return nil
+			}
+			return m.auditShards(ctx, rt, next)
+		})
 		if err != nil {
 			return fmt.Errorf("check the restored shards: %w", err)
 		}
-		for i, head := range heads {
-			next.Shards[i].Split = false
-			next.Settled = max(next.Initial, min(next.Settled, head.GetProgress().GetLayout()))
-			next.Target = max(next.Target, min(head.GetShards(), MaxShards))
+	}
+	return nil
+}
+
+// auditShards edits the map by one step of the audit.
+func (m *member) auditShards(ctx context.Context, rt *router, next *pb.Map) error {
+	listed := uint32(len(next.Shards))
+	heads, err := askHeads(ctx, rt, listed)
+	if err != nil {
+		return err
+	}
+	reach := listed
+	for _, head := range heads {
+		reach = max(reach, min(head.GetShards(), MaxShards))
+	}
+	if reach > listed { // the map was copied before these shards were added, so nobody serves them yet
+		next.Settled, next.Target = max(next.Settled, reach-1), max(next.Target, reach)
+		for len(next.Shards) < int(reach) {
+			next.Shards = append(next.Shards, &pb.Assignment{})
 		}
-		next.Shards = next.Shards[:min(len(next.Shards), int(next.Settled)+1)]
-		next.Store, next.Inconsistent = m.store, shard.Audit(heads, next.Initial)
 		return nil
-	})
+	}
+	if steps := shard.Reconcile(heads, next.Initial); len(steps) > 0 {
+		// The heads may be of different moments if another server has finished its audit meanwhile.
+		if err := m.handle.Sync(ctx, nil); err != nil || !m.unaudited(m.state.Current()) {
+			return mapError(err)
+		}
+		for _, step := range steps {
+			if _, err := rt.ask(ctx, &pb.Request{Type: pb.Request_COMMAND, Shard: step.Shard, Command: step.Command}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for i, head := range heads {
+		next.Shards[i].Split = false
+		next.Settled = max(next.Initial, min(next.Settled, head.GetProgress().GetLayout()))
+	}
+	next.Shards = next.Shards[:min(len(next.Shards), int(next.Settled)+1)]
+	next.Store, next.Inconsistent = m.store, shard.Audit(heads, next.Initial)
+	return nil
 }
 
 // recreate reuses the name of an added shard that was deleted, as happens when a store is rolled back to a
@@ -68,7 +99,11 @@ func (h *host) recreate(ctx context.Context, index uint32, rt *router) error {
 			return err
 		}
 	}
-	return h.cc.CreateDataStructure(ctx, copycat.NamedID(shardName(h.name, index)), h.placement...)
+	placement, err := h.placementOf(ctx, index)
+	if err != nil {
+		return err
+	}
+	return h.cc.CreateDataStructure(ctx, copycat.NamedID(shardName(h.member.prefix(), index)), placement...)
 }
 
 func askHeads(ctx context.Context, rt *router, n uint32) (heads []*pb.Head, err error) {

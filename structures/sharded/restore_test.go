@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
@@ -50,7 +51,7 @@ func TestRestoreInTheSameCluster(t *testing.T) {
 	for _, name := range c.names() {
 		modelrig.Is(t, c.Nodes[0].DeleteDataStructure(c.ctx, copycat.NamedID(name)), nil)
 	}
-	s := c.restoreFrom(backup, backup, backup)
+	s := c.restoreGroups(backup, false)
 	modelrig.Is(t, modelrig.Err(s.Watch(c.ctx, "", cursor)), ErrBadCursor)
 	modelrig.Is(t, s.Grow(c.ctx, 2), nil)
 	modelrig.Equal(t, c.list(0, ""), entries)
@@ -99,11 +100,28 @@ func (c *cluster) names() []string {
 	return []string{c.t.Name(), shardName(c.t.Name(), 0), shardName(c.t.Name(), 1)}
 }
 
-// restoreFrom restores the shard map and the two shards, each from its own backup, and opens the store.
-func (c *cluster) restoreFrom(backups ...[]byte) *Store[string] {
-	for i, name := range c.names() {
+// splice returns a backup with the shard map and the two shards, each from its own backup.
+func (c *cluster) splice(backups ...[]byte) []byte {
+	var out bytes.Buffer
+	w := backupfile.NewWriter(&out, backupfile.Header{}, nil)
+	for i, name := range slices.Backward(c.names()) {
+		r := modelrig.Must(backupfile.NewReader(c.ctx, bytes.NewReader(backups[i]), nil))(c.t)
+		for s, err := r.Next(); err == nil; s, err = r.Next() {
+			if s == *copycat.NamedID(name) {
+				w.Extra()
+				modelrig.Is(c.t, w.Section(s, 0, r), nil)
+			}
+		}
+	}
+	modelrig.Is(c.t, w.Finish(), nil)
+	return out.Bytes()
+}
+
+// restoreGroups restores the store one group at a time, and opens it.
+func (c *cluster) restoreGroups(backup []byte, allowIncomplete bool) *Store[string] {
+	for _, name := range c.names() {
 		id := copycat.NamedID(name)
-		_, err := copycat.RestoreStructure(c.ctx, c.Nodes[0], bytes.NewReader(backups[i]), id, copycat.RestoreOptions{Structures: []copycat.ID{*id}})
+		_, err := copycat.RestoreStructure(c.ctx, c.Nodes[0], bytes.NewReader(backup), id, copycat.RestoreOptions{Structures: []copycat.ID{*id}, AllowIncomplete: allowIncomplete})
 		if !errors.Is(err, copycat.ErrUnknownStructure) {
 			modelrig.Is(c.t, err, nil)
 		}
@@ -126,9 +144,10 @@ func TestRestoreOfBackupDuringMove(t *testing.T) {
 		{atTarget, atRelease, atTarget, ErrInconsistent, 4, 4},
 		{atStart, atEnd, atStart, ErrInconsistent, moved, moved},
 		{atEnd, atEnd, atRelease, ErrInconsistent, moved - 4, moved - 4},
-		{atEnd, atTarget, atRelease, ErrInconsistent, 4, 0},
-		{atTarget, atFreeze, atEnd, ErrInconsistent, moved, 0},
-		{atTarget, atTarget, atFirstChunk, ErrInconsistent, 0, 0},
+		{atEnd, atTarget, atRelease, nil, 0, 0},
+		{atTarget, atFreeze, atEnd, nil, 0, 0},
+		{atTarget, atTarget, atFirstChunk, nil, 0, 0},
+		{atStart, atEnd, atEnd, nil, 0, 0},
 		{atStart, atFreeze, atStart, nil, 0, 0},
 		{atEnd, atFreeze, atFirstChunk, nil, 0, 0},
 		{atTarget, atFreeze, atLastChunk, nil, 0, 0},
@@ -138,7 +157,10 @@ func TestRestoreOfBackupDuringMove(t *testing.T) {
 		modelrig.Is(t, c.stores[0].Close(c.ctx), nil)
 		c.Nodes[0].Shutdown()
 		c.Cluster = copycattest.StartCluster(t, 1)
-		s := c.restoreFrom(backups[tc.shardMap], backups[tc.source], backups[tc.destination])
+		backup := c.splice(backups[tc.shardMap], backups[tc.source], backups[tc.destination])
+		_, err := copycat.VerifyBackup(c.ctx, bytes.NewReader(backup), copycat.RestoreOptions{})
+		modelrig.Equal(t, errors.Is(err, copycat.ErrBackupIncomplete), tc.want != nil)
+		s := c.restoreGroups(backup, tc.want != nil)
 		page, err := s.List(c.ctx, Query{})
 		modelrig.Is(t, err, tc.want)
 		modelrig.Equal(t, len(page.Entries), len(entries)-tc.lost)

@@ -38,8 +38,8 @@ type Store[T any] struct {
 	closed chan struct{} // closed when run returns
 }
 
-// Open makes the node a server of the named store, which it creates if necessary. It waits for no shard, and
-// on a restart not for the shard map's quorum either. A node can have one handle on a store at a time.
+// Open makes the node a server of the named store, which it creates if necessary. It waits for no shard to
+// load, and on a restart not for the shard map's quorum either. A node can have one handle on a store at a time.
 // After a restore, the first Open loads and checks all shards. ctx bounds only this call.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Store[T], error) {
 	wrap := func(err error) error { return fmt.Errorf("sharded %q: open: %w", name, err) }
@@ -58,7 +58,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, err
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.host = newHost(cc, name, o.placement, s.member)
+	s.host = newHost(cc, o.placement, s.member)
 	s.router = &router{cc: cc, service: "sharded/" + name, self: &s.member.self, shardMap: &s.member.state, host: s.host, running: s.ctx}
 	unregister, err := copycat.HandleCalls(cc, s.router.service, s.host.handleCall)
 	if err != nil {
@@ -66,6 +66,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	}
 	go s.run(unregister)
 	if err = s.member.await(ctx, s.member.listed); err == nil {
+		s.member.awaitName(ctx)
 		err = s.member.audit(ctx, s.router)
 	}
 	if err != nil {

@@ -105,6 +105,12 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 	case cmd.Release != nil:
 		m.release(*cmd.Release)
 		return Outcome{}
+	case cmd.Skip != nil:
+		m.skip(*cmd.Skip)
+		return Outcome{}
+	case cmd.Discard != nil:
+		m.discard(cmd.Discard)
+		return Outcome{}
 	}
 	return Outcome{Code: pb.Code_MALFORMED}
 }

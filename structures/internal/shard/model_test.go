@@ -117,12 +117,15 @@ func (w *world) move() {
 	}
 }
 
-func (w *world) check() {
-	var heads []*pb.Head
+func (w *world) heads() (heads []*pb.Head) {
 	for _, m := range w.machines {
 		heads = append(heads, m.Head())
 	}
-	modelrig.Equal(w.t, len(Audit(heads, initialShards)), 0)
+	return heads
+}
+
+func (w *world) check() {
+	modelrig.Equal(w.t, len(Audit(w.heads(), initialShards)), 0)
 	var want, listed []*kvpb.Entry
 	for _, key := range slices.Sorted(maps.Keys(w.entries)) {
 		want = append(want, w.entries[key])

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
 )
@@ -20,7 +21,7 @@ import (
 var Format = base.Format{Kind: base.ShardMap, Version: 1}
 
 // MaxShards bounds the shards of a store.
-const MaxShards = 128
+const MaxShards = shardset.MaxShards
 
 // Machine is the shard map's replicated state. Its zero value is a store that has not been created.
 type Machine struct{ current atomic.Pointer[pb.Map] }
@@ -118,7 +119,11 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 }
 
 // Digest implements base.Machine.
-func (m *Machine) Digest() base.Digest { return base.Hash("", base.Encode(m.Current())) }
+func (m *Machine) Digest() base.Digest {
+	shared := *m.Current()
+	shared.Name = ""
+	return base.Hash("", base.Encode(&shared))
+}
 
 // Find returns a node's entry, or nil.
 func Find(m *pb.Map, node string) *pb.Server {

@@ -1,0 +1,75 @@
+package shard
+
+import (
+	"github.com/copycat-replication/copycat/internal/shardset"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// Reconcile returns the commands that make restored shards pass the [Audit], if their sources were copied
+// before their destinations. It returns none if they pass already, or if keys are lost. The commands may be
+// repeated at any time.
+func Reconcile(heads []*pb.Head, initial uint32) (steps []Step) {
+	if Audit(heads, initial) == nil {
+		return nil
+	}
+	after := make([]*pb.Head, len(heads))
+	for i, h := range heads {
+		after[i] = new(*h)
+		after[i].Staging = nil // a segment that is still frozen is sent again
+		for _, source := range h.Staging {
+			steps = append(steps, Step{uint32(i), &pb.Command{Discard: &pb.Segment{Source: source, Start: h.Received[source]}}})
+		}
+		to := pb.Progress{Layout: max(initial, uint32(i)+1)}
+		for ; int(to.Layout) < len(heads) && i < len(heads[to.Layout].Received); to.Layout++ {
+			if point := heads[to.Layout].Received[i]; point < EndPoint {
+				to.Point = point
+				break
+			}
+		}
+		if before(*h.Progress, to) {
+			after[i].Progress, after[i].FrozenEnd = &to, 0
+			steps = append(steps, Step{uint32(i), &pb.Command{Skip: &to}})
+		}
+	}
+	if Audit(after, initial) != nil {
+		return nil
+	}
+	return steps
+}
+
+// NeedsV2 reports whether a command belongs to version 2 of the format.
+func NeedsV2(cmd *pb.Command) bool { return cmd.Skip != nil || cmd.Discard != nil }
+
+func before(a, b pb.Progress) bool {
+	return a.Layout < b.Layout || a.Layout == b.Layout && a.Point < b.Point
+}
+
+// skip advances a source without sending anything.
+func (m *Machine) skip(to pb.Progress) {
+	if !before(m.progress, to) || to.Layout > shardset.MaxShards || to.Point >= EndPoint {
+		return
+	}
+	m.progress, m.outbox = to, outbox{}
+	moved := func(point uint64) bool { return m.locate(point) == pb.Code_MOVED }
+	var keys []placed
+	m.points.Ascend(func(p placed) bool {
+		if moved(p.point) {
+			keys = append(keys, p)
+		}
+		return true
+	})
+	for _, p := range keys {
+		m.points.Delete(p)
+		m.data.Extract(p.key)
+	}
+	m.receipts.extract(moved)
+	m.mark(kvstate.Event{Kind: eventDeparture, Revision: m.data.Revision + 1})
+}
+
+// discard drops a partly received segment.
+func (m *Machine) discard(s *pb.Segment) {
+	if s.Source < uint32(len(m.received)) && s.Start == m.received[s.Source] {
+		m.staged[s.Source] = nil
+	}
+}

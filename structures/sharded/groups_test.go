@@ -1,0 +1,112 @@
+package sharded
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"slices"
+	"testing"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/shardset"
+	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+)
+
+func (c *cluster) id() *copycat.ID { return copycat.NamedID(c.t.Name()) }
+
+func (c *cluster) groups() int { return len(modelrig.Must(c.Nodes[0].DataStructures(c.ctx))(c.t)) }
+
+// expectCopy restores a backup of one store under another name, and compares and grows it.
+func (c *cluster) expectCopy(backup []byte, name string, names []string, entries []Entry[string]) {
+	c.t.Helper()
+	modelrig.Must(copycat.RestoreStructure(c.ctx, c.Nodes[0], bytes.NewReader(backup), copycat.NamedID(name), copycat.RestoreOptions{Names: names}))(c.t)
+	s := modelrig.Must(Open[string](c.ctx, c.Nodes[0], name))(c.t)
+	defer func() { modelrig.Is(c.t, s.Close(context.Background()), nil) }()
+	modelrig.Equal(c.t, modelrig.Must(s.List(c.ctx, Query{}))(c.t).Entries, entries)
+	modelrig.Must(s.AddShard(c.ctx))(c.t)
+	modelrig.Equal(c.t, modelrig.Must(s.List(c.ctx, Query{}))(c.t).Entries, entries)
+	modelrig.Must(s.Put(c.ctx, testKey(0), "only in the copy"))(c.t)
+}
+
+// The store grows by a shard after its map is copied, and again after its first shard.
+func TestBackupWhileGrowing(t *testing.T) {
+	c := start(t, 1, 1, WithShards(2))
+	entries := c.fill(0, 30)
+	var file bytes.Buffer
+	info := modelrig.Must(copycat.Backup(c.ctx, c.Nodes[0], &file, copycat.BackupOptions{Progress: func(p copycat.BackupProgress) {
+		modelrig.Is(t, c.stores[0].Grow(c.ctx, 2+min(p.Structures, 2)), nil)
+	}}))(t)
+	modelrig.Equal(t, len(info.Structures), 5)
+	modelrig.Equal(t, modelrig.Must(copycat.VerifyBackup(c.ctx, bytes.NewReader(file.Bytes()), copycat.RestoreOptions{}))(t), info)
+	c.expectCopy(file.Bytes(), "copy", nil, entries)
+	modelrig.Equal(t, c.list(0, ""), entries)
+}
+
+func TestSelectedAsOne(t *testing.T) {
+	c := start(t, 2, 1, WithShards(2))
+	entries, other := c.fill(0, 10), c.Nodes[1] // which has not opened the store
+	backUp := func(opt copycat.BackupOptions, groups int) []byte {
+		t.Helper()
+		var file bytes.Buffer
+		modelrig.Equal(t, len(modelrig.Must(copycat.Backup(c.ctx, other, &file, opt))(t).Structures), groups)
+		return file.Bytes()
+	}
+	store, shard := []copycat.ID{*c.id()}, []copycat.ID{shardset.ShardID(t.Name(), 1)}
+	backUp(copycat.BackupOptions{Exclude: store}, 0)
+	for _, opt := range []copycat.BackupOptions{{Structures: shard}, {Exclude: shard}} {
+		modelrig.Is(t, modelrig.Err(copycat.Backup(c.ctx, other, io.Discard, opt)), copycat.ErrBackupIncomplete)
+		opt.AllowIncomplete = true
+		partial := backUp(opt, 1+len(opt.Exclude))
+		modelrig.Is(t, modelrig.Err(copycat.VerifyBackup(c.ctx, bytes.NewReader(partial), copycat.RestoreOptions{})), copycat.ErrBackupIncomplete)
+		modelrig.Is(t, modelrig.Err(copycat.RestoreStructure(c.ctx, other, bytes.NewReader(partial), copycat.NamedID("partial"), copycat.RestoreOptions{})), copycat.ErrBackupIncomplete)
+	}
+	modelrig.Equal(t, c.groups(), 3)
+	backup := backUp(copycat.BackupOptions{Structures: store}, 3)
+	c.expectCopy(backup, "named", []string{"named"}, entries)
+	c.expectCopy(backup, "aliased", nil, entries)
+	modelrig.Equal(t, c.list(0, ""), entries)
+	backUp(copycat.BackupOptions{Structures: []copycat.ID{*copycat.NamedID("aliased"), *copycat.NamedID("named")}}, 8)
+	modelrig.Is(t, other.DeleteDataStructure(c.ctx, copycat.NamedID("aliased")), nil)
+	modelrig.Equal(t, c.groups(), 7)
+}
+
+func TestAlteredAsOne(t *testing.T) {
+	c := start(t, 2, 1, WithShards(2), WithPlacement(copycat.WithVoters(1)))
+	modelrig.Is(t, c.Nodes[1].AlterDataStructure(c.ctx, c.id(), copycat.WithVoters(5), copycat.WithPreferredDataCenter("dc2")), nil)
+	modelrig.Is(t, c.stores[0].Grow(c.ctx, 3), nil)
+	groups := modelrig.Must(copycat.Backup(c.ctx, c.Nodes[1], io.Discard, copycat.BackupOptions{}))(t).Structures
+	modelrig.Equal(t, len(groups), 4)
+	modelrig.Equal(t, slices.ContainsFunc(groups, func(s copycat.BackupStructure) bool {
+		return s.Options.Voters != 5 || s.Options.PreferredDataCenter != "dc2"
+	}), false)
+}
+
+func TestDeletedAsOne(t *testing.T) {
+	c := start(t, 1, 1, WithShards(2))
+	cc, entries, backup := c.Nodes[0], c.fill(0, 10), c.backup()
+	deleteMapOnly := func() { // as nodes of feature level 1 do
+		modelrig.Is(t, modelrig.Must(node.Of(cc))(t).Catalog.DeleteStructure(c.ctx, *c.id()), nil)
+	}
+	reopen := func(want []Entry[string]) {
+		t.Helper()
+		modelrig.Is(t, c.stores[0].Close(c.ctx), nil)
+		modelrig.Is(t, c.open(0), nil)
+		modelrig.Is(t, c.stores[0].Grow(c.ctx, 3), nil)
+		modelrig.Equal(t, c.list(0, ""), want)
+		c.fill(0, 20)
+	}
+	modelrig.Is(t, c.stores[0].Grow(c.ctx, 3), nil)
+	modelrig.Is(t, cc.DeleteDataStructure(c.ctx, c.id()), nil)
+	modelrig.Equal(t, c.groups(), 0)
+	modelrig.Is(t, cc.CreateDataStructure(c.ctx, c.id()), nil)
+	reopen(nil)
+
+	deleteMapOnly()
+	modelrig.Is(t, cc.CreateDataStructure(c.ctx, c.id()), nil)
+	reopen(nil)
+
+	deleteMapOnly()
+	modelrig.Must(copycat.RestoreStructure(c.ctx, cc, bytes.NewReader(backup), c.id(), copycat.RestoreOptions{}))(t)
+	reopen(entries)
+}
