@@ -20,7 +20,7 @@
 //
 // # Where to look
 //
-//   - Exported names of the internal packages: commit.go, errors.go, features.go, group.go, options.go,
+//   - Exported names of the internal packages: commit.go, errors.go, features.go, succession.go, group.go, options.go,
 //     session.go, subscription.go, subscription_reads.go, types.go.
 //   - The host and its lists: config.go, host.go, host_registry.go, host_subscribers.go, host_callbacks.go.
 //   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
