@@ -34,7 +34,7 @@ func (a *api) serveHealth(ctx context.Context) (nodestatus.Health, error) {
 	}
 	out := nodestatus.Health{Conditions: health.Wire(conditions)}
 	for _, s := range a.structureStatuses(left.Left) {
-		out.Left = append(out.Left, nodestatus.Lack{ID: s.ID.String(), Catalog: s.Catalog, Role: s.Role, Lacks: s.Waits})
+		out.Left = append(out.Left, nodestatus.Lack{ID: s.ID.String(), Name: s.Name, Catalog: s.Catalog, Role: s.Role, Lacks: s.Waits})
 	}
 	return out, nil
 }
@@ -77,7 +77,10 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 			Interactive: g.Interactive, Leader: g.Leader, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
 			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
 			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
-			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{},
+			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
+		}
+		if !g.Parent.IsZero() {
+			one.Parent = g.Parent.String()
 		}
 		for _, m := range g.Members {
 			member := nodestatus.Member{

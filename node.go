@@ -93,6 +93,8 @@ func listed(structures []StructureStatus) (text string) {
 		name := s.ID.String()
 		if s.Catalog {
 			name = "the catalog"
+		} else if s.Name != "" {
+			name += fmt.Sprintf(" (%q)", s.Name)
 		}
 		text += fmt.Sprintf(", %s (%s)", name, s.Role)
 		if s.Waits != "" {

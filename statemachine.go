@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -61,8 +62,12 @@ type StateMachine interface {
 // Subscription is a StateMachine's connection with its structure. All methods are
 // safe for concurrent use.
 type Subscription struct {
+	nodeHandle
 	sub *raftgroup.Subscription
 }
+
+// nodeHandle is embedded without exporting a field.
+type nodeHandle = node.Handle
 
 // Subscribe implements CopyCat.
 func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
@@ -81,7 +86,7 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Subscription{sub}, nil
+	return &Subscription{a.Handle, sub}, nil
 }
 
 // Propose proposes a change and waits until it is committed, and applied by the state

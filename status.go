@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -132,6 +133,9 @@ type StructureStatus struct {
 	// the leader has said, or that it has not. Where no leader is known it says
 	// which voters are missing for one, as far as gossip tells.
 	Waits string
+	// Name, Kind and Parent are those of DataStructure.
+	Name, Kind string
+	Parent     ID
 }
 
 // MemberStatus is one replica of a group, as another one knows it.
@@ -214,7 +218,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if !here {
 		return StructureStatus{}, false
 	}
-	return structureStatus(g, byNodeID(a.nodeStatuses())), true
+	return a.structureStatus(g, byNodeID(a.nodeStatuses())), true
 }
 
 func (a *api) nodeStatuses() (all []NodeStatus) {
@@ -230,7 +234,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 func (a *api) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
 	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
-		all = append(all, structureStatus(g, where))
+		all = append(all, a.structureStatus(g, where))
 	}
 	return all
 }
@@ -243,14 +247,16 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 	return where
 }
 
-func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
+func (a *api) structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
+	label := a.node.Names.Label(g.Group.Structure)
 	s := StructureStatus{
+		Name: label.Name, Kind: label.Kind, Parent: label.Parent,
 		ID: g.Group.Structure, Incarnation: g.Group.Incarnation, Catalog: g.Group.Structure == catalog.ID,
 		ReplicaID: uint64(g.Replica), Role: string(g.Role), Interactive: g.Subscriptions > 0, Quiet: g.Quiet, Deleted: g.Deleted,
 		Voters: nodeNames(g.Voters), Learners: nodeNames(g.Learners), Joint: g.Joint, Members: memberStatuses(g, where), Options: publicOptions(g.Options),
 		Term: g.Term, Commit: g.Commit, Applied: g.Applied, Commits: g.Commits, Lag: g.Commit - min(g.Applied, g.Commit),
 		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions,
-		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: g.Waits,
+		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: names.Annotate(g.Waits, a.node.NameOf),
 	}
 	if !g.LeaderNode.IsZero() {
 		s.Leader = g.LeaderNode.String()

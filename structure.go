@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -16,6 +18,27 @@ import (
 // passing IDs around. Any string is a name, and names are compared byte by byte. The result is the
 // same on every node and in every version of CopyCat. Nothing is created.
 func NamedID(name string) *ID { return new(id.NamedStructure(name)) }
+
+// RecordName makes the status page, the copycat command, logs and errors show name for the structure
+// NamedID(name). Call it at each start, after creating or subscribing to the structure. It does not block:
+// the node records the name in the background. Ready-made structures do this themselves.
+//
+// An empty name, or one of more than 4 KiB, is ErrInvalidOptions. Anyone who can read the status page sees the name.
+func RecordName(cc CopyCat, name string) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if name == "" || len(name) > maxNameBytes {
+		return invalidOption("RecordName: the name has %d bytes, and must have 1 to %d", len(name), maxNameBytes)
+	}
+	if err := n.CheckID(NamedID(name)); err != nil {
+		return err
+	}
+	return n.Names.Add(catalog.Label{Name: name})
+}
+
+const maxNameBytes = 4 << 10
 
 // DataStructure is what the catalog knows of a data structure.
 type DataStructure struct {
@@ -25,6 +48,10 @@ type DataStructure struct {
 	// Replicas are the NodeIDs where replicas are, as far as the structure's
 	// leader has told the catalog: a hint, and up to 32 of them.
 	Replicas []string
+	// Name is empty until a program has opened the structure or called RecordName. Kind is that of a
+	// ready-made structure, such as "kv" or "queue". Parent is the store of a "shard". All are hints.
+	Name, Kind string
+	Parent     ID
 }
 
 // AllocationOption is an option of a data structure: for AllocateNewDataStructure
@@ -174,6 +201,8 @@ func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
 	out := make([]DataStructure, 0, len(records))
 	for _, r := range records {
 		d := DataStructure{ID: r.Structure, Incarnation: r.Incarnation, Options: publicOptions(r.Options)}
+		label := r.Label.Or(a.node.Names.Label(r.Structure))
+		d.Name, d.Kind, d.Parent = label.Name, label.Kind, label.Parent
 		where := r.Hint
 		if len(where) == 0 {
 			where = r.Members

@@ -110,7 +110,9 @@ func (cl *client) command(ctx context.Context, c command) (Result, error) {
 		}
 		var m catalogpb.Result
 		method := methodCommand
-		if c.version() > 1 {
+		if _, labels := c.(labelCommand); labels {
+			method = methodSetLabels
+		} else if c.version() > 1 {
 			method = methodCommand2
 		}
 		if err := cl.call(ctx, node, method, c.proto(), &m); err != nil {

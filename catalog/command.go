@@ -28,7 +28,7 @@ const (
 type Nonce [16]byte
 
 // command is one of createCommand, abandonCommand, deleteCommand,
-// updateCommand, advanceCommand, barrierCommand.
+// updateCommand, advanceCommand, barrierCommand, labelCommand.
 type command interface {
 	about() id.Structure
 	proto() *catalogpb.Command
@@ -239,7 +239,9 @@ func fromProto(m *catalogpb.Command, version byte) (command, error) {
 	if m.Advance != nil && version >= 2 {
 		add(advanceCommand{by: m.Advance.By}, nil)
 	}
-	if m.Barrier != nil && version >= 2 {
+	if len(m.Barrier.GetLabels()) > 0 && version >= 2 {
+		add(decodeLabels(m.Barrier.Labels))
+	} else if m.Barrier != nil && version >= 2 {
 		var c barrierCommand
 		var err error
 		if len(m.Barrier.Structure) > 0 {

@@ -77,6 +77,12 @@
 // the record that is missing, and Advance has moved the index beyond all births
 // that the lost part may have given out.
 //
+// # Labels
+//
+// A record may have a [Label] with the structure's name, kind and parent. Labels travel in a field of
+// Barrier that older builds skip, so they need no feature level and permit a rollback. The copies of the
+// catalog can therefore differ in their labels, and in nothing else.
+//
 // # What is forgotten
 //
 // The machine remembers the last 10,000 abandoned tokens. A Create carries an

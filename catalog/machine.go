@@ -161,6 +161,8 @@ func (m *Machine) Apply(command []byte) (Result, error) {
 		// knows any more: no create from before may succeed.
 		m.horizon = m.index
 		res.Index, res.Outcome = m.index, Updated
+	case labelCommand:
+		res.Outcome = m.label(cmd)
 	case barrierCommand:
 		res.Outcome = Updated
 	}

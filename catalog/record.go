@@ -41,6 +41,7 @@ type Record struct {
 	// HintAsOf in the group's own log. Nil: nobody did.
 	Hint     map[id.Replica]id.Node
 	HintAsOf uint64
+	Label    Label
 }
 
 // Lives reports whether the record is one of a structure that was not deleted.
@@ -102,7 +103,7 @@ func (r Record) encode() *catalogpb.Record {
 	if r.Token != (raftgroup.Token{}) {
 		m.Token = r.Token[:]
 	}
-	m.Hint, m.HintAsOf = encodeMembers(r.Hint), r.HintAsOf
+	m.Hint, m.HintAsOf, m.Label = encodeMembers(r.Hint), r.HintAsOf, r.Label.encode()
 	return m
 }
 
@@ -129,7 +130,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	if r.Hint, err = decodeMembers(m.Hint); err != nil {
 		return Record{}, fmt.Errorf("structure %s: %w", s, err)
 	}
-	r.Options, r.HintAsOf = raftgroup.DecodeOptions(m.Options), m.HintAsOf
+	r.Options, r.HintAsOf, r.Label = raftgroup.DecodeOptions(m.Options), m.HintAsOf, decodeLabel(m.Label)
 	return r, nil
 }
 

@@ -22,7 +22,10 @@ const (
 	// methodCommand2 is methodCommand for commands of version 2, which a node of
 	// version 1 would read wrongly.
 	methodCommand2 uint16 = 38
-	MaxMethod      uint16 = 63
+	// methodSetLabels is methodCommand2 for a labelCommand, which an older holder would strip of its labels.
+	methodSetLabels uint16 = 39
+	methodLabels    uint16 = 40 // tell labels
+	MaxMethod       uint16 = 63
 )
 
 // The codes of an answer.
@@ -99,10 +102,12 @@ func (s *Service) serve(ctx context.Context, from id.Node, method uint16, reques
 		return decoded(request, func(m *catalogpb.DiscardRequest) (protoMessage, error) { return s.serveDiscard(ctx, m) })
 	case methodCommand:
 		return decoded(request, func(m *catalogpb.Command) (protoMessage, error) { return s.serveCommand(ctx, m, 1) })
-	case methodCommand2:
+	case methodCommand2, methodSetLabels:
 		return decoded(request, func(m *catalogpb.Command) (protoMessage, error) { return s.serveCommand(ctx, m, 2) })
 	case methodList:
 		return decoded(request, func(m *catalogpb.ListRequest) (protoMessage, error) { return s.follower.listHere(m) })
+	case methodLabels:
+		return decoded(request, func(m *catalogpb.LabelsRequest) (protoMessage, error) { return s.follower.labelsHere(m) })
 	case methodLookup:
 		return decoded(request, s.serveLookup)
 	}

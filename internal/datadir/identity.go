@@ -39,6 +39,8 @@ type Identity struct {
 	Claims Claims `json:"claims,omitempty"`
 	// Removed are the nodes that an operator has removed, the latest first.
 	Removed []string `json:"removed,omitempty"`
+	// Lost are the voting nodes that are down.
+	Lost []Lost `json:"lost,omitempty"`
 
 	// Node and Cluster are NodeID and ClusterID, parsed. Only a Dir sets them.
 	Node    id.Node    `json:"-"`

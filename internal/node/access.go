@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -88,11 +89,12 @@ type causeless struct{ context.Context }
 func (causeless) Value(any) any { return nil }
 
 // Explain adds to an error what is behind it on this node: that it has ended, or that
-// it cannot write, so that its replica of the catalog stands still.
+// it cannot write, so that its replica of the catalog stands still. It also adds names to IDs.
 func (n *Node) Explain(err error) error {
 	if err == nil || errors.Is(err, raftgroup.ErrClosed) {
 		return err
 	}
+	err = names.AnnotateError(err, n.NameOf)
 	if n.Closed() {
 		return fmt.Errorf("%w: %w", raftgroup.ErrClosed, err)
 	}

@@ -30,6 +30,8 @@ func (n *Node) startMonitor() {
 	n.running.Go(func() { n.repeat(nil, n.Health.LogChanges) })
 	n.running.Go(func() { n.repeat(n.probeNow, func() { n.Health.Probe(n.ctx, n.Peers.Live()) }) }) // apart, because a probe can take seconds
 	n.running.Go(func() { n.repeat(nil, n.Removal.Readmit) })
+	n.running.Go(func() { n.repeat(nil, n.Removal.TrackLost) })
+	n.running.Go(func() { n.Names.Run(n.ctx) })
 	known := n.Peers.LiveNames()
 	n.running.Go(func() { n.watchNodes(known) })
 }

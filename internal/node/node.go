@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/internal/metrics"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/peers"
@@ -42,6 +43,7 @@ type Node struct {
 	Peers     peers.View
 	Host      *raftgroup.Host
 	Catalog   *catalog.Service
+	Names     names.Registry
 	Health    *health.Monitor
 	Removal   removal.Service
 	Services  calls.Services
@@ -119,7 +121,7 @@ func (n *Node) start() error {
 		return err
 	}
 	self := n.Stores.Dir.Identity()
-	n.Log = n.Log.With("self", self.NodeID)
+	n.Log = n.Names.Logger(n.Log).With("self", self.NodeID)
 	n.Peers.Config, n.Peers.Self = n.Config, self.Node
 	if err := n.Stores.Open(wal.Options{Cold: n.env.Cold, Syncs: &n.meters.Fsync, CacheBytes: n.Config.MemoryShares().Cache, Logger: n.Log}); err != nil {
 		return err
@@ -172,9 +174,13 @@ func (n *Node) startEngine(self datadir.Identity) error {
 		return err
 	}
 	n.Catalog = c
+	n.Names.Attach(c, h)
 	n.Health = health.NewMonitor(n.facts, n.Transport.Probe, n.Log)
 	n.Removal = removal.Service{Dir: n.Stores.Dir, Host: h, Transport: n.Transport, Peers: &n.Peers, Log: n.Log}
-	n.surveyor = survey.Surveyor{Dir: n.Stores.Dir, Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Health: n.Health, Events: &n.recent}
+	n.surveyor = survey.Surveyor{
+		Dir: n.Stores.Dir, Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Health: n.Health, Events: &n.recent,
+		Names: &n.Names, Nodes: n.Removal.Nodes,
+	}
 	n.wired.Store(true)
 	h.Start()
 	return nil

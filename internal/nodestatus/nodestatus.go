@@ -5,6 +5,8 @@
 //   - GET /status answers with a [Status],
 //   - GET /holdings?structure=ID with [Holdings],
 //   - GET /survey?structure=ID with the [Holdings] of the live nodes, without the catalog,
+//   - GET /resolve/structure?text=NAME and /resolve/node?text=NAME with a [Named],
+//   - GET /cluster with the status of the whole cluster,
 //   - GET /health?within=TIME with [Health], after that time at most;
 //   - POST /forget?structure=ID&birth=N gives up a structure of which nothing is left.
 //
@@ -111,6 +113,7 @@ type Health struct {
 // Lack is a structure that could not.
 type Lack struct {
 	ID      string `json:"id"`
+	Name    string `json:"name,omitempty"`
 	Catalog bool   `json:"catalog,omitempty"`
 	Role    string `json:"role"`  // of the replica on the node
 	Lacks   string `json:"lacks"` // for people
@@ -133,6 +136,9 @@ type Node struct {
 // Structure is the node's replica of one data structure.
 type Structure struct {
 	ID               string   `json:"id"`
+	Name             string   `json:"name,omitempty"`
+	Kind             string   `json:"kind,omitempty"`
+	Parent           string   `json:"parent,omitempty"`
 	Incarnation      string   `json:"incarnation"`
 	Catalog          bool     `json:"catalog,omitempty"`
 	Replica          uint64   `json:"replica"`
@@ -177,13 +183,14 @@ type Member struct {
 
 // Condition is a lasting fault of a node, with its cause and remedy.
 type Condition struct {
-	Kind      string    `json:"kind"`
-	Severity  string    `json:"severity"`            // "critical" or "warning"
-	Structure string    `json:"structure,omitempty"` // absent: it is about the node
-	Peer      string    `json:"peer,omitempty"`
-	Cause     string    `json:"cause"`
-	Remedy    string    `json:"remedy"`
-	Since     time.Time `json:"since"`
+	Kind          string    `json:"kind"`
+	Severity      string    `json:"severity"`            // "critical" or "warning"
+	Structure     string    `json:"structure,omitempty"` // absent: it is about the node
+	StructureName string    `json:"structure_name,omitempty"`
+	Peer          string    `json:"peer,omitempty"`
+	Cause         string    `json:"cause"`
+	Remedy        string    `json:"remedy"`
+	Since         time.Time `json:"since"`
 }
 
 // Text returns the text of an error, or nothing for nil.
@@ -211,6 +218,7 @@ type Server struct {
 // Answers are what a node answers with. All may be called at the same time; those
 // with a context may take callTimeout. Health waits until its context ends, or for better times.
 type Answers struct {
+	Naming
 	Status   func() Status
 	Holdings func(ctx context.Context, structure string) (Holdings, error)
 	Survey   func(ctx context.Context, structure string) (Holdings, error)
@@ -251,6 +259,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 	}
 	mux := http.NewServeMux()
 	handleBackups(mux, answers)
+	handleNaming(mux, answers.Naming)
 	mux.HandleFunc("GET /status", answer(callTimeout, func(context.Context, url.Values) (Status, error) { return answers.Status(), nil }))
 	mux.HandleFunc("GET /holdings", answer(callTimeout, func(ctx context.Context, q url.Values) (any, error) {
 		return answers.Holdings(ctx, q.Get("structure"))

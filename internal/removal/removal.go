@@ -170,7 +170,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	}
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
 	seen, known := g.Node(gone)
-	a.Alive, a.Known, a.Places = seen.Alive, known || removed || a.Listed > 0, g.Places(gone)
+	a.Alive, a.Known, a.Places = seen.Alive, known || removed || a.Listed > 0 || s.Dir.Identity().LostNode(gone).NodeID != "", g.Places(gone)
 	if !req.Apply {
 		return a, nil
 	}

@@ -56,6 +56,15 @@ func ShardIDs(store string) []id.Structure {
 // Alias takes the place of a store's name in the names of its shards, if only its ID is known.
 func Alias(store id.Structure) string { return "id:" + store.String() }
 
+// Parent returns the ID of the store that a shard's name belongs to.
+func Parent(shardName string) id.Structure {
+	store := shardName[:max(strings.LastIndex(shardName, "/shard/"), 0)]
+	if aliased, err := id.ParseStructure(strings.TrimPrefix(store, "id:")); err == nil && Alias(aliased) == store {
+		return aliased
+	}
+	return id.NamedStructure(store)
+}
+
 // NameOf returns the name among names that has the given ID, or "".
 func NameOf(store id.Structure, names []string) string {
 	for _, name := range names {

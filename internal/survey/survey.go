@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/peers"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -29,6 +30,8 @@ type Surveyor struct {
 	Peers     *peers.View
 	Health    *health.Monitor
 	Events    *clusterstatus.History
+	Names     *names.Registry
+	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
 }
 
 // surveyTimeout is how long a peer may take to report before it counts as unreachable.
@@ -43,7 +46,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	}
 	ctx, cancel := context.WithTimeout(life, surveyTimeout)
 	defer cancel()
-	self, nodes := v.Dir.Identity(), v.Peers.Gossip().Nodes()
+	self, nodes := v.Dir.Identity(), v.Nodes()
 	s := clusterstatus.Survey{
 		ClusterID: self.ClusterID, Self: self.NodeID, At: time.Now(), Catalog: catalog.ID, Peers: make([]clusterstatus.Peer, len(nodes)),
 	}

@@ -165,7 +165,8 @@ func (m *Advance) GetBy() uint64 {
 // Changes nothing: whoever sees it applied has seen all before it. The result
 // has the record of the structure, if one is named.
 type Barrier struct {
-	Structure []byte `protobuf:"bytes,1,opt,name=structure,proto3" json:"structure,omitempty"`
+	Structure []byte     `protobuf:"bytes,1,opt,name=structure,proto3" json:"structure,omitempty"`
+	Labels    []*Labeled `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
 }
 
 func (m *Barrier) Reset()         { *m = Barrier{} }
@@ -208,6 +209,133 @@ func (m *Barrier) GetStructure() []byte {
 	return nil
 }
 
+func (m *Barrier) GetLabels() []*Labeled {
+	if m != nil {
+		return m.Labels
+	}
+	return nil
+}
+
+type Label struct {
+	Name   []byte `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Kind   []byte `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Parent []byte `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`
+}
+
+func (m *Label) Reset()         { *m = Label{} }
+func (m *Label) String() string { return proto.CompactTextString(m) }
+func (*Label) ProtoMessage()    {}
+func (*Label) Descriptor() ([]byte, []int) {
+	return fileDescriptor_d377386f6416b8e1, []int{3}
+}
+func (m *Label) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Label) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Label.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Label) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Label.Merge(m, src)
+}
+func (m *Label) XXX_Size() int {
+	return m.Size()
+}
+func (m *Label) XXX_DiscardUnknown() {
+	xxx_messageInfo_Label.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Label proto.InternalMessageInfo
+
+func (m *Label) GetName() []byte {
+	if m != nil {
+		return m.Name
+	}
+	return nil
+}
+
+func (m *Label) GetKind() []byte {
+	if m != nil {
+		return m.Kind
+	}
+	return nil
+}
+
+func (m *Label) GetParent() []byte {
+	if m != nil {
+		return m.Parent
+	}
+	return nil
+}
+
+type Labeled struct {
+	Structure []byte `protobuf:"bytes,1,opt,name=structure,proto3" json:"structure,omitempty"`
+	Birth     uint64 `protobuf:"varint,2,opt,name=birth,proto3" json:"birth,omitempty"`
+	Label     *Label `protobuf:"bytes,3,opt,name=label,proto3" json:"label,omitempty"`
+}
+
+func (m *Labeled) Reset()         { *m = Labeled{} }
+func (m *Labeled) String() string { return proto.CompactTextString(m) }
+func (*Labeled) ProtoMessage()    {}
+func (*Labeled) Descriptor() ([]byte, []int) {
+	return fileDescriptor_d377386f6416b8e1, []int{4}
+}
+func (m *Labeled) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *Labeled) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_Labeled.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *Labeled) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_Labeled.Merge(m, src)
+}
+func (m *Labeled) XXX_Size() int {
+	return m.Size()
+}
+func (m *Labeled) XXX_DiscardUnknown() {
+	xxx_messageInfo_Labeled.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_Labeled proto.InternalMessageInfo
+
+func (m *Labeled) GetStructure() []byte {
+	if m != nil {
+		return m.Structure
+	}
+	return nil
+}
+
+func (m *Labeled) GetBirth() uint64 {
+	if m != nil {
+		return m.Birth
+	}
+	return 0
+}
+
+func (m *Labeled) GetLabel() *Label {
+	if m != nil {
+		return m.Label
+	}
+	return nil
+}
+
 type Create struct {
 	Structure []byte            `protobuf:"bytes,1,opt,name=structure,proto3" json:"structure,omitempty"`
 	Token     []byte            `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
@@ -223,7 +351,7 @@ func (m *Create) Reset()         { *m = Create{} }
 func (m *Create) String() string { return proto.CompactTextString(m) }
 func (*Create) ProtoMessage()    {}
 func (*Create) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{3}
+	return fileDescriptor_d377386f6416b8e1, []int{5}
 }
 func (m *Create) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -303,7 +431,7 @@ func (m *Abandon) Reset()         { *m = Abandon{} }
 func (m *Abandon) String() string { return proto.CompactTextString(m) }
 func (*Abandon) ProtoMessage()    {}
 func (*Abandon) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{4}
+	return fileDescriptor_d377386f6416b8e1, []int{6}
 }
 func (m *Abandon) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -356,7 +484,7 @@ func (m *Delete) Reset()         { *m = Delete{} }
 func (m *Delete) String() string { return proto.CompactTextString(m) }
 func (*Delete) ProtoMessage()    {}
 func (*Delete) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{5}
+	return fileDescriptor_d377386f6416b8e1, []int{7}
 }
 func (m *Delete) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -422,7 +550,7 @@ func (m *UpdateMembers) Reset()         { *m = UpdateMembers{} }
 func (m *UpdateMembers) String() string { return proto.CompactTextString(m) }
 func (*UpdateMembers) ProtoMessage()    {}
 func (*UpdateMembers) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{6}
+	return fileDescriptor_d377386f6416b8e1, []int{8}
 }
 func (m *UpdateMembers) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -505,13 +633,14 @@ type Record struct {
 	HintAsOf  uint64            `protobuf:"varint,9,opt,name=hint_as_of,json=hintAsOf,proto3" json:"hint_as_of,omitempty"`
 	Follows   uint64            `protobuf:"varint,10,opt,name=follows,proto3" json:"follows,omitempty"`
 	Leases    *grouppb.Leases   `protobuf:"bytes,11,opt,name=leases,proto3" json:"leases,omitempty"`
+	Label     *Label            `protobuf:"bytes,12,opt,name=label,proto3" json:"label,omitempty"`
 }
 
 func (m *Record) Reset()         { *m = Record{} }
 func (m *Record) String() string { return proto.CompactTextString(m) }
 func (*Record) ProtoMessage()    {}
 func (*Record) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{7}
+	return fileDescriptor_d377386f6416b8e1, []int{9}
 }
 func (m *Record) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -617,6 +746,13 @@ func (m *Record) GetLeases() *grouppb.Leases {
 	return nil
 }
 
+func (m *Record) GetLabel() *Label {
+	if m != nil {
+		return m.Label
+	}
+	return nil
+}
+
 type Abandoned struct {
 	Token []byte `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
@@ -626,7 +762,7 @@ func (m *Abandoned) Reset()         { *m = Abandoned{} }
 func (m *Abandoned) String() string { return proto.CompactTextString(m) }
 func (*Abandoned) ProtoMessage()    {}
 func (*Abandoned) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{8}
+	return fileDescriptor_d377386f6416b8e1, []int{10}
 }
 func (m *Abandoned) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -680,7 +816,7 @@ func (m *State) Reset()         { *m = State{} }
 func (m *State) String() string { return proto.CompactTextString(m) }
 func (*State) ProtoMessage()    {}
 func (*State) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{9}
+	return fileDescriptor_d377386f6416b8e1, []int{11}
 }
 func (m *State) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -750,7 +886,7 @@ func (m *Answer) Reset()         { *m = Answer{} }
 func (m *Answer) String() string { return proto.CompactTextString(m) }
 func (*Answer) ProtoMessage()    {}
 func (*Answer) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{10}
+	return fileDescriptor_d377386f6416b8e1, []int{12}
 }
 func (m *Answer) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -808,7 +944,7 @@ func (m *PrepareRequest) Reset()         { *m = PrepareRequest{} }
 func (m *PrepareRequest) String() string { return proto.CompactTextString(m) }
 func (*PrepareRequest) ProtoMessage()    {}
 func (*PrepareRequest) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{11}
+	return fileDescriptor_d377386f6416b8e1, []int{13}
 }
 func (m *PrepareRequest) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -855,7 +991,7 @@ func (m *StartRequest) Reset()         { *m = StartRequest{} }
 func (m *StartRequest) String() string { return proto.CompactTextString(m) }
 func (*StartRequest) ProtoMessage()    {}
 func (*StartRequest) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{12}
+	return fileDescriptor_d377386f6416b8e1, []int{14}
 }
 func (m *StartRequest) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -920,7 +1056,7 @@ func (m *DiscardRequest) Reset()         { *m = DiscardRequest{} }
 func (m *DiscardRequest) String() string { return proto.CompactTextString(m) }
 func (*DiscardRequest) ProtoMessage()    {}
 func (*DiscardRequest) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{13}
+	return fileDescriptor_d377386f6416b8e1, []int{15}
 }
 func (m *DiscardRequest) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -964,7 +1100,7 @@ func (m *LookupRequest) Reset()         { *m = LookupRequest{} }
 func (m *LookupRequest) String() string { return proto.CompactTextString(m) }
 func (*LookupRequest) ProtoMessage()    {}
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{14}
+	return fileDescriptor_d377386f6416b8e1, []int{16}
 }
 func (m *LookupRequest) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1009,7 +1145,7 @@ func (m *LookupResponse) Reset()         { *m = LookupResponse{} }
 func (m *LookupResponse) String() string { return proto.CompactTextString(m) }
 func (*LookupResponse) ProtoMessage()    {}
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{15}
+	return fileDescriptor_d377386f6416b8e1, []int{17}
 }
 func (m *LookupResponse) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1061,7 +1197,7 @@ func (m *ListRequest) Reset()         { *m = ListRequest{} }
 func (m *ListRequest) String() string { return proto.CompactTextString(m) }
 func (*ListRequest) ProtoMessage()    {}
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{16}
+	return fileDescriptor_d377386f6416b8e1, []int{18}
 }
 func (m *ListRequest) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1113,7 +1249,7 @@ func (m *ListResponse) Reset()         { *m = ListResponse{} }
 func (m *ListResponse) String() string { return proto.CompactTextString(m) }
 func (*ListResponse) ProtoMessage()    {}
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{17}
+	return fileDescriptor_d377386f6416b8e1, []int{19}
 }
 func (m *ListResponse) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1156,6 +1292,94 @@ func (m *ListResponse) GetLast() []byte {
 	return nil
 }
 
+type LabelsRequest struct {
+	Structures [][]byte `protobuf:"bytes,1,rep,name=structures,proto3" json:"structures,omitempty"`
+}
+
+func (m *LabelsRequest) Reset()         { *m = LabelsRequest{} }
+func (m *LabelsRequest) String() string { return proto.CompactTextString(m) }
+func (*LabelsRequest) ProtoMessage()    {}
+func (*LabelsRequest) Descriptor() ([]byte, []int) {
+	return fileDescriptor_d377386f6416b8e1, []int{20}
+}
+func (m *LabelsRequest) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *LabelsRequest) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_LabelsRequest.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *LabelsRequest) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_LabelsRequest.Merge(m, src)
+}
+func (m *LabelsRequest) XXX_Size() int {
+	return m.Size()
+}
+func (m *LabelsRequest) XXX_DiscardUnknown() {
+	xxx_messageInfo_LabelsRequest.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_LabelsRequest proto.InternalMessageInfo
+
+func (m *LabelsRequest) GetStructures() [][]byte {
+	if m != nil {
+		return m.Structures
+	}
+	return nil
+}
+
+type LabelsResponse struct {
+	Labels []*Labeled `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
+}
+
+func (m *LabelsResponse) Reset()         { *m = LabelsResponse{} }
+func (m *LabelsResponse) String() string { return proto.CompactTextString(m) }
+func (*LabelsResponse) ProtoMessage()    {}
+func (*LabelsResponse) Descriptor() ([]byte, []int) {
+	return fileDescriptor_d377386f6416b8e1, []int{21}
+}
+func (m *LabelsResponse) XXX_Unmarshal(b []byte) error {
+	return m.Unmarshal(b)
+}
+func (m *LabelsResponse) XXX_Marshal(b []byte, deterministic bool) ([]byte, error) {
+	if deterministic {
+		return xxx_messageInfo_LabelsResponse.Marshal(b, m, deterministic)
+	} else {
+		b = b[:cap(b)]
+		n, err := m.MarshalToSizedBuffer(b)
+		if err != nil {
+			return nil, err
+		}
+		return b[:n], nil
+	}
+}
+func (m *LabelsResponse) XXX_Merge(src proto.Message) {
+	xxx_messageInfo_LabelsResponse.Merge(m, src)
+}
+func (m *LabelsResponse) XXX_Size() int {
+	return m.Size()
+}
+func (m *LabelsResponse) XXX_DiscardUnknown() {
+	xxx_messageInfo_LabelsResponse.DiscardUnknown(m)
+}
+
+var xxx_messageInfo_LabelsResponse proto.InternalMessageInfo
+
+func (m *LabelsResponse) GetLabels() []*Labeled {
+	if m != nil {
+		return m.Labels
+	}
+	return nil
+}
+
 type Result struct {
 	Index   uint64  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Outcome uint32  `protobuf:"varint,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
@@ -1166,7 +1390,7 @@ func (m *Result) Reset()         { *m = Result{} }
 func (m *Result) String() string { return proto.CompactTextString(m) }
 func (*Result) ProtoMessage()    {}
 func (*Result) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{18}
+	return fileDescriptor_d377386f6416b8e1, []int{22}
 }
 func (m *Result) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1223,7 +1447,7 @@ func (m *Empty) Reset()         { *m = Empty{} }
 func (m *Empty) String() string { return proto.CompactTextString(m) }
 func (*Empty) ProtoMessage()    {}
 func (*Empty) Descriptor() ([]byte, []int) {
-	return fileDescriptor_d377386f6416b8e1, []int{19}
+	return fileDescriptor_d377386f6416b8e1, []int{23}
 }
 func (m *Empty) XXX_Unmarshal(b []byte) error {
 	return m.Unmarshal(b)
@@ -1256,6 +1480,8 @@ func init() {
 	proto.RegisterType((*Command)(nil), "copycat.pb.catalog.Command")
 	proto.RegisterType((*Advance)(nil), "copycat.pb.catalog.Advance")
 	proto.RegisterType((*Barrier)(nil), "copycat.pb.catalog.Barrier")
+	proto.RegisterType((*Label)(nil), "copycat.pb.catalog.Label")
+	proto.RegisterType((*Labeled)(nil), "copycat.pb.catalog.Labeled")
 	proto.RegisterType((*Create)(nil), "copycat.pb.catalog.Create")
 	proto.RegisterType((*Abandon)(nil), "copycat.pb.catalog.Abandon")
 	proto.RegisterType((*Delete)(nil), "copycat.pb.catalog.Delete")
@@ -1271,6 +1497,8 @@ func init() {
 	proto.RegisterType((*LookupResponse)(nil), "copycat.pb.catalog.LookupResponse")
 	proto.RegisterType((*ListRequest)(nil), "copycat.pb.catalog.ListRequest")
 	proto.RegisterType((*ListResponse)(nil), "copycat.pb.catalog.ListResponse")
+	proto.RegisterType((*LabelsRequest)(nil), "copycat.pb.catalog.LabelsRequest")
+	proto.RegisterType((*LabelsResponse)(nil), "copycat.pb.catalog.LabelsResponse")
 	proto.RegisterType((*Result)(nil), "copycat.pb.catalog.Result")
 	proto.RegisterType((*Empty)(nil), "copycat.pb.catalog.Empty")
 }
@@ -1278,63 +1506,70 @@ func init() {
 func init() { proto.RegisterFile("pb/catalogpb/catalog.proto", fileDescriptor_d377386f6416b8e1) }
 
 var fileDescriptor_d377386f6416b8e1 = []byte{
-	// 894 bytes of a gzipped FileDescriptorProto
-	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0xb4, 0x56, 0x4f, 0x6f, 0xe3, 0x44,
-	0x14, 0xaf, 0x1b, 0xc7, 0x6e, 0x5e, 0x93, 0x1c, 0x86, 0x15, 0xf2, 0x96, 0x25, 0x2a, 0x73, 0x80,
-	0x1e, 0xd8, 0x04, 0xb5, 0x20, 0x84, 0x10, 0x87, 0xee, 0x1f, 0x81, 0x50, 0x57, 0x8b, 0x66, 0x85,
-	0x84, 0xf6, 0x52, 0x8d, 0xed, 0x69, 0x62, 0xad, 0xe3, 0x31, 0x33, 0xe3, 0x5d, 0xc2, 0x37, 0xe0,
-	0xc6, 0xe7, 0xe0, 0x93, 0x70, 0x5c, 0x6e, 0x5c, 0x90, 0x50, 0xfb, 0x1d, 0x38, 0xa3, 0xf9, 0x97,
-	0xba, 0xda, 0xa4, 0x1b, 0x45, 0x70, 0x8a, 0xdf, 0xcc, 0xef, 0xcd, 0x7b, 0xfe, 0xfd, 0x7e, 0xf3,
-	0x1c, 0x38, 0xa8, 0xd3, 0x49, 0x46, 0x15, 0x2d, 0xf9, 0xf4, 0xfa, 0x69, 0x5c, 0x0b, 0xae, 0x38,
-	0x42, 0x19, 0xaf, 0x17, 0x19, 0x55, 0xe3, 0x3a, 0x1d, 0xbb, 0x9d, 0x83, 0x77, 0xeb, 0x74, 0x32,
-	0x15, 0xbc, 0xa9, 0xeb, 0x74, 0xc2, 0x6a, 0x9e, 0xcd, 0x2c, 0xf6, 0xc6, 0xba, 0xf9, 0xb5, 0xeb,
-	0xf8, 0x9f, 0x5d, 0x88, 0x1f, 0xf2, 0xf9, 0x9c, 0x56, 0x39, 0xba, 0x03, 0xdd, 0x8a, 0x57, 0x19,
-	0x4b, 0x82, 0xc3, 0xe0, 0xa8, 0x4f, 0x6c, 0x80, 0x8e, 0x21, 0xca, 0x04, 0xa3, 0x8a, 0x25, 0xbb,
-	0x87, 0xc1, 0xd1, 0xfe, 0xf1, 0xc1, 0xf8, 0xcd, 0xb2, 0xe3, 0x87, 0x06, 0x41, 0x1c, 0x12, 0x7d,
-	0x06, 0x31, 0x4d, 0x69, 0x95, 0xf3, 0x2a, 0xe9, 0x98, 0xa4, 0xf7, 0x56, 0x25, 0x9d, 0x5a, 0x08,
-	0xf1, 0x58, 0x5d, 0x2a, 0x67, 0x25, 0x53, 0x2c, 0x09, 0xd7, 0x97, 0x7a, 0x64, 0x10, 0xc4, 0x21,
-	0xd1, 0x37, 0x30, 0x6c, 0xea, 0x9c, 0x2a, 0x76, 0x3e, 0x67, 0xf3, 0x94, 0x09, 0x99, 0x74, 0x4d,
-	0xee, 0x07, 0xab, 0x72, 0xbf, 0x37, 0xc8, 0x27, 0x16, 0x48, 0x06, 0x4d, 0x3b, 0x34, 0x4d, 0xe7,
-	0x2f, 0xa9, 0x26, 0x20, 0xba, 0xa5, 0x69, 0x0b, 0x21, 0x1e, 0xab, 0xd3, 0x52, 0x2a, 0x44, 0xc1,
-	0x44, 0x12, 0xaf, 0x4f, 0x7b, 0x60, 0x21, 0xc4, 0x63, 0xf1, 0x5d, 0x88, 0xdd, 0x51, 0x68, 0x08,
-	0xbb, 0xe9, 0xc2, 0x90, 0x1e, 0x92, 0xdd, 0x74, 0x81, 0x3f, 0x82, 0xd8, 0xc1, 0xd1, 0x3d, 0xe8,
-	0x49, 0x25, 0x9a, 0x4c, 0x35, 0xc2, 0xcb, 0x72, 0xbd, 0x80, 0xff, 0x08, 0x20, 0xb2, 0xcc, 0xdf,
-	0x0e, 0xd4, 0xca, 0x2a, 0xfe, 0x82, 0x55, 0x46, 0xc2, 0x3e, 0xb1, 0x01, 0x3a, 0x86, 0xd8, 0x73,
-	0xd6, 0x39, 0xec, 0x1c, 0xed, 0x1f, 0x27, 0xed, 0xce, 0xad, 0x4b, 0x2c, 0x39, 0xc4, 0x03, 0xd1,
-	0x09, 0xc4, 0xbc, 0x56, 0x05, 0xaf, 0xa4, 0xd3, 0xe8, 0xee, 0x9b, 0x39, 0x4f, 0x2d, 0x80, 0x78,
-	0xa4, 0x2e, 0x9f, 0x52, 0x59, 0x58, 0x69, 0x42, 0x62, 0x03, 0xbd, 0x4a, 0x2f, 0x14, 0x13, 0x86,
-	0xed, 0x90, 0xd8, 0x00, 0x7f, 0x05, 0xb1, 0xf3, 0xc5, 0x36, 0xef, 0x84, 0x2b, 0x88, 0xac, 0x41,
-	0xde, 0x9e, 0x9d, 0x16, 0x42, 0xcd, 0x4c, 0xb6, 0x6e, 0x49, 0x07, 0xe8, 0x13, 0x88, 0x4a, 0x46,
-	0x25, 0x93, 0xce, 0xb6, 0x2b, 0x08, 0x39, 0x33, 0xfb, 0xc4, 0xe1, 0xf0, 0x5f, 0x01, 0x0c, 0x6e,
-	0xb8, 0x6a, 0xab, 0xba, 0x07, 0xb0, 0x27, 0x58, 0xc6, 0x5f, 0x32, 0xb1, 0x30, 0x95, 0x07, 0x64,
-	0x19, 0xa3, 0x77, 0xa0, 0x4b, 0xe5, 0x39, 0xbf, 0x30, 0x7c, 0x87, 0x24, 0xa4, 0xf2, 0xe9, 0x45,
-	0x5b, 0xba, 0xee, 0x16, 0xd2, 0x45, 0x9b, 0x4a, 0x87, 0x7f, 0xe9, 0x40, 0x44, 0x58, 0xc6, 0x45,
-	0xfe, 0x9f, 0xbf, 0xd8, 0x52, 0xc0, 0x70, 0x8d, 0x29, 0xff, 0xd7, 0x37, 0x43, 0x09, 0xc4, 0x76,
-	0x84, 0xe4, 0xe6, 0xde, 0x86, 0xc4, 0x87, 0xe8, 0x63, 0x08, 0x67, 0x45, 0xa5, 0x92, 0xbd, 0xb7,
-	0xd4, 0x37, 0x28, 0x74, 0x0f, 0x40, 0xff, 0x9e, 0x5b, 0x91, 0x7a, 0xe6, 0xa8, 0x3d, 0xbd, 0x72,
-	0xaa, 0x85, 0x4a, 0x20, 0xbe, 0xe0, 0x65, 0xc9, 0x5f, 0xc9, 0x04, 0x6c, 0x15, 0x17, 0xb6, 0xbc,
-	0xb6, 0xbf, 0xa1, 0xd7, 0x3e, 0x87, 0x9e, 0xbb, 0x1a, 0x2c, 0xbf, 0x66, 0x2f, 0x68, 0xb3, 0x77,
-	0x07, 0xba, 0x45, 0x95, 0xb3, 0x9f, 0xbc, 0x0a, 0x26, 0xc0, 0xbf, 0x05, 0xd0, 0x7d, 0xa6, 0xf4,
-	0x98, 0x58, 0xee, 0x07, 0xad, 0x7d, 0xdd, 0xe4, 0x8c, 0x8b, 0xe2, 0x67, 0x5e, 0xb9, 0x3c, 0x1f,
-	0xa2, 0x4f, 0x21, 0x16, 0x46, 0x7d, 0x3f, 0x22, 0x56, 0x8e, 0x64, 0x6b, 0x10, 0xe2, 0xa1, 0xe8,
-	0x4b, 0xe8, 0x51, 0xdf, 0x68, 0x12, 0x9a, 0xbc, 0xf7, 0x6f, 0xf9, 0x00, 0xb0, 0x9c, 0x5c, 0xe3,
-	0xf1, 0xb7, 0x10, 0x9d, 0x56, 0xf2, 0x15, 0x13, 0x08, 0x41, 0x98, 0xf1, 0xdc, 0x7a, 0x6d, 0x40,
-	0xcc, 0xb3, 0x6e, 0x75, 0xce, 0xa4, 0xa4, 0x53, 0xfb, 0x39, 0xea, 0x11, 0x1f, 0x6a, 0x74, 0xca,
-	0x73, 0x6b, 0xb3, 0x3e, 0x31, 0xcf, 0xf8, 0x31, 0x0c, 0xbf, 0x13, 0xac, 0xa6, 0x82, 0x11, 0xf6,
-	0x63, 0xc3, 0xa4, 0xd2, 0x56, 0x99, 0xb2, 0x8a, 0xe9, 0x61, 0x14, 0xac, 0xb3, 0xca, 0xd7, 0x16,
-	0x40, 0x3c, 0x12, 0x2b, 0xe8, 0x3f, 0x53, 0x54, 0x28, 0x7f, 0xc8, 0x36, 0xc3, 0x76, 0x79, 0x3f,
-	0x3a, 0xeb, 0xee, 0x47, 0x78, 0xf3, 0x7e, 0xe0, 0x0f, 0x61, 0xf8, 0xa8, 0x90, 0x19, 0x15, 0xb9,
-	0xaf, 0xbb, 0x52, 0x73, 0x7c, 0x1f, 0x06, 0x67, 0x9c, 0xbf, 0x68, 0xea, 0x8d, 0xda, 0xc3, 0xcf,
-	0x61, 0xe8, 0xe1, 0xb2, 0xe6, 0x95, 0x34, 0x5f, 0x78, 0xab, 0x9c, 0xa3, 0xe4, 0x36, 0x8d, 0x1d,
-	0x72, 0x8d, 0xd1, 0xbe, 0x80, 0xfd, 0xb3, 0x42, 0xaa, 0x56, 0xbf, 0x2b, 0xdc, 0xb6, 0x9c, 0xfb,
-	0x8e, 0x1f, 0x3b, 0xf7, 0x7f, 0x80, 0xbe, 0x4d, 0x75, 0x4d, 0xb5, 0x9c, 0x17, 0x6c, 0xee, 0x3c,
-	0x04, 0x61, 0x49, 0xa5, 0x72, 0x47, 0x9b, 0x67, 0x5c, 0xea, 0x09, 0x26, 0x9b, 0x52, 0xad, 0x77,
-	0x3f, 0x6f, 0x54, 0xc6, 0xe7, 0xd6, 0x52, 0x03, 0xe2, 0xc3, 0x16, 0x31, 0x9d, 0x4d, 0x89, 0xc1,
-	0x31, 0x74, 0x1f, 0xcf, 0x6b, 0xb5, 0x78, 0xf0, 0xe4, 0xf7, 0xcb, 0x51, 0xf0, 0xfa, 0x72, 0x14,
-	0xfc, 0x7d, 0x39, 0x0a, 0x7e, 0xbd, 0x1a, 0xed, 0xbc, 0xbe, 0x1a, 0xed, 0xfc, 0x79, 0x35, 0xda,
-	0x79, 0x7e, 0x32, 0x2d, 0xd4, 0xac, 0x49, 0xc7, 0x19, 0x9f, 0x4f, 0xdc, 0x81, 0xf7, 0x05, 0xab,
-	0xcb, 0x22, 0xa3, 0x7a, 0x34, 0xf9, 0xb5, 0x49, 0xfb, 0xaf, 0x5f, 0x1a, 0x99, 0xff, 0x6b, 0x27,
-	0xff, 0x06, 0x00, 0x00, 0xff, 0xff, 0x56, 0x6e, 0xa2, 0x66, 0x11, 0x0a, 0x00, 0x00,
+	// 1000 bytes of a gzipped FileDescriptorProto
+	0x1f, 0x8b, 0x08, 0x00, 0x00, 0x00, 0x00, 0x00, 0x02, 0xff, 0xb4, 0x56, 0xcd, 0x6e, 0x23, 0x45,
+	0x10, 0xce, 0xc4, 0xf3, 0x93, 0x54, 0x6c, 0x1f, 0x9a, 0x68, 0x35, 0x09, 0x8b, 0x15, 0xe6, 0x80,
+	0xf6, 0xc0, 0xda, 0x28, 0x01, 0x21, 0x84, 0x38, 0x64, 0x7f, 0xb4, 0x08, 0x65, 0xb5, 0xa8, 0x57,
+	0x48, 0x68, 0x85, 0x14, 0xf5, 0xcc, 0x74, 0xec, 0x51, 0xc6, 0xd3, 0x43, 0x77, 0xcf, 0x2e, 0xe6,
+	0x29, 0x78, 0x0e, 0x1e, 0x81, 0x27, 0xe0, 0xb8, 0xdc, 0xb8, 0x20, 0xa1, 0xe4, 0x1d, 0x38, 0xa3,
+	0xfe, 0xb3, 0x27, 0x5a, 0x3b, 0xb1, 0x2c, 0x38, 0x4d, 0x57, 0xcd, 0x57, 0x5d, 0xd5, 0x55, 0x5f,
+	0x55, 0x37, 0x1c, 0xd6, 0xe9, 0x28, 0x23, 0x92, 0x94, 0x6c, 0xbc, 0x58, 0x0d, 0x6b, 0xce, 0x24,
+	0x43, 0x28, 0x63, 0xf5, 0x2c, 0x23, 0x72, 0x58, 0xa7, 0x43, 0xfb, 0xe7, 0xf0, 0x5e, 0x9d, 0x8e,
+	0xc6, 0x9c, 0x35, 0x75, 0x9d, 0x8e, 0x68, 0xcd, 0xb2, 0x89, 0xc1, 0xde, 0xd0, 0xeb, 0xaf, 0xd1,
+	0x27, 0xff, 0x6c, 0x43, 0xf4, 0x98, 0x4d, 0xa7, 0xa4, 0xca, 0xd1, 0x3e, 0x04, 0x15, 0xab, 0x32,
+	0x1a, 0x7b, 0x47, 0xde, 0x83, 0x2e, 0x36, 0x02, 0x3a, 0x86, 0x30, 0xe3, 0x94, 0x48, 0x1a, 0x6f,
+	0x1f, 0x79, 0x0f, 0xf6, 0x8e, 0x0f, 0x87, 0xef, 0xba, 0x1d, 0x3e, 0xd6, 0x08, 0x6c, 0x91, 0xe8,
+	0x33, 0x88, 0x48, 0x4a, 0xaa, 0x9c, 0x55, 0x71, 0x47, 0x1b, 0xbd, 0xbf, 0xcc, 0xe8, 0xd4, 0x40,
+	0xb0, 0xc3, 0x2a, 0x57, 0x39, 0x2d, 0xa9, 0xa4, 0xb1, 0xbf, 0xda, 0xd5, 0x13, 0x8d, 0xc0, 0x16,
+	0x89, 0xbe, 0x86, 0x7e, 0x53, 0xe7, 0x44, 0xd2, 0xf3, 0x29, 0x9d, 0xa6, 0x94, 0x8b, 0x38, 0xd0,
+	0xb6, 0x1f, 0x2e, 0xb3, 0xfd, 0x4e, 0x23, 0x9f, 0x1b, 0x20, 0xee, 0x35, 0x6d, 0x51, 0x07, 0x9d,
+	0xbf, 0x26, 0x2a, 0x01, 0xe1, 0x2d, 0x41, 0x1b, 0x08, 0x76, 0x58, 0x65, 0x96, 0x12, 0xce, 0x0b,
+	0xca, 0xe3, 0x68, 0xb5, 0xd9, 0x23, 0x03, 0xc1, 0x0e, 0x9b, 0x1c, 0x40, 0x64, 0xb7, 0x42, 0x7d,
+	0xd8, 0x4e, 0x67, 0x3a, 0xe9, 0x3e, 0xde, 0x4e, 0x67, 0xc9, 0x0f, 0x10, 0x59, 0x38, 0xba, 0x0f,
+	0xbb, 0x42, 0xf2, 0x26, 0x93, 0x0d, 0x77, 0x65, 0x59, 0x28, 0xd0, 0x09, 0x84, 0x25, 0x49, 0x69,
+	0x29, 0xe2, 0xed, 0xa3, 0xce, 0x2a, 0xcf, 0x67, 0x0a, 0x41, 0x73, 0x6c, 0xa1, 0xc9, 0x33, 0x08,
+	0xb4, 0x0a, 0x21, 0xf0, 0x2b, 0x32, 0x75, 0xdb, 0xea, 0xb5, 0xd2, 0x5d, 0x16, 0x55, 0xae, 0x4b,
+	0xdd, 0xc5, 0x7a, 0x8d, 0xee, 0x41, 0x58, 0x13, 0x4e, 0x2b, 0xa9, 0x6b, 0xd9, 0xc5, 0x56, 0x4a,
+	0x2a, 0x88, 0xec, 0xde, 0x77, 0x84, 0xb9, 0x0f, 0x41, 0x5a, 0x70, 0x39, 0xd1, 0xbb, 0xfa, 0xd8,
+	0x08, 0x68, 0x04, 0x81, 0x8e, 0xc8, 0x32, 0xe4, 0x60, 0x65, 0xec, 0xd8, 0xe0, 0x92, 0x3f, 0x3c,
+	0x08, 0x0d, 0xcf, 0xee, 0xf6, 0x27, 0xd9, 0x25, 0xad, 0xec, 0x29, 0x8c, 0x80, 0x8e, 0x21, 0x72,
+	0x0c, 0xe9, 0xe8, 0x6c, 0xc5, 0x6d, 0x8f, 0xa6, 0x27, 0x0c, 0x15, 0xb0, 0x03, 0xa2, 0x13, 0x88,
+	0x58, 0x2d, 0x0b, 0x56, 0x09, 0xcb, 0xc8, 0x83, 0x77, 0x6d, 0x5e, 0x18, 0x00, 0x76, 0x48, 0x7d,
+	0x5c, 0x22, 0x0a, 0x43, 0x44, 0x75, 0x5c, 0x25, 0x28, 0x2d, 0xb9, 0x90, 0x94, 0x6b, 0x6e, 0xf9,
+	0xd8, 0x08, 0xc9, 0x57, 0x10, 0xd9, 0x2e, 0xd8, 0xe4, 0x4c, 0x49, 0x05, 0xa1, 0x69, 0x87, 0x8d,
+	0x2a, 0xf0, 0x09, 0x84, 0x25, 0x25, 0x82, 0x0a, 0x5b, 0x82, 0x25, 0x09, 0x39, 0xd3, 0xff, 0xb1,
+	0xc5, 0x25, 0x7f, 0x79, 0xd0, 0xbb, 0xd1, 0x43, 0x1b, 0xf9, 0x3d, 0x84, 0x1d, 0x4e, 0x33, 0xf6,
+	0x9a, 0xf2, 0x99, 0xf6, 0xdc, 0xc3, 0x73, 0x19, 0xbd, 0x07, 0x01, 0x11, 0xe7, 0xec, 0x42, 0xe7,
+	0xdb, 0xc7, 0x3e, 0x11, 0x2f, 0x2e, 0xda, 0xa5, 0x0b, 0x36, 0x28, 0x5d, 0xb8, 0x6e, 0xe9, 0x92,
+	0xdf, 0x3a, 0x10, 0x62, 0x9a, 0x31, 0x9e, 0xff, 0xe7, 0x07, 0x9b, 0x17, 0xd0, 0x5f, 0x41, 0xca,
+	0xff, 0xf5, 0x64, 0x28, 0x86, 0xc8, 0x0c, 0xcc, 0x5c, 0x4f, 0x29, 0x1f, 0x3b, 0x11, 0x7d, 0x0c,
+	0xfe, 0xa4, 0xa8, 0x64, 0xbc, 0x73, 0x87, 0x7f, 0x8d, 0x42, 0xf7, 0x01, 0xd4, 0xf7, 0xdc, 0x14,
+	0x69, 0x57, 0x6f, 0xb5, 0xa3, 0x34, 0xa7, 0xaa, 0x50, 0x31, 0x44, 0x17, 0xac, 0x2c, 0xd9, 0x1b,
+	0x11, 0x83, 0xf1, 0x62, 0xc5, 0x16, 0xd7, 0xf6, 0xd6, 0xe3, 0xda, 0x62, 0x3e, 0x74, 0xd7, 0x9c,
+	0x0f, 0x9f, 0xc3, 0xae, 0xed, 0x25, 0x9a, 0x2f, 0xd2, 0xed, 0xb5, 0xd3, 0xbd, 0x0f, 0x41, 0x51,
+	0xe5, 0xf4, 0x27, 0x57, 0x36, 0x2d, 0x24, 0xbf, 0x7a, 0x10, 0xbc, 0x94, 0x6a, 0xae, 0xcc, 0xff,
+	0x7b, 0xad, 0xff, 0xea, 0x54, 0x13, 0xc6, 0x8b, 0x9f, 0x59, 0x65, 0xed, 0x9c, 0x88, 0x3e, 0x85,
+	0x88, 0x6b, 0xba, 0xb8, 0x99, 0xb2, 0xf4, 0xc6, 0x32, 0x8c, 0xc2, 0x0e, 0x8a, 0xbe, 0x84, 0x5d,
+	0xe2, 0x02, 0x8d, 0x7d, 0x6d, 0xf7, 0xc1, 0x2d, 0xf7, 0x23, 0xcd, 0xf1, 0x02, 0x9f, 0x7c, 0x03,
+	0xe1, 0x69, 0x25, 0xde, 0x50, 0xae, 0x66, 0x75, 0xc6, 0x72, 0x43, 0xce, 0x1e, 0xd6, 0x6b, 0x15,
+	0xea, 0x94, 0x0a, 0x41, 0xc6, 0xe6, 0xb6, 0xde, 0xc5, 0x4e, 0x54, 0xe8, 0x94, 0xe5, 0x33, 0x3b,
+	0xc3, 0xf5, 0x3a, 0x79, 0x0a, 0xfd, 0x6f, 0x39, 0x55, 0xe3, 0x1c, 0xd3, 0x1f, 0x1b, 0x2a, 0xa4,
+	0xe2, 0xd6, 0x98, 0x56, 0x54, 0x4d, 0x2f, 0x6f, 0x15, 0xb7, 0x9e, 0x19, 0x00, 0x76, 0xc8, 0x44,
+	0x42, 0xf7, 0xa5, 0x24, 0x5c, 0xba, 0x4d, 0x36, 0x99, 0xce, 0xf3, 0x86, 0xea, 0xac, 0x6a, 0x28,
+	0xff, 0x66, 0x43, 0x25, 0x1f, 0x41, 0xff, 0x49, 0x21, 0x32, 0xc2, 0x73, 0xe7, 0x77, 0x69, 0xcd,
+	0x93, 0x87, 0xd0, 0x3b, 0x63, 0xec, 0xb2, 0xa9, 0xd7, 0x0a, 0x2f, 0x79, 0x05, 0x7d, 0x07, 0x17,
+	0x35, 0xab, 0x84, 0x7e, 0x00, 0x99, 0xca, 0xd9, 0x94, 0xdc, 0x56, 0x63, 0x8b, 0x5c, 0x41, 0xb4,
+	0x2f, 0x60, 0xef, 0xac, 0x10, 0xb2, 0x15, 0xef, 0x12, 0xb6, 0xcd, 0x2f, 0x0a, 0x9b, 0x1f, 0x73,
+	0x51, 0x7c, 0x0f, 0x5d, 0x63, 0x6a, 0x83, 0x6a, 0x31, 0xcf, 0x5b, 0x9f, 0x79, 0x08, 0xfc, 0x92,
+	0x08, 0xe9, 0xae, 0x77, 0xb5, 0x4e, 0x46, 0xd0, 0xd3, 0x6d, 0x24, 0x5c, 0x58, 0x03, 0x80, 0x79,
+	0x3a, 0xcc, 0xee, 0x5d, 0xdc, 0xd2, 0x28, 0xd6, 0x38, 0x03, 0x1b, 0xcc, 0xe2, 0x1d, 0xe2, 0xad,
+	0xff, 0x0e, 0x29, 0xd5, 0xa8, 0x15, 0x4d, 0x29, 0x57, 0x77, 0x1d, 0x6b, 0x64, 0xc6, 0xa6, 0x86,
+	0xca, 0x3d, 0xec, 0xc4, 0x56, 0x41, 0x3a, 0xeb, 0x16, 0x24, 0x89, 0x20, 0x78, 0x3a, 0xad, 0xe5,
+	0xec, 0xd1, 0xf3, 0xdf, 0xaf, 0x06, 0xde, 0xdb, 0xab, 0x81, 0xf7, 0xf7, 0xd5, 0xc0, 0xfb, 0xe5,
+	0x7a, 0xb0, 0xf5, 0xf6, 0x7a, 0xb0, 0xf5, 0xe7, 0xf5, 0x60, 0xeb, 0xd5, 0xc9, 0xb8, 0x90, 0x93,
+	0x26, 0x1d, 0x66, 0x6c, 0x3a, 0xb2, 0x1b, 0x3e, 0xe4, 0xb4, 0x2e, 0x8b, 0x8c, 0xa8, 0x19, 0xea,
+	0x74, 0xa3, 0xf6, 0x8b, 0x3c, 0x0d, 0xf5, 0x33, 0xfa, 0xe4, 0xdf, 0x00, 0x00, 0x00, 0xff, 0xff,
+	0xb1, 0x55, 0xb0, 0x55, 0xa8, 0x0b, 0x00, 0x00,
 }
 
 func (m *Command) Marshal() (dAtA []byte, err error) {
@@ -1487,6 +1722,111 @@ func (m *Barrier) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if len(m.Labels) > 0 {
+		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
+			{
+				size, err := m.Labels[iNdEx].MarshalToSizedBuffer(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = encodeVarintCatalog(dAtA, i, uint64(size))
+			}
+			i--
+			dAtA[i] = 0x12
+		}
+	}
+	if len(m.Structure) > 0 {
+		i -= len(m.Structure)
+		copy(dAtA[i:], m.Structure)
+		i = encodeVarintCatalog(dAtA, i, uint64(len(m.Structure)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Label) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Label) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Label) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if len(m.Parent) > 0 {
+		i -= len(m.Parent)
+		copy(dAtA[i:], m.Parent)
+		i = encodeVarintCatalog(dAtA, i, uint64(len(m.Parent)))
+		i--
+		dAtA[i] = 0x1a
+	}
+	if len(m.Kind) > 0 {
+		i -= len(m.Kind)
+		copy(dAtA[i:], m.Kind)
+		i = encodeVarintCatalog(dAtA, i, uint64(len(m.Kind)))
+		i--
+		dAtA[i] = 0x12
+	}
+	if len(m.Name) > 0 {
+		i -= len(m.Name)
+		copy(dAtA[i:], m.Name)
+		i = encodeVarintCatalog(dAtA, i, uint64(len(m.Name)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Labeled) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Labeled) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *Labeled) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.Label != nil {
+		{
+			size, err := m.Label.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintCatalog(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x1a
+	}
+	if m.Birth != 0 {
+		i = encodeVarintCatalog(dAtA, i, uint64(m.Birth))
+		i--
+		dAtA[i] = 0x10
+	}
 	if len(m.Structure) > 0 {
 		i -= len(m.Structure)
 		copy(dAtA[i:], m.Structure)
@@ -1745,6 +2085,18 @@ func (m *Record) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	_ = i
 	var l int
 	_ = l
+	if m.Label != nil {
+		{
+			size, err := m.Label.MarshalToSizedBuffer(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = encodeVarintCatalog(dAtA, i, uint64(size))
+		}
+		i--
+		dAtA[i] = 0x62
+	}
 	if m.Leases != nil {
 		{
 			size, err := m.Leases.MarshalToSizedBuffer(dAtA[:i])
@@ -2238,6 +2590,75 @@ func (m *ListResponse) MarshalToSizedBuffer(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+func (m *LabelsRequest) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *LabelsRequest) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *LabelsRequest) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if len(m.Structures) > 0 {
+		for iNdEx := len(m.Structures) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Structures[iNdEx])
+			copy(dAtA[i:], m.Structures[iNdEx])
+			i = encodeVarintCatalog(dAtA, i, uint64(len(m.Structures[iNdEx])))
+			i--
+			dAtA[i] = 0xa
+		}
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *LabelsResponse) Marshal() (dAtA []byte, err error) {
+	size := m.Size()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBuffer(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *LabelsResponse) MarshalTo(dAtA []byte) (int, error) {
+	size := m.Size()
+	return m.MarshalToSizedBuffer(dAtA[:size])
+}
+
+func (m *LabelsResponse) MarshalToSizedBuffer(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if len(m.Labels) > 0 {
+		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
+			{
+				size, err := m.Labels[iNdEx].MarshalToSizedBuffer(dAtA[:i])
+				if err != nil {
+					return 0, err
+				}
+				i -= size
+				i = encodeVarintCatalog(dAtA, i, uint64(size))
+			}
+			i--
+			dAtA[i] = 0xa
+		}
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *Result) Marshal() (dAtA []byte, err error) {
 	size := m.Size()
 	dAtA = make([]byte, size)
@@ -2374,6 +2795,53 @@ func (m *Barrier) Size() (n int) {
 	_ = l
 	l = len(m.Structure)
 	if l > 0 {
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	if len(m.Labels) > 0 {
+		for _, e := range m.Labels {
+			l = e.Size()
+			n += 1 + l + sovCatalog(uint64(l))
+		}
+	}
+	return n
+}
+
+func (m *Label) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Name)
+	if l > 0 {
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	l = len(m.Kind)
+	if l > 0 {
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	l = len(m.Parent)
+	if l > 0 {
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	return n
+}
+
+func (m *Labeled) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Structure)
+	if l > 0 {
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	if m.Birth != 0 {
+		n += 1 + sovCatalog(uint64(m.Birth))
+	}
+	if m.Label != nil {
+		l = m.Label.Size()
 		n += 1 + l + sovCatalog(uint64(l))
 	}
 	return n
@@ -2528,6 +2996,10 @@ func (m *Record) Size() (n int) {
 	}
 	if m.Leases != nil {
 		l = m.Leases.Size()
+		n += 1 + l + sovCatalog(uint64(l))
+	}
+	if m.Label != nil {
+		l = m.Label.Size()
 		n += 1 + l + sovCatalog(uint64(l))
 	}
 	return n
@@ -2705,6 +3177,36 @@ func (m *ListResponse) Size() (n int) {
 	l = len(m.Last)
 	if l > 0 {
 		n += 1 + l + sovCatalog(uint64(l))
+	}
+	return n
+}
+
+func (m *LabelsRequest) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if len(m.Structures) > 0 {
+		for _, b := range m.Structures {
+			l = len(b)
+			n += 1 + l + sovCatalog(uint64(l))
+		}
+	}
+	return n
+}
+
+func (m *LabelsResponse) Size() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if len(m.Labels) > 0 {
+		for _, e := range m.Labels {
+			l = e.Size()
+			n += 1 + l + sovCatalog(uint64(l))
+		}
 	}
 	return n
 }
@@ -3173,6 +3675,331 @@ func (m *Barrier) Unmarshal(dAtA []byte) error {
 			m.Structure = append(m.Structure[:0], dAtA[iNdEx:postIndex]...)
 			if m.Structure == nil {
 				m.Structure = []byte{}
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Labels = append(m.Labels, &Labeled{})
+			if err := m.Labels[len(m.Labels)-1].Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipCatalog(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Label) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowCatalog
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Label: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Label: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Name", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Name = append(m.Name[:0], dAtA[iNdEx:postIndex]...)
+			if m.Name == nil {
+				m.Name = []byte{}
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Kind", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Kind = append(m.Kind[:0], dAtA[iNdEx:postIndex]...)
+			if m.Kind == nil {
+				m.Kind = []byte{}
+			}
+			iNdEx = postIndex
+		case 3:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Parent", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Parent = append(m.Parent[:0], dAtA[iNdEx:postIndex]...)
+			if m.Parent == nil {
+				m.Parent = []byte{}
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipCatalog(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Labeled) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowCatalog
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Labeled: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Labeled: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Structure", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Structure = append(m.Structure[:0], dAtA[iNdEx:postIndex]...)
+			if m.Structure == nil {
+				m.Structure = []byte{}
+			}
+			iNdEx = postIndex
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Birth", wireType)
+			}
+			m.Birth = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Birth |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 3:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Label", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Label == nil {
+				m.Label = &Label{}
+			}
+			if err := m.Label.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
 			}
 			iNdEx = postIndex
 		default:
@@ -4219,6 +5046,42 @@ func (m *Record) Unmarshal(dAtA []byte) error {
 				m.Leases = &grouppb.Leases{}
 			}
 			if err := m.Leases.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 12:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Label", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Label == nil {
+				m.Label = &Label{}
+			}
+			if err := m.Label.Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -5350,6 +6213,172 @@ func (m *ListResponse) Unmarshal(dAtA []byte) error {
 			m.Last = append(m.Last[:0], dAtA[iNdEx:postIndex]...)
 			if m.Last == nil {
 				m.Last = []byte{}
+			}
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipCatalog(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *LabelsRequest) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowCatalog
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: LabelsRequest: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: LabelsRequest: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Structures", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Structures = append(m.Structures, make([]byte, postIndex-iNdEx))
+			copy(m.Structures[len(m.Structures)-1], dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		default:
+			iNdEx = preIndex
+			skippy, err := skipCatalog(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *LabelsResponse) Unmarshal(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return ErrIntOverflowCatalog
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: LabelsResponse: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: LabelsResponse: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return ErrIntOverflowCatalog
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return ErrInvalidLengthCatalog
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Labels = append(m.Labels, &Labeled{})
+			if err := m.Labels[len(m.Labels)-1].Unmarshal(dAtA[iNdEx:postIndex]); err != nil {
+				return err
 			}
 			iNdEx = postIndex
 		default:

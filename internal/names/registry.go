@@ -1,0 +1,222 @@
+// Package names connects structures and nodes with their names. A [Registry] records in the catalog the
+// labels of the structures that this process opens, and caches those of the replicas on this node.
+// [Resolve] and [ResolveNode] read what an operator has typed.
+//
+// An older build or a recovery can make the catalog lose a label. The registry then records it again.
+package names
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const (
+	// The pause between two comparisons with the catalog doubles while the node's replicas stay the same.
+	minPause, maxPause = time.Second, 30 * time.Second
+	// syncTimeout bounds one comparison, and flushTimeout the last one, which delays Shutdown.
+	syncTimeout, flushTimeout = 10 * time.Second, 500 * time.Millisecond
+	// keepUnused is how long the label of a structure without a subscription here is kept.
+	keepUnused = 10 * time.Minute
+)
+
+// Catalog is the part of catalog.Service that a Registry uses.
+type Catalog interface {
+	Labels(context.Context, []id.Structure) ([]catalog.Labeled, error)
+	SetLabels(context.Context, []catalog.Labeled) error
+	LocalLabels() ([]catalog.Labeled, uint64)
+	List(context.Context) ([]catalog.Record, error)
+}
+
+// Host is the part of raftgroup.Host that a Registry uses.
+type Host interface {
+	GroupStatus(id.Structure) (raftgroup.GroupStatus, bool)
+	Statuses() iter.Seq[*raftgroup.GroupStatus]
+}
+
+// Registry is safe for concurrent use. Before Attach, only Label may be called.
+type Registry struct {
+	catalog Catalog
+	host    Host
+	added   chan struct{} // cap 1
+
+	mu     sync.RWMutex // never held during a call, because loggers take it
+	own    map[id.Structure]ownLabel
+	fresh  map[id.Structure]bool          // own labels that have not been compared with the catalog
+	cached map[id.Structure]catalog.Label // the catalog's, for the structures here
+}
+
+// ownLabel is a label that this process has added.
+type ownLabel struct {
+	catalog.Labeled
+	at time.Time
+}
+
+// Attach connects the registry with its node.
+func (r *Registry) Attach(c Catalog, h Host) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.catalog, r.host, r.added = c, h, make(chan struct{}, 1)
+	r.own, r.fresh = make(map[id.Structure]ownLabel), make(map[id.Structure]bool)
+}
+
+// Add has a label recorded in the background, once its structure exists. The error is catalog.ErrInvalid.
+func (r *Registry) Add(label catalog.Label) error {
+	l := catalog.Labeled{Structure: id.NamedStructure(label.Name), Label: label}
+	if err := l.Check(); err != nil {
+		return err
+	}
+	if g, here := r.host.GroupStatus(l.Structure); here && label.Kind != "" {
+		l.Birth = g.Group.Incarnation.Birth // the next incarnation may be of another kind
+	}
+	r.mu.Lock()
+	if before := r.own[l.Structure]; label.Kind == "" && before.Kind != "" {
+		l = before.Labeled
+	}
+	r.own[l.Structure], r.fresh[l.Structure] = ownLabel{l, time.Now()}, true
+	r.mu.Unlock()
+	select {
+	case r.added <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// Label returns what is known of a structure that is used or replicated here. It does not block.
+func (r *Registry) Label(s id.Structure) catalog.Label {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.cached[s].Or(r.own[s].Label)
+}
+
+// Known returns the labels that this node has without asking another, including the empty ones.
+func (r *Registry) Known() map[id.Structure]catalog.Label {
+	known := r.hosted()
+	local, _ := r.catalog.LocalLabels()
+	for _, l := range local {
+		known[l.Structure] = l.Label
+	}
+	for s, l := range known {
+		known[s] = l.Or(r.Label(s))
+	}
+	return known
+}
+
+// hosted returns an empty label for each structure with a replica here.
+func (r *Registry) hosted() map[id.Structure]catalog.Label {
+	all := make(map[id.Structure]catalog.Label)
+	for g := range r.host.Statuses() {
+		if s := g.Group.Structure; s != catalog.ID && !g.Deleted {
+			all[s] = catalog.Label{}
+		}
+	}
+	return all
+}
+
+// Run keeps the catalog and the cache current until ctx ends. It then tries briefly to record the labels
+// that were just added, so that a short-lived program names its structures too.
+func (r *Registry) Run(ctx context.Context) {
+	tick := time.NewTicker(minPause)
+	defer tick.Stop()
+	var due time.Time
+	for pause, replicas := minPause, 0; ; {
+		select {
+		case <-r.added:
+			pause, due = minPause, time.Now().Add(minPause)
+			r.syncFresh(ctx)
+		case now := <-tick.C:
+			count := 0
+			for range r.host.Statuses() {
+				count++
+			}
+			if count != replicas {
+				pause, replicas, due = minPause, count, now
+			}
+			if !now.Before(due) {
+				r.syncAll(ctx)
+				pause, due = min(2*pause, maxPause), now.Add(pause)
+			}
+		case <-ctx.Done():
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
+			r.syncFresh(last)
+			cancel()
+			return
+		}
+	}
+}
+
+func (r *Registry) syncFresh(ctx context.Context) {
+	r.mu.Lock()
+	fresh := r.fresh
+	r.fresh = make(map[id.Structure]bool)
+	r.mu.Unlock()
+	labels, err := r.sync(ctx, slices.Collect(maps.Keys(fresh)))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for s := range fresh {
+		delete(r.cached, s) // it may be that of an earlier incarnation
+		if _, exists := labels[s]; err != nil || !exists {
+			r.fresh[s] = true
+		}
+	}
+}
+
+func (r *Registry) syncAll(ctx context.Context) {
+	all := r.hosted()
+	r.mu.RLock()
+	own := slices.Collect(maps.Values(r.own))
+	r.mu.RUnlock()
+	for _, l := range own {
+		g, _ := r.host.GroupStatus(l.Structure)
+		ended := l.Birth != 0 && (l.Birth < g.Group.Incarnation.Birth || l.Birth == g.Group.Incarnation.Birth && g.Deleted)
+		if ended || g.Subscriptions == 0 && time.Since(l.at) > keepUnused {
+			r.drop(l)
+		} else {
+			all[l.Structure] = catalog.Label{}
+		}
+	}
+	if labels, _ := r.sync(ctx, slices.Collect(maps.Keys(all))); labels != nil { // the next round tries again
+		r.mu.Lock()
+		r.cached = labels
+		r.mu.Unlock()
+	}
+}
+
+// drop forgets a label, unless it has been added again.
+func (r *Registry) drop(l ownLabel) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.own[l.Structure] == l {
+		delete(r.own, l.Structure)
+		delete(r.fresh, l.Structure)
+	}
+}
+
+// sync returns the labels of those structures that exist, and records the own ones that the catalog lacks.
+// The result is nil if the catalog could not be read.
+func (r *Registry) sync(ctx context.Context, structures []id.Structure) (map[id.Structure]catalog.Label, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	recorded, err := r.catalog.Labels(ctx, structures)
+	if err != nil {
+		return nil, err
+	}
+	labels := make(map[id.Structure]catalog.Label, len(recorded))
+	var missing []catalog.Labeled
+	r.mu.RLock()
+	for _, l := range recorded {
+		labels[l.Structure] = l.Label
+		if own := r.own[l.Structure]; (own.Birth == 0 || own.Birth >= l.Birth) && own.Or(l.Label) != l.Label {
+			labels[l.Structure], missing = own.Or(l.Label), append(missing, own.Labeled)
+		}
+	}
+	r.mu.RUnlock()
+	return labels, r.catalog.SetLabels(ctx, missing)
+}

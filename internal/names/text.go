@@ -1,0 +1,90 @@
+package names
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// idPattern matches a structure's or node's ID, with an incarnation or a name that follows it.
+var idPattern = regexp.MustCompile(`\b[0-7][0-9A-HJKMNP-TV-Z]{25}\b(@\d+(\.\d+(-[0-9a-f]+)?)?)?( \(")?`)
+
+const idLength = 26
+
+// Annotate adds the quoted name to each ID in a message. The layers that write messages know only IDs.
+func Annotate(message string, nameOf func(ulid string) string) string {
+	return idPattern.ReplaceAllStringFunc(message, func(match string) string {
+		if name := nameOf(match[:idLength]); name != "" && !strings.HasSuffix(match, `"`) {
+			return fmt.Sprintf("%s (%q)", match, name)
+		}
+		return match
+	})
+}
+
+// AnnotateError is Annotate for the text of an error. The result wraps err, or is err.
+func AnnotateError(err error, nameOf func(ulid string) string) error {
+	if err == nil {
+		return nil
+	}
+	if plain := err.Error(); Annotate(plain, nameOf) != plain {
+		return &annotatedError{Annotate(plain, nameOf), err}
+	}
+	return err
+}
+
+type annotatedError struct {
+	text string
+	err  error
+}
+
+func (e *annotatedError) Error() string { return e.text }
+func (e *annotatedError) Unwrap() error { return e.err }
+
+// Logger returns a logger that adds "structure_name" to records with a "structure" or "group" attribute.
+func (r *Registry) Logger(log *slog.Logger) *slog.Logger {
+	return slog.New(&logHandler{Handler: log.Handler(), names: r})
+}
+
+// logHandler looks names up for each record, because a replica's logger is older than its label.
+type logHandler struct {
+	slog.Handler
+	names   *Registry
+	subject string // the structure's ID, if WithAttrs was given one
+}
+
+func isSubject(a slog.Attr) bool { return a.Key == "structure" || a.Key == "group" }
+
+func (h *logHandler) Handle(ctx context.Context, record slog.Record) error {
+	subject := h.subject
+	record.Attrs(func(a slog.Attr) bool {
+		if isSubject(a) {
+			subject = a.Value.String()
+		}
+		return true
+	})
+	if len(subject) >= idLength {
+		s, _ := id.ParseStructure(subject[:idLength]) // the zero ID has no name
+		if name := h.names.Label(s).Name; name != "" {
+			record = record.Clone()
+			record.AddAttrs(slog.String("structure_name", name))
+		}
+	}
+	return h.Handler.Handle(ctx, record)
+}
+
+func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	next := &logHandler{h.Handler.WithAttrs(attrs), h.names, h.subject}
+	if i := slices.IndexFunc(attrs, isSubject); i >= 0 {
+		next.subject = attrs[i].Value.String()
+	}
+	return next
+}
+
+func (h *logHandler) WithGroup(name string) slog.Handler {
+	return &logHandler{h.Handler.WithGroup(name), h.names, h.subject}
+}
