@@ -48,6 +48,11 @@ var issuers = map[string]func(s *scene, name string) uint64{
 		defer s.close(l)
 		return modelrig.Must(l.Lock(s.ctx))(s.t).Token()
 	},
+	"keyed token": func(s *scene, name string) uint64 {
+		set := modelrig.Must(lock.OpenSet(s.ctx, s.node(), s.prefix+name, lock.WithTTL(time.Second)))(s.t)
+		defer s.close(set)
+		return modelrig.Must(set.Lock(s.ctx, "key"))(s.t).Token()
+	},
 	"term": func(s *scene, name string) uint64 {
 		e := modelrig.Must(election.Open[string](s.ctx, s.node(), s.prefix+name, election.WithTTL(time.Second)))(s.t)
 		defer s.close(e)
