@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/redact"
+	"github.com/copycat-replication/copycat/internal/setting"
 )
 
 // Profile is a named set of time-outs for a kind of network. See [gossip.Profile].
@@ -150,6 +151,11 @@ type Config struct {
 	// It is called from the goroutines that do the work: a handler that blocks holds the node up, and one that
 	// calls the node or a subscription may wait for itself.
 	Logger *slog.Logger
+
+	// UnknownVariables is filled by ParseFlags and RegisterFlags. It maps each COPYCAT_ variable that belongs
+	// to no flag to the nearest valid one. NewCopyCat logs them all. After a near miss it refuses to create a
+	// cluster, and any other start reports ConditionSuspectConfig. Delete the entries that your program reads itself.
+	UnknownVariables map[string]string `json:"-"`
 }
 
 // DefaultConfig returns the published defaults.
@@ -175,9 +181,10 @@ func ParseClusterKey(text string) ([]byte, error) {
 	return key, nil
 }
 
-// ParseFlags fills c from command-line arguments and the environment. It calls RegisterFlags, then
-// fs.Parse(args), then the function that RegisterFlags returned.
+// ParseFlags fills c from command-line arguments and the environment. It defines -config, which names
+// a YAML file of settings, and calls RegisterFlags, fs.Parse(args) and the function that RegisterFlags returned.
 func (c *Config) ParseFlags(fs *flag.FlagSet, args []string) error {
+	setting.DefineConfigFlag(fs, nodeconfig.Prefix)
 	apply := c.RegisterFlags(fs)
 	if err := fs.Parse(args); err != nil {
 		return err
@@ -189,7 +196,8 @@ func (c *Config) ParseFlags(fs *flag.FlagSet, args []string) error {
 // has an environment variable, such as COPYCAT_GOSSIP_PORT for -gossip-port, which the flag overrides.
 // A name that fs already defines is skipped, so define the program's own flags first.
 //
-// Call apply after parsing fs. It reads the environment and the key and certificate files, and fills c.
+// Call apply after parsing fs. It reads the environment, the file in COPYCAT_CONFIG, and the key and
+// certificate files, and fills c.
 // If any value is malformed, it leaves c unchanged and reports them all in one ErrConfig. Neither the
 // error nor the usage text contains a key. docs/reference/config.md lists the flags.
 func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {

@@ -74,6 +74,9 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 		"*tls.Config": tlsDir, "*slog.Logger": "debug",
 	}
 	for field := range reflect.TypeFor[Config]().Fields() {
+		if field.Name == "UnknownVariables" {
+			continue
+		}
 		t.Run(field.Name, func(t *testing.T) {
 			row := regexp.MustCompile("(?m)^\\| `" + field.Name + "` \\|[^|]+\\| `-([a-z-]+)`").FindStringSubmatch(page)
 			if row == nil {
@@ -87,7 +90,7 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 			t.Setenv("COPYCAT_"+strings.ToUpper(strings.ReplaceAll(row[1], "-", "_")), sample+"\r")
 			for _, c := range []*Config{byFlag, configOfFlags(t)} {
 				for other, value := range reflect.ValueOf(*c).Fields() {
-					if value.IsZero() == (other.Name == field.Name) {
+					if other.Name != "UnknownVariables" && value.IsZero() == (other.Name == field.Name) {
 						t.Errorf("after -%s, %s is %v", row[1], other.Name, value)
 					}
 				}
@@ -119,6 +122,7 @@ func TestFlagsOverrideEnvironmentOverridesConfig(t *testing.T) {
 	})
 	key, _ := hex.DecodeString(flagKey)
 	want.DataCenter, want.Rack, want.NonVoting, want.WindowBytes = "flag", "env", true, 3<<19
+	want.UnknownVariables = got.UnknownVariables // whatever the test was started with
 	want.PeersToContact, want.ClusterKey, want.OtherClusterKeys = []string{}, key, [][]byte{key, key}
 	if err != nil || *own != "own" || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, -dir %q, %v\nwant %v", got, *own, err, want)

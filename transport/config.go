@@ -106,6 +106,9 @@ type Config struct {
 	Key []byte
 	// OtherKeys are accepted from nodes that connect, while the key is being changed. They are not copied.
 	OtherKeys [][]byte
+	// Operator, if set, serves a connection from DialOperator, and returns when that has ended. Close closes
+	// the connection. Only a client with a verified certificate and the Key gets here.
+	Operator func(net.Conn)
 
 	// Resolve tells where a node is. It must not block; it is called often.
 	Resolve func(id.Node) (address string, ok bool)
@@ -172,9 +175,8 @@ type Config struct {
 
 	// Tests replace these: network is TCP, and random, of which nonces and jitter
 	// are made, crypto/rand. The transport serializes reads of it.
-	network    network
-	random     io.Reader
-	inboundTLS *tls.Config // made of TLS
+	network network
+	random  io.Reader
 }
 
 // withDefaults returns a copy of c with the zero values filled in.
@@ -210,7 +212,6 @@ func (c Config) withDefaults() Config {
 		if c.TLS.MinVersion == 0 {
 			c.TLS.MinVersion = tls.VersionTLS13
 		}
-		c.inboundTLS = serverTLS(c.TLS, len(c.Key) > 0)
 	}
 	return c
 }

@@ -326,7 +326,7 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	}
 	secured := raw
 	if t.cfg.TLS != nil {
-		server := tls.Server(raw, t.cfg.inboundTLS)
+		server := tls.Server(raw, t.tls.Load().inbound)
 		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout) // for the user's callbacks, which no deadline reaches
 		defer cancel()
 		if err := server.HandshakeContext(ctx); err != nil {
@@ -338,7 +338,12 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 		return nil, remoteNode{}, err
 	}
 	c := newConn(raw, secured, t.cfg.MaxFrame, readBuffer)
-	c.remote, err = me.acceptHandshake(c, t.admit)
+	c.remote, err = me.acceptHandshake(c, func(remote remoteNode) error {
+		if remote.purpose == purposeOperator {
+			return t.admitOperator(secured)
+		}
+		return t.admit(remote)
+	})
 	if err != nil {
 		return nil, c.remote, err
 	}
@@ -354,10 +359,11 @@ func (t *Transport) identity() (*identity, error) {
 }
 
 func (t *Transport) clientTLS(address string) *tls.Config {
-	if t.cfg.TLS.ServerName != "" {
-		return t.cfg.TLS
+	cfg := t.tls.Load().outbound
+	if cfg.ServerName != "" {
+		return cfg
 	}
-	cfg := t.cfg.TLS.Clone()
+	cfg = cfg.Clone()
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		cfg.ServerName = host
 	}

@@ -72,7 +72,10 @@
 // key from. The proofs cover both nonces, both identities, the role, and with
 // TLS the session. A newer major version is refused from the first six bytes.
 //
-// Then come frames (frame.go): length of the body 4, version 1, type 1, flags
+// An operator's connection (operator.go) has purpose 5, which older listeners refuse as malformed. Its
+// bytes after the welcome belong to Config.Operator.
+//
+// On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the
 // body is an s2 block, of 1 MiB at most once unpacked. Any fault in a frame closes
 // the connection. The bodies are described in message.go, call.go and fetch.go.

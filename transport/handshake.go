@@ -42,7 +42,7 @@ type remoteNode struct {
 // proof, then welcome or a refusal.
 func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, idle time.Duration) (remoteNode, error) {
 	remote := remoteNode{node: target, purpose: p}
-	if me.cluster.IsZero() {
+	if me.cluster.IsZero() && p != purposeOperator {
 		return remote, fmt.Errorf("%w: this node", ErrNotReady)
 	}
 	h := hello{
@@ -84,6 +84,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	switch {
 	case h.keyed && (challenge == nil || !hmac.Equal(w.mac[:], me.proof(me.key, "listener", sent, challenge, w.appendProven(nil)))):
 		return remote, fmt.Errorf("%w: node %s did not prove that it knows the key", ErrBadKey, w.node)
+	case p == purposeOperator:
 	case w.cluster != me.cluster:
 		return remote, wrongCluster(me.cluster, w.cluster)
 	case w.node != target:
@@ -104,7 +105,7 @@ func (me *identity) refusedBy(body []byte, target id.Node) error {
 	switch reason := refusalReasons[r.code]; {
 	case reason == ErrWrongCluster:
 		return wrongCluster(me.cluster, r.cluster)
-	case reason == ErrWrongNode, reason == ErrNotReady && r.node != target: // which it says before it looks who is meant
+	case reason == ErrWrongNode, reason == ErrNotReady && r.node != target && !target.IsZero(): // which it says before it looks who is meant
 		return wrongNode(target, r.node)
 	case reason == ErrStaleIncarnation:
 		return fmt.Errorf("%w: says node %s", &processError{node: me.node, duplicate: r.duplicate, claimed: me.incarnation, seen: r.seen}, r.node)
@@ -155,13 +156,15 @@ func (me *identity) examine(rw io.ReadWriter, admit func(remoteNode) error) (rem
 	switch {
 	case me.cluster.IsZero():
 		return remote, fmt.Errorf("%w: this node", ErrNotReady)
+	case h.purpose == purposeOperator:
 	case h.cluster != me.cluster:
 		return remote, wrongCluster(me.cluster, h.cluster)
 	case h.target != me.node:
 		return remote, wrongNode(h.target, me.node)
 	case h.from == me.node || h.from.IsZero():
 		return remote, fmt.Errorf("%w: the other side calls itself %s, and this is %s", ErrWrongNode, h.from, me.node)
-	case h.keyed != (len(me.key) > 0):
+	}
+	if h.keyed != (len(me.key) > 0) {
 		return remote, fmt.Errorf("%w: only one of the two sides has one", ErrBadKey)
 	}
 	w := welcome{cluster: me.cluster, node: me.node, incarnation: me.incarnation, instance: me.instance}

@@ -11,6 +11,14 @@ import (
 func (t *Transport) serve(raw net.Conn, number uint64) {
 	defer t.release(raw)
 	c, who, err := t.accept(raw)
+	if who.purpose == purposeOperator {
+		if err == nil {
+			t.serveOperator(c)
+		} else {
+			t.warnRefused(raw, who, err)
+		}
+		return
+	}
 	if err == nil && who.candidate == 0 { // a probe ends with its handshake
 		c.inbound = number
 		err = t.serveAccepted(c)

@@ -41,6 +41,7 @@ const (
 	purposeCalls    purpose = 2
 	purposeFetch    purpose = 3
 	purposeUrgent   purpose = 4 // urgent messages
+	purposeOperator purpose = 5 // see DialOperator; the hello names no cluster and no nodes
 )
 
 func (p purpose) String() string {
@@ -53,6 +54,8 @@ func (p purpose) String() string {
 		return "calls"
 	case purposeFetch:
 		return "fetch"
+	case purposeOperator:
+		return "operator"
 	}
 	return fmt.Sprintf("purpose %d", byte(p))
 }
@@ -109,7 +112,7 @@ func parseHello(body []byte) (h hello, err error) {
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
 	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
-	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeUrgent {
+	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeOperator {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil
@@ -179,6 +182,7 @@ var refusalReasons = [...]error{
 	6: ErrStaleIncarnation,
 	7: ErrBusy,
 	8: ErrMalformed,
+	9: ErrNotMutual,
 }
 
 func (r *refusal) append(b []byte) []byte {

@@ -25,6 +25,8 @@ type Transport struct {
 
 	incarnation incarnation
 	conflicts   conflicts
+	tls         atomic.Pointer[tlsSides] // nil without Config.TLS
+	operators   atomic.Int64             // connections that Config.Operator serves
 
 	// ctx ends when Close begins.
 	ctx    context.Context
@@ -80,6 +82,9 @@ func New(cfg Config) (*Transport, error) {
 		fetchConns: newQuota(fetchConns * cfg.MaxFetches),
 		random:     cfg.random,
 		conns:      make(map[net.Conn]struct{}),
+	}
+	if cfg.TLS != nil {
+		t.tls.Store(newTLSSides(cfg.TLS, cfg.Key))
 	}
 	t.incarnation.value = cfg.Incarnation
 	t.ctx, t.cancel = context.WithCancel(context.Background())

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/setting"
 )
 
@@ -19,6 +20,7 @@ type serveOptions struct {
 	config *copycat.Config
 	http   string // empty: no HTTP server
 	stay   bool
+	apply  func() error // fills config from flags, variables and files
 }
 
 // serve runs a node without subscriptions.
@@ -30,6 +32,10 @@ func serve(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader,
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	defer signal.Stop(hangup)
 
 	var web adminServer
 	if o.http != "" { // first, so that a taken port does not cost the cluster a join and a failure
@@ -59,6 +65,8 @@ func serve(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader,
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-hangup:
+			o.reloadTLS(cc)
 		case <-web.ended:
 			return nil // close reports why
 		case _, running := <-events:
@@ -74,20 +82,21 @@ func serve(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader,
 func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 	o := &serveOptions{config: copycat.DefaultConfig()}
 	o.config.Logger = slog.New(slog.NewTextHandler(flags.Output(), nil))
-	own := setting.Register(flags, "COPYCAT_", []setting.Setting{
+	setting.DefineConfigFlag(flags, nodeconfig.Prefix)
+	own := setting.Register(flags, nodeconfig.Prefix, []setting.Setting{
 		{Name: "http", Usage: "`[host:]port` for the status page, metrics and probes; the default host is 127.0.0.1", Parse: func(text string) (err error) {
 			o.http, err = httpAddress(text)
 			return err
 		}},
 		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
 	})
-	apply := o.config.RegisterFlags(flags)
+	o.apply = o.config.RegisterFlags(flags)
 	explain(flags, "[FLAGS]", "Runs a node that stores replicas and votes, without application code, until SIGTERM, Ctrl-C or copycat leave.\n"+
-		"A flag overrides the environment variable shown beside it.")
+		"A flag overrides the environment variable shown beside it, and both override -config. SIGHUP reloads the certificates.")
 	if err := parseAtMost(flags, args, 0, "write -dir DIR, -peers A,B and -bootstrap=false"); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(own.Apply(os.LookupEnv), apply()); err != nil {
+	if err := errors.Join(own.Apply(os.LookupEnv), o.apply()); err != nil {
 		return nil, usageError(flags, err.Error())
 	}
 	return o, nil

@@ -72,6 +72,9 @@ func (n *Node) foundCluster() error {
 	if err := n.ctx.Err(); err != nil { // the peers have not had their time to answer
 		return err
 	}
+	if n.misspelled != nil {
+		return errors.New("refusing to create a new cluster while a variable looks misspelled: rename or unset it")
+	}
 	if n.Config.NonVoting {
 		return fault.Config("a NonVoting node cannot start a cluster: set PeersToContact")
 	}

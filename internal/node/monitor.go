@@ -152,6 +152,15 @@ func (n *Node) watchCertificates(ownAddress string) {
 	}
 }
 
+// ReplaceTLS makes new connections use c, which must come from the same files as Config.TLS. It returns
+// when the certificate expires.
+func (n *Node) ReplaceTLS(c *tls.Config) time.Time {
+	n.Transport.ReplaceTLS(c)
+	own := certs.Presented(n.ctx, c, n.Config.Hostname, nil)
+	n.certificates.Store(own)
+	return own.Expiry()
+}
+
 // nodeEventPause spaces the looks at gossip, which also signals each change of the replica directory.
 const nodeEventPause = 100 * time.Millisecond
 

@@ -53,6 +53,7 @@ type Node struct {
 	owner          Owner
 	certificates   atomic.Pointer[certs.Own] // of Config.TLS
 	configWarnings []nodeconfig.Warning
+	misspelled     error       // near misses among the environment variables
 	wired          atomic.Bool // the fields above are set; the transport starts before that
 	ready          atomic.Bool // the node belongs to a cluster and answers
 	tenure         tenure
@@ -87,7 +88,8 @@ func Start(ctx context.Context, config *nodeconfig.Config, owner Owner) (*Node, 
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	warnings := cfg.CorrectInput()
+	misspelled := cfg.Misspellings()
+	warnings := append(cfg.CorrectInput(), misspelled...)
 	// Files are opened as long as the node runs; the program may change its
 	// working directory meanwhile.
 	dir, err := filepath.Abs(cfg.CopyCatDataDir)
@@ -96,6 +98,9 @@ func Start(ctx context.Context, config *nodeconfig.Config, owner Owner) (*Node, 
 	}
 	cfg.CopyCatDataDir = filepath.ToSlash(dir)
 	n := &Node{Config: cfg, Log: cfg.Logger, env: environmentOf(ctx), owner: owner, configWarnings: warnings}
+	for _, w := range misspelled {
+		n.misspelled = errors.Join(n.misspelled, w.Cause)
+	}
 	n.Stores.Path, n.Stores.FS = cfg.CopyCatDataDir, n.env.FS
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, n.cancel)
@@ -138,7 +143,7 @@ func (n *Node) start() error {
 		return err
 	}
 	if err := n.enterCluster(self); err != nil {
-		return err
+		return errors.Join(err, n.misspelled)
 	}
 	n.startMonitor()
 	if n.socket, err = nodestatus.Serve(n.Config.CopyCatDataDir, self.NodeID, n.Log, n.owner.Control(n)); err != nil {

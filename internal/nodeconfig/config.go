@@ -51,6 +51,7 @@ type Config struct {
 	OtherClusterKeys     [][]byte
 	TLS                  *tls.Config
 	Logger               *slog.Logger
+	UnknownVariables     map[string]string
 }
 
 // Defaults and bounds.

@@ -17,7 +17,7 @@ import (
 // RegisterFlags implements copycat.Config.RegisterFlags.
 func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 	parsed := &flagValues{Config: *c}
-	set := setting.Register(fs, "COPYCAT_", parsed.settings())
+	set := setting.Register(fs, Prefix, parsed.settings())
 	return func() error {
 		*parsed = flagValues{Config: *c}
 		err := set.Apply(os.LookupEnv)
@@ -32,6 +32,7 @@ func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 		if parsed.log.given {
 			parsed.Logger = parsed.log.logger(fs.Output())
 		}
+		parsed.UnknownVariables = unknownVariables(fs)
 		*c = parsed.Config
 		return nil
 	}
@@ -53,7 +54,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Port("advertise-port", &v.AdvertiseCopyCatPort, "`port` on -host that is forwarded to -port"),
 		setting.Port("advertise-gossip-port", &v.AdvertiseGossipPort, "`port` on -host that is forwarded to -gossip-port"),
 		setting.String("dir", &v.CopyCatDataDir, "data `directory`"),
-		{Name: "peers", Default: strings.Join(v.PeersToContact, ","), Parse: v.parsePeers,
+		{Name: "peers", List: true, Default: strings.Join(v.PeersToContact, ","), Parse: v.parsePeers,
 			Usage: "gossip `addresses` of other nodes, separated by commas or spaces; without any, a new node creates a cluster"},
 		setting.Bool("bootstrap", &v.Bootstrap, "create a cluster if no peer answers; set it on one node only"),
 		setting.Duration("join-timeout", &v.JoinTimeout, "`time` to wait for a peer at startup, and for the creation of a structure"),
@@ -73,7 +74,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Size("memory-bytes", &v.MemoryBytes, "`size` of the budget for changes in transit (default 1GiB)"),
 		setting.Duration("proposal-timeout", &v.ProposalTimeout, "`time` after which uncommitted proposals are canceled; 0 disables it"),
 		{Name: "cluster-key", Secret: true, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
-		{Name: "other-cluster-keys", Secret: true, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
+		{Name: "other-cluster-keys", Secret: true, List: true, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
 		setting.Path("tls-dir", &v.tls.dir, "`directory` with tls.crt, tls.key and ca.crt, for mutual TLS"),
 		setting.Path("tls-cert", &v.tls.cert, "PEM `file` with this node's certificate"),
 		setting.Path("tls-key", &v.tls.key, "PEM `file` with this node's private key"),

@@ -4,8 +4,10 @@ package operator
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 )
 
@@ -44,4 +46,29 @@ func giveBack(dir string) (err error) {
 		}
 		return root.Lchown(name, int(owner.Uid), int(owner.Gid))
 	})
+}
+
+// RestoreForOwner calls restore, which fills dir. Under root, it then gives the new files to the owner of dir,
+// or of the nearest parent that existed. If that is root, rootOwned is the directory to chown.
+func RestoreForOwner(dir string, restore func() error) (rootOwned string, err error) {
+	top := filepath.Clean(dir)
+	info, err := os.Stat(top)
+	for at := top; errors.Is(err, fs.ErrNotExist) && at != filepath.Dir(at); at = filepath.Dir(at) {
+		top = at
+		info, err = os.Stat(filepath.Dir(at))
+	}
+	if failed := restore(); failed != nil || err != nil || os.Geteuid() != 0 {
+		return "", failed
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || owner.Uid == 0 {
+		return top, nil
+	}
+	if err = os.Lchown(top, int(owner.Uid), int(owner.Gid)); err == nil {
+		err = giveBack(top)
+	}
+	if err != nil {
+		return "", fmt.Errorf("the backup is restored, but run chown -R %d: %q: %w", owner.Uid, top, err)
+	}
+	return "", nil
 }

@@ -15,6 +15,8 @@ type Setting struct {
 	// Secret adds a flag NAME-file and its variable, which name a file that holds the value.
 	// The errors of Parse must not contain the text.
 	Secret bool
+	// List lets a configuration file give a sequence, which Parse gets with commas.
+	List bool
 
 	isBool bool
 	// ignored reports whether a variable's text counts as unset. By default an empty one does, unless
@@ -35,6 +37,7 @@ type source struct {
 	text                string
 	given               bool
 	isBool, file, quiet bool
+	list                bool
 }
 
 // String implements flag.Value.
@@ -60,12 +63,20 @@ type binding struct {
 }
 
 // Set is a list of settings whose flags are defined.
-type Set struct{ bindings []binding }
+type Set struct {
+	flags    *flag.FlagSet
+	prefix   string
+	bindings []binding
+}
+
+func variable(prefix, name string) string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+}
 
 // Register defines the settings' flags, except those that fs already has. A variable's name is
 // prefix and the flag's name in upper case, with underscores.
 func Register(fs *flag.FlagSet, prefix string, settings []Setting) Set {
-	var set Set
+	set := Set{flags: fs, prefix: prefix}
 	for _, s := range settings {
 		b := binding{Setting: s}
 		define := func(name, usage string, file bool) {
@@ -73,8 +84,8 @@ func Register(fs *flag.FlagSet, prefix string, settings []Setting) Set {
 				return
 			}
 			src := &source{
-				flag: "-" + name, variable: prefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_")),
-				text: s.Default, isBool: s.isBool, file: file, quiet: s.Secret,
+				flag: "-" + name, variable: variable(prefix, name),
+				text: s.Default, isBool: s.isBool, file: file, quiet: s.Secret, list: s.List && !file,
 			}
 			fs.Var(src, name, usage+" [$"+src.variable+"]")
 			b.sources = append(b.sources, src)
@@ -88,11 +99,12 @@ func Register(fs *flag.FlagSet, prefix string, settings []Setting) Set {
 	return set
 }
 
-// Apply parses each setting from its flag, or else from its variable, and reports every failure.
+// Apply parses each setting from its flag, its variable or the configuration file, in that order, and reports every failure.
 func (s Set) Apply(lookupEnv func(string) (string, bool)) error {
-	var faults []error
+	entries, err := s.fileEntries(lookupEnv)
+	faults := []error{err}
 	for _, b := range s.bindings {
-		switch given := b.inputs(lookupEnv); len(given) {
+		switch given := b.inputs(lookupEnv, entries); len(given) {
 		case 0:
 		case 1:
 			if err := given[0].parse(b.Parse); err != nil {
@@ -110,9 +122,9 @@ type input struct {
 	file         bool
 }
 
-// inputs returns the flags that were given or, without any, the variables that are set.
-func (b binding) inputs(lookupEnv func(string) (string, bool)) []input {
-	var flags, variables []input
+// inputs returns the flags that were given, else the variables that are set, else the entries of the file.
+func (b binding) inputs(lookupEnv func(string) (string, bool), entries map[string]input) []input {
+	var flags, variables, written []input
 	for _, s := range b.sources {
 		if s.given {
 			flags = append(flags, input{s.flag, s.text, s.file})
@@ -121,11 +133,17 @@ func (b binding) inputs(lookupEnv func(string) (string, bool)) []input {
 		if text = strings.TrimSpace(text); set && !b.ignores(text) { // environment files may have CRLF line ends
 			variables = append(variables, input{s.variable, text, s.file})
 		}
+		if entry, set := entries[s.flag[1:]]; set && !b.ignores(entry.text) {
+			written = append(written, input{entry.origin, entry.text, s.file})
+		}
 	}
-	if len(flags) > 0 {
+	switch {
+	case len(flags) > 0:
 		return flags
+	case len(variables) > 0:
+		return variables
 	}
-	return variables
+	return written
 }
 
 func (in input) parse(parse func(string) error) error {

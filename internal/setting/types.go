@@ -35,7 +35,15 @@ func Path(name string, to *string, usage string) Setting {
 
 // Bool is a setting whose flag needs no value.
 func Bool(name string, to *bool, usage string) Setting {
-	s := typed(name, to, usage, "true or false", strconv.ParseBool)
+	s := typed(name, to, usage, "true or false", func(text string) (bool, error) {
+		switch text = strings.ToLower(text); text {
+		case "yes", "on":
+			return true, nil
+		case "no", "off":
+			return false, nil
+		}
+		return strconv.ParseBool(text)
+	})
 	s.isBool = true
 	return s
 }

@@ -18,7 +18,7 @@ const module = "github.com/copycat-replication/copycat"
 // Imports run downwards; wal, snapshot, gossip and transport do not know one
 // another.
 var allowed = map[string][]string{
-	".":                                 {"catalog", "gossip", "id", "internal/backup", "internal/backupfile", "internal/calls", "internal/control", "internal/datadir", "internal/fault", "internal/feed", "internal/health", "internal/lifecycle", "internal/names", "internal/node", "internal/nodeconfig", "internal/nodestatus", "internal/redact", "internal/roundtrip", "internal/shardset", "internal/vfs", "raftgroup", "wal"},
+	".":                                 {"catalog", "gossip", "id", "internal/backup", "internal/backupfile", "internal/calls", "internal/control", "internal/datadir", "internal/fault", "internal/feed", "internal/health", "internal/lifecycle", "internal/names", "internal/node", "internal/nodeconfig", "internal/nodestatus", "internal/redact", "internal/roundtrip", "internal/shardset", "internal/vfs", "raftgroup", "wal", "internal/setting"},
 	"copycattest":                       {"internal/node", "raftgroup"},
 	"admin":                             {"internal/clusterstatus", "internal/node"},
 	"internal/clusterstatus":            {"id", "internal/nodestatus", "placement"},
@@ -39,8 +39,8 @@ var allowed = map[string][]string{
 	"internal/lifecycle":                {"internal/shardset", "catalog", "id", "internal/node", "raftgroup"},
 	"internal/metrics":                  {"catalog", "gossip", "id", "internal/exposition", "internal/health", "placement", "raftgroup", "transport", "wal"},
 	"internal/names":                    {"catalog", "gossip", "id", "internal/suggest", "raftgroup"},
-	"internal/node":                     {"catalog", "gossip", "id", "internal/bootclock", "internal/calls", "internal/certs", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/fault", "internal/health", "internal/metrics", "internal/names", "internal/nodeconfig", "internal/nodestatus", "internal/peers", "internal/removal", "internal/stores", "internal/survey", "internal/vfs", "raftgroup", "transport", "wal"},
-	"internal/nodeconfig":               {"gossip", "internal/datadir", "internal/fault", "internal/setting"},
+	"internal/node":                     {"catalog", "gossip", "id", "internal/bootclock", "internal/calls", "internal/certs", "internal/clusterstatus", "internal/datadir", "internal/errno", "internal/fault", "internal/health", "internal/metrics", "internal/names", "internal/nodeconfig", "internal/nodestatus", "internal/peers", "internal/removal", "internal/stores", "internal/survey", "internal/vfs", "raftgroup", "transport", "wal", "internal/roundtrip"},
+	"internal/nodeconfig":               {"gossip", "internal/datadir", "internal/fault", "internal/setting", "internal/suggest"},
 	"internal/peers":                    {"catalog", "gossip", "id", "internal/nodeconfig", "placement", "raftgroup"},
 	"internal/removal":                  {"catalog", "gossip", "id", "internal/datadir", "internal/nodestatus", "internal/peers", "placement", "raftgroup", "transport"},
 	"internal/stores":                   {"id", "internal/datadir", "internal/vfs", "raftgroup", "snapshot", "wal"},
@@ -53,7 +53,7 @@ var allowed = map[string][]string{
 	"internal/exposition":               {},
 	"copycatprom":                       {"internal/exposition"},
 	"internal/shardset":                 {"catalog", "id", "internal/fault", "internal/node", "raftgroup"},
-	"internal/setting":                  {},
+	"internal/setting":                  {"internal/suggest"},
 	"internal/suggest":                  {},
 	"internal/pki":                      {"internal/setting"},
 	"internal/redact":                   {},
