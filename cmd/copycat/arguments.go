@@ -4,13 +4,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/setting"
 )
 
@@ -90,21 +89,14 @@ func parseOperands(flags *flag.FlagSet, args []string, names func() []string) ([
 		switch {
 		case operand == "" && want[i] != "VALUE":
 			return nil, usageError(flags, want[i]+" is empty")
-		case want[i] == "DIR" && isAddress(operand) && flags.Name() != "copycat status":
+		case want[i] != "DIR":
+		case isURL(operand) && flags.Name() != "copycat status":
+			return nil, usageError(flags, "only copycat status takes the URL of a status page; give a data directory, or host:port with -tls-dir")
+		case nodestatus.IsAddress(operand) && flags.Lookup("tls-dir") == nil:
 			return nil, usageError(flags, "DIR must be a data directory, not a network address; write ./ before a directory of that name")
 		}
 	}
 	return operands, nil
-}
-
-// isAddress reports whether arg is a URL or host:port. An existing directory of that name wins.
-func isAddress(arg string) bool {
-	if _, err := os.Stat(arg); err == nil {
-		return false
-	}
-	host, port, err := net.SplitHostPort(arg)
-	_, portErr := strconv.ParseUint(port, 10, 16)
-	return isURL(arg) || err == nil && portErr == nil && !strings.ContainsAny(host, `/\`)
 }
 
 // parseStructure reads an ID, or name:NAME for a copycat.NamedID.

@@ -16,19 +16,34 @@ type command struct {
 	summary string
 }
 
+// start runs the command. One that talks to a running node can also reach a remote one.
+func (c command) start(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
+	for _, s := range sections() {
+		if s.remote && s.has(c.name) || c.name == "restore" {
+			return c.run(withRemote(ctx, flags), flags, args, in, out)
+		}
+	}
+	return c.run(ctx, flags, args, in, out)
+}
+
+func (s section) has(name string) bool {
+	return slices.ContainsFunc(s.commands, func(c command) bool { return c.name == name })
+}
+
 type section struct {
 	heading  string
+	remote   bool
 	commands []command
 }
 
 func sections() []section {
 	return []section{
-		{"to set up a cluster", []command{
+		{"to set up a cluster", false, []command{
 			{"keygen", keygen, "create a cluster key"},
 			{"certs", certs, "create a cluster CA and node certificates"},
 			{"serve", serve, "run a node that stores replicas, without application code"},
 		}},
-		{"while the node runs", []command{
+		{"while the node runs", true, []command{
 			{"status", status, "show nodes, leaders, lag and health conditions; also takes a URL"},
 			{"wait", wait, "return when a node can be stopped without stopping a structure"},
 			{"backup", backUp, "write a backup of the whole cluster to a file"},
@@ -36,11 +51,11 @@ func sections() []section {
 			{"leave", leave, "move the replicas off the node, and take it out of the cluster"},
 			{"remove-node", removeNode, "remove another node that is permanently gone"},
 		}},
-		{"while it is stopped", []command{
+		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},
 			{"purge", purge, "remove quarantined and superseded replicas"},
 		}},
-		{"at any time", []command{
+		{"at any time", false, []command{
 			{"restore", restoreBackup, "verify a backup, or restore it into an empty DIR or a running cluster"},
 			{"inspect", inspect, "show what DIR holds, and what of it is corrupt; this changes nothing"},
 			{"completion", completion, "print the completion script for bash, zsh or fish"},
@@ -70,6 +85,7 @@ func commandNames() (names []string) {
 func usage() string {
 	text := "usage: copycat COMMAND [FLAGS] DIR\n\n" +
 		"DIR is the data directory of a node, by default $COPYCAT_DIR. Use the same user as the node.\n" +
+		"For a running node it may also be host:port of its -port, together with -tls-dir.\n" +
 		"Flags may come before or after the arguments; -- ends them.\n\n"
 	for _, s := range sections() {
 		text += s.heading + ":\n"

@@ -68,7 +68,7 @@ func complete(ctx context.Context, words []string, out io.Writer) {
 			dashes = "--"
 		}
 		flags := newFlags(c, io.Discard)
-		if errors.Is(c.run(ctx, flags, []string{"-h"}, nil, io.Discard), flag.ErrHelp) {
+		if errors.Is(c.start(ctx, flags, []string{"-h"}, nil, io.Discard), flag.ErrHelp) {
 			flags.VisitAll(func(f *flag.Flag) { candidates = append(candidates, dashes+f.Name) })
 		}
 	}

@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 		_, _ = fmt.Fprintf(errs, "copycat: there is no command %q; the nearest is %q\ncopycat help lists the commands\n", args[0], nearest)
 		return 2
 	}
-	err := c.run(ctx, newFlags(c, flagOutput), args[1:], in, out)
+	err := c.start(ctx, newFlags(c, flagOutput), args[1:], in, out)
 	switch {
 	case err == nil, errors.Is(err, flag.ErrHelp):
 		return 0

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"flag"
 	"io"
@@ -161,4 +162,18 @@ func expect(t *testing.T, code int, part string, args ...string) string {
 		t.Fatalf("copycat %q: exit code %d, want %d and %q in:\n%s", args, got, code, part, &out)
 	}
 	return out.String()
+}
+
+func tlsOf(t *testing.T, dir string) *tls.Config {
+	t.Helper()
+	var cfg copycat.Config
+	noError(t, cfg.ParseFlags(new(flag.FlagSet), []string{"-tls-dir", dir}))
+	return cfg.TLS
+}
+
+func (c *servedCluster) key(t *testing.T) []byte {
+	t.Helper()
+	var cfg copycat.Config
+	noError(t, cfg.ParseFlags(new(flag.FlagSet), []string{"-cluster-key-file", c.dir("cluster.key")}))
+	return cfg.ClusterKey
 }

@@ -43,6 +43,10 @@ func TestReferenceMatchesHelp(t *testing.T) {
 			noError(t, err)
 			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", string(fields))...))))
 		}
+		if command != "serve" && slices.Contains(flags, "-tls-dir") { // the section on remote nodes lists the rest
+			_, remote, _ := strings.Cut(string(page), "\n## Remote nodes\n")
+			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", remote)...))))
+		}
 		if !slices.Equal(documented, flags) {
 			t.Errorf("copycat %s: documented flags %v, want %v", command, documented, flags)
 		}

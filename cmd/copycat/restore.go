@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/operator"
 )
 
 // restoreBackup verifies a backup, or restores it into a new directory or a running cluster.
@@ -43,6 +44,9 @@ func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in i
 	if as != nil && (*verify || len(opt.Structures) > 1) {
 		return usageError(flags, "-as takes at most one -structure, and no -verify")
 	}
+	if as == nil && !*verify && nodestatus.IsAddress(operands[1]) {
+		return usageError(flags, "without -as, DIR must be a directory, not a network address")
+	}
 	if operands[0] != "-" {
 		file, err := os.Open(operands[0])
 		if err != nil {
@@ -66,8 +70,15 @@ func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in i
 		info, err = upload(ctx, in, operands[1], *as, opt)
 		details = fmt.Appendf(nil, "its ID is %s; copycat wait returns when it has all its voters\n", as)
 	default:
-		info, err = copycat.Restore(ctx, in, operands[1], opt)
-		details = fmt.Appendf(nil, "start a node on %q, and then let nodes with empty directories join it\n", operands[1])
+		var rootOwned string
+		rootOwned, err = operator.RestoreForOwner(operands[1], func() (err error) {
+			info, err = copycat.Restore(ctx, in, operands[1], opt)
+			return err
+		})
+		if rootOwned != "" {
+			details = fmt.Appendf(nil, "the files belong to root; if the node runs as another user, first run: chown -R USER: %q\n", rootOwned)
+		}
+		details = fmt.Appendf(details, "start a node on %q, and then let nodes with empty directories join it\n", operands[1])
 	}
 	if bar.erase(); err == nil {
 		err = summarizeBackup(out, verb, info)

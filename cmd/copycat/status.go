@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -34,10 +36,10 @@ func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 	if isURL(dirs[0]) {
 		return clusterStatus(ctx, dirs[0], *asJSON, out)
 	}
-	if isAddress(dirs[0]) {
+	s, err := nodestatus.Ask(ctx, dirs[0])
+	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, errNoTLS) { // host:port of a status page
 		return clusterStatus(ctx, "http://"+dirs[0], *asJSON, out)
 	}
-	s, err := nodestatus.Ask(ctx, dirs[0])
 	if err != nil {
 		return err
 	}

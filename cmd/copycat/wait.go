@@ -49,7 +49,7 @@ func wait(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, 
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrPermission): // waiting does not help
+		case errors.Is(err, fs.ErrPermission), errors.Is(err, errCredentials): // waiting does not help
 			return err
 		case err != nil:
 			now = err.Error()

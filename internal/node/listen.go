@@ -28,6 +28,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
 			BindAddress: bind, Port: port, TLS: n.Config.TLS, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys,
 			Resolve: n.Peers.Resolve, LastSeen: n.Peers.LastSeen, Handler: inbound{n}, Logger: n.Log, Compress: n.Peers.Far,
+			Operator:        n.serveOperator,
 			TotalQueueBytes: n.Config.MemoryShares().Unsent,
 			MaxCalls:        2 * (catalog.MaxServed + engineCalls + calls.MaxRunning), // one node gets half
 		})
@@ -75,5 +76,12 @@ func (n *Node) clusterWhenReady() id.Cluster {
 func (n *Node) remember(addresses []string) {
 	if err := n.Stores.Dir.Change(func(i *datadir.Identity) { i.Peers = addresses }); err != nil {
 		n.Log.Warn("addresses of peers not stored", "error", err)
+	}
+}
+
+// serveOperator gives an authenticated remote command what the socket gives a local one.
+func (n *Node) serveOperator(c net.Conn) {
+	if socket := n.socket.Load(); socket != nil {
+		socket.ServeConn(c)
 	}
 }

@@ -60,9 +60,9 @@ type Node struct {
 	meters         metrics.Meters
 	recent         clusterstatus.History // events, for the status page
 	surveyor       survey.Surveyor
-	socket         *nodestatus.Server // for the command copycat; nil: there is none
-	probeNow       chan struct{}      // cap 1
-	running        sync.WaitGroup     // Shutdown waits for it
+	socket         atomic.Pointer[nodestatus.Server] // for the command copycat; nil: there is none
+	probeNow       chan struct{}                     // cap 1
+	running        sync.WaitGroup                    // Shutdown waits for it
 
 	ctx      context.Context // of calls that wait: ends with Shutdown
 	cancel   context.CancelFunc
@@ -146,7 +146,8 @@ func (n *Node) start() error {
 		return errors.Join(err, n.misspelled)
 	}
 	n.startMonitor()
-	if n.socket, err = nodestatus.Serve(n.Config.CopyCatDataDir, self.NodeID, n.Log, n.owner.Control(n)); err != nil {
+	socket, err := nodestatus.Serve(n.Config.CopyCatDataDir, self.NodeID, n.Log, n.owner.Control(n))
+	if n.socket.Store(socket); err != nil {
 		n.Log.Warn("copycat status will not reach this node", "error", err)
 	}
 	self = n.Stores.Dir.Identity() // with cluster and ports
@@ -201,8 +202,8 @@ func (n *Node) Shutdown() {
 		}
 		n.running.Wait()
 		var errs []error
-		if n.socket != nil {
-			errs = append(errs, n.socket.Close())
+		if socket := n.socket.Load(); socket != nil {
+			errs = append(errs, socket.Close())
 		}
 		// Subscriptions first, while the layers below can still serve them;
 		// then the network; the disk last.

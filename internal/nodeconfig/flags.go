@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -35,6 +36,24 @@ func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 		parsed.UnknownVariables = unknownVariables(fs)
 		*c = parsed.Config
 		return nil
+	}
+}
+
+// RegisterCredentials defines only the flags for TLS and the cluster key. load sets only those two fields.
+func RegisterCredentials(fs *flag.FlagSet) (load func() (*Config, error)) {
+	v := new(flagValues)
+	set := setting.Register(fs, Prefix, slices.DeleteFunc(v.settings(), func(s setting.Setting) bool {
+		return s.Name != "cluster-key" && !strings.HasPrefix(s.Name, "tls-")
+	}))
+	return func() (*Config, error) {
+		err := set.Apply(func(name string) (string, bool) { // a node's file has keys that fs lacks
+			text, set := os.LookupEnv(name)
+			return text, set && name != Prefix+"CONFIG"
+		})
+		if err == nil && v.tls != (tlsFiles{}) {
+			v.TLS, err = v.tls.load()
+		}
+		return &v.Config, err
 	}
 }
 

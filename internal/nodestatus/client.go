@@ -90,28 +90,21 @@ func call[T any](ctx context.Context, method, dir, what string) (answer T, _ err
 
 // open sends a request, and returns the body of a successful response.
 func open(ctx context.Context, method, dir, what string, body io.Reader) (io.ReadCloser, error) {
-	path, err := find(dir)
+	conn, err := dial(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	var d net.Dialer
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return d.DialContext(ctx, "unix", path)
-		},
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
 	}}
 	req, err := http.NewRequestWithContext(ctx, method, "http://node"+what, body)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, conn.Close())
 	}
 	resp, err := client.Do(req)
-	switch {
-	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
-		return nil, fmt.Errorf("%w: %s", ErrNotRunning, dir)
-	case errors.Is(err, fs.ErrPermission):
-		return nil, forbidden(dir)
-	case err != nil:
+	if err != nil {
+		_ = conn.Close() // unless the client has done so
 		return nil, fmt.Errorf("the node on %s does not answer: %w", dir, err)
 	}
 	if resp.StatusCode == http.StatusOK {
@@ -122,6 +115,27 @@ func open(ctx context.Context, method, dir, what string, body io.Reader) (io.Rea
 	}
 	text, err := io.ReadAll(resp.Body)
 	return nil, errors.Join(fmt.Errorf("node on %s: %s: %s", dir, resp.Status, strings.TrimSpace(string(text))), err, resp.Body.Close())
+}
+
+// dial connects to the socket in a data directory, or to a remote node.
+func dial(ctx context.Context, dir string) (net.Conn, error) {
+	if remote, ok := ctx.Value(remoteKey{}).(Dialer); ok && IsAddress(dir) {
+		return remote(ctx, dir)
+	}
+	path, err := find(dir)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+	switch {
+	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
+		return nil, fmt.Errorf("%w: %s", ErrNotRunning, dir)
+	case errors.Is(err, fs.ErrPermission):
+		return nil, forbidden(dir)
+	case err != nil:
+		return nil, fmt.Errorf("the node on %s does not answer: %w", dir, err)
+	}
+	return conn, nil
 }
 
 // forbidden is for a directory that belongs to somebody else: whether a node runs on

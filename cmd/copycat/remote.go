@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+const dialTimeout = 10 * time.Second
+
+var (
+	// errCredentials is a failure to reach a remote node that a retry would meet again.
+	errCredentials = errors.New("no access")
+	errNoTLS       = fmt.Errorf("%w: a remote node needs mutual TLS: give -tls-dir, or run the command on the node with its data directory", errCredentials)
+)
+
+// withRemote defines the flags for credentials. They are read only when a command dials host:port.
+func withRemote(ctx context.Context, flags *flag.FlagSet) context.Context {
+	load := sync.OnceValues(nodeconfig.RegisterCredentials(flags))
+	return nodestatus.WithRemote(ctx, func(ctx context.Context, address string) (net.Conn, error) {
+		credentials, err := load()
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("%w: %w", errCredentials, err)
+		case credentials.TLS == nil:
+			return nil, errNoTLS
+		}
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		conn, err := transport.DialOperator(ctx, address, credentials.TLS, credentials.ClusterKey)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", address, explainRefusal(err))
+		}
+		return conn, nil
+	})
+}
+
+func explainRefusal(err error) error {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	alert, _ := errors.AsType[*net.OpError](err)
+	switch {
+	case errors.Is(err, transport.ErrBadKey):
+		return fmt.Errorf("%w: %w; -cluster-key-file must be the same as the node's", errCredentials, err)
+	case errors.Is(err, transport.ErrMalformed):
+		return fmt.Errorf("%w: the node is too old for remote commands: %w", errCredentials, err)
+	case untrusted, errors.Is(err, transport.ErrNotMutual), alert != nil && alert.Op == "remote error":
+		return fmt.Errorf("%w: %w", errCredentials, err)
+	}
+	return fmt.Errorf("%w (the address must be the -port of a node that uses TLS)", err)
+}
