@@ -75,7 +75,7 @@ func (r *Receiver) openPartial() (err error) {
 	left := s.takeLeft(r.path)
 	r.file, err = s.fs.OpenReadWrite(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := s.room(r.ref.Size, r.ref.Size); err != nil {
+		if err := s.room(r.group, r.ref.Size, r.ref.Size); err != nil {
 			return err
 		}
 		if err := vfs.MkdirAllSync(s.fs, s.groupDir(r.group)); err != nil {
@@ -98,7 +98,7 @@ func (r *Receiver) openPartial() (err error) {
 	}
 	r.off, r.start = r.stream.pos, r.stream.pos
 	r.back.awaited, r.back.started = r.off, r.off
-	if err := s.room(r.ref.Size, r.ref.Size-r.off); err != nil {
+	if err := s.room(r.group, r.ref.Size, r.ref.Size-r.off); err != nil {
 		return err
 	}
 	if size == r.off {
@@ -189,7 +189,7 @@ func (r *Receiver) write(p []byte) (int, error) {
 		return 0, r.err
 	}
 	if end := r.off + int64(len(p)); end > r.looked {
-		if err := r.store.room(r.ref.Size, end-r.off); err != nil {
+		if err := r.store.room(r.group, r.ref.Size, end-r.off); err != nil {
 			return 0, err
 		}
 		r.looked = end + spaceEvery

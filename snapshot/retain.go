@@ -184,6 +184,7 @@ func (s *Store) RemoveGroup(group uint64) error {
 		return inGroup(group, "remove", err)
 	}
 	s.mu.Lock()
+	delete(s.allowed, group)
 	maps.DeleteFunc(s.left, func(file string, _ *stream) bool { return path.Dir(file) == s.groupDir(group) })
 	s.mu.Unlock()
 	err := s.fs.RemoveAll(s.groupDir(group))

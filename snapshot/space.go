@@ -15,7 +15,7 @@ const spaceEvery = 1 << 20
 // room checks that n more bytes of a file that has, or will have, size bytes leave
 // what must be left. A quarter more than the reserve is kept by large files: the log
 // store, which is out of room below the reserve, must not be driven in and out of it.
-func (s *Store) room(size, n int64) error {
+func (s *Store) room(group uint64, size, n int64) error {
 	if s.reserve == 0 {
 		return nil
 	}
@@ -23,6 +23,11 @@ func (s *Store) room(size, n int64) error {
 	if uint64(size) <= s.reserve/4 {
 		keep = s.reserve / 2
 	}
+	s.mu.Lock()
+	if size <= s.allowed[group] {
+		keep = 0
+	}
+	s.mu.Unlock()
 	need := keep + uint64(n)
 	free, err := s.fs.Free(s.dir)
 	if err == nil && free < need && s.yield != nil && s.yield() {
@@ -45,6 +50,27 @@ func (s *Store) room(size, n int64) error {
 func (s *Store) HasRoom(n uint64) bool {
 	free, err := s.fs.Free(s.dir)
 	return err != nil || free >= s.reserve+s.reserve/4+n
+}
+
+// Fits reports whether n more bytes fit on the disk at all.
+func (s *Store) Fits(n int64) bool {
+	free, err := s.fs.Free(s.dir)
+	return err != nil || free >= uint64(n)
+}
+
+// AllowReserve lets a group's files of up to size bytes use the whole reserve, until the next call. It is for
+// a snapshot that frees more than it takes.
+func (s *Store) AllowReserve(group uint64, size int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if size <= 0 {
+		delete(s.allowed, group)
+		return
+	}
+	if s.allowed == nil {
+		s.allowed = make(map[uint64]int64)
+	}
+	s.allowed[group] = size
 }
 
 // dropAside removes what was set aside of all groups, and reports whether there was any:

@@ -52,7 +52,8 @@ type Store struct {
 	// left has, by path, up to where the partial files have checked that Receivers of
 	// this process have closed.
 	left         map[string]*stream
-	mayHaveAside bool // files that were set aside, of whatever process
+	allowed      map[uint64]int64 // by group: see AllowReserve
+	mayHaveAside bool             // files that were set aside, of whatever process
 }
 
 // OpenStore opens the store in o.Dir, and makes the directory if needed.

@@ -119,7 +119,7 @@ func (w *Writer) flush() error {
 // writeOut appends b to the file.
 func (w *Writer) writeOut(b []byte) error {
 	if end := w.off + int64(len(b)); end > w.looked {
-		if err := w.store.room(end, end-w.off); err != nil {
+		if err := w.store.room(w.group, end, end-w.off); err != nil {
 			return err
 		}
 		w.looked = end + spaceEvery

@@ -59,7 +59,7 @@ func (x *index) refusal(u *Update, low bool) error {
 	case waiting && first != refusalOf(u):
 		x.count.refused.Add(1)
 		return groupError(ErrDiskFull, u.Group, "an earlier update was refused and has not come again")
-	case low && len(u.Entries) > 0:
+	case low && len(u.Entries) > 0 && !u.UseReserve:
 		x.refuse(u)
 		return groupError(ErrDiskFull, u.Group, "%d entries refused: less than %d bytes are free in %s", len(u.Entries), x.opts.ReserveBytes, x.dir)
 	}

@@ -138,6 +138,9 @@ func (w *writer) flushTaken() error {
 		}
 	}
 	low := w.spaceWithoutSpares(size)
+	if low {
+		w.releaseBallast()
+	}
 	if err := w.beginLocked(size); err != nil {
 		for i := range w.taken {
 			if u := w.taken[i].update; u != nil && errors.Is(err, ErrDiskFull) {

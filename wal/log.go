@@ -49,7 +49,7 @@ func newLog(o Options) *Log {
 	e := &l.env
 	l.run.init()
 	l.queue.groups = map[uint64]*groupQueue{}
-	l.space = space{env: e}
+	l.space = space{env: e, ballast: ballast{env: e}}
 	l.index = index{
 		env: e, cache: cache{opts: &e.opts}, groups: map[uint64]*group{}, suspects: map[uint64]*group{}, allocated: map[uint64]struct{}{},
 		refused: map[uint64]refusal{}, segments: map[uint64]*segment{}, lost: map[uint64][]span{},
@@ -201,7 +201,7 @@ func (l *Log) Stats() Stats {
 func (l *Log) Health() error { return l.health(true) }
 
 // LastHealth is Health as of the last look at the free space, which a log that was started takes every
-// minute, and as it writes. It asks no file system, which may hang.
+// two seconds, and as it writes. It asks no file system, which may hang.
 func (l *Log) LastHealth() error { return l.health(false) }
 
 func (l *Log) health(look bool) error {

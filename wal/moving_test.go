@@ -40,7 +40,7 @@ func TestWhatMovesIsReadInFewReads(t *testing.T) {
 			if err := r.log.writer.rollLocked(0); err != nil {
 				t.Fatal(err)
 			}
-			if due, hot, _ := r.log.reclaimer.due(victim); !due || hot != test.hot {
+			if due, hot, _ := r.log.reclaimer.due(victim, false); !due || hot != test.hot {
 				t.Fatalf("due %v, hot %v", due, hot)
 			}
 			reads := 0

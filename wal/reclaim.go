@@ -44,6 +44,8 @@ type reclaimer struct {
 	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
 	// has left; nil: none, or it must stay.
 	unswept *ColdKey
+
+	activity activity
 }
 
 // Reclaim does one bounded step towards freeing the oldest segment, if one is
@@ -96,7 +98,7 @@ func (r *reclaimer) reclaim(patient bool) (more bool, err error) {
 	case victim == nil:
 		return false, full
 	}
-	due, hot, pressing := r.due(victim)
+	due, hot, pressing := r.due(victim, patient && !r.activity.busy)
 	if !due || !hot && patient && time.Since(victim.begun) < youngFor && r.mayFallBehind() {
 		return false, nil
 	}
@@ -131,24 +133,23 @@ func (r *reclaimer) empty(victim *segment, hot bool, full error) error {
 // has ended early: it pins those behind it all the same, so a whole one is the measure.
 // This is the cleaning policy of log-structured file systems (Rosenblum and Ousterhout,
 // 1992, section 3.4), with a bound for the cost.
-func (e *env) mostlyFree(s *segment) bool {
-	return s.liveBytes <= min(carryStep, e.opts.SegmentSize/16)
-}
+func (e *env) mostlyFree(s *segment) bool { return s.liveBytes <= e.littleBytes() }
+
+func (e *env) littleBytes() int64 { return min(carryStep, e.opts.SegmentSize/16) }
 
 // due decides whether the oldest segment is worth emptying: if hardly anything
 // in it is needed, or if the segments hold too much. What cannot leave the segments does not
 // count: moving it frees nothing. With hot, what is needed of it stays in the hot tier: also if
-// space is low, when nothing can go cold, and more than half of what the segments hold is dead. Pressing
+// the log is calm or space is low, and enough is dead (worthCleaningLocked). Pressing
 // says that it must go: until then, what the disk refuses to read can wait where it is.
-func (r *reclaimer) due(victim *segment) (due, hot, pressing bool) {
+func (r *reclaimer) due(victim *segment, calm bool) (due, hot, pressing bool) {
 	r.index.mu.RLock()
 	defer r.index.mu.RUnlock()
 	low := r.space.low.Load()
-	var used, dead, uncommitted, allStates, states int64
+	var used, uncommitted, allStates, states int64
 	var entries int
 	for _, s := range r.index.order[:len(r.index.order)-1] {
 		used += s.end
-		dead += s.end - s.liveBytes
 	}
 	for _, g := range r.index.groups {
 		n := int64(stateSize(g))
@@ -161,23 +162,22 @@ func (r *reclaimer) due(victim *segment) (due, hot, pressing bool) {
 			uncommitted += int64(g.places[i].size)
 		}
 	}
-	// States may be written anew for each segment that is emptied: they must not eat up the gain. Entries are once.
-	gains := dead >= 2*r.opts.SegmentSize+used/2+allStates*int64(len(r.index.order))
-	hot = r.mostlyFree(victim) || low && gains && r.hasRoomLocked(victim.liveBytes+allStates)
+	clean := (calm || low) && r.worthCleaningLocked(allStates, low) && r.hasRoomLocked(victim.liveBytes+allStates)
+	hot = clean || r.mostlyFree(victim)
 	bound := r.space.hotBytes()
 	if entries > roomyEntries {
 		bound = r.opts.HotBytes
 	}
 	bound += 2 * (allStates + uncommitted)
 	over := used > bound || int64(len(r.index.order)) > 16+2*bound/r.opts.SegmentSize
-	return over || hot && (low || states*4 <= r.opts.SegmentSize), hot, over || low
+	return over || clean || hot && (low || states*4 <= r.opts.SegmentSize), hot, over || low
 }
 
 // hasRoomLocked reports whether so many bytes can be carried, and a seal written behind them. To carry a part
 // would free nothing, and take the room of votes and compactions.
 func (r *reclaimer) hasRoomLocked(n int64) bool {
 	newest := r.index.order[len(r.index.order)-1]
-	return r.space.free.Load() >= uint64(r.opts.SegmentSize) || n+min(r.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
+	return r.space.free.Load() >= uint64(min(r.opts.SegmentSize, n+r.space.nextSegmentSize())) || n+min(r.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
 }
 
 // stateSize is an upper bound of a group's state frame without entries.

@@ -149,7 +149,7 @@ func (w *writer) rollLocked(need int64) error {
 	w.index.mu.RLock()
 	head.ceiling = w.index.next + ceilingStep
 	w.index.mu.RUnlock()
-	size := max(w.opts.SegmentSize, need+int64(headFixed+len(head.table)*20+64))
+	size := max(w.space.nextSegmentSize(), need+int64(headFixed+len(head.table)*20+64))
 	if size > maxSegmentSize {
 		return fmt.Errorf("%w: a batch of %d bytes", ErrTooLarge, need)
 	}

@@ -136,14 +136,19 @@ func (w *writer) commitLoop() {
 }
 
 func (r *reclaimer) reclaimLoop() {
-	look := time.NewTicker(spareTime)
+	look, retry := time.NewTicker(lookEvery), time.NewTicker(spareTime)
 	defer look.Stop()
+	defer retry.Stop()
+	r.space.ballast.restore(r.space.free.Load())
 	for {
 		select {
 		case <-r.run.done:
 			return
-		case <-look.C: // see what was compacted meanwhile
-			r.space.check() // others may have filled the disk
+		case <-look.C:
+			if !r.look() {
+				continue
+			}
+		case <-retry.C:
 			r.cold.retry()
 		case <-r.run.reclaim:
 		}

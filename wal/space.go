@@ -17,6 +17,7 @@ type space struct {
 	blind bool          // the free space could not be told at the last look
 
 	starved atomic.Pointer[starved]
+	ballast ballast
 }
 
 // starved is when a new segment could not be made although enough space is free: for want

@@ -234,7 +234,7 @@ func TestSparesGoWithTheNeed(t *testing.T) {
 		}
 		freed := r.log.Stats().Segments - 1
 		r.await(Update{Group: g, Compact: &Mark{last, 1}})
-		time.Sleep(spareTime * 3 / 2)
+		time.Sleep(idleLooks * lookEvery)
 		if n := len(r.spareFiles()); n < freed {
 			t.Fatalf("%d spares of %d segments that were made lately", n, freed)
 		}
@@ -243,14 +243,14 @@ func TestSparesGoWithTheNeed(t *testing.T) {
 			if op != memfs.OpRemove {
 				return nil
 			}
-			if time.Since(removed) < trimPause {
+			if time.Since(removed) < trimPause/sparesPerLook {
 				t.Errorf("%s is removed %v after the one before", name, time.Since(removed))
 			}
 			removed = time.Now()
 			r.noBatchWaitsFor(name)
 			return nil
 		})
-		time.Sleep(spareTime)
+		time.Sleep(spareTime / 2)
 		if s := r.spareFiles(); len(s) != 0 {
 			t.Fatalf("spares of a log at rest: %v", s)
 		}

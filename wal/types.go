@@ -27,6 +27,9 @@ type Options struct {
 	// (ErrDiskFull). It must hold the segments that votes, commits and
 	// compactions still need to get the node out of it. Default three segments.
 	ReserveBytes uint64
+	// BallastBytes is the size of a file that is removed when an update with UseReserve or Remove finds less
+	// than that free. Segments are then small while space is low. Default 0: no such file.
+	BallastBytes int64
 	// HotBytes is how much the segments may hold before live entries of the
 	// oldest one move to the cold store (if they are few, they move to the newest segment,
 	// and do not wait for that). Default sixteen segments: with eight,
@@ -78,6 +81,8 @@ type Update struct {
 	// Remove forgets the group; its number is never used again. The other
 	// fields are ignored.
 	Remove bool
+	// UseReserve lets the entries be written although free space is below the reserve. The caller bounds them.
+	UseReserve bool
 }
 
 // GroupState is what a group's owner needs to start.

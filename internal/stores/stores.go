@@ -55,6 +55,7 @@ func (s *Stores) Open(opt wal.Options) error {
 	if err != nil {
 		return fail(err)
 	}
+	opt.BallastBytes = ballastBytes
 	s.Log, err = wal.OpenExpecting(opt, expected)
 	if errors.Is(err, wal.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", raftgroup.ErrNewerFormat, err)
@@ -190,3 +191,6 @@ func describeLoss(f wal.Findings) error {
 	}
 	return nil
 }
+
+// ballastBytes holds a small segment and the snapshots that follow a purge.
+const ballastBytes = 16 << 20
