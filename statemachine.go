@@ -161,3 +161,21 @@ func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) er
 // AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of
 // the cluster support if that is greater. Raising the structure to it locks out no running node.
 func (s *Subscription) AvailableFeatureLevel() uint32 { return s.sub.AvailableFeatureLevel() }
+
+// UseDiskReserve returns a context for proposing a change that shrinks the state, such as a deletion, or one that
+// such a change depends on. Propose waits while the disk of this node, or of a majority of the voters, is full.
+// Under this context it commits from the disks' reserve instead. Implement StateSizer too, so that the space is
+// then freed. The ready-made structures do both by themselves.
+func UseDiskReserve(ctx context.Context) context.Context { return raftgroup.UseDiskReserve(ctx) }
+
+// DiskFull returns ErrDiskFull, wrapped, while this node's disk is full, and otherwise nil. The local copy
+// may fall behind meanwhile. It is cheap enough to call for every request.
+func (s *Subscription) DiskFull() error { return s.sub.DiskFull() }
+
+// StateSizer is a StateMachine that can tell its size. CopyCat then takes a snapshot as soon as the state is much
+// smaller than the stored snapshot and log. Otherwise it learns that a state has shrunk only after more writes.
+type StateSizer interface {
+	// StateSize estimates how many bytes Capture would write, erring on the high side. It is called like Apply,
+	// and often: keep a running total. A negative result means unknown.
+	StateSize() int64
+}

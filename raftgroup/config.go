@@ -79,6 +79,9 @@ type Config struct {
 	// behind the newest they may lie. Defaults 1,024 and 128 MiB.
 	CompactionTail  uint64
 	CompactionBytes uint64
+	// ReclaimBytes is how much dead data a replica may keep in its log and snapshots before it reclaims
+	// the space without waiting for more writes. Default 1 MiB; negative: it always waits.
+	ReclaimBytes int64
 	// MaxUnwritten bounds the bytes of entries that wait for the disk, of all groups: above
 	// it, appends of leaders elsewhere are dropped, and sent again; those of groups that have nothing there
 	// above four times as much. A node that comes back gets what it lacks as fast as the network is.

@@ -67,3 +67,9 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.inner()
 // settled and applied, or ctx ends. For a subscription with a state machine; who has
 // channels closes that for proposals.
 func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.inner().Unsubscribe(ctx) }
+
+// UseDiskReserve returns a context under which ProposeAndWait does not wait for disk space. See copycat.UseDiskReserve.
+func UseDiskReserve(ctx context.Context) context.Context { return subscription.UseDiskReserve(ctx) }
+
+// DiskFull returns wal.ErrDiskFull, wrapped, while this node's disk is full. Otherwise it costs an atomic load.
+func (s *Subscription) DiskFull() error { return s.inner().DiskFull() }

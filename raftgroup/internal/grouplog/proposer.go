@@ -141,6 +141,16 @@ const keepWindow = 64
 // Unsettled tells how many proposals have an open fate.
 func (p *Proposer) Unsettled() int { return len(p.window) }
 
+// HasWaiter reports whether any of them is a caller's, even one who has given up.
+func (p *Proposer) HasWaiter() bool {
+	for i := len(p.window) - 1; i >= 0; i-- {
+		if p.window[i].Waiter != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // InFlight tells how many of them were sent, in this attempt or an earlier one.
 func (p *Proposer) InFlight() int { return p.everSent }
 

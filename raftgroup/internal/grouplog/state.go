@@ -307,14 +307,25 @@ func (s *State) SnapshotDue() bool {
 		return true
 	}
 	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes
-	commits := s.Commits - s.Announced.Ref.Commits
-	logged := bytes + 4*commits + entries*batchHeaderSize // with the length of each change: they may be empty
+	commits, logged := s.Commits-s.Announced.Ref.Commits, s.logged()
 	if size := uint64(s.Announced.Ref.Size); size > s.Options.SnapshotBytes && logged < min(size/2, maxLogBehind) {
 		return false
 	}
 	return commits >= s.Options.SnapshotEntries || bytes >= s.Options.SnapshotBytes || logged-bytes >= max(s.Options.SnapshotBytes, maxLogBehind) ||
 		entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
 }
+
+// logged estimates the log after the last snapshot, with the length of each change: they may be empty.
+func (s *State) logged() uint64 {
+	last := &s.Announced
+	return s.bytes - last.bytes + 4*(s.Commits-last.Ref.Commits) + (s.Index-last.Ref.Index)*batchHeaderSize
+}
+
+// StoredBytes estimates the last snapshot and the log after it.
+func (s *State) StoredBytes() int64 { return s.Announced.Ref.Size + int64(s.logged()) }
+
+// ChangedSinceRequest reports whether a change was committed after the pending snapshot request.
+func (s *State) ChangedSinceRequest() bool { return s.Request != nil && s.Commits > s.Request.commits }
 
 // applyDeleted ends the structure: nothing after it counts.
 func (s *State) applyDeleted(data []byte, o *Outcome) error {

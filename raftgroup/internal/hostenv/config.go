@@ -43,6 +43,7 @@ type Config struct {
 	ObserveCommit, ObserveApply func(time.Duration)
 	CompactionTail              uint64
 	CompactionBytes             uint64
+	ReclaimBytes                int64
 	MaxUnwritten                int64
 	MaxPending                  int64
 	MaxUndelivered              int64
@@ -79,6 +80,7 @@ func WithDefaults(c Config) Config {
 	setDefault(&c.TickInterval, 100*time.Millisecond)
 	setDefault(&c.CompactionTail, 1024)
 	setDefault(&c.CompactionBytes, 128<<20)
+	setDefault(&c.ReclaimBytes, 1<<20)
 	setDefault(&c.MaxUnwritten, 256<<20)
 	setDefault(&c.SnapshotTimeout, 30*time.Second)
 	setDefault(&c.SlowClockThreshold, 512)

@@ -114,6 +114,9 @@ func (w *appender) recordCommit(g *Replica) {
 func (w *appender) submitAppends(g *Replica) {
 	for !g.diskFull && int(w.unanswered) < len(w.appends) {
 		a := w.appends[w.unanswered]
+		if g.activeState != nil && g.shortage.isOwn() { // RecordCommit runs outside a step
+			g.shortage.fund(g, a)
+		}
 		w.unanswered++
 		g.host.Files.NoteAppend()
 		g.host.Log.Submit(a.updates[:], w.onLogAnswer)
@@ -220,17 +223,6 @@ func (w *appender) isRepeat(g *Replica, m *raftpb.Message) bool {
 	return false
 }
 
-// resumeAppends hands in again what a full disk refused, in order, once every answer
-// is in and the log store takes writes again.
-func (w *appender) resumeAppends(g *Replica) {
-	if !g.diskFull || w.unanswered > 0 || g.host.Log.Health() != nil {
-		return
-	}
-	g.diskFull, g.statusDirty = false, true
-	g.log.Info("disk has room again: this replica goes on")
-	w.submitAppends(g)
-}
-
 // respondWhenDurable is respond, once all appends so far are durable.
 func (w *appender) respondWhenDurable(g *Replica, responses []*raftpb.Message) {
 	if n := len(w.appends); n > 0 && len(responses) > 0 {
@@ -264,7 +256,7 @@ func (g *Replica) respond(responses []*raftpb.Message) {
 }
 
 // onAppendFailed reacts to a write that did not become durable. A full disk
-// holds the group still until there is room; anything else is for good, since
+// stalls the replica (shortage.go); anything else is for good, since
 // what was written is unknown: this replica must not vote or acknowledge any more.
 func (w *appender) onAppendFailed(g *Replica, err error) {
 	if !errors.Is(err, wal.ErrDiskFull) {
@@ -272,8 +264,11 @@ func (w *appender) onAppendFailed(g *Replica, err error) {
 		return
 	}
 	g.noteError(err)
-	if !g.diskFull {
-		g.diskFull, g.statusDirty = true, true
+	if g.diskFull {
+		return
+	}
+	g.diskFull, g.statusDirty = true, true
+	if shortageOf(g).onRefused(g, w.appends[0]) {
 		g.log.Error("disk full: this replica stands still until there is room", "error", err)
 		for _, sub := range g.sessions.subs {
 			sub.Report(fmt.Errorf("group %s: %w", g.key, err))

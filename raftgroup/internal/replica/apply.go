@@ -70,6 +70,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSnapshotRequest:
 		if o.Index > g.toldIndex { // else the file that it asked for may be here, and not named yet
 			g.snaps.makeRoom(g, g.snaps.held.Size)
+			g.reclaim.onRequest(g, o.Session)
 		}
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {

@@ -84,8 +84,18 @@ func (ss *sessions) neededByLoaders(g *Replica, index uint64) uint64 {
 func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	to := ref.Index - min(ref.Index, g.host.CompactionTail)
 	to = max(to, min(ref.Index, t.begin(g.host.CompactionBytes)))
-	to = g.leader.neededFrom(g, g.state.NeededFrom(g.sessions.neededByLoaders(g, to), func(index uint64) bool { return t.mayKeepLog(g, index) }))
-	to = t.neededByExports(g, to)
+	return t.markAt(g, t.neededByJoiners(g, to))
+}
+
+// neededByJoiners lowers a compaction index to what new replicas need.
+func (t *tail) neededByJoiners(g *Replica, index uint64) uint64 {
+	return g.state.NeededFrom(index, func(from uint64) bool { return t.mayKeepLog(g, from) })
+}
+
+// markAt returns the mark for a compaction up to an index, or as far as snapshot loads and exports allow.
+// Nil: nothing can go.
+func (t *tail) markAt(g *Replica, to uint64) *wal.Mark {
+	to = t.neededByExports(g, g.leader.neededFrom(g, g.sessions.neededByLoaders(g, to)))
 	first, err := g.store.FirstIndex()
 	if err != nil || to < first {
 		return nil

@@ -16,6 +16,7 @@
 //   - sessions (sessions*.go): attached subscriptions and their proposals.
 //   - pendingRecords (apply.go) and readIndex (readindex.go): callers that wait for the group.
 //   - snapshotKeeper (snapshot*.go) and tail (compaction.go): snapshots and log compaction.
+//   - reclaimer (reclaim.go) and shortage (shortage.go): freeing disk space, and working without any.
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.

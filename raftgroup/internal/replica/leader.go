@@ -215,6 +215,9 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		if g.state.Digests.Rejects(r.Session, r.Index) && (g.state.Digests.IsOutvoted(r.Session) || !g.state.AwaitsDigests(r.Index)) {
 			d.failedRequest = r.Index
 		}
+		if live && g.shortage.hasStalled(g, g.state.Sessions.Live[r.Session].Node) {
+			d.failedRequest = r.Index
+		}
 		// By this leader's own clock: the log's may stand still for long, after
 		// a leader whose clock was ahead.
 		if live && g.now.Sub(d.requestSince) < d.makerTimeout(g, r.Index, r.Attempt) {
@@ -280,7 +283,10 @@ type makerTurn struct {
 // it could not: it may be of a subscription that waits for one, or has ended.
 func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint64, bool) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n api.Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
-	unwell := func(n id.Node) bool { r, _ := g.state.ReplicaOn(n); return d.rebalancer.IsUnwell(r) }
+	unwell := func(n id.Node) bool {
+		r, _ := g.state.ReplicaOn(n)
+		return d.rebalancer.IsUnwell(r) || g.shortage.hasStalled(g, n)
+	}
 	lag := func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(g, session) }
 	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {
 		return g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)

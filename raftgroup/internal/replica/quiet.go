@@ -52,7 +52,7 @@ type quietOffer struct {
 // apply, propose, answer, fetch or announce.
 func (g *Replica) isIdle() bool {
 	switch {
-	case g.rn == nil || g.failure != nil || g.diskFull || g.awaitingSnapshot || g.retired || g.guard.inDispute(g):
+	case g.rn == nil || g.failure != nil || g.shortage != nil || g.awaitingSnapshot || g.retired || g.guard.inDispute(g):
 		return false
 	case g.lead == raft.None || g.state.Deleted: // what is deleted waits to be removed
 		return false
@@ -72,7 +72,7 @@ func (g *Replica) isIdle() bool {
 			return false
 		}
 	}
-	return true
+	return !g.reclaim.isPending(g)
 }
 
 // allCaughtUp reports whether every member has all of the log, as the leader knows it.

@@ -80,6 +80,18 @@ func (g *Replica) Receive(from id.Node, m api.Message) error {
 			return err
 		}
 		return g.PostRemote(len(payload), membershipMessage{told})
+	case wire.KindDiskNotice:
+		full, err := wire.DecodeDiskNotice(payload)
+		if err != nil {
+			return err
+		}
+		return g.PostRemote(len(payload), diskNotice{m.From, full})
+	case wire.KindSnapshotHint:
+		h, err := wire.DecodeSnapshotHint(payload)
+		if err != nil {
+			return err
+		}
+		return g.PostRemote(len(payload), snapshotHint(h))
 	case wire.KindRemovedNotice:
 		if m.To == g.self { // and not the replica that was here before
 			return g.PostRemote(len(payload), removedNotice{})

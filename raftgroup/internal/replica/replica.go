@@ -58,6 +58,8 @@ type Replica struct {
 	unwritten      atomic.Int64 // bytes of the entries in appends
 	first          atomic.Bool  // it is the catalog's: births wait for its commits, and give up after seconds
 
+	quorumFull atomic.Bool // the voters that have disk space are no majority
+
 	files snapfiles.Files
 
 	// Owned by the step, from here on.
@@ -280,6 +282,8 @@ type activeState struct {
 	earlyCampaign earlyCampaign
 	snaps         snapshotKeeper
 	guard         historyGuard
+	reclaim       reclaimer
+	shortage      *shortage // nil while no member's disk is full
 
 	unansweredCampaigns int // since it last knew a leader: see campaignBackoff
 }
@@ -318,7 +322,7 @@ func (g *Replica) releaseActiveStateIn(term uint64) {
 		g.leaderState = nil
 	}
 	a := g.activeState
-	if len(a.closing) > 0 || len(a.records.waiters) > 0 || len(a.seenOn) > 0 || len(a.relay.relays) > 0 || len(a.reads.confirmations) > 0 || len(a.prompts.removedNotices) > 0 || a.replacement != (replacement{}) {
+	if a.shortage != nil || len(a.closing) > 0 || len(a.records.waiters) > 0 || len(a.seenOn) > 0 || len(a.relay.relays) > 0 || len(a.reads.confirmations) > 0 || len(a.prompts.removedNotices) > 0 || a.replacement != (replacement{}) {
 		return
 	}
 	if a.earlyCampaign.leader != id.Replica(g.lead) || a.earlyCampaign.term == term {

@@ -35,6 +35,7 @@ type Runtime struct {
 	Silence   *liveness.Silence         // of distant nodes that lead groups of this one
 	Conflicts ConflictList              // with replicas on other nodes
 	unwritten atomic.Int64              // bytes that wait for the log store or in mailboxes, of all groups
+	borrowed  atomic.Int64              // of the log store's reserve: see borrow
 	News      atomic.Uint64             // changes of statuses, and of which replicas there are
 
 	Time   *clustertime.Clock
@@ -100,6 +101,7 @@ func NewRuntime(env *hostenv.Env, registry Registry) *Runtime {
 
 // Tick ticks every replica that is not quiesced. Calls must not overlap.
 func (h *Runtime) Tick() {
+	h.watchDisk()
 	h.Leases.Tick()
 	for _, g := range h.alarms.Take(h.Clock.Now(), h.Time.Tick()) {
 		g.schedule()

@@ -32,6 +32,7 @@ type Session struct {
 	started          bool
 	finished         bool
 	kept             keptMaker
+	reclaimed        reclaimRequest
 	base             []byte
 	baseReady        bool
 	basing           retry // of the base

@@ -187,7 +187,7 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 		if g.now.Sub(k.namedAt) < g.host.SnapshotTimeout {
 			k.since = g.now
 		}
-	case ss.isOnlyHolder(g, sub.prop.Session), k.request == 0 && !asked && g.state.SnapshotDue():
+	case ss.isOnlyHolder(g, sub.prop.Session), k.request == 0 && !asked && (g.state.SnapshotDue() || sub.wantsSnapshot(g)):
 	default:
 		return false
 	}

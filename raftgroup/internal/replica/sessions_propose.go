@@ -32,7 +32,7 @@ func (ss *sessions) propose(g *Replica) {
 	g.disk.synced = false
 	for i, sub := range ss.subs {
 		sub.prop.Horizon = ss.horizon(g)
-		for sub.prop.Unsent() > 0 && g.state.BaseSet {
+		for sub.prop.Unsent() > 0 && g.state.BaseSet && !g.shortage.holdsBack(g, sub) {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
 			if !ok || !ss.hasRoomToForward(g, sub.prop) {
 				break

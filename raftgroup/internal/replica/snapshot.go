@@ -187,6 +187,7 @@ func (k *snapshotKeeper) adopt(g *Replica, ref snapshot.Ref, s *grouplog.State) 
 func (k *snapshotKeeper) adopted(g *Replica, a *pendingAppend) {
 	k.previous, k.held, k.givenUp = k.held, a.ref, 0
 	k.offerSnapshot(g, a.ref, a.adopt)
+	g.reclaim.onAdopted(g)
 	g.log.Info("snapshot held", "index", a.ref.Index, "commits", a.ref.Commits, "bytes", a.ref.Size)
 	g.files.SetNamed(k.held, k.previous)
 	g.files.Unpin(a.ref)
@@ -352,6 +353,7 @@ func (k *snapshotKeeper) installed(g *Replica, a *pendingAppend) {
 		k.setWanted(g, snapshot.Ref{})
 	}
 	k.offerSnapshot(g, a.ref, a.install)
+	g.reclaim.onAdopted(g)
 	g.log.Info("snapshot installed", "index", a.ref.Index, "commits", a.ref.Commits)
 	g.files.SetNamed(a.ref, snapshot.Ref{})
 	g.files.Unpin(a.ref)

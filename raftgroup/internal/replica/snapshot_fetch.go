@@ -18,6 +18,7 @@ func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, do
 	var members []id.Node
 	if g.state != nil {
 		members = hostenv.NodesOf(g.state.Members)
+		g.allowReserve(ref.Size, 0)
 	}
 	h.Jobs.Transfers.Add(func() {
 		s, err := h.fetch(g, ref, holder, members)

@@ -165,3 +165,6 @@ func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref) }
 type snapshotFailed struct{ request uint64 }
 
 func (r snapshotFailed) handle(g *Replica) { g.leader.failedRequest = r.request }
+
+// QuorumFull implements subscription.Source.
+func (s source) QuorumFull() bool { return s.g.quorumFull.Load() }

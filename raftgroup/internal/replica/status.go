@@ -36,7 +36,7 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 	g.first.Store(g.sessions.onlyFollowed())
 	st := &api.GroupStatus{
 		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.failure != nil,
-		Subscriptions: len(g.sessions.subs), DiskFull: g.diskFull, Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
+		Subscriptions: len(g.sessions.subs), DiskFull: g.diskFull || g.shortage.isOwn() && !g.IsInternal(), Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
 		Waits: g.leader.rebalancer.Waits(), Missing: g.leader.rebalancer.Missing(),
 		Term: g.hardState.GetTerm(), // also of one that has stopped: see toldSnapshot
 	}

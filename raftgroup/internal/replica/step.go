@@ -100,6 +100,10 @@ func (g *Replica) step(events []event, ticks int) {
 		timingOf(g).step(g)
 	}
 	g.sessions.takeInboxes(g)
+	if g.shortage != nil {
+		g.shortage.step(g, ticks > 0)
+	}
+	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)
 	g.drainReady()
 	g.hints.hintCommits(g)
@@ -206,7 +210,6 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 func (g *Replica) onTick() {
 	g.sessions.expireProposals(g)
 	if g.diskFull {
-		g.disk.resumeAppends(g)
 		g.leaderContact.tick(g)
 		return
 	}

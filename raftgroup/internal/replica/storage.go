@@ -23,7 +23,8 @@ type groupStorage struct {
 	group uint64
 
 	repaired *repairedEntries
-	released uint64 // see releaseCache; owned by the step
+	trim     trimState // owned by the step
+	released uint64    // see releaseCache; owned by the step
 
 	// What raft starts from: the hard state, and the membership as of the applied
 	// index. Nil when it has asked for them.

@@ -20,6 +20,7 @@ type extensions struct {
 	epochs   api.EpochObserver
 	durable  api.Durable
 	digester api.Digester
+	sizer    api.StateSizer
 }
 
 func extensionsOf(user api.StateMachine) (x extensions) {
@@ -29,6 +30,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.epochs, _ = user.(api.EpochObserver)
 	x.durable, _ = user.(api.Durable)
 	x.digester, _ = user.(api.Digester)
+	x.sizer, _ = user.(api.StateSizer)
 	return x
 }
 

@@ -113,6 +113,7 @@ func (d *deliverer) advance() step {
 	case !ok:
 		if s.catchingUpFrom.Swap(0) != 0 {
 			s.obstacles.loads.Store(0)
+			s.wakeSource() // it may have kept the log for this
 		}
 		return stepWait
 	}

@@ -38,6 +38,7 @@ type machine struct {
 	extensions
 	applyWaiters
 	deadline deadlines
+	size     stateSize
 	slot     sessionSlot
 	reads    readRounds
 	fresh    freshness
@@ -138,6 +139,7 @@ func (m *machine) apply(d *deliverer) {
 func (m *machine) caughtUp(d *deliverer) {
 	if d.rendezvous == nil {
 		m.publishDeadline(d.cursor.State)
+		m.publishSize(d)
 	}
 	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, position.CallTimer) {
 		m.advance(d.index(), nil, nil)

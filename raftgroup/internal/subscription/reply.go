@@ -240,6 +240,9 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 
 // ProposeInSession implements raftgroup.Subscription.ProposeInSession, which has the contract.
 func (s *Subscription) ProposeInSession(ctx context.Context, session api.SessionID, change []byte) (any, error) {
+	if err := s.awaitSpace(ctx); err != nil {
+		return nil, s.proposalError(change, err)
+	}
 	s.machine.callers.Add(1)
 	defer s.machine.callers.Add(-1)
 	r := s.newReply()

@@ -19,6 +19,8 @@ type Source interface {
 	// Status returns the last published status, which the caller must not change.
 	Status() *api.GroupStatus
 	Key() id.Group
+	// QuorumFull reports whether the voters that have disk space are no majority.
+	QuorumFull() bool
 
 	// Applied is the index up to which the log is committed and can be read.
 	Applied() uint64

@@ -50,6 +50,7 @@ type Subscription struct {
 	groupLevel     atomic.Uint32          // the feature level that the group is known to have
 	providerAsked  atomic.Bool            // its provider was asked at the start
 	holdsState     atomic.Bool            // and had something
+	reportedFull   atomic.Bool            // see awaitSpace
 	deliveredIndex atomic.Uint64          // index of the entry that delivery has come to
 	catchingUpFrom atomic.Uint64          // index of the snapshot that it is loading, or has loaded and not caught up since; else 0
 	owed           atomic.Uint64          // index up to which entries with its own changes were settled

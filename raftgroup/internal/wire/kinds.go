@@ -25,6 +25,10 @@ const (
 	KindClockReply   = 13 // the same, with the sender's time of day
 	KindKeepAlive    = 14 // a grouppb.KeepAlives
 	KindKeepAliveAck = 15 // the same, with the sessions that were renewed
+
+	// Between replicas, and only to nodes of feature level 2 (replica/shortage.go).
+	KindDiskNotice   = 20 // one byte: whether the sender's disk is full
+	KindSnapshotHint = 21 // the index and size of the leader's snapshot
 )
 
 // Urgent tells what must not wait behind bulk: elections, heartbeats, acknowledgements.

@@ -1,0 +1,249 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// Regular snapshots are paid for by later writes. Reclaiming needs none, and has two parts:
+//
+//   - A subscriber's replica requests a snapshot when the last one and the log after it are much larger than the state.
+//   - Every replica trims what it keeps beside its snapshot: the previous one, and the log before it.
+//
+// Both follow from what is stored, so a process that starts takes them up at once. A group quiesces after them.
+
+const (
+	// settleTime is how long a group has had no commit when it reclaims, and busyWait how long a busy one waits.
+	settleTime = time.Second
+	busyWait   = 10 * time.Second
+	// turnTime separates the requests of different nodes, so that one is usually enough.
+	turnTime = 500 * time.Millisecond
+	maxTurns = 4
+	// snapshotShare is the part of Options.SnapshotBytes that is left alone, if that exceeds Config.ReclaimBytes.
+	snapshotShare = 64
+)
+
+// trimState says whether a replica may keep too much beside its snapshot.
+type trimState uint8
+
+const (
+	trimDue     trimState = iota
+	trimBlocked           // somebody still reads the log
+	trimDone
+)
+
+// reclaimer holds the timers of reclaiming.
+type reclaimer struct {
+	commits     uint64
+	committedAt time.Time // when commits last changed
+	wantedSince time.Time // of a snapshot
+	trimAt      time.Time
+}
+
+// reclaimRequest is the last snapshot that was requested for a subscription, and the state then.
+type reclaimRequest struct {
+	at             time.Time
+	index, commits uint64
+	size           int64
+}
+
+func (r *reclaimer) step(g *Replica, ticked bool) {
+	if g.host.ReclaimBytes < 0 || g.failure != nil || g.diskFull || g.catchingUp || g.state.Deleted {
+		return
+	}
+	if ticked && r.commits != g.state.Commits {
+		r.commits, r.committedAt = g.state.Commits, g.now
+	}
+	if g.store.trim != trimDone && (!g.now.Before(r.trimAt) || g.store.trim == trimDue && ticked && g.now.Sub(r.committedAt) >= settleTime) {
+		r.trim(g)
+	}
+	if ticked || r.commits == g.state.Commits { // in a busy group, only with ticks
+		r.requestSnapshot(g)
+	}
+}
+
+// isPending reports whether there is something to do before the group quiesces.
+func (r *reclaimer) isPending(g *Replica) bool {
+	return g.host.ReclaimBytes >= 0 && g.store.trim == trimDue || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.wantsSnapshot(g) })
+}
+
+// slack is how many dead bytes are not worth reclaiming.
+func (g *Replica) slack() int64 {
+	return max(g.host.ReclaimBytes, int64(g.state.Options.SnapshotBytes/snapshotShare))
+}
+
+// stateSize estimates the next snapshot. Without the state machine's help it is taken to be like the last one.
+func (s *Session) stateSize(g *Replica) (size int64, known bool) {
+	size, index, sized := s.port.StateSize()
+	if !sized {
+		return g.state.Announced.Ref.Size, true
+	}
+	// A machine that is still loading is smaller than the state.
+	return size, index > 0 && index >= g.state.Announced.Ref.Index && (index >= g.state.Index || index >= g.toldIndex && g.tail.since(index) <= 2*tailStep)
+}
+
+// wantsSnapshot reports whether this subscription can produce a snapshot that frees enough space.
+func (s *Session) wantsSnapshot(g *Replica) bool {
+	st, stored := g.state, g.state.StoredBytes()
+	if g.host.ReclaimBytes < 0 || stored < g.slack() || s.prop.Session == 0 || s.finished || !s.started ||
+		s.port.FailedMake() == subscription.NeverMakes || st.Digests.IsOutvoted(s.prop.Session) {
+		return false
+	}
+	size, known := s.stateSize(g)
+	full, newest, worth := g.host.DiskFull.Load(), st.Announced.Ref.Index, size/2
+	if full {
+		worth = size / 16
+	}
+	if st.Request != nil {
+		// The leader repeats a request that fails, but ever more slowly. On a full disk it was probably for a larger state.
+		if newest = st.Request.Index; !full || !st.ChangedSinceRequest() && s.reclaimed.size == size {
+			return false
+		}
+	}
+	if last := &s.reclaimed; !last.at.IsZero() && newest > last.index && last.commits == st.Commits && last.size == size {
+		return false // it has been tried, and the estimate was too low
+	}
+	return known && stored-size >= max(g.slack(), worth) && (!full || g.host.Snapshots.Fits(size))
+}
+
+// requestSnapshot asks the group for a snapshot by a subscription here. That needs nothing of the leader, which
+// may have no subscriber or run an older release.
+func (r *reclaimer) requestSnapshot(g *Replica) {
+	i := slices.IndexFunc(g.sessions.subs, func(s *Session) bool { return s.wantsSnapshot(g) })
+	if sched.TrackSince(&r.wantedSince, i >= 0, g.now); i < 0 {
+		return
+	}
+	s := g.sessions.subs[i]
+	due := sched.Earlier(r.wantedSince.Add(busyWait), r.committedAt.Add(settleTime))
+	if s.reclaimed.at.IsZero() && g.toldIndex > 0 || due.Before(r.wantedSince) { // this process may be as short as the last
+		due = r.wantedSince
+	}
+	if !s.port.Draining() && g.now.Before(due.Add(s.turn(g))) ||
+		g.lead == raft.None || g.now.Sub(s.reclaimed.at) < rebalance.ChangeRetry || g.host.Files.IsBusy(g.now) {
+		return
+	}
+	if g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: s.prop.Session}) != nil {
+		return // the next tick tries again
+	}
+	size, _ := s.stateSize(g)
+	s.reclaimed = reclaimRequest{at: g.now, index: g.state.Index, commits: g.state.Commits, size: size}
+	g.host.Files.NoteRequest(g.now)
+}
+
+// turn is how long a session leaves the request to older sessions on other nodes.
+func (s *Session) turn(g *Replica) time.Duration {
+	turns := 0
+	for _, other := range g.state.Sessions.Live {
+		if other.ID < s.prop.Session && other.Node != g.host.Node {
+			if turns++; turns == maxTurns {
+				break
+			}
+		}
+	}
+	return time.Duration(turns) * turnTime
+}
+
+// onRequest lets a subscription here use the disk's reserve for a requested snapshot, if that frees space.
+func (r *reclaimer) onRequest(g *Replica, producer uint64) {
+	if s := g.sessions.bySession[producer]; s != nil {
+		if size, index, sized := s.port.StateSize(); sized && index > 0 {
+			g.allowReserve(size, size/8+g.slack())
+		}
+	}
+}
+
+// allowReserve lets a snapshot of a size, or up to margin more, use the disk's reserve if it needs that and frees space.
+func (g *Replica) allowReserve(size, margin int64) {
+	if files := g.host.Snapshots; !files.HasRoom(uint64(size+margin)) && files.Fits(size) && g.storesMoreThan(size) {
+		files.AllowReserve(g.localID, size+margin)
+	}
+}
+
+// storesMoreThan reports whether replacing this replica's snapshot and log by a snapshot of a size frees space.
+func (g *Replica) storesMoreThan(size int64) bool {
+	log, ok := g.host.Log.(spaceLog)
+	if !ok || g.host.ReclaimBytes < 0 || g.rn == nil {
+		return false
+	}
+	lacking := size + max(g.slack(), size/16) - g.snaps.held.Size
+	if lacking <= 0 {
+		return true
+	}
+	first, err := g.store.FirstIndex()
+	start, serr := log.TailStart(g.localID, g.lastIndex, uint64(lacking))
+	return err == nil && serr == nil && start >= first
+}
+
+// onAdopted schedules the trim for a new snapshot.
+func (r *reclaimer) onAdopted(g *Replica) {
+	g.host.Snapshots.AllowReserve(g.localID, 0)
+	if g.store.trim, r.trimAt = trimDue, g.now.Add(busyWait); g.host.DiskFull.Load() {
+		r.trimAt = g.now
+	}
+}
+
+// tailBytes is how much log is worth keeping before a snapshot of a size, for members that lag.
+func (g *Replica) tailBytes(snapshotSize int64) uint64 { return uint64(max(g.slack(), snapshotSize/4)) }
+
+// trim drops the previous snapshot, and the log before the held one beyond tailBytes.
+func (r *reclaimer) trim(g *Replica) {
+	k := &g.snaps
+	log, ok := g.host.Log.(spaceLog)
+	if g.store.trim = trimDone; !ok || k.held.Index == 0 {
+		return
+	}
+	if k.previous.Size >= g.slack() {
+		k.dropPrevious(g)
+	}
+	first, err := g.store.FirstIndex()
+	want, serr := log.TailStart(g.localID, k.held.Index, g.tailBytes(k.held.Size))
+	if err != nil || serr != nil || want < first {
+		return
+	}
+	mark := g.tail.markAt(g, neededByReaders(g, want, first))
+	if mark == nil || mark.Index < want {
+		g.store.trim, r.trimAt = trimBlocked, g.now.Add(settleTime)
+	}
+	if mark != nil {
+		g.disk.hardDirty = true
+		g.disk.queueAppend(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID, Compact: mark}}})
+		g.disk.submitAppends(g)
+	}
+}
+
+// neededByReaders lowers a compaction index to what subscriptions, followers and joining replicas still read
+// of a log that begins at first.
+func neededByReaders(g *Replica, index, first uint64) uint64 {
+	lower := func(passed uint64) {
+		if passed < index && passed+1 >= first && g.tail.mayKeepLog(g, passed) {
+			index = passed
+		}
+	}
+	for _, s := range g.sessions.subs {
+		lower(s.port.Delivered())
+	}
+	if g.isLeader() {
+		g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) {
+			if pr.State == tracker.StateReplicate && pr.RecentActive {
+				lower(pr.Match)
+			}
+		})
+	}
+	// A member that the snapshot lists can start from that.
+	listed := g.store.offer.GetMetadata().GetConfState()
+	if len(g.state.Intents) > 0 || slices.ContainsFunc(g.memberReplicas(), func(r id.Replica) bool { return !grouplog.InConf(listed, uint64(r)) }) {
+		index = g.tail.neededByJoiners(g, index)
+	}
+	return index
+}

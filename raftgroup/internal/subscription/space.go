@@ -1,0 +1,96 @@
+package subscription
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/wal"
+)
+
+// sizeStep is the change of a state's size that wakes a quiesced replica.
+const sizeStep = 256 << 10
+
+// stateSize tells the replica how large a state machine's snapshot would be.
+type stateSize struct {
+	bytes atomic.Int64
+	index atomic.Uint64 // as of which; 0: not known
+	woken int64         // bytes when the replica was last woken; owned by delivery
+}
+
+// publishSize asks the machine for its size, when delivery has caught up.
+func (m *machine) publishSize(d *deliverer) {
+	if m.sizer == nil || m.broken != nil || m.torn || d.cursor.State == nil || m.size.index.Load() == d.index() {
+		return
+	}
+	var size int64
+	if m.call("StateSize", func() error { size = min(max(m.sizer.StateSize(), -1), 1<<60); return nil }) != nil {
+		return
+	}
+	m.size.bytes.Store(size)
+	if first := m.size.index.Swap(d.index()) == 0; first || size <= m.size.woken-sizeStep {
+		m.size.woken = size
+		m.sub.wakeSource()
+	}
+	m.size.woken = max(m.size.woken, size)
+}
+
+// StateSize returns the state machine's estimate of its snapshot as of an index, which is 0 before the first
+// one. sized is false if the subscription gives none.
+func (p Port) StateSize() (size int64, index uint64, sized bool) {
+	m := p.s.machine
+	if m == nil || m.sizer == nil {
+		return 0, 0, false
+	}
+	index = m.size.index.Load() // first, so that the size is no older
+	size = m.size.bytes.Load()
+	return size, index, size >= 0
+}
+
+// DiskFull implements raftgroup.Subscription.DiskFull, which has the contract.
+func (s *Subscription) DiskFull() error {
+	if s.env.DiskFull.Load() {
+		if err := s.env.Log.Health(); errors.Is(err, wal.ErrDiskFull) {
+			return err
+		}
+	}
+	return nil
+}
+
+// lacksSpace returns why ordinary proposals wait, or nil.
+func (s *Subscription) lacksSpace() error {
+	if g := s.source(); g != nil && g.QuorumFull() {
+		return fmt.Errorf("%w on a majority of the voters", wal.ErrDiskFull)
+	}
+	return s.DiskFull()
+}
+
+type reserveKey struct{}
+
+// UseDiskReserve exempts the proposals under a context from awaitSpace.
+func UseDiskReserve(ctx context.Context) context.Context {
+	return context.WithValue(ctx, reserveKey{}, true)
+}
+
+// awaitSpace holds back a proposal while disks are full. In the window it would have to be written before any
+// later proposal that frees space.
+func (s *Subscription) awaitSpace(ctx context.Context) error {
+	full := s.lacksSpace()
+	if full != nil && ctx.Value(reserveKey{}) != nil {
+		return nil
+	}
+	if full != nil && !s.reportedFull.Swap(true) {
+		s.Report(fmt.Errorf("structure %s: %w", s.cfg.Structure, full))
+	}
+	for ; full != nil && !s.leaving() && s.machine.ctx.Err() == nil; full = s.lacksSpace() {
+		if s.env.Sleep(ctx, s.env.TickInterval) != nil {
+			return fmt.Errorf("%w: %w: %w", api.ErrNeverCommitted, full, ctx.Err())
+		}
+	}
+	if full == nil && s.reportedFull.Load() {
+		s.reportedFull.Store(false)
+	}
+	return nil // offer refuses a proposal of a subscription that has ended
+}
