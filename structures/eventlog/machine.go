@@ -237,3 +237,6 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 	}
 	return func() { *m = *restored }, nil
 }
+
+// Size estimates the snapshot.
+func (m *machine) Size() int64 { return m.bytes + 2*base.RecordOverhead*int64(m.consumers.Len()) }

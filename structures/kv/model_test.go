@@ -285,7 +285,7 @@ func (r *trial) compare() {
 		slices.Reverse(backward)
 		same(r.t, backward, r.model.entries.list(span))
 
-		events, err := since(m.state.History, from)
+		events, err := since(m.state.History, m.state.Revision, from)
 		if len(want) > modelHistory && from < r.model.revision {
 			wantError(r.t, err, ErrCompacted)
 			continue

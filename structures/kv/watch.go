@@ -80,22 +80,27 @@ func (m *Map[T]) await(ctx context.Context, revision uint64) ([]kvstate.Event, e
 		return nil, err
 	}
 	var h kvstate.History
+	var newest uint64
 	err := m.handle.Wait(ctx, func() bool {
-		h = m.state.History
+		h, newest = m.state.History, m.state.Revision
 		next, lost := h.Gaps.Resolve(revision)
 		return lost || m.state.Revision >= next
 	})
 	if err != nil {
 		return nil, err
 	}
-	return since(h, revision)
+	return since(h, newest, revision)
 }
 
-// since returns the events from a revision on.
-func since(h kvstate.History, revision uint64) ([]kvstate.Event, error) {
+// since returns the events from a revision on, of a map whose revision is newest.
+func since(h kvstate.History, newest, revision uint64) ([]kvstate.Event, error) {
 	next, lost := h.Gaps.Resolve(revision)
-	if len(h.Events) > 0 && next < h.Events[0].Revision {
-		return nil, &CompactedError{Revision: revision, Oldest: h.Events[0].Revision}
+	oldest, _ := h.Gaps.Resolve(newest + 1)
+	if len(h.Events) > 0 {
+		oldest = h.Events[0].Revision
+	}
+	if next < oldest {
+		return nil, &CompactedError{Revision: revision, Oldest: oldest}
 	}
 	if lost {
 		return nil, &CompactedError{Revision: revision, Oldest: next}
@@ -118,7 +123,8 @@ func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
 }
 
 // SetHistory sets, for all handles, how many events the map retains for watches and how many bytes of keys
-// and values they may hold. A new map retains 32,768 events and 16 MiB. The newest revision always stays.
+// and values they may hold. A new map retains 32,768 events and 16 MiB. The newest revision stays for
+// 15 s even if it is larger. Under the default limits, a purge also shortens the history then.
 func (m *Map[T]) SetHistory(ctx context.Context, events, bytes int) error {
 	if events <= 0 || bytes <= 0 {
 		return m.handle.Wrap("set history", fmt.Errorf("%w: %d events and %d bytes must be positive", structures.ErrInvalid, events, bytes))

@@ -69,3 +69,6 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 	err := r.Read(&state)
 	return func() { m.state = state }, err
 }
+
+// Size estimates the snapshot.
+func (m *machine) Size() int64 { return int64(len(m.state.Value) + base.RecordOverhead) }

@@ -77,6 +77,7 @@ func subscribe(ctx context.Context, cc copycat.CopyCat, cfg Config, m copycat.St
 // supervise ends the subscription when the replica stops, and stops the replica when the subscription ends.
 func (h *Handle[R]) supervise() {
 	defer close(h.ended)
+	defer h.startTrimming()()
 	expired, cancel := context.WithCancel(context.Background())
 	cancel()
 	for stopped := h.Done(); ; {
@@ -162,6 +163,7 @@ func (h *Handle[R]) propose(ctx context.Context, session copycat.SessionID, form
 		return none, h.Err()
 	default:
 	}
+	ctx = contextFor(ctx, command)
 	answer, err := h.sub.ProposeInSession(ctx, session, data)
 	for session == 0 && isDropped(err) {
 		answer, err = h.sub.Propose(ctx, data)

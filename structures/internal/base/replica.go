@@ -38,6 +38,7 @@ type Replica[R any] struct {
 	mu      sync.RWMutex
 	machine Machine[R]
 	version byte // the newest format version that the state was built from, and so that of its snapshots
+	surplus surplus
 	changed chan struct{}
 	err     error // why the replica has stopped
 }
@@ -47,6 +48,9 @@ func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
 	r := &Replica[R]{format: f, machine: m, version: f.Version, done: make(chan struct{}), changed: make(chan struct{})}
 	r.timers, _ = m.(copycat.TimerHandler)
 	r.sessions, _ = m.(copycat.SessionObserver)
+	if t, ok := m.(Trimmer); ok {
+		r.surplus = surplus{machine: t, found: make(chan struct{}, 1)}
+	}
 	return r
 }
 
@@ -144,6 +148,7 @@ func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 			}
 			c.First++
 		}
+		r.surplus.observe(c.Time)
 		return nil
 	})
 	return results
@@ -179,6 +184,7 @@ func (r *Replica[R]) Restore(from io.Reader) error {
 	r.update(func() error {
 		install()
 		r.version = records.version
+		r.surplus.observe(time.Time{})
 		return nil
 	})
 	return nil
@@ -204,13 +210,17 @@ func (r *Replica[R]) NextDeadline() (deadline time.Time) {
 // OnTimer implements copycat.TimerHandler.
 func (r *Replica[R]) OnTimer(c copycat.Commit) {
 	if r.timers != nil {
-		r.update(func() error { r.timers.OnTimer(renumber(c)); return nil })
+		r.update(func() error { r.timers.OnTimer(renumber(c)); r.surplus.observe(c.Time); return nil })
 	}
 }
 
 // OnSession implements copycat.SessionObserver.
 func (r *Replica[R]) OnSession(c copycat.Commit, change copycat.SessionChange) {
-	if r.sessions != nil {
-		r.update(func() error { r.sessions.OnSession(renumber(c), change); return nil })
-	}
+	r.update(func() error {
+		if r.sessions != nil {
+			r.sessions.OnSession(renumber(c), change)
+		}
+		r.surplus.observe(c.Time)
+		return nil
+	})
 }

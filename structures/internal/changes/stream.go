@@ -5,7 +5,6 @@ package changes
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -15,13 +14,13 @@ const Backlog = 256
 
 type change[E any] struct {
 	revision uint64
-	event    E
+	slot     *slot[E]
 }
 
 // Stream carries one state machine's events to its local watchers.
 type Stream[E any] struct {
-	feed     *copycat.Feed[change[E]]
-	watchers atomic.Int64
+	feed  *copycat.Feed[change[E]]
+	slots slots[E]
 }
 
 // NewStream returns a stream without watchers.
@@ -32,10 +31,10 @@ func (s *Stream[E]) Options() []copycat.SubscribeOption {
 	return []copycat.SubscribeOption{copycat.WithFeed(s.feed)}
 }
 
-// Publish reports the change that led to a revision. Without watchers it retains nothing.
+// Publish reports the change that led to a revision. It retains only what a watcher has yet to read.
 func (s *Stream[E]) Publish(c copycat.Commit, revision uint64, event E) {
-	if s.watchers.Load() > 0 {
-		s.feed.Publish(c, change[E]{revision, event})
+	if slot := s.slots.add(event); slot != nil {
+		s.feed.Publish(c, change[E]{revision, slot})
 	}
 }
 
@@ -49,8 +48,8 @@ type Watcher[S, E any] struct {
 
 // Watch runs w until it stops, ctx ends or the subscription ends. The first state is linearizable.
 func Watch[S, E any](ctx context.Context, s *Stream[E], w Watcher[S, E]) error {
-	s.watchers.Add(1)
-	defer s.watchers.Add(-1)
+	reader := s.slots.open()
+	defer reader.close()
 	listener, err := s.feed.Listen(ctx)
 	if err != nil {
 		return err
@@ -69,8 +68,11 @@ func Watch[S, E any](ctx context.Context, s *Stream[E], w Watcher[S, E]) error {
 			seen = max(seen, revision)
 			continue
 		}
-		if err != nil || next.Value.revision > seen && !w.OnEvent(next.Value.event) {
+		if err != nil {
 			return err
+		}
+		if event := reader.take(next.Value.slot); next.Value.revision > seen && !w.OnEvent(event) {
+			return nil
 		}
 		seen = max(seen, next.Value.revision)
 	}

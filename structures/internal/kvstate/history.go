@@ -48,6 +48,7 @@ type History struct {
 	Bytes               uint64
 	MaxEvents, MaxBytes uint64
 	Gaps                base.Gaps // the revisions of lost histories
+	deleted             int64     // bytes of the entries that the events have removed
 	dropped             uint64    // at most this many bytes of trimmed events are still pinned by the array
 }
 
@@ -57,18 +58,24 @@ func (h *History) add(e Event) {
 	}
 	h.Events = append(h.Events, e)
 	h.Bytes += e.size()
+	h.deleted += e.deleted()
+}
+
+func (h *History) dropOldest() {
+	e := &h.Events[0]
+	h.Bytes, h.dropped, h.deleted = h.Bytes-e.size(), h.dropped+e.size(), h.deleted-e.deleted()
+	h.Events = h.Events[1:]
 }
 
 // Trim drops whole revisions until the limits hold, but keeps the newest.
 func (h *History) Trim() {
-	for uint64(len(h.Events)) > h.MaxEvents || h.Bytes > h.MaxBytes {
+	for h.overLimits() {
 		oldest := h.Events[0].Revision
 		if oldest == h.Events[len(h.Events)-1].Revision {
 			break
 		}
-		for ; h.Events[0].Revision == oldest; h.Events = h.Events[1:] {
-			size := h.Events[0].size()
-			h.Bytes, h.dropped = h.Bytes-size, h.dropped+size
+		for h.Events[0].Revision == oldest {
+			h.dropOldest()
 		}
 	}
 	if h.dropped > h.Bytes {

@@ -30,6 +30,7 @@ type Machine struct {
 	deadlines index[int64]
 	sessions  index[copycat.SessionID]
 	digest    base.Digest
+	bytes     int64
 
 	calls []call // since the last command
 }
@@ -70,6 +71,9 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	m.calls = nil
 	switch {
+	case cmd.TrimThrough != 0:
+		m.History.TrimThrough(cmd.TrimThrough)
+		return Outcome{Applied: true, Revision: m.Revision}
 	case cmd.Reserve != nil:
 		return m.reserve(c, cmd)
 	case cmd.Lease != nil:
@@ -198,6 +202,7 @@ func (m *Machine) Extract(key string) *Record {
 // track adds an entry to the derived state.
 func (m *Machine) track(key string, r *Record) {
 	m.digest += r.digest(key)
+	m.bytes += r.size(key)
 	m.deadlines.add(r.Expires, key)
 	m.sessions.add(r.Session, key)
 	m.Leases.keys.add(r.Lease, key)
@@ -205,6 +210,7 @@ func (m *Machine) track(key string, r *Record) {
 
 func (m *Machine) untrack(key string, r *Record) {
 	m.digest -= r.digest(key)
+	m.bytes -= r.size(key)
 	m.deadlines.remove(r.Expires, key)
 	m.sessions.remove(r.Session, key)
 	m.Leases.keys.remove(r.Lease, key)

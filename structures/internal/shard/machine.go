@@ -105,6 +105,9 @@ func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
 	case cmd.Release != nil:
 		m.release(*cmd.Release)
 		return Outcome{}
+	case cmd.TrimThrough != 0:
+		m.data.History.TrimThrough(cmd.TrimThrough)
+		return Outcome{}
 	case cmd.Skip != nil:
 		m.skip(*cmd.Skip)
 		return Outcome{}

@@ -1,0 +1,21 @@
+package shard
+
+import (
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
+)
+
+// Size estimates the snapshot.
+func (m *Machine) Size() int64 {
+	size := m.data.Size() + int64(len(m.outbox.data)+base.RecordOverhead*len(m.receipts.queue))
+	for _, data := range m.staged {
+		size += int64(len(data))
+	}
+	return size
+}
+
+// Surplus implements base.Trimmer.
+func (m *Machine) Surplus() uint64 { return m.data.Surplus() }
+
+// TrimCommand implements base.Trimmer.
+func (m *Machine) TrimCommand() base.Message { return &pb.Command{TrimThrough: m.data.SurplusEnd()} }
