@@ -1,11 +1,12 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"sort"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/kvpb"
@@ -48,25 +49,55 @@ type Event[T any] struct {
 // more. Revision 0 means the one after the local copy's at the time of this call.
 //
 // The loop may continue after structures.ErrDecode. Any other error is the last element, and comes only
-// between revisions: ctx's error, the reason why the handle stopped, or [ErrCompacted] if the watch is behind
-// the retained history or comes from one that a restore, a recovery or a deletion has lost. A slow loop delays nobody else.
+// between revisions: ctx's error, copycat.ErrNoQuorum under copycat.RequireQuorum, the reason why the handle
+// stopped, or [ErrCompacted] if the watch is behind the retained history or comes from one that a restore, a
+// recovery or a deletion has lost. A slow loop delays nobody else.
 func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Event[T], error] {
-	if from == 0 {
-		_ = m.handle.View(func() { from = m.state.Revision + 1 }) // the loop reports a stopped handle
-	}
+	start := m.Watcher(span, from)
 	return func(yield func(Event[T], error) bool) {
-		for next := from; ; {
-			events, err := m.await(ctx, next)
+		w := &Watcher[T]{m: m, span: span, oldest: start.oldest}
+		w.next.Store(start.next.Load())
+		w.Events(ctx)(yield)
+	}
+}
+
+// Watcher is a watch that knows how far it has come. It holds no resources and needs no closing.
+type Watcher[T any] struct {
+	m      *Map[T]
+	span   Span
+	oldest uint64 // in the history when the watcher was created
+	next   atomic.Uint64
+}
+
+// Watcher returns a watcher of the changes in span from a revision on. The arguments are those of [Map.Watch].
+func (m *Map[T]) Watcher(span Span, from uint64) *Watcher[T] {
+	w := &Watcher[T]{m: m, span: span}
+	_ = m.handle.View(func() { // Events reports a stopped handle
+		m.state.History.Spill.Want()
+		from, w.oldest = cmp.Or(from, m.state.Revision+1), oldest(&m.state.History, m.state.Revision)
+	})
+	w.next.Store(max(from, 1))
+	return w
+}
+
+// Revision returns the revision up to which the loop over Events has handled every change in the span. It also
+// advances past changes outside the span, so a watch from Revision()+1 works long after the last event has been
+// compacted. It is safe to call from any goroutine.
+func (w *Watcher[T]) Revision() uint64 { return w.next.Load() - 1 }
+
+// Events is [Map.Watch] from Revision()+1 on. After a loop has ended, another one may follow. If the first
+// stopped amid the events of one revision, the second begins with all of them.
+func (w *Watcher[T]) Events(ctx context.Context) iter.Seq2[Event[T], error] {
+	return func(yield func(Event[T], error) bool) {
+		for {
+			events, err := w.await(ctx)
 			if err != nil {
-				yield(Event[T]{}, m.handle.Wrap("watch", err))
+				yield(Event[T]{}, w.m.handle.Wrap("watch", err))
 				return
 			}
-			for _, e := range events {
-				if e.Revision == next && ctx.Err() != nil {
-					break
-				}
-				next = e.Revision + 1
-				if kvstate.Span(span).Contains(e.Key) && !yield(m.event(e)) {
+			for len(events) > 0 && ctx.Err() == nil {
+				var more bool
+				if events, more = w.deliver(events, yield); !more {
 					return
 				}
 			}
@@ -74,38 +105,64 @@ func (m *Map[T]) Watch(ctx context.Context, span Span, from uint64) iter.Seq2[Ev
 	}
 }
 
-// await waits for a revision and returns the events from it on.
-func (m *Map[T]) await(ctx context.Context, revision uint64) ([]kvstate.Event, error) {
+// deliver yields the first revision of events and returns the rest. more is false if the loop has stopped.
+func (w *Watcher[T]) deliver(events []kvstate.Event, yield func(Event[T], error) bool) (rest []kvstate.Event, more bool) {
+	revision, more := events[0].Revision, true
+	for ; len(events) > 0 && events[0].Revision == revision; events = events[1:] {
+		if !kvstate.Span(w.span).Contains(events[0].Key) {
+			continue
+		}
+		if !more {
+			return nil, false
+		}
+		more = yield(w.m.event(events[0]))
+	}
+	w.next.Store(revision + 1)
+	return events, more
+}
+
+// await waits for the next revision and returns the events from it on.
+func (w *Watcher[T]) await(ctx context.Context) ([]kvstate.Event, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	var h kvstate.History
 	var newest uint64
-	err := m.handle.Wait(ctx, func() bool {
-		h, newest = m.state.History, m.state.Revision
+	revision, state := w.next.Load(), w.m.state
+	err := w.m.handle.Wait(ctx, func() bool {
+		h, newest = state.History, state.Revision
+		h.Spill.Want() // a snapshot brings a new one
 		next, lost := h.Gaps.Resolve(revision)
-		return lost || m.state.Revision >= next
+		return lost || newest >= next
 	})
 	if err != nil {
 		return nil, err
 	}
-	return since(h, newest, revision)
+	events, err := since(h, newest, revision)
+	if next, lost := h.Gaps.Resolve(revision); err != nil && !lost && next >= w.oldest {
+		if spilled := h.Spill.Since(next); len(spilled) > 0 {
+			return spilled, nil
+		}
+	}
+	return events, err
+}
+
+// oldest returns the first revision that a watch can start from, in a map whose revision is newest.
+func oldest(h *kvstate.History, newest uint64) uint64 {
+	if len(h.Events) > 0 {
+		return h.Events[0].Revision
+	}
+	next, _ := h.Gaps.Resolve(newest + 1)
+	return next
 }
 
 // since returns the events from a revision on, of a map whose revision is newest.
 func since(h kvstate.History, newest, revision uint64) ([]kvstate.Event, error) {
 	next, lost := h.Gaps.Resolve(revision)
-	oldest, _ := h.Gaps.Resolve(newest + 1)
-	if len(h.Events) > 0 {
-		oldest = h.Events[0].Revision
+	if first := oldest(&h, newest); lost || next < first {
+		return nil, &CompactedError{Revision: revision, Oldest: max(first, next)}
 	}
-	if next < oldest {
-		return nil, &CompactedError{Revision: revision, Oldest: oldest}
-	}
-	if lost {
-		return nil, &CompactedError{Revision: revision, Oldest: next}
-	}
-	return h.Events[sort.Search(len(h.Events), func(i int) bool { return h.Events[i].Revision >= revision }):], nil
+	return kvstate.From(h.Events, revision), nil
 }
 
 func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {

@@ -50,6 +50,11 @@ type History struct {
 	Gaps                base.Gaps // the revisions of lost histories
 	deleted             int64     // bytes of the entries that the events have removed
 	dropped             uint64    // at most this many bytes of trimmed events are still pinned by the array
+
+	// Local to this copy.
+	Spill  *Spill
+	added  uint64 // events
+	newest revisionSize
 }
 
 func (h *History) add(e Event) {
@@ -57,6 +62,7 @@ func (h *History) add(e Event) {
 		h.dropped = 0
 	}
 	h.Events = append(h.Events, e)
+	h.measure(&e)
 	h.Bytes += e.size()
 	h.deleted += e.deleted()
 }
@@ -69,6 +75,7 @@ func (h *History) dropOldest() {
 
 // Trim drops whole revisions until the limits hold, but keeps the newest.
 func (h *History) Trim() {
+	events, bytes := h.Events, h.Bytes
 	for h.overLimits() {
 		oldest := h.Events[0].Revision
 		if oldest == h.Events[len(h.Events)-1].Revision {
@@ -78,6 +85,7 @@ func (h *History) Trim() {
 			h.dropOldest()
 		}
 	}
+	h.spill(events[:len(events)-len(h.Events)], bytes-h.Bytes)
 	if h.dropped > h.Bytes {
 		h.Events, h.dropped = slices.Clone(h.Events), 0
 	}

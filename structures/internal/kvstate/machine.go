@@ -50,7 +50,7 @@ type Outcome struct {
 func NewMachine() *Machine {
 	return &Machine{
 		Entries:   newTable(),
-		History:   History{MaxEvents: defaultHistoryEvents, MaxBytes: defaultHistoryBytes},
+		History:   History{MaxEvents: defaultHistoryEvents, MaxBytes: defaultHistoryBytes, Spill: &Spill{}},
 		Leases:    newLeases(),
 		Fences:    newFences(),
 		deadlines: newIndex[int64](),

@@ -71,7 +71,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	}
 	next := NewMachine()
 	next.Revision = header.Revision
-	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes(), Gaps: gaps}
+	next.History = History{MaxEvents: header.Retention.GetEvents(), MaxBytes: header.Retention.GetBytes(), Gaps: gaps, Spill: next.History.Spill}
 	var entry kvpb.Entry
 	for range header.Entries {
 		if err := from.Read(&entry); err != nil {

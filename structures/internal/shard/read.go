@@ -66,11 +66,13 @@ func (m *Machine) Head() *pb.Head {
 // Events answers with the changes under a prefix and the arrivals that follow a sequence number.
 func (m *Machine) Events(prefix string, after uint64) *pb.Response {
 	h := m.Head()
-	if !Retains(h, after) {
+	seen := m.gaps.Rank(min(after, math.MaxInt64)+1) - 1
+	var events []kvstate.Event
+	if Retains(h, after) {
+		events = m.data.History.Events[min(seen, m.sequence)-m.compacted():]
+	} else if events = m.spilled(after, seen); len(events) == 0 {
 		return &pb.Response{Code: pb.Code_COMPACTED}
 	}
-	seen := m.gaps.Rank(min(after, math.MaxInt64)+1) - 1
-	events := m.data.History.Events[min(seen, m.sequence)-m.compacted():]
 	r, size := &pb.Response{Head: h}, 0
 	for _, e := range events[:min(len(events), maxEventsExamined)] {
 		seen++
@@ -84,6 +86,17 @@ func (m *Machine) Events(prefix string, after uint64) *pb.Response {
 	h.Sequence = m.sequenceAfter(seen)
 	return r
 }
+
+// spilled returns compacted events that follow a sequence number, which covers so many events.
+func (m *Machine) spilled(after, seen uint64) []kvstate.Event {
+	if _, lost := m.gaps.Resolve(after + 1); lost || seen >= m.compacted() {
+		return nil
+	}
+	return m.data.History.Spilled(m.compacted() - seen)
+}
+
+// NoteWatcher makes this copy keep a large change until its watchers have fetched it. It only needs a read lock.
+func (m *Machine) NoteWatcher() { m.data.History.Spill.Want() }
 
 // Retains reports whether a shard has all events after a sequence number, and that number is of no lost history.
 func Retains(h *pb.Head, after uint64) bool {
