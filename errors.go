@@ -169,7 +169,7 @@ var ErrNotDelivered = fault.ErrNotDelivered
 var (
 	// ErrUnreachable: this node cannot connect to a peer that gossip reports alive.
 	ErrUnreachable = fault.ErrUnreachable
-	// ErrNoQuorum: a group has had no leader for several election timeouts.
+	// ErrNoQuorum: a group has had no leader for several election timeouts. See RequireQuorum.
 	ErrNoQuorum = fault.ErrNoQuorum
 	// ErrUnderReplicated: a group has fewer working voters than it should have.
 	ErrUnderReplicated = fault.ErrUnderReplicated

@@ -40,6 +40,31 @@ func ExampleTypedMachine() {
 	// read: 3
 }
 
+// A request fails instead of waiting while its node is cut off, so that the client can try another node.
+func ExampleRequireQuorum() {
+	cc, stop := startExampleNode()
+	defer stop()
+	ctx := context.Background()
+	counter, err := copycat.TypedMachine[int, int, int]{
+		Apply: func(total *int, delta int, _ copycat.Commit) int { *total += delta; return *total },
+	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	switch total, err := counter.Propose(copycat.RequireQuorum(ctx), 1); {
+	case errors.Is(err, copycat.ErrOutcomeUnknown):
+		fmt.Println("it may have counted: read before you retry")
+	case errors.Is(err, copycat.ErrNoQuorum):
+		fmt.Println("nothing changed: try another node")
+	case err != nil:
+		log.Fatal(err)
+	default:
+		fmt.Println("total:", total)
+	}
+	// Output: total: 1
+}
+
 // A client carries a position from the node that took its write to the node that serves its read.
 func ExampleAtLeast() {
 	cc, stop := startExampleNode()

@@ -67,7 +67,7 @@ func (f *Feed[E]) Publish(c Commit, event E) { f.ring.Publish(c.Position, event)
 
 // Listen returns a listener for new events. It gets none that were committed before the call, and all whose
 // effect the state machine lacks when Listen returns. It costs a ReadBarrier and has its errors.
-// Before the feed has a subscription, the error is ErrInvalidOptions.
+// Before the feed has a subscription, the error is ErrInvalidOptions. RequireQuorum on ctx also applies to the listener.
 func (f *Feed[E]) Listen(ctx context.Context) (*Listener[E], error) {
 	sub := f.subscription()
 	if sub == nil {
@@ -80,19 +80,35 @@ func (f *Feed[E]) Listen(ctx context.Context) (*Listener[E], error) {
 	if err := sub.Read(ctx, AtLeast(at)); err != nil {
 		return nil, err
 	}
-	return f.ListenAfter(at), nil
+	l := f.ListenAfter(at)
+	l.requireQuorum = IsQuorumRequired(ctx)
+	return l, nil
 }
 
 // ListenAfter returns a listener for the events after p, which may come from another node or an earlier run.
 // The zero Position asks for all events. A Commit's position covers all events of its call.
-func (f *Feed[E]) ListenAfter(p Position) *Listener[E] { return &Listener[E]{f.ring.After(p)} }
+func (f *Feed[E]) ListenAfter(p Position) *Listener[E] {
+	return &Listener[E]{cursor: f.ring.After(p), feed: &f.feedBinding}
+}
 
 // Listener reads a Feed in order. It holds no resources and needs no closing.
-type Listener[E any] struct{ cursor *feed.Cursor[E] }
+type Listener[E any] struct {
+	cursor        *feed.Cursor[E]
+	feed          *feedBinding
+	requireQuorum bool
+}
 
-// Next returns the next event, and waits for one until ctx ends. After a *GapError or ctx's error, call it
+// Next returns the next event, and waits for one until ctx ends. After a *GapError, ErrNoQuorum or ctx's error, call it
 // again. Other errors are final: ErrForeignPosition, or, after the last event, why the subscription ended.
 func (l *Listener[E]) Next(ctx context.Context) (FeedEvent[E], error) {
+	if l.requireQuorum {
+		ctx = RequireQuorum(ctx)
+	}
+	if sub := l.feed.subscription(); sub != nil && IsQuorumRequired(ctx) {
+		var stop context.CancelFunc
+		ctx, stop = sub.QuorumContext(ctx)
+		defer stop()
+	}
 	at, value, err := l.cursor.Next(ctx)
 	if gap, ok := errors.AsType[*feed.GapError](err); ok {
 		err = (*GapError)(gap)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/quorum"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -109,6 +110,24 @@ func (s *Subscription) Read(ctx context.Context, level ReadLevel) error {
 // machine. Pass it to AtLeast on another node for read-your-writes and monotonic reads. It is zero until
 // delivery begins. It includes a call that is still running, so a Durable stores Commit.Position instead.
 func (s *Subscription) Position() Position { return s.sub.Position() }
+
+// RequireQuorum returns a context under which calls fail with ErrNoQuorum instead of waiting for a quorum.
+// That holds for the methods of Subscription and Feed, and for the watches and blocking calls of all
+// ready-made structures. A call fails once its node has known no leader for five election timeouts, or has
+// no working replica. What the local copy can answer is still answered. The context itself does not end.
+//
+// A write that fails this way may have happened only if the error also matches ErrOutcomeUnknown. Later calls
+// fail at once until the quorum is back, so pause before a retry, or turn to another node.
+func RequireQuorum(ctx context.Context) context.Context { return quorum.Require(ctx) }
+
+// IsQuorumRequired reports whether ctx is derived from RequireQuorum, for code that forwards calls.
+func IsQuorumRequired(ctx context.Context) bool { return quorum.IsRequired(ctx) }
+
+// QuorumContext lets a wait of your own honor RequireQuorum. If ctx is derived from that, the result also ends
+// when this node has no quorum for the structure, and its Err is then ErrNoQuorum. Call stop when done.
+func (s *Subscription) QuorumContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	return s.sub.QuorumContext(ctx)
+}
 
 // SubscribeToDataStructureWithStringID implements CopyCat.
 func (a *api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {

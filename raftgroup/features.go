@@ -18,13 +18,19 @@ type UpgradeError = api.UpgradeError
 
 // AwaitLevel waits until the group has the feature level that the subscription needs. If a member is too
 // old, the subscription ends with an *UpgradeError.
-func (s *Subscription) AwaitLevel(ctx context.Context) error { return s.inner().AwaitLevel(ctx) }
+func (s *Subscription) AwaitLevel(ctx context.Context) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
+	return s.inner().AwaitLevel(ctx)
+}
 
 // RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
 // From then on only nodes that support the level can hold a replica or subscribe. If a member of the
 // structure is too old, the error is an *UpgradeError and the subscription continues. Without a quorum
 // it waits until ctx ends.
 func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().RequireLevel(ctx, grouplog.Level(level))
 }
 

@@ -132,10 +132,13 @@ func (ss *subscribers) HasSession(s id.Structure, session uint64) bool {
 }
 
 // expireWaiting gives up proposals that are past their deadline and whose subscriptions wait
-// for a replica: there is no group whose step would.
+// for a replica, and the calls of those that require a quorum: there is no group whose step would.
 func (ss *subscribers) expireWaiting() {
-	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return s.Config().ProposalTimeout > 0 }) {
-		s.ExpireWithoutGroup(ss.host.env.Clock.Now())
+	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return true }) {
+		now := ss.host.env.Clock.Now()
+		if s.NoteNoReplica(now); s.Config().ProposalTimeout > 0 {
+			s.ExpireWithoutGroup(now)
+		}
 	}
 }
 

@@ -25,6 +25,8 @@ func (s *Session) Err() error { return (*lease.Lease)(s).Err() }
 
 // Session waits until a subscription with a state machine has a live session, and returns it.
 func (s *Subscription) Session(ctx context.Context) (*Session, error) {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	l, err := s.inner().Session(ctx)
 	return (*Session)(l), err
 }

@@ -37,6 +37,8 @@ func (s *Subscription) Consume() ([]byte, error) { return s.inner().Consume() }
 // returns when the window has room for it. If it is not committed, Errors says so. An error
 // means that it was not proposed. Changes that one goroutine sends keep their order.
 func (s *Subscription) Send(ctx context.Context, change []byte) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().Send(ctx, change)
 }
 
@@ -44,29 +46,49 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 // It returns what Apply has returned for it. If ctx ends first, the change is not sent again, and
 // ReadBarrier waits until it has committed or never will.
 func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, error) {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().ProposeAndWait(ctx, change)
 }
 
 // ProposeInSession is ProposeAndWait for a change that commits in the given session or never.
 // See copycat.Subscription.ProposeInSession.
 func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (any, error) {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().ProposeInSession(ctx, session, change)
 }
 
 // CloseSession ends a session of any node, unless it has a TTL. See copycat.Subscription.CloseSession.
 func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().CloseSession(ctx, session)
 }
 
 // ReadBarrier returns when the state machine has applied all that was committed
 // anywhere before the call: what is read then is no older. It needs a quorum, writes
 // nothing, and waits until ctx ends.
-func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.inner().ReadBarrier(ctx) }
+func (s *Subscription) ReadBarrier(ctx context.Context) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
+	return s.inner().ReadBarrier(ctx)
+}
 
 // Unsubscribe refuses what is proposed from now on, and waits until what was proposed is
 // settled and applied, or ctx ends. For a subscription with a state machine; who has
 // channels closes that for proposals.
-func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.inner().Unsubscribe(ctx) }
+func (s *Subscription) Unsubscribe(ctx context.Context) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
+	return s.inner().Unsubscribe(ctx)
+}
+
+// QuorumContext returns a context that also ends when this node has no quorum for the structure, if ctx is
+// marked by copycat.RequireQuorum. All methods that wait use it. See copycat.Subscription.QuorumContext.
+func (s *Subscription) QuorumContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return s.inner().QuorumContext(ctx)
+}
 
 // UseDiskReserve returns a context under which ProposeAndWait does not wait for disk space. See copycat.UseDiskReserve.
 func UseDiskReserve(ctx context.Context) context.Context { return subscription.UseDiskReserve(ctx) }

@@ -39,16 +39,22 @@ func (s *Subscription) Position() Position { return s.inner().Position() }
 
 // ReadFresh returns when the state machine has applied all that was committed more than bound before the call.
 func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().ReadFresh(ctx, bound)
 }
 
 // ReadAtLeast returns when the state machine has applied the entry of p. It needs no quorum.
 func (s *Subscription) ReadAtLeast(ctx context.Context, p Position) error {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().ReadAtLeast(ctx, p)
 }
 
 // ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
 // time have fired. The time is zero for a structure that does not use log time.
 func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
+	ctx, stop := s.QuorumContext(ctx)
+	defer stop()
 	return s.inner().ReadTime(ctx)
 }

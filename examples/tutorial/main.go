@@ -22,7 +22,7 @@ func main() {
 
 	s, err := open(ctx, cc)
 	check(err)
-	watch, err := s.feed.Listen(ctx)
+	watch, err := s.feed.Listen(copycat.RequireQuorum(ctx)) // Next fails if this node is cut off
 	check(err)
 
 	check(s.write(ctx, change{Op: "put", Key: "cat", Value: []byte("asleep")}))

@@ -5,6 +5,8 @@ package fault
 import (
 	"errors"
 	"fmt"
+
+	"github.com/copycat-replication/copycat/internal/quorum"
 )
 
 // The root package documents each of these.
@@ -16,7 +18,7 @@ var (
 	ErrNoOtherNode     = errors.New("no other node can take the replicas of this one")
 	ErrNotDelivered    = errors.New("call not delivered")
 	ErrUnreachable     = errors.New("peer unreachable")
-	ErrNoQuorum        = errors.New("no quorum")
+	ErrNoQuorum        = quorum.ErrLost
 	ErrUnderReplicated = errors.New("under-replicated")
 	ErrNoReplica       = errors.New("no usable replica on this node")
 )

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/quorum"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -34,11 +36,21 @@ func (l *Service) Ensure(caller context.Context, s id.Structure, change raftgrou
 		}
 		return nil, l.joinCreated(s, opt, holder)
 	})
-	select {
-	case result := <-created:
-		return l.Node.Explain(l.Node.Peers.ExplainPlacement(result.Err, opt))
-	case <-caller.Done(): // the creation continues, since other callers may share it
-		return fmt.Errorf("structure %s: %w", s, caller.Err())
+	var checks <-chan time.Time
+	if quorum.IsRequired(caller) {
+		checks = time.Tick(maxHolderPause)
+	}
+	for {
+		select {
+		case result := <-created:
+			return l.Node.Explain(l.Node.Peers.ExplainPlacement(result.Err, opt))
+		case <-checks:
+			if st, _ := l.Node.Host.GroupStatus(catalog.ID); st.QuorumLost {
+				return fmt.Errorf("structure %s: the catalog has %w", s, quorum.ErrLost)
+			}
+		case <-caller.Done(): // the creation continues, since other callers may share it
+			return fmt.Errorf("structure %s: %w", s, caller.Err())
+		}
 	}
 }
 

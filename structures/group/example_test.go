@@ -30,7 +30,7 @@ func Example() {
 	membership, err := g.Join(ctx, "worker-1", "berlin:8080")
 	check(err)
 
-	for event, err := range g.Watch(ctx) {
+	for event, err := range g.Watch(copycat.RequireQuorum(ctx)) {
 		check(err)
 		fmt.Println(event.Member.Name, "at", event.Member.Metadata, event.Type)
 		if event.Type == group.Left {

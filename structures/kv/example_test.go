@@ -44,7 +44,7 @@ func Example() {
 	})
 	check(err)
 
-	for event, err := range m.Watch(ctx, kv.Key("a"), e.Revision+1) {
+	for event, err := range m.Watch(copycat.RequireQuorum(ctx), kv.Key("a"), e.Revision+1) {
 		check(err)
 		fmt.Println(event.Type, event.Old.Value, event.New.Value)
 		if event.New.Value > 10 {
@@ -55,4 +55,31 @@ func Example() {
 	// Output:
 	// 10 1
 	// put 10 11
+}
+
+func ExampleWatcher() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "kv-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir})
+	check(err)
+	defer cc.Shutdown()
+	m, err := kv.Open[int](ctx, cc, "settings")
+	check(err)
+
+	w := m.Watcher(kv.Key("rare"), 0)
+	for _, key := range []string{"busy", "busy", "rare"} {
+		_, err = m.Put(ctx, key, 1)
+		check(err)
+	}
+	for event, err := range w.Events(copycat.RequireQuorum(ctx)) {
+		check(err)
+		fmt.Println(event.Key, "changed; before it, the watcher was current up to", w.Revision())
+		break
+	}
+	fmt.Println("resume from", w.Revision()+1)
+	// Output:
+	// rare changed; before it, the watcher was current up to 2
+	// resume from 4
 }

@@ -94,12 +94,14 @@ func (l *Lease) lookUp(ctx context.Context) (lease kvstate.Lease, err error) {
 
 // KeepAlive renews the lease at once and then three times per TTL, and returns when it has to stop:
 //
-//   - with ctx's error when ctx ends. The lease then runs out, unless you revoke or resume it.
+//   - with ctx's error when ctx ends, or copycat.ErrNoQuorum under copycat.RequireQuorum. The lease then runs out, unless you revoke or resume it.
 //   - with [ErrLeaseNotFound] if a renewal finds that the lease has ended.
 //   - with [ErrLeaseUnconfirmed] if no renewal has committed for nine tenths of the TTL.
 //   - with the reason why the handle has stopped.
 func (l *Lease) KeepAlive(ctx context.Context) error {
 	const op = "keep lease alive"
+	ctx, stop := l.store.handle.Guard(ctx)
+	defer stop()
 	confirmed := time.Now()
 	lease, err := l.lookUp(ctx)
 	if err != nil {

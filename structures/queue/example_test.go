@@ -39,7 +39,7 @@ func Example() {
 	_, err = q.Put(ctx, "cat.jpg")
 	check(err)
 
-	job, err := q.Take(ctx) // on any node; waits for an item
+	job, err := q.Take(copycat.RequireQuorum(ctx)) // on any node; waits for an item
 	check(err)
 	fmt.Println(job.Value, "attempt", job.Attempt)
 	check(job.Ack(ctx))

@@ -22,6 +22,8 @@ func newGate(r *base.Replica[result]) *gate {
 
 // enter waits until enough, which may read the state, accepts one more call. After nil, call leave.
 func (g *gate) enter(ctx context.Context, enough func(calls int) bool) error {
+	ctx, stop := g.replica.Guard(ctx)
+	defer stop()
 	select {
 	case g.front <- struct{}{}:
 		defer func() { <-g.front }()

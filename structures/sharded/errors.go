@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -59,5 +60,5 @@ func failure(err error) *pb.Response {
 	case errors.Is(err, structures.ErrTooLarge):
 		code = pb.Code_TOO_LARGE
 	}
-	return &pb.Response{Code: code, Detail: err.Error()}
+	return &pb.Response{Code: code, Detail: err.Error(), NoQuorum: errors.Is(err, copycat.ErrNoQuorum)}
 }

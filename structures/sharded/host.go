@@ -108,6 +108,22 @@ func (h *host) publish(index uint32, r *replica) {
 	h.member.wake.notify()
 }
 
+// guard is base.Replica.Guard for all shards that this server holds.
+func (h *host) guard(ctx context.Context) (_ context.Context, stop func()) {
+	var stops []context.CancelFunc
+	for i := range h.replicas {
+		if r := h.replicas[i].Load(); r != nil {
+			ctx, stop = r.handle.Guard(ctx)
+			stops = append(stops, stop)
+		}
+	}
+	return ctx, func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
 // layouts returns shardmap.Report.Layouts.
 func (h *host) layouts() (layouts [MaxShards]uint32) {
 	for i := range layouts {
@@ -137,6 +153,9 @@ func (h *host) handleCall(ctx context.Context, request []byte) ([]byte, error) {
 	var req pb.Request
 	if err := req.Unmarshal(request); err != nil {
 		return nil, err
+	}
+	if req.RequireQuorum {
+		ctx = copycat.RequireQuorum(ctx)
 	}
 	return h.serve(ctx, &req).Marshal()
 }

@@ -123,7 +123,7 @@ func (m *member) await(ctx context.Context, ready func(*pb.Map) bool) error {
 }
 
 func mapError(err error) error {
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, copycat.ErrNoQuorum) {
 		return fmt.Errorf("%w: waiting for the shard map: %w", ErrUnavailable, err)
 	}
 	return err

@@ -1,7 +1,9 @@
 package sharded
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +58,7 @@ func (r *replica) serve(ctx context.Context, req *pb.Request) *pb.Response {
 
 func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {
 	head := func() { resp = &pb.Response{Head: r.state.Head()} }
-	newEvents := func() bool { return r.state.Sequence() > req.Sequence }
+	newEvents := func() bool { r.state.NoteWatcher(); return r.state.Sequence() > req.Sequence }
 	switch req.Type {
 	case pb.Request_COMMAND:
 		return r.propose(ctx, req)
@@ -67,13 +69,11 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	case pb.Request_LIST:
 		return r.list(ctx, req)
 	case pb.Request_EVENTS:
-		r.wait(ctx, newEvents)
-		err = r.handle.View(func() { resp = r.state.Events(string(req.Key), req.Sequence) })
+		err = cmp.Or(r.wait(ctx, newEvents), r.handle.View(func() { resp = r.state.Events(string(req.Key), req.Sequence) }))
 	case pb.Request_AWAIT:
-		r.wait(ctx, newEvents)
-		err = r.handle.View(head)
+		err = cmp.Or(r.wait(ctx, newEvents), r.handle.View(head))
 	case pb.Request_HEAD:
-		err = r.handle.Read(ctx, nil, head)
+		err = r.handle.Read(ctx, nil, func() { r.state.NoteWatcher(); head() })
 	case pb.Request_STATUS:
 		if err = r.handle.View(head); err == nil {
 			resp.Group = r.refresh()
@@ -84,10 +84,14 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	return resp, err
 }
 
-func (r *replica) wait(ctx context.Context, ready func() bool) {
+// wait fails only for want of a quorum. The caller answers whether or not the state has become ready.
+func (r *replica) wait(ctx context.Context, ready func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	_ = r.handle.Wait(ctx, ready) // the caller answers in any case
+	if err := r.handle.Wait(ctx, ready); errors.Is(err, copycat.ErrNoQuorum) {
+		return err
+	}
+	return nil
 }
 
 func (r *replica) propose(ctx context.Context, req *pb.Request) (*pb.Response, error) {
@@ -106,7 +110,7 @@ func (r *replica) propose(ctx context.Context, req *pb.Request) (*pb.Response, e
 	out, err := r.handle.ProposeInSession(ctx, copycat.SessionID(req.Session), req.Command)
 	if out.Code == pb.Code_MOVING {
 		point, _ := shard.WritePoint(req.Command.Write)
-		r.wait(ctx, func() bool { return r.state.Decides(point) })
+		_ = r.wait(ctx, func() bool { return r.state.Decides(point) }) // the next attempt reports it
 	}
 	resp := &pb.Response{Code: out.Code, Revision: out.Revision, Existed: out.Existed, Replayed: out.Replayed}
 	if err != nil {
@@ -142,13 +146,13 @@ func (r *replica) get(ctx context.Context, req *pb.Request) (resp *pb.Response, 
 		return nil, err
 	}
 	if resp.Code == pb.Code_MOVING {
-		r.wait(ctx, func() bool {
+		err = r.wait(ctx, func() bool {
 			resp = r.state.Get(req.Key)
 			return resp.Code != pb.Code_MOVING
 		})
 	}
 	resp.Replica = r.identity.Load()
-	return resp, nil
+	return resp, err
 }
 
 func (r *replica) list(ctx context.Context, req *pb.Request) (resp *pb.Response, err error) {

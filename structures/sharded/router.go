@@ -85,6 +85,7 @@ type attempts struct {
 	patience time.Duration
 	fence    bool     // the request settles a doubt, and changes no key
 	unknown  bool     // a command may have been committed
+	noQuorum bool     // a replica has said so in this round
 	doubts   []*doubt // of a write
 	detail   string   // of the latest failure that had one
 }
@@ -102,7 +103,7 @@ func (a *attempts) followsWrites() bool {
 
 // note records a response and reports whether the shard itself gave it.
 func (a *attempts) note(resp *pb.Response) (answered bool) {
-	a.detail = cmp.Or(resp.Detail, a.detail)
+	a.detail, a.noQuorum = cmp.Or(resp.Detail, a.detail), a.noQuorum || resp.NoQuorum
 	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil && !a.fence
 	switch resp.Code {
 	case pb.Code_UNAVAILABLE, pb.Code_OUTCOME_UNKNOWN, pb.Code_WRONG_SESSION:
@@ -156,7 +157,7 @@ func (rt *router) askOwner(ctx context.Context, req *pb.Request, point uint64) (
 // follow returns a response exactly if a shard has decided the request.
 func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Response, error) {
 	req := a.req
-	a.patience = firstPatience
+	a.patience, req.RequireQuorum = firstPatience, copycat.IsQuorumRequired(ctx)
 	for backoff := firstBackoff; ; {
 		if rt.running.Err() != nil {
 			return nil, a.failed(context.Cause(rt.running))
@@ -170,6 +171,8 @@ func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Re
 			}
 		}
 		switch resp := rt.round(ctx, a); {
+		case resp == nil && req.RequireQuorum && (a.noQuorum || rt.isCutOff(ctx)):
+			return nil, a.failed(copycat.ErrNoQuorum)
 		case resp == nil:
 			pause(ctx, backoff)
 			backoff = min(2*backoff, tick)
@@ -185,8 +188,16 @@ func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Re
 	}
 }
 
+// isCutOff reports whether the shard map has no quorum here, if ctx requires one.
+func (rt *router) isCutOff(ctx context.Context) bool {
+	ctx, stop := rt.host.member.handle.Guard(ctx)
+	defer stop()
+	return errors.Is(ctx.Err(), copycat.ErrNoQuorum)
+}
+
 // round tries this server and then each other one. It returns nil if none can answer.
 func (rt *router) round(ctx context.Context, a *attempts) *pb.Response {
+	a.noQuorum = false
 	if resp := rt.try(ctx, a, rt.self.Node); a.note(resp) {
 		return resp
 	}

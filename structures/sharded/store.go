@@ -114,7 +114,9 @@ func (s *Store[T]) Close(ctx context.Context) error {
 // fails, the node remains a server. The last live server gets copycat.ErrNoOtherNode. To move the node's Raft
 // replicas too, call its Leave afterwards.
 func (s *Store[T]) Leave(ctx context.Context) error {
-	if err := s.member.leave(ctx); err != nil {
+	moving, stop := s.host.guard(ctx)
+	defer stop()
+	if err := s.member.leave(moving); err != nil {
 		return s.wrap("leave", err)
 	}
 	return s.Close(ctx)
@@ -123,6 +125,8 @@ func (s *Store[T]) Leave(ctx context.Context) error {
 // Grow raises the number of shards to at least n and waits until the keys have moved. It is safe to repeat.
 // Once recorded, the change completes even if ctx ends or this server dies.
 func (s *Store[T]) Grow(ctx context.Context, n int) error {
+	ctx, stop := s.host.guard(ctx)
+	defer stop()
 	err := checkShards(n)
 	if err == nil {
 		_, err = s.member.grow(ctx, func(target int) int { return max(target, n) })
@@ -132,6 +136,8 @@ func (s *Store[T]) Grow(ctx context.Context, n int) error {
 
 // AddShard is Grow to one more than the present target, and returns that number.
 func (s *Store[T]) AddShard(ctx context.Context) (shards int, err error) {
+	ctx, stop := s.host.guard(ctx)
+	defer stop()
 	shards, err = s.member.grow(ctx, func(target int) int { return target + 1 })
 	return shards, s.wrap("add shard", err)
 }

@@ -3,8 +3,11 @@ package sharded
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -36,6 +39,8 @@ type Watcher[T any] struct {
 	stop   context.CancelCauseFunc
 	wake   signal
 
+	requireQuorum bool // for every Next
+
 	feeds     []*feed  // by shard
 	sequences []uint64 // by shard: the last event delivered or skipped
 	turn      int      // the shard to look at first
@@ -43,12 +48,14 @@ type Watcher[T any] struct {
 
 // feed holds the events that have been fetched from one shard.
 type feed struct {
-	fetched chan *pb.Response
-	current *pb.Response // what is left of it
+	fetched  chan *pb.Response
+	current  *pb.Response          // what is left of it
+	noQuorum atomic.Pointer[error] // why the last request failed, or nil
 }
 
 // Watch starts a watcher after a cursor, or at the present if from is empty. It needs every shard to start.
 // Later, an unavailable shard only delays events. ctx bounds only this call: close the watcher when done.
+// copycat.RequireQuorum on ctx also applies to each Next.
 func (s *Store[T]) Watch(ctx context.Context, prefix string, from Cursor) (*Watcher[T], error) {
 	if err := cmp.Or(checkPrefix(prefix), checkConsistent(s.member.state.Current())); err != nil {
 		return nil, s.wrap("watch", err)
@@ -57,7 +64,7 @@ func (s *Store[T]) Watch(ctx context.Context, prefix string, from Cursor) (*Watc
 	if err != nil {
 		return nil, s.wrap("watch", err)
 	}
-	w := &Watcher[T]{s: s, prefix: []byte(prefix), wake: newSignal()}
+	w := &Watcher[T]{s: s, prefix: []byte(prefix), wake: newSignal(), requireQuorum: copycat.IsQuorumRequired(ctx)}
 	w.ctx, w.stop = context.WithCancelCause(s.ctx)
 	for _, sequence := range sequences {
 		w.addShard(sequence)
@@ -68,35 +75,60 @@ func (s *Store[T]) Watch(ctx context.Context, prefix string, from Cursor) (*Watc
 func (w *Watcher[T]) addShard(after uint64) {
 	index, f := uint32(len(w.feeds)), &feed{fetched: make(chan *pb.Response, 1)}
 	w.feeds, w.sequences = append(w.feeds, f), append(w.sequences, after)
-	go func() { w.stop(w.fetch(index, after, f.fetched)) }()
+	go func() { w.stop(w.fetch(index, after, f)) }()
 }
 
 // fetch reads ahead in one shard until the watcher or the store stops.
-func (w *Watcher[T]) fetch(index uint32, after uint64, to chan<- *pb.Response) error {
-	for {
-		if err := w.s.heads[index].await(w.ctx, w.s.router, index, after); err != nil {
-			return err
+func (w *Watcher[T]) fetch(index uint32, after uint64, f *feed) error {
+	for ctx := copycat.RequireQuorum(w.ctx); ; {
+		var resp *pb.Response
+		known, err := w.s.heads[index].await(ctx, w.s.router, index, after)
+		if known {
+			resp, err = w.s.router.ask(ctx, &pb.Request{Type: pb.Request_EVENTS, Shard: index, Key: w.prefix, Sequence: after})
 		}
-		resp, err := w.s.router.ask(w.ctx, &pb.Request{Type: pb.Request_EVENTS, Shard: index, Key: w.prefix, Sequence: after})
+		if errors.Is(err, copycat.ErrNoQuorum) {
+			f.noQuorum.Store(&err)
+			w.wake.notify()
+			pause(ctx, tick)
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("shard %d: %w", index, err)
 		}
+		if f.noQuorum.Store(nil); !known {
+			continue
+		}
 		after = resp.Head.GetSequence()
 		select {
-		case to <- resp:
+		case f.fetched <- resp:
 			w.wake.notify()
-		case <-w.ctx.Done():
-			return w.ctx.Err()
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }
 
-// Next waits for an event. It may be called again after ctx's error or structures.ErrDecode. Other errors
-// are final, such as [ErrCompacted] when the watcher has fallen behind a shard's history.
+// quorumError returns an error if a shard has no quorum.
+func (w *Watcher[T]) quorumError() error {
+	for _, f := range w.feeds {
+		if err := f.noQuorum.Load(); err != nil {
+			return *err
+		}
+	}
+	return nil
+}
+
+// Next waits for an event. It may be called again after ctx's error, structures.ErrDecode or copycat.ErrNoQuorum.
+// Other errors are final, such as [ErrCompacted] when the watcher has fallen behind a shard's history.
 func (w *Watcher[T]) Next(ctx context.Context) (Event[T], error) {
 	for {
 		if err := cmp.Or(context.Cause(w.ctx), ctx.Err()); err != nil {
 			return Event[T]{}, w.s.wrap("watch", err)
+		}
+		if w.requireQuorum || copycat.IsQuorumRequired(ctx) { // first, since busy shards must not hide a silent one
+			if err := w.quorumError(); err != nil {
+				return Event[T]{}, w.s.wrap("watch", err)
+			}
 		}
 		for range w.feeds {
 			w.turn = (w.turn + 1) % len(w.feeds)

@@ -21,6 +21,7 @@ func TestMain(m *testing.M) {
 		jobsWorkload.service(),
 		readBeforeRetryWorkload.service(),
 		valueWorkload.service(),
+		watchWorkload.service(),
 	)
 	if !child {
 		code = m.Run()

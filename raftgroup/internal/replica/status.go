@@ -25,6 +25,7 @@ type statusBoard struct {
 // publishStatus lets others see how the replica does: when something about its
 // role or membership changed, and with a tick when the log has moved.
 func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
+	g.sessions.tellQuorum(g)
 	position := g.hardState.GetCommit() // which goes on alone while the disk hangs
 	if g.state != nil {
 		position += g.state.Index
@@ -204,6 +205,19 @@ func (l *leaderContact) watchQuorum(g *Replica) {
 	}
 	g.quorumLost, g.statusDirty = true, true
 	g.emit(api.Event{Kind: api.EventQuorumLost})
+}
+
+// tellQuorum tells the subscriptions whether the replica has ceased to follow a quorum. One that has stopped,
+// or is stalled by a full disk, does not look for a leader, and misses changes all the same.
+func (ss *sessions) tellQuorum(g *Replica) {
+	since := g.leaderContact.lostAt
+	stalled := g.diskFull && !since.IsZero() && g.now.Sub(since) >= quorumLostAfter*g.election()
+	if lost := g.quorumLost || g.failure != nil || stalled; lost != ss.noQuorum {
+		ss.noQuorum = lost
+		for _, sub := range ss.subs {
+			sub.port.NoteQuorum(lost)
+		}
+	}
 }
 
 // progress says up to where each member has the log, as its leader knows it.

@@ -65,6 +65,7 @@ func (p Port) SetGroup(g Source) bool {
 	defer s.mu.Unlock()
 	if !s.gone {
 		s.group.Store(&g)
+		s.noReplicaSince = time.Time{}
 	}
 	return !s.gone
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/quorum"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -42,6 +43,7 @@ type Subscription struct {
 	commitCh  chan []byte
 	errs      *errorQueue
 	obstacles obstacles
+	quorum    quorum.Signal
 	runner    runner
 	machine   *machine // nil: the user serves channels
 
@@ -78,7 +80,8 @@ type Subscription struct {
 	unsettled bool  // while it has no group: the fate of some proposals in its window is open
 	ending    bool  // the commit channel is closed, or about to be
 
-	hasAbandoned bool // guarded by mu: a caller has given up since the last TakeInbox
+	hasAbandoned   bool      // guarded by mu: a caller has given up since the last TakeInbox
+	noReplicaSince time.Time // likewise; zero while it has one
 
 	manual      bool           // driven by a Manual: nothing may wait
 	slowTimer   *time.Timer    // of the delivery's goroutine

@@ -37,7 +37,6 @@ func (c Config) label() catalog.Label {
 type Handle[R any] struct {
 	*Replica[R]
 	name  string
-	sub   *copycat.Subscription
 	ended chan struct{} // closed when supervise returns
 }
 

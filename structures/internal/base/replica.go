@@ -33,7 +33,8 @@ type Replica[R any] struct {
 	timers   copycat.TimerHandler    // the machine, or nil
 	sessions copycat.SessionObserver // the machine, or nil
 	done     chan struct{}
-	awaited  atomic.Bool // a waiter has taken changed
+	sub      *copycat.Subscription // nil outside a Handle
+	awaited  atomic.Bool           // a waiter has taken changed
 
 	mu      sync.RWMutex
 	machine Machine[R]
@@ -86,6 +87,8 @@ func (r *Replica[R]) Watch(read func()) (changed <-chan struct{}, err error) {
 
 // Wait calls ready as View does, now and after changes, until it returns true. It may miss brief states.
 func (r *Replica[R]) Wait(ctx context.Context, ready func() bool) error {
+	ctx, stop := r.Guard(ctx)
+	defer stop()
 	for {
 		var ok bool
 		changed, err := r.Watch(func() { ok = ready() })
@@ -98,6 +101,15 @@ func (r *Replica[R]) Wait(ctx context.Context, ready func() bool) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// Guard must precede every select that waits for other nodes. Under copycat.RequireQuorum, the result ends when
+// the quorum is lost, and its Err is copycat.ErrNoQuorum. Wait and the methods of Handle do this themselves.
+func (r *Replica[R]) Guard(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	if r.sub == nil {
+		return ctx, func() {}
+	}
+	return r.sub.QuorumContext(ctx)
 }
 
 // Done closes when the replica has stopped.

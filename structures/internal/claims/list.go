@@ -130,6 +130,9 @@ func (l *List) awaitGrant(ctx context.Context, own Owned) error {
 	})
 	if turn != nil {
 		defer l.machine.waiters.wake(own.ID())
+		var stop context.CancelFunc
+		ctx, stop = l.handle.Guard(ctx)
+		defer stop()
 		select {
 		case <-turn:
 		case <-own.Done():

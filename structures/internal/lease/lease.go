@@ -82,6 +82,8 @@ func (l *Lease) refresh() {
 }
 
 func (l *Lease) wait(ctx context.Context) error {
+	ctx, stop := l.keeper.handle.Subscription().QuorumContext(ctx)
+	defer stop()
 	select {
 	case <-l.settled:
 		return l.result

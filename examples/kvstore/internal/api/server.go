@@ -37,7 +37,6 @@ type Server struct {
 	store  *sharded.Store[[]byte] // set before opened closes
 	opened chan struct{}
 
-	watches watchSet
 	running context.Context
 	stop    context.CancelCauseFunc
 }
@@ -53,7 +52,7 @@ func NewServer(ctx context.Context, cc copycat.CopyCat, limits Limits) *Server {
 func (s *Server) Run(store *sharded.Store[[]byte]) error {
 	s.store = store
 	close(s.opened)
-	s.probeShards()
+	<-s.running.Done()
 	return context.Cause(s.running)
 }
 

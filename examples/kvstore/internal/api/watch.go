@@ -9,16 +9,18 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
 // Heartbeat is the longest silence on a watch. Either end gives up after three.
 const Heartbeat = 5 * time.Second
 
-// watch streams server-sent events. Each id is a cursor that any server accepts.
+// watch streams server-sent events. Each id is a cursor that any server accepts. A server that
+// has no quorum ends the stream, so that the client fails over.
 func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.Request) error {
 	from := cmp.Or(r.Header.Get("Last-Event-ID"), r.Form.Get("cursor"))
-	watcher, err := s.store.Watch(opening, r.Form.Get("prefix"), sharded.Cursor(from))
+	watcher, err := s.store.Watch(copycat.RequireQuorum(opening), r.Form.Get("prefix"), sharded.Cursor(from))
 	if err != nil {
 		return err
 	}
@@ -26,7 +28,6 @@ func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.R
 	ctx, end := context.WithCancelCause(r.Context())
 	defer end(nil)
 	defer context.AfterFunc(s.running, func() { end(errors.New("the server is stopping")) })()
-	s.watches.add(ctx, end)
 
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
