@@ -3,6 +3,8 @@ package gossip
 import (
 	"fmt"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/gossippb"
 )
@@ -36,8 +38,8 @@ const (
 
 // size is an upper bound of the encoded size of a change.
 func (c *change) size() int {
-	return 2 + 18 + 3 + varintSize(c.group.Incarnation.Birth) + varintSize(uint64(c.group.Incarnation.Recovery)) +
-		1 + varintSize(uint64(c.id)) + 3 + 2 + 1 + varintSize(c.sequence)
+	return 2 + 18 + 3 + protowire.SizeVarint(c.group.Incarnation.Birth) + protowire.SizeVarint(uint64(c.group.Incarnation.Recovery)) +
+		1 + protowire.SizeVarint(uint64(c.id)) + 3 + 2 + 1 + protowire.SizeVarint(c.sequence)
 }
 
 func (u *update) size() int {
@@ -48,28 +50,16 @@ func (u *update) size() int {
 	return size
 }
 
-func varintSize(v uint64) int {
-	n := 1
-	for ; v >= 0x80; v >>= 7 {
-		n++
-	}
-	return n
-}
-
 type marshaler interface {
 	Size() int
 	MarshalToSizedBuffer([]byte) (int, error)
 }
 
-// encode puts the two leading bytes before m.
-func encode(kind byte, m marshaler) ([]byte, error) {
-	size := m.Size()
-	b := make([]byte, 2+size)
-	b[0], b[1] = formatVersion, kind
-	if _, err := m.MarshalToSizedBuffer(b[2:]); err != nil {
-		return nil, fmt.Errorf("gossip message of kind %d: %w", kind, err)
-	}
-	return b, nil
+// encode puts the leading bytes before m.
+func encode(m marshaler, leading ...byte) []byte {
+	b := make([]byte, len(leading)+m.Size())
+	_, _ = m.MarshalToSizedBuffer(b[copy(b, leading):]) // generated proto3 code never fails
+	return b
 }
 
 // open checks the leading bytes and the size, and returns the kind and the rest.
@@ -130,11 +120,11 @@ func senderFrom(cluster, node []byte) (sender, error) {
 	return sender{c, n}, nil
 }
 
-func encodeHello(h hello) ([]byte, error) {
-	return encode(kindHello, &gossippb.Hello{
+func encodeHello(h hello) []byte {
+	return encode(&gossippb.Hello{
 		Cluster: clusterBytes(h.cluster), Node: h.node[:], Incarnation: h.incarnation, Vector: versionsToWire(h.vector),
 		Instance: h.instance,
-	})
+	}, formatVersion, kindHello)
 }
 
 func decodeHello(b []byte) (hello, error) {
@@ -150,8 +140,8 @@ func decodeHello(b []byte) (hello, error) {
 	return hello{from, m.Incarnation, vector, m.Instance}, err
 }
 
-func encodeDelta(cluster id.Cluster, u *update) ([]byte, error) {
-	return encode(kindDelta, &gossippb.Delta{Cluster: clusterBytes(cluster), Update: updateToWire(u)})
+func encodeDelta(cluster id.Cluster, u *update) []byte {
+	return encode(&gossippb.Delta{Cluster: clusterBytes(cluster), Update: updateToWire(u)}, formatVersion, kindDelta)
 }
 
 func decodeDelta(b []byte) (id.Cluster, update, error) {
@@ -167,8 +157,8 @@ func decodeDelta(b []byte) (id.Cluster, update, error) {
 	return cluster, u, err
 }
 
-func encodeWant(from sender, since []version) ([]byte, error) {
-	return encode(kindWant, &gossippb.Want{Cluster: clusterBytes(from.cluster), Node: from.node[:], Since: versionsToWire(since)})
+func encodeWant(from sender, since []version) []byte {
+	return encode(&gossippb.Want{Cluster: clusterBytes(from.cluster), Node: from.node[:], Since: versionsToWire(since)}, formatVersion, kindWant)
 }
 
 func decodeWant(b []byte) (sender, []version, error) {
@@ -187,12 +177,12 @@ func decodeWant(b []byte) (sender, []version, error) {
 	return from, since, err
 }
 
-func encodePage(p page) ([]byte, error) {
+func encodePage(p page) []byte {
 	m := &gossippb.Page{Cluster: clusterBytes(p.cluster), Node: p.node[:], Last: p.last}
 	for i := range p.updates {
 		m.Updates = append(m.Updates, updateToWire(&p.updates[i]))
 	}
-	return encode(kindPage, m)
+	return encode(m, formatVersion, kindPage)
 }
 
 func decodePage(b []byte) (page, error) {

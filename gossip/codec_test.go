@@ -41,10 +41,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		for n := range rapid.IntRange(0, 5).Draw(t, "vector") {
 			vector = append(vector, version{testNode(n), epoch{rapid.Uint64().Draw(t, "i"), rapid.Uint32().Draw(t, "g")}, rapid.Uint64().Draw(t, "s")})
 		}
-		check := func(name string, kind byte, b []byte, err error, decode func([]byte) (any, error), want any) {
-			if err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
+		check := func(name string, kind byte, b []byte, decode func([]byte) (any, error), want any) {
 			got, body, err := open(b)
 			if err != nil || got != kind {
 				t.Fatalf("%s: kind %d, %v", name, got, err)
@@ -55,10 +52,8 @@ func TestMessagesRoundTrip(t *testing.T) {
 			}
 		}
 		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance")}
-		b, err := encodeHello(h)
-		check("hello", kindHello, b, err, func(b []byte) (any, error) { return decodeHello(b) }, h)
-		b, err = encodeWant(from, vector)
-		check("want", kindWant, b, err, func(b []byte) (any, error) {
+		check("hello", kindHello, encodeHello(h), func(b []byte) (any, error) { return decodeHello(b) }, h)
+		check("want", kindWant, encodeWant(from, vector), func(b []byte) (any, error) {
 			s, v, err := decodeWant(b)
 			return []any{s, v}, err
 		}, []any{from, vector})
@@ -66,16 +61,14 @@ func TestMessagesRoundTrip(t *testing.T) {
 		for range rapid.IntRange(0, 3).Draw(t, "updates") {
 			p.updates = append(p.updates, drawUpdate(t))
 		}
-		b, err = encodePage(p)
-		check("page", kindPage, b, err, func(b []byte) (any, error) { return decodePage(b) }, p)
+		check("page", kindPage, encodePage(p), func(b []byte) (any, error) { return decodePage(b) }, p)
 		u := drawUpdate(t)
-		b, err = encodeDelta(from.cluster, &u)
-		check("delta", kindDelta, b, err, func(b []byte) (any, error) {
+		check("delta", kindDelta, encodeDelta(from.cluster, &u), func(b []byte) (any, error) {
 			c, u, err := decodeDelta(b)
 			return []any{c, u}, err
 		}, []any{from.cluster, u})
-		if bound := u.size() + messageOverhead; len(b) > bound {
-			t.Fatalf("delta of %d bytes, said to be at most %d", len(b), bound)
+		if size, bound := len(encodeDelta(from.cluster, &u)), u.size()+messageOverhead; size > bound {
+			t.Fatalf("delta of %d bytes, said to be at most %d", size, bound)
 		}
 	})
 }
@@ -101,9 +94,8 @@ func TestDeltasFitPackets(t *testing.T) {
 		t.Fatalf("%d deltas", len(updates))
 	}
 	for _, u := range updates {
-		b, err := encodeDelta(testCluster(1), &u)
-		if err != nil || len(b) > maxDeltaBytes {
-			t.Fatalf("delta of %d bytes, %v", len(b), err)
+		if b := encodeDelta(testCluster(1), &u); len(b) > maxDeltaBytes {
+			t.Fatalf("delta of %d bytes", len(b))
 		}
 	}
 }
@@ -187,19 +179,15 @@ func FuzzMessage(f *testing.F) {
 	}
 	update := d.own.current.collect(d.self, 0, 1000)
 	from := sender{testCluster(1), d.self}
-	for _, encode := range []func() ([]byte, error){
-		func() ([]byte, error) { return encodeHello(hello{from, 1, d.vector(), 1}) },
-		func() ([]byte, error) { return encodeDelta(from.cluster, &update) },
-		func() ([]byte, error) { return encodeWant(from, d.vector()) },
-		func() ([]byte, error) { return encodePage(page{from, append(d.announce(3, 3, true), update), true}) },
-		func() ([]byte, error) { return identity{cluster: from.cluster, host: "h"}.encode() },
-	} {
-		b, err := encode()
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(b)
+	f.Add(encodeHello(hello{from, 1, d.vector(), 1}))
+	f.Add(encodeDelta(from.cluster, &update))
+	f.Add(encodeWant(from, d.vector()))
+	f.Add(encodePage(page{from, append(d.announce(3, 3, true), update), true}))
+	meta, err := identity{cluster: from.cluster, host: "h"}.encode()
+	if err != nil {
+		f.Fatal(err)
 	}
+	f.Add(meta)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if m, err := decodeIdentity(b); err == nil {
 			again, err := m.encode()

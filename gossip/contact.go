@@ -314,7 +314,6 @@ func (g *Gossip) joinThrough(ctx context.Context, cluster id.Cluster, address ne
 // contactLoop looks for lost and for given peers, for as long as there are any
 // that are no live members.
 func (g *Gossip) contactLoop() {
-	defer g.owned.Done()
 	for {
 		limit, open := g.nextContacts()
 		if !open {
@@ -366,7 +365,6 @@ func (g *Gossip) hasLeft() bool {
 // rememberLoop hands the addresses out whenever they have changed, and at the
 // end once more.
 func (g *Gossip) rememberLoop() {
-	defer g.owned.Done()
 	if g.config.Remember == nil {
 		return
 	}

@@ -170,11 +170,7 @@ func (c *contacts) boundLost() {
 func (c *contacts) expire(now time.Time, forget time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for address, at := range c.lost {
-		if now.Sub(at) > forget {
-			delete(c.lost, address)
-		}
-	}
+	maps.DeleteFunc(c.lost, func(_ string, at time.Time) bool { return now.Sub(at) > forget })
 }
 
 // noteForeign notes what came of a contact with a peer. One that does not answer is what it was.

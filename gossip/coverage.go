@@ -1,6 +1,9 @@
 package gossip
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // span is the sequences (from, to].
 type span struct{ from, to uint64 }
@@ -53,12 +56,7 @@ func (c *coverage) add(from, to uint64) bool {
 	if len(kept) >= maxSpans {
 		return false
 	}
-	at, _ := slices.BinarySearchFunc(kept, merged, func(a, b span) int {
-		if a.from < b.from {
-			return -1
-		}
-		return 1
-	})
+	at, _ := slices.BinarySearchFunc(kept, merged, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	c.spans = slices.Insert(kept, at, merged)
 	return true
 }

@@ -57,27 +57,22 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	node, m, err := identify(n)
 	switch {
 	case err != nil:
-		d.g.inbox.putRefusal(n.Name, err.Error())
-		return err
 	case m.cluster.IsZero():
 		return errLooking
 	case m.cluster != mine:
 		d.g.counters.foreign.Add(1)
-		err := fmt.Errorf("%w: node %s at %s is of cluster %s, this node of %s", ErrWrongCluster, node, n.Address(), m.cluster, mine)
-		d.g.inbox.putRefusal(n.Name, err.Error())
-		return err
+		err = fmt.Errorf("%w: node %s at %s is of cluster %s, this node of %s", ErrWrongCluster, node, n.Address(), m.cluster, mine)
 	case n.Address() == d.g.address().String():
 		// It was there before this node, and has not yet said where it is now. Or both
 		// have the same Hostname by mistake.
-		err := fmt.Errorf("node %s is said to be at %s, where this node is", node, n.Address())
-		d.g.inbox.putRefusal(n.Name, err.Error())
-		return err
+		err = fmt.Errorf("node %s is said to be at %s, where this node is", node, n.Address())
 	case d.g.full(node):
-		err := fmt.Errorf("%w: %d nodes", ErrTooMany, defaultLimits.nodes)
-		d.g.inbox.putRefusal(n.Name, err.Error())
-		return err
+		err = fmt.Errorf("%w: %d nodes", ErrTooMany, defaultLimits.nodes)
+	default:
+		return nil
 	}
-	return nil
+	d.g.inbox.putRefusal(n.Name, err.Error())
+	return err
 }
 
 // NotifyMerge refuses the state of a peer that knows foreigners and none of us.

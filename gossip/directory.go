@@ -118,13 +118,7 @@ func compareGroups(a, b id.Group) int {
 }
 
 func compareIncarnations(a, b id.Incarnation) int {
-	switch {
-	case a.Less(b):
-		return -1
-	case b.Less(a):
-		return 1
-	}
-	return 0
+	return cmp.Or(cmp.Compare(a.Birth, b.Birth), cmp.Compare(a.Recovery, b.Recovery))
 }
 
 // outcome says what an update did.
@@ -277,12 +271,8 @@ func (d *directory) newestRebuilt() map[id.Structure]id.Incarnation {
 
 // holders returns who hosts s, in the order that Holders promises.
 func (d *directory) holders(s id.Structure) []Holding {
-	type found struct {
-		Holding
-		alive bool
-	}
 	refs := d.index[s]
-	all := make([]found, 0, len(refs))
+	all := make([]Holding, 0, len(refs))
 	for _, r := range refs {
 		group := id.Group{Structure: s, Incarnation: r.incarnation}
 		if r.list == r.host.previous {
@@ -291,20 +281,16 @@ func (d *directory) holders(s id.Structure) []Holding {
 			}
 		}
 		e := r.list.entries[group]
-		all = append(all, found{Holding{r.host.node, Replica{group, e.id, e.role}}, r.host.alive})
+		all = append(all, Holding{r.host.node, Replica{group, e.id, e.role}})
 	}
-	slices.SortFunc(all, func(a, b found) int {
-		if a.alive != b.alive {
-			if a.alive {
+	slices.SortFunc(all, func(a, b Holding) int {
+		if alive := d.nodes[a.Node].alive; alive != d.nodes[b.Node].alive {
+			if alive {
 				return -1
 			}
 			return 1
 		}
 		return cmp.Or(compareIncarnations(b.Group.Incarnation, a.Group.Incarnation), a.Node.Compare(b.Node))
 	})
-	holdings := make([]Holding, len(all))
-	for i, f := range all {
-		holdings[i] = f.Holding
-	}
-	return holdings
+	return all
 }

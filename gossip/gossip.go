@@ -201,12 +201,7 @@ func (g *Gossip) hello() []byte {
 	g.mu.RLock()
 	vector := g.directory.vector()
 	g.mu.RUnlock()
-	b, err := encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance})
-	if err != nil {
-		g.log.Error("encoding the gossip state", "error", err)
-		return nil
-	}
-	return b
+	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance})
 }
 
 // Addr returns the host and the port at which others reach this node's gossip:
@@ -307,12 +302,7 @@ func (g *Gossip) broadcastOwn(updates []update) {
 		return // whoever meets this node later asks for the list
 	}
 	for i := range updates {
-		b, err := encodeDelta(cluster, &updates[i])
-		if err != nil {
-			g.log.Error("encoding a delta", "error", err)
-			return
-		}
-		g.broadcast(&updates[i], b)
+		g.broadcast(&updates[i], encodeDelta(cluster, &updates[i]))
 	}
 }
 

@@ -16,7 +16,6 @@ const (
 
 // run is the one goroutine that takes in what memberlist's callbacks bring.
 func (g *Gossip) run() {
-	defer g.owned.Done()
 	tick := time.NewTicker(g.timing.tick)
 	defer tick.Stop()
 	for {

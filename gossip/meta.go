@@ -36,11 +36,7 @@ func (m identity) encode() ([]byte, error) {
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
 		NonVoting: m.nonVoting, Name: m.name,
 	}
-	b := make([]byte, 1+w.Size())
-	b[0] = formatVersion
-	if _, err := w.MarshalToSizedBuffer(b[1:]); err != nil {
-		return nil, fmt.Errorf("gossip metadata: %w", err)
-	}
+	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, fmt.Errorf("%w: metadata of %d bytes, at most %d", ErrConfig, len(b), memberlist.MetaMaxSize)
 	}

@@ -15,7 +15,6 @@ import (
 
 // followName has this node move along with its host name, until Close.
 func (g *Gossip) followName() {
-	defer g.owned.Done()
 	if g.config.AdvertiseHost == "" || net.ParseIP(g.config.AdvertiseHost) != nil {
 		return
 	}
@@ -96,7 +95,6 @@ func (g *Gossip) moveTo(address netip.AddrPort) {
 // leaveFormer has the members look for this node where it is whenever one of them holds it
 // to be elsewhere, until Close.
 func (g *Gossip) leaveFormer() {
-	defer g.owned.Done()
 	for {
 		select {
 		case <-g.ctx.Done():

@@ -65,11 +65,7 @@ func (g *Gossip) remind(now time.Time) {
 	if len(peers) == 0 {
 		return
 	}
-	b, err := encodeHello(hello{sender: sender{g.cluster(), g.config.Node}, incarnation: g.incarnation(), vector: versions})
-	if err != nil {
-		g.log.Error("encoding a reminder", "error", err)
-		return
-	}
+	b := encodeHello(hello{sender: sender{g.cluster(), g.config.Node}, incarnation: g.incarnation(), vector: versions})
 	for i := range min(remindPeers, len(peers)) {
 		j := i + g.contacts.pick(len(peers)-i)
 		peers[i], peers[j] = peers[j], peers[i]

@@ -47,10 +47,7 @@ func TestScale(t *testing.T) {
 		for n, d := range directories {
 			now += 1000
 			from := directories[(n+nodes-1)%nodes]
-			b, err := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector(), 1})
-			if err != nil {
-				t.Fatal(err)
-			}
+			b := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector(), 1})
 			hellos += len(b)
 			d.compare(from.self, from.vector(), now)
 			for more := true; more; {
@@ -59,10 +56,7 @@ func TestScale(t *testing.T) {
 					wants++
 					server := directories[slices.IndexFunc(directories, func(d *directory) bool { return d.self == w.from })]
 					updates, _ := server.pages(w.since, maxPageBytes, maxAnswerBytes)
-					b, err := encodePage(page{sender{testCluster(1), server.self}, updates, true})
-					if err != nil {
-						t.Fatal(err)
-					}
+					b := encodePage(page{sender{testCluster(1), server.self}, updates, true})
 					bytes += len(b)
 					for i := range updates {
 						if _, err := d.apply(&updates[i], now); err != nil {
@@ -99,10 +93,7 @@ func TestScale(t *testing.T) {
 		t.Fatal(err)
 	}
 	send := func(n int, u *update) {
-		b, err := encodeDelta(testCluster(1), u)
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := encodeDelta(testCluster(1), u)
 		queues[n].QueueBroadcast(deltaBroadcast{b})
 	}
 	for _, u := range directories[0].announce(from, to, whole) {

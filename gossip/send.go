@@ -47,7 +47,6 @@ func (g *Gossip) finish(j job) {
 
 // send works off the jobs, until Close.
 func (g *Gossip) send() {
-	defer g.owned.Done()
 	for {
 		select {
 		case <-g.ctx.Done():
@@ -56,20 +55,11 @@ func (g *Gossip) send() {
 			if j.answer {
 				g.sendAnswer(j)
 			} else {
-				g.sendWant(j)
+				g.sendTo(j.to, encodeWant(sender{g.cluster(), g.config.Node}, j.since)) // what is lost is asked for again
 			}
 			g.finish(j)
 		}
 	}
-}
-
-func (g *Gossip) sendWant(j job) {
-	b, err := encodeWant(sender{g.cluster(), g.config.Node}, j.since)
-	if err != nil {
-		g.log.Error("encoding a request", "error", err)
-		return
-	}
-	g.sendTo(j.to, b) // what is lost is asked for again
 }
 
 // sendAnswer makes the pages only now, so that nothing but the page that is
@@ -84,15 +74,8 @@ func (g *Gossip) sendAnswer(j job) {
 			budget -= updates[i].size()
 		}
 		last := !more || budget <= 0
-		b, err := encodePage(page{sender{g.cluster(), g.config.Node}, updates, last})
-		if err != nil {
-			g.log.Error("encoding a page", "error", err)
-			return
-		}
-		if !g.sendTo(j.to, b) {
-			return
-		}
-		if last {
+		b := encodePage(page{sender{g.cluster(), g.config.Node}, updates, last})
+		if !g.sendTo(j.to, b) || last {
 			return
 		}
 		since = advanceSince(since, updates)

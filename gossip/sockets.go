@@ -93,9 +93,8 @@ func listenOnce(address string, port int, advertise netip.Addr, encrypted bool) 
 		dialed: make(map[*stream]struct{}), cut: make(map[*stream]struct{}),
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.readers.Add(2)
-	go s.accept()
-	go s.receive()
+	s.readers.Go(s.accept)
+	s.readers.Go(s.receive)
 	return s, nil
 }
 
@@ -108,7 +107,6 @@ func bindError(protocol, address string, port int, err error) error {
 }
 
 func (s *sockets) accept() {
-	defer s.readers.Done()
 	for {
 		conn, err := s.tcp.AcceptTCP()
 		if err != nil {
@@ -134,7 +132,6 @@ func (s *sockets) accept() {
 }
 
 func (s *sockets) receive() {
-	defer s.readers.Done()
 	buf := make([]byte, maxPacket)
 	for {
 		n, from, err := s.udp.ReadFromUDP(buf)

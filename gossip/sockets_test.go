@@ -340,10 +340,7 @@ func TestForeignersStayOut(t *testing.T) {
 		}
 	}
 	u := update{node: testNode(1), epoch: epoch{1, 0}, to: 1, head: 1}
-	b, err := encodeDelta(testCluster(2), &u)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := encodeDelta(testCluster(2), &u)
 	before := m.Stats().Foreign
 	if err := m.takeMessage(b); err != nil || m.Stats().Foreign != before+1 {
 		t.Errorf("a foreigner's delta: %v, %+v", err, m.Stats())
@@ -357,10 +354,7 @@ func TestPeerThatKnowsALaterListOfOurs(t *testing.T) {
 	c.Logger = slog.New(slog.NewTextHandler(&out, nil))
 	m := start(t, c)
 	m.Found(testCluster(1))
-	b, err := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}, 0})
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}, 0})
 	m.inbox.putMessage(b)
 	for deadline := time.Now().Add(patience); !strings.Contains(out.String(), "set back"); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {

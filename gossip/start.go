@@ -52,14 +52,13 @@ func Start(config Config) (*Gossip, error) {
 		return nil, errors.Join(fmt.Errorf("starting gossip: %w", err), g.network.Shutdown())
 	}
 	g.list.Store(list)
-	g.owned.Add(5 + senders)
-	go g.run()
-	go g.contactLoop()
-	go g.rememberLoop()
-	go g.followName()
-	go g.leaveFormer()
+	g.owned.Go(g.run)
+	g.owned.Go(g.contactLoop)
+	g.owned.Go(g.rememberLoop)
+	g.owned.Go(g.followName)
+	g.owned.Go(g.leaveFormer)
 	for range senders {
-		go g.send()
+		g.owned.Go(g.send)
 	}
 	return g, nil
 }
