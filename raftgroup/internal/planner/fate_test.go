@@ -49,7 +49,7 @@ func TestFate(t *testing.T) {
 			dropped := false
 			if len(d.Change) > 0 {
 				s.change(v, d)
-				dropped = !slices.Contains(s.conf.Voters, 2) && d.replaces[2] == id.Replica(0)
+				dropped = !slices.Contains(s.conf.Voters, 2) && replaced(d)[2] == id.Replica(0)
 			}
 			if dropped != c.drops {
 				t.Errorf("%s: dropped %t, change %v, waits %q", c.name, dropped, d.Change, d.Waits)

@@ -150,12 +150,6 @@ func (v *View) lower(d *Decision, want int, why string) bool {
 // those that have to go the least, of them those that are there, and of them
 // those that spread the voters most.
 func (v *View) keepVoters(want int) []id.Replica {
-	missing := func(r id.Replica) int {
-		if v.counts(r) {
-			return 0
-		}
-		return 1
-	}
 	keep := []id.Replica{v.Self}
 	for len(keep) < want {
 		var best id.Replica
@@ -168,7 +162,7 @@ func (v *View) keepVoters(want int) []id.Replica {
 			}
 			worse := 0
 			if best != 0 {
-				worse = cmp.Or(cmp.Compare(v.urgency(r), v.urgency(best)), cmp.Compare(missing(r), missing(best)))
+				worse = cmp.Or(cmp.Compare(v.urgency(r), v.urgency(best)), cmp.Compare(score(!v.counts(r)), score(!v.counts(best))))
 			}
 			if best == 0 || worse < 0 || worse == 0 && v.prefer(v.Members[r], v.Members[best], spread(r), spread(best)) {
 				best = r

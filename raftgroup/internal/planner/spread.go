@@ -37,10 +37,7 @@ func (v *View) avoidedNode(keep []id.Node) (found id.Node, ok bool) {
 		if !v.Avoided[n.ID] || n.Leaving || n.NonVoting || slices.Contains(keep, n.ID) || v.takesNone(n.ID) {
 			continue
 		}
-		all := v.Options.Placement()
-		all.Voters, all.DataCenters, all.LearnersPerDataCenter = 1, 0, 0
-		alone := []placement.Node{{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity}}
-		if slices.Contains(placement.Choose(v.Structure, alone, all).Voters, n.ID) && (!ok || v.GivenUp[found] > 0) {
+		if v.Options.Placement().Allows(n.DataCenter) && (!ok || v.GivenUp[found] > 0) {
 			found, ok = n.ID, true
 		}
 	}
@@ -90,20 +87,18 @@ func (v *View) confined(n id.Node) int {
 	if dcs := int(v.Options.DataCenters); dcs <= 0 || dcs >= wishedVoters(v.Options) {
 		return 1
 	}
-	for _, p := range v.plan.Voters {
-		if v.where[p].DataCenter == v.where[n].DataCenter {
-			return 1
-		}
-	}
-	return 0
+	return score(v.beside(n, v.plan.Voters) > 0)
 }
 
-func among(nodes []id.Node, n id.Node) int {
-	if slices.Contains(nodes, n) {
+// score turns a criterion into a number for cmp.Compare.
+func score(met bool) int {
+	if met {
 		return 1
 	}
 	return 0
 }
+
+func among(nodes []id.Node, n id.Node) int { return score(slices.Contains(nodes, n)) }
 
 // improveSpread spreads the voters further where that is possible, over no more data centers
 // than the options wish for, and with one where the leader should be, when all are well.

@@ -73,18 +73,17 @@ type Decision struct {
 	Place         []id.Node
 	Transfer      id.Replica
 	Change        []*raftpb.ConfChangeSingle
-	replaces      map[id.Replica]id.Replica // by the change: the old voter and the new one
-	Why           string                    // of transfer or change, for the log
-	Waits         string                    // why the membership is not as wished, for people; empty: it is
-	Grows         bool                      // there are nodes for more voters
-	Pending       bool                      // what is here is on its way to what is wished: only time is missing
-	Better        bool                      // a move would give a better spread, or fewer voters are wished
-	LeadElsewhere bool                      // the lead could be where the options wish for it, and is not
-	Surplus       []id.Replica              // learners that nobody needs
-	NoSpare       bool                      // nobody can take a leaving voter's place, and few would be left
-	Sole          id.Replica                // it is to be the only voter, when it has shown that it writes
-	Moving        bool                      // View.Move is in progress
-	StayJoint     bool                      // Change replaces the leader, so Raft must not leave the joint configuration by itself
+	Why           string       // of transfer or change, for the log
+	Waits         string       // why the membership is not as wished, for people; empty: it is
+	Grows         bool         // there are nodes for more voters
+	Pending       bool         // what is here is on its way to what is wished: only time is missing
+	Better        bool         // a move would give a better spread, or fewer voters are wished
+	LeadElsewhere bool         // the lead could be where the options wish for it, and is not
+	Surplus       []id.Replica // learners that nobody needs
+	NoSpare       bool         // nobody can take a leaving voter's place, and few would be left
+	Sole          id.Replica   // it is to be the only voter, when it has shown that it writes
+	Moving        bool         // View.Move is in progress
+	StayJoint     bool         // Change replaces the leader, so Raft must not leave the joint configuration by itself
 }
 
 // Settled reports whether nothing is to be done, neither now nor when time has passed.
@@ -181,7 +180,7 @@ func (v *View) derive() {
 	// Of two that are as bad the leader comes last: it cannot be replaced before
 	// another one can lead. Where it is the worst, one less bad leads first.
 	slices.SortStableFunc(v.bad, func(a, b id.Replica) int {
-		return cmp.Or(cmp.Compare(v.urgency(b), v.urgency(a)), cmp.Compare(v.leads(a), v.leads(b)))
+		return cmp.Or(cmp.Compare(v.urgency(b), v.urgency(a)), cmp.Compare(score(a == v.Self), score(b == v.Self)))
 	})
 }
 
@@ -207,13 +206,6 @@ func (v *View) growthTarget(allowed []id.Node) int {
 // isPreferred reports whether a node is in the data center where the options want the leader.
 func (v *View) isPreferred(n id.Node) bool {
 	return placement.SameDataCenter(v.where[n].DataCenter, v.Options.PreferredDataCenter)
-}
-
-func (v *View) leads(r id.Replica) int {
-	if r == v.Self {
-		return 1
-	}
-	return 0
 }
 
 // urgency says how urgently a voter is to be replaced.
@@ -440,7 +432,6 @@ func (v *View) whyReplace(r id.Replica) string {
 
 func (d *Decision) replaceVoter(old, by id.Replica, why string) {
 	d.Change = []*raftpb.ConfChangeSingle{SingleChange(raftpb.ConfChangeAddNode, by), SingleChange(raftpb.ConfChangeRemoveNode, old)}
-	d.replaces = map[id.Replica]id.Replica{old: by}
 	d.Why, d.Waits = why, why
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -168,8 +170,8 @@ func TestLearnerThatDoesNotHearTheLeader(t *testing.T) {
 		if !spare && len(d.Place) > 0 {
 			t.Errorf("no other node: place %v", d.Place)
 		}
-		if d := s.survey().Decide(); len(d.replaces) != 1 || d.replaces[3] != 4 {
-			t.Errorf("spare %t: heard of again: replaces %v, waits %q", spare, d.replaces, d.Waits)
+		if d := s.survey().Decide(); len(replaced(d)) != 1 || replaced(d)[3] != 4 {
+			t.Errorf("spare %t: heard of again: replaces %v, waits %q", spare, replaced(d), d.Waits)
 		}
 	}
 }
@@ -184,4 +186,12 @@ func TestPlacesBeyondThoseThatRefuse(t *testing.T) {
 	if next := s.survey().Decide().Place; len(next) != len(first) || slices.Contains(next, first[0]) {
 		t.Errorf("asks %v, and then %v", first, next)
 	}
+}
+
+// replaced maps the voter that a decision replaces to its replacement.
+func replaced(d Decision) map[id.Replica]id.Replica {
+	if len(d.Change) != 2 || d.Change[0].GetType() != raftpb.ConfChangeAddNode || d.Change[1].GetType() == raftpb.ConfChangeAddNode {
+		return nil
+	}
+	return map[id.Replica]id.Replica{id.Replica(d.Change[1].GetNodeId()): id.Replica(d.Change[0].GetNodeId())}
 }
