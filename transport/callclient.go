@@ -157,9 +157,7 @@ func (c *callClient) write() error {
 			if c.peer.hearsHeartbeats() {
 				c.live.use(now)
 			} else if c.endIfIdle() {
-				if err := c.conn.write(appendFrame(buf, frameBye), t.cfg.StallTimeout); err != nil {
-					t.cfg.Logger.Debug("goodbye not sent", "node", c.peer.node, "error", err)
-				}
+				c.peer.bye(c.conn)
 				return errIdle
 			}
 		case sendPing:

@@ -78,7 +78,7 @@ func (r *fetchReader) Read(b []byte) (int, error) {
 	for len(r.rest) == 0 && r.err == nil {
 		r.err = r.advance()
 		if r.err != nil {
-			r.end() // nothing more will come: do not wait for Close
+			_ = r.Close() // nothing more will come, so the connection is freed at once
 		}
 	}
 	if len(r.rest) == 0 {
@@ -129,16 +129,12 @@ func (r *fetchReader) cut(err error) error {
 	return fmt.Errorf("%w after %d bytes: fetch from node %s: %w", ErrCut, r.read, r.peer.node, err)
 }
 
-func (r *fetchReader) end() {
+// Close ends the stream; the handler on the other side finds out.
+func (r *fetchReader) Close() error {
 	r.once.Do(func() {
 		r.stop()
 		r.peer.detach(r.link)
 	})
-}
-
-// Close ends the stream; the handler on the other side finds out.
-func (r *fetchReader) Close() error {
-	r.end()
 	return nil
 }
 

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -16,15 +17,10 @@ type incarnation struct {
 	raising sync.Mutex // held over Config.RaiseIncarnation; guards step
 	step    uint64     // the last raise that had to be guessed
 
-	mu    sync.Mutex
-	value uint64
+	value atomic.Uint64 // changes under raising
 }
 
-func (i *incarnation) get() uint64 {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.value
-}
+func (i *incarnation) get() uint64 { return i.value.Load() }
 
 // takeAnswer acts on a node's answer to this process's hello: nil, or a refusal.
 func (t *Transport) takeAnswer(node id.Node, err error) {
@@ -59,7 +55,5 @@ func (t *Transport) raise(claimed, seen uint64) {
 		return
 	}
 	own.step = step
-	own.mu.Lock()
-	own.value = to
-	own.mu.Unlock()
+	own.value.Store(to)
 }

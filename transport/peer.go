@@ -112,12 +112,7 @@ func (p *peer) admit(remote remoteNode) error {
 	if err != nil || newer || remote.purpose == purposeFetch {
 		return err
 	}
-	return p.mayConnect()
-}
-
-// mayConnect returns nil, or why the peer is not to be let in now: its connections
-// break as soon as they are made, and each one costs every group a look.
-func (p *peer) mayConnect() error {
+	// A peer whose connections break as soon as they are made has to wait: each one costs every group a look.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.inboundBackoff.allow(time.Now()); err != nil {

@@ -183,7 +183,8 @@ func (s *sender) run() error {
 			if o.purpose != purposeUrgent && o.peer.hearsHeartbeats() {
 				s.live.use(now)
 			} else if o.endIfIdle() {
-				return s.bye()
+				o.peer.bye(s.conn)
+				return nil
 			}
 		}
 		if !o.takeOrRelease(s, verdict == sendPing) {
@@ -291,11 +292,10 @@ func (o *outbox) endIfIdle() bool {
 
 // bye tells the other side that this is no accident. If it cannot be told, it
 // learns of a connection that broke, which costs it a needless PeerDown.
-func (s *sender) bye() error {
-	if err := s.conn.write(appendFrame(nil, frameBye), s.out.peer.t.cfg.StallTimeout); err != nil {
-		s.out.peer.t.cfg.Logger.Debug("goodbye not sent", "node", s.out.peer.node, "error", err)
+func (p *peer) bye(c *conn) {
+	if err := c.write(appendFrame(nil, frameBye), p.t.cfg.StallTimeout); err != nil {
+		p.t.cfg.Logger.Debug("goodbye not sent", "node", p.node, "error", err)
 	}
-	return nil
 }
 
 // readPongs reads the answers to pings, and finds out early when the

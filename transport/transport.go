@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,8 +48,7 @@ type Transport struct {
 	queuedMu sync.Mutex // taken after an outbox's mu
 	queued   []*outbox  // those with messages that wait for Flush
 
-	randomMu sync.Mutex
-	random   io.Reader
+	randomMu sync.Mutex // guards cfg.random
 
 	mu       sync.Mutex
 	closed   bool
@@ -80,13 +81,12 @@ func New(cfg Config) (*Transport, error) {
 		queuePool:  budget.New(cfg.TotalQueueBytes),
 		callBytes:  newQuota(requestFrames * (cfg.MaxFrame + frameSlack)),
 		fetchConns: newQuota(fetchConns * cfg.MaxFetches),
-		random:     cfg.random,
 		conns:      make(map[net.Conn]struct{}),
 	}
 	if cfg.TLS != nil {
 		t.tls.Store(newTLSSides(cfg.TLS, cfg.Key))
 	}
-	t.incarnation.value = cfg.Incarnation
+	t.incarnation.value.Store(cfg.Incarnation)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[id.Node]*peer{})
 	t.wg.Go(t.acceptLoop)
@@ -104,10 +104,7 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
 	t.closed = true
-	conns := make([]net.Conn, 0, len(t.conns))
-	for c := range t.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(t.conns))
 	t.mu.Unlock()
 	var err error
 	if first {
@@ -205,25 +202,23 @@ func (t *Transport) ensurePeer(node id.Node) (*peer, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old := *t.peers.Load()
-	if p := old[node]; p != nil {
+	peers := *t.peers.Load()
+	if p := peers[node]; p != nil {
 		p.used.Store(now.UnixNano())
 		return p, nil
 	}
-	if len(old) >= t.cfg.MaxPeers {
-		old = t.forget(old, now)
+	peers = maps.Clone(peers)
+	if len(peers) >= t.cfg.MaxPeers { // forget those that nothing was heard of, or sent to, for long
+		before := now.Add(-forgetAfter * t.cfg.IdleTimeout)
+		maps.DeleteFunc(peers, func(_ id.Node, p *peer) bool { return p.restsSince(before) })
 	}
-	if len(old) >= t.cfg.MaxPeers {
-		return nil, fmt.Errorf("%w: %d peers are known, no room for node %s", ErrBusy, len(old), node)
-	}
-	grown := make(map[id.Node]*peer, len(old)+1)
-	for n, p := range old {
-		grown[n] = p
+	if len(peers) >= t.cfg.MaxPeers {
+		return nil, fmt.Errorf("%w: %d peers are known, no room for node %s", ErrBusy, len(peers), node)
 	}
 	p := newPeer(t, node)
 	p.used.Store(now.UnixNano())
-	grown[node] = p
-	t.peers.Store(&grown)
+	peers[node] = p
+	t.peers.Store(&peers)
 	return p, nil
 }
 
@@ -231,24 +226,11 @@ func (t *Transport) ensurePeer(node id.Node) (*peer, error) {
 // its round-trip time, its incarnation, and why it was not reached.
 const forgetAfter = 10
 
-// forget returns peers without those that nothing was heard of, or sent to, for
-// long. It is called when there is no room for another one.
-func (t *Transport) forget(peers map[id.Node]*peer, now time.Time) map[id.Node]*peer {
-	kept := make(map[id.Node]*peer, len(peers))
-	before := now.Add(-forgetAfter * t.cfg.IdleTimeout)
-	for n, p := range peers {
-		if !p.restsSince(before) {
-			kept[n] = p
-		}
-	}
-	return kept
-}
-
 // readRandom reads random bytes.
 func (t *Transport) readRandom(b []byte) error {
 	t.randomMu.Lock()
 	defer t.randomMu.Unlock()
-	if _, err := io.ReadFull(t.random, b); err != nil {
+	if _, err := io.ReadFull(t.cfg.random, b); err != nil {
 		return fmt.Errorf("read randomness: %w", err)
 	}
 	return nil
@@ -276,11 +258,9 @@ func (t *Transport) acceptLoop() {
 			// Out of file descriptors, mostly: it passes.
 			wait = min(max(2*wait, 5*time.Millisecond), time.Second)
 			t.warnings.warn("accept", "accepting connections failed", "error", err)
-			timer := time.NewTimer(wait)
 			select {
-			case <-timer.C:
+			case <-time.After(wait):
 			case <-t.ctx.Done():
-				timer.Stop()
 				return
 			}
 			continue

@@ -1,9 +1,6 @@
 package transport
 
-import (
-	"net"
-	"syscall"
-)
+import "net"
 
 // tryWriter is a connection that can write without waiting, and is no socket: that
 // of the tests' network in memory.
@@ -28,23 +25,4 @@ func tryWrite(c *conn) func([]byte) (int, error) {
 		}
 	}
 	return nil
-}
-
-// socketWriter writes to a socket without waiting. Its closure is made once,
-// since it would be an allocation for each write otherwise.
-type socketWriter struct {
-	socket syscall.RawConn
-	b      []byte
-	n      int
-	err    error
-}
-
-func (w *socketWriter) tryWrite(write func(uintptr) bool, b []byte) (int, error) {
-	w.b, w.n, w.err = b, 0, nil
-	err := w.socket.Write(write)
-	w.b = nil
-	if err == nil {
-		err = w.err
-	}
-	return w.n, err
 }

@@ -2,13 +2,28 @@
 
 package transport
 
-import "syscall"
+import (
+	"cmp"
+	"syscall"
+)
+
+// socketWriter writes to a socket without waiting.
+type socketWriter struct {
+	b   []byte
+	n   int
+	err error
+}
 
 // newSocketWriter makes the function that tryWrite returns for a socket.
 func newSocketWriter(socket syscall.RawConn) func([]byte) (int, error) {
-	w := &socketWriter{socket: socket}
-	write := w.write
-	return func(b []byte) (int, error) { return w.tryWrite(write, b) }
+	w := new(socketWriter)
+	write := w.write // made once, since it would be an allocation for each write otherwise
+	return func(b []byte) (int, error) {
+		*w = socketWriter{b: b}
+		err := socket.Write(write)
+		w.b = nil
+		return w.n, cmp.Or(err, w.err)
+	}
 }
 
 // write is called with the socket's descriptor, which does not block. It always
