@@ -84,10 +84,10 @@ func ParseIncarnation(text string) (Incarnation, error) {
 	birth, recovery, rebuilt := strings.Cut(text, ".")
 	a := Incarnation{}
 	var err error
-	if a.Birth, err = strconv.ParseUint(birth, 10, 64); err != nil || !rebuilt {
-		if err != nil {
-			return fail(err)
-		}
+	if a.Birth, err = strconv.ParseUint(birth, 10, 64); err != nil {
+		return fail(err)
+	}
+	if !rebuilt {
 		return a, nil
 	}
 	count, tag, tagged := strings.Cut(recovery, "-")
@@ -184,33 +184,22 @@ func ParseCluster(s string) (Cluster, error) {
 }
 
 // NodeFromBytes reads the 16 bytes of a node ID, as the wire and the disk have them.
-func NodeFromBytes(b []byte) (Node, error) {
-	var n Node
-	if len(b) != len(n) {
-		return Node{}, fmt.Errorf("%w: node ID of %d bytes", ErrMalformed, len(b))
-	}
-	copy(n[:], b)
-	return n, nil
-}
+func NodeFromBytes(b []byte) (Node, error) { return fromBytes[Node](b, "node") }
 
 // ClusterFromBytes reads the 16 bytes of a cluster ID.
-func ClusterFromBytes(b []byte) (Cluster, error) {
-	var c Cluster
-	if len(b) != len(c) {
-		return Cluster{}, fmt.Errorf("%w: cluster ID of %d bytes", ErrMalformed, len(b))
-	}
-	copy(c[:], b)
-	return c, nil
-}
+func ClusterFromBytes(b []byte) (Cluster, error) { return fromBytes[Cluster](b, "cluster") }
 
 // StructureFromBytes reads the 16 bytes of a data structure ID.
 func StructureFromBytes(b []byte) (Structure, error) {
-	var s Structure
-	if len(b) != len(s) {
-		return Structure{}, fmt.Errorf("%w: data structure ID of %d bytes", ErrMalformed, len(b))
+	return fromBytes[Structure](b, "data structure")
+}
+
+func fromBytes[T Node | Cluster | Structure](b []byte, kind string) (T, error) {
+	var none T
+	if len(b) != len(none) {
+		return none, fmt.Errorf("%w: %s ID of %d bytes", ErrMalformed, kind, len(b))
 	}
-	copy(s[:], b)
-	return s, nil
+	return T(b), nil
 }
 
 // NewStructure makes a new ID from a time and 10 bytes of a source of randomness,

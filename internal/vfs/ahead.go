@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"io"
-	"os"
 	"sync"
 )
 
@@ -48,10 +47,7 @@ func writePieces(to io.WriterAt, off, end, size int64) (zeros int, err error) {
 }
 
 // plain is a file that is written through the page cache.
-type plain struct{ file *os.File }
-
-// WriteAt implements io.WriterAt.
-func (p plain) WriteAt(b []byte, off int64) (int, error) { return p.file.WriteAt(b, off) }
+type plain struct{ io.WriterAt }
 
 // writeZeros implements target. Linux keeps what one call writes as one
 // piece in the page cache, and counts the whole piece as written by the process

@@ -39,9 +39,6 @@ var _ File = (*osFile)(nil)
 
 // wrapOS marks a full disk or an exhausted quota as ErrNoSpace and keeps the cause.
 func wrapOS(err error) error {
-	if err == nil {
-		return nil
-	}
 	if isNoSpace(err) && !errors.Is(err, ErrNoSpace) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
@@ -213,15 +210,8 @@ func preallocateZeros(f *os.File, n int64) error {
 	if err != nil {
 		return err
 	}
-	zeros := make([]byte, 256<<10)
-	for at := st.Size(); at < n; {
-		w, err := f.WriteAt(zeros[:min(int64(len(zeros)), n-at)], at)
-		at += int64(w)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err = writePieces(f, st.Size(), n, int64(len(manyZeros)))
+	return err
 }
 
 // ignoringEINTR repeats a system call that a signal interrupted.

@@ -2,19 +2,7 @@
 
 package vfs
 
-import (
-	"os"
-
-	"golang.org/x/sys/unix"
-)
-
-// syncData is a full sync: on macOS os.File.Sync asks for F_FULLFSYNC, and
-// nothing less reaches the platter there.
-func syncData(f *os.File) error { return f.Sync() }
-
-func preallocate(f *os.File, n int64) (unwritten bool, err error) {
-	return false, preallocateZeros(f, n)
-}
+import "golang.org/x/sys/unix"
 
 func freeBytes(dir string) (uint64, error) {
 	var st unix.Statfs_t

@@ -12,12 +12,6 @@ func openFile(name string, flag int) (*os.File, error) { return os.OpenFile(name
 
 func isNoSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) }
 
-func syncData(f *os.File) error { return f.Sync() }
-
-func preallocate(f *os.File, n int64) (unwritten bool, err error) {
-	return false, preallocateZeros(f, n)
-}
-
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

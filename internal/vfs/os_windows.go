@@ -34,12 +34,6 @@ func isNoSpace(err error) bool {
 	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
 }
 
-func syncData(f *os.File) error { return f.Sync() }
-
-func preallocate(f *os.File, n int64) (unwritten bool, err error) {
-	return false, preallocateZeros(f, n)
-}
-
 // syncDir only checks that dir is there: Windows has no fsync of directories.
 func syncDir(dir string) error {
 	_, err := os.Stat(dir)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"sync"
@@ -167,11 +168,7 @@ func (o *Overlay) Exists(name string) (bool, error) {
 func (o *Overlay) SyncDir(string) error { return nil }
 
 // Lock implements FS: it locks nothing.
-func (o *Overlay) Lock(string) (io.Closer, error) { return noLock{}, nil }
-
-type noLock struct{}
-
-func (noLock) Close() error { return nil }
+func (o *Overlay) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
 // Free implements FS.
 func (o *Overlay) Free(string) (uint64, error) { return 1 << 62, nil }
@@ -261,11 +258,7 @@ func (f *overlayFile) Truncate(n int64) error {
 	if page := f.pages[last]; page != nil {
 		clear(page[n%overlayPage:])
 	}
-	for number := range f.pages {
-		if number > last {
-			delete(f.pages, number)
-		}
-	}
+	maps.DeleteFunc(f.pages, func(number int64, _ []byte) bool { return number > last })
 	f.cut, f.size = min(f.cut, n), n
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 )
 
 // MkdirAllSync makes dir and its missing parents, and makes them survive a
@@ -28,8 +29,8 @@ func MkdirAllSync(fsys FS, dir string) error {
 	if err := fsys.MkdirAll(dir); err != nil {
 		return err
 	}
-	for i := len(toSync) - 1; i >= 0; i-- {
-		if err := fsys.SyncDir(toSync[i]); err != nil {
+	for _, parent := range slices.Backward(toSync) {
+		if err := fsys.SyncDir(parent); err != nil {
 			return err
 		}
 	}
