@@ -83,9 +83,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		if r.err != nil {
 			return 0, r.err
 		}
-		if r.err = inGroupUnlessEOF(r.group, r.readChunk()); r.err != nil {
-			return 0, r.err
-		}
+		r.err = inGroupUnlessEOF(r.group, r.readChunk())
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -37,10 +37,7 @@ type Receiver struct {
 // that Ref is there already is no error: Commit replaces it.
 func (s *Store) Receive(group uint64, ref Ref) (*Receiver, error) {
 	r, err := s.receive(group, ref)
-	if err != nil {
-		return nil, inGroup(group, "receive", err)
-	}
-	return r, nil
+	return r, inGroup(group, "receive", err)
 }
 
 func (s *Store) receive(group uint64, ref Ref) (_ *Receiver, err error) {

@@ -136,15 +136,11 @@ func (s *Store) setAside(group uint64, ref Ref) error {
 	if err != nil {
 		return err
 	}
-	type aside struct {
-		number uint64
-		name   string
-	}
-	var bad []aside
+	var bad []string
 	next := uint64(1)
 	for _, name := range names {
 		if n, ok := badNumber(name); ok {
-			bad = append(bad, aside{n, name})
+			bad = append(bad, name)
 			next = max(next, n+1)
 		}
 	}
@@ -160,7 +156,7 @@ func (s *Store) setAside(group uint64, ref Ref) error {
 	s.logger.Warn("snapshot set aside", "group", group, "snapshot", ref.String(), "file", to)
 	// List is sorted, and the numbers have a fixed width: oldest first.
 	for ; len(bad) >= keepBad; bad = bad[1:] {
-		if err := s.removeIfThere(path.Join(dir, bad[0].name)); err != nil {
+		if err := s.removeIfThere(path.Join(dir, bad[0])); err != nil {
 			return err
 		}
 	}

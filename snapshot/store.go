@@ -62,10 +62,7 @@ func OpenStore(o Options) (*Store, error) {
 	if o.FS == nil || o.Dir == "" {
 		return nil, errors.New("snapshot: Options needs FS and Dir")
 	}
-	logger := o.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if err := vfs.MkdirAllSync(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("snapshot: open %s: %w", o.Dir, err)
 	}

@@ -34,10 +34,7 @@ type Writer struct {
 // ErrTooLarge.
 func (s *Store) Create(group uint64, head Head) (*Writer, error) {
 	w, err := s.create(group, head)
-	if err != nil {
-		return nil, inGroup(group, "create", err)
-	}
-	return w, nil
+	return w, inGroup(group, "create", err)
 }
 
 func (s *Store) create(group uint64, head Head) (*Writer, error) {

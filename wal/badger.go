@@ -44,9 +44,7 @@ type badgerCold struct {
 // SyncWrites off, Sync covers only the newest memtable. A database that is damaged
 // where opening it would end the process is an error.
 func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger})
 }
 

@@ -7,10 +7,7 @@ import "slices"
 func (w *writer) carry(jobs []moveJob) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.index.mu.RLock()
-	failure := w.index.failure
-	w.index.mu.RUnlock()
-	if failure != nil { // of a commit, since the move began
+	if failure := w.index.failed(); failure != nil { // of a commit, since the move began
 		return failure
 	}
 	size := 0

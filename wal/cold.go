@@ -191,10 +191,9 @@ func setColdAside(dir string) (string, error) {
 	}
 	for i := 1; ; i++ {
 		aside := fmt.Sprintf("%s.damaged.%d", dir, i)
-		if there, err := (vfs.OS{}).Exists(aside); there || err != nil {
-			if err != nil {
-				return "", err
-			}
+		if there, err := (vfs.OS{}).Exists(aside); err != nil {
+			return "", err
+		} else if there {
 			continue
 		}
 		return aside, errors.Join(vfs.OS{}.Rename(dir, aside), vfs.OS{}.SyncDir(path.Dir(dir)))

@@ -83,16 +83,10 @@ func (w *writer) flush(look bool) (n int, err error) {
 
 func (w *writer) flushLocked() (int, error) {
 	w.taken, _ = w.queue.collect(w.taken[:0], int(w.opts.GroupQuota), w.opts.batchLimit())
-	n := len(w.taken)
-	if n == 0 {
-		w.index.mu.RLock()
-		defer w.index.mu.RUnlock()
-		return 0, w.index.failure
-	}
-	w.index.mu.RLock()
-	err := w.index.failure
-	w.index.mu.RUnlock()
+	n, err := len(w.taken), w.index.failed()
 	switch {
+	case n == 0:
+		return 0, err
 	case err != nil:
 	case w.tooLate:
 		err = ErrClosed
@@ -120,9 +114,7 @@ func (w *writer) flushLocked() (int, error) {
 
 // settle notes that one update of a submission is answered.
 func (w *writer) settle(s *submission, err error) {
-	if err != nil && s.err == nil {
-		s.err = err
-	}
+	s.err = cmp.Or(s.err, err)
 	if s.left--; s.left == 0 {
 		w.settled = append(w.settled, s)
 	}
@@ -270,16 +262,18 @@ func (w *writer) writeLocked(flags uint32) error {
 // read from the disk before it is written to. The next batch takes the place of the
 // zeros.
 func (w *writer) padded() []byte {
-	s, end := w.active, w.active.end+int64(len(w.buf))
-	over := end % vfs.DirectBlock
-	if over == 0 {
-		return w.buf
-	}
-	n := len(w.buf)
-	w.buf = append(w.buf, zeros[:min(vfs.DirectBlock-over, s.size-end)]...)
-	whole := w.buf
-	w.buf = w.buf[:n]
+	whole := padBlock(w.buf, w.active.end, w.active.size)
+	w.buf = whole[:len(w.buf)]
 	return whole
+}
+
+// padBlock appends zeros to b, which is written at off of a file, up to the next block or the file's size.
+func padBlock(b []byte, off, size int64) []byte {
+	end := off + int64(len(b))
+	if over := end % vfs.DirectBlock; over > 0 {
+		return append(b, zeros[:min(vfs.DirectBlock-over, size-end)]...)
+	}
+	return b
 }
 
 var zeros [vfs.DirectBlock]byte

@@ -71,14 +71,26 @@ type position struct {
 	base int64 // offset in the segment of the buffer's first byte
 }
 
-func appendHardState(b []byte, hs hardState) []byte {
-	b = binary.AppendUvarint(b, hs.term)
-	b = binary.AppendUvarint(b, hs.vote)
-	return binary.AppendUvarint(b, hs.commit)
+// appendHardStateAndMeta appends those of the two that c's flags name.
+func appendHardStateAndMeta(b []byte, c *change) []byte {
+	if c.flags&flagHardState != 0 {
+		b = binary.AppendUvarint(b, c.hs.term)
+		b = binary.AppendUvarint(b, c.hs.vote)
+		b = binary.AppendUvarint(b, c.hs.commit)
+	}
+	if c.flags&flagMeta != 0 {
+		b = appendBytes(b, c.meta)
+	}
+	return b
 }
 
-func (d *decoder) hardState() hardState {
-	return hardState{set: true, term: d.uvarint(), vote: d.uvarint(), commit: d.uvarint()}
+func (d *decoder) hardStateAndMeta(c *change) {
+	if c.flags&flagHardState != 0 {
+		c.hs = hardState{set: true, term: d.uvarint(), vote: d.uvarint(), commit: d.uvarint()}
+	}
+	if c.flags&flagMeta != 0 {
+		c.meta = d.bytes(d.uvarint())
+	}
 }
 
 func appendMark(b []byte, m Mark) []byte {
@@ -106,12 +118,7 @@ func appendUpdate(b []byte, u *Update, c *change, at position, places []place) (
 	if c.flags&flagCompact != 0 {
 		b = appendMark(b, c.mark)
 	}
-	if c.flags&flagHardState != 0 {
-		b = appendHardState(b, c.hs)
-	}
-	if c.flags&flagMeta != 0 {
-		b = appendBytes(b, c.meta)
-	}
+	b = appendHardStateAndMeta(b, c)
 	if c.flags&flagEntries != 0 {
 		b = binary.AppendUvarint(b, c.first)
 		b = binary.AppendUvarint(b, uint64(len(u.Entries)))
@@ -131,12 +138,7 @@ func decodeUpdate(d *decoder, c *change, at position) bool {
 	if c.flags&flagCompact != 0 {
 		c.mark = d.mark()
 	}
-	if c.flags&flagHardState != 0 {
-		c.hs = d.hardState()
-	}
-	if c.flags&flagMeta != 0 {
-		c.meta = d.bytes(d.uvarint())
-	}
+	d.hardStateAndMeta(c)
 	if c.flags&flagEntries != 0 {
 		c.first, c.places = d.records(at)
 	}
@@ -170,12 +172,7 @@ type rawRun struct {
 func appendState(b []byte, c *change, runs []rawRun, at position) []byte {
 	b = appendMark(b, c.mark)
 	b = binary.AppendUvarint(b, c.last)
-	if c.flags&flagHardState != 0 {
-		b = appendHardState(b, c.hs)
-	}
-	if c.flags&flagMeta != 0 {
-		b = appendBytes(b, c.meta)
-	}
+	b = appendHardStateAndMeta(b, c)
 	if c.flags&flagSuspect != 0 {
 		b = appendBytes(b, []byte(c.reason))
 	}
@@ -202,12 +199,7 @@ func appendState(b []byte, c *change, runs []rawRun, at position) []byte {
 func decodeState(d *decoder, c *change, at position) bool {
 	c.mark = d.mark()
 	c.last = d.uvarint()
-	if c.flags&flagHardState != 0 {
-		c.hs = d.hardState()
-	}
-	if c.flags&flagMeta != 0 {
-		c.meta = d.bytes(d.uvarint())
-	}
+	d.hardStateAndMeta(c)
 	if c.flags&flagSuspect != 0 {
 		c.reason = string(d.bytes(d.uvarint()))
 	}

@@ -113,10 +113,7 @@ func (x *index) applyLocked(g *group, c *change, seg *segment) error {
 		g.hs = c.hs
 	}
 	if c.flags&flagMeta != 0 {
-		g.meta = slices.Clone(c.meta)
-		if g.meta == nil {
-			g.meta = []byte{}
-		}
+		g.meta = append([]byte{}, c.meta...) // never nil, which means none
 	}
 	return nil
 }

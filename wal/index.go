@@ -47,6 +47,13 @@ func (x *index) usableLocked() error {
 	return x.failure
 }
 
+// failed returns ErrFailed with its cause, or nil.
+func (x *index) failed() error {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.failure
+}
+
 // groupLocked finds a group that may be used.
 func (x *index) groupLocked(number uint64) (*group, error) {
 	g := x.groups[number]

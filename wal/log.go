@@ -184,11 +184,7 @@ func (l *Log) Stats() Stats {
 	l.index.mu.RLock()
 	defer l.index.mu.RUnlock()
 	s.Groups, s.Segments, s.CacheBytes = len(l.index.groups), len(l.index.order), l.index.cache.bytes
-	for _, g := range l.index.groups {
-		if g.suspect != nil {
-			s.Suspects++
-		}
-	}
+	s.Suspects = len(l.index.suspects)
 	for _, seg := range l.index.order {
 		s.SegmentBytes += seg.end
 	}

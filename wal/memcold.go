@@ -63,11 +63,7 @@ func (m *MemCold) Delete(from, to ColdKey) error {
 	if m.closed {
 		return errColdClosed
 	}
-	for k := range m.records {
-		if compareColdKeys(from, k) <= 0 && compareColdKeys(k, to) < 0 {
-			delete(m.records, k)
-		}
-	}
+	maps.DeleteFunc(m.records, func(k ColdKey, _ []byte) bool { return compareColdKeys(from, k) <= 0 && compareColdKeys(k, to) < 0 })
 	return nil
 }
 
@@ -78,10 +74,7 @@ func (m *MemCold) Sync() error {
 	if m.closed {
 		return errColdClosed
 	}
-	m.synced = make(map[ColdKey][]byte, len(m.records))
-	for k, v := range m.records {
-		m.synced[k] = v
-	}
+	m.synced = maps.Clone(m.records)
 	return nil
 }
 
@@ -97,11 +90,7 @@ func (m *MemCold) Close() error {
 func (m *MemCold) Crash() *MemCold {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := NewMemCold()
-	for k, v := range m.synced {
-		c.synced[k], c.records[k] = v, v
-	}
-	return c
+	return &MemCold{synced: maps.Clone(m.synced), records: maps.Clone(m.synced)}
 }
 
 // Len returns the number of records.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 )
 
@@ -31,10 +32,7 @@ type movingRecord struct {
 // that are left out.
 func (r *reclaimer) planMove(victim *segment, hot bool) (jobs []moveJob, err error) {
 	r.index.mu.RLock()
-	numbers := make([]uint64, 0, len(r.index.groups))
-	for n := range r.index.groups {
-		numbers = append(numbers, n)
-	}
+	numbers := slices.Collect(maps.Keys(r.index.groups))
 	live := victim.live // none is added to it
 	r.index.mu.RUnlock()
 	slices.Sort(numbers)

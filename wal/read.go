@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -193,7 +194,7 @@ func (x *index) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
 
 // placeSize is the entrySize of the entry whose record is there.
 func placeSize(p place) int {
-	return int(p.size) - recordHeader - 1 - uvarintLen(p.term) + entryOverhead
+	return int(p.size) - recordHeader - 1 - protowire.SizeVarint(p.term) + entryOverhead
 }
 
 // readHot reads the planned places: neighbours in one read, the data of all

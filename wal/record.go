@@ -3,9 +3,9 @@ package wal
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"math/bits"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // A record is one entry, in a frame and in the cold store alike:
@@ -24,10 +24,8 @@ func recordSeed(group, index uint64) uint32 {
 	return uint32(h>>32) ^ uint32(h)
 }
 
-func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
-
 func recordSize(e *raftpb.Entry) int {
-	return recordHeader + 1 + uvarintLen(e.GetTerm()) + len(e.Data)
+	return recordHeader + 1 + protowire.SizeVarint(e.GetTerm()) + len(e.Data)
 }
 
 func appendRecord(b []byte, group uint64, e *raftpb.Entry) []byte {

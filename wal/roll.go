@@ -129,10 +129,7 @@ func (w *writer) endSegment() {
 	b := make([]byte, batchHeaderSize, 2*vfs.DirectBlock)
 	h := batchHeader{seq: w.seq + 1, mark: uint64(s.end), prev: w.chain, flags: flagEnd}
 	h.put(b, s.seed, s.end)
-	if over := (s.end + batchHeaderSize) % vfs.DirectBlock; over > 0 {
-		b = append(b, zeros[:min(vfs.DirectBlock-over, s.size-s.end-batchHeaderSize)]...) // see padded
-	}
-	if _, err := s.file.WriteAt(b, s.end); err != nil {
+	if _, err := s.file.WriteAt(padBlock(b, s.end, s.size), s.end); err != nil {
 		w.logger.Warn("wal: end of a segment", "file", s.name, "error", err)
 	}
 }

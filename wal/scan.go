@@ -180,18 +180,9 @@ func (r *recovery) batch(sc *scan, off int64, h *batchHeader, frames []frameAt, 
 			at = f.off + int64(f.length)
 		}
 		r.lose(&DamageError{File: name, Offset: at, Reason: fmt.Sprintf("frame header is damaged, %d frames are lost", n)})
-	} else if !whole && len(frames) == int(h.frames) && allOK(frames) {
+	} else if !whole && !slices.ContainsFunc(frames, func(f frameAt) bool { return !f.ok }) {
 		r.report(&DamageError{File: name, Offset: off, Reason: "batch has another length than its frames"})
 	}
-}
-
-func allOK(frames []frameAt) bool {
-	for i := range frames {
-		if !frames[i].ok {
-			return false
-		}
-	}
-	return true
 }
 
 // frame takes in one frame whose header is good.

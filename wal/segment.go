@@ -75,11 +75,8 @@ func beginSegment(fs vfs.FS, dir string, head *segmentHead, f vfs.File, temporar
 	s := &segment{number: head.number, name: segmentName(head.number), size: size, end: int64(align(len(content)))}
 	s.seed, s.begun = segmentSeed(head.identity, head.number), time.Now()
 	final := path.Join(dir, s.name)
-	if over := len(content) % vfs.DirectBlock; over > 0 { // see padded
-		content = append(content, zeros[:min(int64(vfs.DirectBlock-over), size-int64(len(content)))]...)
-	}
 	vfs.WriteDirectly(f)
-	_, err := f.WriteAt(content, 0)
+	_, err := f.WriteAt(padBlock(content, 0, size), 0)
 	if err == nil {
 		err = f.Sync()
 	}

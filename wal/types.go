@@ -161,16 +161,12 @@ func (o Options) withDefaults() Options {
 	if o.GroupQuota <= 0 {
 		o.GroupQuota = defaultGroupQuota
 	}
-	if o.ReserveBytes == 0 {
-		o.ReserveBytes = 3 * uint64(o.SegmentSize)
-	}
+	o.ReserveBytes = cmp.Or(o.ReserveBytes, 3*uint64(o.SegmentSize))
 	if o.HotBytes <= 0 {
 		o.HotBytes = 16 * o.SegmentSize
 		o.RoomyBytes = cmp.Or(o.RoomyBytes, 48*o.SegmentSize)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o
 }
 
