@@ -176,7 +176,8 @@ func TestLeaseOfDeadOwnerEndsDespiteElections(t *testing.T) {
 				w.broken("the elections ended a live owner's session")
 			}
 			w.owner.crash(w.rng)
-			w.await(ttl*5/4+8*time.Second, "the expiry", w.firstEnded)
+			// A leader that restarted after the last checkpoint cannot count the time since then.
+			w.await(2*ttl*5/4+8*time.Second, "the expiry", w.firstEnded)
 		})
 	}
 }
