@@ -11,3 +11,7 @@ go vet .
 {{doc "docs/reference/cli.md" "go mod tidy"}}
 {{doc "docs/reference/cli.md" "go build"}}
 ./copycat version
+
+{{doc "docs/operations/troubleshooting.md" "go-metrics"}}
+go mod tidy
+go vet .
