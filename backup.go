@@ -61,11 +61,23 @@ type BackupStructure struct {
 //
 // If a structure cannot be copied, the error is ErrBackupIncomplete together with the cause, such as
 // ErrNoQuorum or ErrUpgradeRequired. After any error, Restore refuses what was written.
+//
+// Success sets the metric copycat_backup_last_success_timestamp_seconds, unless opt has Structures or AllowIncomplete.
 func Backup(ctx context.Context, cc CopyCat, w io.Writer, opt BackupOptions) (BackupInfo, error) {
 	n, err := node.Of(cc)
 	if err != nil {
 		return BackupInfo{}, err
 	}
+	info, err := writeBackup(ctx, n, w, opt)
+	if err == nil && len(opt.Structures) == 0 && !opt.AllowIncomplete {
+		if err := backup.Record(n, info.Began); err != nil {
+			n.Config.Logger.Warn("the backup is complete, but its time was not recorded", "cause", err)
+		}
+	}
+	return info, err
+}
+
+func writeBackup(ctx context.Context, n *node.Node, w io.Writer, opt BackupOptions) (BackupInfo, error) {
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
 	return backupInfo(backup.Write(ctx, backup.Through(n), w, backup.Options{

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
+	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/control"
 	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/internal/node"
@@ -22,6 +24,7 @@ func (a *api) control(n *node.Node) nodestatus.Answers {
 		return wireStatus(a.status(conditions), conditions)
 	}
 	answers.Health, answers.Leave, answers.Backup, answers.Restore = a.serveHealth, a.serveLeave, a.serveBackup, a.serveRestore
+	answers.RecordBackup = func(began time.Time) error { return backup.Record(n, began) }
 	return answers
 }
 
@@ -43,9 +46,9 @@ func (a *api) serveHealth(ctx context.Context) (nodestatus.Health, error) {
 // runs beside it. The program's own call of Shutdown waits for it in turn.
 func (a *api) serveLeave(ctx context.Context) error { return a.leave(ctx, func() { go a.Shutdown() }) }
 
-// serveBackup answers copycat backup.
+// serveBackup answers copycat backup. The command reports success itself, once its file is durable.
 func (a *api) serveBackup(ctx context.Context, req nodestatus.BackupRequest, w io.Writer) error {
-	_, err := Backup(ctx, a, w, BackupOptions{
+	_, err := writeBackup(ctx, a.node, w, BackupOptions{
 		Structures: req.Structures, Exclude: req.Exclude, QuorumTimeout: req.QuorumTimeout, Names: req.Names, AllowIncomplete: req.AllowIncomplete,
 	})
 	return err

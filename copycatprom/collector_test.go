@@ -150,9 +150,9 @@ func TestAlertsUseExistingMetrics(t *testing.T) {
 		}
 		labelsOf[f.Name] = f.Labels
 	}
-	file, err := os.ReadFile("alerts.yml")
+	file, err := os.ReadFile("../deploy/prometheus/alerts.yml")
 	check(t, err)
-	tests, err := os.ReadFile("testdata/alerts_test.yml")
+	tests, err := os.ReadFile("../deploy/prometheus/alerts_test.yml")
 	check(t, err)
 	rules := strings.Split(string(file), "- alert: ")[1:]
 	if len(rules) == 0 {
@@ -160,7 +160,7 @@ func TestAlertsUseExistingMetrics(t *testing.T) {
 	}
 	for _, rule := range rules {
 		alert, _, _ := strings.Cut(rule, "\n")
-		labels, names := []string{"instance"}, regexp.MustCompile(`\bcopycat_\w+`).FindAllString(rule, -1)
+		labels, names := []string{"instance", "job"}, regexp.MustCompile(`\bcopycat_\w+`).FindAllString(rule, -1)
 		if len(names) == 0 || !bytes.Contains(tests, []byte(`"`+alert+`"`)) {
 			t.Errorf("%s has no metric or no promtool test", alert)
 		}

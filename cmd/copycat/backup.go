@@ -54,6 +54,11 @@ func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 	if err != nil {
 		return err
 	}
+	if len(req.Structures) == 0 && !req.AllowIncomplete {
+		if err := nodestatus.RecordBackup(ctx, operands[0], info.Began); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			_, _ = fmt.Fprintln(flags.Output(), "warning: the backup is complete, but the node did not record its time:", err)
+		}
+	}
 	return summarizeBackup(out, "backed up", info)
 }
 

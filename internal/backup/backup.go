@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/shardset"
@@ -87,6 +88,11 @@ func Write(ctx context.Context, n Node, w io.Writer, opt Options) (Info, error) 
 		return Info{}, fmt.Errorf("%w: %w", backupfile.ErrIncomplete, err)
 	}
 	return b.info.finish(b.out.Size()), nil
+}
+
+// Record stores the time at which a good backup began, for the node's metrics.
+func Record(n *node.Node, began time.Time) error {
+	return n.Stores.Dir.Change(func(i *datadir.Identity) { i.LastBackup = began.Unix() })
 }
 
 // scanning passes a section to use, and summarizes it on the way.

@@ -39,6 +39,8 @@ type Identity struct {
 	Claims Claims `json:"claims,omitempty"`
 	// Removed are the nodes that an operator has removed, the latest first.
 	Removed []string `json:"removed,omitempty"`
+	// LastBackup is when the last good backup through this node began, in Unix seconds.
+	LastBackup int64 `json:"last_backup,omitempty"`
 	// Lost are the voting nodes that are down.
 	Lost []Lost `json:"lost,omitempty"`
 

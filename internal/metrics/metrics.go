@@ -35,6 +35,7 @@ type Sources struct {
 	Gossip     *gossip.Gossip
 	Conditions []health.Condition
 	Expiry     time.Time // of the first certificate
+	LastBackup int64     // Unix seconds
 }
 
 // Write writes all metrics in the Prometheus text format.
@@ -172,6 +173,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "log_fsync_duration_seconds", help: "Time to write and sync one batch of the log.", histogram: &m.Fsync},
 		{name: "apply_duration_seconds", help: "Time of one call of a state machine's Apply.", histogram: &m.Apply},
 
+		{name: "backup_last_success_timestamp_seconds", help: "When the last good backup through this node began, in Unix time. 0: there was none.", value: float64(s.LastBackup)},
 		{name: "certificate_expiry_timestamp_seconds", help: "When the first of this node's certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(s.Expiry.Unix()), absent: s.Expiry.IsZero()},
 	}
 }

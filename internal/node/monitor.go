@@ -103,7 +103,7 @@ func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Conditio
 func (n *Node) WriteMetrics(w io.Writer) error {
 	return n.meters.Write(w, metrics.Sources{
 		Host: n.Host, Log: n.Stores.Log, Transport: n.Transport, Gossip: n.Peers.Gossip(),
-		Conditions: n.Health.Conditions(), Expiry: n.certificates.Load().Expiry(),
+		Conditions: n.Health.Conditions(), Expiry: n.certificates.Load().Expiry(), LastBackup: n.Stores.Dir.Identity().LastBackup,
 	})
 }
 

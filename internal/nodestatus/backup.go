@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -36,6 +37,13 @@ type streamRequest interface{ BackupRequest | RestoreRequest }
 func handleBackups(mux *http.ServeMux, answers Answers) {
 	mux.HandleFunc("POST /backup", stream(func(ctx context.Context, req BackupRequest, _ io.Reader, w io.Writer) error {
 		return answers.Backup(ctx, req, w)
+	}))
+	mux.HandleFunc("POST /backup/done", answer(callTimeout, func(_ context.Context, q url.Values) (struct{}, error) {
+		began, err := time.Parse(time.RFC3339, q.Get("began"))
+		if err == nil {
+			err = answers.RecordBackup(began)
+		}
+		return struct{}{}, err
 	}))
 	mux.HandleFunc("POST /restore", stream(func(ctx context.Context, req RestoreRequest, r io.Reader, _ io.Writer) error {
 		return answers.Restore(ctx, req, r)
@@ -77,6 +85,13 @@ func Backup(ctx context.Context, dir string, req BackupRequest) (io.ReadCloser, 
 		return nil, err
 	}
 	return open(ctx, http.MethodPost, dir, "/backup", bytes.NewReader(head))
+}
+
+// RecordBackup tells the node that a backup is verified and stored. The error is errors.ErrUnsupported if
+// the node is too old.
+func RecordBackup(ctx context.Context, dir string, began time.Time) error {
+	_, err := call[struct{}](ctx, http.MethodPost, dir, "/backup/done?began="+url.QueryEscape(began.Format(time.RFC3339)))
+	return err
 }
 
 // Restore has the node on a data directory restore one structure from a backup.

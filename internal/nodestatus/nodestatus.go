@@ -228,6 +228,8 @@ type Answers struct {
 	// Backup and Restore have no time limit.
 	Backup  func(ctx context.Context, req BackupRequest, w io.Writer) error
 	Restore func(ctx context.Context, req RestoreRequest, r io.Reader) error
+	// RecordBackup notes that the client has stored a backup that began at this time.
+	RecordBackup func(began time.Time) error
 	// RemoveNode changes nothing unless apply is set.
 	RemoveNode func(ctx context.Context, node string, apply bool) (Removal, error)
 }

@@ -1,5 +1,5 @@
 # Each rule must fire for the instance "bad" and not for "ok". Samples are a minute apart.
-rule_files: [../alerts.yml]
+rule_files: [alerts.yml]
 tests:
   - interval: 1m
     input_series:
@@ -103,3 +103,14 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="CopyCatCertificateExpiring",alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  # "ok" backs up through one node, which then stops. "never" has no backup. 86400 is hour 24.
+  - interval: 5m
+    input_series:
+      - {series: 'copycat_backup_last_success_timestamp_seconds{job="bad",instance="a"}', values: '3600x360'}
+      - {series: 'copycat_backup_last_success_timestamp_seconds{job="never",instance="a"}', values: '0x360'}
+      - {series: 'copycat_backup_last_success_timestamp_seconds{job="ok",instance="a"}', values: '0x288 86400x2'}
+      - {series: 'copycat_backup_last_success_timestamp_seconds{job="ok",instance="b"}', values: '0x360'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="CopyCatBackupTooOld",alertstate="firing"})
+        eval_time: 29h
+        exp_samples: [{labels: '{job="bad"}', value: 1}, {labels: '{job="never"}', value: 1}]

@@ -78,3 +78,11 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within three weeks."
           description: Renew it, for example with copycat certs.
+      # For daily backups, and one cluster per job. The range remembers a node that has stopped since.
+      - alert: CopyCatBackupTooOld
+        expr: time() - max by (job) (max_over_time(copycat_backup_last_success_timestamp_seconds[26h])) > 26 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no good backup for more than 26 hours."
+          description: Read the log of the backup job, and run copycat backup.
