@@ -67,6 +67,10 @@ func (a *adminServer) detach()                   { a.handler.Store(nil) }
 
 func (a *adminServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h := a.handler.Load(); h != nil {
+		if len(r.URL.Path) > 1 { // the handler would take a mistyped probe such as /healthz/ for the page's prefix
+			r = r.Clone(r.Context())
+			r.URL.Path = "/" + strings.Trim(r.URL.Path, "/")
+		}
 		(*h).ServeHTTP(w, r)
 	} else if r.URL.Path != "/livez" {
 		http.Error(w, "the node is starting or has stopped", http.StatusServiceUnavailable)

@@ -52,6 +52,9 @@ func TestServeFiveCommands(t *testing.T) {
 		if !strings.HasPrefix(p.ready["http"], "http://127.0.0.1:") || p.httpStatus(t, "/metrics") != http.StatusOK {
 			t.Errorf("%s does not serve metrics on loopback: %v", name, p.ready)
 		}
+		if got := p.httpStatus(t, "/healthz/"); got != http.StatusNotFound {
+			t.Errorf("a mistyped probe got %d", got)
+		}
 	}
 
 	ca, err := os.ReadFile(c.dir("certs/ca.crt"))

@@ -48,15 +48,9 @@ func runServer(ctx context.Context, o *options) error {
 		o.node.Logger.Warn("anyone who reaches this address can read and write: set KVSTORE_TOKEN", "http", url)
 	}
 
-	cc, err := join(ctx, o.node)
-	if err != nil {
-		return errors.Join(err, listener.Close())
-	}
-	defer cc.Shutdown()
-
-	server := api.NewServer(ctx, cc, o.limits)
+	var front api.Front // answers probes while the node joins
 	web := &http.Server{
-		Handler:           api.Protect(server, o.token, loopback),
+		Handler:           api.Protect(&front, o.token, loopback),
 		ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      30*time.Second + o.limits.Timeout,
@@ -64,6 +58,14 @@ func runServer(ctx context.Context, o *options) error {
 		MaxHeaderBytes:    64 << 10,
 	}
 	go func() { stop(web.Serve(listener)) }()
+
+	cc, err := join(ctx, o.node)
+	if err != nil {
+		return errors.Join(err, web.Close())
+	}
+	defer cc.Shutdown()
+	server := api.NewServer(ctx, cc, o.limits)
+	front.Attach(server)
 	fmt.Printf(local.Listening, url, cc.Status().GossipAddress)
 
 	store, err := sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))

@@ -18,12 +18,12 @@ func Protect(next http.Handler, token string, loopback bool) http.Handler {
 		case r.URL.Path == "/livez" || r.URL.Path == "/readyz":
 			next.ServeHTTP(w, r)
 		case origins.Check(r) != nil:
-			fail(w, refuse(http.StatusForbidden, "cross-origin writes are refused"))
+			fail(w, r, refuse(http.StatusForbidden, "cross-origin writes are refused"))
 		case token == "" && loopback && !isDirect(r.Host): // DNS rebinding
-			fail(w, refuse(http.StatusForbidden, "without a token, the Host must be localhost or an IP address"))
+			fail(w, r, refuse(http.StatusForbidden, "without a token, the Host must be localhost or an IP address"))
 		case token != "" && !hasToken(r, token):
 			w.Header()["Www-Authenticate"] = []string{`Bearer realm="kvstore"`, `Basic realm="kvstore"`}
-			fail(w, refuse(http.StatusUnauthorized, "the bearer token is missing or wrong"))
+			fail(w, r, refuse(http.StatusUnauthorized, "the bearer token is missing or wrong"))
 		default:
 			next.ServeHTTP(w, r)
 		}

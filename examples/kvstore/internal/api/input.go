@@ -108,28 +108,3 @@ func number(r *http.Request, name string, most int) (int, error) {
 	}
 	return n, nil
 }
-
-func etag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
-
-// condition is an If-Match or If-None-Match header.
-type condition struct {
-	given, star bool
-	revision    uint64
-}
-
-func (c condition) matches(revision uint64) bool {
-	return c.given && (c.star || c.revision == revision)
-}
-
-func parseCondition(r *http.Request, header string) (condition, error) {
-	values := r.Header[header]
-	text := strings.Join(values, ", ")
-	if values == nil || text == "*" {
-		return condition{given: values != nil, star: text == "*"}, nil
-	}
-	revision, err := strconv.ParseUint(strings.Trim(text, `"`), 10, 64)
-	if err != nil {
-		return condition{}, invalid(fmt.Sprintf(`%s %q is neither * nor one strong ETag such as "7"`, header, text))
-	}
-	return condition{given: true, revision: revision}, nil
-}

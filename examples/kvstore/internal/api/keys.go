@@ -24,6 +24,7 @@ func (s *Server) get(ctx context.Context, w http.ResponseWriter, r *http.Request
 		return err
 	}
 	w.Header().Set("ETag", etag(e.Revision))
+	w.Header().Set("Cache-Control", "no-cache") // a cache must revalidate, or it would serve stale reads
 	switch {
 	case match.given && !match.matches(e.Revision):
 		return sharded.ErrConflict
@@ -41,7 +42,9 @@ func (s *Server) put(ctx context.Context, w http.ResponseWriter, r *http.Request
 	if err := cmp.Or(valueErr, optsErr); err != nil {
 		return err
 	}
-	result, err := s.store.Put(ctx, keyOf(r), value, opts...)
+	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
+		return s.store.Put(ctx, keyOf(r), value, append(conditions, opts...)...)
+	})
 	if err != nil {
 		return err
 	}
@@ -55,7 +58,9 @@ func (s *Server) delete(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	if err != nil {
 		return err
 	}
-	result, err := s.store.Delete(ctx, keyOf(r), opts...)
+	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
+		return s.store.Delete(ctx, keyOf(r), append(conditions, opts...)...)
+	})
 	if err != nil {
 		return err
 	}
@@ -64,27 +69,11 @@ func (s *Server) delete(ctx context.Context, w http.ResponseWriter, r *http.Requ
 }
 
 func writeOptions(r *http.Request) ([]sharded.WriteOption, error) {
-	_, levelErr := readLevel(r) // a write satisfies every level
-	match, matchErr := parseCondition(r, "If-Match")
-	none, noneErr := parseCondition(r, "If-None-Match")
-	opts := []sharded.WriteOption{sharded.WithIdempotencyKey(r.Header.Get("Idempotency-Key"))}
-	switch err := cmp.Or(levelErr, matchErr, noneErr); {
-	case err != nil:
+	if _, err := readLevel(r); err != nil || !r.Form.Has("ttl") { // a write satisfies every level
 		return nil, err
-	case none.given && (match.given || !none.star):
-		return nil, invalid("a write takes either If-Match or If-None-Match: *")
-	case none.star:
-		opts = append(opts, sharded.IfRevision(0))
-	case match.star:
-		opts = append(opts, sharded.IfExists())
-	case match.given:
-		opts = append(opts, sharded.IfRevision(match.revision))
-	}
-	if !r.Form.Has("ttl") {
-		return opts, nil
 	}
 	ttl, err := parseTTL(r.Form.Get("ttl"))
-	return append(opts, ttl), err
+	return []sharded.WriteOption{ttl}, err
 }
 
 func replyWritten(w http.ResponseWriter, key string, result sharded.Result) {

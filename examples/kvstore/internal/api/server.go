@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,8 @@ import (
 
 // KeysPath precedes a key in a URL.
 const KeysPath = "/v1/keys/"
+
+const watchPath = "/v1/watch"
 
 // Limits bound each request.
 type Limits struct {
@@ -70,7 +73,7 @@ var routes = map[string]map[string]route{
 		"DELETE": {(*Server).delete, []string{"consistency"}},
 	},
 	"/v1/keys":   {"GET": {(*Server).list, []string{"prefix", "limit", "cursor", "consistency"}}},
-	"/v1/watch":  {"GET": {(*Server).watch, []string{"prefix", "cursor"}}},
+	watchPath:    {"GET": {(*Server).watch, []string{"prefix", "cursor"}}},
 	"/v1/batch":  {"POST": {(*Server).batch, nil}},
 	"/v1/shards": {"GET": {(*Server).status, nil}, "PUT": {(*Server).grow, []string{"count"}}},
 	"/v1/health": {"GET": {(*Server).health, nil}},
@@ -78,13 +81,13 @@ var routes = map[string]map[string]route{
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case strings.HasPrefix(r.URL.Path, "/v1/"):
+	switch page := adminPage(r); {
+	case page == "":
 		if err := s.dispatch(w, r); err != nil {
-			fail(w, err)
+			fail(w, r, err)
 		}
-	case r.URL.Path == "/readyz" && !s.isOpen():
-		fail(w, errStarting)
+	case page == "readyz" && !s.isOpen():
+		fail(w, r, errStarting)
 	default:
 		s.admin.ServeHTTP(w, r)
 	}
@@ -110,7 +113,7 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) (err error) {
 		methods = routes[KeysPath]
 	}
 	if methods == nil {
-		return refuse(http.StatusNotFound, "no such route; keys are below "+KeysPath)
+		return errNoRoute
 	}
 	route, ok := methods[r.Method]
 	if !ok {
@@ -147,12 +150,18 @@ func encode[M Message](w io.Writer, m M) error {
 func reply[M Message](w http.ResponseWriter, status int, m M) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", cmp.Or(w.Header().Get("Cache-Control"), "no-store"))
 	w.WriteHeader(status)
 	_ = encode(w, m) // fails only if the client is gone
 }
 
-func fail(w http.ResponseWriter, err error) {
+func fail(w http.ResponseWriter, r *http.Request, err error) {
 	e := errorOf(err)
+	w.Header().Set("Cache-Control", "no-store")
+	if e.Status == http.StatusServiceUnavailable && isEventSource(r) {
+		postponeWatch(w, r, e)
+		return
+	}
 	if e.Status == http.StatusRequestEntityTooLarge {
 		w.Header().Set("Connection", "close") // or net/http would read the body before it answers
 	}

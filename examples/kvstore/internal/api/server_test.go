@@ -58,8 +58,10 @@ func (e exchange) check(t *testing.T, web *httptest.Server) (body []byte, header
 	request, err := http.NewRequest(method, web.URL+path, strings.NewReader(e.body))
 	must(t, err)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl -d does
-	if name, value, ok := strings.Cut(e.header, ": "); ok {
-		request.Header.Set(name, value)
+	for line := range strings.SplitSeq(e.header, "\n") {
+		if name, value, ok := strings.Cut(line, ": "); ok {
+			request.Header.Add(name, value)
+		}
 	}
 	request.Host = request.Header.Get("Host")
 	response, err := web.Client().Do(request)
@@ -91,7 +93,6 @@ func TestRequests(t *testing.T) {
 		{"PUT /v1/keys/k?ttl=", "", "1", 400, "ttl"},
 		{"PUT /v1/keys/k?tll=1s", "", "1", 400, "tll"},
 		{"PUT /v1/keys/k?ttl=%", "", "1", 400, "query"},
-		{"PUT /v1/keys/k", `If-Match: W/"1"`, "1", 400, "If-Match"},
 		{"PUT /v1/keys/k", "If-Match: ", "1", 400, "If-Match"},
 		{"PUT /v1/keys/k", "If-Match: *", "1", 412, "conflict"},
 		{"POST /v1/keys/k", "", "1", 405, "PUT"},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -55,6 +56,20 @@ func nextFrame(ctx context.Context, watcher *sharded.Watcher[[]byte]) ([]byte, e
 		err = cmp.Or(encode(&frame, errorOf(cmp.Or(context.Cause(ctx), err))), err)
 	}
 	return append(frame.Bytes(), '\n'), err
+}
+
+func isEventSource(r *http.Request) bool {
+	return r.URL.Path == watchPath && strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/event-stream")
+}
+
+// postponeWatch sends a temporary error as a stream of one event. An EventSource reconnects after that, but
+// gives up after any status other than 200. An event without an id could reset its cursor.
+func postponeWatch(w http.ResponseWriter, r *http.Request, e *Error) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	frame := bytes.NewBufferString("retry: 1000\nid: " + r.Header.Get("Last-Event-ID") + "\nevent: error\ndata: ")
+	if encode(frame, e) == nil {
+		_ = send(w, append(frame.Bytes(), '\n')) // fails only if the client is gone
+	}
 }
 
 func send(w http.ResponseWriter, frame []byte) error {
