@@ -25,6 +25,8 @@ var notRun = map[string]string{
 	"COPYCAT_LONG=1": "it is a part of the test suite",
 	"go run ./bench": "the benchmarks have their own tests",
 	"kubectl":        "it needs a Kubernetes cluster",
+	"docker":         "it needs a container engine",
+	"systemctl":      "it changes the machine",
 	"sysctl":         "it changes the machine",
 	"modprobe":       "it changes the machine",
 	"ssh":            "it needs another machine",

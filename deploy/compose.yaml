@@ -1,0 +1,59 @@
+# Three nodes with mutual TLS on one machine, for trials and development. Their status pages are at
+# http://127.0.0.1:8081, 8082 and 8083. Every node can read all keys, including the CA's.
+name: copycat
+
+x-node: &node
+  image: copycat:local
+  pull_policy: never
+  depends_on:
+    secrets: {condition: service_completed_successfully}
+  environment:
+    COPYCAT_PEERS: a,b,c
+    COPYCAT_CLUSTER_KEY_FILE: /etc/copycat/cluster.key
+    COPYCAT_HTTP: 0.0.0.0:8080
+  # After copycat leave the exit code is 0, and a restarted node would rejoin.
+  restart: on-failure
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  # Healthy means that the node can be stopped safely. Compose restarts no unhealthy container.
+  healthcheck:
+    test: [CMD, copycat, wait, -timeout, 5s]
+    interval: 10s
+    timeout: 10s
+    start_period: 2m
+
+services:
+  secrets:
+    image: copycat:local
+    pull_policy: build
+    build: {context: .., dockerfile: deploy/Dockerfile}
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        cd /etc/copycat
+        test -e certs/c || copycat certs certs a b c
+        test -e cluster.key || copycat keygen cluster.key
+    volumes: [secrets:/etc/copycat]
+  a:
+    <<: *node
+    # It creates the cluster if its volume is empty and neither peer has one.
+    command: [serve, -name, a, -host, a, -tls-dir, /etc/copycat/certs/a, -bootstrap, -join-timeout, 10s]
+    volumes: [a:/var/lib/copycat, secrets:/etc/copycat:ro]
+    ports: ["127.0.0.1:8081:8080"]
+  b:
+    <<: *node
+    command: [serve, -name, b, -host, b, -tls-dir, /etc/copycat/certs/b]
+    volumes: [b:/var/lib/copycat, secrets:/etc/copycat:ro]
+    ports: ["127.0.0.1:8082:8080"]
+  c:
+    <<: *node
+    command: [serve, -name, c, -host, c, -tls-dir, /etc/copycat/certs/c]
+    volumes: [c:/var/lib/copycat, secrets:/etc/copycat:ro]
+    ports: ["127.0.0.1:8083:8080"]
+
+volumes:
+  secrets:
+  a:
+  b:
+  c:

@@ -1,0 +1,73 @@
+// Package deploy_test runs the commands in the deployment files. .ci/deploy validates their syntax.
+package deploy_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"text/template"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// buildImage puts the programs of the Dockerfile into a directory.
+func buildImage(t *testing.T) (bin string) {
+	bin = t.TempDir()
+	build, err := field("Dockerfile", "RUN go build ")
+	must(t, err)
+	files, err := field("Dockerfile", "COPY --from=build ")
+	must(t, err)
+	paths := strings.NewReplacer("/out/", `"$0"/`, "/src/", "", "/usr/local/bin/", `"$1"`)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", paths.Replace("go build "+build+"\ncp "+files), t.TempDir(), bin)
+	cmd.Dir = ".."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return bin
+}
+
+// TestFilesFormClusters runs each script in testdata. Linux namespaces stand in for machines and containers,
+// so the commands keep their paths, host names and ports.
+func TestFilesFormClusters(t *testing.T) {
+	long.Only(t)
+	isolated := func(ctx context.Context, script string) *exec.Cmd {
+		return exec.CommandContext(ctx, "unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "bash", "-c", script)
+	}
+	if out, err := isolated(t.Context(), "ip link add lan type bridge").CombinedOutput(); err != nil {
+		if os.Getenv("CI") != "" {
+			t.Fatalf("%v: %s", err, out)
+		}
+		t.Skipf("needs Linux namespaces, unshare and ip: %v: %s", err, out)
+	}
+	here, err := filepath.Abs(".")
+	must(t, err)
+	scripts, err := template.New("").Funcs(template.FuncMap{"field": field, "compose": compose, "pod": pod}).ParseGlob("testdata/*.sh")
+	must(t, err)
+	bin := buildImage(t)
+	for _, name := range []string{"systemd", "compose", "kubernetes"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var script strings.Builder
+			must(t, scripts.ExecuteTemplate(&script, "prelude.sh", nil))
+			must(t, scripts.ExecuteTemplate(&script, name+".sh", nil))
+			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+			defer cancel()
+			cmd := isolated(ctx, script.String())
+			cmd.Dir, cmd.Env = t.TempDir(), []string{"DEPLOY=" + here, "BIN=" + bin, "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("%v:\n%s", err, out)
+			}
+		})
+	}
+}

@@ -1,0 +1,173 @@
+package deploy_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// This file reads the deployment files, and returns what they run as shell commands for testdata/prelude.sh.
+
+// field returns the rest of the last line of a file that matches a prefix.
+func field(file, prefix string) (string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	found := regexp.MustCompile(`(?m)^`+prefix+`(.*)$`).FindAllSubmatch(text, -1)
+	if found == nil {
+		return "", fmt.Errorf("%s has no line that starts with %s", file, prefix)
+	}
+	return string(found[len(found)-1][1]), nil
+}
+
+// container is a command with its environment and volumes.
+type container struct {
+	mounts  []string // VOLUME:PATH[:ro]
+	env     []string // NAME=VALUE
+	command []string
+}
+
+// on returns the command that runs c on a machine, with the Dockerfile's environment.
+func (c container) on(machine string) (string, error) {
+	image, err := field("Dockerfile", "ENV ")
+	words := slices.Concat([]string{machine, strings.Join(c.mounts, " "), "env", image}, c.env, c.command)
+	for i, word := range words {
+		words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	return "on " + strings.Join(words, " "), err
+}
+
+// compose returns the "command" or the "healthcheck" of a service.
+func compose(name, what string) (string, error) {
+	var file struct {
+		Services map[string]struct {
+			Entrypoint, Command, Volumes []string
+			Environment                  map[string]string
+			Healthcheck                  struct{ Test []string }
+		}
+	}
+	text, err := os.ReadFile("compose.yaml")
+	if err != nil {
+		return "", err
+	}
+	if err := yaml.Unmarshal(text, &file); err != nil {
+		return "", err
+	}
+	s := file.Services[name]
+	if s.Entrypoint == nil {
+		image, err := field("Dockerfile", "ENTRYPOINT ")
+		if err != nil {
+			return "", err
+		}
+		if err := json.Unmarshal([]byte(image), &s.Entrypoint); err != nil {
+			return "", err
+		}
+	}
+	c := container{mounts: s.Volumes, command: slices.Concat(s.Entrypoint, s.Command)}
+	for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {
+		c.env = append(c.env, variable+"="+s.Environment[variable])
+	}
+	if what == "healthcheck" {
+		c.command = s.Healthcheck.Test[1:] // after CMD
+	}
+	return c.on(name)
+}
+
+// podContainer and manifest have the names of Kubernetes' JSON.
+type podContainer struct {
+	Command []string
+	Env     []struct {
+		Name, Value string
+		ValueFrom   struct {
+			FieldRef        struct{ FieldPath string }
+			ConfigMapKeyRef struct{ Name, Key string }
+		}
+	}
+	VolumeMounts []struct {
+		Name, MountPath string
+		ReadOnly        bool
+	}
+	StartupProbe, LivenessProbe, ReadinessProbe probe
+}
+
+type probe struct {
+	Exec    struct{ Command []string }
+	HTTPGet struct {
+		Path string
+		Port int
+	}
+}
+
+type manifest struct {
+	Spec struct {
+		Template, JobTemplate *manifest
+		Containers            []podContainer
+	}
+}
+
+// readContainer returns the container of the last manifest in a file.
+func readContainer(file string) (podContainer, error) {
+	text, err := os.ReadFile("kubernetes/" + file)
+	if err != nil {
+		return podContainer{}, err
+	}
+	var tree map[string]any // JSON ignores the case of field names, and YAML does not
+	if err := yaml.Unmarshal(text[bytes.LastIndex(text, []byte("\n---\n")):], &tree); err != nil {
+		return podContainer{}, err
+	}
+	if text, err = json.Marshal(tree); err != nil {
+		return podContainer{}, err
+	}
+	m := new(manifest)
+	if err := json.Unmarshal(text, m); err != nil {
+		return podContainer{}, err
+	}
+	if m.Spec.JobTemplate != nil {
+		m = m.Spec.JobTemplate
+	}
+	return m.Spec.Template.Spec.Containers[0], nil
+}
+
+// pod returns the "command" or a probe of a pod in the namespace prod. "bootstrap" is the command while the
+// manual's ConfigMap exists.
+func pod(file, name, what string) (string, error) {
+	spec, err := readContainer(file)
+	if err != nil {
+		return "", err
+	}
+	c, sources := container{command: spec.Command}, map[string]string{"metadata.name": name, "metadata.namespace": "prod"}
+	switch get := map[string]probe{"liveness": spec.LivenessProbe, "readiness": spec.ReadinessProbe}[what].HTTPGet; {
+	case get.Port != 0:
+		return fmt.Sprintf("curl -fsS http://%s:%d%s", name, get.Port, get.Path), nil
+	case what == "startup":
+		c.command = spec.StartupProbe.Exec.Command
+	case what == "bootstrap":
+		sources["copycat-bootstrap/pod"] = "copycat-0"
+	case what != "command":
+		return "", fmt.Errorf("%s has no %s", file, what)
+	}
+	var references []string
+	for _, e := range spec.Env {
+		from := e.ValueFrom
+		value := strings.NewReplacer(references...).Replace(e.Value) + sources[from.FieldRef.FieldPath] + sources[from.ConfigMapKeyRef.Name+"/"+from.ConfigMapKeyRef.Key]
+		if value != "" {
+			c.env, references = append(c.env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
+		}
+	}
+	for _, m := range spec.VolumeMounts {
+		if m.ReadOnly { // the Secret, which all pods share
+			c.mounts = append(c.mounts, m.Name+":"+m.MountPath+":ro")
+		} else {
+			c.mounts = append(c.mounts, m.Name+"-"+name+":"+m.MountPath)
+		}
+	}
+	return c.on(name)
+}

@@ -1,0 +1,112 @@
+# Three storage nodes. Set the image and the volume size. See docs/operations/kubernetes.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: copycat
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must find each other before they are ready
+  selector: {app: copycat}
+  ports:
+    - {name: raft, port: 11983}
+    - {name: gossip-tcp, port: 12983}
+    - {name: gossip-udp, port: 12983, protocol: UDP}
+    - {name: http, port: 8080}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: copycat
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: copycat}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: copycat
+spec:
+  replicas: 3
+  serviceName: copycat
+  podManagementPolicy: Parallel # after an outage, no pod is ready until a majority runs
+  updateStrategy: {type: OnDelete} # a rolling update could delete a pod while another is unready
+  selector:
+    matchLabels: {app: copycat}
+  template:
+    metadata:
+      labels: {app: copycat}
+    spec:
+      affinity:
+        podAntiAffinity: # CopyCat cannot tell that two pods share a machine
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: copycat}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: copycat
+          image: copycat:local
+          command:
+            - sh
+            - -ec
+            - |
+              if [ "$COPYCAT_NAME" = "${BOOTSTRAP_POD:-}" ]; then
+                export COPYCAT_BOOTSTRAP=true COPYCAT_JOIN_TIMEOUT=20s
+              fi
+              exec copycat serve -stay -http 0.0.0.0:8080
+          env:
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: BOOTSTRAP_POD, valueFrom: {configMapKeyRef: {name: copycat-bootstrap, key: pod, optional: true}}}
+            - {name: COPYCAT_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: COPYCAT_HOST, value: "$(COPYCAT_NAME).copycat.$(NAMESPACE).svc.cluster.local"}
+            - {name: COPYCAT_PEERS, value: "copycat.$(NAMESPACE).svc.cluster.local"} # resolves to all pods
+            - {name: COPYCAT_BIND, value: 0.0.0.0}
+            - {name: COPYCAT_DIR, value: /var/lib/copycat}
+            - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
+            - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
+            - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
+            - {name: COPYCAT_REPLACE_AFTER, value: 10m} # longer than a pod needs to move
+          ports:
+            - {name: raft, containerPort: 11983}
+            - {name: gossip-tcp, containerPort: 12983}
+            - {name: gossip-udp, containerPort: 12983, protocol: UDP}
+            - {name: http, containerPort: 8080}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/copycat}
+            - {name: secrets, mountPath: /etc/copycat, readOnly: true}
+          resources:
+            requests: {cpu: 500m, memory: 1536Mi} # see docs/operations/memory.md
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          startupProbe:
+            exec:
+              command: [copycat, wait, -timeout, 20s]
+            timeoutSeconds: 25
+            periodSeconds: 10
+            failureThreshold: 1000000 # never kill a pod that waits for another
+          livenessProbe:
+            httpGet: {path: /livez, port: 8080}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: 8080}
+            timeoutSeconds: 5
+      volumes:
+        - {name: secrets, secret: {secretName: copycat, defaultMode: 0440}}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

@@ -1,0 +1,13 @@
+# /etc/copycat/copycat.yaml. The keys are the flags of copycat serve.
+
+# The address at which peers reach this node. Its certificate must include it.
+host: 10.1.0.1
+dc: berlin
+# Use wan if the nodes are in several regions.
+profile: lan
+# All nodes may share this list. For the first start of a cluster, add "bootstrap: true" on one node.
+peers: [10.1.0.1, 10.2.0.1, 10.3.0.1]
+tls-dir: /etc/copycat/tls
+cluster-key-file: /etc/copycat/cluster.key
+# The status page, metrics and probes have no login.
+http: 127.0.0.1:8080

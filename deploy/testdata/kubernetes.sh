@@ -1,0 +1,29 @@
+domain=copycat.prod.svc.cluster.local
+for i in 0 1 2; do machine copycat-$i 10.0.1.$((i + 1)) copycat-$i.$domain $domain; done
+machine job 10.0.2.1
+copycat certs certs "pods=*.$domain"
+copycat keygen certs/pods/cluster.key
+cp -r certs/pods volumes/secrets
+chmod 0440 volumes/secrets/*
+
+{{pod "copycat.yaml" "copycat-0" "bootstrap"}} &
+first=$!
+{{pod "copycat.yaml" "copycat-1" "bootstrap"}} &
+{{pod "copycat.yaml" "copycat-2" "bootstrap"}} &
+await {{pod "copycat.yaml" "copycat-2" "liveness"}}
+await has_metric 'copycat_nodes_alive 3' curl -fsS copycat-0:8080/metrics
+await {{pod "copycat.yaml" "copycat-0" "startup"}}
+await {{pod "copycat.yaml" "copycat-1" "startup"}}
+await {{pod "copycat.yaml" "copycat-2" "startup"}}
+await {{pod "copycat.yaml" "copycat-2" "readiness"}}
+
+# The backup uses another pod while the first is down.
+stop $first
+{{pod "backup.yaml" "job" "command"}}
+copycat restore -verify volumes/backups-job/*.backup
+curl -fsS copycat-1:8080/metrics | grep '^copycat_backup_last_success_timestamp_seconds [1-9]'
+
+# Without the ConfigMap, the first pod rejoins after the loss of its volume.
+rm -r volumes/data-copycat-0
+{{pod "copycat.yaml" "copycat-0" "command"}} &
+await has_metric 'copycat_nodes_alive 3' curl -fsS copycat-0:8080/metrics

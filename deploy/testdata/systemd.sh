@@ -1,0 +1,48 @@
+copycat keygen cluster.key
+copycat certs certs m1=10.1.0.1 m2=10.2.0.1 m3=10.3.0.1
+for i in 1 2 3; do
+	machine m$i 10.$i.0.1
+	mkdir volumes/etc$i
+	cp -r certs/m$i volumes/etc$i/tls
+	cp cluster.key volumes/etc$i
+	sed "s/^host: .*/host: 10.$i.0.1/" "$DEPLOY/systemd/copycat.yaml" >volumes/etc$i/copycat.yaml
+done
+printf 'bootstrap: true\njoin-timeout: 3s\n' >>volumes/etc1/copycat.yaml
+start() {
+	on m$1 "etc$1:/etc/copycat:ro data$1:/var/lib/copycat" {{field "systemd/copycat.service" "ExecStart="}} 2> >(tee -a log$1 >&2) &
+}
+# The service may write only to its own directory.
+backup() {
+	on m1 "data1:/var/lib/copycat:ro backups:/var/lib/{{field "systemd/copycat-backup.service" "StateDirectory="}}" \
+		{{field "systemd/copycat-backup.service" "ExecStart="}}
+}
+metrics() { on m1 "" curl -fsS 127.0.0.1:8080/metrics; }
+
+start 1
+MAINPID=$!
+await copycat status volumes/data1
+start 2
+start 3
+await has_metric 'copycat_nodes_alive 3' metrics
+await copycat wait volumes/data1
+
+{{/* The shell's kill stands in for /bin/kill, which not every test machine has. */}}
+{{field "systemd/copycat.service" "ExecReload=/bin/"}}
+await grep -q 'certificates reloaded' log1
+
+mkdir volumes/backups
+touch volumes/backups/{copycat-2020010{1..8}T000000Z.backup,copycat-20200109T000000Z.backup.1.partial,notes}
+has_metric 'copycat_backup_last_success_timestamp_seconds 0' metrics
+backup
+files=(volumes/backups/*)
+[ "${#files[@]} ${files[0]##*/} ${files[7]##*/}" = "8 copycat-20200103T000000Z.backup notes" ]
+copycat restore -verify "${files[6]}"
+recorded=$(metrics | grep '^copycat_backup_last_success_timestamp_seconds [1-9]')
+
+# A failed backup deletes no old one, and the metric survives a restart.
+stop $MAINPID
+touch volumes/backups/copycat-20200101T000000Z.backup
+if backup; then exit 1; fi
+test -e volumes/backups/copycat-20200101T000000Z.backup
+start 1
+await has_metric "$recorded" metrics
