@@ -5,11 +5,13 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/lifecycle"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -220,6 +222,25 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 		return err
 	}
 	return a.structures.Create(ctx, s, change)
+}
+
+// CreateFromSnapshot creates a structure whose subscribers start from a snapshot of exactly size bytes, as
+// StateMachine.Restore reads it. Use it to bring existing state into CopyCat. Unlike the first subscriber's
+// base, the snapshot may have any size, and it cannot lose silently against an empty subscriber: if the
+// structure exists, the error is ErrExists. A wrong size is ErrConfig.
+//
+// The structure appears only when the snapshot is stored. It starts with one voter on this node, so keep
+// the original data until WaitHealthy returns. The other errors are those of RestoreStructure.
+func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Reader, size int64, opts ...AllocationOption) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	change, err := collect(opts)
+	if err := cmp.Or(n.CheckID(id), err); err != nil {
+		return err
+	}
+	return (&lifecycle.Service{Node: n}).CreateFromSnapshot(ctx, id, snapshot, size, change)
 }
 
 // AlterDataStructure implements CopyCat.

@@ -44,6 +44,16 @@ func RestoreStructure(ctx context.Context, n Node, from io.Reader, as *id.Struct
 	return info, nil
 }
 
+// Adopt creates the structure as in n's cluster from an export.
+func Adopt(ctx context.Context, n Node, export io.Reader, as *id.Structure) error {
+	if err := n.checkTarget(ctx, as); err != nil {
+		return n.Explain(err)
+	}
+	a := &adoption{node: n, as: *as}
+	_, err := a.load(ctx, export, part{})
+	return n.Explain(restoreError(a.finish(ctx, err)))
+}
+
 // checkTarget refuses, before any data is read, what would fail at the end.
 func (n Node) checkTarget(ctx context.Context, as *id.Structure) error {
 	switch err := n.CheckID(as); {

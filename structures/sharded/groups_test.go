@@ -3,13 +3,20 @@ package sharded
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/shardset"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -41,6 +48,44 @@ func TestBackupWhileGrowing(t *testing.T) {
 	modelrig.Equal(t, modelrig.Must(copycat.VerifyBackup(c.ctx, bytes.NewReader(file.Bytes()), copycat.RestoreOptions{}))(t), info)
 	c.expectCopy(file.Bytes(), "copy", nil, entries)
 	modelrig.Equal(t, c.list(0, ""), entries)
+}
+
+// Backups run back to back while large keys move and are rewritten. Each must restore every key.
+func TestBackupWhileKeysMove(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const keys = 200
+	c := serve(t, copycattest.StartCluster(t, 2, func(cfg *copycat.Config) { cfg.SnapshotEntries = 40 }), 2, WithShards(1))
+	value := strings.Repeat("x", 30<<10)
+	for i := range keys {
+		c.put(0, testKey(i), value)
+	}
+	var grown atomic.Bool
+	var work errgroup.Group
+	work.Go(func() error { defer grown.Store(true); return c.stores[0].Grow(c.ctx, 6) })
+	work.Go(func() (err error) {
+		for i := 0; !grown.Load() && err == nil; i++ {
+			_, err = c.stores[1].Put(c.ctx, testKey(i%keys), value)
+		}
+		return err
+	})
+	var backups [][]byte
+	for !grown.Load() && len(backups) < 8 {
+		backups = append(backups, c.backup())
+	}
+	modelrig.Is(t, work.Wait(), nil)
+	for i, backup := range backups {
+		name := fmt.Sprint("copy", i)
+		modelrig.Must(copycat.RestoreStructure(c.ctx, c.Nodes[0], bytes.NewReader(backup), copycat.NamedID(name), copycat.RestoreOptions{}))(t)
+		s := modelrig.Must(Open[string](c.ctx, c.Nodes[0], name))(t)
+		modelrig.Is(t, s.Grow(c.ctx, 6), nil)
+		for k := range keys {
+			modelrig.Is(t, getError(s.Get(c.ctx, testKey(k), copycat.Linearizable)), nil)
+		}
+		modelrig.Is(t, s.Close(c.ctx), nil)
+		modelrig.Is(t, c.Nodes[1].DeleteDataStructure(c.ctx, copycat.NamedID(name)), nil)
+	}
+	modelrig.Equal(t, c.groups(), 7)
 }
 
 func TestSelectedAsOne(t *testing.T) {

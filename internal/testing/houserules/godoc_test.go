@@ -64,7 +64,7 @@ func publicPackages(t *testing.T) (pkgs []*types.Package) {
 	t.Helper()
 	var paths []string
 	for _, s := range publicSources(t) {
-		if path := strings.TrimSuffix(module+"/"+s.pkg, "/."); !slices.Contains(paths, path) {
+		if path := strings.TrimSuffix(module+"/"+s.pkg, "/."); !slices.Contains(paths, path) && s.pkg != "hashiraft" { // another module
 			paths = append(paths, path)
 		}
 	}

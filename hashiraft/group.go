@@ -1,0 +1,166 @@
+// Package hashiraft runs a state machine that was written for hashicorp/raft on CopyCat, unchanged, and
+// imports its snapshots. It is a module of its own, so that other programs do not depend on hashicorp/raft.
+// docs/guide/from-hashicorp-raft.md is the manual.
+//
+// # Format
+//
+// A change is the length of the log's extensions as a uvarint, the extensions, and the log's data.
+// A snapshot is "\x89CCFSM\n", the version byte 1, three little-endian 64-bit numbers (the index of the
+// imported snapshot or 0, the term, and the last applied index), and what the FSM persisted.
+package hashiraft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// importPoll is how often Open looks for a structure that is yet to be imported.
+const importPoll = 250 * time.Millisecond
+
+var (
+	// ErrNotImported means that Open required an import, but the structure was created by an Open without one.
+	ErrNotImported = errors.New("the structure was not created by an import")
+	// ErrWrongKind means that the structure was not created by this package.
+	ErrWrongKind = errors.New("the structure does not hold a hashicorp/raft FSM")
+)
+
+// Group is an FSM's connection with its structure. It takes the place of *raft.Raft, on every node: there
+// is no need to find the leader. It is safe for concurrent use.
+type Group struct {
+	sub     *copycat.Subscription
+	machine *machine
+}
+
+// Option configures [Open].
+type Option func(*options)
+
+type options struct {
+	imported  bool
+	placement []copycat.AllocationOption
+}
+
+// WithPlacement sets the options of the structure if Open creates it.
+func WithPlacement(placement ...copycat.AllocationOption) Option {
+	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// RequireImport makes Open wait for an [Import] instead of creating the structure, and fail with
+// [ErrNotImported] if anything else has created it. Use it on every node of a migrated service.
+func RequireImport() Option { return func(o *options) { o.imported = true } }
+
+// Open subscribes fsm to a structure, which it creates if necessary, and waits until fsm is current. That
+// needs a quorum. ctx bounds only this call. fsm may be a raft.BatchingFSM.
+//
+// The structure's state replaces whatever fsm holds, through fsm.Restore. To bring state along, use [Import].
+func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM, opts ...Option) (*Group, error) {
+	var o options
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	if cc == nil || id == nil || fsm == nil {
+		return nil, fmt.Errorf("%w: Open needs a node, an ID and an FSM", copycat.ErrConfig)
+	}
+	if o.imported {
+		if err := awaitStructure(ctx, cc, id); err != nil {
+			return nil, fmt.Errorf("structure %s: wait for the import: %w", id, err)
+		}
+	}
+	opening, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	m := &machine{fsm: fsm, requireImport: o.imported, failOpen: fail, header: header{Term: 1}}
+	sub, err := copycat.SubscribeWith(ctx, cc, id, m, copycat.WithAllocation(o.placement...))
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(sub.ReadBarrier(opening), context.Cause(opening)); err != nil {
+		_ = sub.Unsubscribe(ctx) // finishes in the background if ctx has ended
+		if ctx.Err() == nil && opening.Err() != nil {
+			err = context.Cause(opening)
+		}
+		return nil, fmt.Errorf("structure %s: open: %w", id, err)
+	}
+	return &Group{sub: sub, machine: m}, nil
+}
+
+func awaitStructure(ctx context.Context, cc copycat.CopyCat, id *copycat.ID) error {
+	for {
+		if status, here := cc.DataStructureStatus(id); here && !status.Deleted {
+			return nil
+		}
+		all, err := cc.DataStructures(ctx)
+		if err != nil || slices.ContainsFunc(all, func(s copycat.DataStructure) bool { return s.ID == *id }) {
+			return err
+		}
+		select {
+		case <-time.After(importPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Apply is raft.Raft.Apply, except that it returns only when the future is complete. timeout bounds the
+// whole call, unless it is 0. The errors are those of copycat.Subscription.Propose.
+func (g *Group) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
+	return g.ApplyLog(raft.Log{Data: cmd}, timeout)
+}
+
+// ApplyLog is Apply for the Data and Extensions of a log. It ignores the other fields.
+func (g *Group) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
+	ctx, cancel := within(timeout)
+	defer cancel()
+	return g.ApplyContext(ctx, log)
+}
+
+// ApplyContext is ApplyLog with a context.
+func (g *Group) ApplyContext(ctx context.Context, log raft.Log) raft.ApplyFuture {
+	result, err := g.sub.Propose(ctx, encodeChange(log))
+	if applied, ok := result.(future); ok && err == nil {
+		return applied
+	}
+	return future{err: err}
+}
+
+// Barrier waits until the local FSM has applied everything that was committed before the call. It replaces
+// both raft.Raft.Barrier and VerifyLeader, and writes nothing to the log.
+func (g *Group) Barrier(timeout time.Duration) raft.Future {
+	ctx, cancel := within(timeout)
+	defer cancel()
+	return future{err: g.sub.ReadBarrier(ctx)}
+}
+
+// AppliedIndex returns the index of the last log that the local FSM has applied or restored.
+func (g *Group) AppliedIndex() uint64 { return g.machine.applied.Load() }
+
+// Subscription gives access to read levels and to the errors that occur in the background.
+func (g *Group) Subscription() *copycat.Subscription { return g.sub }
+
+// Close ends the subscription, as copycat.Subscription.Unsubscribe does. The node keeps running.
+func (g *Group) Close(ctx context.Context) error { return g.sub.Unsubscribe(ctx) }
+
+func within(timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout <= 0 {
+		return context.WithCancel(context.Background())
+	}
+	return context.WithTimeout(context.Background(), timeout)
+}
+
+// future is a complete raft.ApplyFuture.
+type future struct {
+	index    uint64
+	response any
+	err      error
+}
+
+func (f future) Error() error  { return f.err }
+func (f future) Index() uint64 { return f.index }
+func (f future) Response() any { return f.response }

@@ -1,0 +1,204 @@
+package hashiraft
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/copycat-replication/copycat"
+)
+
+const (
+	magic   = "\x89CCFSM\n"
+	version = 1
+	// maxBatch is hashicorp/raft's default MaxAppendEntries, which a BatchingFSM may rely on.
+	maxBatch = 64
+)
+
+// header precedes the FSM's bytes in a snapshot.
+type header struct {
+	Imported uint64 // the index of the imported snapshot, after which indexes continue; 0: none
+	Term     uint64 // of every log
+	Applied  uint64
+}
+
+func (h header) encode() []byte {
+	data := append([]byte(magic), version)
+	for _, n := range []uint64{h.Imported, h.Term, h.Applied} {
+		data = binary.LittleEndian.AppendUint64(data, n)
+	}
+	return data
+}
+
+func readHeader(from io.Reader) (h header, _ error) {
+	start := make([]byte, len(magic)+1)
+	switch _, err := io.ReadFull(from, start); {
+	case err != nil && err != io.EOF && err != io.ErrUnexpectedEOF:
+		return h, err
+	case err != nil || string(start[:len(magic)]) != magic:
+		return h, ErrWrongKind
+	case start[len(magic)] != version:
+		return h, fmt.Errorf("%w: FSM snapshot of version %d", copycat.ErrNewerFormat, start[len(magic)])
+	}
+	err := binary.Read(from, binary.LittleEndian, &h)
+	return h, err
+}
+
+func encodeChange(log raft.Log) []byte {
+	return slices.Concat(binary.AppendUvarint(nil, uint64(len(log.Extensions))), log.Extensions, log.Data)
+}
+
+// decodeChange returns nil for a change that this package has not encoded.
+func decodeChange(change []byte) *raft.Log {
+	size, n := binary.Uvarint(change)
+	if n <= 0 || size > uint64(len(change)-n) {
+		return nil
+	}
+	log, end := &raft.Log{Type: raft.LogCommand}, n+int(size)
+	if size > 0 {
+		log.Extensions = change[n:end:end]
+	}
+	if end < len(change) {
+		log.Data = change[end:]
+	}
+	return log
+}
+
+// machine adapts an FSM to copycat.StateMachine. Like hashicorp/raft, CopyCat makes one call at a time.
+type machine struct {
+	fsm           raft.FSM
+	requireImport bool
+	failOpen      func(error) // keeps Open from waiting while CopyCat retries; has no effect later
+
+	header  header
+	applied atomic.Uint64 // header.Applied, for other goroutines
+	// captureFailed forgives one failure. CopyCat asks again only if it needs the result as the structure's base.
+	captureFailed atomic.Bool
+}
+
+func (m *machine) Apply(first uint64, changes [][]byte) []any {
+	return m.ApplyCommit(copycat.Commit{First: first}, changes)
+}
+
+// ApplyCommit returns a future for each change.
+func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
+	first, logs := m.header.Imported+c.First, make([]*raft.Log, 0, len(changes))
+	for i, change := range changes {
+		if log := decodeChange(change); log != nil {
+			log.Index, log.Term, log.AppendedAt = first+uint64(i), m.header.Term, c.Time
+			logs = append(logs, log)
+		}
+	}
+	results := make([]any, len(changes))
+	for batch := range slices.Chunk(logs, maxBatch) {
+		futures := make([]future, len(batch))
+		for i, log := range batch {
+			futures[i].index = log.Index // before the FSM can change it
+		}
+		responses := m.applyBatch(batch)
+		for i, f := range futures {
+			if len(responses) == len(batch) {
+				f.response = responses[i]
+			} else {
+				f.err = fmt.Errorf("%w: ApplyBatch returned %d responses for %d logs", copycat.ErrNoResult, len(responses), len(batch))
+			}
+			results[f.index-first] = f
+		}
+	}
+	m.header.Applied = first + uint64(len(changes)) - 1
+	m.applied.Store(m.header.Applied)
+	return results
+}
+
+func (m *machine) applyBatch(logs []*raft.Log) []any {
+	if fsm, ok := m.fsm.(raft.BatchingFSM); ok {
+		return fsm.ApplyBatch(logs)
+	}
+	responses := make([]any, len(logs))
+	for i, log := range logs {
+		responses[i] = m.fsm.Apply(log)
+	}
+	return responses
+}
+
+func (m *machine) Capture() (func(io.Writer) error, error) {
+	snapshot, err := m.fsm.Snapshot()
+	if err != nil {
+		return nil, m.failedToCapture(err)
+	}
+	h := m.header
+	return func(to io.Writer) error {
+		defer snapshot.Release()
+		s := &sink{to: to, id: fmt.Sprintf("%d-%d", h.Term, h.Applied)}
+		if _, err := s.Write(h.encode()); err != nil {
+			return err
+		}
+		if err := snapshot.Persist(s); s.err == nil && (err != nil || s.canceled) {
+			return m.failedToCapture(cmp.Or(err, errors.New("it canceled the snapshot")))
+		}
+		if errors.Is(s.err, copycat.ErrBaseTooLarge) {
+			return m.failedToCapture(s.err)
+		}
+		return s.err
+	}, nil
+}
+
+func (m *machine) Restore(from io.Reader) error {
+	h, err := readHeader(from)
+	if err == nil && m.requireImport && h.Imported == 0 {
+		err = ErrNotImported
+	}
+	if err == nil {
+		err = m.fsm.Restore(io.NopCloser(from))
+	}
+	if err != nil {
+		err = fmt.Errorf("restore the FSM: %w", err)
+		m.failOpen(err)
+		return err
+	}
+	m.header = h
+	m.applied.Store(h.Applied)
+	return nil
+}
+
+func (m *machine) failedToCapture(err error) error {
+	if err = fmt.Errorf("snapshot the FSM: %w", err); m.captureFailed.Swap(true) {
+		m.failOpen(err)
+	}
+	return err
+}
+
+// sink is the raft.SnapshotSink that an FSM persists itself to. CopyCat commits it after Persist has returned.
+type sink struct {
+	to       io.Writer
+	id       string
+	closed   bool
+	canceled bool
+	err      error // of a write, which an FSM may overlook
+}
+
+func (s *sink) Write(p []byte) (n int, _ error) {
+	if s.err == nil {
+		n, s.err = s.to.Write(p)
+	}
+	return n, s.err
+}
+
+func (s *sink) ID() string { return s.id }
+
+func (s *sink) Close() error {
+	s.closed = true
+	return s.err
+}
+
+// Cancel does nothing after Close, as with hashicorp/raft's own sinks.
+func (s *sink) Cancel() error {
+	s.canceled = s.canceled || !s.closed
+	return nil
+}
