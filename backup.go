@@ -53,6 +53,9 @@ type BackupStructure struct {
 	Commits uint64
 	Options Options
 	Bytes   int64 // approximate
+	// Name, Kind and Parent are those of DataStructure.
+	Name, Kind string
+	Parent     ID
 }
 
 // Backup streams the cluster's structures to w, from whichever nodes hold them. Each includes everything
@@ -154,7 +157,9 @@ func fileProgress(report func(BackupProgress)) func(backupfile.Progress) {
 func backupInfo(b backup.Info, err error) (BackupInfo, error) {
 	info := BackupInfo{ClusterID: b.ClusterID, Began: b.Began, Bytes: b.Bytes, Deleted: b.Deleted}
 	for _, s := range b.Structures {
-		info.Structures = append(info.Structures, BackupStructure{ID: s.ID, Commits: s.Commits, Options: publicOptions(s.Options), Bytes: s.Bytes})
+		info.Structures = append(info.Structures, BackupStructure{
+			ID: s.ID, Commits: s.Commits, Options: publicOptions(s.Options), Bytes: s.Bytes, Name: s.Name, Kind: s.Kind, Parent: s.Parent,
+		})
 	}
 	return info, err
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/control"
 	"github.com/copycat-replication/copycat/internal/health"
@@ -21,11 +22,27 @@ func (a *api) control(n *node.Node) nodestatus.Answers {
 	answers := control.Answers(n)
 	answers.Status = func() nodestatus.Status {
 		conditions := n.Health.Conditions()
-		return wireStatus(a.status(conditions), conditions)
+		return markSilent(wireStatus(a.status(conditions), conditions), n.Health)
 	}
 	answers.Health, answers.Leave, answers.Backup, answers.Restore = a.serveHealth, a.serveLeave, a.serveBackup, a.serveRestore
 	answers.RecordBackup = func(began time.Time) error { return backup.Record(n, began) }
 	return answers
+}
+
+// markSilent corrects a status for the nodes that have stopped answering, which gossip notices late.
+func markSilent(s nodestatus.Status, monitor *health.Monitor) nodestatus.Status {
+	silent := make(map[string]bool)
+	for i, o := range s.Nodes {
+		peer, _ := id.ParseNode(o.NodeID) // it was printed from one
+		silent[o.NodeID] = o.Alive && monitor.Silent(peer)
+		s.Nodes[i].Silent = silent[o.NodeID]
+	}
+	for _, g := range s.Structures {
+		for i, m := range g.Members {
+			g.Members[i].Alive = m.Alive && !silent[m.NodeID]
+		}
+	}
+	return s
 }
 
 // serveHealth answers copycat wait, and says what is missing when ctx has ended.
@@ -68,6 +85,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 		Storage: nodestatus.Text(s.Storage), WrongCluster: nodestatus.Text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
 	}
 	out.Conditions = health.Wire(conditions)
+	nodes := byNodeID(s.Nodes)
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
@@ -77,7 +95,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 	for _, g := range s.Structures {
 		one := nodestatus.Structure{
 			ID: g.ID.String(), Incarnation: g.Incarnation.String(), Catalog: g.Catalog, Replica: g.ReplicaID, Role: g.Role,
-			Interactive: g.Interactive, Leader: g.Leader, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
+			Interactive: g.Interactive, Leader: g.Leader, LeaderName: nodes[g.Leader].NodeName, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
 			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
 			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
 			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
@@ -87,7 +105,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 		}
 		for _, m := range g.Members {
 			member := nodestatus.Member{
-				Replica: m.ReplicaID, NodeID: m.NodeID, DataCenter: m.DataCenter, Voter: m.Voter, Leader: m.Leader, Alive: m.Alive,
+				Replica: m.ReplicaID, NodeID: m.NodeID, NodeName: nodes[m.NodeID].NodeName, DataCenter: m.DataCenter, Voter: m.Voter, Leader: m.Leader, Alive: m.Alive,
 				Missing: m.Missing.Seconds(), ReplacedIn: m.ReplacedIn.Seconds(), Lost: m.Lost, Fate: m.Fate,
 			}
 			if m.Known {

@@ -42,10 +42,15 @@ type Condition struct {
 	Remedy string
 	// Since is when this process first saw the condition.
 	Since time.Time
+	// StructureName is the name of Structure, if it is known.
+	StructureName string
 }
 
 // String returns the kind, cause and remedy on one line.
 func (c Condition) String() string {
+	if c.StructureName != "" {
+		return fmt.Sprintf("%s of %q: %v (%s)", c.Kind, c.StructureName, c.Cause, c.Remedy)
+	}
 	return fmt.Sprintf("%s: %v (%s)", c.Kind, c.Cause, c.Remedy)
 }
 
@@ -227,7 +232,7 @@ func publicConditions(conditions []health.Condition) (out []Condition) {
 	for _, c := range conditions {
 		out = append(out, Condition{
 			Kind: ConditionKind(c.Kind), Severity: Severity(c.Severity), Structure: c.Structure, Peer: c.Peer,
-			Cause: c.Cause, Remedy: c.Remedy, Since: c.Since,
+			Cause: c.Cause, Remedy: c.Remedy, Since: c.Since, StructureName: c.StructureName,
 		})
 	}
 	return out

@@ -23,6 +23,7 @@ func TestPageInBrowser(t *testing.T) {
 	})
 	createMany(t, cluster.Nodes[0], 20)
 	createPinned(t, cluster.Nodes[0], name, site)
+	must(t, copycat.RecordName(cluster.Nodes[0], name))
 	var hung atomic.Bool
 	h := http.StripPrefix("/ops/copycat", Handler(cluster.Nodes[0]))
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +53,7 @@ func TestPageInBrowser(t *testing.T) {
 	b.click("#filters button")
 	b.awaitText("#range", "1–15 of 22")
 	b.click("#search")
-	b.call("Input.insertText", `{"text": `+quote(name)+`}`)
+	b.call("Input.insertText", `{"text": `+quote(name[:9])+`}`)
 	b.awaitText("#structures", name)
 
 	t.Log("a node goes down; search and focus stay")
@@ -64,9 +65,10 @@ func TestPageInBrowser(t *testing.T) {
 	b.awaitText("#events", "Node down")
 	b.awaitText("#conditions", "voter_down")
 	b.awaitText("#conditions", "Remedy: ")
-	b.await(`$$("img, b").length === 0 && document.activeElement.value === ` + quote(name))
+	b.await(`$$("img, b").length === 0 && document.activeElement.value === ` + quote(name[:9]))
 	b.resize(360, 700)
-	b.await("document.documentElement.scrollWidth <= 360")
+	b.awaitText("#cause", "is stopped or cut off")
+	b.await(`document.documentElement.scrollWidth <= 360 && [...$$(".scroll")].every((e) => e.scrollWidth <= e.clientWidth)`)
 
 	t.Log("it returns; a focused element inside a table stays")
 	b.evaluate(`$("#nodes button").focus()`)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -15,6 +16,7 @@ type Seed struct {
 	Node   id.Node
 
 	commands [][]byte
+	labels   []Labeled
 }
 
 // seedIndex is the index of a restored catalog after its first command, which marks it like a recovered one.
@@ -33,11 +35,25 @@ func (s *Seed) Import(from io.Reader, structure id.Structure) (raftgroup.ExportI
 	return info, err
 }
 
+// Label records the label of an imported structure.
+func (s *Seed) Label(structure id.Structure, l Label) {
+	if l != (Label{}) {
+		s.labels = append(s.labels, Labeled{Structure: structure, Label: l})
+	}
+}
+
 // Finish stores the catalog.
 func (s *Seed) Finish() error {
 	advance, err := encodeCommand(advanceCommand{by: recoveryGap}, Nonce{})
 	if err != nil {
 		return err
+	}
+	for some := range slices.Chunk(s.labels, labelBatch) {
+		command, err := encodeCommand(labelCommand(some), Nonce{})
+		if err != nil {
+			return err
+		}
+		s.commands = append(s.commands, command)
 	}
 	return s.Seeder.Found(foundingGenesis(s.Node), append([][]byte{advance}, s.commands...))
 }

@@ -14,11 +14,19 @@ import (
 type explainer struct {
 	leaving bool
 	nodes   func() []Node
-	seen    map[id.Node]bool // by gossip; nil: not asked yet
+	prober  prober           // may be nil
+	seen    map[id.Node]bool // the nodes that are up; nil: not asked yet
+}
+
+// prober is an optional interface of a Directory, whose list of live nodes lags.
+type prober interface {
+	// Silent reports whether a node has stopped answering.
+	Silent(id.Node) bool
 }
 
 func (h *Host) explainer() explainer {
-	return explainer{leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes}
+	p, _ := h.env.Directory.(prober)
+	return explainer{leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes, prober: p}
 }
 
 // waits is what a replica's status says, or what is to be said for it.
@@ -31,9 +39,9 @@ func (e *explainer) waits(st *GroupStatus) string {
 	case st.Deleted:
 		return "the structure was deleted: this replica is about to go"
 	case st.Role == RolePrepared:
-		return "its birth is not decided: the catalog is asked"
+		return "the catalog has not confirmed its creation yet"
 	case st.IsLeader:
-		return "this replica leads, and has not found yet what is to become of it"
+		return "this replica is the leader, and has not chosen a replacement yet"
 	case follows(st):
 		return fmt.Sprintf("the leader, on node %s, has not said yet what it waits for", st.LeaderNode)
 	}
@@ -53,7 +61,7 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	if e.seen == nil {
 		e.seen = make(map[id.Node]bool)
 		for _, n := range e.nodes() {
-			e.seen[n.ID] = true
+			e.seen[n.ID] = e.prober == nil || !e.prober.Silent(n.ID)
 		}
 	}
 	var missing []string
@@ -66,18 +74,18 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	voters := len(st.Voters)
 	there, who := voters-len(missing), ""
 	if len(missing) > 0 {
-		who = " (not seen: " + strings.Join(missing, ", ") + ")"
+		who = " (down: " + strings.Join(missing, ", ") + ")"
 	}
 	if st.Joint {
-		who += "; amid a change of the membership, which needs a majority of the voters before it too"
+		who += "; a membership change is in progress, which also needs a majority of the former voters"
 	}
 	if need := voters/2 + 1; there < need {
-		return fmt.Sprintf("no leader: %d of %d voters on nodes that are seen, and %d needed%s", there, voters, need, who)
+		return fmt.Sprintf("no leader: %d of %d voters are up, and %d needed%s", there, voters, need, who)
 	}
 	if e.leaving && st.Waits != "" {
 		who += "; " + st.Waits // who was asked, and what came of it
 	}
-	return fmt.Sprintf("no leader, although %d of %d voters are on nodes that are seen: it is being elected, replicas there have stopped, or these nodes do not reach each other%s", there, voters, who)
+	return fmt.Sprintf("no leader, although %d of %d voters are up: an election is running, their replicas have stopped, or they cannot reach each other%s", there, voters, who)
 }
 
 // Unsettled says, for people, what a node that leaves waits for beside the

@@ -297,7 +297,7 @@ func (c healthCheck) whyOffline(key id.Group, aside []id.Group) string {
 		return ""
 	}
 	if slices.Contains(aside, key) {
-		return "the replica here was set aside for damage"
+		return "the replica here is corrupt and quarantined"
 	}
 	return ""
 }

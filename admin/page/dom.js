@@ -49,6 +49,14 @@ const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 const millis = (ms) => `${ms.toFixed(ms < 1 ? 2 : ms < 10 ? 1 : 0)} ms`;
 const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+function bytes(n) {
+  const unit = Math.min(Math.floor(Math.log2(n) / 10), 4);
+  return `${(n / 1024 ** unit).toFixed(unit && n < 10 * 1024 ** unit ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][unit]}`;
+}
+
+// phone matches the screens on which style.css turns tables into cards.
+const phone = matchMedia("(max-width: 600px)");
+
 function clock(timestamp) {
   const at = new Date(timestamp);
   return at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString() : at.toLocaleString();

@@ -84,5 +84,6 @@ byId("live").addEventListener("change", ({ target }) => target.checked ? schedul
 document.addEventListener("visibilitychange", () => {
   if (byId("live").checked && !document.hidden) schedule(0);
 });
+phone.addEventListener("change", () => shown && render(shown, query));
 showControls();
 schedule(0);

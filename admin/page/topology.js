@@ -15,17 +15,29 @@ function showTopology(status, label) {
     height: SITE_HEADER + 4 +
       (nodes.length > MAX_NODE_ROWS ? Math.ceil(nodes.length / DOTS_PER_ROW) * DOT_PITCH : nodes.length * NODE_HEIGHT),
   }));
-  const box = placeSites(sites);
+  const box = phone.matches ? stackSites(sites) : placeSites(sites);
   const rtt = (a, b) => status.links.find((link) => link.from === a.name && link.to === b.name)?.rtt_ms;
-  const named = sites.filter((site) => site.name);
+  const named = sites.filter((site) => site.name && !phone.matches);
   const links = named.flatMap((a, i) => named.slice(i + 1).map((b) => drawLink(a, b, rtt(a, b), sites.length)));
   const description = status.links.map((link) => `${link.from} to ${link.to}: ${millis(link.rtt_ms)}`).join(", ");
 
+  show("trips", status.links.filter((link) => phone.matches && link.from !== link.to)
+    .map((link) => html("li", {}, html("span", {}, `${link.from} – ${link.to}`), millis(link.rtt_ms))));
   show("topology", svg("svg",
     { viewBox: `${box.x} ${box.y} ${box.width} ${box.height}`, role: "img", "aria-label": `Data centers. ${description}` },
     links.map((link) => link.line), sites.map((site) => drawSite(site, rtt(site, site), label)), links.map((link) => link.tag)));
   // The picture scrolls instead of shrinking until it is illegible.
   Object.assign(byId("topology").firstChild.style, { minWidth: `${box.width * 0.55}px`, maxWidth: `${box.width * 1.15}px` });
+}
+
+// stackSites is placeSites for a narrow screen, where a list replaces the lines.
+function stackSites(sites) {
+  let bottom = 2;
+  for (const site of sites) {
+    Object.assign(site, { x: 0, y: bottom + site.height / 2 });
+    bottom += site.height + 8;
+  }
+  return { x: -SITE_WIDTH / 2 - 2, y: 0, width: SITE_WIDTH + 4, height: bottom };
 }
 
 // placeSites gives each site its center, and returns the box around all of them.

@@ -5,8 +5,8 @@ function render(status, query) {
   showSummary(status, label);
   showTopology(status, label);
   showStructures(status, query, label);
-  byId("conditions-card").hidden = status.conditions.length === 0;
-  show("conditions", [...groupBy(status.conditions, (c) => c.severity + c.kind + c.remedy).values()].map((same) => conditionGroup(same, label)));
+  byId("conditions-card").hidden = status.conditions.length === 0 && !status.cause;
+  show("conditions", status.cause && causeBlock(status), [...groupBy(status.conditions, (c) => c.severity + c.kind + c.remedy).values()].map((same) => conditionGroup(same, label)));
   show("losses", status.data_centers.map((dc) => lossRow(dc, status)));
   show("events", status.events.map((event) => eventRow(event, label)));
   show("nodes", status.nodes.map((node) => nodeRow(node, status, label)));
@@ -22,12 +22,14 @@ function nodeLabels(nodes) {
 }
 
 const badge = (word) => html("span", { class: `badge ${tone(word)}` }, word);
-const cell = (...children) => html("td", {}, ...children);
-const numberCell = (content) => html("td", { class: "number" }, content);
+// A cell repeats its column's heading, which a phone shows beside it.
+const cell = (heading, ...children) => html("td", { "data-heading": heading }, html("div", {}, ...children));
+const numberCell = (heading, content) => fill(cell(heading, content), { class: "number" }, []);
 const note = (content) => content && html("small", {}, content);
 
 function showSummary(status, label) {
   const { totals, nodes, health } = status;
+  const needed = nodes.filter((node) => node.state !== "offline").length;
   const down = nodes.filter((node) => node.state === "unreachable").length;
   const findings = [
     down && `${count(down, "node")} unreachable`,
@@ -40,9 +42,9 @@ function showSummary(status, label) {
   document.title = `${capitalized(health)} · CopyCat`;
   show("origin", "Cluster ", html("code", {}, status.cluster_id), ` · seen from ${label(status.seen_from)} at `, clock(status.at));
   show("verdict", html("strong", { class: tone(health) }, capitalized(health)),
-    html("p", { class: "muted" }, findings.join(" · ") || "Every node answers, and every structure has a leader."));
+    html("p", { class: "muted" }, findings.join(" · ") || "Every voting node answers, and every structure has a leader."));
   show("totals",
-    total("Nodes up", `${nodes.length - down} / ${nodes.length}`, down && "bad"),
+    total("Nodes up", `${needed - down} / ${needed}`, down && "bad"),
     total("Structures", number(totals.structures)),
     total("Degraded", number(totals.degraded), totals.degraded && "warn"),
     total("Unavailable", number(totals.unavailable), totals.unavailable && "bad"));
@@ -50,11 +52,19 @@ function showSummary(status, label) {
 
 const conditionCount = (conditions) => conditions.reduce((sum, c) => sum + 1 + (c.more ?? 0), 0);
 
+function causeBlock({ cause, health, conditions }) {
+  return [
+    html("div", { id: "cause", class: `condition ${tone(health)}` },
+      html("strong", {}, cause.text), html("p", {}, html("strong", {}, "Remedy: "), cause.remedy)),
+    conditions.length && html("h3", { class: "muted" }, "What the other nodes report"),
+  ];
+}
+
 function conditionGroup([first, ...rest], label) {
   const cause = (c) => html("p", {}, c.cause, note([
     `On ${label(c.node)} since ${clock(c.since)}`,
     /^\w{26}$/.test(c.peer) && `about ${label(c.peer)}`, // a node ID, not an address
-    c.structure && `structure ${c.structure}`,
+    c.structure && `structure ${c.structure_name ?? c.structure}`,
     c.more && `${number(c.more)} more on that node`,
   ].filter(Boolean).join(" · ")));
   return html("div", { class: `condition ${tone(first.severity)}` },
@@ -80,9 +90,10 @@ function lossRow(dc, status) {
 
 function eventRow(event, label) {
   const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
+  const subject = event.structure_name ?? (event.count > 1 ? event.structure.replace(/(.{8}).+/, "$1…") : event.structure);
   return html("li", { class: tone(event.kind) },
     html("span", {}, capitalized(event.kind), nodes && `: ${nodes}`,
-      note(event.count > 1 ? `${event.structure.replace(/(.{8}).+/, "$1…")} and ${number(event.count - 1)} more` : event.structure)),
+      note(event.count > 1 ? `${subject} and ${number(event.count - 1)} more` : subject)),
     html("time", { datetime: event.at }, clock(event.at)));
 }
 
@@ -99,14 +110,19 @@ function showStructures({ structures, offset, matched }, query, label) {
 
 function structureRow(s, label) {
   const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
-  return html("tr", {},
-    cell(s.name && html("div", {}, s.name), s.catalog ? html("strong", { title: s.id }, "Catalog") : html("code", {}, s.id)),
-    cell(badge(s.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
-    cell(s.leader ? label(s.leader) : "–"),
-    html("td", { class: "members" }, members.map((member) => memberTag(member, label))),
-    cell(s.depends_on?.join(", ") ?? "–"),
-    numberCell(s.inferred ? "–" : number(s.commits)),
-    numberCell(s.lag === null ? "–" : number(s.lag)));
+  const whole = s.store ?? s;
+  const name = s.catalog ? html("strong", { title: s.id }, "Catalog") :
+    s.name ? [html("strong", {}, s.name), note(html("code", {}, s.id))] : html("code", {}, s.id);
+  return html("tr", s.parent ? { class: "shard" } : {},
+    html("td", { class: "name" }, name),
+    cell("Kind", s.kind ?? "–", note(s.store && count(s.store.shards, "shard"))),
+    cell("State", badge(whole.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
+    cell("Leader", s.leader ? label(s.leader) : "–"),
+    fill(cell("Replicas", members.map((member) => memberTag(member, label))), { class: "members" }, []),
+    cell("Depends on", s.depends_on?.join(", ") ?? "–"),
+    numberCell("Size", whole.bytes ? bytes(whole.bytes) : "–"),
+    numberCell("Commits", s.inferred ? "–" : number(s.commits)),
+    numberCell("Lag", s.lag === null ? "–" : number(s.lag)));
 }
 
 function memberTag(member, label) {
@@ -119,11 +135,11 @@ function memberTag(member, label) {
 
 function nodeRow(node, status, label) {
   return html("tr", {},
-    cell(html("strong", {}, label(node.id)), note(html("code", {}, node.id))),
-    cell(badge(node.state), node.leaving && badge("leaving"), node.non_voting && badge("non-voting"), note(node.reason)),
-    cell(node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
-    cell(html("code", {}, node.address || "–")),
-    numberCell(node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),
-    numberCell(number(node.leaders)),
-    numberCell(html("button", { class: "badge info", name: "node", value: node.id, title: "List this node's structures" }, `${number(node.replicas)} ›`)));
+    html("td", { class: "name" }, html("strong", {}, label(node.id)), note(html("code", {}, node.id))),
+    cell("State", badge(node.state), node.leaving && badge("leaving"), node.non_voting && badge("non-voting"), note(node.reason)),
+    cell("Location", node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
+    cell("Address", html("code", {}, node.address || "–")),
+    numberCell("Round trip", node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),
+    numberCell("Leaders", number(node.leaders)),
+    numberCell("Replicas", html("button", { class: "badge info", name: "node", value: node.id, title: "List this node's structures" }, `${number(node.replicas)} ›`)));
 }

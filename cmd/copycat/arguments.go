@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/setting"
 )
@@ -99,18 +98,6 @@ func parseOperands(flags *flag.FlagSet, args []string, names func() []string) ([
 	return operands, nil
 }
 
-// parseStructure reads an ID, or name:NAME for a copycat.NamedID.
-func parseStructure(text string) (*copycat.ID, error) {
-	if name, ok := strings.CutPrefix(text, "name:"); ok {
-		return copycat.NamedID(name), nil
-	}
-	s, err := copycat.ParseID(text)
-	if err != nil {
-		return nil, fmt.Errorf("%w; write a name as name:NAME", err)
-	}
-	return s, nil
-}
-
 // storeFlags defines the flags about sharded stores that backup and restore share.
 func storeFlags(flags *flag.FlagSet, names *[]string, allowIncomplete *bool) {
 	flags.Func("store", "the `NAME` of a sharded store whose shards cannot be identified otherwise; selects nothing; may be repeated", func(name string) error {
@@ -118,23 +105,4 @@ func storeFlags(flags *flag.FlagSet, names *[]string, allowIncomplete *bool) {
 		return nil
 	})
 	flags.BoolVar(allowIncomplete, "allow-incomplete", false, "accept a sharded store that lacks keys or shards; -structure then selects single Raft groups")
-}
-
-// noteName keeps the NAME of name:NAME, from which the IDs of a sharded store's shards derive.
-func noteName(names *[]string, text string) {
-	if name, ok := strings.CutPrefix(text, "name:"); ok {
-		*names = append(*names, name)
-	}
-}
-
-// appendStructure is a repeatable flag.
-func appendStructure(list *[]copycat.ID, names *[]string) func(string) error {
-	return func(text string) error {
-		s, err := parseStructure(text)
-		if err == nil {
-			*list = append(*list, *s)
-			noteName(names, text)
-		}
-		return err
-	}
 }

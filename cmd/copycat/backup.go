@@ -17,8 +17,12 @@ import (
 // backUp streams a backup from a running node into a file, and verifies it on the way.
 func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	var req nodestatus.BackupRequest
-	flags.Func("structure", "include only this `ID` or name:NAME; may be repeated", appendStructure(&req.Structures, &req.Names))
-	flags.Func("exclude", "leave out this `ID` or name:NAME; may be repeated", appendStructure(&req.Exclude, &req.Names))
+	flags.Func("structure", "include only this `name` or ID; may be repeated", appendStructure(&req.Structures, &req.Names))
+	var bare []string // an exclusion written as name:NAME need not exist
+	flags.Func("exclude", "leave out this `name` or ID; may be repeated", func(text string) error {
+		bare = append(bare, text)
+		return appendStructure(&req.Exclude, &req.Names)(text)
+	})
 	storeFlags(flags, &req.Names, &req.AllowIncomplete)
 	flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for the quorum of the catalog and of each structure")
 	force := flags.Bool("force", false, "replace FILE if it exists")
@@ -26,6 +30,9 @@ func backUp(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 		"If FILE is -, the backup goes to standard output.")
 	operands, err := parseOperands(flags, args, func() []string { return []string{"DIR", "FILE"} })
 	if err != nil {
+		return err
+	}
+	if err := errors.Join(checkNames(ctx, operands[0], req.Structures, req.Names), checkNames(ctx, operands[0], req.Exclude, bare)); err != nil {
 		return err
 	}
 	var info copycat.BackupInfo

@@ -45,6 +45,7 @@ func sections() []section {
 		}},
 		{"while the node runs", true, []command{
 			{"status", status, "show nodes, leaders, lag and health conditions; also takes a URL"},
+			{"ls", listStructures, "list the structures with name, kind, size, leader and health"},
 			{"wait", wait, "return when a node can be stopped without stopping a structure"},
 			{"backup", backUp, "write a backup of the whole cluster to a file"},
 			{"forget", forget, "delete a structure of which no replica is left"},
@@ -94,5 +95,6 @@ func usage() string {
 		}
 	}
 	return text + "\ncopycat help COMMAND says more, and lists the flags.\n" +
-		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found corruption\n"
+		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found corruption;\n" +
+		"  4 status -check found the cluster unhealthy\n"
 }

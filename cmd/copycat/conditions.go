@@ -25,7 +25,7 @@ func describeConditions(conditions []nodestatus.Condition) string {
 		}
 		subject := ""
 		if c.Structure != "" {
-			subject = " of " + groupName(c.Structure)
+			subject = " of " + groupName(c.Structure) + named(c.StructureName)
 		}
 		fmt.Fprintf(&out, "%s %s%s, since %s\n  cause:  %s\n  remedy: %s\n", strings.ToUpper(c.Severity), c.Kind, subject,
 			c.Since.UTC().Format("2006-01-02 15:04:05Z"), printable(c.Cause), printable(c.Remedy))

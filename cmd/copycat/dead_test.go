@@ -45,8 +45,8 @@ func TestStatusOfADeadVoter(t *testing.T) {
 			}
 		}
 	}
-	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag \d+ +DEAD, given up in [1-9]\d? s: no node can take its place\n`))
-	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag - +DEAD; the leader's node says what comes of it\n`))
+	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag \d+ +DEAD, declared lost in [1-9]\d? s: no node can take its place\n`))
+	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag - +DEAD; the leader's status says when it is replaced\n`))
 	cfgs[3].PeersToContact = []string{nodes[0].Status().GossipAddress}
 	start(t, cfgs[3])
 	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag \d+ +DEAD, replaced in [1-9]\d? s\n`))
@@ -69,7 +69,7 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	left := make(chan error, 1)
 	go func() { left <- nodes[0].Leave(ctx) }()
-	want := "  waits: no leader: 1 of 3 voters on nodes that are seen, and 2 needed (not seen: " + strings.Join(lost, ", ") + ")\n"
+	want := "  waits: no leader: 1 of 3 voters are up, and 2 needed (down: " + strings.Join(lost, ", ") + ")\n"
 	deadline := time.Now().Add(2 * time.Minute)
 	for tick := time.NewTicker(100 * time.Millisecond); ; <-tick.C {
 		var out, errs bytes.Buffer
@@ -77,7 +77,7 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 			t.Fatalf("%d\n%s", code, errs.String())
 		}
 		_, of, _ := strings.Cut(out.String(), id.String()+"@")
-		if strings.Contains(out.String(), "leaving  ") && strings.Contains(of, want) && strings.Count(of, "DEAD; without a leader nobody replaces it\n") == 2 {
+		if strings.Contains(out.String(), "leaving  ") && strings.Contains(of, want) && strings.Count(of, "DEAD; it cannot be replaced without a leader\n") == 2 {
 			t.Logf("as it was printed:\n%s", out.String()) // for docs/operations/troubleshooting.md; shown with -v
 			break
 		}
@@ -104,8 +104,8 @@ func TestHealth(t *testing.T) {
 		{nodestatus.Member{Alive: true, Voter: true}, ""},
 		{nodestatus.Member{Voter: true}, "DEAD"}, // the leader has not missed it for long enough
 		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2}, "DEAD, replaced in 34 s"},
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "no node can take its place"}, "DEAD, given up in 34 s: no node can take its place"},
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "it is dropped, since fewer voters are wished"}, "DEAD, given up in 34 s: it is dropped, since fewer voters are wished"},
+		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "no node can take its place"}, "DEAD, declared lost in 34 s: no node can take its place"},
+		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "it is dropped, since fewer voters are wished"}, "DEAD, declared lost in 34 s: it is dropped, since fewer voters are wished"},
 		{nodestatus.Member{Missing: 26, ReplacedIn: 33.2}, "DEAD, removed in 34 s"},
 		{nodestatus.Member{Voter: true, Missing: 70, Lost: true, Fate: "it is being replaced"}, "DEAD, lost: it is being replaced"},
 		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Fate: "its node lives, so it is not given up"}, "silent for 7 s: its node lives, so it is not given up"},
@@ -121,8 +121,8 @@ func TestHealth(t *testing.T) {
 		want string
 	}{
 		{nodestatus.Structure{Role: "follower", Leader: "other"}, nodestatus.Member{Alive: true}, ""},
-		{nodestatus.Structure{Role: "follower", Leader: "other"}, nodestatus.Member{}, "DEAD; the leader's node says what comes of it"},
-		{nodestatus.Structure{Role: "learner"}, nodestatus.Member{}, "DEAD; without a leader nobody replaces it"},
+		{nodestatus.Structure{Role: "follower", Leader: "other"}, nodestatus.Member{}, "DEAD; the leader's status says when it is replaced"},
+		{nodestatus.Structure{Role: "learner"}, nodestatus.Member{}, "DEAD; it cannot be replaced without a leader"},
 	} {
 		if got := health(c.g, c.m); got != c.want {
 			t.Errorf("%s with leader %q: %q, want %q", c.g.Role, c.g.Leader, got, c.want)

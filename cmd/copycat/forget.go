@@ -18,9 +18,9 @@ const forgetTimeout = time.Minute
 
 // forget has a structure deleted of which no replica is left.
 func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
-	which := flags.String("structure", "", "ID of the structure")
+	which := flags.String("structure", "", "`name` or ID of the structure")
 	sure := flags.Bool("yes", false, "do not ask")
-	explain(flags, "-structure ID [FLAGS] DIR", "Deletes a structure of which no replica is left, so that its ID can be used again. It asks the node that\n"+
+	explain(flags, "-structure NAME|ID [FLAGS] DIR", "Deletes a structure of which no replica is left, so that its ID can be used again. It asks the node that\n"+
 		"runs on DIR, and refuses while another node has a replica. All that the structure held is lost: if the\n"+
 		"directory of any of its nodes can still be found, use copycat recover.")
 	dirs, err := parse(flags, args, false)
@@ -28,14 +28,15 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 		return err
 	}
 	if *which == "" {
-		return errors.New("which structure? -structure ID")
+		return errors.New("which structure? -structure NAME or ID")
 	}
-	s, err := id.ParseStructure(*which)
+	found, err := resolveStructure(ctx, dirs[0], *which)
 	if err != nil {
 		return err
 	}
+	s := found.ID
 	if s == catalog.ID {
-		return errors.New("the catalog is rebuilt, and not forgotten: copycat recover -structure catalog")
+		return errors.New("the catalog cannot be forgotten; recover it with copycat recover -structure catalog")
 	}
 	asking, cancel := context.WithTimeout(ctx, forgetTimeout)
 	defer cancel()
@@ -52,11 +53,11 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 		fmt.Fprintf(out, "%s@%s was deleted already\n", s, life)
 		return nil
 	}
-	fmt.Fprintf(out, "%s@%s\n", s, life)
+	_, _ = fmt.Fprintf(out, "%s@%s%s\n", s, life, named(found.Name))
 	for _, n := range held.Nodes {
 		switch {
 		case n.Life != "":
-			return fmt.Errorf("node %s has a replica of %s: rebuild it from there, if its quorum is lost, or delete it", n.NodeID, n.Life)
+			return fmt.Errorf("node %s has a replica of %s: recover it from there, if its quorum is lost, or delete it", n.NodeID, n.Life)
 		case n.Error != "":
 			fmt.Fprintf(out, "  %s  does not answer: %s\n", n.NodeID, n.Error)
 		default:
@@ -64,10 +65,10 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 		}
 	}
 	fmt.Fprintln(out, "  Lost: ALL that was ever committed to it. If a directory of one of these nodes can still be found, or one of")
-	fmt.Fprintln(out, "  them has a replica set aside, see copycat recover first: a replica that turns up later is removed by its node.")
+	fmt.Fprintln(out, "  them has a quarantined replica, see copycat recover first: a replica that turns up later is removed by its node.")
 	if !*sure {
-		fmt.Fprint(out, "\nTo delete it, type the ID of the structure: ")
-		if err := confirm(in, s.String()); err != nil {
+		fmt.Fprint(out, "\nTo delete it, type the name or ID of the structure: ")
+		if err := confirm(in, s.String(), found.Name); err != nil {
 			return err
 		}
 	}

@@ -2,14 +2,12 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -18,7 +16,7 @@ import (
 func inspect(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	asJSON := flags.Bool("json", false, "print JSON")
 	verify := flags.Bool("verify", false, "read every byte of the snapshots too")
-	explain(flags, "[FLAGS] DIR", "Shows what a data directory holds: log, replicas with their members, snapshots, and damage.\n"+
+	explain(flags, "[FLAGS] DIR", "Shows what a data directory holds: log, replicas with their members, snapshots, and corruption.\n"+
 		"It changes nothing. The node may run: then this is how things were a moment ago.")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
@@ -29,9 +27,7 @@ func inspect(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader,
 		return err
 	}
 	if *asJSON {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		err = enc.Encode(r)
+		err = writeJSON(out, r)
 	} else {
 		printReport(out, r)
 	}
@@ -46,10 +42,10 @@ func printReport(out io.Writer, r operator.Report) {
 		fmt.Fprintf(out, "node     %s (started %d times)\ncluster  %s\nports    %d, gossip %d\npeers    %s\n", i.NodeID, i.Incarnation, i.ClusterID, i.CopyCatPort, i.GossipPort, strings.Join(i.Peers, " "))
 	}
 	if len(r.Damage) == 0 {
-		fmt.Fprintln(out, "damage   none found")
+		fmt.Fprintln(out, "corrupt  nothing found")
 	}
 	for _, d := range r.Damage {
-		fmt.Fprintf(out, "DAMAGE   %s\n", d)
+		fmt.Fprintf(out, "CORRUPT  %s\n", d)
 	}
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -57,7 +53,7 @@ func printReport(out io.Writer, r operator.Report) {
 	for _, s := range r.Segments {
 		damaged := ""
 		if s.Damaged {
-			damaged = "\tDAMAGED"
+			damaged = "\tCORRUPT"
 		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d%s\n", s.Name, s.Bytes, s.End, s.Live, damaged)
 	}
@@ -71,12 +67,12 @@ func printReport(out io.Writer, r operator.Report) {
 }
 
 func printGroup(out io.Writer, g operator.Group) {
-	_, _ = fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, g.Replica, g.Phase, g.Local)
+	_, _ = fmt.Fprintf(out, "\n%s@%s%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, named(g.Name), g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
-		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
+		fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
 	}
 	if g.Phase == raftgroup.PhaseSuperseded {
-		fmt.Fprintln(out, "  superseded: the group was rebuilt from another replica; this one is not used, and stays until copycat purge removes it")
+		fmt.Fprintln(out, "  superseded: the group was recovered from another replica; this one is not used, and stays until copycat purge removes it")
 	}
 	if g.Quarantined != "" {
 		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s; it is not used, and stays until copycat purge removes it\n", g.Quarantined)
@@ -102,13 +98,6 @@ func printGroup(out io.Writer, g operator.Group) {
 		fmt.Fprintf(out, "  cold     index %d to %d, %d bytes\n", c.First, c.Last, c.Bytes)
 	}
 	for _, b := range g.Rebuilt {
-		fmt.Fprintf(out, "  rebuilt  %s as %s on %s at %s: %s\n", b.From, b.To, b.Node, b.At.Format("2006-01-02 15:04:05Z"), b.Reason)
+		fmt.Fprintf(out, "  recovered %s as %s on %s at %s: %s\n", b.From, b.To, b.Node, b.At.Format("2006-01-02 15:04:05Z"), b.Reason)
 	}
-}
-
-func groupName(structure string) string {
-	if structure == catalog.ID.String() {
-		return "catalog"
-	}
-	return structure
 }

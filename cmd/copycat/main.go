@@ -27,9 +27,10 @@ func main() {
 var errUsage = errors.New("usage")
 
 // errDamage says that what was looked at is damaged; where, was printed.
-var errDamage = errors.New("damaged")
+var errDamage = errors.New("corrupt")
 
-// run is the command: 0 it did, 1 it failed, 2 the arguments make no sense, 3 it found damage.
+// run is the command: 0 it did, 1 it failed, 2 the arguments make no sense, 3 it found corruption,
+// 4 the cluster is unhealthy.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	if len(args) == 0 {
 		_, _ = fmt.Fprint(errs, usage())
@@ -65,6 +66,9 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	fmt.Fprintf(errs, "copycat %s: %v\n", args[0], err)
 	if errors.Is(err, errDamage) {
 		return 3
+	}
+	if errors.Is(err, errUnhealthy) {
+		return 4
 	}
 	return 1
 }

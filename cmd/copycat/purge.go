@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/operator"
 )
 
@@ -18,13 +19,13 @@ const unknownName = "unknown"
 
 // purge removes replicas that a node keeps and does not use any more.
 func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
-	which := flags.String("structure", "", "ID of the structure, \"catalog\", \"unknown\" (nothing tells which), or \"all\"")
+	which := flags.String("structure", "", "`name` or ID of the structure, \"catalog\", \"unknown\" (nothing tells which), or \"all\"")
 	reason := flags.String("reason", "", "why, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
 	used := flags.Bool("used", false, "also the replica of this one structure that the node uses: see docs/operations/recovery.md")
-	force := flags.Bool("force", false, "also what is set aside or quarantined, and has no other replica in DIR")
-	explain(flags, "-structure ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: those whose log is damaged (set aside),\n"+
-		"those that contradict their group (quarantined), and those of structures that were rebuilt from another replica (superseded).\n"+
+	force := flags.Bool("force", false, "also a quarantined replica whose structure has no other replica in DIR")
+	explain(flags, "-structure NAME|ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: quarantined ones, whose log is corrupt\n"+
+		"or contradicts their group, and superseded ones, whose structure was recovered from another replica.\n"+
 		"The node must be stopped. It shows them, and asks before it removes them.")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
@@ -61,6 +62,19 @@ func purge(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader
 	return nil
 }
 
+// resolveStored reads a name or an ID with the help of a data directory.
+func resolveStored(dir, text string) (id.Structure, error) {
+	if s, err := id.ParseStructure(text); err == nil {
+		return s, nil
+	}
+	r, err := operator.Inspect(dir, false)
+	if err != nil {
+		return id.Structure{}, err
+	}
+	s, err := names.Resolve(text, operator.Labels([]operator.Report{r}))
+	return s.ID, err
+}
+
 // chooseLeftovers picks what to remove, and shows it.
 func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen []operator.Leftover, node string, err error) {
 	switch which {
@@ -68,7 +82,7 @@ func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen
 		return nil, "", errors.New("which structure? -structure ID, -structure catalog, -structure unknown, or -structure all")
 	case "all", "catalog", unknownName:
 	default:
-		s, err := id.ParseStructure(which)
+		s, err := resolveStored(dir, which)
 		if err != nil {
 			return nil, "", err
 		}
@@ -98,16 +112,16 @@ func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen
 		chosen = append(chosen, l)
 	}
 	if !found && which != "all" {
-		return nil, "", fmt.Errorf("%s holds no replica of %s that is superseded or set aside", dir, which)
+		return nil, "", fmt.Errorf("%s holds no replica of %s that is superseded or quarantined", dir, which)
 	}
 	return chosen, report.Identity.NodeID, nil
 }
 
 func printLeftover(out io.Writer, l operator.Leftover) {
 	g := l.Group
-	fmt.Fprintf(out, "\n%s@%s  replica %d, %s, log number %d\n", leftoverName(g), g.Incarnation, g.Replica, g.Phase, g.Local)
+	_, _ = fmt.Fprintf(out, "\n%s@%s%s  replica %d, %s, log number %d\n", leftoverName(g), g.Incarnation, named(g.Name), g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
-		fmt.Fprintf(out, "  SET ASIDE: %s\n", g.SetAside)
+		fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
 	}
 	if g.Quarantined != "" {
 		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s\n", g.Quarantined)

@@ -127,7 +127,7 @@ func TestPurgeSetAside(t *testing.T) {
 			t.Fatalf("%v: %d\n%s", args, code, all)
 		}
 	}
-	purge(0, "left alone: not removed: it is set aside, and no other replica", "-structure", "all")
+	purge(0, "left alone: not removed: it is quarantined, and no other replica", "-structure", "all")
 	purge(0, "nothing to remove", "-structure", s.String())
 	purge(1, "holds no replica of catalog", "-structure", "catalog")
 	purge(1, "which structure?")
@@ -148,13 +148,13 @@ func TestPurgeSetAside(t *testing.T) {
 	// Were the others lost, that other replica would be what is left: the one that is set aside is no obstacle.
 	var out, errs bytes.Buffer
 	run(t.Context(), []string{"recover", "-structure", s.String(), "-ask", "none", dir}, strings.NewReader("no\n"), &out, &errs)
-	if !strings.Contains(out.String(), "To rebuild it, type the ID") {
+	if !strings.Contains(out.String(), "To recover it, type the name or ID") {
 		t.Errorf("recover:\n%s%s", &out, &errs)
 	}
 	purge(0, "in use beside it: replica ", "-structure", s.String(), "-reason", "looked at")
 	checkPurges(t, dir, 1, "looked at")
 	nodes[1] = start(t, cfgs[1])
-	await(t, nodes[1], "nothing that is set aside", again(0))
+	await(t, nodes[1], "nothing that is quarantined", again(0))
 }
 
 // flip flips a bit in the first of a directory's files that holds a text.

@@ -15,19 +15,20 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/operator"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 var errNotConfirmed = errors.New("not confirmed, nothing was changed")
 
-// confirm reads a line, which must be the word that was asked for.
-func confirm(in io.Reader, word string) error {
+// confirm reads a line, which must be one of the words that were asked for.
+func confirm(in io.Reader, words ...string) error {
 	line, err := bufio.NewReader(in).ReadString('\n')
 	if err != nil && err != io.EOF {
 		return err
 	}
-	if strings.TrimSpace(line) != word {
+	if line = strings.TrimSpace(line); line == "" || !slices.Contains(words, line) {
 		return errNotConfirmed
 	}
 	return nil
@@ -42,7 +43,7 @@ func stillWanted(ctx context.Context) error {
 	return nil
 }
 
-const recoverText = `Brings back structures that have lost a majority of their voters for good. Each goes on from its replica in DIR.
+const recoverText = `Brings back structures that have permanently lost a majority of their voters. Each continues from its replica in DIR.
 
 FIRST try to start the lost nodes with their directories. Then nothing is lost, and this is not needed.
 WHAT ONLY OTHER NODES HAVE IS LOST by this. Lost nodes that are back with empty disks can keep running. If a node
@@ -54,16 +55,16 @@ It shows what it found, and asks before it changes anything.`
 
 // rebuild rebuilds groups from one replica, when their quorum is lost for good.
 func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
-	which := flags.String("structure", "", "`ID` of the structure, \"catalog\", or \"all\": the catalog and each structure that has lost its majority, and has its best replica in DIR")
+	which := flags.String("structure", "", "`name` or ID of the structure, \"catalog\", or \"all\": the catalog and each structure that has lost its majority, and has its best replica in DIR")
 	reason := flags.String("reason", "", "`why`, for the record")
 	sure := flags.Bool("yes", false, "do not ask")
-	force := flags.Bool("force", false, "even if another directory has more, there is a majority after all, the structure has moved, or was rebuilt elsewhere")
+	force := flags.Bool("force", false, "even if another directory has more, there is a majority after all, the structure has moved, or was recovered elsewhere")
 	deleted := flags.Bool("deleted", false, "even if the catalog says that the structure was deleted")
-	superseded := flags.Bool("superseded", false, "also from a replica that is not used any more, since its structure was rebuilt from another one, or it was quarantined")
-	beyond := flags.String("beyond", "", "the `life` of an earlier recovery that no DIR tells of, as status and recoveries.jsonl have it, such as 1.1-c448")
-	running := flags.String("ask", "", "data `directory` of a node of the cluster that runs: it is asked who has replicas, and what was deleted. \"none\": ask nobody, although nodes answer")
+	superseded := flags.Bool("superseded", false, "also from a replica that is not used any more, since its structure was recovered from another one, or it was quarantined")
+	beyond := flags.String("beyond", "", "the `incarnation` of an earlier recovery that no DIR records, as status and recoveries.jsonl show it, such as 1.1-c448")
+	running := flags.String("ask", "", "data `directory` of a node of the cluster that runs: it is asked who has replicas, and what was deleted. \"none\": ask no node, although some answer")
 	keyFile := flags.String("cluster-key-file", "", "`file` with the cluster key, to identify running nodes; default: $COPYCAT_CLUSTER_KEY_FILE or $COPYCAT_CLUSTER_KEY")
-	explain(flags, "-structure ID|catalog|all [FLAGS] DIR [OTHERDIR ...]", recoverText)
+	explain(flags, "-structure NAME|ID|catalog|all [FLAGS] DIR [OTHERDIR ...]", recoverText)
 	dirs, err := parse(flags, args, true)
 	if err != nil {
 		return err
@@ -92,18 +93,19 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	}
 	printLoss(out, cases, plan.witness != nil || slices.ContainsFunc(plan.peers, func(p operator.Peer) bool { return p.State == operator.PeerEmpty }))
 	if !*sure {
-		word := cases[0].Structure
+		word, name := cases[0].Structure, ""
 		switch {
 		case *which == "all":
 			word = cases[0].Survivors[0].NodeID
-			fmt.Fprintf(out, "\nTo rebuild these %d structures, type the ID of the node (%s): ", len(cases), word)
+			fmt.Fprintf(out, "\nTo recover these %d structures, type the ID of the node (%s): ", len(cases), word)
 		case cases[0].Catalog:
 			word = "catalog"
-			fmt.Fprint(out, "\nTo rebuild it, type the word catalog: ")
+			fmt.Fprint(out, "\nTo recover it, type the word catalog: ")
 		default:
-			fmt.Fprint(out, "\nTo rebuild it, type the ID of the structure: ")
+			name = cases[0].Survivors[0].Group.Name
+			_, _ = fmt.Fprint(out, "\nTo recover it, type the name or ID of the structure: ")
 		}
-		if err := confirm(in, word); err != nil {
+		if err := confirm(in, word, name); err != nil {
 			return err
 		}
 		if err := q.checkRunning(ctx, plan); err != nil { // a lost node may have returned during the prompt
@@ -116,7 +118,7 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 	rebuilt := false
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
 		rebuilt = true
-		_, _ = fmt.Fprintf(out, "rebuilt %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
+		_, _ = fmt.Fprintf(out, "recovered %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
 	})
 	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
@@ -162,15 +164,15 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 	}
 	for _, r := range reports { // replicas may be missing there that nothing else tells of
 		for _, d := range r.Damage {
-			fmt.Fprintf(out, "DAMAGE in %s: %s\n", r.Dir, d)
+			fmt.Fprintf(out, "CORRUPTION in %s: %s\n", r.Dir, d)
 		}
 	}
 	if which != "all" && which != "catalog" {
-		s, err := id.ParseStructure(which)
+		s, err := names.Resolve(which, operator.Labels(reports))
 		if err != nil {
 			return nil, err
 		}
-		which = s.String()
+		which = s.ID.String()
 	}
 	all = slices.DeleteFunc(all, func(c operator.Case) bool {
 		return which != "all" && which != c.Structure && !(which == "catalog" && c.Catalog)
@@ -207,15 +209,19 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 	}
 	if len(p.chosen) == 0 && which != "all" {
 		if !q.superseded && operator.KeepsSuperseded(reports[0], which) {
-			return nil, fmt.Errorf("%s holds no replica of %s that is in use, and one that was superseded: -superseded rebuilds from it, if that is all there is", q.dirs[0], which)
+			return nil, fmt.Errorf("%s holds no replica of %s that is in use, and one that was superseded: -superseded recovers from it, if that is all there is", q.dirs[0], which)
 		}
 		return nil, fmt.Errorf("%s holds no replica of %s", q.dirs[0], which)
 	}
 	return p, nil
 }
 
+func caseName(c operator.Case) string {
+	return groupName(c.Structure) + named(c.Survivors[0].Group.Name)
+}
+
 func printCase(out io.Writer, c operator.Case) {
-	_, _ = fmt.Fprintf(out, "\n%s@%s\n", groupName(c.Structure), c.Survivors[0].Group.Incarnation)
+	_, _ = fmt.Fprintf(out, "\n%s@%s%s\n", groupName(c.Structure), c.Survivors[0].Group.Incarnation, named(c.Survivors[0].Group.Name))
 	w := tabwriter.NewWriter(out, 2, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  NODE\tREPLICA\tKIND\tLAST INDEX (TERM)\tCHANGES\tNEWEST ENTRY\tDIRECTORY")
 	for i, s := range c.Survivors {
@@ -263,14 +269,14 @@ func printCase(out io.Writer, c operator.Case) {
 // printLoss says what rebuilding may lose. surveyed: running nodes have said what they hold.
 func printLoss(out io.Writer, cases []operator.Case, surveyed bool) {
 	fmt.Fprint(out, `
-A structure goes on from its replica marked *, which is then its only one. All that this one has is kept, also changes
-at its end that were perhaps never acknowledged. What only other nodes have is LOST: nobody can tell how much.
+A structure continues from its replica marked *, which is then its only one. All that this one has is kept, also changes
+at its end that were perhaps never acknowledged. What only other nodes have is LOST: the amount is unknown.
 `)
 	asked := true
 	for _, c := range cases {
-		name := groupName(c.Structure)
+		name := caseName(c)
 		if c.Later != "" {
-			fmt.Fprintf(out, "LATER LIFE of %s: %s. What it holds is lost.\n", name, c.Later)
+			fmt.Fprintf(out, "LATER INCARNATION of %s: %s. What it holds is lost.\n", name, c.Later)
 		}
 		if c.Ended != "" {
 			fmt.Fprintf(out, "DELETED: %s: %s. It ends again when it reaches the catalog.\n", name, c.Ended)
@@ -280,7 +286,7 @@ at its end that were perhaps never acknowledged. What only other nodes have is L
 	if !asked && surveyed {
 		_, _ = fmt.Fprintln(out, "The catalog has no quorum, so creations and deletions that these directories have missed are unknown.")
 	} else if !asked {
-		fmt.Fprint(out, `Nobody was asked whether a structure has moved to other nodes, was deleted, or was rebuilt elsewhere since its
+		fmt.Fprint(out, `No node was asked whether a structure has moved to other nodes, was deleted, or was recovered elsewhere since its
 newest entry. If any node of the cluster runs, stop here, and ask it: -ask.
 `)
 	}

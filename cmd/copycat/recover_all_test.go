@@ -108,12 +108,12 @@ func TestRecoverAllBesideEmptyNodes(t *testing.T) {
 	waiting := subscribe(t, o.nodes[1], o.id)
 	o.stop(0)
 	o.recoverAll([]string{o.dir(0)}, 1, "pass it with -cluster-key-file")
-	o.recoverAll([]string{o.dir(1)}, 0, "nothing to rebuild", "NO REPLICA of the catalog")
+	o.recoverAll([]string{o.dir(1)}, 0, "nothing to recover", "NO REPLICA of the catalog")
 	args := []string{"-cluster-key-file", keyFile, o.dir(0)}
 	o.recoverAll(args, 0, "the catalog and 1 structure", "EMPTY NODE", "EMPTY NODE", "NO REPLICA of "+lost.String(),
-		"type the ID", "rebuilt catalog", "rebuilt "+o.id.String())
+		"type the ID", "recovered catalog", "recovered "+o.id.String())
 	before := files(t, o.dir(0))
-	o.recoverAll(args, 0, "recovered already", "recovered already", "nothing to rebuild")
+	o.recoverAll(args, 0, "recovered already", "recovered already", "nothing to recover")
 	if files(t, o.dir(0)) != before {
 		t.Error("the second run changed the directory")
 	}
@@ -131,8 +131,8 @@ func TestRecoverAllResumes(t *testing.T) {
 	o := newOutage(t, bytes.Repeat([]byte{7}, 32))
 	o.wipe(o.peer)
 	o.stop(0)
-	o.recoverAll([]string{"-structure", "catalog", "-yes", "-ask", o.dir(1), o.dir(0)}, 0, "rebuilt catalog")
-	o.recoverAll([]string{"-ask", o.dir(1), o.dir(0)}, 0, "recovered already", "recover 1 structure(s), leave 1 alone", "rebuilt "+o.id.String())
+	o.recoverAll([]string{"-structure", "catalog", "-yes", "-ask", o.dir(1), o.dir(0)}, 0, "recovered catalog")
+	o.recoverAll([]string{"-ask", o.dir(1), o.dir(0)}, 0, "recovered already", "recover 1 structure(s), leave 1 alone", "recovered "+o.id.String())
 	o.heal()
 }
 
@@ -143,7 +143,7 @@ func TestRecoverAllBesideNewClusters(t *testing.T) {
 	o.stop(0)
 	o.wipe()
 	subscribe(t, o.nodes[1], o.id)
-	o.recoverAll([]string{o.dir(0)}, 0, "OTHER CLUSTER", "OTHER CLUSTER", "rebuilt catalog", "move its directory away", o.peer)
+	o.recoverAll([]string{o.dir(0)}, 0, "OTHER CLUSTER", "OTHER CLUSTER", "recovered catalog", "move its directory away", o.peer)
 	o.nodes[0] = start(t, o.cfgs[0])
 	o.wipe(o.peer)
 	settled(t, o.nodes)
@@ -160,7 +160,7 @@ func TestRecoverAllKeepsAStoppedMajority(t *testing.T) {
 		return !slices.ContainsFunc(s.Nodes, func(n copycat.NodeStatus) bool { return n.Alive && n.NodeID != s.NodeID })
 	})
 	o.recoverAll([]string{o.dir(0)}, 1, "Add -ask")
-	o.recoverAll([]string{"-ask", o.dir(1), o.dir(0)}, 0, "there is a majority", "there is a majority", "nothing to rebuild")
+	o.recoverAll([]string{"-ask", o.dir(1), o.dir(0)}, 0, "there is a majority", "there is a majority", "nothing to recover")
 }
 
 // readHook is an empty reader that calls a function.
@@ -196,7 +196,7 @@ func TestRecoverAllNamesABetterCopy(t *testing.T) {
 	sub.propose <- []byte("late")
 	sub.await(t, "late")
 	o.stop(1, 2, 3)
-	o.recoverAll([]string{o.dir(0), o.dir(3)}, 0, "BETTER COPY of "+o.id.String()+" in "+o.dir(3), "type the ID", "rebuilt catalog")
-	o.recoverAll([]string{"-yes", o.dir(3), o.dir(0)}, 0, "rebuilt "+o.id.String())
+	o.recoverAll([]string{o.dir(0), o.dir(3)}, 0, "BETTER COPY of "+o.id.String()+" in "+o.dir(3), "type the ID", "recovered catalog")
+	o.recoverAll([]string{"-yes", o.dir(3), o.dir(0)}, 0, "recovered "+o.id.String())
 	subscribe(t, start(t, rome), o.id).await(t, "late")
 }

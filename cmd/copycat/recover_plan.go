@@ -26,7 +26,7 @@ func (p *recoveryPlan) summary() string {
 	var b strings.Builder
 	switch n := len(p.chosen); {
 	case n == 0:
-		b.WriteString("\nnothing to rebuild\n")
+		b.WriteString("\nnothing to recover\n")
 	case slices.ContainsFunc(p.chosen, func(c operator.Case) bool { return c.Catalog }):
 		fmt.Fprintf(&b, "\nPlan: recover the catalog and %d structure(s), leave %d alone.\n", n-1, len(p.skipped))
 	default:
@@ -53,11 +53,11 @@ func (p *recoveryPlan) summary() string {
 func (p *recoveryPlan) describeBetterCopies(b *strings.Builder) {
 	for _, c := range p.skipped {
 		if better := c.Better(); better != nil && c.Ended == "" && !c.HasQuorum() && !better.Group.IsRecovered() {
-			fmt.Fprintf(b, "BETTER COPY of %s in %s: it is left alone here. Run recover on that node too.\n", groupName(c.Structure), better.Dir)
+			fmt.Fprintf(b, "BETTER COPY of %s in %s: it is left alone here. Run recover on that node too.\n", caseName(c), better.Dir)
 		}
 	}
 	for _, c := range p.chosen {
-		name := groupName(c.Structure)
+		name := caseName(c)
 		if better := c.Better(); better != nil {
 			fmt.Fprintf(b, "BETTER COPY of %s in %s: -force discards what only that one has.\n", name, better.Dir)
 		}
@@ -68,7 +68,7 @@ func (p *recoveryPlan) describeBetterCopies(b *strings.Builder) {
 }
 
 func (p *recoveryPlan) describeOrphans(b *strings.Builder) {
-	structures := false
+	structures, labels := false, operator.Labels(p.reports)
 	for _, o := range p.orphans {
 		switch {
 		case o.Accounted:
@@ -76,7 +76,7 @@ func (p *recoveryPlan) describeOrphans(b *strings.Builder) {
 			b.WriteString("NO REPLICA of the catalog was found. Run recover on a survivor that has one, or restore a backup.\n")
 		default:
 			structures = true
-			fmt.Fprintf(b, "NO REPLICA of %s was found that can be used. It was on %v.\n", o.Group.Structure, o.Nodes)
+			fmt.Fprintf(b, "NO REPLICA of %s was found that can be used. It was on %v.\n", o.Group.Structure.String()+named(labels[o.Group.Structure].Name), o.Nodes)
 		}
 	}
 	if structures {

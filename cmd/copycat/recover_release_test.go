@@ -50,7 +50,7 @@ func TestRecoverCatalogAsksAnOldNode(t *testing.T) {
 	args := []string{"recover", "-structure", "catalog", "-yes", "-ask", old, o.dir(0)}
 	expect(t, 1, "has its quorum", args...)
 	o.stop(0, 1, 2)
-	expect(t, 0, "rebuilt catalog", args...)
+	expect(t, 0, "recovered catalog", args...)
 }
 
 // One lost node has rejoined empty, and the other has founded a cluster, so the first cannot identify it.
@@ -72,7 +72,7 @@ func TestRecoverCatalogNeedsNoKey(t *testing.T) {
 		return true
 	})
 	o.recoverAll([]string{"-ask", o.dir(1), o.dir(0)}, 1, "-cluster-key-file")
-	o.recoverAll([]string{"-structure", "catalog", "-yes", "-ask", o.dir(1), o.dir(0)}, 0, "UNIDENTIFIED", "rebuilt catalog")
+	o.recoverAll([]string{"-structure", "catalog", "-yes", "-ask", o.dir(1), o.dir(0)}, 0, "UNIDENTIFIED", "recovered catalog")
 }
 
 func TestRecoverKeySources(t *testing.T) {

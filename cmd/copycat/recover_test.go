@@ -63,8 +63,8 @@ func TestRecoverWithCare(t *testing.T) {
 		}
 	}
 	try(1, "where a node of this cluster was", "-structure", deleted.String(), lisbon)
-	try(1, "Nobody was asked whether a structure has moved", "-structure", deleted.String(), "-ask", "none", lisbon)
-	try(1, "the catalog says that it was deleted; rebuilt, it would be ended", "-structure", deleted.String(), "-yes", "-force", "-ask", berlin, lisbon)
+	try(1, "No node was asked whether a structure has moved", "-structure", deleted.String(), "-ask", "none", lisbon)
+	try(1, "the catalog says that it was deleted; a recovered copy would be deleted", "-structure", deleted.String(), "-yes", "-force", "-ask", berlin, lisbon)
 	try(1, ": the catalog says that it was deleted. It ends again", "-structure", deleted.String(), "-deleted", "-ask", berlin, lisbon)
 	try(1, "a node runs on "+berlin, "-structure", kept.String(), berlin) // before it asks
 	try(1, "a majority of the voters: start the nodes", "-structure", kept.String(), "-yes", "-ask", forward(t, berlin), lisbon)
@@ -87,7 +87,7 @@ func TestRecoverWithCare(t *testing.T) {
 	nodes[2].Shutdown()
 	try(1, "-ask: no node runs", "-structure", "catalog", "-ask", berlin, lisbon)
 	try(1, "-ask: no node runs", "-structure", deleted.String(), "-ask", berlin, lisbon)
-	try(1, "says that it was deleted; rebuilt", "-structure", deleted.String(), "-yes", lisbon, berlin)
+	try(1, "says that it was deleted; a recovered copy", "-structure", deleted.String(), "-yes", lisbon, berlin)
 
 	try(0, "is now ", "-structure", kept.String(), "-yes", "-reason", "the others have burned", berlin)
 	life := func(dir string) string {
@@ -108,9 +108,9 @@ func TestRecoverWithCare(t *testing.T) {
 	try(1, "which needs no other node: start that one", "-structure", kept.String(), "-yes", lisbon, berlin)
 	try(0, ".2-", "-structure", kept.String(), "-yes", "-force", lisbon, berlin)
 	if second := life(lisbon); !strings.Contains(second, ".2-") {
-		t.Errorf("rebuilt as %s, and then as %s", first, second)
+		t.Errorf("recovered as %s, and then as %s", first, second)
 	}
-	try(1, "-superseded rebuilds from it", "-structure", setAside(t, berlin, kept.String()), "-yes", berlin)
+	try(1, "-superseded recovers from it", "-structure", setAside(t, berlin, kept.String()), "-yes", berlin)
 	try(0, ".6-", "-structure", kept.String(), "-superseded", "-beyond", strings.Split(first, ".")[0]+".5-0001", "-yes", "-reason", "it is all there is", berlin)
 	cfgs[0].PeersToContact = nil
 	nodes[0] = start(t, cfgs[0])
@@ -268,14 +268,14 @@ func TestRecoverTheFounder(t *testing.T) {
 		t.Fatal(err)
 	}
 	restore()
-	if code, printed := tr.say("", "recover", "-structure", "all", "-yes", berlin); code != 0 || !strings.Contains(printed, "rebuilt catalog: ") {
+	if code, printed := tr.say("", "recover", "-structure", "all", "-yes", berlin); code != 0 || !strings.Contains(printed, "recovered catalog: ") {
 		t.Fatalf("recover: %d\n%s", code, printed)
 	}
 	cfgs[0].PeersToContact = nil
 	node := start(t, cfgs[0])
 	await(t, node, "two groups of one voter that leads", calm(1, 2))
 	if _, err := node.AllocateNewDataStructure(); err != nil {
-		t.Errorf("a birth by the rebuilt catalog: %v", err)
+		t.Errorf("a birth by the recovered catalog: %v", err)
 	}
 }
 

@@ -6,10 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
-	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
@@ -21,19 +19,19 @@ const (
 
 // removeNode removes a permanently gone node from all structures.
 func removeNode(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
-	which := flags.String("node", "", "ID of the node, as copycat status shows it")
+	which := flags.String("node", "", "`name` or ID of the node, as copycat status shows it")
 	timeout := flags.Duration("timeout", time.Minute, "how long to wait for the membership changes")
 	sure := flags.Bool("yes", false, "do not ask")
-	explain(flags, "-node ID [FLAGS] DIR", "Removes a node that is permanently gone, through the node that runs on DIR. Its replicas are replaced\n"+
+	explain(flags, "-node NAME|ID [FLAGS] DIR", "Removes a node that is permanently gone, through the node that runs on DIR. Its replicas are replaced\n"+
 		"without waiting for ReplaceAfter. It refuses while any node sees that node alive.")
 	dirs, err := parse(flags, args, false)
 	if err != nil {
 		return err
 	}
 	if *which == "" {
-		return errors.New("which node? -node ID")
+		return errors.New("which node? -node NAME or ID")
 	}
-	gone, err := id.ParseNode(strings.TrimSpace(*which))
+	gone, err := resolveNode(ctx, dirs[0], *which)
 	if err != nil {
 		return err
 	}
@@ -47,10 +45,10 @@ func removeNode(ctx context.Context, flags *flag.FlagSet, args []string, in io.R
 			return err
 		}
 		if _, err := fmt.Fprintf(out, "Node %s is down. Where no other node can take its place, five voters become\n"+
-			"three, and three become one voter and one learner.\n\nTo remove it, type the ID of the node: ", gone); err != nil {
+			"three, and three become one voter and one learner.\n\nTo remove it, type the name or ID of the node: ", gone); err != nil {
 			return err
 		}
-		if err := confirm(in, gone.String()); err != nil {
+		if err := confirm(in, gone.String(), *which); err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ func TestRemoveNode(t *testing.T) {
 		return strings.Contains(string(data), gone)
 	}
 	try(1, "which node", "")
-	try(1, "malformed", "", "-node", "oslo")
+	try(1, `no node has the name or ID "oslo"`, "", "-node", "oslo")
 	try(1, "no such node", "", "-node", "01M7ZD8XPXY194Q091KEDH101X", "-yes")
 	try(1, "is alive", "", "-node", gone, "-yes")
 	try(1, "is alive", "", "-node", nodes[1].Status().NodeID, "-yes")

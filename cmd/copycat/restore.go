@@ -22,11 +22,10 @@ import (
 func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reader, out io.Writer) error {
 	var opt copycat.RestoreOptions
 	var as *copycat.ID
-	flags.Func("structure", "restore only this `ID` or name:NAME; may be repeated", appendStructure(&opt.Structures, &opt.Names))
+	flags.Func("structure", "restore only this `name` or ID; may be repeated", appendStructure(&opt.Structures, &opt.Names))
 	storeFlags(flags, &opt.Names, &opt.AllowIncomplete)
-	flags.Func("as", "restore one structure into the cluster that runs on DIR, under this `ID`, name:NAME, or new for a fresh ID", func(text string) (err error) {
-		as, err = parseRestoreTarget(text)
-		noteName(&opt.Names, text)
+	flags.Func("as", "restore one structure into the cluster that runs on DIR, under this `name` or ID, or new for a fresh ID", func(text string) (err error) {
+		as, err = parseRestoreTarget(text, &opt.Names)
 		return err
 	})
 	verify := flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
@@ -64,7 +63,7 @@ func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in i
 		info, err = copycat.VerifyBackup(ctx, in, opt)
 		verb = "verified"
 		for _, s := range info.Structures {
-			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)))
+			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s%s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)), named(s.Name))
 		}
 	case as != nil:
 		info, err = upload(ctx, in, operands[1], *as, opt)
@@ -89,9 +88,9 @@ func restoreBackup(ctx context.Context, flags *flag.FlagSet, args []string, in i
 	return err
 }
 
-func parseRestoreTarget(text string) (*copycat.ID, error) {
+func parseRestoreTarget(text string, typed *[]string) (*copycat.ID, error) {
 	if text != "new" {
-		return parseStructure(text)
+		return parseStructure(text, typed)
 	}
 	s, err := id.NewStructure(time.Now(), rand.Reader)
 	return &s, err

@@ -70,12 +70,12 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 	noError(t, tryLock(cc, "lock"))
 
 	expectCommand(t, "", 2, "DIR FILE", "backup", dir)
-	expectCommand(t, "", 2, "name:NAME", "backup", "-structure", "map", dir, file)
+	expectCommand(t, "", 1, `nearest name is "map"`, "backup", "-structure", "mop", dir, file)
 	expectCommand(t, "", 1, "not a regular file", "backup", "-force", dir, t.TempDir())
 	expectCommand(t, "", 0, "backed up 1 structure ", "backup", "-exclude", "name:map", dir, file)
 	expectCommand(t, "", 1, "-force", "backup", dir, file)
 	expectCommand(t, "", 0, "backed up 2 structures", "backup", "-force", dir, file)
-	expectCommand(t, "", 1, copycat.NamedID("typo").String(), "backup", "-force", "-structure", "name:typo", dir, file)
+	expectCommand(t, "", 1, `"typo"`, "backup", "-force", "-structure", "name:typo", dir, file)
 	left, listErr := os.ReadDir(filepath.Dir(file))
 	info, err := os.Stat(file)
 	if noError(t, listErr, err); len(left) != 1 || runtime.GOOS != "windows" && info.Mode() != 0o600 {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -24,6 +24,7 @@ import (
 // status shows what a running node does.
 func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	asJSON := flags.Bool("json", false, "print JSON")
+	check := flags.Bool("check", false, "exit with 4 unless the whole cluster is healthy")
 	explain(flags, "[FLAGS] DIR|URL", "Shows what the node that runs on DIR knows: its health conditions, the other nodes, and each structure that has a replica here.\n"+
 		"Only the node that leads a structure knows how far the other replicas are behind (lag).\n"+
 		"With the URL of a status page (http:// or https://), shows the whole cluster. Append ?q=NAME to find a structure.")
@@ -33,23 +34,54 @@ func status(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // a node answers in milliseconds, unless it is stopped
 	defer cancel()
-	if isURL(dirs[0]) {
-		return clusterStatus(ctx, dirs[0], *asJSON, out)
+	target := dirs[0]
+	showPage := func(address string) error {
+		c, err := clusterStatus(ctx, address, *asJSON, out)
+		if err != nil || !*check {
+			return err
+		}
+		return verdict(c)
 	}
-	s, err := nodestatus.Ask(ctx, dirs[0])
+	if isURL(target) {
+		return showPage(target)
+	}
+	s, err := nodestatus.Ask(ctx, target)
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, errNoTLS) { // host:port of a status page
-		return clusterStatus(ctx, "http://"+dirs[0], *asJSON, out)
+		return showPage("http://" + target)
 	}
 	if err != nil {
 		return err
 	}
 	if *asJSON {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		return enc.Encode(s)
+		err = writeJSON(out, s)
+	} else {
+		printStatus(out, s)
 	}
-	printStatus(out, s)
-	return nil
+	if err != nil || !*check {
+		return err
+	}
+	c, err := nodestatus.AskCluster[clusterstatus.Cluster](ctx, target)
+	if err != nil {
+		return fmt.Errorf("-check: %w", err)
+	}
+	return verdict(c)
+}
+
+var errUnhealthy = errors.New("the cluster is not healthy")
+
+// verdict returns errUnhealthy with the first cause, or nil.
+func verdict(c clusterstatus.Cluster) error {
+	why := fmt.Sprintf("%d structures are unavailable and %d degraded; the status page has the details", c.Totals.Unavailable, c.Totals.Degraded)
+	switch {
+	case c.Health == clusterstatus.Healthy:
+		return nil
+	case c.Cause != nil:
+		why = c.Cause.Text + " " + c.Cause.Remedy
+	case len(c.Conditions) > 0:
+		first := c.Conditions[0]
+		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, first.Node, first.Cause, first.Remedy)
+	}
+	return fmt.Errorf("%w: %s", errUnhealthy, printable(string(c.Health)+": "+why))
 }
 
 func printStatus(out io.Writer, s nodestatus.Status) {
@@ -85,13 +117,13 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 	_ = w.Flush() // errors of out show when it is closed
 	printPlaces(out, s)
 	if len(s.SetAside)+len(s.Superseded) > 0 {
-		fmt.Fprintln(out, "\nkept, and not used; copycat purge removes it")
+		fmt.Fprintln(out, "\nunused replicas; copycat purge removes them")
 	}
 	for _, k := range s.SetAside {
-		_, _ = fmt.Fprintf(out, "  set aside   %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
+		_, _ = fmt.Fprintf(out, "  quarantined  %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
 	}
 	for _, k := range s.Superseded {
-		_, _ = fmt.Fprintf(out, "  superseded  %s@%s\n", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
+		_, _ = fmt.Fprintf(out, "  superseded   %s@%s\n", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
 	}
 	alive := 0
 	for _, n := range s.Nodes {
@@ -99,9 +131,20 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 			alive++
 		}
 	}
-	for _, g := range s.Structures {
+	for _, g := range shardsUnderStores(s.Structures) {
 		printStructure(out, g, alive)
 	}
+}
+
+// shardsUnderStores puts each store's groups together, the store first.
+func shardsUnderStores(structures []nodestatus.Structure) []nodestatus.Structure {
+	position := make(map[string]int)
+	for i, g := range structures {
+		position[cmp.Or(g.Parent, g.ID)] = i
+	}
+	return slices.SortedStableFunc(slices.Values(structures), func(a, b nodestatus.Structure) int {
+		return cmp.Or(position[cmp.Or(a.Parent, a.ID)]-position[cmp.Or(b.Parent, b.ID)], cmp.Compare(a.Parent, b.Parent), clusterstatus.CompareShards(a.Name, b.Name))
+	})
 }
 
 // remark says what else is to be known of a node.
@@ -113,6 +156,8 @@ func remark(n nodestatus.Node) string {
 		return "  has left"
 	case !n.Alive && !n.Since.IsZero():
 		return "  not seen since " + n.Since.UTC().Format("2006-01-02 15:04:05Z")
+	case n.Silent:
+		return "  does not answer"
 	case n.NonVoting:
 		return "  non-voting"
 	}
@@ -152,7 +197,7 @@ func printPlaces(out io.Writer, s nodestatus.Status) {
 			p.add(m)
 		}
 	}
-	fmt.Fprintf(out, "\n%d structures have a replica here. This node leads %d: only of those it knows the lag.\n", len(s.Structures), led)
+	fmt.Fprintf(out, "\n%d structures have a replica here. This node leads %d: it knows the lag only of those.\n", len(s.Structures), led)
 	if unled > 0 {
 		fmt.Fprintf(out, "%d of them have NO LEADER: changes to them wait.\n", unled)
 	}
@@ -217,26 +262,26 @@ func unled(g nodestatus.Structure) string {
 	case !runs(g):
 		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
 	case dead > 0 && 2*dead >= voters:
-		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are lost for good: copycat recover -h"
+		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are permanently lost: copycat recover -h"
 	case g.QuorumLost:
-		return "no leader for some seconds, so changes wait: look at copycat status on the other nodes"
+		return "no leader for several seconds, so changes wait: look at copycat status on the other nodes"
 	}
 	return "no leader at present: one is being elected"
 }
 
 // printStructure prints what is known of a structure. alive is how many nodes are.
 func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
-	_, _ = fmt.Fprintf(out, "\n%s@%s  %s, replica %d, term %d\n", groupName(g.ID), g.Incarnation, g.Role, g.Replica, g.Term)
+	_, _ = fmt.Fprintf(out, "\n%s@%s%s  %s, replica %d, term %d\n", groupName(g.ID), g.Incarnation, named(g.Name), g.Role, g.Replica, g.Term)
 	if g.Leader == "" {
 		fmt.Fprintf(out, "  %s\n", unled(g))
 	} else {
-		fmt.Fprintf(out, "  leader %s in %s\n", g.Leader, known(g.LeaderDataCenter))
+		_, _ = fmt.Fprintf(out, "  leader %s in %s\n", g.Leader+named(g.LeaderName), known(g.LeaderDataCenter))
 	}
 	if g.Joint {
 		fmt.Fprintln(out, "  the voters are changing: a majority of those before the change is needed too")
 	}
 	if g.Deleted {
-		fmt.Fprintln(out, "  deleted: this replica is about to go")
+		fmt.Fprintln(out, "  deleted: this replica is about to be removed")
 	}
 	lag := "unknown" // without a leader, the commit index here may be far behind
 	if g.Leader != "" {
@@ -248,7 +293,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 		if voters, dead := countVoters(g); g.Catalog && voters >= 3 && voters == alive && dead == 0 && strings.HasSuffix(g.Waits, "too few nodes") {
 			fine = " (this is fine: every node votes)"
 		}
-		fmt.Fprintf(out, "  waits: %s%s\n", g.Waits, fine)
+		_, _ = fmt.Fprintf(out, "  waits: %s%s\n", printable(g.Waits), fine)
 	}
 	if g.LastError != "" {
 		_, _ = fmt.Fprintf(out, "  last error: %s\n", printable(g.LastError))
@@ -274,7 +319,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 			if h := health(g, m); h != "" {
 				lag += "\t" + h
 			}
-			fmt.Fprintf(w, "  %s\treplica %d\t%s\t%s\tlag %s\n", known(dc), m.Replica, m.NodeID, kind, lag)
+			_, _ = fmt.Fprintf(w, "  %s\treplica %d\t%s\t%s\tlag %s\n", known(dc), m.Replica, m.NodeID+named(m.NodeName), kind, lag)
 		}
 	}
 	_ = w.Flush()
@@ -286,9 +331,9 @@ func health(g nodestatus.Structure, m nodestatus.Member) string {
 	text := ""
 	switch {
 	case !m.Alive && m.Missing == 0 && g.Leader == "":
-		return "DEAD; without a leader nobody replaces it"
+		return "DEAD; it cannot be replaced without a leader"
 	case !m.Alive && m.Missing == 0 && g.Role != "leader":
-		return "DEAD; the leader's node says what comes of it"
+		return "DEAD; the leader's status says when it is replaced"
 	case !m.Alive:
 		text = "DEAD"
 	case m.Missing > 0:
@@ -298,7 +343,7 @@ func health(g nodestatus.Structure, m nodestatus.Member) string {
 	case m.Lost:
 		text += ", lost"
 	case m.ReplacedIn > 0 && m.Fate != "":
-		text += ", given up in " + seconds(m.ReplacedIn)
+		text += ", declared lost in " + seconds(m.ReplacedIn)
 	case m.ReplacedIn > 0 && m.Voter:
 		text += ", replaced in " + seconds(m.ReplacedIn)
 	case m.ReplacedIn > 0:

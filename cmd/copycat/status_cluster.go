@@ -20,9 +20,8 @@ type clusterPrinter struct {
 	names map[string]string // by node ID
 }
 
-func describeCluster(c clusterstatus.Cluster) string {
-	var out strings.Builder
-	p := clusterPrinter{Cluster: c, w: tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0), names: make(map[string]string)}
+func newClusterPrinter(c clusterstatus.Cluster, out *strings.Builder) *clusterPrinter {
+	p := &clusterPrinter{Cluster: c, w: tabwriter.NewWriter(out, 0, 0, 2, ' ', 0), names: make(map[string]string)}
 	uses := make(map[string]int)
 	for _, n := range c.Nodes {
 		uses[n.Name]++
@@ -32,8 +31,18 @@ func describeCluster(c clusterstatus.Cluster) string {
 			p.names[n.ID] = n.Name
 		}
 	}
+	return p
+}
+
+func describeCluster(c clusterstatus.Cluster) string {
+	var out strings.Builder
+	p := newClusterPrinter(c, &out)
 	p.row("cluster", c.ClusterID+", seen from "+p.name(c.SeenFrom))
 	p.row("health", string(c.Health))
+	if c.Cause != nil {
+		p.row("cause", c.Cause.Text)
+		p.row("remedy", c.Cause.Remedy)
+	}
 	p.row("structures", fmt.Sprintf("%d, of which %d degraded and %d unavailable", c.Totals.Structures, c.Totals.Degraded, c.Totals.Unavailable))
 	p.conditions()
 	p.nodes()
@@ -74,7 +83,7 @@ func (p *clusterPrinter) conditions() {
 		}
 		subject := ""
 		if c.Structure != "" {
-			subject = ", " + groupName(c.Structure)
+			subject = ", " + nameOrID(c.Structure, c.StructureName)
 		}
 		if c.More > 0 {
 			subject += fmt.Sprintf(" (%d more like it)", c.More)
@@ -117,7 +126,7 @@ func (p *clusterPrinter) dataCenters() {
 }
 
 func (p *clusterPrinter) structures() {
-	p.heading("STRUCTURE", "STATE", "LEADER", "VOTERS UP", "LAG", "DEPENDS ON")
+	p.heading("STRUCTURE", "NAME", "KIND", "STATE", "LEADER", "VOTERS UP", "LAG", "DEPENDS ON")
 	for _, s := range p.Structures {
 		voters, up, lag := 0, 0, "-"
 		for _, m := range s.Members {
@@ -130,7 +139,11 @@ func (p *clusterPrinter) structures() {
 		if s.Lag != nil {
 			lag = strconv.FormatUint(*s.Lag, 10)
 		}
-		p.row(groupName(s.ID), string(s.State), p.name(s.Leader), fmt.Sprintf("%d/%d", up, voters), lag, cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
+		name := cmp.Or(displayName(s.Name), "-")
+		if s.Parent != "" {
+			name = "  " + name
+		}
+		p.row(groupName(s.ID), name, cmp.Or(s.Kind, "-"), string(s.Whole().State), p.name(s.Leader), fmt.Sprintf("%d/%d", up, voters), lag, cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
 	}
 	if next := p.Offset + len(p.Structures); next < p.Matched {
 		p.row(fmt.Sprintf("and %d more; append ?offset=%d or ?q=NAME to the URL", p.Matched-next, next))
@@ -140,6 +153,6 @@ func (p *clusterPrinter) structures() {
 func (p *clusterPrinter) events() {
 	p.heading("TIME", "EVENT", "NODE", "STRUCTURE")
 	for _, e := range p.Events[:min(len(p.Events), maxShownEvents)] {
-		p.row(e.At.UTC().Format("2006-01-02 15:04:05Z"), e.Kind, p.name(e.Node), cmp.Or(e.Structure, "-")+andMore(e.Count-1))
+		p.row(e.At.UTC().Format("2006-01-02 15:04:05Z"), e.Kind, p.name(e.Node), cmp.Or(nameOrID(e.Structure, e.StructureName), "-")+andMore(e.Count-1))
 	}
 }

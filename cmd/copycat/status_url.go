@@ -25,17 +25,22 @@ func isURL(arg string) bool {
 	return strings.HasPrefix(arg, "http://") || strings.HasPrefix(arg, "https://")
 }
 
-// clusterStatus prints the data of the status page at address.
-func clusterStatus(ctx context.Context, address string, asJSON bool, out io.Writer) error {
+// clusterStatus prints the data of the status page at address, and returns it.
+func clusterStatus(ctx context.Context, address string, asJSON bool, out io.Writer) (clusterstatus.Cluster, error) {
 	c, err := fetchCluster(ctx, address)
 	if err != nil {
-		return errors.New(printable(err.Error())) // it may quote the server
+		return c, errors.New(printable(err.Error())) // it may quote the server
 	}
-	if !asJSON {
-		_, err = io.WriteString(out, describeCluster(c))
-		return err
+	if asJSON {
+		return c, writeJSON(out, c)
 	}
-	data, err := json.MarshalIndent(c, "", "  ")
+	_, err = io.WriteString(out, describeCluster(c))
+	return c, err
+}
+
+// writeJSON prints indented JSON that is safe for a terminal.
+func writeJSON[T any](out io.Writer, value T) error {
+	data, err := json.MarshalIndent(value, "", "  ")
 	if err == nil {
 		_, err = fmt.Fprintln(out, printableJSON(data))
 	}

@@ -285,12 +285,12 @@ func TestTranscript(t *testing.T) {
 	dirs := []string{cfgs[0].CopyCatDataDir, cfgs[1].CopyCatDataDir, cfgs[2].CopyCatDataDir}
 	tr.say("", "status", dirs[0])
 	tr.remark("a directory in use can be looked at too")
-	if code, printed := tr.say("", "inspect", dirs[1]); code != 0 || strings.Contains(printed, "DAMAGE") {
+	if code, printed := tr.say("", "inspect", dirs[1]); code != 0 || strings.Contains(printed, "CORRUPT") {
 		t.Errorf("inspect of a node that runs: %d\n%s", code, printed)
 	}
-	tr.remark("a node that runs cannot be rebuilt from")
+	tr.remark("a node that runs cannot be recovered from")
 	if code, _ := tr.say("", "recover", "-structure", id.String(), "-yes", dirs[0]); code != 1 {
-		t.Error("rebuilt under a running node")
+		t.Error("recovered under a running node")
 	}
 	ids := []string{nodes[0].Status().NodeID, nodes[1].Status().NodeID}
 	for _, n := range nodes {
@@ -301,19 +301,19 @@ func TestTranscript(t *testing.T) {
 		t.Error("status of a node that does not run")
 	}
 	before := files(t, dirs[0])
-	if code, printed := tr.say("", "inspect", "-verify", dirs[0]); code != 0 || strings.Contains(printed, "DAMAGE") {
+	if code, printed := tr.say("", "inspect", "-verify", dirs[0]); code != 0 || strings.Contains(printed, "CORRUPT") {
 		t.Errorf("inspect: %d\n%s", code, printed)
 	}
 	if after := files(t, dirs[0]); after != before {
 		t.Errorf("inspect changed the directory:\n%s\n%s", before, after)
 	}
-	tr.remark("two of three are a majority: nothing has to be rebuilt")
+	tr.remark("two of three are a majority: nothing has to be recovered")
 	if code, _ := tr.say("", "recover", "-structure", id.String(), dirs[0], dirs[1]); code != 1 {
-		t.Error("rebuilt although there is a majority")
+		t.Error("recovered although there is a majority")
 	}
 	tr.remark("lisbon and paris have burned down")
 	if code, _ := tr.say("yes\n", "recover", "-structure", id.String(), dirs[0]); code != 1 {
-		t.Error("rebuilt without the ID")
+		t.Error("recovered without the ID")
 	}
 	if code, printed := tr.say(ids[0]+"\n", "recover", "-structure", "all", "-reason", "lisbon and paris have burned down", dirs[0]); code != 0 {
 		t.Fatalf("recover: %d\n%s", code, printed)
@@ -330,7 +330,7 @@ func TestTranscript(t *testing.T) {
 	sub.propose <- []byte("after")
 	sub.await(t, "after")
 	if _, err := nodes[0].AllocateNewDataStructure(); err != nil {
-		t.Errorf("a birth by the rebuilt catalog: %v", err)
+		t.Errorf("a birth by the recovered catalog: %v", err)
 	}
 	tr.say("", "inspect", dirs[0])
 	purgeLisbon(tr, cfgs[1], id, ids[1])
@@ -373,14 +373,14 @@ func TestDamaged(t *testing.T) {
 	}
 	tr := &transcript{t: t, names: map[string]string{dir: "DIR"}}
 	code, printed := tr.say("", "inspect", dir)
-	if code != 3 || !strings.Contains(printed, "DAMAGE   wal: damaged data in "+filepath.Base(segments[0])) || !strings.Contains(printed, "SET ASIDE") {
+	if code != 3 || !strings.Contains(printed, "CORRUPT  wal: damaged data in "+filepath.Base(segments[0])) || !strings.Contains(printed, "QUARANTINED (corrupt)") {
 		t.Errorf("a flipped bit: %d\n%s", code, printed)
 	}
 	if !strings.Contains(printed, "catalog@1 ") {
 		t.Errorf("the catalog is not shown:\n%s", printed)
 	}
-	if code, printed := tr.say("", "recover", "-structure", id.String(), "-yes", "-force", dir); code != 1 || !strings.Contains(printed, "set aside") {
-		t.Errorf("rebuilt from a replica that cannot be proven whole: %d\n%s", code, printed)
+	if code, printed := tr.say("", "recover", "-structure", id.String(), "-yes", "-force", dir); code != 1 || !strings.Contains(printed, "quarantined") {
+		t.Errorf("recovered from a replica that cannot be proven whole: %d\n%s", code, printed)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte("{"), 0o640); err != nil {
 		t.Fatal(err)

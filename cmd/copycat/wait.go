@@ -101,7 +101,7 @@ func missing(h nodestatus.Health) string {
 		if i == maxLacks {
 			return text + "\n  …"
 		}
-		text += fmt.Sprintf("\n  %s (%s): %s", groupName(l.ID), l.Role, l.Lacks)
+		text += fmt.Sprintf("\n  %s (%s): %s", nameOrID(l.ID, l.Name), l.Role, printable(l.Lacks))
 	}
 	return text
 }

@@ -41,6 +41,12 @@ func RestoreStructure(ctx context.Context, n Node, from io.Reader, as *id.Struct
 	if err = a.finish(ctx, err); err != nil {
 		return Info{}, n.Explain(err)
 	}
+	if name := cmp.Or(shardset.NameOf(*as, opt.Names), r.labels[*as].Name); name != "" {
+		a.labels = append(a.labels, shardset.Label(name, a.kind))
+	}
+	for _, label := range a.labels {
+		_ = n.Names.Add(label) // a name that is too long is not shown
+	}
 	return info, nil
 }
 
@@ -94,6 +100,8 @@ type adoption struct {
 	store  id.Structure // in the backup; zero for an ordinary structure
 	name   string       // of the new shards; empty if they keep their IDs
 	shards []*raftgroup.Imported
+	kind   string // of main
+	labels []catalog.Label
 	stale  []catalog.Record // shards that a deleted store has left under that name
 }
 
@@ -109,6 +117,7 @@ func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.
 	if p.store != nil && p.id != p.store.ID {
 		if a.name != "" {
 			p.id = shardset.ShardID(a.name, p.index)
+			a.labels = append(a.labels, shardset.Label(shardset.ShardName(a.name, p.index), p.kind))
 		}
 		shard, err := a.node.Host.Import(ctx, from, p.id)
 		if err != nil {
@@ -118,6 +127,7 @@ func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.
 		return shard.Info, nil
 	}
 	var err error
+	a.kind = p.kind
 	if s := p.store; s != nil && (a.as != s.ID || a.name != s.Name) {
 		// The map starts afresh. In its history a server could find the old name.
 		state := s.Map.Snapshot(a.name, a.name == shardset.Alias(a.as))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/datadir"
@@ -51,6 +52,7 @@ type Info struct {
 // Structure describes one structure in a backup.
 type Structure struct {
 	ID id.Structure
+	catalog.Label
 	raftgroup.ExportInfo
 }
 
@@ -58,8 +60,8 @@ func newInfo(h backupfile.Header) Info {
 	return Info{ClusterID: h.Cluster.String(), Began: time.Unix(0, h.Began).UTC()}
 }
 
-func (b *Info) add(s id.Structure, x raftgroup.ExportInfo) {
-	b.Structures = append(b.Structures, Structure{ID: s, ExportInfo: x})
+func (b *Info) add(s id.Structure, l catalog.Label, x raftgroup.ExportInfo) {
+	b.Structures = append(b.Structures, Structure{ID: s, Label: l, ExportInfo: x})
 }
 
 func (b *Info) finish(size int64) Info {

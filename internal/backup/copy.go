@@ -171,6 +171,7 @@ func (b *copier) prefetch(ctx context.Context, r catalog.Record) (*shardset.Grou
 
 // copy writes one group, from small unless that is nil. It returns a nil summary if the group was deleted.
 func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Export) (g *shardset.Group, err error) {
+	r.Label = r.Label.Or(b.node.Names.Label(r.Structure))
 	if small != nil {
 		g, err = b.write(r, small)
 	} else {
@@ -180,7 +181,7 @@ func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Ex
 		return nil, b.failed(r, fmt.Errorf("structure %s: %w", r.Structure, err))
 	}
 	delete(b.pending, r.Structure)
-	b.info.add(r.Structure, g.Info)
+	b.info.add(r.Structure, r.Label, g.Info)
 	if g.Kind != shardset.KindOther {
 		b.groups = append(b.groups, g)
 	}
@@ -200,7 +201,11 @@ func (b *copier) failed(r catalog.Record, err error) error {
 
 func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, error) {
 	complete := false
-	g, err := scanning(x, r.Structure, func(from io.Reader) error {
+	labeled, err := withLabel(x, r.Label)
+	if err != nil {
+		return nil, err
+	}
+	g, err := scanning(labeled, r.Structure, func(from io.Reader) error {
 		err := b.out.Section(r.Structure, x.Info.Bytes, from)
 		complete = err == nil
 		return err

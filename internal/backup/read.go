@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/backupfile"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -21,6 +22,7 @@ type part struct {
 	id    id.Structure
 	store *shardset.Store // nil unless it is read as the map or a shard of this store
 	index uint32          // of a shard
+	kind  string
 }
 
 // loader stores a section. It must keep nothing if it fails.
@@ -34,6 +36,9 @@ type reader struct {
 	spool *spool // nil if load only verifies
 	load  loader
 	info  Info
+
+	section io.Reader                      // the current one
+	labels  map[id.Structure]catalog.Label // of all sections so far
 
 	groups  []*shardset.Group     // the sections that may be parts of a store
 	shards  map[id.Structure]part // of the named stores so far
@@ -62,8 +67,13 @@ func newReader(ctx context.Context, from io.Reader, opt RestoreOptions, held *sp
 	if err != nil {
 		return nil, restoreError(err)
 	}
+	labels := map[id.Structure]catalog.Label{}
+	withKind := func(from io.Reader, p part) (raftgroup.ExportInfo, error) {
+		p.kind = labels[p.id].Kind
+		return load(from, p)
+	}
 	return &reader{
-		opt: opt, file: file, spool: held, load: load, info: newInfo(file.Header), unknown: len(opt.Structures),
+		opt: opt, file: file, spool: held, load: withKind, labels: labels, info: newInfo(file.Header), unknown: len(opt.Structures),
 		shards: map[id.Structure]part{}, held: map[id.Structure]func(part) (raftgroup.ExportInfo, error){},
 	}, nil
 }
@@ -81,7 +91,10 @@ func (r *reader) readAll(section func(part) error) (_ Info, err error) {
 		case s.IsZero() || s == catalog.ID:
 			return Info{}, fmt.Errorf("%w: it has the reserved ID %s", backupfile.ErrCorrupt, s)
 		}
-		if err := section(part{id: s}); err != nil && !errors.Is(err, backupfile.ErrAbandoned) {
+		if r.labels[s], r.section, err = peekLabel(r.file, s); err == nil {
+			err = section(part{id: s})
+		}
+		if err != nil && !errors.Is(err, backupfile.ErrAbandoned) {
 			return Info{}, fmt.Errorf("structure %s: %w", s, restoreError(err))
 		}
 	}
@@ -105,13 +118,13 @@ func (r *reader) route(p part) error {
 }
 
 func (r *reader) loadNow(p part) error {
-	g, err := scanning(r.file, p.id, func(from io.Reader) error {
+	g, err := scanning(r.section, p.id, func(from io.Reader) error {
 		_, err := r.load(from, p)
 		return err
 	})
 	if err == nil {
 		r.note(g)
-		r.info.add(p.id, g.Info)
+		r.info.add(p.id, r.labels[p.id], g.Info)
 	}
 	return err
 }
@@ -120,7 +133,7 @@ func (r *reader) loadNow(p part) error {
 func (r *reader) hold(p part) error {
 	if r.spool == nil {
 		var refused error
-		g, err := scanning(r.file, p.id, func(from io.Reader) error {
+		g, err := scanning(r.section, p.id, func(from io.Reader) error {
 			_, refused = r.load(from, p)
 			_, err := io.Copy(io.Discard, from)
 			return err
@@ -132,9 +145,9 @@ func (r *reader) hold(p part) error {
 		return r.unlessUnreadable(p, err)
 	}
 	start, spooled := r.spool.size, &lenientWriter{to: r.spool} // a full disk matters only if the section is needed
-	g, err := shardset.Scan(io.TeeReader(r.file, spooled), p.id, shardset.DepthAll)
+	g, err := shardset.Scan(io.TeeReader(r.section, spooled), p.id, shardset.DepthAll)
 	if err == nil && g.Kind != shardset.KindOther {
-		if _, err = io.Copy(spooled, r.file); err == nil {
+		if _, err = io.Copy(spooled, r.section); err == nil {
 			r.note(g)
 			data := r.spool.since(start)
 			r.held[p.id] = func(p part) (raftgroup.ExportInfo, error) {
@@ -151,11 +164,11 @@ func (r *reader) hold(p part) error {
 		return r.unlessUnreadable(p, err)
 	}
 	if err = spooled.err; err == nil {
-		_, err = r.load(io.MultiReader(r.spool.since(start), r.file), p)
+		_, err = r.load(io.MultiReader(r.spool.since(start), r.section), p)
 	}
 	if err == nil {
 		r.note(g)
-		r.info.add(p.id, g.Info)
+		r.info.add(p.id, r.labels[p.id], g.Info)
 	}
 	return err
 }
@@ -215,13 +228,18 @@ func (r *reader) finish() error {
 			if err != nil {
 				return fmt.Errorf("structure %s: %w", p.id, err)
 			}
-			r.info.add(p.id, x)
+			r.info.add(p.id, r.labels[p.id], x)
 			delete(r.held, p.id)
 		}
 	}
 	for _, s := range r.opt.Structures {
 		if !slices.ContainsFunc(r.info.Structures, func(b Structure) bool { return b.ID == s }) {
-			return fmt.Errorf("%w: the backup does not include %s", catalog.ErrUnknown, s)
+			err := fmt.Errorf("%w: the backup does not include %s", catalog.ErrUnknown, s)
+			if name := shardset.NameOf(s, r.opt.Names); name != "" {
+				_, nearest := names.Resolve("name:"+name, r.labels)
+				err = errors.Join(err, nearest)
+			}
+			return err
 		}
 	}
 	return nil

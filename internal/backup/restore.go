@@ -55,6 +55,9 @@ func Restore(ctx context.Context, r io.Reader, to Target, opt RestoreOptions) (i
 	err = seedStores(to, self, func(seed *catalog.Seed) (err error) {
 		held := &spool{fs: to.FS, dir: path.Join(to.Dir, "snapshots")} // which the next restore empties after a crash
 		info, err = read(ctx, r, opt, held, func(from io.Reader, p part) (raftgroup.ExportInfo, error) { return seed.Import(from, p.id) })
+		for _, s := range info.Structures {
+			seed.Label(s.ID, s.Label)
+		}
 		return err
 	})
 	if err != nil {

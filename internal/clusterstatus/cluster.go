@@ -16,6 +16,7 @@ type Cluster struct {
 	SeenFrom    string       `json:"seen_from"`
 	At          time.Time    `json:"at"`
 	Health      Health       `json:"health"`
+	Cause       *Cause       `json:"cause,omitempty"`
 	Totals      Totals       `json:"totals"`
 	DataCenters []DataCenter `json:"data_centers"`
 	Links       []Link       `json:"links"`
@@ -68,9 +69,10 @@ const (
 	Up           NodeState = "up"
 	OlderVersion NodeState = "older version"
 	Unreachable  NodeState = "unreachable"
+	Offline      NodeState = "offline" // down, but it has no vote
 )
 
-// Node is a member of the cluster. Of a node that gossip has forgotten, only the ID is known.
+// Node is a member of the cluster. Of one that has long been gone, only the ID may be known.
 type Node struct {
 	ID         string    `json:"id"`
 	Name       string    `json:"name"`
@@ -84,6 +86,8 @@ type Node struct {
 	Replicas   int       `json:"replicas"`
 	Leaders    int       `json:"leaders"`
 	Millis     float64   `json:"rtt_ms,omitempty"` // from Cluster.SeenFrom
+
+	down bool // it does not answer on its gossip port either
 }
 
 // StructureState says whether a structure can commit.
@@ -100,7 +104,11 @@ const (
 // Structure is a Raft group, as its best-informed replica sees it.
 type Structure struct {
 	ID       string         `json:"id"`
-	Name     string         `json:"name,omitempty"` // only if the Query named it
+	Name     string         `json:"name,omitempty"`
+	Kind     string         `json:"kind,omitempty"`
+	Parent   string         `json:"parent,omitempty"` // the store of a shard
+	Store    *Store         `json:"store,omitempty"`
+	Bytes    int64          `json:"bytes,omitempty"` // of the snapshot and the log after it; 0: unknown
 	Catalog  bool           `json:"catalog,omitempty"`
 	State    StructureState `json:"state"`
 	Leader   string         `json:"leader,omitempty"`

@@ -40,14 +40,18 @@ func Condense(node string, all []nodestatus.Condition) (out []Condition) {
 	return out
 }
 
-// mergeConditions orders the nodes' conditions by kind, critical ones first.
-func mergeConditions(reports []*Report) []Condition {
+// conditions orders the nodes' conditions: critical ones first, and causes before their consequences.
+func (m *merger) conditions() []Condition {
 	all := []Condition{}
-	for _, r := range reports {
+	for _, r := range m.reports {
 		all = append(all, r.Conditions...)
 	}
+	// Older nodes blame the firewall for a peer that has just stopped.
+	all = slices.DeleteFunc(all, func(c Condition) bool {
+		return c.Kind == "peer_unreachable" && m.nodes[c.Peer] != nil && m.nodes[c.Peer].down
+	})
 	slices.SortStableFunc(all, func(a, b Condition) int {
-		return cmp.Or(compareBool(b.critical(), a.critical()), cmp.Compare(a.Kind, b.Kind))
+		return cmp.Or(compareBool(b.critical(), a.critical()), nodestatus.CausesFirst(a.Kind, b.Kind), cmp.Compare(a.Kind, b.Kind))
 	})
 	return all
 }

@@ -15,13 +15,14 @@ const (
 
 // Event is something that happened to a node, or to Count structures of which Structure was the first.
 type Event struct {
-	At        time.Time `json:"at"`
-	Kind      string    `json:"kind"`
-	Node      string    `json:"node,omitempty"`
-	NodeName  string    `json:"node_name,omitempty"`
-	ByNode    string    `json:"by_node,omitempty"`
-	Structure string    `json:"structure,omitempty"` // an ID, or "catalog"
-	Count     int       `json:"count"`
+	At            time.Time `json:"at"`
+	Kind          string    `json:"kind"`
+	Node          string    `json:"node,omitempty"`
+	NodeName      string    `json:"node_name,omitempty"`
+	ByNode        string    `json:"by_node,omitempty"`
+	Structure     string    `json:"structure,omitempty"` // an ID, or "catalog"
+	StructureName string    `json:"structure_name,omitempty"`
+	Count         int       `json:"count"`
 }
 
 func (e *Event) resembles(o *Event) bool {

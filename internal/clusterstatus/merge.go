@@ -22,12 +22,13 @@ func Merge(s Survey) Cluster {
 	m := newMerger(s)
 	c := Cluster{
 		Version: Version, ClusterID: s.ClusterID, SeenFrom: s.Self, At: s.At,
-		Structures: m.structures(), Links: m.links(), Conditions: mergeConditions(m.reports), Events: mergeEvents(m.reports),
+		Structures: m.structures(), Links: m.links(), Conditions: m.conditions(), Events: mergeEvents(m.reports),
 	}
+	c.nameSubjects()
 	c.Nodes = m.listNodes(c.Structures)
 	c.DataCenters = dataCenters(c.Nodes, c.Structures)
 	c.Totals, c.Matched = totals(c.Structures), len(c.Structures)
-	c.Health = c.health()
+	c.Health, c.Cause = c.health(), downNodes(c.Nodes, c.Totals)
 	return c
 }
 
@@ -45,6 +46,7 @@ func newMerger(s Survey) *merger {
 			n.State, n.Reason = OlderVersion, p.Err.Error()
 		default:
 			n.State, n.Reason, n.Millis = Unreachable, p.Err.Error(), 0
+			n.down = errors.Is(p.Err, ErrDown)
 		}
 		m.nodes[n.ID] = &n
 	}
@@ -54,23 +56,28 @@ func newMerger(s Survey) *merger {
 // node returns a member's node, and adds it if gossip does not know it.
 func (m *merger) node(nodeID string) *Node {
 	if m.nodes[nodeID] == nil {
-		m.nodes[nodeID] = &Node{ID: nodeID, State: Unreachable, Reason: "it holds replicas, but gossip does not know it"}
+		m.nodes[nodeID] = &Node{ID: nodeID, State: Unreachable, Reason: ErrDown.Error(), down: true}
 	}
 	return m.nodes[nodeID]
 }
 
-// listNodes counts each node's replicas, and omits the nodes that have left cleanly.
+// listNodes counts each node's replicas, and omits the nodes that are gone and that nothing needs.
 func (m *merger) listNodes(structures []Structure) (out []Node) {
+	votes := make(map[string]bool)
 	for _, s := range structures {
 		for _, member := range s.Members {
 			m.node(member.Node).Replicas++
+			votes[member.Node] = votes[member.Node] || member.Voter || member.Outgoing
 		}
 		if s.Leader != "" {
 			m.node(s.Leader).Leaders++
 		}
 	}
 	for _, n := range m.nodes {
-		if left := n.Leaving && n.State == Unreachable && n.Replicas == 0; !left {
+		if forgotten := n.Address == ""; n.down && !votes[n.ID] && (n.NonVoting || forgotten) {
+			n.State = Offline
+		}
+		if gone := n.Leaving && n.State == Unreachable || n.State == Offline; !gone || n.Replicas > 0 {
 			out = append(out, *n)
 		}
 	}

@@ -57,6 +57,8 @@ func TestDataCenterLoss(t *testing.T) {
 		"outgoing are down": {voters: spread, outgoing: "a1 d1 d2", change: fail(errSilent, 3, 4), want: "critical no quorum []"},
 		"dead voter":        {voters: spread, change: fail(errSilent, 2), want: "warning degraded [a b]"},
 		"dead learner":      {voters: spread, learners: "d1", change: fail(errSilent, 3), want: "warning available []"},
+		"stopped client":    {voters: spread, learners: "d1", change: fail(ErrDown, 3), want: "healthy available []"},
+		"stopped voter":     {voters: spread, change: fail(ErrDown, 2), want: "warning degraded [a b]"},
 		"dead leader":       {voters: spread, change: fail(errSilent, 0), want: "critical no leader [b c]"},
 		"dead majority":     {voters: spread, change: fail(errSilent, 1, 2), want: "critical no quorum []"},
 		"older majority":    {voters: spread, change: fail(ErrOlderVersion, 0, 1), want: "healthy available []"},

@@ -16,8 +16,8 @@ const defaultLimit, maxLimit = 50, 1000
 
 // Query selects a page of structures. Its filters combine.
 type Query struct {
-	Text          string // a name, a part of an ID, or "catalog"
-	Node          string // has a replica on this node
+	Text          string // a part of a name or of an ID, or "catalog"
+	Node          string // has a replica on the node with this ID or name
 	DependsOn     string // would stop without this data center
 	Problems      bool   // is not Available
 	Offset, Limit int
@@ -51,12 +51,16 @@ func (c Cluster) Select(q Query, namedID func(string) *id.Structure) Cluster {
 	}
 	all := c.Structures
 	if i := slices.IndexFunc(all, func(s Structure) bool { return s.ID == named }); i >= 0 && q.Text != "" {
-		all = slices.Concat(all[i:i+1], all[:i], all[i+1:]) // first, because a short name is a part of many IDs
+		end := i + 1 + all[i].Whole().Shards
+		all = slices.Concat(all[i:end], all[:i], all[end:]) // first, because a short name is a part of many IDs
 		all[0].Name = q.Text
+	}
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Name == q.Node }); i >= 0 && q.Node != "" {
+		q.Node = c.Nodes[i].ID
 	}
 	c.Structures, c.Matched, c.Offset = []Structure{}, 0, q.Offset
 	for _, s := range all {
-		found := s.ID == named || strings.Contains(s.ID, part) || s.Catalog && part == "CATALOG"
+		found := s.ID == named || strings.Contains(s.ID, part) || strings.Contains(strings.ToUpper(s.Name), part) || s.Catalog && part == "CATALOG"
 		if found && q.admits(s) {
 			if c.Matched++; c.Matched > q.Offset && len(c.Structures) < q.Limit {
 				c.Structures = append(c.Structures, s)
@@ -67,7 +71,7 @@ func (c Cluster) Select(q Query, namedID func(string) *id.Structure) Cluster {
 }
 
 func (q Query) admits(s Structure) bool {
-	return (!q.Problems || s.State != Available) &&
+	return (!q.Problems || s.Whole().State != Available) &&
 		(q.Node == "" || slices.ContainsFunc(s.Members, func(m Member) bool { return m.Node == q.Node })) &&
 		(q.DependsOn == "" || slices.ContainsFunc(s.DependsOn, func(dc string) bool { return placement.SameDataCenter(dc, q.DependsOn) }))
 }

@@ -21,6 +21,9 @@ const (
 // ErrOlderVersion says that a node answered, but its version has no reports.
 var ErrOlderVersion = errors.New("its version does not report its status")
 
+// ErrDown says that a node answers on neither of its ports.
+var ErrDown = errors.New("it is stopped or cut off")
+
 // Report is what one node says about itself.
 type Report struct {
 	Replicas   []Replica
@@ -30,6 +33,7 @@ type Report struct {
 	// Cataloged lists the structures in the node's copy of the catalog at CatalogIndex, which is 0 without a copy.
 	Cataloged    []id.Structure
 	CatalogIndex uint64
+	Labels       []Label
 }
 
 // Replica is one replica's view of its group.
@@ -37,6 +41,7 @@ type Replica struct {
 	Group                  id.Group
 	ID                     id.Replica
 	Term, Applied, Commits uint64
+	Bytes                  int64
 	Leads                  bool
 	Prepared               bool // the structure's creation is undecided
 	Stalled                bool // it cannot acknowledge entries

@@ -34,14 +34,8 @@ func (m *merger) structures() []Structure {
 		s.Inferred = true
 		out = append(out, s)
 	}
-	worstFirst := []StructureState{NoQuorum, NoLeader, Degraded, Available}
-	slices.SortFunc(out, func(a, b Structure) int {
-		if a.State != b.State {
-			return slices.Index(worstFirst, a.State) - slices.Index(worstFirst, b.State)
-		}
-		return cmp.Or(compareBool(b.Catalog, a.Catalog), cmp.Compare(a.ID, b.ID))
-	})
-	return out
+	label(out, m.reports)
+	return arrange(out)
 }
 
 // inferred returns what the catalog and gossip say, for structures whose replicas did not report.
@@ -83,6 +77,12 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 	s := Structure{
 		ID: view.Group.Structure.String(), Catalog: view.Group.Structure == m.Catalog,
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
+	}
+	s.Bytes = view.Bytes
+	for _, r := range reported {
+		if r.Group == view.Group {
+			s.Bytes = cmp.Or(s.Bytes, r.Bytes) // an older leader reports none
+		}
 	}
 	var lag uint64
 	for i := range s.Members {

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/certs"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/placement"
@@ -20,13 +21,14 @@ import (
 
 // Condition is a lasting fault of a node. copycat.Condition documents its fields.
 type Condition struct {
-	Kind      ConditionKind
-	Severity  Severity
-	Structure id.Structure
-	Peer      string
-	Cause     error
-	Remedy    string
-	Since     time.Time
+	Kind          ConditionKind
+	Severity      Severity
+	Structure     id.Structure
+	StructureName string
+	Peer          string
+	Cause         error
+	Remedy        string
+	Since         time.Time
 }
 
 // ConditionKind names a class of fault.
@@ -89,7 +91,8 @@ type Facts struct {
 	Config         nodeconfig.Config
 	ConfigWarnings []nodeconfig.Warning
 	Certificates   certs.Own
-	Skew           time.Duration // of this node's clock, if it is excessive
+	NameOf         func(ulid string) string // of a structure or node; may be nil
+	Skew           time.Duration            // of this node's clock, if it is excessive
 
 	LogHealth error
 	LogFaults wal.Faults
@@ -121,7 +124,7 @@ type Facts struct {
 // Structure and Peer together identify a condition. A kind that also occurs briefly in normal operation
 // is listed in gracePeriods.
 func (f *Facts) Conditions() []Condition {
-	return slices.Concat(
+	found := slices.Concat(
 		f.storageConditions(),
 		f.configConditions(),
 		f.tlsConditions(),
@@ -137,6 +140,12 @@ func (f *Facts) Conditions() []Condition {
 		f.subscriptionConditions(),
 		f.divergenceConditions(),
 	)
+	for i, c := range found {
+		if f.NameOf != nil {
+			found[i].StructureName, found[i].Cause = f.NameOf(c.Structure.String()), names.AnnotateError(c.Cause, f.NameOf)
+		}
+	}
+	return found
 }
 
 // Wire converts conditions for the command and for other nodes.
@@ -144,7 +153,7 @@ func Wire(conditions []Condition) (out []nodestatus.Condition) {
 	for _, c := range conditions {
 		one := nodestatus.Condition{Kind: string(c.Kind), Severity: string(c.Severity), Peer: c.Peer, Cause: c.Cause.Error(), Remedy: c.Remedy, Since: c.Since}
 		if !c.Structure.IsZero() {
-			one.Structure = c.Structure.String()
+			one.Structure, one.StructureName = c.Structure.String(), c.StructureName
 		}
 		out = append(out, one)
 	}

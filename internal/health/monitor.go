@@ -36,6 +36,9 @@ func (m *Monitor) Observe() []Condition {
 	})
 }
 
+// Silent reports whether the last probe of a peer ended with ErrSilent.
+func (m *Monitor) Silent(peer id.Node) bool { return m.prober.result(peer).silent() }
+
 // LogChanges logs what has changed since its last call. Calls must not overlap.
 func (m *Monitor) LogChanges() { m.log.report(m.Conditions()) }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -18,7 +19,8 @@ func (f *Facts) connectionConditions() (found []Condition) {
 	reached := false
 	var first error
 	var leaders map[id.Node]bool
-	for _, peer := range f.Peers {
+	running := slices.DeleteFunc(slices.Clone(f.Peers), func(o gossip.Node) bool { return f.Probes[o.ID].silent() })
+	for _, peer := range running {
 		r := f.Probes[peer.ID]
 		if reached = reached || r.Reached; r.Err == nil {
 			continue
@@ -28,15 +30,15 @@ func (f *Facts) connectionConditions() (found []Condition) {
 		}
 		found = append(found, Condition{
 			Kind: ConditionPeerUnreachable, Severity: criticalIf(leaders[peer.ID]), Peer: peer.ID.String(), Remedy: connectRemedy,
-			Cause: fmt.Errorf("%w: node %s at %s is alive in gossip: %w", fault.ErrUnreachable, peer.ID, peer.Transport, r.Err),
+			Cause: fmt.Errorf("%w: node %s is running, but connections to %s fail: %w", fault.ErrUnreachable, peer.ID, peer.Transport, r.Err),
 		})
 	}
-	if reached || len(f.Peers) == 0 {
+	if reached || len(running) == 0 {
 		return found
 	}
 	return append(found, Condition{
 		Kind: ConditionIsolated, Severity: SeverityCritical, Remedy: connectRemedy,
-		Cause: fmt.Errorf("%w: none of %d live peers is connected: %w", fault.ErrUnreachable, len(f.Peers), cmp.Or(first, errNoHandshake)),
+		Cause: fmt.Errorf("%w: this node cannot connect to any of its %d running peers: %w", fault.ErrUnreachable, len(running), cmp.Or(first, errNoHandshake)),
 	})
 }
 
@@ -54,7 +56,7 @@ func (f *Facts) leaderNodes() map[id.Node]bool {
 func (f *Facts) voterConditions() []Condition {
 	alive := make(map[id.Node]bool)
 	for _, o := range f.Nodes {
-		alive[o.ID] = o.Alive
+		alive[o.ID] = o.Alive && !f.Probes[o.ID].silent()
 	}
 	return downVoters(slices.Values(f.Groups), alive)
 }
@@ -86,12 +88,12 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 	for node, i := range impacts {
 		state := "is down"
 		if alive[node] {
-			state = "is alive in gossip, but does not answer the leader"
+			state = "is running, but does not answer the leader"
 		}
 		found = append(found, Condition{
 			Kind: ConditionVoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
 			Cause:  fmt.Errorf("%w: node %s %s; it votes in %d groups here, of which %d cannot lose another voter", fault.ErrUnderReplicated, node, state, i.groups, i.atRisk),
-			Remedy: "start that node or read its status; if it is permanently gone, add a node to take its place, or see copycat remove-node -h",
+			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, add a node to take its place, or see copycat remove-node -h",
 		})
 	}
 	return found

@@ -19,11 +19,15 @@ const (
 	maxRoutineProbes = 1 // of the others
 )
 
+// ErrSilent is the result of probing a peer that answers on neither port. It has stopped or is cut off,
+// and gossip has not declared it dead yet.
+var ErrSilent = errors.New("the node does not answer")
+
 // prober checks that the node can connect to the peers that gossip reports alive. Gossip has
 // another port and no TLS, so it says nothing about that, and a node without replicas
 // would never find out by itself.
 type prober struct {
-	connect func(context.Context, id.Node) error
+	connect func(context.Context, id.Node) error // ErrSilent if gossip gets no answer either
 
 	mu      sync.Mutex
 	round   uint64
@@ -79,6 +83,14 @@ func (p *prober) record(peer id.Node, err error) {
 		r.Err = err
 	}
 	p.results[peer] = r
+}
+
+func (r ProbeResult) silent() bool { return errors.Is(r.Err, ErrSilent) }
+
+func (p *prober) result(peer id.Node) ProbeResult {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.results[peer]
 }
 
 // last returns a copy of the results.

@@ -43,7 +43,7 @@ func (f *Facts) quarantineConditions() []Condition {
 	}
 	for _, a := range slices.Backward(f.Aside) {
 		if s := a.Group.Structure; !a.Contradicts {
-			cause := fmt.Errorf("replica %d was set aside: %w: %s", a.Replica, wal.ErrDamage, a.Why)
+			cause := fmt.Errorf("replica %d is quarantined: %w: %s", a.Replica, wal.ErrDamage, a.Why)
 			kept(Condition{Kind: ConditionReplicaCorrupt, Structure: s, Cause: cause}, f.Joining[s])
 		}
 	}

@@ -29,6 +29,9 @@ func (f *Facts) replicaConditions() (found []Condition) {
 		case g.QuorumLost:
 			c.Kind, c.Cause = ConditionNoQuorum, withLast(fmt.Errorf("%w: %s", fault.ErrNoQuorum, cmp.Or(f.Leaderless[c.Structure], "no leader is known")), g.LastError)
 			c.Remedy = "start or reconnect a majority of the voters; if their disks are lost, see copycat recover -h"
+			if f.blockedFromVoters(g) {
+				c.Remedy = connectRemedy
+			}
 		case errors.Is(g.SnapshotError, raftgroup.ErrSnapshotLost):
 			c.Kind, c.Cause = ConditionSnapshotLost, fmt.Errorf("%w: %w", datadir.ErrUnusable, g.SnapshotError)
 			c.Remedy = "keep the subscribers running, so that one produces a new snapshot; or put the file back, or start a node with another replica"
@@ -41,6 +44,17 @@ func (f *Facts) replicaConditions() (found []Condition) {
 		found = append(found, c)
 	}
 	return found
+}
+
+// blockedFromVoters reports whether a majority of a group's voters is running, and connections to one of them fail.
+func (f *Facts) blockedFromVoters(g *raftgroup.GroupStatus) (blocked bool) {
+	running := 0
+	for _, node := range g.Voters {
+		if r, probed := f.Probes[node]; node == f.Self || probed && !r.silent() {
+			running, blocked = running+1, blocked || r.Err != nil
+		}
+	}
+	return blocked && running > len(g.Voters)/2
 }
 
 func (f *Facts) subscriptionConditions() (found []Condition) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
 
 // gracePeriods say how long a state must last to be reported, for the kinds that also
@@ -59,6 +60,7 @@ func (t *conditionTracker) observe(now time.Time, collect func() (found []Condit
 	slices.SortStableFunc(found, func(a, b Condition) int {
 		return cmp.Or(
 			cmp.Compare(a.Severity, b.Severity), // "critical" sorts before "warning"
+			nodestatus.CausesFirst(string(a.Kind), string(b.Kind)),
 			slices.Compare(a.Structure[:], b.Structure[:]), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Peer, b.Peer),
 		)
 	})
@@ -66,9 +68,12 @@ func (t *conditionTracker) observe(now time.Time, collect func() (found []Condit
 	return slices.Clone(found)
 }
 
-// lasting drops the conditions that are still within their grace periods.
+// lasting drops the conditions that are still within their grace periods. A lost quorum does not appear without its cause.
 func lasting(observed []Condition, now time.Time) []Condition {
-	return slices.DeleteFunc(observed, func(c Condition) bool { return max(now.Sub(c.Since), 0) < gracePeriods[c.Kind] })
+	noQuorum := slices.ContainsFunc(observed, func(c Condition) bool { return c.Kind == ConditionNoQuorum })
+	return slices.DeleteFunc(observed, func(c Condition) bool {
+		return max(now.Sub(c.Since), 0) < gracePeriods[c.Kind] && (!noQuorum || c.Kind != ConditionVoterDown)
+	})
 }
 
 // Critical drops the warnings.

@@ -33,6 +33,7 @@ type Sources struct {
 	Log        *wal.Log
 	Transport  *transport.Transport
 	Gossip     *gossip.Gossip
+	Nodes      []gossip.Node // including the lost ones that gossip has forgotten
 	Conditions []health.Condition
 	Expiry     time.Time // of the first certificate
 	LastBackup int64     // Unix seconds
@@ -40,7 +41,7 @@ type Sources struct {
 
 // Write writes all metrics in the Prometheus text format.
 func (m *Meters) Write(w io.Writer, s Sources) error {
-	groups, nodes := s.Host.Groups(), s.Gossip.Nodes()
+	groups, nodes := s.Host.Groups(), s.Nodes
 	shown := subscribed(groups)
 	var families []exposition.Family
 	for _, one := range slices.Concat(m.metrics(s, groups), voterMetrics(groups, nodes), m.dataCenters.metrics(nodes, s.Transport), conditionMetrics(s.Conditions)) {

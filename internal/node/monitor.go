@@ -51,11 +51,20 @@ func (n *Node) repeat(wake <-chan struct{}, f func()) {
 	}
 }
 
+// probe connects to a peer. If that fails, its gossip port tells a stopped node from a blocked port.
+func (n *Node) probe(ctx context.Context, peer id.Node) error {
+	err := n.Transport.Probe(ctx, peer)
+	if err != nil && ctx.Err() == nil && !n.Peers.Gossip().Responds(peer) {
+		return health.ErrSilent
+	}
+	return err
+}
+
 // facts observes the node for its health monitor.
 func (n *Node) facts() (_ *health.Facts, current bool) {
 	h, g, log := n.Host, n.Peers.Gossip(), n.Stores.Log
 	f := &health.Facts{
-		Self: n.Peers.Self, Config: *n.Config, ConfigWarnings: n.configWarnings, Certificates: *n.certificates.Load(),
+		Self: n.Peers.Self, NameOf: n.NameOf, Config: *n.Config, ConfigWarnings: n.configWarnings, Certificates: *n.certificates.Load(),
 		LogHealth: log.LastHealth(), LogFaults: log.Faults(), LogLoss: n.Stores.Loss, LogWait: h.Troubles().LogWait,
 		Nodes: g.Nodes(), Peers: n.Peers.Live(), Voters: n.Peers.LiveVoters(), GossipConflicts: g.Conflicts(), TransportConflicts: n.Transport.Conflicts(),
 		Duplicates: n.Catalog.Duplicates(), Groups: slices.Collect(h.Statuses()), Obstacles: h.SubscriptionObstacles(),
@@ -102,7 +111,7 @@ func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Conditio
 // WriteMetrics writes the node's metrics in the Prometheus text format.
 func (n *Node) WriteMetrics(w io.Writer) error {
 	return n.meters.Write(w, metrics.Sources{
-		Host: n.Host, Log: n.Stores.Log, Transport: n.Transport, Gossip: n.Peers.Gossip(),
+		Host: n.Host, Log: n.Stores.Log, Transport: n.Transport, Gossip: n.Peers.Gossip(), Nodes: n.Removal.Nodes(),
 		Conditions: n.Health.Conditions(), Expiry: n.certificates.Load().Expiry(), LastBackup: n.Stores.Dir.Identity().LastBackup,
 	})
 }

@@ -161,7 +161,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	h, err := raftgroup.NewHost(raftgroup.Config{
 		Cluster: func() id.Cluster { return n.Stores.Dir.Identity().Cluster },
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.Stores.Log, Snapshots: n.Stores.Snapshots,
-		Network: outbound{n.Transport}, Directory: &n.Peers, Clock: SystemClock{}, BootClock: bootclock.New(), Logger: n.Log,
+		Network: outbound{n.Transport}, Directory: directory{&n.Peers, n}, Clock: SystemClock{}, BootClock: bootclock.New(), Logger: n.Log,
 		ObserveCommit: n.meters.Commit.Observe, ObserveApply: n.meters.Apply.Observe,
 		RTT: n.Transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Unhosted: n.unhosted,
 		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,
@@ -181,11 +181,11 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	}
 	n.Catalog = c
 	n.Names.Attach(c, h)
-	n.Health = health.NewMonitor(n.facts, n.Transport.Probe, n.Log)
+	n.Health = health.NewMonitor(n.facts, n.probe, n.Log)
 	n.Removal = removal.Service{Dir: n.Stores.Dir, Host: h, Transport: n.Transport, Peers: &n.Peers, Log: n.Log}
 	n.surveyor = survey.Surveyor{
 		Dir: n.Stores.Dir, Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Health: n.Health, Events: &n.recent,
-		Names: &n.Names, Nodes: n.Removal.Nodes,
+		Names: &n.Names, NameOf: n.NameOf, Nodes: n.Removal.Nodes,
 	}
 	n.wired.Store(true)
 	h.Start()

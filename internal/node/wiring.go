@@ -115,6 +115,14 @@ func (i inbound) PeerDown(node id.Node, err error) {
 // distant reports whether a node is in another data center, and measurably far away.
 func (n *Node) distant(other id.Node) bool { return n.Transport.Distant(other) && n.Peers.Far(other) }
 
+// directory adds to the view of the peers what the engine needs to explain a missing leader.
+type directory struct {
+	*peers.View
+	n *Node
+}
+
+func (d directory) Silent(peer id.Node) bool { return d.n.wired.Load() && d.n.Health.Silent(peer) }
+
 // deferral implements catalog.Deferral.
 type deferral struct{ n *Node }
 

@@ -28,6 +28,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -131,6 +132,8 @@ type Node struct {
 	Leaving    bool      `json:"leaving,omitempty"`
 	NonVoting  bool      `json:"non_voting,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
+	// Silent: it answers on neither port, although gossip has not declared it dead yet.
+	Silent bool `json:"silent,omitempty"`
 }
 
 // Structure is the node's replica of one data structure.
@@ -145,6 +148,7 @@ type Structure struct {
 	Role             string   `json:"role"`
 	Interactive      bool     `json:"interactive"`
 	Leader           string   `json:"leader,omitempty"`
+	LeaderName       string   `json:"leader_name,omitempty"`
 	LeaderDataCenter string   `json:"leader_data_center,omitempty"`
 	Term             uint64   `json:"term"`
 	Commit           uint64   `json:"commit"`
@@ -167,6 +171,7 @@ type Structure struct {
 type Member struct {
 	Replica    uint64  `json:"replica"`
 	NodeID     string  `json:"node_id"`
+	NodeName   string  `json:"node_name,omitempty"`
 	DataCenter string  `json:"data_center,omitempty"`
 	Voter      bool    `json:"voter"`
 	Leader     bool    `json:"leader,omitempty"`
@@ -191,6 +196,14 @@ type Condition struct {
 	Cause         string    `json:"cause"`
 	Remedy        string    `json:"remedy"`
 	Since         time.Time `json:"since"`
+}
+
+// consequences are the kinds of conditions that usually follow from others, the most remote last.
+var consequences = []string{"voter_down", "no_catalog", "no_quorum", "no_replica", "growth_blocked", "unknown_data_center"}
+
+// CausesFirst orders two kinds of conditions.
+func CausesFirst(a, b string) int {
+	return slices.Index(consequences, a) - slices.Index(consequences, b)
 }
 
 // Text returns the text of an error, or nothing for nil.

@@ -60,6 +60,7 @@ type Segment struct {
 type Group struct {
 	Local       uint64     `json:"local"` // number in the log, and name of the snapshots' folder
 	Structure   string     `json:"structure"`
+	Name        string     `json:"name,omitempty"` // if the directory has a replica of the catalog
 	Catalog     bool       `json:"catalog,omitempty"`
 	Incarnation string     `json:"incarnation"`
 	Replica     uint64     `json:"replica"`
@@ -184,7 +185,28 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	if len(in.cold) > 0 && !in.hasCold {
 		r.Damage = append(r.Damage, "wal: "+errColdMissing.Error())
 	}
-	return r, in.groups()
+	err = in.groups()
+	labels := Labels([]Report{r})
+	for i, g := range r.Groups {
+		r.Groups[i].Name = labels[g.key.Structure].Name
+	}
+	return r, err
+}
+
+// Labels returns the structures that the directories hold or that their catalogs list, with their labels.
+func Labels(reports []Report) map[id.Structure]catalog.Label {
+	labels := make(map[id.Structure]catalog.Label)
+	for _, r := range reports {
+		for _, g := range r.Groups {
+			labels[g.key.Structure] = labels[g.key.Structure].Or(catalog.Label{Name: g.Name})
+		}
+		for _, m := range r.catalogs {
+			for _, rec := range m.Living() {
+				labels[rec.Structure] = labels[rec.Structure].Or(rec.Label)
+			}
+		}
+	}
+	return labels
 }
 
 func (r *Report) readIdentity(fsys vfs.FS) {

@@ -64,11 +64,11 @@ func (c *Case) judge() {
 		case rec.Ends(first.Incarnation.Birth):
 			c.Ended = f.Source + " says that it was deleted"
 		case rec.Incarnation.Birth > first.Incarnation.Birth:
-			c.Ended = fmt.Sprintf("%s has another life of it, born at %d, and was rebuilt in between: it may have been deleted", f.Source, rec.Incarnation.Birth)
+			c.Ended = fmt.Sprintf("%s has another incarnation of it, created at index %d, and was recovered in between: it may have been deleted", f.Source, rec.Incarnation.Birth)
 		case rec.Incarnation.Birth == first.Incarnation.Birth:
 			c.beyond = max(c.beyond, rec.Incarnation.Recovery)
 			if first.Incarnation.Less(rec.Incarnation) {
-				c.Later = fmt.Sprintf("%s has a later life of it, %s", f.Source, rec.Incarnation)
+				c.Later = fmt.Sprintf("%s has a later incarnation of it, %s", f.Source, rec.Incarnation)
 			}
 		}
 	}
@@ -83,7 +83,7 @@ func (c *Case) judgeUses(uses []Use) {
 		case u.Life.Birth != first.Birth: // the catalog tells which of the two counts
 		case first.Less(u.Life):
 			c.beyond = max(c.beyond, u.Life.Recovery)
-			c.Later = fmt.Sprintf("node %s has a later life of it, %s", u.NodeID, u.Life)
+			c.Later = fmt.Sprintf("node %s has a later incarnation of it, %s", u.NodeID, u.Life)
 		case u.Life == first && !slices.Contains(c.Running, u.NodeID):
 			c.Running = append(c.Running, u.NodeID)
 		}

@@ -23,11 +23,11 @@ func TestUses(t *testing.T) {
 		uses   []Use
 		refuse string // empty: it may be rebuilt
 	}{
-		"nobody":             {},
-		"another voter":      {uses: []Use{{nodes[1].String(), life}}, refuse: "majority of the voters"},
-		"a node that joined": {uses: []Use{{nodes[3].String(), life}}, refuse: "has moved"},
-		"a later life":       {uses: []Use{{nodes[3].String(), later}}, refuse: "later life of it, " + later.String()},
-		"another birth":      {uses: []Use{{nodes[1].String(), id.Incarnation{Birth: 3}}}},
+		"nobody":              {},
+		"another voter":       {uses: []Use{{nodes[1].String(), life}}, refuse: "majority of the voters"},
+		"a node that joined":  {uses: []Use{{nodes[3].String(), life}}, refuse: "has moved"},
+		"a later incarnation": {uses: []Use{{nodes[3].String(), later}}, refuse: "later incarnation of it, " + later.String()},
+		"another birth":       {uses: []Use{{nodes[1].String(), id.Incarnation{Birth: 3}}}},
 	} {
 		c := Case{Survivors: []Survivor{{Dir: "dir", NodeID: nodes[0].String()}}}
 		g := &c.Survivors[0].Group

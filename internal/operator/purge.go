@@ -79,7 +79,7 @@ func (l *Leftover) Check() error {
 	if l.Group.Phase == raftgroup.PhaseQuarantined {
 		return fmt.Errorf("%w: it is quarantined, and no other replica of the structure is in this directory: check that its group has replaced it, then use -force", ErrKept)
 	}
-	return fmt.Errorf("%w: it is set aside, and no other replica of the structure is in this directory: the node gets one when it runs and its group has a quorum", ErrKept)
+	return fmt.Errorf("%w: it is quarantined, and no other replica of the structure is in this directory: the node gets one when it runs and its group has a quorum", ErrKept)
 }
 
 // PurgeRecord is the durable record of one removal.
@@ -118,7 +118,7 @@ func Purge(dir string, some []Leftover, reason string, now time.Time, done func(
 		}
 		rec := PurgeRecord{At: now.UTC(), NodeID: r.Identity.NodeID, Reason: reason, What: o}
 		if err := node.tell(rec); err != nil {
-			return fmt.Errorf("the log of replica %d of %s was removed, and %s does not tell: %w", o.Group.Replica, o.Group.Structure, PurgeFile, err)
+			return fmt.Errorf("the log of replica %d of %s was removed, and %s does not record it: %w", o.Group.Replica, o.Group.Structure, PurgeFile, err)
 		}
 		if err := snaps.RemoveGroup(o.Group.Local); err != nil {
 			return fmt.Errorf("snapshots of log number %d are left, until the node's next start: %w", o.Group.Local, err)

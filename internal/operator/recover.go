@@ -16,7 +16,7 @@ import (
 )
 
 // ErrRefused says that a group is not to be rebuilt like this; the text says why.
-var ErrRefused = errors.New("not rebuilt")
+var ErrRefused = errors.New("not recovered")
 
 // RecordFile is the file in a data directory to which each rebuilding done on it
 // is added, as a line of JSON.
@@ -167,7 +167,7 @@ func unfit(g Group, beside []Group) string {
 	}
 	switch {
 	case g.SetAside != "":
-		return "set aside: " + g.SetAside
+		return "quarantined: " + g.SetAside
 	case g.Deleted:
 		return "the structure was deleted"
 	case g.Last == 0:
@@ -315,31 +315,31 @@ func (c *Case) Check(o Overrule) error {
 	}
 	switch {
 	case c.Ended != "" && !o.Deleted:
-		return fmt.Errorf("%w: %s; rebuilt, it would be ended and removed again as soon as it reaches the catalog (-deleted overrules this)", ErrRefused, c.Ended)
+		return fmt.Errorf("%w: %s; a recovered copy would be deleted again as soon as it reaches the catalog (-deleted overrules this)", ErrRefused, c.Ended)
 	case better != nil && better.Group.isAlone():
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
 	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoterBeside(&c.Survivors[0].Group):
-		return fmt.Errorf("%w: %s has its only voter, as far as the logs tell: start that node, or, if that is an old copy or gets no quorum, rebuild from there", ErrRefused, better.Dir)
+		return fmt.Errorf("%w: %s has its only voter, as far as the logs tell: start that node, or, if that is an old copy or gets no quorum, recover from there", ErrRefused, better.Dir)
 	case c.Survivors[0].Unfit == errColdMissing.Error() && (better == nil || c.Survivors[0].ahead(better)):
 		return fmt.Errorf("%w: %s: %s: %s", ErrRefused, c.Survivors[0].Dir, errColdMissing, coldAdvice)
 	case better != nil && !c.HasQuorum() && c.Survivors[0].Unfit != "":
-		return fmt.Errorf("%w: %s: %s: rebuild from %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit, better.Dir)
+		return fmt.Errorf("%w: %s: %s: recover from %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
-		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): rebuild from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
+		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): recover from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
 	case c.Survivors[0].Unfit == noLog:
 		return fmt.Errorf("%w: %s: %s: if no other node has a replica, run copycat forget on another node while this one is stopped", ErrRefused, c.Survivors[0].Dir, noLog)
 	case c.Survivors[0].Unfit != "":
 		return fmt.Errorf("%w: %s: %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit)
 	case c.Later != "" && !o.Lesser:
-		return fmt.Errorf("%w: %s: if that is left anywhere, rebuild from there; if it is lost for good, say -force", ErrRefused, c.Later)
+		return fmt.Errorf("%w: %s: if that is left anywhere, recover from there; if it is permanently lost, use -force", ErrRefused, c.Later)
 	case c.Answers && !o.Lesser:
-		return fmt.Errorf("%w: the catalog of the cluster that was asked has its quorum: nothing is to be rebuilt (-force overrules this)", ErrRefused)
+		return fmt.Errorf("%w: the catalog of the cluster that was asked has its quorum: there is nothing to recover (-force overrules this)", ErrRefused)
 	case c.Survivors[0].Group.isOnlyVoter() && len(c.Running) > 0 && c.Moved() == "" && !o.Lesser:
-		return fmt.Errorf("%w: %s has its only voter: start that node, and nothing is lost. But not on an old copy: then rebuild it from its replica on %s (-force overrules this)", ErrRefused, c.Survivors[0].Dir, strings.Join(c.Running, ", "))
+		return fmt.Errorf("%w: %s has its only voter: start that node, and nothing is lost. But not on an old copy: then recover it from its replica on %s (-force overrules this)", ErrRefused, c.Survivors[0].Dir, strings.Join(c.Running, ", "))
 	case c.HasQuorum() && len(c.Running) > 0 && !o.Lesser:
 		return fmt.Errorf("%w: with what is on %s there is a majority of the voters: start the nodes of these directories, and nothing is lost (if replicas there have stopped, as their status says, and do not start again either, -force overrules this)", ErrRefused, strings.Join(c.Running, ", "))
 	case c.Moved() != "" && !o.Lesser:
-		return fmt.Errorf("%w: node %s has a replica that came after %s was written, so the group has moved, and its log is the newer one: if it has lost its quorum, rebuild it from there (-force overrules this)", ErrRefused, c.Moved(), c.Survivors[0].Dir)
+		return fmt.Errorf("%w: node %s has a replica that came after %s was written, so the group has moved, and its log is the newer one: if it has lost its quorum, recover it from there (-force overrules this)", ErrRefused, c.Moved(), c.Survivors[0].Dir)
 	case c.HasQuorum() && c.Survivors[0].Group.IsRecovered() && !o.Lesser:
 		return fmt.Errorf("%w: it is recovered already: start the node", ErrRefused)
 	case c.HasQuorum() && !o.Lesser:
@@ -367,7 +367,7 @@ func (c *Case) checkUnfit() error {
 		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): %s (-force overrules this)", ErrRefused, s.Dir, s.Unfit, advice)
 	}
 	if c.unread != "" {
-		return fmt.Errorf("%w: %s is damaged, and may have had more of the log: %s (-force overrules this: for this structure alone, and with all directories)", ErrRefused, c.unread, copyAdvice)
+		return fmt.Errorf("%w: %s is corrupt, and may have had more of the log: %s (-force overrules this: for this structure alone, and with all directories)", ErrRefused, c.unread, copyAdvice)
 	}
 	return nil
 }
@@ -419,7 +419,7 @@ func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(R
 			return fmt.Errorf("structure %s: %w", c.Structure, err)
 		}
 		if err := node.tell(r); err != nil {
-			return fmt.Errorf("structure %s was rebuilt as %s, and %s does not tell: %w", c.Structure, r.To, RecordFile, err)
+			return fmt.Errorf("structure %s was recovered as %s, and %s does not record it: %w", c.Structure, r.To, RecordFile, err)
 		}
 		done(r)
 	}
@@ -441,7 +441,7 @@ func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error
 	}
 	if chosen.Group.Incomplete == errCold.Error() {
 		if err := readRest(l, st.Group, chosen.Group.MembersAsOf+1, st.LastIndex); err != nil {
-			return Record{}, fmt.Errorf("%w: its old entries cannot be read, so rebuild it from another replica, with -force if that has less: %w", ErrRefused, err)
+			return Record{}, fmt.Errorf("%w: its old entries cannot be read, so recover it from another replica, with -force if that has less: %w", ErrRefused, err)
 		}
 	}
 	node, err := id.ParseNode(chosen.NodeID)

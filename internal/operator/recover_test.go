@@ -28,7 +28,7 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 	cold.Group.Incomplete = errCold.Error()
 	longer, setAside, shorter := survivor(2, 6, 1, 2, 3), survivor(2, 0, 1, 2, 3), survivor(2, 4, 1, 2, 3)
 	longer.Unfit, shorter.Unfit = "its snapshot cannot be read", "its snapshot cannot be read"
-	setAside.Unfit, setAside.Group.LastTerm, setAside.Group.Commit = "set aside", 0, 6
+	setAside.Unfit, setAside.Group.LastTerm, setAside.Group.Commit = "quarantined", 0, 6
 	laterLife, withoutCold := survivor(2, 3, 2), survivor(2, 6, 1, 2, 3)
 	laterLife.Unfit, laterLife.Group.key.Incarnation.Recovery = errColdMissing.Error(), 1
 	withoutCold.Unfit = errColdMissing.Error()
@@ -44,9 +44,9 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 		{"no majority, the first has more", []Survivor{survivor(1, 5, 1, 2, 3)}, ""},
 		{"a majority, the old log of one is cold", []Survivor{cold, survivor(2, 4, 1, 2, 3)}, "start their nodes"},
 		{"the second has more, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), longer}, "had more of the log"},
-		{"the second knows of more, and is set aside", []Survivor{survivor(1, 5, 1, 2, 3), setAside}, "had more of the log"},
+		{"the second knows of more, and is quarantined", []Survivor{survivor(1, 5, 1, 2, 3), setAside}, "had more of the log"},
 		{"the second has less, and is unfit", []Survivor{survivor(1, 5, 1, 2, 3), shorter}, ""},
-		{"the second is of a later life, and unfit", []Survivor{survivor(1, 5, 1, 2, 3), laterLife}, "had more of the log"},
+		{"the second is of a later incarnation, and unfit", []Survivor{survivor(1, 5, 1, 2, 3), laterLife}, "had more of the log"},
 		{"the second lacks old entries", []Survivor{survivor(1, 5, 1, 2, 3), withoutCold}, "start its node"},
 		{"the first lacks old entries", []Survivor{withoutCold, survivor(1, 5, 1, 2, 3)}, "cold store is missing"},
 		{"perhaps no majority", []Survivor{founder}, ""},
@@ -123,6 +123,6 @@ func TestTwoReplicasInADirectory(t *testing.T) {
 	rebuilt.key.Incarnation.Recovery = 1
 	both := []Group{older, rebuilt}
 	if a, b := unfit(older, both), unfit(rebuilt, both); a == "" || b != "" {
-		t.Errorf("the one left over: %q; the rebuilt one: %q", a, b)
+		t.Errorf("the one left over: %q; the recovered one: %q", a, b)
 	}
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 )
 
@@ -56,8 +57,17 @@ func ShardIDs(store string) []id.Structure {
 // Alias takes the place of a store's name in the names of its shards, if only its ID is known.
 func Alias(store id.Structure) string { return "id:" + store.String() }
 
-// Parent returns the ID of the store that a shard's name belongs to.
-func Parent(shardName string) id.Structure {
+// Label returns the label of a structure of any kind. A shard's has its store as the parent.
+func Label(name, kind string) catalog.Label {
+	label := catalog.Label{Name: name, Kind: kind}
+	if kind == "shard" {
+		label.Parent = parent(name)
+	}
+	return label
+}
+
+// parent returns the ID of the store that a shard's name belongs to.
+func parent(shardName string) id.Structure {
 	store := shardName[:max(strings.LastIndex(shardName, "/shard/"), 0)]
 	if aliased, err := id.ParseStructure(strings.TrimPrefix(store, "id:")); err == nil && Alias(aliased) == store {
 		return aliased

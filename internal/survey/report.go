@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/health"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -36,8 +37,15 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, conditions), Events: v.Events.Events()}
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
+	for s, l := range v.Names.Known() {
+		if l.Name != "" {
+			r.Labels = append(r.Labels, clusterstatus.Label{Structure: s, Parent: l.Parent, Name: l.Name, Kind: l.Kind})
+		}
+	}
 	for g := range v.Host.Statuses() {
-		r.Replicas = append(r.Replicas, reportedReplica(g))
+		replica := reportedReplica(g)
+		replica.Waits = names.Annotate(replica.Waits, v.NameOf)
+		r.Replicas = append(r.Replicas, replica)
 	}
 	r.RTT = v.roundTrips(ctx) // last, so that all nodes read their replicas at about the same time
 	return r
@@ -56,7 +64,7 @@ func withoutProgramText(cause string) string {
 
 func reportedReplica(g *raftgroup.GroupStatus) clusterstatus.Replica {
 	r := clusterstatus.Replica{
-		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Waits: withoutProgramText(g.Waits),
+		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Bytes: g.Bytes, Waits: withoutProgramText(g.Waits),
 		Leads: g.IsLeader, Prepared: g.Role == raftgroup.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
 		Stalled: g.Failed || g.DiskFull || g.Role == raftgroup.RoleAwaitingSnapshot,
 	}

@@ -31,13 +31,12 @@ type Surveyor struct {
 	Health    *health.Monitor
 	Events    *clusterstatus.History
 	Names     *names.Registry
+	NameOf    func(ulid string) string
 	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
 }
 
 // surveyTimeout is how long a peer may take to report before it counts as unreachable.
 const surveyTimeout = 4 * time.Second
-
-var errDownInGossip = errors.New("gossip reports it down")
 
 // Collect gathers the reports of all nodes. It involves no Raft group. life ends when the node shuts down.
 func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
@@ -73,11 +72,13 @@ func (v *Surveyor) fetchReport(ctx context.Context, from gossip.Node) (*clusters
 	switch {
 	case from.ID == v.Dir.Identity().Node:
 		return v.report(ctx), nil
-	case !from.Alive:
-		return nil, errDownInGossip
+	case !from.Alive, v.Health.Silent(from.ID):
+		return nil, clusterstatus.ErrDown
 	}
 	answer, err := v.Transport.Call(ctx, from.ID, MethodReport, nil)
 	switch {
+	case err != nil && !v.Peers.Gossip().Responds(from.ID):
+		return nil, clusterstatus.ErrDown
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("no answer within %s", surveyTimeout)
 	case err != nil:

@@ -44,6 +44,7 @@ type GroupStatus struct {
 	Applied       uint64                 // raft index
 	Commits       uint64                 // N
 	Snapshot      snapshot.Ref
+	Bytes         int64 // of the newest snapshot and the log after it
 	Sessions      int
 	EndedSessions int // that are remembered
 	Subscriptions int

@@ -75,7 +75,7 @@ func TestLeaveWithoutAMajority(t *testing.T) {
 			_, end = leaving(goes)
 			c.Wait(time.Minute, "a majority that does not elect", func() bool {
 				text := waitsOn(goes)
-				return strings.Contains(text, "no leader, although 2 of 3 voters are on nodes that are seen") && strings.Contains(text, lost[0].ID.String())
+				return strings.Contains(text, "no leader, although 2 of 3 voters are up") && strings.Contains(text, lost[0].ID.String())
 			})
 			if err := end(); err == nil {
 				t.Error("it has left")
@@ -98,7 +98,7 @@ func TestLeaveBehindACutLink(t *testing.T) {
 		w.Net.Cut(goes.ID, leader.ID)
 		w.Wait(2*time.Minute, "it says that it does not reach the leader", func() bool {
 			text := waitsOn(goes)
-			return strings.Contains(text, "no leader of its group answers this node") || strings.Contains(text, "no leader, although 3 of 3 voters are on nodes that are seen")
+			return strings.Contains(text, "no leader of its group answers this node") || strings.Contains(text, "no leader, although 3 of 3 voters are up")
 		})
 		w.Net.Heal()
 		w.Wait(2*time.Minute, "it has nothing left", func() bool { return !holds(goes, w.s) })

@@ -413,7 +413,7 @@ func TestProposeKnowsWhy(t *testing.T) {
 		defer cancel()
 		_, err = ls[0].sub.ProposeAndWait(within, []byte("cut off for too long"))
 		for _, err := range []error{err, ls[0].sub.ReadBarrier(within)} {
-			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader: 1 of 3 voters on nodes that are seen") {
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader: 1 of 3 voters are up") {
 				t.Errorf("without a quorum: %v", err)
 			}
 		}

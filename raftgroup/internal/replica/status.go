@@ -81,6 +81,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 		st.LeaseTTL = leaseTTL(g)
 	}
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
+	st.Bytes = g.state.StoredBytes()
 	st.SnapshotError = g.snaps.fetchError()
 	st.Divergence = divergenceOf(g.state)
 	st.EndedSessions = len(g.state.Sessions.Tombstones)

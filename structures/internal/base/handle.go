@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures"
@@ -22,14 +21,6 @@ type Config struct {
 	SessionTTL time.Duration              // zero: the session lasts until its node is considered dead
 	Subscribe  []copycat.SubscribeOption  // further options, such as a feed
 	Level      copycat.ReadLevel          // how current the machine is when Open returns
-}
-
-func (c Config) label() catalog.Label {
-	label := catalog.Label{Name: c.Name, Kind: c.Format.Kind.String()}
-	if c.Format.Kind == Shard {
-		label.Parent = shardset.Parent(c.Name)
-	}
-	return label
 }
 
 // Handle is a Replica with its subscription. Only Open and Close name the structure in their errors;
@@ -53,7 +44,7 @@ func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[
 	}
 	go h.supervise()
 	if err = h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {}); err == nil {
-		err = node.Label(h.sub, cfg.label()) // after the read, which has checked the kind
+		err = node.Label(h.sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended

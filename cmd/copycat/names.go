@@ -1,0 +1,120 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/names"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/shardset"
+)
+
+// resolveTimeout bounds the lookup of a name, which takes a node a few seconds at most.
+const resolveTimeout = 30 * time.Second
+
+// resolveStructure reads a name or an ID with the help of the running node. Only a name is checked.
+func resolveStructure(ctx context.Context, dir, text string) (names.Structure, error) {
+	parsed := names.Parse(text)
+	if _, err := id.ParseStructure(text); err == nil {
+		return parsed, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	found, err := nodestatus.ResolveStructure(ctx, dir, text)
+	if errors.Is(err, errors.ErrUnsupported) { // an older node knows no names
+		return parsed, nil
+	}
+	if err != nil {
+		return names.Structure{}, err
+	}
+	s, err := id.ParseStructure(found.ID)
+	return names.Structure{ID: s, Label: catalog.Label{Name: found.Name, Kind: found.Kind}}, err
+}
+
+// parseStructure reads a name or an ID without checking it. It adds a name to typed, since the IDs of a
+// sharded store's shards derive from it.
+func parseStructure(text string, typed *[]string) (*copycat.ID, error) {
+	s := names.Parse(text)
+	if text == "" || s.ID == catalog.ID {
+		return nil, errors.New("expected a structure's name or ID; name:NAME takes any name literally")
+	}
+	if s.Name != "" {
+		*typed = append(*typed, s.Name)
+	}
+	return &s.ID, nil
+}
+
+// appendStructure is a repeatable flag.
+func appendStructure(list *[]copycat.ID, typed *[]string) func(string) error {
+	return func(text string) error {
+		s, err := parseStructure(text, typed)
+		if err == nil {
+			*list = append(*list, *s)
+		}
+		return err
+	}
+}
+
+// checkNames has the running node confirm that those structures exist which were given by name.
+func checkNames(ctx context.Context, dir string, structures []copycat.ID, typed []string) error {
+	for _, s := range structures {
+		if name := shardset.NameOf(s, typed); name != "" {
+			if _, err := resolveStructure(ctx, dir, "name:"+name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// resolveNode is resolveStructure for a node.
+func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
+	node, parseErr := id.ParseNode(strings.TrimSpace(text))
+	if parseErr == nil {
+		return node, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	found, err := nodestatus.ResolveNode(ctx, dir, text)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return node, errors.Join(parseErr, errors.New("the running node is too old to look up names"))
+	}
+	if err != nil {
+		return node, err
+	}
+	return id.ParseNode(found)
+}
+
+// displayName quotes a name unless it is one printable word that cannot be taken for the catalog.
+func displayName(name string) string {
+	if quoted := strconv.Quote(name); len(quoted) != len(name)+2 || strings.Contains(name, " ") || name == "catalog" {
+		return quoted
+	}
+	return name
+}
+
+// groupName is a structure's ID, or "catalog".
+func groupName(structure string) string {
+	if structure == catalog.ID.String() {
+		return "catalog"
+	}
+	return structure
+}
+
+// nameOrID is a structure's name for a table.
+func nameOrID(structure, name string) string { return cmp.Or(displayName(name), groupName(structure)) }
+
+// named is a name as it follows an ID, or empty.
+func named(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " (" + strconv.Quote(name) + ")"
+}
