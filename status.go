@@ -218,7 +218,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if !here {
 		return StructureStatus{}, false
 	}
-	return a.structureStatus(g, byNodeID(a.nodeStatuses())), true
+	return a.withNames(structureStatus(g, byNodeID(a.nodeStatuses()))), true
 }
 
 func (a *api) nodeStatuses() (all []NodeStatus) {
@@ -234,7 +234,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 func (a *api) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
 	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
-		all = append(all, a.structureStatus(g, where))
+		all = append(all, a.withNames(structureStatus(g, where)))
 	}
 	return all
 }
@@ -247,16 +247,20 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 	return where
 }
 
-func (a *api) structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
-	label := a.node.Names.Label(g.Group.Structure)
+func (a *api) withNames(s StructureStatus) StructureStatus {
+	label := a.node.Names.Label(s.ID)
+	s.Name, s.Kind, s.Parent, s.Waits = label.Name, label.Kind, label.Parent, names.Annotate(s.Waits, a.node.NameOf)
+	return s
+}
+
+func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
 	s := StructureStatus{
-		Name: label.Name, Kind: label.Kind, Parent: label.Parent,
 		ID: g.Group.Structure, Incarnation: g.Group.Incarnation, Catalog: g.Group.Structure == catalog.ID,
 		ReplicaID: uint64(g.Replica), Role: string(g.Role), Interactive: g.Subscriptions > 0, Quiet: g.Quiet, Deleted: g.Deleted,
 		Voters: nodeNames(g.Voters), Learners: nodeNames(g.Learners), Joint: g.Joint, Members: memberStatuses(g, where), Options: publicOptions(g.Options),
 		Term: g.Term, Commit: g.Commit, Applied: g.Applied, Commits: g.Commits, Lag: g.Commit - min(g.Applied, g.Commit),
 		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions,
-		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: names.Annotate(g.Waits, a.node.NameOf),
+		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: g.Waits,
 	}
 	if !g.LeaderNode.IsZero() {
 		s.Leader = g.LeaderNode.String()
