@@ -91,11 +91,8 @@ func (h *Host) isFirstRelease(node id.Node) bool {
 }
 
 func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*Export, error) {
-	req, err := (&grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}).Marshal()
-	if err != nil {
-		return nil, err
-	}
-	in, err := h.env.Network.Fetch(ctx, node, append([]byte(exportPrefix), req...))
+	req := &grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}
+	in, err := h.env.Network.Fetch(ctx, node, grouplog.Marshal(req, []byte(exportPrefix)...))
 	if err != nil {
 		return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: err.Error()}
 	}
@@ -104,8 +101,7 @@ func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*E
 		return nil, errors.Join(err, in.Close())
 	}
 	var start bytes.Buffer
-	data, err := head.Marshal()
-	if err := errors.Join(err, export.WriteRecord(&start, data)); err != nil {
+	if err := export.WriteRecord(&start, grouplog.Marshal(head)); err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
 	return &Export{Reader: io.MultiReader(&start, in), Closer: in, Info: export.InfoOf(head), Source: node}, nil
@@ -129,14 +125,10 @@ func readExportAnswer(node id.Node, in io.Reader) (*grouppb.ExportHead, error) {
 func (srv rpcServer) serveExport(ctx context.Context, request []byte, w io.Writer) (err error) {
 	x, err := srv.openExport(ctx, request)
 	if err != nil {
-		return writeAnswer(w, wire.AnswerFor(err))
+		return export.WriteRecord(w, encodeAnswer(nil, err))
 	}
 	defer func() { err = errors.Join(err, x.Close()) }()
-	head, err := x.Head.Marshal()
-	if err != nil {
-		return err
-	}
-	if err := writeAnswer(w, grouppb.Answer{Body: head}); err != nil {
+	if err := export.WriteRecord(w, encodeAnswer(x.Head, nil)); err != nil {
 		return err
 	}
 	out := bufio.NewWriterSize(srv.host.rt.Files.PacedWriter(ctx, w), exportBuffer)
@@ -144,14 +136,6 @@ func (srv rpcServer) serveExport(ctx context.Context, request []byte, w io.Write
 		return err
 	}
 	return out.Flush()
-}
-
-func writeAnswer(w io.Writer, a grouppb.Answer) error {
-	data, err := a.Marshal()
-	if err != nil {
-		return err
-	}
-	return export.WriteRecord(w, data)
 }
 
 func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.Export, error) {

@@ -96,16 +96,16 @@ func (s Seeder) Found(genesis Genesis, commits [][]byte) error {
 		return err
 	}
 	var last uint64
-	add := func(data []byte, err error) error {
+	for _, commit := range commits {
+		entries, err := commitEntries(last+1, s.env.Node, commit, s.env.Random)
 		if err != nil {
 			return err
 		}
-		last++
-		return b.Append(&raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(uint64(1)), Index: new(last), Data: data})
-	}
-	for _, commit := range commits {
-		if err := addCommit(last+1, s.env.Node, commit, s.env.Random, add); err != nil {
-			return err
+		for _, data := range entries {
+			last++
+			if err := b.Append(&raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(uint64(1)), Index: new(last), Data: data}); err != nil {
+				return err
+			}
 		}
 	}
 	return b.Commit()

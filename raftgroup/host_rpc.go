@@ -61,15 +61,15 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	default:
 		err = fmt.Errorf("%w: method %d", ErrNewerFormat, method)
 	}
-	answer := grouppb.Answer{}
-	if err == nil {
-		answer.Body = make([]byte, body.Size())
-		_, err = body.MarshalToSizedBuffer(answer.Body)
-	}
+	return encodeAnswer(body, err), nil
+}
+
+// encodeAnswer encodes the error if there is one, and otherwise the body.
+func encodeAnswer(body wire.ProtoMessage, err error) []byte {
 	if err != nil {
-		answer = wire.AnswerFor(err)
+		return grouplog.Marshal(new(wire.AnswerFor(err)))
 	}
-	return answer.Marshal()
+	return grouplog.Marshal(&grouppb.Answer{Body: grouplog.Marshal(body)})
 }
 
 // replicaRequest is a request for the replica of one incarnation of a group.

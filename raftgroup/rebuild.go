@@ -111,23 +111,22 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 		return wal.Update{}, Rebuild{}, err
 	}
 	term := max(st.HardState.GetTerm(), lastTerm) + 1
-	add := func(data []byte, err error) error {
-		if err != nil {
-			return err
-		}
+	add := func(data []byte) {
 		grouplog.StampClock(data, how.At.UnixNano())
 		index := st.LastIndex + 1 + uint64(len(u.Entries))
 		u.Entries = append(u.Entries, &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(term), Index: new(index), Data: data})
-		return nil
 	}
-	err = add(grouplog.EncodeRecord(grouplog.KindRebuilt, &grouppb.Rebuilt{
+	add(grouplog.EncodeRecord(grouplog.KindRebuilt, &grouppb.Rebuilt{
 		Recovery: r.To.Recovery, OldRecovery: r.From.Recovery, Replica: meta.Replica, Node: how.Node[:], At: how.At.UnixNano(), Reason: how.Reason,
 	}))
-	if err == nil && how.Commit != nil {
-		err = addCommit(st.LastIndex+2, how.Node, how.Commit, random, add)
-	}
-	if err != nil {
-		return wal.Update{}, Rebuild{}, fmt.Errorf("group %s: %w", genesis.Group, err)
+	if how.Commit != nil {
+		entries, err := commitEntries(st.LastIndex+2, how.Node, how.Commit, random)
+		if err != nil {
+			return wal.Update{}, Rebuild{}, fmt.Errorf("group %s: %w", genesis.Group, err)
+		}
+		for _, data := range entries {
+			add(data)
+		}
 	}
 	u.HardState = &raftpb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(st.LastIndex + uint64(len(u.Entries)))}
 	return u, r, nil
@@ -142,19 +141,17 @@ func leasesAtRecovery(earlier *Succession, at time.Time) *Leases {
 	return &Leases{Ended: at}
 }
 
-// addCommit adds a session that proposes one change, and ends.
-func addCommit(index uint64, node id.Node, commit []byte, random io.Reader, add func([]byte, error) error) error {
+// commitEntries returns the entries of a session that opens at index, proposes one change, and ends.
+func commitEntries(index uint64, node id.Node, commit []byte, random io.Reader) ([][]byte, error) {
 	nonce := make([]byte, 16)
 	if _, err := io.ReadFull(random, nonce); err != nil {
-		return err
+		return nil, err
 	}
-	if err := add(grouplog.EncodeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: nonce, Node: node[:]})); err != nil {
-		return err
-	}
-	if err := add(grouplog.EncodeBatch(nil, index, 1, 0, []grouplog.Item{{Payload: commit}}), nil); err != nil {
-		return err
-	}
-	return add(grouplog.EncodeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: index}))
+	return [][]byte{
+		grouplog.EncodeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: nonce, Node: node[:]}),
+		grouplog.EncodeBatch(nil, index, 1, 0, []grouplog.Item{{Payload: commit}}),
+		grouplog.EncodeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: index}),
+	}, nil
 }
 
 // The phases of a replica, as ReplicaRecord names them.

@@ -16,10 +16,7 @@ type edit struct {
 	old, new string
 }
 
-const encodeForSnapshot = `	encoded, err := s.Encode()
-	if err != nil {
-		return snapshot.Ref{}, err
-	}
+const encodeForSnapshot = `	encoded := s.Encode()
 	var w *snapshot.Writer
 `
 

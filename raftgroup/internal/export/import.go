@@ -125,11 +125,7 @@ func (b *Builder) load(d *decoder, base *grouplog.State) error {
 	if err != nil {
 		return err
 	}
-	closing, err := d.fork.Finish(ref)
-	if err != nil {
-		return err
-	}
-	for _, e := range closing {
+	for _, e := range d.fork.Finish(ref) {
 		if err := b.Append(e); err != nil {
 			return err
 		}
@@ -145,13 +141,9 @@ func (b *Builder) storeSnapshot(d *decoder, base *grouplog.State) (snapshot.Ref,
 	if base.Index == 0 {
 		return snapshot.Ref{}, d.readSnapshot(io.Discard)
 	}
-	state, err := base.Encode()
-	if err != nil {
-		return snapshot.Ref{}, err
-	}
 	w, err := b.env.Snapshots.Create(b.LocalID, snapshot.Head{
 		Structure: base.Group.Structure, Incarnation: base.Group.Incarnation,
-		Index: base.Index, Term: base.Term, Commits: base.Commits, Clock: base.Clock, State: state,
+		Index: base.Index, Term: base.Term, Commits: base.Commits, Clock: base.Clock, State: base.Encode(),
 	})
 	if err != nil {
 		return snapshot.Ref{}, err

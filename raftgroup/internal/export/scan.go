@@ -79,14 +79,7 @@ func (r *stickyReader) Read(p []byte) (int, error) {
 func OfSnapshot(opt grouplog.Options, snapshot io.Reader, size int64) (io.Reader, error) {
 	s := grouplog.NewState(id.Group{}, map[id.Replica]id.Node{1: {1}}, opt) // an import replaces the member
 	s.Index, s.Term, s.BaseSet = 1, 1, true
-	state, err := s.Encode()
-	if err != nil {
-		return nil, err
-	}
-	head, err := (&grouppb.ExportHead{State: state, SnapshotBytes: size, LastIndex: s.Index, Options: s.Options.Encode()}).Marshal()
-	if err != nil {
-		return nil, err
-	}
+	head := grouplog.Marshal(&grouppb.ExportHead{State: s.Encode(), SnapshotBytes: size, LastIndex: s.Index, Options: s.Options.Encode()})
 	var start bytes.Buffer
 	return io.MultiReader(&start, snapshot), WriteRecord(&start, head)
 }

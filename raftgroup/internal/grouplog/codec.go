@@ -2,6 +2,7 @@ package grouplog
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
@@ -13,16 +14,10 @@ import (
 const stateVersion = 1 + uint32(MaxLevel)
 
 // Clone returns an independent copy, for a delivery cursor to run on with.
-func (s *State) Clone() (*State, error) {
-	data, err := s.Encode()
-	if err != nil {
-		return nil, err
-	}
-	return DecodeState(s.Group, data)
-}
+func (s *State) Clone() (*State, error) { return DecodeState(s.Group, s.Encode()) }
 
 // Encode is what a snapshot has in its head.
-func (s *State) Encode() ([]byte, error) {
+func (s *State) Encode() []byte {
 	m := grouppb.State{
 		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
 		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
@@ -42,7 +37,7 @@ func (s *State) Encode() ([]byte, error) {
 		m.RequestIndex, m.RequestSession, m.RequestAttempt, m.RequestClock = r.Index, r.Session, r.Attempt, r.clock
 		m.RequestCommits, m.RequestBytes = r.commits, r.bytes
 	}
-	return m.Marshal()
+	return Marshal(&m)
 }
 
 // DecodeState reads what Encode has written, and checks that a replica could go on from it.
@@ -105,13 +100,8 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 
 // EncodeMembers lists members by their ReplicaIDs.
 func EncodeMembers(members map[id.Replica]id.Node) []*grouppb.Member {
-	replicas := make([]id.Replica, 0, len(members))
-	for r := range members {
-		replicas = append(replicas, r)
-	}
-	slices.Sort(replicas)
 	out := make([]*grouppb.Member, 0, len(members))
-	for _, r := range replicas {
+	for _, r := range slices.Sorted(maps.Keys(members)) {
 		n := members[r]
 		out = append(out, &grouppb.Member{Replica: uint64(r), Node: n[:]})
 	}

@@ -100,11 +100,7 @@ func (r reader) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 
 func record(t testing.TB, kind Kind, body Record) []byte {
 	t.Helper()
-	data, err := EncodeRecord(kind, body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
+	return EncodeRecord(kind, body)
 }
 
 func items(payloads ...string) []Item {
@@ -156,11 +152,7 @@ func cutState(t testing.TB, s *State) *State {
 
 func encoded(t testing.TB, s *State) string {
 	t.Helper()
-	data, err := s.Encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(data)
+	return string(s.Encode())
 }
 
 // logMaker writes a log in which every kind of entry occurs, mostly sensible,

@@ -130,14 +130,18 @@ type Record interface {
 	Unmarshal([]byte) error
 }
 
+// Marshal encodes a message after a header.
+func Marshal(m Record, header ...byte) []byte {
+	data := make([]byte, len(header)+m.Size())
+	copy(data, header)
+	_, _ = m.MarshalToSizedBuffer(data[len(header):]) // only required fields and custom types can fail, and we have neither
+	return data
+}
+
 // EncodeRecord lays out an entry of any other kind.
-func EncodeRecord(kind Kind, body Record) ([]byte, error) {
-	data := make([]byte, fixedHeaderSize+body.Size())
-	data[0], data[1] = EntryVersion, byte(kind)
-	if _, err := body.MarshalToSizedBuffer(data[fixedHeaderSize:]); err != nil {
-		return nil, fmt.Errorf("encode log record of kind %d: %w", kind, err)
-	}
-	return data, nil
+func EncodeRecord(kind Kind, body Record) []byte {
+	header := [fixedHeaderSize]byte{EntryVersion, byte(kind)}
+	return Marshal(body, header[:]...)
 }
 
 // StampClock writes the leader's clock into an entry that is about to be appended.

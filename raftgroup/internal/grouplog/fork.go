@@ -46,48 +46,37 @@ func (f Fork) Rewrite(e *raftpb.Entry) (*raftpb.Entry, error) {
 	default:
 		return e, nil
 	}
-	return f.entry(e.GetIndex(), kind, body)
+	return f.entry(e.GetIndex(), kind, body), nil
 }
 
 // Finish returns the entries that follow the original's last one. They expire its sessions, and announce
 // the fork's snapshot unless that is zero.
-func (f Fork) Finish(snapshot SnapshotRef) (entries []*raftpb.Entry, _ error) {
-	add := func(kind Kind, body Record) error {
-		e, err := f.entry(f.Original.Index+1+uint64(len(entries)), kind, body)
-		entries = append(entries, e)
-		return err
+func (f Fork) Finish(snapshot SnapshotRef) (entries []*raftpb.Entry) {
+	add := func(kind Kind, body Record) {
+		entries = append(entries, f.entry(f.Original.Index+1+uint64(len(entries)), kind, body))
 	}
 	for _, s := range f.Original.Sessions.Sorted() {
-		if err := add(KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last}); err != nil {
-			return nil, err
-		}
+		add(KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last})
 	}
 	if snapshot.Index != 0 {
-		if err := add(KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: EncodeRef(snapshot), Node: f.Node[:]}); err != nil {
-			return nil, err
-		}
+		add(KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: EncodeRef(snapshot), Node: f.Node[:]})
 	}
 	// The first release refuses a snapshot without an incarnation. The level keeps replicas off its nodes.
 	if snapshot.Index != 0 && f.Original.Group.Incarnation.Birth == 0 && f.Original.Level == LevelBase {
-		if err := add(KindFeatureLevel, &grouppb.FeatureLevel{Level: uint32(LevelExtended), Nodes: [][]byte{f.Node[:]}}); err != nil {
-			return nil, err
-		}
+		add(KindFeatureLevel, &grouppb.FeatureLevel{Level: uint32(LevelExtended), Nodes: [][]byte{f.Node[:]}})
 	}
-	return entries, nil
+	return entries
 }
 
 // entry encodes a record with the original's current term and log time.
-func (f Fork) entry(index uint64, kind Kind, body Record) (*raftpb.Entry, error) {
-	data, err := EncodeRecord(kind, body)
-	if err != nil {
-		return nil, err
-	}
+func (f Fork) entry(index uint64, kind Kind, body Record) *raftpb.Entry {
+	data := EncodeRecord(kind, body)
 	if f.Original.Level == LevelBase {
 		StampClock(data, f.Original.Clock)
 	} else {
 		StampVerified(data, f.Original.Clock)
 	}
-	return &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(f.Original.Term), Index: new(index), Data: data}, nil
+	return &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(f.Original.Term), Index: new(index), Data: data}
 }
 
 // LogBytes estimates the size of all entries up to the state's index.

@@ -31,9 +31,7 @@ func TestForkDeliversTheSameHistory(t *testing.T) {
 		return add(raftpb.EntryNormal, data)
 	}
 	record := func(kind Kind, body Record) uint64 {
-		data, err := EncodeRecord(kind, body)
-		check(err)
-		return stamped(data)
+		return stamped(EncodeRecord(kind, body))
 	}
 	propose := func(session, number uint64) {
 		stamped(EncodeBatch(nil, session, number, 0, []Item{{Payload: []byte{byte(len(log))}}}))
@@ -85,8 +83,7 @@ func TestForkDeliversTheSameHistory(t *testing.T) {
 				t.Fatalf("fork at %d refers to the original: %+v", from, s)
 			}
 		}
-		closing, err := fork.Finish(SnapshotRef{Index: uint64(from)})
-		check(err)
+		closing := fork.Finish(SnapshotRef{Index: uint64(from)})
 		for _, e := range closing {
 			_, err := forked.Apply(e)
 			check(err)
@@ -107,9 +104,9 @@ func TestForkWithoutIncarnationExcludesTheFirstRelease(t *testing.T) {
 		fork := Fork{Original: NewState(group, map[id.Replica]id.Node{1: {1}}, Options{}), Node: id.Node{9}}
 		fork.Original.Index, fork.Original.Term, fork.Original.Clock = 5, 1, 70
 		s, baseErr := fork.Base()
-		closing, err := fork.Finish(SnapshotRef{Index: c.snapshot})
-		if baseErr != nil || err != nil {
-			t.Fatal(baseErr, err)
+		closing := fork.Finish(SnapshotRef{Index: c.snapshot})
+		if baseErr != nil {
+			t.Fatal(baseErr)
 		}
 		for _, e := range closing {
 			if _, err := s.Apply(e); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -28,13 +29,9 @@ func (e *Env) Ask(ctx context.Context, node id.Node, method uint16, request, res
 
 // AskWithin is ask with a time-out of one's own.
 func (e *Env) AskWithin(ctx context.Context, timeout time.Duration, node id.Node, method uint16, request, response wire.ProtoMessage) error {
-	body := make([]byte, request.Size())
-	if _, err := request.MarshalToSizedBuffer(body); err != nil {
-		return err
-	}
 	ctx, cancel := e.Tasks.Within(ctx, timeout)
 	defer cancel()
-	data, err := e.Network.Call(ctx, node, method, body)
+	data, err := e.Network.Call(ctx, node, method, grouplog.Marshal(request))
 	if err != nil {
 		return CallError{err}
 	}

@@ -26,12 +26,8 @@ func (e *Env) ClusterLevel() grouplog.Level {
 }
 
 // SendNode queues a message from host to host, which belongs to no group. It may be lost.
-func (e *Env) SendNode(to id.Node, kind byte, m interface{ Marshal() ([]byte, error) }) {
-	body, err := m.Marshal()
-	if err == nil {
-		err = e.Network.Send(to, api.Message{Payload: append([]byte{kind}, body...), Urgent: true})
-	}
-	if err != nil {
+func (e *Env) SendNode(to id.Node, kind byte, m grouplog.Record) {
+	if err := e.Network.Send(to, api.Message{Payload: grouplog.Marshal(m, kind), Urgent: true}); err != nil {
 		e.Logger.Debug("message to node not sent", "node", to.String(), "kind", kind, "error", err)
 	}
 }

@@ -40,9 +40,6 @@ func foldOf(h *raftgroup.Host, structure id.Structure) (fold, error) {
 			return fold{}, err
 		}
 	}
-	if f.Held, err = at.State.Encode(); err != nil {
-		return fold{}, err
-	}
-	f.Folded, err = c.State.Encode()
-	return f, err
+	f.Held, f.Folded = at.State.Encode(), c.State.Encode()
+	return f, nil
 }

@@ -30,7 +30,7 @@ func TestWhatALeaderWithoutRoomTakes(t *testing.T) {
 			t.Errorf("numbers %d and %d behind 10: taken %t", first, first+1, got)
 		}
 	}
-	if !takes(fixture.Record(t, grouplog.KindSessionClose, &grouppb.SessionClose{Session: 5})) {
+	if !takes(grouplog.EncodeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{Session: 5})) {
 		t.Error("a record is dropped")
 	}
 }

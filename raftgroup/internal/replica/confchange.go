@@ -21,12 +21,7 @@ import (
 // proposeConf proposes a membership change. Raft turns one that comes while
 // another is pending into an empty entry, without an error.
 func (d *leaderDuties) proposeConf(g *Replica, cc *raftpb.ConfChangeV2, nonce [16]byte) error {
-	ctx := grouppb.ConfContext{Clock: d.clock(g), Nonce: nonce[:]}
-	data, err := ctx.Marshal()
-	if err != nil {
-		return err
-	}
-	cc.Context = data
+	cc.Context = grouplog.Marshal(&grouppb.ConfContext{Clock: d.clock(g), Nonce: nonce[:]})
 	if err := g.rn.ProposeConfChange(proto.Clone(cc).(*raftpb.ConfChangeV2)); err != nil {
 		return err
 	}

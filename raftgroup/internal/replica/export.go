@@ -51,8 +51,8 @@ func (g *Replica) OpenExport(ctx context.Context) (_ *Export, err error) {
 		x.Head.SnapshotBytes = r.UserSize()
 	}
 	x.Head.LogBytes -= x.from.State.LogBytes()
-	x.Head.State, err = x.from.State.Encode()
-	return x, err
+	x.Head.State = x.from.State.Encode()
+	return x, nil
 }
 
 // awaitCurrent is a read barrier that needs no subscription.

@@ -91,9 +91,7 @@ func (hg *historyGuard) showHistory(g *Replica, m *raftpb.Message) {
 	if len(m.GetContext()) > 0 {
 		return // a leadership transfer, whose target has the leader's log
 	}
-	if data, err := g.store.history.Encode(g.hardState.GetCommit()).Marshal(); err == nil {
-		m.Context = data
-	}
+	m.Context = grouplog.Marshal(g.store.history.Encode(g.hardState.GetCommit()))
 }
 
 // shownHistory returns the history that a message carries and the sender's commit index, or nil.

@@ -365,7 +365,5 @@ func (g *Replica) memberReplicas() []id.Replica {
 
 // tellQuiet tells another replica something about rest. It may be lost.
 func (q *quietness) tellQuiet(g *Replica, to id.Replica, node id.Node, m *grouppb.Quiet) {
-	if body, err := m.Marshal(); err == nil {
-		g.tell(to, node, append([]byte{wire.KindQuiet}, body...))
-	}
+	g.tell(to, node, grouplog.Marshal(m, wire.KindQuiet))
 }

@@ -204,11 +204,7 @@ func (g *Replica) leadsNow() bool {
 // proposeRecord proposes a record of any kind but a batch. A nil error
 // promises nothing: whoever needs it to happen proposes again.
 func (g *Replica) proposeRecord(kind grouplog.Kind, body wire.ProtoMessage) error {
-	data, err := grouplog.EncodeRecord(kind, body)
-	if err != nil {
-		return err
-	}
-	return g.proposeData(data)
+	return g.proposeData(grouplog.EncodeRecord(kind, body))
 }
 
 // proposeData proposes an encoded entry.

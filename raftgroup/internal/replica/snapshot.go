@@ -196,17 +196,11 @@ func (k *snapshotKeeper) adopted(g *Replica, a *pendingAppend) {
 
 // offerSnapshot makes ref what raft sends to followers that need one.
 func (k *snapshotKeeper) offerSnapshot(g *Replica, ref snapshot.Ref, s *grouplog.State) {
-	offer := grouppb.SnapshotOffer{Ref: grouplog.EncodeRef(ref), Holder: g.host.Node[:]}
-	data, err := offer.Marshal()
-	if err != nil {
-		g.fail(fmt.Errorf("group %s: encode snapshot offer: %w", g.key, err))
-		return
-	}
 	g.newestSnapshot.Store(&ref)
 	g.statusDirty = true
 	g.tail.reach = catchUpLog * max(uint64(ref.Size), g.host.CompactionBytes)
 	g.store.offer = &raftpb.Snapshot{
-		Data:     data,
+		Data:     grouplog.Marshal(&grouppb.SnapshotOffer{Ref: grouplog.EncodeRef(ref), Holder: g.host.Node[:]}),
 		Metadata: &raftpb.SnapshotMetadata{Index: new(ref.Index), Term: new(ref.Term), ConfState: s.Conf},
 	}
 }

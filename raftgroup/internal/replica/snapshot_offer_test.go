@@ -38,10 +38,7 @@ func newForgedOffers(t *testing.T) *forgedOffers {
 // file stores a snapshot at node 2. Its head says what the honest state says.
 func (f *forgedOffers) file(inside *grouplog.State, data string) snapshot.Ref {
 	f.t.Helper()
-	encoded, err := inside.Encode()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	encoded := inside.Encode()
 	g := f.replicaOf(f.nodes[1])
 	w, err := f.nodes[1].snaps.Create(g.localID, snapshot.Head{
 		Structure: g.key.Structure, Incarnation: g.key.Incarnation,

@@ -84,15 +84,11 @@ func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, no
 		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery,
 		Ref: grouplog.EncodeRef(ref), Offset: r.Offset(),
 	}
-	body, err := req.Marshal()
-	if err != nil {
-		return 0, err
-	}
 	ctx, cancel := context.WithCancelCause(st.env.Ctx)
 	defer cancel(nil)
 	stall := time.AfterFunc(fetchStall, func() { cancel(fmt.Errorf("%w for %s", errStalled, fetchStall)) })
 	defer stall.Stop()
-	in, err := st.env.Network.Fetch(ctx, node, body)
+	in, err := st.env.Network.Fetch(ctx, node, grouplog.Marshal(&req))
 	if err != nil {
 		return 0, errors.Join(err, context.Cause(ctx))
 	}

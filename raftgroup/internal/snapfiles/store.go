@@ -73,12 +73,9 @@ func (st *Store) WriteSnapshot(dir Dir, s *grouplog.State, maker uint64, write f
 	if dir.Files.LetGo.Swap(false) {
 		st.RemoveOld(dir) // the job for it may come too late
 	}
-	encoded, err := s.Encode()
-	if err != nil {
-		return snapshot.Ref{}, err
-	}
+	encoded := s.Encode()
 	var w *snapshot.Writer
-	err = dir.Files.change(func() (err error) {
+	err := dir.Files.change(func() (err error) {
 		w, err = st.env.Snapshots.Create(dir.LocalID, snapshot.Head{
 			Structure: dir.Key.Structure, Incarnation: dir.Key.Incarnation,
 			Index: s.Index, Term: s.Term, Commits: s.Commits, Clock: s.Clock, Maker: maker, State: encoded,

@@ -17,15 +17,13 @@ import (
 func TestResultBehindOneThatASnapshotTook(t *testing.T) {
 	t.Parallel()
 	const session, later = 1, 50
-	open, err := grouplog.EncodeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: make([]byte, 16), Node: make([]byte, 16)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	open := grouplog.EncodeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: make([]byte, 16), Node: make([]byte, 16)})
 	batch := func(number uint64) []byte {
 		return grouplog.EncodeBatch(nil, session, number, 0, []grouplog.Item{{Payload: []byte("x")}})
 	}
 	c := grouplog.Cursor{State: grouplog.NewState(id.Group{}, map[id.Replica]id.Node{1: {1}}, grouplog.Options{})}
 	var last grouplog.Delivery
+	var err error
 	for i, data := range [][]byte{open, batch(1), batch(2)} {
 		if last, err = c.Apply(&raftpb.Entry{Index: new(uint64(i + 1)), Term: new(uint64(1)), Data: data}); err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // The methods that a host answers. Numbers up to lastMethod are the host's.
@@ -47,11 +48,7 @@ const (
 )
 
 // ProtoMessage is what gogo/protobuf generates.
-type ProtoMessage interface {
-	Size() int
-	MarshalToSizedBuffer([]byte) (int, error)
-	Unmarshal([]byte) error
-}
+type ProtoMessage = grouplog.Record
 
 // NotLeader is ErrNotLeader with a hint who is, in the term that the replica was in then.
 type NotLeader struct {

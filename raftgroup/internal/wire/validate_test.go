@@ -78,10 +78,10 @@ func TestValidateMessage(t *testing.T) {
 		{"proposal with a term", raftpb.MsgProp, func(m *raftpb.Message, f *api.Message) { data(good)(m, f); m.Term = fixture.U64(3) }, false},
 		{"proposal of a newer format", raftpb.MsgProp, data([]byte{grouplog.EntryVersion + 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}), false},
 		{"batch cut short", raftpb.MsgProp, data(good[:len(good)-1]), false},
-		{"session of no node", raftpb.MsgProp, data(fixture.Record(t, grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: fixture.NonceOf(1)})), false},
-		{"intent for no node", raftpb.MsgProp, data(fixture.Record(t, grouplog.KindReplicaIntent, &grouppb.ReplicaIntent{Nonce: fixture.NonceOf(1)})), false},
-		{"snapshot without a checksum", raftpb.MsgProp, data(fixture.Record(t, grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: &grouppb.SnapshotRef{Index: 1}, Node: node[:]})), false},
-		{"record that is no message", raftpb.MsgProp, data(append(fixture.Record(t, grouplog.KindSessionClose, &grouppb.SessionClose{}), 0xff)), false},
+		{"session of no node", raftpb.MsgProp, data(grouplog.EncodeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{Nonce: fixture.NonceOf(1)})), false},
+		{"intent for no node", raftpb.MsgProp, data(grouplog.EncodeRecord(grouplog.KindReplicaIntent, &grouppb.ReplicaIntent{Nonce: fixture.NonceOf(1)})), false},
+		{"snapshot without a checksum", raftpb.MsgProp, data(grouplog.EncodeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: &grouppb.SnapshotRef{Index: 1}, Node: node[:]})), false},
+		{"record that is no message", raftpb.MsgProp, data(append(grouplog.EncodeRecord(grouplog.KindSessionClose, &grouppb.SessionClose{}), 0xff)), false},
 		{"membership change", raftpb.MsgProp, func(m *raftpb.Message, f *api.Message) {
 			data(good)(m, f)
 			m.Entries[0].Type = raftpb.EntryConfChange.Enum()
