@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
@@ -65,10 +66,7 @@ func (h *Host) PassOver(s id.Structure, ended func(birth uint64) bool) {
 func (h *Host) Waiting() []id.Structure {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var out []id.Structure
-	for s := range h.subscribers.waiting {
-		out = append(out, s)
-	}
+	out := slices.Collect(maps.Keys(h.subscribers.waiting))
 	for s := range h.joins.joining {
 		if _, listed := h.subscribers.waiting[s]; !listed && h.registry.current[s] == nil {
 			out = append(out, s)

@@ -82,14 +82,7 @@ func (o *offlineReplicas) endOffline(g *replica.Replica) {
 // isRestarting reports whether a replica stands still because it is about to
 // start again.
 func (o *offlineReplicas) isRestarting(key id.Group, r id.Replica) bool {
-	o.host.mu.Lock()
-	defer o.host.mu.Unlock()
-	for g, phase := range o.phases {
-		if phase != offlineRemoving && g.Key() == key && g.ID() == r {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(o.restarting(), func(g *replica.Replica) bool { return g.Key() == key && g.ID() == r })
 }
 
 // restarting lists the replicas that are about to start again.

@@ -2,11 +2,9 @@ package raftgroup
 
 import (
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
 // Groups returns the status of every replica on this node. Where no leader says
@@ -70,11 +68,8 @@ func (h *Host) Troubles() Troubles {
 	asked := h.env.ProbeLog().At
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	t := Troubles{LogWait: h.env.Clock.Now().Sub(asked), Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load()}
-	for _, subs := range h.subscribers.waiting {
-		if slices.ContainsFunc(subs, func(s *replica.Session) bool { return !s.Config().Passive }) {
-			t.Waiting++
-		}
+	return Troubles{
+		LogWait: h.env.Clock.Now().Sub(asked), Waiting: len(h.subscribers.allAwaitedLocked()),
+		Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load(),
 	}
-	return t
 }

@@ -100,10 +100,7 @@ func (h *Host) vacate(ctx context.Context) error {
 	}
 	h.awaitClosedSessions(ctx)
 	asked, reported, turn, told := time.Time{}, h.env.Clock.Now(), 0, 0
-	for {
-		if h.isVacant() {
-			return nil
-		}
+	for !h.isVacant() {
 		if now := h.env.Clock.Now(); now.Sub(asked) >= replica.LeavingPause {
 			asked = now
 			h.askForStopped()
@@ -121,6 +118,7 @@ func (h *Host) vacate(ctx context.Context) error {
 			return &VacateError{Left: h.Groups(), Also: h.Unsettled(), Err: err}
 		}
 	}
+	return nil
 }
 
 // isVacant reports whether this node holds no replica, none is about to start again,

@@ -168,6 +168,6 @@ func viewOf(s *grouplog.State, rebuilt []Rebuild) LogView {
 		return out
 	}
 	v.Voters, v.Outgoing = some(s.Conf.GetVoters()), some(s.Conf.GetVotersOutgoing())
-	v.Learners = some(append(append([]uint64(nil), s.Conf.GetLearners()...), s.Conf.GetLearnersNext()...))
+	v.Learners = some(slices.Concat(s.Conf.GetLearners(), s.Conf.GetLearnersNext()))
 	return v
 }

@@ -35,7 +35,7 @@ func (m *Manual) News() bool { return m.inner().News() }
 
 // Consume is Subscription.Consume; where that would wait for a snapshot to be
 // fetched again, this returns the error, and the nil stays outstanding.
-func (m *Manual) Consume() ([]byte, error) { return m.inner().Consume() }
+func (m *Manual) Consume() ([]byte, error) { return m.inner().Subscription().Consume() }
 
 // NextError takes the next error off the error channel's queue.
 func (m *Manual) NextError() (error, bool) { return m.inner().NextError() }
@@ -44,7 +44,7 @@ func (m *Manual) NextError() (error, bool) { return m.inner().NextError() }
 func (m *Manual) Group() (id.Group, bool) { return m.inner().Group() }
 
 // Session returns the ID of the subscription's session, or 0.
-func (m *Manual) Session() uint64 { return m.inner().Session() }
+func (m *Manual) Session() uint64 { return m.inner().Subscription().SessionID() }
 
 // Describe says where the subscription stands, for a simulation that has found
 // something wrong.

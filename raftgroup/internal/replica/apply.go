@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -39,11 +40,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 	g.applied.Store(g.state.Index)
 	g.reads.answerConfirmations(g)
 	g.sessions.tellSubscriptions(g, m.GetEntries())
-	for _, r := range m.GetResponses() {
-		if err := g.rn.Step(r); err != nil {
-			g.log.Debug("raft refused its own response", "type", r.GetType().String(), "error", err)
-		}
-	}
+	g.respond(m.GetResponses())
 }
 
 // onApplied does what an applied entry asks of this replica.
@@ -117,10 +114,7 @@ func (p *pendingRecords) resolveRecord(o *grouplog.Outcome) {
 // awaitRecord has done called when what propose proposes under this nonce is applied, or
 // when waiting makes no sense any more.
 func (p *pendingRecords) awaitRecord(g *Replica, nonce [16]byte, propose func() error, done func(grouplog.Outcome, error)) {
-	if p.waiters == nil {
-		p.waiters = make(map[[16]byte]recordWaiter)
-	}
-	p.waiters[nonce] = recordWaiter{until: g.now.Add(g.host.CallTimeout), done: done}
+	lazymap.Put(&p.waiters, nonce, recordWaiter{until: g.now.Add(g.host.CallTimeout), done: done})
 	if err := propose(); err != nil {
 		delete(p.waiters, nonce)
 		done(grouplog.Outcome{}, err)

@@ -138,7 +138,7 @@ func (h *commitHints) hintCommits(g *Replica) {
 		f := &h.followers[i]
 		if index := voters.hintFor(f.replica); index > max(commit, f.hinted) {
 			f.hinted, h.newest = index, max(h.newest, index)
-			g.sendHint(id.Replica(f.replica), wire.EncodeCommitHint(term, index))
+			g.tellReplica(id.Replica(f.replica), wire.EncodeCommitHint(term, index))
 		}
 	}
 }
@@ -194,12 +194,6 @@ func followHint(h wire.CommitHint, acked lastAck) (commit uint64, relayed wire.C
 	return commit, wire.CommitHint{Term: h.Term, Index: commit}
 }
 
-func (g *Replica) sendHint(to id.Replica, payload []byte) {
-	if node, known := g.nodeOf(to); known {
-		g.tell(to, node, payload)
-	}
-}
-
 // hintEcho marks the heartbeat by which raft is told of a commit, and raft's answer to it.
 const hintEcho = "hint"
 
@@ -226,7 +220,7 @@ func (r *hintReceiver) commitHinted(g *Replica) {
 	}
 	g.relay.wards = slices.DeleteFunc(g.relay.wards, func(w ward) bool { return g.now.Sub(w.relayedAt) > relayedLately })
 	for _, w := range g.relay.wards {
-		g.sendHint(w.replica, wire.EncodeCommitHint(relayed.Term, relayed.Index))
+		g.tellReplica(w.replica, wire.EncodeCommitHint(relayed.Term, relayed.Index))
 	}
 }
 

@@ -139,9 +139,7 @@ func (d *leaderDuties) confirmEnd(g *Replica) {
 	case g.state.Index > behind:
 		d.confirmPending = false
 	case g.lastIndex == behind:
-		if err := g.rn.Propose(nil); err != nil { // while the lead is handed over
-			g.log.Debug("end of a membership change not confirmed, will try again", "error", err)
-		}
+		d.proposeEmpty(g) // refused while the lead is handed over
 	}
 }
 
@@ -157,17 +155,13 @@ func (d *leaderDuties) confirmEnd(g *Replica) {
 
 // tellMembership tells another replica what is applied here.
 func (g *Replica) tellMembership(to id.Replica) {
-	node, known := g.nodeOf(to)
-	if !known {
-		return
-	}
 	applied := &raftpb.SnapshotMetadata{Index: new(g.state.Index), Term: new(g.state.Term), ConfState: g.state.Conf}
 	payload, err := proto.MarshalOptions{}.MarshalAppend(binary.AppendUvarint([]byte{wire.KindMembership}, g.term()), applied)
 	if err != nil {
 		g.log.Debug("membership not told", "to", uint64(to), "error", err)
 		return
 	}
-	g.tell(to, node, payload)
+	g.tellReplica(to, payload)
 }
 
 // onMembership commits what another replica has applied, if that changes the membership: else it would

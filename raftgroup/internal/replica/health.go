@@ -87,10 +87,7 @@ func (ask Health) serve(g *Replica, reply func(*grouppb.HealthResponse_Group, er
 func (c *voterCheck) lacks(g *Replica) string {
 	v := g.leader.rebalancer.Plan(g.leader.view(g, g.host.LiveNodes()))
 	d := v.Decide()
-	switch {
-	case grouplog.IsJoint(g.state.Conf):
-		return d.Waits
-	case len(v.Voters) < planner.FewVoters && d.Grows:
+	if grouplog.IsJoint(g.state.Conf) || len(v.Voters) < planner.FewVoters && d.Grows {
 		return d.Waits
 	}
 	there, why, held := 0, "", g.progress()

@@ -240,9 +240,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 	}
 	g.host.Files.NoteRequest(g.now)
 	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
-	if err := g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt}); err != nil {
-		g.log.Debug("snapshot not requested, will try again", "error", err)
-	}
+	proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt})
 }
 
 // makerTimeout is how long the maker has that a request names. To be paced is not its fault. What
@@ -443,9 +441,7 @@ func (d *leaderDuties) expireSessions(g *Replica, nodes []api.Node) {
 		m.since = noteAbsent(g, s, m.back) // if it is void, start over
 		d.missingSessions[s.ID] = m
 		g.log.Info("expiring session of a node that is gone", "session", s.ID, "node", s.Node.String(), "last", s.Last)
-		if err := g.proposeRecord(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last}); err != nil {
-			g.log.Debug("session not expired, will try again", "error", err)
-		}
+		proposeOrRetry(g, grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.ID, Last: s.Last})
 	}
 	for s := range d.missingSessions {
 		if g.state.Sessions.Live[s] == nil {

@@ -85,9 +85,7 @@ func (d *leaderDuties) admitsJoiner(g *Replica, node id.Node, nonce [16]byte) bo
 	// One at a time, and after two renewals that did not come: its node may only have had no leader.
 	if r, asked := g.state.StalestIntent(); r != 0 && d.clock(g)-asked >= int64(3*GrantRenewal) && g.now.Sub(a.abandonedAt) >= rebalance.ChangeRetry {
 		a.abandonedAt = g.now
-		if err := g.proposeRecord(grouplog.KindIntentAbandon, &grouppb.IntentAbandon{Replica: uint64(r)}); err != nil {
-			g.log.Debug("unused ReplicaID not given up, will try again", "error", err)
-		}
+		proposeOrRetry(g, grouplog.KindIntentAbandon, &grouppb.IntentAbandon{Replica: uint64(r)})
 	}
 	if g.now.Sub(a.fullSince) >= maxAdmissionWait {
 		a.fullSince = g.now

@@ -173,10 +173,7 @@ type refusalToForward struct {
 }
 
 func (r refusalToForward) handle(g *Replica) {
-	if g.rn == nil {
-		return // there are no members yet
-	}
-	if node, known := g.nodeOf(r.leader); known {
-		g.tell(r.leader, node, r.payload)
+	if g.rn != nil { // else there are no members yet
+		g.tellReplica(r.leader, r.payload)
 	}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -121,10 +122,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 			g.rn, err = nil, fmt.Errorf("group %s: start raft: %w: %v", g.key, api.ErrGroupFailed, r)
 		}
 	}()
-	hard := st.HardState
-	if hard == nil {
-		hard = &raftpb.HardState{}
-	}
+	hard := cmp.Or(st.HardState, &raftpb.HardState{})
 	if hard.GetCommit() < g.state.Index { // what a snapshot holds is committed
 		hard = &raftpb.HardState{Term: new(max(hard.GetTerm(), g.state.Term)), Vote: new(hard.GetVote()), Commit: new(g.state.Index)}
 	}
@@ -272,9 +270,6 @@ func (h *Runtime) Reopen(g *Replica, behind wire.ToldSnapshot) (*Replica, error)
 			return nil, err
 		}
 		hard := st.HardState
-		if hard == nil {
-			hard = &raftpb.HardState{}
-		}
 		durable, _, err := wire.DecodeReplica(st.Meta)
 		if err != nil {
 			return nil, fmt.Errorf("group %s: start again: %w", g.key, err)

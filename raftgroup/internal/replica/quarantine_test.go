@@ -92,7 +92,7 @@ func (r *rollbacks) consume() {
 		for c, ok, _ := p.m.Poll(); ok; c, ok, _ = p.m.Poll() {
 			if c != nil {
 				p.words = append(p.words, string(c))
-			} else if data, err := p.m.Consume(); err == nil {
+			} else if data, err := p.m.Subscription().Consume(); err == nil {
 				p.words = strings.Fields(string(data))
 			}
 		}

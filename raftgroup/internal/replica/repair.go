@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -91,9 +92,6 @@ func (m *repairedEntries) put(entries []*raftpb.Entry, first uint64) error {
 			m.bytes -= len(e.GetData())
 		}
 	}
-	if m.entries == nil {
-		m.entries = make(map[uint64]*raftpb.Entry)
-	}
 	for _, e := range entries {
 		if m.entries[e.GetIndex()] != nil {
 			continue
@@ -102,7 +100,7 @@ func (m *repairedEntries) put(entries []*raftpb.Entry, first uint64) error {
 			m.bytes -= len(e.GetData())
 			return fmt.Errorf("more than %d bytes of the log cannot be read", maxRepaired)
 		}
-		m.entries[e.GetIndex()] = e
+		lazymap.Put(&m.entries, e.GetIndex(), e)
 	}
 	return nil
 }
@@ -115,11 +113,8 @@ func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 // readAround reads the log up to where it is damaged. If the first entry is, it asks for that elsewhere.
 func (s *groupStorage) readAround(lo, hi, maxBytes uint64, elsewhere func(index uint64) *raftpb.Entry) ([]*raftpb.Entry, error) {
 	entries, err := s.log.Entries(s.group, lo, hi, maxBytes)
-	if err == nil {
-		return entries, nil
-	}
-	var damage *wal.DamageError
-	if !errors.As(err, &damage) || damage.Index < lo || damage.Index >= hi {
+	damage, damaged := errors.AsType[*wal.DamageError](err)
+	if !damaged || damage.Index < lo || damage.Index >= hi {
 		return entries, err
 	}
 	if damage.Index > lo {
@@ -348,8 +343,7 @@ func (h *Runtime) resumeReplica(g *Replica, behind wire.ToldSnapshot) error {
 	if err := h.Log.Health(); err != nil {
 		return fmt.Errorf("group %s: start again: %w", g.key, err)
 	}
-	_, err = Ask(h.Ctx, g, retireToRestart{})
-	if err != nil {
+	if _, err := Ask(h.Ctx, g, retireToRestart{}); err != nil {
 		return err
 	}
 	return h.registry.Restart(g, behind)

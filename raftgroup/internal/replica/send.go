@@ -147,6 +147,13 @@ func (g *Replica) tell(to id.Replica, node id.Node, payload []byte) {
 	}
 }
 
+// tellReplica is tell for a replica whose node may not be known.
+func (g *Replica) tellReplica(to id.Replica, payload []byte) {
+	if node, known := g.nodeOf(to); known {
+		g.tell(to, node, payload)
+	}
+}
+
 // isPatient tells what only helps a member to catch up: what others have for its node,
 // changes above all, must not wait behind it for long.
 func (g *Replica) isPatient(m *raftpb.Message) bool {

@@ -219,12 +219,9 @@ func (k *snapshotKeeper) dropMade(g *Replica) {
 func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref) {
 	k.dropMade(g)
 	k.made, k.announcedAt, k.check = ref, time.Time{}, newDigestCheck(g, ref)
-	if g.state == nil {
-		k.dropMade(g) // the replica waits for another one, and can announce nothing
-		return
-	}
-	if ref.Index <= g.state.Announced.Ref.Index {
-		k.dropMade(g) // somebody else's was announced first
+	// Without a state the replica waits for another snapshot, and can announce nothing.
+	if g.state == nil || ref.Index <= g.state.Announced.Ref.Index {
+		k.dropMade(g)
 		return
 	}
 	k.announce(g)
@@ -296,7 +293,7 @@ func (k *snapshotKeeper) onSnapshotOffer(g *Replica, m *raftpb.Message, from id.
 		if err != nil {
 			g.host.WarnPeer(g.log, holder, "offered snapshot not taken", "snapshot", ref.Index, "error", err)
 			k.noteFailure(g, ref, err)
-			k.reportFailure(g, id.Replica(m.GetFrom()))
+			g.tellReplica(id.Replica(m.GetFrom()), []byte{wire.KindSnapshotReport}) // or the leader's raft waits for good
 			return
 		}
 		k.offeredState, k.offeredRef = s, &ref
@@ -356,13 +353,5 @@ func (k *snapshotKeeper) installed(g *Replica, a *pendingAppend) {
 	g.applied.Store(g.state.Index)
 	for _, sub := range g.sessions.subs {
 		sub.Notify()
-	}
-}
-
-// reportFailure tells the leader that a snapshot which it has offered was not taken: without it,
-// raft on the other side waits for good.
-func (k *snapshotKeeper) reportFailure(g *Replica, to id.Replica) {
-	if node, known := g.nodeOf(to); known {
-		g.tell(to, node, []byte{wire.KindSnapshotReport})
 	}
 }

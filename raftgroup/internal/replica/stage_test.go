@@ -238,7 +238,7 @@ func (s *stage) move() (moved bool) {
 	moved = s.runTasks() || moved
 	for _, p := range s.players {
 		p.m.Begin()
-		if session := p.m.Session(); session != 0 {
+		if session := p.m.Subscription().SessionID(); session != 0 {
 			s.names[session] = p.name
 		}
 	}

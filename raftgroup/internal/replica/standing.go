@@ -186,13 +186,7 @@ func (ask Standing) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 				reply(nil, fmt.Errorf("group %s: %w: it is being given up: %w", g.key, api.ErrBusy, err))
 			})
 		case standing == grouppb.StandingResponse_REMOVED:
-			g.reads.confirmChange(g, func(err error) {
-				if err != nil {
-					reply(nil, err)
-					return
-				}
-				reply(resp, nil)
-			})
+			g.reads.confirmChange(g, func(err error) { reply(resp, err) })
 		default:
 			resp.Waits = g.leader.rebalancer.Waits()
 			reply(resp, nil)

@@ -119,7 +119,7 @@ func (tl *teller) read(t testing.TB, d *datadriven.TestData, p *player) error {
 // load answers a nil.
 func (tl *teller) load(p *player) {
 	p.asked = false
-	data, err := p.m.Consume()
+	data, err := p.m.Subscription().Consume()
 	if err != nil {
 		tl.say("nil: %v", err)
 		return

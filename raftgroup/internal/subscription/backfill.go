@@ -48,9 +48,7 @@ func (d *deliverer) crossGap() step {
 	if d.backfill == nil {
 		return d.jump(d.group, false)
 	}
-	select {
-	case <-d.backfill.done:
-	default:
+	if !isClosed(d.backfill.done) {
 		return stepWait
 	}
 	d.cursor.Prefetched, d.backfill = d.backfill.entries, nil

@@ -80,11 +80,9 @@ func (s *Subscription) askProvider() (data []byte, err error, ok bool) { //nolin
 		return r.data, r.err, true
 	case <-s.stop:
 	}
-	grace := time.NewTimer(errorGrace)
-	defer grace.Stop()
 	select {
 	case <-got:
-	case <-grace.C:
+	case <-time.After(errorGrace):
 		s.env.Logger.Error("snapshot provider has not returned, it is left behind", "structure", s.cfg.Structure.String())
 	}
 	return nil, nil, false
@@ -109,11 +107,10 @@ func (s *Subscription) needsNoBase() bool {
 
 // pauseForBase waits before the provider is asked again; false: it need not be.
 func (s *Subscription) pauseForBase() bool {
-	t := time.NewTimer(baseRetry)
-	defer t.Stop()
+	over := time.After(baseRetry)
 	for {
 		select {
-		case <-t.C:
+		case <-over:
 			return true
 		case <-s.begin:
 			return false

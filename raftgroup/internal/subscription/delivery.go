@@ -52,9 +52,7 @@ func (d *deliverer) next() ([]byte, step) {
 // poll says what to do; with stepDeliver, ready has something, or a nil is due: rendezvous.
 func (d *deliverer) poll() step {
 	if d.rendezvous != nil {
-		select {
-		case <-d.rendezvous.done:
-		default:
+		if !isClosed(d.rendezvous.done) {
 			return stepWait
 		}
 		if d.rendezvous.failed {
@@ -364,10 +362,8 @@ func (s *Subscription) awaitConsumer(r *rendezvous) bool {
 
 // pause waits, unless the subscription is stopped meanwhile.
 func (s *Subscription) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-s.stop:
 		return false

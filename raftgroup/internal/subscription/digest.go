@@ -19,9 +19,7 @@ func (m *machine) takeDigest(index, session uint64) {
 	votes := Port{m.sub}.Digests()
 	votes = slices.Clone(votes[max(len(votes)+1-divergence.Rounds, 0):])
 	m.digests.Store(new(append(votes, divergence.Vote{Session: session, Index: index, Sum: divergence.SumOf(digest)})))
-	if g := m.sub.source(); g != nil {
-		g.Wake()
-	}
+	m.sub.wakeSource()
 }
 
 // Digests returns the state machine's most recent digests, oldest first. The caller must not change them.

@@ -170,20 +170,17 @@ func (q *errorQueue) await() bool {
 	q.emptied = emptied
 	q.mu.Unlock()
 	q.signal()
-	grace := time.NewTimer(errorGrace)
-	defer grace.Stop()
 	for waited, before := errorGrace, q.taken.Load(); ; waited += errorGrace {
 		select {
 		case <-emptied:
 			return true
-		case <-grace.C:
+		case <-time.After(errorGrace):
 		}
 		now := q.taken.Load()
 		if now == before || waited >= errorTimeout {
 			return false
 		}
 		before = now
-		grace.Reset(errorGrace)
 	}
 }
 

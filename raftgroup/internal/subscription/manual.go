@@ -30,10 +30,8 @@ func NewManual(s *Subscription) *Manual {
 
 // Offer implements raftgroup.Manual.Offer, which has the contract.
 func (m *Manual) Offer(p []byte) error {
-	select {
-	case <-m.s.proposalsEnded:
+	if isClosed(m.s.proposalsEnded) {
 		return m.s.why()
-	default:
 	}
 	if err := m.s.checkProposal(p); err != nil {
 		return err
@@ -148,11 +146,7 @@ func (m *Manual) Begin() bool {
 		m.offered = g
 		g.OfferBase(m.s, m.base)
 	}
-	select {
-	case <-m.s.begin:
-		m.begun = true
-	default:
-	}
+	m.begun = isClosed(m.s.begin)
 	return m.begun
 }
 
@@ -167,9 +161,6 @@ func (m *Manual) News() bool {
 		return delivered
 	}
 }
-
-// Consume implements raftgroup.Manual.Consume, which has the contract.
-func (m *Manual) Consume() ([]byte, error) { return m.s.Consume() }
 
 // NextError implements raftgroup.Manual.NextError, which has the contract.
 func (m *Manual) NextError() (error, bool) { //nolint:revive // the error is the value
@@ -188,9 +179,6 @@ func (m *Manual) Group() (id.Group, bool) {
 	}
 	return g.Key(), true
 }
-
-// Session implements raftgroup.Manual.Session, which has the contract.
-func (m *Manual) Session() uint64 { return m.s.session.Load() }
 
 // Describe implements raftgroup.Manual.Describe, which has the contract.
 func (m *Manual) Describe() string {

@@ -128,9 +128,7 @@ func (s *Subscription) put(batch []grouplog.Proposal) {
 	s.inbox = append(s.inbox, batch...)
 	s.mu.Unlock()
 	clear(batch)
-	if g := s.source(); g != nil {
-		g.Wake()
-	}
+	s.wakeSource()
 }
 
 // seal notes that the user closed the propose channel.

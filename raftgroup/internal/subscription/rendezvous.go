@@ -130,15 +130,11 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 	before := g.Applied()
 	err = g.StoreSnapshot(r.state, r.maker, write, !s.manual)
 	r.missed = g.Applied() - before
-	if err != nil && s.env.Ctx.Err() != nil {
-		return data, nil // cut short by the shutdown: another one is made
-	}
-	if err != nil {
+	if err != nil && s.env.Ctx.Err() == nil { // after a shutdown, another one is made
 		// Nothing is lost: the log is still there, and the consumer's state is
 		// the one that it has just shown us.
 		s.Report(fmt.Errorf("group %s: store snapshot of commit %d: %w", g.Key(), r.state.Commits, err))
 		s.failedMake.Store(r.state.Index)
-		return data, nil
 	}
 	return data, nil
 }

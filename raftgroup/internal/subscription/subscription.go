@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -14,18 +15,10 @@ import (
 )
 
 func withDefaults(c api.SubscriptionConfig) api.SubscriptionConfig {
-	if c.MaxProposal == 0 {
-		c.MaxProposal = 8 << 20
-	}
-	if c.Window == 0 {
-		c.Window = 32 << 20
-	}
-	if c.SlowConsumerAfter == 0 {
-		c.SlowConsumerAfter = 10 * time.Second
-	}
-	if c.SlowProviderAfter == 0 {
-		c.SlowProviderAfter = 30 * time.Second
-	}
+	c.MaxProposal = cmp.Or(c.MaxProposal, 8<<20)
+	c.Window = cmp.Or(c.Window, 32<<20)
+	c.SlowConsumerAfter = cmp.Or(c.SlowConsumerAfter, 10*time.Second)
+	c.SlowProviderAfter = cmp.Or(c.SlowProviderAfter, 30*time.Second)
 	return c
 }
 
