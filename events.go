@@ -1,6 +1,8 @@
 package copycat
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -155,11 +157,7 @@ func (b *eventBus) remove(s *EventSubscription) {
 func (b *eventBus) all() []*EventSubscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out := make([]*EventSubscription, 0, len(b.subs))
-	for s := range b.subs {
-		out = append(out, s)
-	}
-	return out
+	return slices.Collect(maps.Keys(b.subs))
 }
 
 // tell publishes an event of the node; it must not block.

@@ -72,12 +72,10 @@ func (g *Gossip) Join(ctx context.Context) (id.Cluster, error) {
 }
 
 func (g *Gossip) pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(g.contacts.jitter(d))
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-timer.C:
+	case <-time.After(g.contacts.jitter(d)):
 		return nil
 	}
 }

@@ -25,12 +25,7 @@ func (c *coverage) has(from, to uint64) bool {
 		return true
 	}
 	from = max(from, c.prefix)
-	for _, s := range c.spans {
-		if s.from <= from && to <= s.to {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.spans, func(s span) bool { return s.from <= from && to <= s.to })
 }
 
 // add covers (from, to]. It reports false, and changes nothing, if that would

@@ -68,9 +68,7 @@ func newGossip(config Config) *Gossip {
 	config.Remembered = slices.Clone(config.Remembered)
 	config.Addresses = slices.Clone(config.Addresses)
 	config.Key = slices.Clone(config.Key)
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
-	}
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	if config.BindAddress == "" {
 		config.BindAddress = "0.0.0.0"
 		if config.Profile == Local {

@@ -199,19 +199,13 @@ func (c Config) withDefaults() Config {
 	if c.network == nil {
 		c.network = tcp{}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.random == nil {
-		c.random = rand.Reader
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.random = cmp.Or(c.random, rand.Reader)
 	c.Key = bytes.Clone(c.Key)
 	if c.TLS != nil {
 		c.TLS = c.TLS.Clone()
 		c.TLS.Renegotiation = tls.RenegotiateNever // any other value disables the channel binding
-		if c.TLS.MinVersion == 0 {
-			c.TLS.MinVersion = tls.VersionTLS13
-		}
+		c.TLS.MinVersion = cmp.Or(c.TLS.MinVersion, tls.VersionTLS13)
 	}
 	return c
 }

@@ -51,10 +51,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 		address: me.address, floor: me.floor, candidate: me.candidate,
 	}
 	sent := appendRecord(nil, recordHello, h.append(nil))
-	if _, err := rw.Write(sent); err != nil {
-		return remote, fmt.Errorf("write handshake: %w", err)
-	}
-	r, err := readRecord(rw)
+	r, err := exchange(rw, sent)
 	if err != nil {
 		return remote, err
 	}
@@ -62,10 +59,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	if h.keyed && r.kind == recordChallenge {
 		challenge = r.raw
 		mac := me.proof(me.key, "dialer", sent, challenge)
-		if _, err := rw.Write(appendRecord(nil, recordProof, mac)); err != nil {
-			return remote, fmt.Errorf("write handshake: %w", err)
-		}
-		if r, err = readRecord(rw); err != nil {
+		if r, err = exchange(rw, appendRecord(nil, recordProof, mac)); err != nil {
 			return remote, err
 		}
 	}
@@ -91,6 +85,24 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 		return remote, wrongNode(target, w.node)
 	}
 	return remote, nil
+}
+
+// exchange writes a record and reads the answer.
+func exchange(rw io.ReadWriter, encoded []byte) (record, error) {
+	if _, err := rw.Write(encoded); err != nil {
+		return record{}, fmt.Errorf("write handshake: %w", err)
+	}
+	return readRecord(rw)
+}
+
+// refusalCode returns the code of an error's reason, or 0 if it is no refusal.
+func refusalCode(err error) byte {
+	for code, reason := range refusalReasons {
+		if reason != nil && errors.Is(err, reason) {
+			return byte(code)
+		}
+	}
+	return 0
 }
 
 // refusedBy makes an error of the body of a refusal.
@@ -121,20 +133,15 @@ func (me *identity) refusedBy(body []byte, target id.Node) error {
 // as that is known, also with an error.
 func (me *identity) acceptHandshake(rw io.ReadWriter, admit func(remoteNode) error) (remoteNode, error) {
 	remote, err := me.examine(rw, admit)
-	if err == nil {
-		return remote, nil
+	r := refusal{code: refusalCode(err), cluster: me.cluster, node: me.node}
+	if r.code == 0 {
+		return remote, err
 	}
-	for code, reason := range refusalReasons {
-		if reason != nil && errors.Is(err, reason) {
-			r := refusal{code: byte(code), cluster: me.cluster, node: me.node}
-			if why := new(processError); errors.As(err, &why) {
-				r.seen, r.duplicate = why.seen, why.duplicate
-			}
-			if _, werr := rw.Write(appendRecord(nil, recordRefuse, r.append(nil))); werr != nil {
-				return remote, fmt.Errorf("%w (and the refusal could not be sent: %w)", err, werr)
-			}
-			break
-		}
+	if why, ok := errors.AsType[*processError](err); ok {
+		r.seen, r.duplicate = why.seen, why.duplicate
+	}
+	if _, werr := rw.Write(appendRecord(nil, recordRefuse, r.append(nil))); werr != nil {
+		return remote, fmt.Errorf("%w (and the refusal could not be sent: %w)", err, werr)
 	}
 	return remote, err
 }
@@ -170,10 +177,7 @@ func (me *identity) examine(rw io.ReadWriter, admit func(remoteNode) error) (rem
 	w := welcome{cluster: me.cluster, node: me.node, incarnation: me.incarnation, instance: me.instance}
 	if h.keyed {
 		challenge := appendRecord(nil, recordChallenge, me.nonce[:])
-		if _, err := rw.Write(challenge); err != nil {
-			return remote, fmt.Errorf("write handshake: %w", err)
-		}
-		answer, err := readRecord(rw)
+		answer, err := exchange(rw, challenge)
 		if err != nil {
 			return remote, err
 		}
@@ -210,9 +214,7 @@ func (me *identity) provenKey(answer *record, hello, challenge []byte) []byte {
 func (me *identity) proof(key []byte, role string, parts ...[]byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	for _, part := range append([][]byte{[]byte("copycat transport 1 " + role), me.binding}, parts...) {
-		var size [8]byte
-		binary.LittleEndian.PutUint64(size[:], uint64(len(part)))
-		mac.Write(size[:])
+		mac.Write(binary.LittleEndian.AppendUint64(nil, uint64(len(part))))
 		mac.Write(part)
 	}
 	return mac.Sum(nil)

@@ -37,18 +37,11 @@ func (t *Transport) warnRefused(raw net.Conn, who remoteNode, err error) {
 	if errors.Is(err, ErrNotReady) {
 		return // it passes
 	}
-	kind := 0
-	for code, reason := range refusalReasons {
-		if reason != nil && errors.Is(err, reason) {
-			kind = code
-			break
-		}
-	}
 	args := []any{"remote", raw.RemoteAddr(), "error", err}
 	if !who.node.IsZero() {
 		args = append(args, "node", who.node, "for", who.purpose)
 	}
-	t.warnings.warn(fmt.Sprint("accept ", kind, " ", hostPart(raw.RemoteAddr())), "connection refused", args...)
+	t.warnings.warn(fmt.Sprint("accept ", refusalCode(err), " ", hostPart(raw.RemoteAddr())), "connection refused", args...)
 }
 
 // serveAccepted runs a connection whose handshake succeeded. An error means

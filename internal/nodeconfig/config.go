@@ -67,21 +67,19 @@ const (
 // WithDefaults returns an independent copy with the defaults filled in.
 func (c *Config) WithDefaults() *Config {
 	d := *c
-	setDefault(&d.Hostname, DefaultHostname)
-	setDefault(&d.CopyCatDataDir, DefaultDataDir)
-	setDefault(&d.JoinTimeout, defaultJoinTimeout)
-	setDefault(&d.DataCenter, DefaultPlace)
-	setDefault(&d.Rack, DefaultPlace)
-	setDefault(&d.Capacity, 1)
-	setDefault(&d.ReplaceAfter, time.Minute)
-	setDefault(&d.SnapshotBandwidth, 64<<20)
-	setDefault(&d.SnapshotEntries, 100_000)
-	setDefault(&d.SnapshotBytes, 64<<20)
-	setDefault(&d.MaxProposalBytes, 8<<20)
-	setDefault(&d.WindowBytes, 32<<20)
-	if d.Logger == nil {
-		d.Logger = slog.New(slog.DiscardHandler)
-	}
+	d.Hostname = cmp.Or(d.Hostname, DefaultHostname)
+	d.CopyCatDataDir = cmp.Or(d.CopyCatDataDir, DefaultDataDir)
+	d.JoinTimeout = cmp.Or(d.JoinTimeout, defaultJoinTimeout)
+	d.DataCenter = cmp.Or(d.DataCenter, DefaultPlace)
+	d.Rack = cmp.Or(d.Rack, DefaultPlace)
+	d.Capacity = cmp.Or(d.Capacity, 1)
+	d.ReplaceAfter = cmp.Or(d.ReplaceAfter, time.Minute)
+	d.SnapshotBandwidth = cmp.Or(d.SnapshotBandwidth, 64<<20)
+	d.SnapshotEntries = cmp.Or(d.SnapshotEntries, 100_000)
+	d.SnapshotBytes = cmp.Or(d.SnapshotBytes, 64<<20)
+	d.MaxProposalBytes = cmp.Or(d.MaxProposalBytes, 8<<20)
+	d.WindowBytes = cmp.Or(d.WindowBytes, 32<<20)
+	d.Logger = cmp.Or(d.Logger, slog.New(slog.DiscardHandler))
 	d.ClusterKey, d.OtherClusterKeys = slices.Clone(c.ClusterKey), slices.Clone(c.OtherClusterKeys)
 	for i, key := range d.OtherClusterKeys {
 		d.OtherClusterKeys[i] = slices.Clone(key)
@@ -94,13 +92,6 @@ func (c *Config) WithDefaults() *Config {
 }
 
 func isClusterKey(key []byte) bool { return len(key) == 16 || len(key) == 24 || len(key) == 32 }
-
-func setDefault[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
-	}
-}
 
 // Validate reports every fault at once. Defaults are filled in.
 func (c *Config) Validate() error {
