@@ -136,7 +136,7 @@ func (s *State) applyConf(e *raftpb.Entry, o *Outcome) error {
 		return !member || !s.recent(j.clock)
 	})
 	s.Conf = next
-	o.Conf, o.OK, o.changed = cc, true, true
+	o.Conf, o.OK = cc, true
 	return nil
 }
 
@@ -329,10 +329,8 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 // InConf reports whether a replica is a member in any role.
 func InConf(cs *raftpb.ConfState, replica uint64) bool {
 	for _, set := range [][]uint64{cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()} {
-		for _, r := range set {
-			if r == replica {
-				return true
-			}
+		if slices.Contains(set, replica) {
+			return true
 		}
 	}
 	return false
@@ -352,14 +350,11 @@ func encodeConf(cs *raftpb.ConfState) *grouppb.Conf {
 }
 
 func decodeConf(c *grouppb.Conf) *raftpb.ConfState {
-	if c == nil {
-		return &raftpb.ConfState{AutoLeave: new(bool)}
-	}
 	return &raftpb.ConfState{
-		Voters:         c.Voters,
-		Learners:       c.Learners,
-		VotersOutgoing: c.VotersOutgoing,
-		LearnersNext:   c.LearnersNext,
-		AutoLeave:      new(c.AutoLeave),
+		Voters:         c.GetVoters(),
+		Learners:       c.GetLearners(),
+		VotersOutgoing: c.GetVotersOutgoing(),
+		LearnersNext:   c.GetLearnersNext(),
+		AutoLeave:      new(c.GetAutoLeave()),
 	}
 }

@@ -439,9 +439,7 @@ func (p *Proposer) Reconcile(last uint64, now time.Time, settle func(Settlement)
 		}
 		p.pop(f, settle)
 	}
-	if last > p.settled {
-		p.settled = last
-	}
+	p.settled = max(p.settled, last)
 	p.progress, p.timeouts, p.refusedWait = now, 0, 0
 	p.Rewind()
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -209,12 +210,7 @@ func (t *SessionTable) Last(id uint64) (last uint64, live, known bool) {
 
 // Sorted returns the live sessions in the order of their IDs.
 func (t *SessionTable) Sorted() []*Session {
-	all := make([]*Session, 0, len(t.Live))
-	for _, s := range t.Live {
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b *Session) int { return cmp.Compare(a.ID, b.ID) })
-	return all
+	return slices.SortedFunc(maps.Values(t.Live), func(a, b *Session) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (t *SessionTable) encode(into *grouppb.State) {

@@ -81,7 +81,6 @@ type Outcome struct {
 	Base     []byte
 	Intent   id.Replica
 	Conf     *raftpb.ConfChangeV2 // to be handed to raft; nil if refused
-	changed  bool                 // membership changed
 	Removed  []MemberAt           // by it, in order
 	Announce SnapshotRef
 	Rebuilt  []*raftpb.ConfChangeV2 // how raft gets to the membership of a rebuilt group

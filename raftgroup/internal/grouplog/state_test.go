@@ -55,7 +55,7 @@ func TestMakeLogReachesEveryKind(t *testing.T) {
 			}
 			verdicts[o.Verdict]++
 			if e.GetType() != raftpb.EntryNormal {
-				if o.changed {
+				if o.Conf != nil {
 					confs++
 				} else {
 					refused++
@@ -245,10 +245,10 @@ func TestMembershipNeedsAnIntent(t *testing.T) {
 	if o := mustApply(t, s, log.add(intentRecord(t, 1, nodeN(9)))); o.Intent != 4 || !o.OK {
 		t.Fatalf("intent %+v", o)
 	}
-	if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeAddLearnerNode, 4)); !o.changed || s.Members[4] != nodeN(9) || len(s.Intents) != 0 {
+	if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeAddLearnerNode, 4)); o.Conf == nil || s.Members[4] != nodeN(9) || len(s.Intents) != 0 {
 		t.Fatalf("learner not added: %+v", o)
 	}
-	if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeRemoveNode, 4)); !o.changed {
+	if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeRemoveNode, 4)); o.Conf == nil {
 		t.Fatalf("learner not removed: %+v", o)
 	}
 	if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeAddNode, 4)); o.OK {
@@ -264,7 +264,7 @@ func TestForbiddenChangeHasNoEffect(t *testing.T) {
 	t.Parallel()
 	s, log := newTestState(), newMemLog()
 	for _, r := range []uint64{1, 2} {
-		if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeRemoveNode, r)); !o.changed {
+		if o := mustApply(t, s, confEntry(t, log, raftpb.ConfChangeRemoveNode, r)); o.Conf == nil {
 			t.Fatalf("voter %d not removed", r)
 		}
 	}

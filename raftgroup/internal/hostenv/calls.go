@@ -60,8 +60,7 @@ func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, me
 		if errors.Is(err, context.DeadlineExceeded) {
 			e.stalledCalls.Store(node, e.Clock.Now())
 		}
-		var nl *wire.NotLeader
-		if errors.As(err, &nl) {
+		if nl, ok := errors.AsType[*wire.NotLeader](err); ok {
 			nodes = append([]id.Node{nl.Leader}, nodes...)
 		}
 		if errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrBusy) && (method == wire.MethodJoin || method == wire.MethodReady) { // the leader says so

@@ -1,6 +1,7 @@
 package hostenv
 
 import (
+	"cmp"
 	"crypto/rand"
 	"io"
 	"log/slog"
@@ -62,43 +63,30 @@ func WithDefaults(c Config) Config {
 	if c.Cluster == nil {
 		c.Cluster = func() id.Cluster { return id.Cluster{} }
 	}
-	if c.Random == nil {
-		c.Random = rand.Reader
-	}
-	if c.BootClock == nil {
-		c.BootClock = c.Clock
-	}
 	if c.Wall == nil && c.Clock != nil {
 		c.Wall = c.Clock.Now
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	setDefault(&c.Workers, 4)
-	setDefault(&c.ElectionTicks, 10)
-	setDefault(&c.HeartbeatTicks, 1)
-	setDefault(&c.TickInterval, 100*time.Millisecond)
-	setDefault(&c.CompactionTail, 1024)
-	setDefault(&c.CompactionBytes, 128<<20)
-	setDefault(&c.ReclaimBytes, 1<<20)
-	setDefault(&c.MaxUnwritten, 256<<20)
-	setDefault(&c.SnapshotTimeout, 30*time.Second)
-	setDefault(&c.SlowClockThreshold, 512)
-	setDefault(&c.SlowClockPause, 3)
-	setDefault(&c.CallTimeout, 5*time.Second)
-	setDefault(&c.QuietAfter, 3*time.Second)
-	setDefault(&c.ReplaceAfter, time.Minute)
-	setDefault(&c.BalanceAfter, 30*time.Second)
-	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
-	setDefault(&c.SnapshotBandwidth, 64<<20)
+	c.Random = cmp.Or(c.Random, rand.Reader)
+	c.BootClock = cmp.Or(c.BootClock, c.Clock)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Workers = cmp.Or(c.Workers, 4)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
+	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 1)
+	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
+	c.CompactionTail = cmp.Or(c.CompactionTail, 1024)
+	c.CompactionBytes = cmp.Or(c.CompactionBytes, 128<<20)
+	c.ReclaimBytes = cmp.Or(c.ReclaimBytes, 1<<20)
+	c.MaxUnwritten = cmp.Or(c.MaxUnwritten, 256<<20)
+	c.SnapshotTimeout = cmp.Or(c.SnapshotTimeout, 30*time.Second)
+	c.SlowClockThreshold = cmp.Or(c.SlowClockThreshold, 512)
+	c.SlowClockPause = cmp.Or(c.SlowClockPause, 3)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
+	c.QuietAfter = cmp.Or(c.QuietAfter, 3*time.Second)
+	c.ReplaceAfter = cmp.Or(c.ReplaceAfter, time.Minute)
+	c.BalanceAfter = cmp.Or(c.BalanceAfter, 30*time.Second)
+	c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
+	c.SnapshotBandwidth = cmp.Or(c.SnapshotBandwidth, 64<<20)
 	return c
-}
-
-func setDefault[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
-	}
 }
 
 // ResubscribeTime is how long a program has to subscribe again after its node's start. Until then

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -60,10 +61,7 @@ func (k *Keeper) Keep(l *Lease) {
 func (k *Keeper) Acknowledge(to id.Node, m *grouppb.KeepAlive) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.acks == nil {
-		k.acks = make(batches)
-	}
-	k.acks[to] = append(k.acks[to], m)
+	lazymap.Put(&k.acks, to, append(k.acks[to], m))
 }
 
 // Tick sends what is due.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,9 +34,7 @@ func (c *voterCheck) complete(g *Replica, index uint64) bool {
 	if c == nil {
 		return true
 	}
-	if c.goal == 0 {
-		c.goal = index
-	}
+	c.goal = cmp.Or(c.goal, index)
 	if g.now.After(c.until) {
 		return true
 	}

@@ -36,8 +36,7 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		return s, 0, st.env.Snapshots.Confirm(dir.LocalID) // found, perhaps of a process that ended amid its commit
 	}
 	errs := []error{fmt.Errorf("group %s: snapshot %d: no holder reached", dir.Key, ref.Index), cleared}
-	var damage *snapshot.DamageError
-	if errors.As(err, &damage) {
+	if _, damaged := errors.AsType[*snapshot.DamageError](err); damaged {
 		st.env.Logger.Error("snapshot damaged: set aside, fetching it again", "group", dir.Key.String(), "snapshot", ref.Index, "error", err)
 		errs = append(errs, dir.Files.change(func() error { return st.env.Snapshots.SetAside(dir.LocalID, ref) }))
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -39,10 +40,7 @@ type Files struct {
 func (f *Files) Pin(ref snapshot.Ref) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.pinned == nil {
-		f.pinned = make(map[snapshot.Ref]int)
-	}
-	f.pinned[ref]++
+	lazymap.Put(&f.pinned, ref, f.pinned[ref]+1)
 }
 
 // Unpin undoes one Pin.
