@@ -26,6 +26,8 @@ const (
 	DoHandOver Verb = "hand over"
 	DoLoad     Verb = "load"  // begin to propose, without waiting for the end
 	DoAwait    Verb = "await" // that end
+	DoOpen     Verb = "open"  // a Client, instead of a load
+	DoCall     Verb = "call"
 	DoStop     Verb = "stop"
 )
 
@@ -35,6 +37,7 @@ type Request struct {
 	Place *Place    // DoJoin
 	Plan  load.Plan // DoJoin; its Proposers tell the system what to expect, and DoLoad decides
 	To    int       // DoHandOver
+	Call  Call      // DoCall
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
 	// Leaders, by structure, makes DoLoad run only this node's share of the plan. Nil: all of it.
 	Leaders []int
@@ -46,6 +49,7 @@ type Request struct {
 type Answer struct {
 	Error  string
 	Status Status        // DoStatus
+	Reply  Reply         // DoCall
 	Lost   uint64        // DoAwait: proposals that failed, or did not come back
 	Result report.Result // DoStop; without a load, only its Errors
 	Part   *report.Part  // DoStop, after a load
@@ -66,9 +70,11 @@ type Server struct {
 	// Profile starts a CPU profile. Its stop function also writes a heap profile.
 	Profile func(prefix string) (stop func() error)
 
-	self int
-	load *load.Load
-	sys  load.System // nil: it does not run
+	self   int
+	center string // that is to lead
+	client Client // nil before DoOpen
+	load   *load.Load
+	sys    load.System // nil: it does not run
 
 	ended         chan struct{} // closed: the load has, and what follows is of it; nil: there was none
 	failed        error
@@ -137,6 +143,10 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 			a.Lost += s.load.Lost(structure)
 		}
 		err = s.failed
+	case DoOpen:
+		err = s.open(ctx)
+	case DoCall:
+		a.Reply, err = s.call(ctx, &r.Call)
 	case DoStop:
 		a.Result, a.Part, err = s.stop(r.Lost)
 	default:
@@ -146,7 +156,7 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 }
 
 func (s *Server) join(ctx context.Context, r *Request) error {
-	s.self, s.load = r.Place.Self, load.New(r.Plan)
+	s.self, s.center, s.load = r.Place.Self, r.Place.LeaderCenter, load.New(r.Plan)
 	s.load.Unwatched()
 	s.load.ProposeAt(s.self)
 	sys, err := s.Join(ctx, r.Place, s.load)

@@ -28,6 +28,7 @@ type process struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	lines  *bufio.Scanner
+	asking sync.Mutex // held from a request to its answer
 }
 
 // processes are the nodes of a cluster.
@@ -108,6 +109,8 @@ func (c *processes) start(ctx context.Context, l *launch, i int) (err error) {
 
 // ask sends a request and waits for its answer.
 func (n *process) ask(r *remote.Request) (*remote.Answer, error) {
+	n.asking.Lock()
+	defer n.asking.Unlock()
 	if err := json.NewEncoder(n.in).Encode(r); err != nil {
 		return nil, fmt.Errorf("node %s: %s: %w: %w", n.name, r.Do, errNodeGone, err)
 	}

@@ -36,6 +36,14 @@ Without -rtt it runs a list of cases:
   cut-off     round trips of 30, 70 and 100 ms; the leader's whole data center is cut
               off for four seconds, or until the others go on, and comes back
 
+These have one client in each data center, 30, 70 and 100 ms apart, and the leader in the
+first. Their puts and gets are checked for linearizability. They run copycat or etcd:
+
+  sites       the latency of puts, linearizable gets, keyed locks and opening a new name
+  link-cut    the link between the first and second data center is cut for -seconds, and
+              restored for as long: each client's longest pause in each step
+  one-way     the same, but only from the first data center to the second
+
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers.
 A peer has one node in each data center, since all of its nodes would vote.
@@ -58,6 +66,8 @@ type wanCase struct {
 	elsewhere   bool // the proposer is in the second data center, and the lead stays in the first
 	stream      bool // measure what a plain TCP connection gets through
 	fault       fault
+	clients     bool   // calls from each data center replace the load
+	steps       []step // what happens to the network meanwhile; none: latencies are measured
 }
 
 const (
@@ -84,6 +94,13 @@ func wanCases() []wanCase {
 		{name: "killed", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 16, fault: killed},
 		{name: "killed-far", rtt: farther, perCenter: 2, payload: wanDefaultPayload, outstanding: 16, fault: killed},
 		{name: "cut-off", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 16, fault: cutOff},
+		{name: "sites", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true},
+		{name: "link-cut", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, steps: []step{
+			{name: "cut", cut: [][2]int{{0, 1}, {1, 0}}}, {name: "restored"},
+		}},
+		{name: "one-way", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, steps: []step{
+			{name: "cut", cut: [][2]int{{0, 1}}}, {name: "restored"},
+		}},
 	}
 }
 
@@ -123,6 +140,9 @@ type wanResult struct {
 	Election float64     `json:"election_timeout_ms,omitempty"`
 	Back     float64     `json:"back_ms,omitempty"`
 	Network  *wan.Report `json:"network"`
+	// Sites are the figures of a case with clients, and Checked counts its puts and gets, which were linearizable.
+	Sites   []siteRow `json:"sites,omitempty"`
+	Checked int       `json:"checked_operations,omitempty"`
 }
 
 // parseWAN reads the command line; done says that the command ends with it, and with
@@ -197,7 +217,7 @@ func (o *wanOptions) choose(rtt string, own wanCase) error {
 		o.cases = []wanCase{own}
 	} else {
 		for _, c := range wanCases() {
-			if o.only == "" || c.name == o.only {
+			if o.only == "" && (!c.clients || o.system.name == ownSystem) || c.name == o.only {
 				o.cases = append(o.cases, c)
 			}
 		}
@@ -282,9 +302,11 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 			}
 		}
 	}
-	if len(results) > 0 {
-		failed = append(failed, wanTable(stdout, results))
+	loads, clients := splitResults(results)
+	if len(loads) > 0 {
+		failed = append(failed, wanTable(stdout, loads))
 	}
+	failed = append(failed, siteTable(stdout, clients))
 	if o.doc != "" && (len(results) > 0 || o.runs == 0) {
 		failed = append(failed, o.document(results))
 	}

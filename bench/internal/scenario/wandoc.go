@@ -130,8 +130,12 @@ func wanMarkdown(w io.Writer, results []wanResult) error {
 		results[0].Began.Format("2006-01-02"), strings.Join(commands, ", "), strings.Join(networks, "; "),
 		m.Processor, m.Cores, m.GoVersion, m.System, m.Kernel, m.FileSystem, m.SyncP50, m.Load)
 	fmt.Fprintf(&b, "| %s |\n| --- |%s\n", strings.Join(wanHead, " | "), strings.Repeat(" ---: |", len(wanHead)-1))
-	for _, row := range wanRows(results) {
+	loads, clients := splitResults(results)
+	for _, row := range wanRows(loads) {
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(row.cells(), " | "))
+	}
+	if err := siteTable(&b, clients); err != nil {
+		return err
 	}
 	_, err := io.WriteString(w, b.String()+wanWarnings(results))
 	return err
@@ -165,13 +169,13 @@ func (o *wanOptions) document(results []wanResult) error {
 // one's own have all the same name, and stay.
 func newest(all []wanResult) (out []wanResult) {
 	for _, r := range all {
-		if r.Network == nil || r.System != ownSystem {
-			continue // of another command, or of a peer
+		if r.Network == nil || r.System != ownSystem && r.Sites == nil {
+			continue // of another command, or a peer's load
 		}
 		if r.Case != ownCase {
 			anew := r.Series.IsZero() && r.Run == 1 // older files tell it by that
 			out = slices.DeleteFunc(out, func(old wanResult) bool {
-				return old.Case == r.Case && old.Plan.Outstanding == r.Plan.Outstanding && (anew || !old.Series.Equal(r.Series))
+				return old.Case == r.Case && old.System == r.System && old.Plan.Outstanding == r.Plan.Outstanding && (anew || !old.Series.Equal(r.Series))
 			})
 		}
 		out = append(out, r)

@@ -80,9 +80,12 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 	if r.term, err = r.nodes.term(); err != nil {
 		return nil, err
 	}
-	if c.fault == noFault {
+	switch {
+	case c.clients:
+		err = r.runClients(ctx)
+	case c.fault == noFault:
 		err = r.load(ctx, leader)
-	} else {
+	default:
 		err = r.loadAndBreak(ctx, leader)
 	}
 	r.result.Machine, r.result.Began = machine, began
@@ -118,7 +121,7 @@ func (c *wanCase) nearest(from int) time.Duration {
 func (r *wanRun) launch(ctx context.Context, command []string, dir string) (*process, error) {
 	hosts := r.net.Hosts()
 	l := launch{command: command, plan: r.plan, dir: dir, start: func(i int, cmd *exec.Cmd) error { return hosts[i].Start(cmd) }}
-	if r.o.place == atLeader { // else the lead is to follow the changes
+	if r.o.place == atLeader || r.clients { // else the lead is to follow the changes
 		l.leaderCenter = centerName(0) // in all runs, so that their latencies are of the same links
 	}
 	for _, h := range hosts {

@@ -1,0 +1,68 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/bench/internal/load"
+)
+
+// Op is a kind of call.
+type Op string
+
+// The calls of a Client.
+const (
+	OpPut  Op = "put"
+	OpGet  Op = "get"  // linearizable; a missing key has the empty value
+	OpLock Op = "lock" // acquires and releases a key of a lock set
+	OpOpen Op = "open" // creates a map with the key as its name
+)
+
+// Call is one operation. The harness sends them one by one, so that a single clock times those of all nodes.
+type Call struct {
+	Op         Op
+	Key, Value string
+	Timeout    time.Duration
+}
+
+// Reply is the outcome of a Call.
+type Reply struct {
+	Value       string
+	Failure     string // empty: it succeeded
+	Unsupported bool
+}
+
+// Client runs a call at its node. It returns load.ErrUnsupported for one that the system lacks.
+type Client func(ctx context.Context, c *Call) (value string, err error)
+
+// Opener is a system that has a Client.
+type Opener interface {
+	// OpenClient returns when the client's data is replicated. From then on, Leader and Term describe that data.
+	OpenClient(ctx context.Context, leaderCenter string) (Client, error)
+}
+
+var errNoClient = errors.New("node has no client")
+
+func (s *Server) open(ctx context.Context) (err error) {
+	opener, ok := s.sys.(Opener)
+	if !ok {
+		return fmt.Errorf("a client of %s: %w", s.System, load.ErrUnsupported)
+	}
+	s.client, err = opener.OpenClient(ctx, s.center)
+	return err
+}
+
+func (s *Server) call(ctx context.Context, c *Call) (Reply, error) {
+	if s.client == nil {
+		return Reply{}, errNoClient
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	value, err := s.client(ctx, c)
+	if err != nil {
+		return Reply{Failure: err.Error(), Unsupported: errors.Is(err, load.ErrUnsupported)}, nil
+	}
+	return Reply{Value: value}, nil
+}

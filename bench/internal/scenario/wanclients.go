@@ -1,0 +1,213 @@
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/bench/internal/cli"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
+	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/bench/internal/wan"
+)
+
+// step is one state of the network. It lasts for -seconds.
+type step struct {
+	name string
+	cut  [][2]int // from one data center to another; all other links work
+}
+
+const (
+	// retryAfter is when a client gives up a call during steps, and makes the next one.
+	retryAfter = time.Second
+	// sharedKeys is how many keys all clients put and get.
+	sharedKeys = 3
+	// newNames is how many structures each client creates.
+	newNames = 5
+)
+
+// client calls the first node of a data center, one call at a time.
+type client struct {
+	node    *process
+	epoch   time.Time // shared by all clients
+	history []operation
+}
+
+// operation is a call that was made. Its times count from the clients' epoch.
+type operation struct {
+	remote.Call
+	remote.Reply
+	began, ended time.Duration
+}
+
+// do makes the client's next call. An error is one of the harness: that of the call is in the history.
+func (c *client) do(op remote.Op, timeout time.Duration) (*operation, error) {
+	n := len(c.history)
+	call := remote.Call{Op: op, Key: fmt.Sprint("shared/", n/2%sharedKeys), Timeout: timeout}
+	switch op {
+	case remote.OpPut:
+		call.Value = fmt.Sprint(c.node.center, "/", n)
+	case remote.OpLock, remote.OpOpen:
+		call.Key = fmt.Sprint(c.node.center, "/", op, "/", n)
+	}
+	began := time.Since(c.epoch)
+	a, err := c.node.ask(&remote.Request{Do: remote.DoCall, Call: call})
+	if err != nil {
+		return nil, err
+	}
+	c.history = append(c.history, operation{call, a.Reply, began, time.Since(c.epoch)})
+	return &c.history[n], nil
+}
+
+// runClients measures a case with a client in each data center, and fills the result.
+func (r *wanRun) runClients(ctx context.Context) (err error) {
+	if _, err := r.nodes.askAll(func(int) *remote.Request { return &remote.Request{Do: remote.DoOpen} }); err != nil {
+		return err
+	}
+	if _, err := r.nodes.bringLead(ctx, centerName(0)); err != nil {
+		return err
+	}
+	if r.term, err = r.nodes.term(); err != nil {
+		return err
+	}
+	var clients []*client
+	epoch := time.Now()
+	for i := range r.rtt {
+		clients = append(clients, &client{node: r.nodes.nodes[i*r.perCenter], epoch: epoch})
+	}
+	r.net.ResetCounters()
+	measure := r.latencies
+	if len(r.steps) > 0 {
+		measure = r.pauses
+	}
+	if err := measure(ctx, clients); err != nil {
+		return err
+	}
+	var all []operation
+	for _, c := range clients {
+		all = append(all, c.history...)
+	}
+	if r.result.Checked, err = checkLinearizable(all); err != nil {
+		return err
+	}
+	o := outcome{Result: report.Result{System: r.o.system.name, Plan: r.plan}}
+	if o.term, err = r.nodes.term(); err != nil {
+		return err
+	}
+	return r.take(&o)
+}
+
+// latencies measures each kind of call from one data center at a time. The window is shared among them.
+func (r *wanRun) latencies(ctx context.Context, clients []*client) error {
+	ops := []remote.Op{remote.OpPut, remote.OpGet, remote.OpLock, remote.OpOpen}
+	share := time.Duration(r.plan.Seconds * float64(time.Second) / float64(len(clients)*(len(ops)-1)))
+	for _, op := range ops {
+		row := siteRow{Figure: string(op) + ", median"}
+		for _, c := range clients {
+			took, err := c.repeat(ctx, op, share)
+			if err != nil {
+				return err
+			}
+			if len(took) > 0 {
+				row.Milliseconds = append(row.Milliseconds, report.Median(took))
+			}
+		}
+		if len(row.Milliseconds) == len(clients) {
+			r.result.Sites = append(r.result.Sites, row)
+		}
+	}
+	return nil
+}
+
+// repeat makes newNames calls, and but for OpOpen more until d has passed. It returns their sorted
+// latencies in milliseconds; none if the system lacks the call.
+func (c *client) repeat(ctx context.Context, op remote.Op, d time.Duration) (took []float64, _ error) {
+	for end := time.Now().Add(d); ctx.Err() == nil && (len(took) < newNames || op != remote.OpOpen && time.Now().Before(end)); {
+		o, err := c.do(op, askTimeout)
+		switch {
+		case err != nil || o.Unsupported:
+			return nil, err
+		case o.Failure != "":
+			return nil, fmt.Errorf("%s in %s: %s", op, c.node.center, o.Failure)
+		}
+		took = append(took, milliseconds(o.ended-o.began))
+	}
+	slices.Sort(took)
+	return took, context.Cause(ctx)
+}
+
+// pauses has all clients put and get in turn while the steps are played.
+func (r *wanRun) pauses(ctx context.Context, clients []*client) error {
+	calling, stop := context.WithCancel(ctx)
+	errs := make([]error, len(clients))
+	var running sync.WaitGroup
+	for i, c := range clients {
+		running.Go(func() { errs[i] = c.putAndGet(calling) })
+	}
+	marks, err := r.play(ctx, clients[0].epoch)
+	stop()
+	running.Wait()
+	if err := errors.Join(append(errs, err)...); err != nil {
+		return err
+	}
+	for i, s := range r.steps {
+		row := siteRow{Figure: s.name + ", longest pause"}
+		for _, c := range clients {
+			pause := max(longestPause(c.history, remote.OpPut, marks[i], marks[i+1]), longestPause(c.history, remote.OpGet, marks[i], marks[i+1]))
+			row.Milliseconds = append(row.Milliseconds, milliseconds(pause))
+		}
+		r.result.Sites = append(r.result.Sites, row)
+	}
+	return nil
+}
+
+func (c *client) putAndGet(ctx context.Context) error {
+	for i := 0; ctx.Err() == nil; i++ {
+		o, err := c.do([]remote.Op{remote.OpPut, remote.OpGet}[i%2], retryAfter)
+		if err != nil {
+			return err
+		}
+		if o.Failure != "" {
+			_ = cli.Pause(ctx, look.Seconds()) // some calls fail at once
+		}
+	}
+	return nil
+}
+
+// play applies the steps after a warm-up. It returns when each began, and when the last one ended.
+func (r *wanRun) play(ctx context.Context, epoch time.Time) (marks []time.Duration, _ error) {
+	if err := cli.Pause(ctx, r.plan.Warmup); err != nil {
+		return nil, err
+	}
+	links := r.network(wan.Auto, false).Link
+	for _, s := range r.steps {
+		fmt.Fprintf(r.stderr, "%s, for %.0f s\n", s.name, r.plan.Seconds)
+		marks = append(marks, time.Since(epoch))
+		for from := range r.rtt {
+			for to := range r.rtt {
+				link := links(from, to)
+				link.Cut = slices.Contains(s.cut, [2]int{from, to})
+				r.net.Set(from, to, link)
+			}
+		}
+		if err := cli.Pause(ctx, r.plan.Seconds); err != nil {
+			return nil, err
+		}
+	}
+	return append(marks, time.Since(epoch)), nil
+}
+
+// longestPause is the longest time between from and to in which no call of a kind succeeded.
+func longestPause(history []operation, op remote.Op, from, to time.Duration) (longest time.Duration) {
+	for _, o := range history {
+		if o.Op == op && o.Failure == "" && o.ended > from && o.ended < to {
+			longest, from = max(longest, o.ended-from), o.ended
+		}
+	}
+	return max(longest, to-from)
+}
+
+func milliseconds(d time.Duration) float64 { return d.Seconds() * 1e3 }
