@@ -164,7 +164,7 @@ func (c *callClient) write() error {
 			buf = appendFrame(buf, framePing, binary.LittleEndian.AppendUint64(nil, number))
 		}
 		if len(buf) == 0 && len(frames) == 0 {
-			timer.Reset(c.live.wait(now, busy))
+			timer.Reset(c.peer.watch(c.live, now, c.live.wait(now, busy)))
 			select {
 			case <-c.wake:
 			case <-timer.C:

@@ -115,7 +115,11 @@ type Config struct {
 	// LastSeen tells, like Resolve, an address without a name in it. A node is dialed there
 	// while its name cannot be looked up, or does not lead to it. Nil: it is not.
 	LastSeen func(id.Node) (address string, ok bool)
-	Handler  Handler
+	// Relays lists other nodes that may relay connections to a node that does not answer directly, the
+	// most promising first; none if that node is known to be down. It must not block. Nil: this node
+	// uses no relays, but still is one.
+	Relays  func(to id.Node) []id.Node
+	Handler Handler
 	// Logger takes what an operator should know; nil discards it.
 	Logger *slog.Logger
 	// Compress, if set, tells whether what goes to the node is worth the CPU

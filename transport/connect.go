@@ -32,6 +32,7 @@ type conn struct {
 	frames   frameReader
 	remote   remoteNode
 	traffic  *traffic // its peer's; nil during the handshake
+	via      id.Node  // the relay that it was dialed through
 	inbound  uint64   // its place among the connections that came in; 0: dialed from here
 
 	congestion congestion // for messages and fetched streams
@@ -148,8 +149,8 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	return nil, fmt.Errorf("%w: dial node %s: %w", ErrPeerDown, p.node, err)
 }
 
-// connect connects and shakes hands.
-func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn, err error) {
+// connectVia connects and shakes hands, directly or through a relay.
+func (t *Transport) connectVia(ctx context.Context, p *peer, via id.Node, use purpose) (_ *conn, err error) {
 	me, err := t.identity()
 	if err != nil {
 		return nil, err
@@ -162,6 +163,9 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (_ *conn,
 	}
 	me.floor = p.floor()
 	defer func() { t.takeAnswer(p.node, err) }()
+	if via != direct {
+		return t.connectThrough(ctx, me, via, p.node, use)
+	}
 	if detour := p.detour.Load(); detour != nil {
 		c, err := t.connectAt(ctx, me, *detour, t.cfg.DialTimeout, p.node, use)
 		if err != nil && ctx.Err() == nil {

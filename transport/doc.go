@@ -41,6 +41,14 @@
 // A larger message goes in pieces, one large message at a time, between which other
 // groups' messages pass; its own group's wait behind it.
 //
+// # Broken links
+//
+// When a ping takes half of Config.PingInterval plus two round trips, or a dial fails or takes twice that, the
+// transport races direct handshakes against some through Config.Relays (route.go). If only a relay leads to the
+// peer, all connections to it are dialed through that relay (relay.go), and those on the old route break. Each
+// node decides for the connections that it dials. It returns to the direct link when that has worked for 5 ping
+// intervals, and for up to 60 if it keeps failing. Nothing above the transport knows the route.
+//
 // # One process per node
 //
 // A transport is bound to one process of each peer (process.go). When another process
@@ -73,7 +81,8 @@
 // TLS the session. A newer major version is refused from the first six bytes.
 //
 // An operator's connection (operator.go) has purpose 5, which older listeners refuse as malformed. Its
-// bytes after the welcome belong to Config.Operator.
+// bytes after the welcome belong to Config.Operator. They also refuse purpose 6, a relay's connection, on which
+// the destination's ID follows the welcome, and then the bytes of a whole connection to it.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the

@@ -70,11 +70,26 @@ func (l *liveness) check(now time.Time, busy bool) (v verdict, number uint64) {
 
 // giveUpAtLocked is when an unanswered ping ends the patience. The answer may
 // stand behind much else, so whatever comes prolongs it.
-func (l *liveness) giveUpAtLocked() time.Time {
+func (l *liveness) giveUpAtLocked() time.Time { return l.silentSinceLocked().Add(l.stall) }
+
+func (l *liveness) silentSinceLocked() time.Time {
 	if l.heard.After(l.pinged) {
-		return l.heard.Add(l.stall)
+		return l.heard
 	}
-	return l.pinged.Add(l.stall)
+	return l.pinged
+}
+
+// silentSince returns since when nothing has arrived, if a ping is unanswered.
+func (l *liveness) silentSince() (_ time.Time, owed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.silentSinceLocked(), l.owed
+}
+
+func (l *liveness) heardSince(then time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.heard.After(then)
 }
 
 // wait tells after how long check should be asked again.

@@ -86,9 +86,9 @@ func (o *outbox) write() {
 		return
 	}
 	started := time.Now()
-	l := p.attach(c)
 	s := &sender{out: o, conn: c, try: tryWrite(c), live: newLiveness(&p.t.cfg, started), broken: make(chan struct{})}
 	c.live = s.live
+	l := p.attach(c)
 	s.packer.piece = p.t.cfg.PieceBytes
 	s.packer.compress = p.t.cfg.Compress != nil && p.t.cfg.Compress(p.node)
 	var reader sync.WaitGroup

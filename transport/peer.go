@@ -2,6 +2,7 @@ package transport
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,7 @@ type peer struct {
 	dialBackoff    backoff            // of dials to it
 	inboundBackoff backoff            // of its dials to us
 	links          map[*link]struct{} // connections that stand
+	route          route
 
 	calls   callDialer
 	traffic traffic
@@ -60,6 +62,7 @@ func newPeer(t *Transport, node id.Node) *peer {
 		links:          make(map[*link]struct{}),
 		vetting:        make(chan struct{}, 1),
 	}
+	p.route.current, p.route.change = context.WithCancel(context.Background())
 	p.ordinary.init(p, purposeMessages, t.cfg.QueueBytes)
 	p.ordinary.queue.pool = t.queuePool
 	p.urgent.init(p, purposeUrgent, t.cfg.QueueBytes/4)
@@ -109,7 +112,7 @@ func (p *peer) admit(remote remoteNode) error {
 	err := p.process.check(remote)
 	newer := !p.process.known || remote.incarnation > p.process.incarnation
 	p.order.Unlock()
-	if err != nil || newer || remote.purpose == purposeFetch {
+	if err != nil || newer || remote.purpose.singleUse() {
 		return err
 	}
 	// A peer whose connections break as soon as they are made has to wait: each one costs every group a look.
@@ -215,13 +218,13 @@ func (p *peer) outdated(c *conn) bool { return c.remote.incarnation < p.newest()
 // the one that came last stays: the dialer must have given up those before it, of
 // which a node that stood still may read only now. Messages wait until none of the
 // one before is handled any more, so that order holds across the two. A connection with a
-// process that was replaced since its handshake is closed.
+// process, or on a route, that was replaced since its handshake is closed.
 func (p *peer) attach(c *conn) *link {
 	l := &link{c: c, done: make(chan struct{})}
 	var olds []*link
 	p.mu.Lock()
 	for other := range p.links {
-		if c.inbound == 0 || other.c.inbound == 0 || other.c.remote.purpose != c.remote.purpose || c.remote.purpose == purposeFetch {
+		if c.inbound == 0 || other.c.inbound == 0 || other.c.remote.purpose != c.remote.purpose || c.remote.purpose.singleUse() {
 			continue
 		}
 		if other.c.inbound > c.inbound {
@@ -236,8 +239,9 @@ func (p *peer) attach(c *conn) *link {
 		}
 	}
 	p.links[l] = struct{}{}
+	rerouted := c.inbound == 0 && c.via != p.route.via
 	p.mu.Unlock()
-	if p.outdated(c) {
+	if rerouted || p.outdated(c) {
 		closeQuietly(c.raw)
 	}
 	for _, old := range olds {

@@ -188,7 +188,13 @@ func (p *peer) probe(ctx context.Context, e endpoint, candidate uint64) uint64 {
 	me.candidate = candidate
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout/2)
 	defer cancel()
-	c, err := t.connectAt(ctx, me, e, probeDial+4*time.Duration(p.rtt.Load()), p.node, purposeFetch)
+	var c *conn
+	resolved, _ := t.cfg.Resolve(p.node)
+	if via, _ := p.path(); via != direct && e.name == resolved {
+		c, err = t.connectThrough(ctx, me, via, p.node, purposeFetch)
+	} else {
+		c, err = t.connectAt(ctx, me, e, probeDial+4*time.Duration(p.rtt.Load()), p.node, purposeFetch)
+	}
 	if err != nil {
 		return 0
 	}

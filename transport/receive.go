@@ -70,12 +70,14 @@ func (t *Transport) serveAccepted(c *conn) error {
 		err = p.serveCalls(c)
 	case purposeFetch:
 		err = p.serveFetch(c)
+	case purposeRelay:
+		err = p.serveRelay(c)
 	}
 	if errors.Is(err, ErrMalformed) || errors.Is(err, ErrNewerVersion) {
 		t.warnings.warn("frame "+p.node.String(), "connection closed",
 			"node", p.node, "for", c.remote.purpose, "error", err)
 	}
-	if replaced := p.detach(l); replaced || c.remote.purpose == purposeFetch {
+	if replaced := p.detach(l); replaced || c.remote.purpose.singleUse() {
 		return nil
 	}
 	p.ended(&p.inboundBackoff, made, err)

@@ -42,7 +42,11 @@ const (
 	purposeFetch    purpose = 3
 	purposeUrgent   purpose = 4 // urgent messages
 	purposeOperator purpose = 5 // see DialOperator; the hello names no cluster and no nodes
+	purposeRelay    purpose = 6 // see relay.go
 )
+
+// singleUse reports whether a node may have many such connections to another, whose ends say nothing about it.
+func (p purpose) singleUse() bool { return p == purposeFetch || p == purposeRelay }
 
 func (p purpose) String() string {
 	switch p {
@@ -56,6 +60,8 @@ func (p purpose) String() string {
 		return "fetch"
 	case purposeOperator:
 		return "operator"
+	case purposeRelay:
+		return "relay"
 	}
 	return fmt.Sprintf("purpose %d", byte(p))
 }
@@ -112,7 +118,7 @@ func parseHello(body []byte) (h hello, err error) {
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
 	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
-	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeOperator {
+	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeRelay {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil

@@ -188,7 +188,7 @@ func (s *sender) run() error {
 			}
 		}
 		if !o.takeOrRelease(s, verdict == sendPing) {
-			timer.Reset(s.live.wait(now, false))
+			timer.Reset(o.peer.watch(s.live, now, s.live.wait(now, false)))
 			select {
 			case <-o.wake:
 			case <-timer.C:

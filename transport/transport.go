@@ -42,6 +42,7 @@ type Transport struct {
 	queuePool             *budget.Pool // see Config.TotalQueueBytes
 	callBytes             *quota       // one for each byte of the requests at work
 	fetchConns            *quota       // inbound connections for fetches
+	tunnels               *quota       // connections relayed for other nodes
 	patientBytes          atomic.Int64 // of patient messages in all queues
 	counters              counters
 
@@ -81,6 +82,7 @@ func New(cfg Config) (*Transport, error) {
 		queuePool:  budget.New(cfg.TotalQueueBytes),
 		callBytes:  newQuota(requestFrames * (cfg.MaxFrame + frameSlack)),
 		fetchConns: newQuota(fetchConns * cfg.MaxFetches),
+		tunnels:    newQuota(maxTunnels),
 		conns:      make(map[net.Conn]struct{}),
 	}
 	if cfg.TLS != nil {
@@ -181,6 +183,10 @@ func (t *Transport) handshakeOver(c net.Conn) {
 // release closes c and forgets it.
 func (t *Transport) release(c net.Conn) {
 	closeQuietly(c)
+	t.untrack(c)
+}
+
+func (t *Transport) untrack(c net.Conn) {
 	t.mu.Lock()
 	delete(t.conns, c)
 	t.mu.Unlock()

@@ -27,7 +27,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 		n.Transport, err = transport.New(transport.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
 			BindAddress: bind, Port: port, TLS: n.Config.TLS, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys,
-			Resolve: n.Peers.Resolve, LastSeen: n.Peers.LastSeen, Handler: inbound{n}, Logger: n.Log, Compress: n.Peers.Far,
+			Resolve: n.Peers.Resolve, LastSeen: n.Peers.LastSeen, Relays: n.Peers.Relays, Handler: inbound{n}, Logger: n.Log, Compress: n.Peers.Far,
 			Operator:        n.serveOperator,
 			TotalQueueBytes: n.Config.MemoryShares().Unsent,
 			MaxCalls:        2 * (catalog.MaxServed + engineCalls + calls.MaxRunning), // one node gets half

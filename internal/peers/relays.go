@@ -1,0 +1,37 @@
+package peers
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+)
+
+// relayVersion is the first protocol version whose nodes relay connections: feature level 2.
+const relayVersion = 3
+
+// Relays implements transport.Config.Relays. Gossip probes through third nodes, so no relay leads to a
+// node that it reports dead.
+func (v *View) Relays(to id.Node) []id.Node {
+	if found, _ := v.Known(to); !found.Alive {
+		return nil
+	}
+	live := v.Live()
+	rand.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
+	return relaysAmong(live, to)
+}
+
+// relaysAmong takes one node of each data center in turn, because links tend to fail for whole data centers.
+func relaysAmong(nodes []gossip.Node, to id.Node) (relays []id.Node) {
+	turn, taken := make(map[id.Node]int), make(map[string]int)
+	for _, o := range nodes {
+		if o.ID != to && o.Version >= relayVersion {
+			taken[o.DataCenter]++
+			relays, turn[o.ID] = append(relays, o.ID), taken[o.DataCenter]
+		}
+	}
+	slices.SortStableFunc(relays, func(a, b id.Node) int { return cmp.Compare(turn[a], turn[b]) })
+	return relays
+}

@@ -1,0 +1,286 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// direct stands for no relay.
+var direct id.Node
+
+const (
+	// maxRelayProbes is how many relays one search tries.
+	maxRelayProbes = 4
+	// The direct link must work for minHold ping intervals in a row before it is used again. That
+	// doubles, up to maxHold, whenever it fails again within twice maxHold.
+	minHold, maxHold = 5, 60
+)
+
+// route says how connections to a peer are dialed. The peer's mu guards it.
+type route struct {
+	via     id.Node
+	current context.Context // ends when via changes
+	change  context.CancelFunc
+
+	searching  bool
+	nextSearch time.Time
+
+	hold     time.Duration // see minHold
+	returned time.Time     // to the direct link
+}
+
+// Relayed is a peer that this node reaches only through another node.
+type Relayed struct{ Peer, Via id.Node }
+
+// Relayed lists the peers whose connections are dialed through a relay, ordered by ID.
+func (t *Transport) Relayed() (all []Relayed) {
+	for node, p := range *t.peers.Load() {
+		if via, _ := p.path(); via != direct {
+			all = append(all, Relayed{node, via})
+		}
+	}
+	slices.SortFunc(all, func(a, b Relayed) int { return a.Peer.Compare(b.Peer) })
+	return all
+}
+
+// path returns the relay in use, and a context that ends when that changes.
+func (p *peer) path() (id.Node, context.Context) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.route.via, p.route.current
+}
+
+// connect connects on the peer's route, and starts over when the route changes meanwhile.
+func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (*conn, error) {
+	for {
+		via, current := p.path()
+		attempt, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(current, cancel)
+		slow := time.AfterFunc(2*p.patience(), p.suspect)
+		c, err := t.connectVia(attempt, p, via, use)
+		slow.Stop()
+		stop()
+		cancel()
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return c, err
+		case current.Err() != nil:
+			continue
+		case !isAnswer(err):
+			p.suspect()
+		}
+		return nil, err
+	}
+}
+
+// isAnswer reports whether a handshake failed for a reason that another route would not change.
+func isAnswer(err error) bool {
+	return errors.Is(err, ErrNotReady) || errors.Is(err, ErrBusy) || errors.Is(err, ErrStaleIncarnation) || errors.Is(err, ErrUnknownNode)
+}
+
+// patience is how long a ping may take before the route is suspected. A dial gets twice as long.
+func (p *peer) patience() time.Duration {
+	return p.t.cfg.PingInterval/2 + 2*time.Duration(p.rtt.Load())
+}
+
+// watch suspects the route if a connection's ping is overdue, and no other dialed connection has heard
+// the peer meanwhile. It returns when to call it again, which is after wait at the latest.
+func (p *peer) watch(live *liveness, now time.Time, wait time.Duration) time.Duration {
+	if p.t.cfg.Relays == nil {
+		return wait
+	}
+	since, owed := live.silentSince()
+	if !owed {
+		return wait
+	}
+	patience := p.patience()
+	if left := patience - now.Sub(since); left > 0 {
+		return min(wait, left)
+	}
+	if !p.heardSince(now.Add(-patience)) {
+		p.suspect()
+	}
+	return min(wait, p.t.cfg.PingInterval/4)
+}
+
+func (p *peer) heardSince(then time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.links {
+		if l.c.live != nil && l.c.live.heardSince(then) {
+			return true
+		}
+	}
+	return false
+}
+
+// suspect starts a search for a working route, unless one runs or has just ended. It does not block.
+func (p *peer) suspect() {
+	if p.t.cfg.Relays == nil {
+		return
+	}
+	p.mu.Lock()
+	start := !p.route.searching && !time.Now().Before(p.route.nextSearch)
+	p.route.searching = p.route.searching || start
+	p.mu.Unlock()
+	if start {
+		p.t.spawn(func() {
+			p.switchTo(p.search())
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.route.searching, p.route.nextSearch = false, time.Now().Add(p.t.cfg.PingInterval)
+		})
+	}
+}
+
+// search races handshakes through some relays against direct ones. It returns the fastest relay if the
+// direct link is still silent a little later, so a peer that was only paused or restarting keeps its route.
+func (p *peer) search() id.Node {
+	t, began := p.t, time.Now()
+	relays := p.relays()
+	if len(relays) == 0 {
+		return direct
+	}
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.DialTimeout+p.patience())
+	defer cancel()
+	linked := make(chan struct{})
+	probes.Go(func() {
+		for !p.answers(ctx, direct) {
+			if !sleep(ctx, t.cfg.PingInterval/10) {
+				return
+			}
+		}
+		close(linked)
+	})
+	results := make(chan id.Node, len(relays)) // direct: that relay failed
+	for _, via := range relays {
+		probes.Go(func() {
+			if p.answers(ctx, via) {
+				results <- via
+			} else {
+				results <- direct
+			}
+		})
+	}
+	via := direct
+	for i := 0; i < len(relays) && via == direct; i++ {
+		select {
+		case <-linked:
+			return direct
+		case via = <-results:
+		}
+	}
+	if via == direct {
+		return direct
+	}
+	select {
+	case <-linked:
+		return direct
+	case <-time.After(max(t.cfg.PingInterval, time.Since(began)) / 4):
+		return via
+	}
+}
+
+// relays returns the first candidates that this node reaches directly, as far as it knows.
+func (p *peer) relays() (some []id.Node) {
+	for _, node := range p.t.cfg.Relays(p.node) {
+		if relay := p.t.findPeer(node); relay != nil {
+			if via, _ := relay.path(); via != direct {
+				continue
+			}
+		}
+		if some = append(some, node); len(some) == maxRelayProbes {
+			break
+		}
+	}
+	return some
+}
+
+// answers reports whether a handshake with the peer succeeds on a route.
+func (p *peer) answers(ctx context.Context, via id.Node) bool {
+	c, err := p.t.connectVia(ctx, p, via, purposeFetch)
+	if err == nil {
+		p.t.release(c.raw)
+	}
+	return err == nil
+}
+
+// switchTo changes the route, and closes the connections on the old one. A fetch may finish on a relay
+// that is left for the direct link.
+func (p *peer) switchTo(via id.Node) {
+	t := p.t
+	p.mu.Lock()
+	r := &p.route
+	if via == r.via {
+		p.mu.Unlock()
+		return
+	}
+	switch now := time.Now(); {
+	case via == direct:
+		r.returned = now
+	case r.via != direct:
+	case now.Sub(r.returned) < 2*maxHold*t.cfg.PingInterval:
+		r.hold = min(2*r.hold, maxHold*t.cfg.PingInterval)
+	default:
+		r.hold = minHold * t.cfg.PingInterval
+	}
+	r.change()
+	r.via = via
+	r.current, r.change = context.WithCancel(context.Background())
+	current, hold := r.current, r.hold
+	p.dialBackoff.reset()
+	for l := range p.links {
+		if l.c.inbound == 0 && (via != direct || l.c.remote.purpose != purposeFetch) {
+			closeQuietly(l.c.raw)
+		}
+	}
+	p.mu.Unlock()
+	if via == direct {
+		t.cfg.Logger.Info("a node is dialed directly again", "node", p.node)
+		return
+	}
+	t.warnings.warn("relay "+p.node.String(), "the link to a node is down: connecting through another node", "node", p.node, "via", via)
+	t.spawn(func() { p.awaitLink(current, hold) })
+}
+
+// awaitLink returns to the direct link once that has worked for hold, or when the peer is gone or unused.
+// It ends early with current.
+func (p *peer) awaitLink(current context.Context, hold time.Duration) {
+	t := p.t
+	ctx, cancel := context.WithCancel(t.ctx)
+	defer cancel()
+	defer context.AfterFunc(current, cancel)()
+	for failed := time.Now(); time.Since(failed) < hold; {
+		if !sleep(ctx, t.cfg.PingInterval) {
+			return
+		}
+		if len(t.cfg.Relays(p.node)) == 0 || p.restsSince(time.Now().Add(-t.cfg.IdleTimeout)) {
+			break
+		}
+		probe, done := context.WithTimeout(ctx, 4*p.patience())
+		if !p.answers(probe, direct) {
+			failed = time.Now()
+		}
+		done()
+	}
+	if ctx.Err() == nil {
+		p.switchTo(direct)
+	}
+}
+
+// sleep reports whether d passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
