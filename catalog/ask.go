@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -208,8 +209,8 @@ func (e *env) unavailable(ctx context.Context, last error) error {
 	return fmt.Errorf("%w: %w; last: %w", ErrCatalogUnavailable, ctx.Err(), last)
 }
 
-// holders lists whom to ask: this node if it can answer, then the others, each
-// time from another one on.
+// holders lists whom to ask: this node if it can answer, then the others, the nearest
+// first, and among equals each time from another one on.
 func (cl *client) holders() []id.Node {
 	local := cl.follower.follows()
 	others := slices.DeleteFunc(slices.Clone(cl.cfg.Directory.Holders(ID)), func(n id.Node) bool { return n == cl.cfg.Node })
@@ -221,5 +222,7 @@ func (cl *client) holders() []id.Node {
 		return out
 	}
 	first := cl.turn.Add(1) % uint64(len(others))
-	return append(append(out, others[first:]...), others[:first]...)
+	others = slices.Concat(others[first:], others[:first])
+	slices.SortStableFunc(others, func(a, b id.Node) int { return cmp.Compare(cl.cfg.Distance(a), cl.cfg.Distance(b)) })
+	return append(out, others...)
 }

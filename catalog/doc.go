@@ -27,6 +27,7 @@
 //  2. Prepare a replica on each picked node, under a new token: durable, but
 //     it neither votes nor elects. A node that does not answer is left out;
 //     the members are part of what was prepared, so that takes a new token.
+//     Across a WAN, the farthest of three is not waited for.
 //  3. Commit Create(token). The ID is free: the record names the token.
 //  4. Start the prepared replicas with the record's incarnation. Or, if another
 //     token was first: remove them.

@@ -1,6 +1,9 @@
 package catalog
 
-import "github.com/copycat-replication/copycat/id"
+import (
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
+)
 
 // LocalIDs lists the structures in this node's copy of the catalog, in no order, and returns the copy's
 // index: 0 if there is none. Unlike List it needs no quorum, and may be stale.
@@ -23,4 +26,27 @@ func (s *Service) LocalLabels() (labels []Labeled, index uint64) {
 		labels = append(labels, Labeled{structure, rec.Incarnation.Birth, rec.Label})
 	}
 	return labels, s.follower.machine.Index()
+}
+
+// LocalIndex returns the index of this node's copy of the catalog.
+func (s *Service) LocalIndex() uint64 {
+	s.follower.mu.Lock()
+	defer s.follower.mu.Unlock()
+	return s.follower.machine.Index()
+}
+
+// LocalPreference returns the data center that all structures in this node's copy of the catalog prefer,
+// not counting those that prefer none. It is empty if they disagree.
+func (s *Service) LocalPreference() (name string) {
+	s.follower.mu.Lock()
+	defer s.follower.mu.Unlock()
+	for _, rec := range s.follower.machine.living {
+		switch preferred := placement.DataCenterKey(rec.Options.PreferredDataCenter); {
+		case name == "":
+			name = preferred
+		case preferred != "" && preferred != name:
+			return ""
+		}
+	}
+	return name
 }

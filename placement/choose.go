@@ -42,7 +42,8 @@ type Options struct {
 	// may be, learners included. It never gives way.
 	PinnedDataCenters []string
 	// PreferredDataCenter, if not empty, names the data center where the leader
-	// should be; if it has a node it gets a voter, the first one of the plan.
+	// should be; if it has a node it gets a voter, the first one of the plan. Of
+	// two data centers it gets the majority, if it has the nodes.
 	PreferredDataCenter string
 }
 
@@ -70,6 +71,7 @@ type dataCenter struct {
 	nodes       int
 	established int // of nodes
 	chosen      int
+	yields      int // 1: at equal counts the other of two data centers, which is preferred, comes first
 }
 
 type rack struct {
@@ -105,6 +107,7 @@ func Rank(structure id.Structure, nodes []Node, opt Options) (Plan, []id.Node) {
 	c := newChooser(structure, nodes, opt)
 	plan := c.plan(opt)
 	c.putBack()
+	c.favor(c.dcs, opt)
 	order := make([]id.Node, 0, len(c.nodes))
 	for r := c.first(opt); r != nil; r = c.best(anywhere) {
 		order = append(order, c.take(r))
@@ -213,7 +216,8 @@ func (c *chooser) best(allowed func(*dataCenter) bool) *rack {
 		if r.chosen == len(r.nodes) || !allowed(r.dc) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(r.dc.chosen, best.dc.chosen), cmp.Compare(r.chosen, best.chosen), c.order(c.next(r), c.next(best))) < 0 {
+		if best == nil || cmp.Or(cmp.Compare(r.dc.chosen, best.dc.chosen), cmp.Compare(r.dc.yields, best.dc.yields),
+			cmp.Compare(r.chosen, best.chosen), c.order(c.next(r), c.next(best))) < 0 {
 			best = r
 		}
 	}
@@ -279,6 +283,16 @@ func (c *chooser) first(opt Options) *rack {
 	return c.best(anywhere)
 }
 
+// favor lets the preferred data center win ties if the voters use it and exactly one other.
+func (c *chooser) favor(used []*dataCenter, opt Options) {
+	for _, dc := range c.dcs {
+		dc.yields = 0
+	}
+	if i := slices.Index(used, c.dataCenter(opt.PreferredDataCenter)); opt.PreferredDataCenter != "" && i >= 0 && len(used) == 2 {
+		used[1-i].yields = 1
+	}
+}
+
 // voters takes the voters, in rank order.
 func (c *chooser) voters(opt Options) []id.Node {
 	want := opt.Voters
@@ -289,10 +303,12 @@ func (c *chooser) voters(opt Options) []id.Node {
 		want-- // one more survives no more failures
 	}
 	c.lacking = majority(want)
-	allowed := anywhere
+	allowed, used := anywhere, c.dcs
 	if dcs := c.confine(want, opt); dcs != nil {
+		used = dcs
 		allowed = func(dc *dataCenter) bool { return slices.Contains(dcs, dc) }
 	}
+	c.favor(used, opt)
 	var voters []id.Node
 	if dc := c.dataCenter(opt.PreferredDataCenter); opt.PreferredDataCenter != "" && dc != nil {
 		voters = append(voters, c.take(c.first(opt)))

@@ -17,6 +17,9 @@
 //  3. of those, that is no [Node.Newcomer], until a majority is on such nodes,
 //  4. of those, with the smallest draw.
 //
+// Between the first two rules, the preferred one of exactly two data centers wins a tie, and with it
+// the majority.
+//
 // So the spread over data centers comes first, then over racks, then over
 // nodes, and chance, weighted by capacity, decides the rest. Load is not an
 // input: it would make replicas wander.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -75,7 +76,44 @@ func (h *Host) StartPrepared(ctx context.Context, token Token, born id.Incarnati
 		return nil
 	}
 	_, err := replica.Ask(ctx, p.group, replica.Start{Born: born})
+	if early, ok := h.registry.takeEarly(p.Genesis.Group.Structure); ok && err == nil {
+		h.HandleMessage(early.from, early.message)
+	}
 	return err
+}
+
+// earlyMessage has overtaken the start of a prepared replica. Typically it is the first request for a vote.
+type earlyMessage struct {
+	from    id.Node
+	message Message
+}
+
+// maxEarlyBytes bounds an earlyMessage.
+const maxEarlyBytes = 256
+
+// holdEarly keeps the latest small message for a structure with a prepared replica, until StartPrepared.
+// It returns the replica instead if that has started meanwhile.
+func (reg *registry) holdEarly(from id.Node, m Message) *replica.Replica {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	if g := reg.groups[m.Group]; g != nil {
+		return g
+	}
+	for _, p := range reg.prepared {
+		if p.Genesis.Group.Structure == m.Group.Structure && len(m.Payload) <= maxEarlyBytes {
+			lazymap.Put(&reg.early, m.Group.Structure, earlyMessage{from, m})
+			break
+		}
+	}
+	return nil
+}
+
+func (reg *registry) takeEarly(s id.Structure) (earlyMessage, bool) {
+	reg.host.mu.Lock()
+	defer reg.host.mu.Unlock()
+	early, ok := reg.early[s]
+	delete(reg.early, s)
+	return early, ok
 }
 
 // startDecided starts the replica that was prepared here for the very birth

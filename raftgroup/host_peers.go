@@ -18,6 +18,9 @@ func (h *Host) HandleMessage(from id.Node, m Message) {
 	}
 	g := h.registry.replica(m.Group)
 	if g == nil {
+		g = h.registry.holdEarly(from, m)
+	}
+	if g == nil {
 		if h.env.Unhosted != nil {
 			h.env.Unhosted(m.Group)
 		}

@@ -18,6 +18,7 @@ type registry struct {
 	groups           map[id.Group]*replica.Replica     // started replicas
 	current          map[id.Structure]*replica.Replica // the newest started incarnation
 	prepared         map[Token]PreparedReplica         // replicas of births that are not decided
+	early            map[id.Structure]earlyMessage     // for prepared replicas: see holdEarly
 	creating         map[Token]id.Structure            // of replicas that are being made, by their births
 	ordered          []*replica.Replica                // all of the above, oldest first, and see dropped; what stands in it is never changed in place
 	dropped          bool                              // some of ordered are not here any more: see replicasLocked
@@ -87,6 +88,7 @@ func (reg *registry) Drop(g *replica.Replica) {
 	}
 	if reg.prepared[g.Genesis().Token].group == g {
 		delete(reg.prepared, g.Genesis().Token)
+		delete(reg.early, g.Genesis().Group.Structure)
 	}
 	other := reg.duplicateLocked(g)
 	if reg.groups[g.Key()] == g {

@@ -15,6 +15,17 @@ type Network = api.Network
 // Node is what gossip knows of a live node: a hint. See [api.Node].
 type Node = api.Node
 
+// SiteRole says how the cluster prefers a node's data center. See [api.SiteRole].
+type SiteRole = api.SiteRole
+
+// The roles of a data center.
+const (
+	SiteOrdinary   = api.SiteOrdinary
+	SiteFavored    = api.SiteFavored
+	SitePrimary    = api.SitePrimary
+	SiteNewPrimary = api.SiteNewPrimary
+)
+
 // Directory is what gossip knows: hints, never the truth. See [api.Directory].
 type Directory = api.Directory
 

@@ -123,6 +123,14 @@ type directory struct {
 
 func (d directory) Silent(peer id.Node) bool { return d.n.wired.Load() && d.n.Health.Silent(peer) }
 
+// distance implements catalog.Config.Distance.
+func (n *Node) distance(other id.Node) time.Duration {
+	if rtt, known := n.Transport.RTT(other); known && n.distant(other) {
+		return rtt
+	}
+	return 0
+}
+
 // deferral implements catalog.Deferral.
 type deferral struct{ n *Node }
 

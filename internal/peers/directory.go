@@ -13,13 +13,13 @@ import (
 // Nodes returns the live nodes, with one spelling for each data center.
 func (v *View) Nodes() []raftgroup.Node {
 	nodes := v.Gossip().Nodes()
-	newcomers := v.newcomers(nodes)
+	newcomers, preference := v.newcomers(nodes), v.Preference()
 	out := make([]raftgroup.Node, 0, len(nodes))
 	for _, n := range nodes {
 		if n.Alive {
 			out = append(out, raftgroup.Node{
 				ID: n.ID, Incarnation: n.Incarnation, DataCenter: placement.DataCenterKey(n.DataCenter), Rack: n.Rack, Capacity: n.Capacity,
-				Leaving: n.Left, NonVoting: n.NonVoting, Newcomer: newcomers[n.ID],
+				Leaving: n.Left, NonVoting: n.NonVoting, Newcomer: newcomers[n.ID], Site: preference.role(n.DataCenter),
 			})
 		}
 	}

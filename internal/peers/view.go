@@ -1,5 +1,5 @@
 // Package peers is a node's view of the other nodes: their addresses, the replicas that they hold, and
-// which of them may get a voter. It reads gossip and stores nothing.
+// which of them may get a voter. It reads gossip, and keeps only the cluster's Preference.
 package peers
 
 import (
@@ -18,6 +18,7 @@ type View struct {
 	Config *nodeconfig.Config
 	Self   id.Node
 	gossip atomic.Pointer[gossip.Gossip]
+	prefer atomic.Pointer[Preference]
 }
 
 // Attach sets the source of the view. The transport starts first and may already be asking.

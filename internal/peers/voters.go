@@ -23,7 +23,8 @@ const FirstVoters = 3
 // only one is available: the structure would start with a single voter, and be lost with that node.
 func (v *View) Picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
 	return func(without []id.Node) []id.Node {
-		picked := placement.Candidates(s, v.LiveVoters(), opt.Placement(), without)
+		creator := placement.Node{ID: v.Self, DataCenter: v.Config.DataCenter}
+		picked := placement.CandidatesFor(creator, s, v.LiveVoters(), v.Preference().Placement(s, opt), without)
 		several := slices.ContainsFunc(picked, func(o id.Node) bool { return o != picked[0] })
 		if !several && opt.Voters >= FirstVoters && len(v.PossibleVoters(opt)) >= FirstVoters {
 			return nil

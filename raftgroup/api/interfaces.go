@@ -87,7 +87,23 @@ type Node struct {
 	Leaving     bool // it has said that it leaves in order: it must not hold replicas
 	NonVoting   bool // it holds learners for its own subscriptions, and nothing else
 	Newcomer    bool // it may be short-lived: see placement.Node
+	Site        SiteRole
 }
+
+// SiteRole says how the cluster prefers a node's data center, for groups whose options prefer none.
+type SiteRole uint8
+
+// The roles of a data center.
+const (
+	SiteOrdinary SiteRole = iota
+	// SiteFavored is preferred by all structures that prefer any. Only groups with passive subscriptions,
+	// such as the catalog, follow it.
+	SiteFavored
+	// SitePrimary is preferred by all groups that may have replicas there.
+	SitePrimary
+	// SiteNewPrimary has just become SitePrimary. Leaders and voters move there without the usual waits.
+	SiteNewPrimary
+)
 
 // Directory is what gossip knows: hints, never the truth.
 type Directory interface {

@@ -33,7 +33,8 @@ type Network struct {
 	loss    float64
 	latency time.Duration // up to twice that
 	ordered bool
-	last    map[[2]id.Node]time.Time // ordered: when the last message arrives
+	delay   func(from, to id.Node) time.Duration // replaces latency
+	last    map[[2]id.Node]time.Time             // ordered: when the last message arrives
 }
 
 func newNetwork(seed uint64) *Network {
@@ -55,6 +56,13 @@ func (n *Network) SetLatency(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency = d
+}
+
+// SetDelay gives each link a fixed one-way delay.
+func (n *Network) SetDelay(delay func(from, to id.Node) time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.delay = delay
 }
 
 // KeepOrder has the messages from one node to another arrive in the order in
@@ -100,6 +108,9 @@ func (n *Network) route(from, to id.Node) (Handler, time.Duration, bool) {
 		return nil, 0, false
 	}
 	wait := time.Duration(n.rng.Int64N(int64(2*n.latency) + 1))
+	if n.delay != nil {
+		wait = n.delay(from, to)
+	}
 	if n.ordered {
 		pair, now := [2]id.Node{from, to}, time.Now()
 		at := now.Add(wait)

@@ -297,7 +297,7 @@ func (t *town) lookNowAndThen(n *node, life uint64) {
 
 // place picks the nodes of a birth, as the root package does.
 func (t *town) place(n *node, st *structure, without []id.Node) []id.Node {
-	return placement.Candidates(st.id, usable(gossip{n}.Nodes()), st.options.Placement(), without)
+	return placement.CandidatesFor(placement.Node{ID: n.id, DataCenter: n.dc}, st.id, usable(gossip{n}.Nodes()), st.options.Placement(), without)
 }
 
 func usable(nodes []raftgroup.Node) (out []placement.Node) {

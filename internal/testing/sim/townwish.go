@@ -162,6 +162,15 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 	}
 	spare := len(slices.DeleteFunc(slices.Clone(allowed), func(n id.Node) bool { return slices.Contains(voters, n) }))
 	target := placement.VoterTarget(len(allowed), int(g.Options.Voters))
+	if g.Group.Structure == catalog.ID {
+		var staying []placement.Node
+		for _, n := range side {
+			if !n.leaving {
+				staying = append(staying, placement.Node{ID: n.id, DataCenter: n.dc})
+			}
+		}
+		target = min(target, opt.SafestVoters(catalog.ID, staying))
+	}
 	opt.Voters = target
 	plan := placement.Choose(g.Group.Structure, nodes, opt)
 	switch {

@@ -173,7 +173,7 @@ func TestUnhealthyWhileJoiningAgain(t *testing.T) {
 		n, group := c.Nodes[3], func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
 		subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}).propose("x", 20)
 		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
-		c.Wait(time.Minute, "commits", func() bool { return j.count() == 20 && group().Snapshot.Index > 0 })
+		c.Wait(time.Minute, "commits", func() bool { return j.count() == 20 && group().Snapshot.Index > 0 && len(group().Learners) == 1 })
 		n.Stop()
 		c.Wait(5*time.Minute, "its removal", func() bool { return len(group().Learners) == 0 })
 		off.Store(true)

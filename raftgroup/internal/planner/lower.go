@@ -24,7 +24,7 @@ func (v *View) lowerAsWished(d *Decision) bool {
 	d.Better = true
 	if len(v.bad) == 0 {
 		near := slices.DeleteFunc(slices.Clone(v.Voters), v.cutOff)
-		return v.MayMove && (v.waitsFor(d, why, near) || v.lower(d, want, why))
+		return (v.MayMove || v.MayRespread && v.capped) && (v.waitsFor(d, why, near) || v.lower(d, want, why))
 	}
 	if len(v.good) < want && v.replaceable() {
 		return false

@@ -74,6 +74,9 @@ func (v *View) unseen() bool {
 func (v *View) prefer(a, b id.Node, sa, sb placement.Spread) bool {
 	return cmp.Or(
 		cmp.Compare(v.confined(a), v.confined(b)),
+		cmp.Compare(sa.Replicas, sb.Replicas),
+		cmp.Compare(sb.PairsInDataCenter, sa.PairsInDataCenter),
+		v.compareForMajority(a, b),
 		sa.Compare(sb),
 		cmp.Compare(v.readiness(a), v.readiness(b)),
 		cmp.Compare(among(v.plan.Voters, a), among(v.plan.Voters, b)),
@@ -125,7 +128,7 @@ func (v *View) improveSpread(d *Decision) bool {
 		return false
 	}
 	d.Better = true
-	if !v.MayMove {
+	if !v.MayMove && (!v.MayRespread || !v.isExposed(now)) {
 		return false
 	}
 	what := fmt.Sprintf("the voter on node %s is better off on node %s", v.Members[old], node)
@@ -195,11 +198,14 @@ func (v *View) beside(one id.Node, nodes []id.Node) (count int) {
 }
 
 // distance says how far voters are from the data centers that the options wish for. Most counts
-// that one is where the leader should be. Then, where they are in too many, or in some that allow for less spread
+// that one is where the leader should be, and a majority if the plan has it there. Then, where they are in too many, or in some that allow for less spread
 // than the plan's (inferior), it is the number of those that are in others than the plan's.
 func (v *View) distance(voters []id.Node, inferior bool) (n int) {
 	if v.Options.PreferredDataCenter != "" && !slices.ContainsFunc(voters, v.isPreferred) {
 		n = len(voters)
+	}
+	if v.plansPreferredMajority() {
+		n += v.lackOfMajority(voters)
 	}
 	if wish := int(v.Options.DataCenters); wish > 0 && (inferior || placement.SpreadOf(voters, v.usable).DataCenters > wish) {
 		for _, node := range voters {

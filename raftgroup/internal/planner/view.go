@@ -50,6 +50,7 @@ type View struct {
 	InUse             map[id.Node]bool    // somebody subscribes there
 	Internal          bool                // no user asked for this number of voters: the catalog
 	MayMove           bool                // a better membership has been possible for long enough
+	MayRespread       bool                // the same for a move that guards against the loss of a data center, which waits less
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
@@ -64,7 +65,8 @@ type View struct {
 	usable []placement.Node // may hold a replica
 	rank   map[id.Node]int  // of those that may hold one by the structure's options
 	plan   placement.Plan
-	target int // voters to grow to for now
+	target int  // voters to grow to for now
+	capped bool // Options.Voters was lowered: see capVoters
 }
 
 // Decision is what the leader does next: any number of nodes are asked to get
@@ -146,6 +148,7 @@ func (v *View) derive() {
 			v.usable = append(v.usable, placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Newcomer: n.Newcomer})
 		}
 	}
+	v.capVoters()
 	var order []id.Node
 	v.plan, order = placement.Rank(v.Structure, v.usable, v.Options.Placement())
 	v.rank = make(map[id.Node]int, len(order))

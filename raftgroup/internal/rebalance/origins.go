@@ -102,8 +102,8 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 // tick hands the lead over, if it is time.
 func (p *originTracker) tick(g *pass, b *Rebalancer, centers map[id.Node]string) {
 	to, move := p.observe(centers, centers[g.Config.Node])
-	switch {
-	case !move || g.State.Options.PreferredDataCenter != "":
+	switch preferred, _ := g.preferred(); {
+	case !move || preferred != "":
 	case grouplog.IsJoint(g.State.Conf) || g.ChangePending:
 	case !b.betterSince.IsZero():
 		// The voters are to be moved, perhaps the one over there: who leads hands

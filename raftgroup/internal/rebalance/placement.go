@@ -94,13 +94,11 @@ func (b *Rebalancer) requestReplica(g *pass, node id.Node) {
 	g.do(AskToHost{Node: node})
 }
 
-// forgive gives another chance to the nodes that were given up and could be asked again, but are not
-// for now: what they said will be old when a leave depends on it.
-func (b *Rebalancer) forgive(g *pass) {
+// forgive gives another chance to the nodes that were given up, while no voter needs a replacement:
+// what they said will be old when a leave depends on it.
+func (b *Rebalancer) forgive() {
 	for _, p := range b.placements {
-		if !g.Now.Before(p.avoidUntil) {
-			p.cooldowns = min(p.cooldowns, maxCooldowns-1)
-		}
+		p.cooldowns = min(p.cooldowns, maxCooldowns-1)
 	}
 }
 

@@ -26,6 +26,9 @@ const (
 	// maxMoveWait bounds how long a better spread must have been possible, where ReplaceAfter is hours for
 	// maintenance. Meanwhile the group does not rest, and wishes for its lead and for fewer voters wait.
 	maxMoveWait = 5 * time.Minute
+	// respreadWait replaces that wait while the loss of a data center would stop the group needlessly,
+	// and in a switch-over. It lets gossip report the other nodes of a data center that returns.
+	respreadWait = 2 * time.Second
 	// transferRetry is the pause before leadership is handed over again.
 	transferRetry = 5 * time.Second
 	// spareTimeout is how long nobody must have been there for a leaving voter's place
@@ -107,7 +110,7 @@ func (b *Rebalancer) rebalance(g *pass) {
 		b.settledAt = g.Now
 	}
 	if !v.Replaces() && len(d.Place) == 0 && !grouplog.IsJoint(g.State.Conf) {
-		b.forgive(g)
+		b.forgive()
 	}
 	inGrace := func(r id.Replica) bool { return !v.Lost[r] && !b.members[r].goneSince.IsZero() }
 	b.repairing = v.Replaces() && !d.Settled() || slices.ContainsFunc(v.Voters, inGrace)
@@ -202,6 +205,11 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
 	}
+	v.MayRespread = !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, respreadWait)
+	var switchOver bool
+	if v.Options.PreferredDataCenter, switchOver = g.preferred(); switchOver {
+		v.MayMove, v.LeadElsewhereLong = v.MayRespread, true
+	}
 	for i, n := range nodes {
 		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting, Newcomer: n.Newcomer}
 	}
@@ -273,7 +281,7 @@ func (b *Rebalancer) CanRest(v View) bool {
 		return false
 	}
 	// What the next look would end: behind the rest it would seem to have lasted.
-	b.forgive(g)
+	b.forgive()
 	sched.TrackSince(&b.betterSince, d.Better, g.Now)
 	sched.TrackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.Now)
 	return true

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -37,6 +38,20 @@ type View struct {
 	SlowClock       bool // the node has so many active groups that heartbeats are stretched
 	Passive         bool // no subscription keeps a learner on its node
 	SessionsMissing bool // a session's grace period is running
+}
+
+// preferred returns the data center that the group's options prefer, or else the cluster does.
+// switchOver says that it has just become the primary one.
+func (v *View) preferred() (name string, switchOver bool) {
+	name = v.State.Options.PreferredDataCenter
+	for _, n := range v.Nodes {
+		switch {
+		case n.Site == api.SiteOrdinary, n.Site == api.SiteFavored && !v.Passive, n.NonVoting:
+		case name == "" && v.State.Options.Placement().Allows(n.DataCenter), placement.SameDataCenter(name, n.DataCenter):
+			return n.DataCenter, n.Site == api.SiteNewPrimary
+		}
+	}
+	return name, false
 }
 
 // Progress is how far a member has replicated the log.

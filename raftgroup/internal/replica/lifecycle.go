@@ -57,7 +57,7 @@ func (g *Replica) becomeStarted(born id.Incarnation, done func(error)) {
 		if err == nil {
 			if g.self == slices.Min(slices.Collect(maps.Keys(genesis.Members))) {
 				g.campaignTicks = birthCampaignTicks
-				g.campaignAtBirth()
+				g.campaignFirst()
 			}
 			g.host.registry.Register(g)
 		}

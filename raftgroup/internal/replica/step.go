@@ -69,6 +69,7 @@ func (g *Replica) contain(f func()) {
 // time to pass, and what subscriptions propose. Then drainReady lets out what raft makes of it.
 // A replica that has stopped, or that raft does not run on yet, only answers.
 func (g *Replica) step(events []event, ticks int) {
+	setup := g.setupProgress()
 	for i := range events {
 		g.contain(func() { g.handle(&events[i]) }) // somebody may wait for those behind it
 	}
@@ -106,6 +107,9 @@ func (g *Replica) step(events []event, ticks int) {
 	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)
 	g.drainReady()
+	if now := g.setupProgress(); now != setup && now.lead != raft.None {
+		g.Post(now)
+	}
 	g.hints.hintCommits(g)
 	g.relay.flushRelayed(g)
 	if ticks > 0 {
