@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
@@ -37,7 +38,8 @@ func releasedDistmap(t *testing.T) string {
 func TestReleaseShowsAsOlderVersion(t *testing.T) {
 	long.Only(t)
 	binary := releasedDistmap(t)
-	cc := copycattest.StartCluster(t, 2, func(c *copycat.Config) { c.Profile = copycat.LAN }).Nodes[0]
+	nodes := copycattest.StartCluster(t, 2, func(c *copycat.Config) { c.Profile = copycat.LAN }).Nodes
+	cc := nodes[0]
 	old := exec.CommandContext(t.Context(), binary, "-node", "old", "-dc", "old", "-dir", t.TempDir(), "-http", "127.0.0.1:0", "-peers", cc.Status().GossipAddress)
 	old.Stderr = t.Output()
 	must(t, old.Start())
@@ -50,8 +52,16 @@ func TestReleaseShowsAsOlderVersion(t *testing.T) {
 	await(t, cc, "q=only+there", func(c clusterstatus.Cluster) bool {
 		return c.Health == clusterstatus.Healthy && c.Matched == 1 && c.Structures[0].Inferred && c.Structures[0].Leader == c.Nodes[2].ID
 	})
+	must(t, copycat.RecordName(cc, "only there"))
+	if !eventually(func() bool {
+		all, err := nodes[1].DataStructures(t.Context())
+		return err == nil && slices.ContainsFunc(all, func(d copycat.DataStructure) bool { return d.Name == "only there" })
+	}) {
+		t.Error("the catalog has not recorded the name")
+	}
+	createPinned(t, cc, "after the name", "old") // the old node still serves the catalog's creations
 	must(t, old.Process.Kill())
 	await(t, cc, "", func(c clusterstatus.Cluster) bool {
-		return c.Nodes[2].State == clusterstatus.Unreachable && c.Totals.Unavailable == 1
+		return c.Nodes[2].State == clusterstatus.Unreachable && c.Totals.Unavailable == 2
 	})
 }

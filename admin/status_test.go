@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
@@ -85,6 +86,30 @@ func TestStatusWhileNodesFail(t *testing.T) {
 	await(t, nodes[0], "", func(c clusterstatus.Cluster) bool { return c.Totals.Unavailable == 2 })
 	awaitProbe("/readyz", http.StatusServiceUnavailable)
 	awaitProbe("/livez", http.StatusOK)
+}
+
+// TestLostDataCenterIsRemembered restarts the survivors, after which gossip knows nothing of the lost node.
+func TestLostDataCenterIsRemembered(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	cluster := copycattest.StartCluster(t, 3, func(c *copycat.Config) { c.NodeName = "node-" + c.DataCenter })
+	cluster.Nodes[2].Shutdown()
+	n, err := node.Of(cluster.Nodes[0])
+	must(t, err)
+	stored := func() bool { return len(n.Stores.Dir.Identity().Lost) == 1 }
+	if found := eventually(stored); !found && !eventually(stored) { // it takes more than one patience
+		t.Fatal("the lost node was not stored")
+	}
+	cluster.Nodes[0].Shutdown()
+	cluster.Nodes[1].Shutdown()
+	cluster.Start(1)
+	cc := cluster.Start(0)
+	if metrics := request(Handler(cc), "GET", "/metrics", "").Body.String(); !strings.Contains(metrics, `copycat_dc_nodes_alive{peer_dc="dc3"} 0`) {
+		t.Errorf("the metrics lack dc3:\n%s", metrics)
+	}
+	await(t, cc, "", func(c clusterstatus.Cluster) bool {
+		return c.Cause != nil && c.Cause.Text == "Node node-dc3 is stopped or cut off."
+	})
 }
 
 // TestSilentNodeIsUnreachable has a node that gossips, but whose advertised port never answers.
