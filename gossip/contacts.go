@@ -309,6 +309,14 @@ func (c *contacts) disown(address netip.AddrPort) {
 
 // anyLive returns the address of some live member.
 func (c *contacts) anyLive() (netip.AddrPort, bool) {
+	if one := c.someLive(1); len(one) > 0 {
+		return one[0], true
+	}
+	return netip.AddrPort{}, false
+}
+
+// someLive returns the addresses of at most limit live members, picked at random.
+func (c *contacts) someLive(limit int) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all []netip.AddrPort
@@ -317,10 +325,8 @@ func (c *contacts) anyLive() (netip.AddrPort, bool) {
 			all = append(all, address)
 		}
 	}
-	if len(all) == 0 {
-		return netip.AddrPort{}, false
-	}
-	return all[c.random.IntN(len(all))], true
+	c.random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:min(len(all), limit)]
 }
 
 // pick draws a number below n.

@@ -117,7 +117,7 @@ func (g *Gossip) examine(address string) (there peer, duplicate bool) {
 	var witnessed bool
 	var asking sync.WaitGroup
 	asking.Go(func() { witnessed = g.membersRefuse(ctx) })
-	there = g.whoIsAt(address)
+	there = g.whoAnswersWithin(g.checkLimit(), address) // a former address often drops packets
 	if there.node == g.config.Node {
 		cancel()
 	}

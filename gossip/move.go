@@ -3,10 +3,13 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
+	"sync"
+	"time"
 )
 
 // A node moves when its process starts again at another address, or when its host name
@@ -56,7 +59,11 @@ func (g *Gossip) newAddress() (netip.AddrPort, bool) {
 
 // whoIsAt returns who answers at ip:port: nobody, if it is zero.
 func (g *Gossip) whoIsAt(address string) peer {
-	ctx, cancel := context.WithTimeout(g.ctx, 2*g.config.Profile.memberlist().ProbeTimeout)
+	return g.whoAnswersWithin(2*g.config.Profile.memberlist().ProbeTimeout, address)
+}
+
+func (g *Gossip) whoAnswersWithin(limit time.Duration, address string) peer {
+	ctx, cancel := context.WithTimeout(g.ctx, limit)
 	defer cancel()
 	found, err := g.scout(ctx, address)
 	if err != nil {
@@ -100,17 +107,19 @@ func (g *Gossip) leaveFormer() {
 		case <-g.ctx.Done():
 			return
 		case former := <-g.contacts.former:
-			_ = g.pause(g.ctx, g.timing.tick) // until it is known who the members are
+			_ = g.pause(g.ctx, g.timing.tick/2) // until it is known who the members are
 			if g.hasLeft() {
 				return
 			}
-			displaced := g.moveFrom(former)
-			wait := g.timing.rejoin // stale rumors of the former address go round for a while
+			duplicate, displaced := g.moveFrom(former)
+			wait := g.timing.pause
 			if displaced {
 				g.conflicts.note(Displaced, former.String(), g.duplicateAt(former.String()))
-				wait = g.timing.pause
 			} else {
 				g.conflicts.resolve(Displaced, "")
+				if duplicate {
+					wait = g.timing.rejoin // rumors of the other process last as long as it runs
+				}
 			}
 			g.contacts.examined(former, displaced)
 			_ = g.pause(g.ctx, wait)
@@ -122,37 +131,68 @@ func (g *Gossip) leaveFormer() {
 // where it was. They would find out by themselves, but with the WAN profile that takes a
 // minute or more, in which they do not know this process.
 //
-// It reports whether the members hold another process of this node there, which still answers.
-func (g *Gossip) moveFrom(former *net.TCPAddr) (displaced bool) {
+// It reports whether another process of this node answers there, and whether the members hold that one.
+func (g *Gossip) moveFrom(former *net.TCPAddr) (duplicate, displaced bool) {
 	now := g.address().String()
 	if former.String() == now {
-		return false // it is there again
+		return false, false // it is there again
 	}
 	switch there, duplicate := g.examine(former.String()); {
 	case duplicate:
-		return g.yield(former.String(), there.others)
+		return true, g.yield(former.String(), there.others)
 	case there.self && !g.isHere(former) && !g.whoIsAt(now).self:
-		return false // it is there again, and has not noticed yet
+		return false, false // it is there again, and has not noticed yet
 	}
 	g.conflicts.resolve(DuplicateSeen, former.String())
-	member, ok := g.contacts.anyLive()
-	if !ok {
-		return false
+	members := g.contacts.someLive(maxToldOfMove)
+	everyone := int64(len(members)) >= g.contacts.alive.Load()
+	var telling sync.WaitGroup
+	for _, member := range members {
+		telling.Go(func() {
+			if err := g.tellOfMove(member, former, everyone); err != nil {
+				g.log.Debug("telling of the new address", "former", former.String(), "peer", member.String(), "error", err)
+			}
+		})
 	}
+	telling.Wait()
+	return false, false
+}
+
+const (
+	maxToldOfMove = 32 // members that are told directly; gossip reaches the rest
+	moveAttempts  = 5  // for each of them
+)
+
+// tellOfMove returns once a member locates this node where it is. It checks the result, because a rumor
+// of the former address that arrives between farewell and the new address restores the former one.
+// everyone says that no member depends on gossip for the news.
+func (g *Gossip) tellOfMove(member netip.AddrPort, former *net.TCPAddr, everyone bool) error {
 	ctx, cancel := context.WithTimeout(g.ctx, g.timing.contact)
 	defer cancel()
-	err := g.farewell(ctx, former, member)
-	if err == nil {
-		// The word has to be round before the new address is, which would overtake it.
-		err = g.pause(g.ctx, g.timing.settle)
+	for range moveAttempts {
+		found, err := g.scoutAs(ctx, member.String(), true)
+		switch {
+		case err != nil || found.cluster != g.cluster() || found.holds == g.address() || g.hasLeft():
+			return err
+		case found.holds.String() == former.String():
+			if err = g.farewell(ctx, former, member); err == nil && !everyone {
+				err = g.pause(ctx, g.timing.settle) // or the new address would overtake the farewell
+			}
+		case found.holds.IsValid(): // a third address, which has to be examined first
+			g.contacts.heldAt(net.TCPAddrFromAddrPort(found.holds))
+			return nil
+		}
+		if err == nil {
+			_, err = g.list.Load().Join([]string{member.String()})
+		}
+		if err == nil {
+			err = g.pause(ctx, g.timing.tick/2)
+		}
+		if err != nil {
+			return plainError(err)
+		}
 	}
-	if err == nil {
-		_, err = g.joinThrough(g.ctx, g.cluster(), member)
-	}
-	if err != nil {
-		g.log.Debug("telling of the new address", "former", former.String(), "peer", member.String(), "error", err)
-	}
-	return false
+	return errors.New("it still locates this node elsewhere")
 }
 
 // isHere reports whether an address of this node's port is one of this machine, and so

@@ -126,6 +126,33 @@ func TestRestartElsewhereWithManyDead(t *testing.T) {
 	})
 }
 
+// A node restarts at a new address again and again: at once, while rumors of its last move go round,
+// and after outages that end around the time when the members declare it dead. Its former addresses drop packets.
+func TestNewAddressAtEachRestart(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{3, 7} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTown(t, nodes, WAN)
+			w.startAll()
+			for restart := 1; restart <= 16; restart++ {
+				w.stop(2)
+				if restart%8 == 0 {
+					w.until(5*time.Minute, "its death", func() bool { n, _ := w.nodes[0].Node(testNode(2)); return !n.Alive })
+				}
+				w.startAt(2, 20+restart)
+				w.until(8*time.Second, "all know the new address", func() bool {
+					for _, g := range w.nodes {
+						if n, _ := g.Node(testNode(2)); !n.Alive || n.Address != wireAddress(20+restart) {
+							return false
+						}
+					}
+					return true
+				})
+			}
+		})
+	}
+}
+
 // A node moves three times while it joins, leaves or closes.
 func TestMovesMeanwhile(t *testing.T) {
 	t.Parallel()

@@ -35,7 +35,7 @@ func (p Profile) timing() timing {
 	case WAN:
 		return timing{
 			tick: time.Second, retry: 10 * time.Second, settle: 2 * time.Second, remind: time.Second, remindFor: 2 * time.Minute, contact: 10 * time.Second, rejoin: 30 * time.Second, pause: 2 * time.Second,
-			keep: 30 * time.Minute, forget: 7 * 24 * time.Hour, leave: 10 * time.Second, reclaim: 10 * time.Second,
+			keep: 30 * time.Minute, forget: 7 * 24 * time.Hour, leave: 10 * time.Second, reclaim: 2 * time.Second,
 		}
 	case Local:
 		return timing{
@@ -45,7 +45,7 @@ func (p Profile) timing() timing {
 	}
 	return timing{
 		tick: 200 * time.Millisecond, retry: 2 * time.Second, settle: 600 * time.Millisecond, remind: time.Second, remindFor: time.Minute, contact: 5 * time.Second, rejoin: 15 * time.Second, pause: time.Second,
-		keep: 10 * time.Minute, forget: 7 * 24 * time.Hour, leave: 5 * time.Second, reclaim: 5 * time.Second,
+		keep: 10 * time.Minute, forget: 7 * 24 * time.Hour, leave: 5 * time.Second, reclaim: time.Second,
 	}
 }
 
