@@ -48,7 +48,7 @@ type Config struct {
 	Tasks Tasks
 
 	// Workers is the size of the pool that steps groups. Default 4: steps do
-	// not block, except to read cold log for a follower that lags.
+	// not block, except to read the log. A worker that blocks for a tick is replaced.
 	Workers int
 	// ElectionTicks and HeartbeatTicks are raft's, in calls of Tick. Default
 	// 10 and 1: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.

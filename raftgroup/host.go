@@ -8,16 +8,18 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 )
 
 // Host is the multi-group engine of a node: all groups share its log store,
-// its network and a fixed pool of workers. A group with work queues up once
+// its network and a pool of workers. A group with work queues up once
 // and is stepped by one worker at a time.
 type Host struct {
 	env       *hostenv.Env
 	rt        *replica.Runtime
-	pool      sync.WaitGroup        // the workers, and the ticker
+	workers   sched.Pool
+	ticker    sync.WaitGroup
 	leftFiles []snapfiles.LeftFiles // of snapshots, when this host was made
 	balancer  balancer
 
@@ -63,15 +65,16 @@ func (h *Host) Start() {
 	h.mu.Lock()
 	h.started = true
 	h.mu.Unlock()
-	for range h.env.Workers {
-		h.pool.Go(h.rt.Work)
-	}
-	h.pool.Go(func() {
+	h.workers.Start(h.env.Workers, h.rt.Work)
+	h.ticker.Go(func() {
 		t := time.NewTicker(h.env.TickInterval)
 		defer t.Stop()
 		for {
 			select {
 			case <-t.C:
+				if h.workers.Tick() {
+					h.env.Network.Flush() // what the blocked workers' earlier steps have sent
+				}
 				h.Tick()
 			case <-h.env.Ctx.Done():
 				return
@@ -159,7 +162,8 @@ func (h *Host) Close() error {
 		g.Close()
 	}
 	h.rt.StopWorkers()
-	h.pool.Wait()
+	h.ticker.Wait()
+	h.workers.Wait()
 	if started {
 		for _, g := range h.registry.replicas() {
 			g.RecordCommit() // no step runs any more; closing the log store flushes it

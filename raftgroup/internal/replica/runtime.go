@@ -141,19 +141,22 @@ func (h *Runtime) enqueue(g *Replica) { h.ready.Put(g, g.first.Load()) }
 // millisecond. They go out sooner when no group is left to be stepped.
 const stepsPerFlush = 64
 
-// Work steps groups until the host closes.
-func (h *Runtime) Work() {
+// Work steps groups until the host closes, or the pool has too many workers.
+func (h *Runtime) Work(w *sched.Worker) {
 	for g := h.ready.Take(true); g != nil; g = h.ready.Take(true) {
-		g.run(h.Clock.Now())
-		h.stepWaiting(stepsPerFlush - 1)
+		w.Step(func() { g.run(h.Clock.Now()) })
+		h.stepWaiting(w, stepsPerFlush-1)
 		h.Network.Flush()
+		if w.Retire() {
+			return
+		}
 	}
 }
 
 // stepWaiting steps up to n groups that wait. Go runs a goroutine that was just woken before those that
 // were ready earlier, so a worker often finds no second group although connections are about to bring
 // more. While several groups take turns, it yields to them once, and more messages share a write.
-func (h *Runtime) stepWaiting(n int) {
+func (h *Runtime) stepWaiting(w *sched.Worker, n int) {
 	yielded := false
 	for range n {
 		g := h.ready.Take(false)
@@ -164,7 +167,7 @@ func (h *Runtime) stepWaiting(n int) {
 		if g == nil {
 			return
 		}
-		g.run(h.Clock.Now())
+		w.Step(func() { g.run(h.Clock.Now()) })
 	}
 }
 
