@@ -11,7 +11,7 @@ import (
 
 func TestConfigFile(t *testing.T) {
 	t.Setenv("COPYCAT_RACK", "env")
-	t.Setenv("COPYCAT_CONFIG", fileHolding(t, "\ufeff---\r\ndc: no # Norway\r\nrack: file\r\nname: file\r\nhost:\r\nbootstrap: yes\r\n"+
+	t.Setenv("COPYCAT_CONFIG", fileHolding(t, "\ufeff---\r\ndc:\u00a0no # Norway\r\nrack: file\r\nname: file\r\nhost:\r\nbootstrap: yes\r\n"+
 		"peers:\r\n  - a:1\r\n  - '[::1]:2'\r\nown: 01\r\ncluster-key-file: "+fileHolding(t, flagKey)))
 	var fs flag.FlagSet
 	own, c := fs.String("own", "", ""), DefaultConfig()
@@ -34,6 +34,7 @@ func TestMalformedConfigFile(t *testing.T) {
 		"peers: &p [*p]":                      "single value",
 		"dc: “berlin”":                        "typographic",
 		"tls-dir:":                            "empty",
+		"```yaml\ndc: a\n```":                 "Markdown fence",
 		"# nothing":                           "no settings",
 		"dc: a\n---\ndc: b":                   "line 3: a second",
 		"dc: a\n  rack: b":                    "line 2",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -26,7 +27,30 @@ func (a *api) control(n *node.Node) nodestatus.Answers {
 	}
 	answers.Health, answers.Leave, answers.Backup, answers.Restore = a.serveHealth, a.serveLeave, a.serveBackup, a.serveRestore
 	answers.RecordBackup = func(began time.Time) error { return backup.Record(n, began) }
+	answers.Routes = append(answers.Routes, nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop))
 	return answers
+}
+
+// serveAlter answers copycat alter.
+func (a *api) serveAlter(ctx context.Context, req nodestatus.Alteration) (struct{}, error) {
+	opts := slices.Concat(
+		optional(req.Voters, WithVoters), optional(req.DataCenters, WithDataCenterReplicas), optional(req.Learners, WithLearnersPerDataCenter),
+		optional(req.Preferred, WithPreferredDataCenter),
+		optional(req.Pinned, func(names []string) AllocationOption { return WithPinnedDataCenters(names...) }),
+	)
+	return struct{}{}, a.AlterDataStructure(ctx, &req.Structure, opts...)
+}
+
+func optional[T any](value *T, option func(T) AllocationOption) []AllocationOption {
+	if value == nil {
+		return nil
+	}
+	return []AllocationOption{option(*value)}
+}
+
+// serveDrop answers copycat drop.
+func (a *api) serveDrop(ctx context.Context, s ID) (struct{}, error) {
+	return struct{}{}, a.DeleteDataStructure(ctx, &s)
 }
 
 // markSilent corrects a status for the nodes that have stopped answering, which gossip notices late.
@@ -89,7 +113,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
 		})
 	}
 	for _, g := range s.Structures {

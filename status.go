@@ -78,6 +78,7 @@ type NodeStatus struct {
 	Alive          bool
 	Leaving        bool      // it has said that it leaves in order, or has left
 	NonVoting      bool      // see Config.NonVoting
+	Drained        bool      // by copycat drain
 	Since          time.Time // when Alive changed last
 }
 
@@ -225,7 +226,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 	for _, o := range a.node.Peers.Gossip().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
 		})
 	}
 	return all

@@ -48,6 +48,8 @@ type Config struct {
 	// NonVoting tells the others that this node is never to be made a voter. They
 	// do not look for such a node once it is gone.
 	NonVoting bool
+	// Drained is the first value of SetDrained.
+	Drained bool
 	// Name is an optional label for people: at most 64 bytes, and 253 together with AdvertiseHost.
 	Name string
 

@@ -246,7 +246,7 @@ func (g *Gossip) self() Node {
 		ID: c.Node, Incarnation: g.incarnation(), Address: g.address().String(),
 		Transport:  net.JoinHostPort(g.host, strconv.Itoa(c.TransportPort)),
 		DataCenter: c.DataCenter, Rack: c.Rack, Capacity: c.Capacity, Version: c.Version, Alive: true, Left: g.says.Load().leaving, Since: g.since,
-		NonVoting: c.NonVoting, Name: c.Name,
+		NonVoting: c.NonVoting, Drained: g.says.Load().drained, Name: c.Name,
 	}
 }
 
@@ -260,7 +260,7 @@ func (m *member) node(node id.Node) Node {
 		Transport:  net.JoinHostPort(host, strconv.Itoa(m.identity.transportPort)),
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
 		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
-		NonVoting: m.identity.nonVoting, Name: m.identity.name,
+		NonVoting: m.identity.nonVoting, Drained: m.identity.drained, Name: m.identity.name,
 	}
 }
 
@@ -372,11 +372,21 @@ func (g *Gossip) Stats() Stats {
 // while it goes on to take part in everything; false takes that back. It waits
 // for at most a second until a packet takes the word.
 func (g *Gossip) SetLeaving(leaving bool) {
+	g.restate(func(i *identity) { i.leaving = leaving || g.hasLeft() })
+}
+
+// SetDrained has a voting node say that it should neither lead nor vote for now (Node.Drained), or take that
+// back. Older nodes see it as NonVoting. It waits like SetLeaving.
+func (g *Gossip) SetDrained(drained bool) {
+	g.restate(func(i *identity) { i.drained = drained && !i.nonVoting })
+}
+
+func (g *Gossip) restate(change func(*identity)) {
 	if !g.enter() {
 		return
 	}
 	defer g.owned.Done()
-	if err := g.say(func(i *identity) { i.leaving = leaving || g.hasLeft() }); err != nil {
+	if err := g.say(change); err != nil {
 		g.log.Error("identity does not fit", "error", err)
 		return
 	}

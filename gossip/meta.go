@@ -9,7 +9,7 @@ import (
 )
 
 // Bounds of the texts in the metadata. With the other fields at their longest
-// they fill 468 of memberlist's 512 bytes, which panics beyond that.
+// they fill 471 of memberlist's 512 bytes, which panics beyond that.
 const (
 	maxHost     = 253 // the longest DNS name; the node's name shares this space
 	maxLocation = 64  // data center, rack, name
@@ -27,6 +27,7 @@ type identity struct {
 	version       uint32
 	leaving       bool
 	nonVoting     bool
+	drained       bool // never with nonVoting
 	name          string
 }
 
@@ -34,7 +35,7 @@ func (m identity) encode() ([]byte, error) {
 	w := gossippb.Identity{
 		Cluster: clusterBytes(m.cluster), Incarnation: m.incarnation, TransportPort: uint32(m.transportPort), Host: m.host,
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
-		NonVoting: m.nonVoting, Name: m.name,
+		NonVoting: m.nonVoting || m.drained, Drained: m.drained, Name: m.name,
 	}
 	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
@@ -64,6 +65,6 @@ func decodeIdentity(b []byte) (identity, error) {
 	return identity{
 		cluster: cluster, incarnation: w.Incarnation, transportPort: int(w.TransportPort), host: w.Host,
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
-		nonVoting: w.NonVoting, name: w.Name,
+		nonVoting: w.NonVoting && !w.Drained, drained: w.Drained, name: w.Name,
 	}, nil
 }

@@ -86,7 +86,7 @@ func newGossip(config Config) *Gossip {
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
-		nonVoting: config.NonVoting, name: config.Name,
+		nonVoting: config.NonVoting, drained: config.Drained && !config.NonVoting, name: config.Name,
 	}})
 	g.conflicts.timing, g.conflicts.seen = g.timing, make(map[conflictKey]sighting)
 	g.adapter = &logAdapter{logger: g.log}

@@ -18,6 +18,7 @@ type Node struct {
 	Capacity    uint32
 	Version     uint32
 	NonVoting   bool   // see Config.NonVoting
+	Drained     bool   // see Gossip.SetDrained
 	Name        string // see Config.Name
 	// Alive is gossip's opinion: a hint, wrong for a while after a crash, a
 	// partition, or on a loaded machine.

@@ -58,25 +58,41 @@ func (h *Host) EndGroupLeases(ctx context.Context, s id.Structure, birth uint64,
 	return time.Duration(resp.LeaseTtl), nil
 }
 
+// TransferLeadership has this node, which leads a structure, begin to hand it to the voter on another node.
+// The transfer may still fail. ErrNotLeader says that this node does not lead.
+func (h *Host) TransferLeadership(ctx context.Context, s id.Structure, to id.Node) error {
+	g, err := h.registry.groupOrWhy(s)
+	if err == nil {
+		_, err = replica.Ask(ctx, g, replica.Transfer{To: to})
+	}
+	return err
+}
+
 // askGroup asks the leader of a structure's group, wherever it is.
 func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, method uint16, req, resp wire.ProtoMessage) error {
+	_, err := h.askGroupLeader(ctx, s, hints, method, req, resp)
+	return err
+}
+
+// askGroupLeader is askGroup, and returns the node that has answered.
+func (h *Host) askGroupLeader(ctx context.Context, s id.Structure, hints []id.Node, method uint16, req, resp wire.ProtoMessage) (id.Node, error) {
 	for pause := operatePause; ; pause = min(2*pause, maxOperatePause) {
 		nodes := slices.Concat([]id.Node{h.env.Node}, h.env.Directory.Holders(s), hints) // which may be old, and more than are asked
 		if g, ok := h.registry.currentOf(s); ok {
 			nodes = append([]id.Node{g.Status().LeaderNode}, nodes...)
 		}
-		_, err := h.env.AskAround(ctx, nodes, id.Node{}, method, req, resp)
+		leader, err := h.env.AskAround(ctx, nodes, id.Node{}, method, req, resp)
 		if errors.Is(err, wire.ErrGone) {
-			return errors.Join(ErrDeleted, err) // of this life, whatever there has been since
+			return leader, errors.Join(ErrDeleted, err) // of this life, whatever there has been since
 		}
 		if err == nil || errors.Is(err, ErrInvalidOptions) {
-			return err
+			return leader, err
 		}
 		if h.env.Ctx.Err() != nil {
-			return errors.Join(ErrClosed, err)
+			return leader, errors.Join(ErrClosed, err)
 		}
 		if h.env.Sleep(ctx, pause) != nil {
-			return errors.Join(ctx.Err(), err)
+			return leader, errors.Join(ctx.Err(), err)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // maxOperators bounds the connections that Config.Operator serves at a time.
-const maxOperators = 64
+const maxOperators = 1024
 
 // ErrNotMutual is a node's refusal of an operator's connection, because it does not verify client certificates.
 var ErrNotMutual = errors.New("the node does not use mutual TLS")

@@ -136,7 +136,7 @@ function memberTag(member, label) {
 function nodeRow(node, status, label) {
   return html("tr", {},
     html("td", { class: "name" }, html("strong", {}, label(node.id)), note(html("code", {}, node.id))),
-    cell("State", badge(node.state), node.leaving && badge("leaving"), node.non_voting && badge("non-voting"), note(node.reason)),
+    cell("State", badge(node.state), node.leaving && badge("leaving"), node.drained && badge("drained"), node.non_voting && badge("non-voting"), note(node.reason)),
     cell("Location", node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
     cell("Address", html("code", {}, node.address || "–")),
     numberCell("Round trip", node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),

@@ -43,6 +43,9 @@ func TestReferenceMatchesHelp(t *testing.T) {
 			noError(t, err)
 			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", string(fields))...))))
 		}
+		if strings.Contains(help(command), "one JSON object per line") {
+			documented = slices.Sorted(slices.Values(append(documented, "-json", "-timeout")))
+		}
 		if command != "serve" && slices.Contains(flags, "-tls-dir") { // the section on remote nodes lists the rest
 			_, remote, _ := strings.Cut(string(page), "\n## Remote nodes\n")
 			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", remote)...))))

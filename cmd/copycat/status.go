@@ -158,6 +158,8 @@ func remark(n nodestatus.Node) string {
 		return "  not seen since " + n.Since.UTC().Format("2006-01-02 15:04:05Z")
 	case n.Silent:
 		return "  does not answer"
+	case n.Drained:
+		return "  drained"
 	case n.NonVoting:
 		return "  non-voting"
 	}

@@ -100,6 +100,9 @@ func (p *clusterPrinter) nodes() {
 		if n.Leaving {
 			state += ", leaving"
 		}
+		if n.Drained {
+			state += ", drained"
+		}
 		if n.Reason != "" {
 			state += ": " + n.Reason
 		}

@@ -83,6 +83,7 @@ type Node struct {
 	Reason     string    `json:"reason,omitempty"` // why it is not Up
 	Leaving    bool      `json:"leaving,omitempty"`
 	NonVoting  bool      `json:"non_voting,omitempty"`
+	Drained    bool      `json:"drained,omitempty"`
 	Replicas   int       `json:"replicas"`
 	Leaders    int       `json:"leaders"`
 	Millis     float64   `json:"rtt_ms,omitempty"` // from Cluster.SeenFrom

@@ -13,7 +13,7 @@ import (
 // Answers returns the handlers that need only the node. The root package adds those that answer with its types.
 func Answers(n *node.Node) nodestatus.Answers {
 	c := control{n}
-	return nodestatus.Answers{Naming: c.naming(), Survey: c.surveyHoldings, Holdings: c.holdings, Forget: c.forget, RemoveNode: c.removeNode}
+	return nodestatus.Answers{Operating: operating(n), Naming: c.naming(), Survey: c.surveyHoldings, Holdings: c.holdings, Forget: c.forget, RemoveNode: c.removeNode}
 }
 
 type control struct{ node *node.Node }

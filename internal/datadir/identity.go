@@ -37,6 +37,8 @@ type Identity struct {
 	Log LogPosition `json:"log,omitzero"`
 	// Claims are the deferred voters that this node has created.
 	Claims Claims `json:"claims,omitempty"`
+	// Drained says that an operator has drained the node.
+	Drained bool `json:"drained,omitempty"`
 	// Removed are the nodes that an operator has removed, the latest first.
 	Removed []string `json:"removed,omitempty"`
 	// LastBackup is when the last good backup through this node began, in Unix seconds.

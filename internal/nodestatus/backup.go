@@ -32,7 +32,9 @@ type RestoreRequest struct {
 	AllowIncomplete bool           `json:"allow_incomplete"`
 }
 
-type streamRequest interface{ BackupRequest | RestoreRequest }
+type streamRequest interface {
+	BackupRequest | RestoreRequest | ExportRequest
+}
 
 func handleBackups(mux *http.ServeMux, answers Answers) {
 	mux.HandleFunc("POST /backup", stream(func(ctx context.Context, req BackupRequest, _ io.Reader, w io.Writer) error {

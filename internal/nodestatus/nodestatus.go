@@ -10,6 +10,8 @@
 //   - GET /health?within=TIME with [Health], after that time at most;
 //   - POST /forget?structure=ID&birth=N gives up a structure of which nothing is left.
 //
+// operations.go has the requests for data and maintenance. Over mutual TLS, ServeConn serves the same protocol.
+//
 // The socket is DIR/status.sock. Where that path is too long for a socket's name (some
 // 100 bytes, by the operating system), it is in the directory for temporary files, and
 // DIR/status.addr holds its path. Fields are only added; Version grows when one changes its meaning.
@@ -131,6 +133,7 @@ type Node struct {
 	Alive      bool      `json:"alive"`
 	Leaving    bool      `json:"leaving,omitempty"`
 	NonVoting  bool      `json:"non_voting,omitempty"`
+	Drained    bool      `json:"drained,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
 	// Silent: it answers on neither port, although gossip has not declared it dead yet.
 	Silent bool `json:"silent,omitempty"`
@@ -232,6 +235,7 @@ type Server struct {
 // with a context may take callTimeout. Health waits until its context ends, or for better times.
 type Answers struct {
 	Naming
+	Operating
 	Status   func() Status
 	Holdings func(ctx context.Context, structure string) (Holdings, error)
 	Survey   func(ctx context.Context, structure string) (Holdings, error)
@@ -274,6 +278,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 	}
 	mux := http.NewServeMux()
 	handleBackups(mux, answers)
+	handleOperations(mux, answers.Operating)
 	handleNaming(mux, answers.Naming)
 	mux.HandleFunc("GET /status", answer(callTimeout, func(context.Context, url.Values) (Status, error) { return answers.Status(), nil }))
 	mux.HandleFunc("GET /holdings", answer(callTimeout, func(ctx context.Context, q url.Values) (any, error) {

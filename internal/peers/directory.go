@@ -19,7 +19,7 @@ func (v *View) Nodes() []raftgroup.Node {
 		if n.Alive {
 			out = append(out, raftgroup.Node{
 				ID: n.ID, Incarnation: n.Incarnation, DataCenter: placement.DataCenterKey(n.DataCenter), Rack: n.Rack, Capacity: n.Capacity,
-				Leaving: n.Left, NonVoting: n.NonVoting, Newcomer: newcomers[n.ID], Site: preference.role(n.DataCenter),
+				Leaving: n.Left, NonVoting: n.NonVoting || n.Drained, Drained: n.Drained, Newcomer: newcomers[n.ID], Site: preference.role(n.DataCenter),
 			})
 		}
 	}

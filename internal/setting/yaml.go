@@ -65,6 +65,10 @@ func (s Set) fileEntries(lookupEnv func(string) (string, bool)) (map[string]inpu
 }
 
 func decodeMapping(content []byte) (root *yaml.Node, _ error) {
+	content = bytes.ReplaceAll(content, []byte("\u00a0"), []byte(" ")) // as copied from a web page
+	if bytes.HasPrefix(bytes.TrimSpace(content), []byte("```")) {
+		return nil, errors.New("it begins with a Markdown fence: remove the lines with ```")
+	}
 	for decoder := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
 		switch err := decoder.Decode(&document); {

@@ -85,6 +85,7 @@ type Node struct {
 	Rack        string
 	Capacity    uint32
 	Leaving     bool // it has said that it leaves in order: it must not hold replicas
+	Drained     bool // an operator has drained it; NonVoting is set too
 	NonVoting   bool // it holds learners for its own subscriptions, and nothing else
 	Newcomer    bool // it may be short-lived: see placement.Node
 	Site        SiteRole

@@ -21,10 +21,14 @@ func storeIdentity(ctx context.Context, cc copycat.CopyCat, name string, h *base
 			continue
 		}
 		if status, ok := cc.DataStructureStatus(copycat.NamedID(name)); ok {
-			return uint64(base.Hash(name, []byte(cc.Status().ClusterID), status.Incarnation.Birth)), nil
+			return identityOf(name, cc.Status().ClusterID, status.Incarnation.Birth), nil
 		}
 	}
 	return 0, mapError(ctx.Err())
+}
+
+func identityOf(name, cluster string, birth uint64) uint64 {
+	return uint64(base.Hash(name, []byte(cluster), birth))
 }
 
 // unaudited reports whether the map comes from a backup, and no server has compared the shards since.

@@ -34,6 +34,7 @@ type router struct {
 	self     *pb.Server
 	shardMap *shardmap.Machine
 	host     *host
+	client   *client // nil on a server
 	running  context.Context
 	routes   [MaxShards]atomic.Pointer[route]
 	ledgers  [MaxShards]ledger
@@ -198,6 +199,9 @@ func (rt *router) isCutOff(ctx context.Context) bool {
 // round tries this server and then each other one. It returns nil if none can answer.
 func (rt *router) round(ctx context.Context, a *attempts) *pb.Response {
 	a.noQuorum = false
+	if rt.client != nil {
+		return rt.client.serve(ctx, a)
+	}
 	if resp := rt.try(ctx, a, rt.self.Node); a.note(resp) {
 		return resp
 	}

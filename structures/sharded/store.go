@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/mirror"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
@@ -53,6 +54,9 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	}
 	if err := base.CheckSize("name", len(name), structures.MaxKeyBytes-len(shardName("", MaxShards))); err != nil {
 		return nil, wrap(err)
+	}
+	if node, ok := cc.(*mirror.Node); ok {
+		return s, s.openClient(ctx, node, name)
 	}
 	if s.member, err = openMember(ctx, cc, name, o); err != nil {
 		return nil, err

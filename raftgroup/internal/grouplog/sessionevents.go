@@ -1,9 +1,22 @@
 package grouplog
 
+import "github.com/copycat-replication/copycat/raftgroup/api"
+
 // SessionEvent is the opening or the end of a session.
 type SessionEvent struct {
 	Session uint64
 	Kind    Kind // KindSessionOpen, KindSessionClose or KindSessionExpire
+}
+
+// Change returns the event as state machines see it.
+func (e SessionEvent) Change() api.SessionChange {
+	switch e.Kind {
+	case KindSessionOpen:
+		return api.SessionOpened
+	case KindSessionClose:
+		return api.SessionClosed
+	}
+	return api.SessionExpired
 }
 
 // InitialSessionEvents opens every live session. A state machine's history starts at the base, which

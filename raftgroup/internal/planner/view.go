@@ -21,6 +21,7 @@ type Node struct {
 	Capacity   uint32
 	Leaving    bool
 	NonVoting  bool // treated like a node outside the pinned data centers
+	Drained    bool // why NonVoting is set
 	Newcomer   bool // see placement.Node
 }
 
@@ -429,6 +430,8 @@ func (v *View) whyReplace(r id.Replica) string {
 		return fmt.Sprintf("replica %d is lost, with node %s or its log there", r, node)
 	case v.urgency(r) == voterLeaves:
 		return fmt.Sprintf("replica %d has to go: node %s leaves", r, node)
+	case v.where[node].Drained:
+		return fmt.Sprintf("replica %d has to go: node %s is drained", r, node)
 	}
 	return fmt.Sprintf("replica %d has to go: the options do not allow it on node %s", r, node)
 }

@@ -1,9 +1,11 @@
 package rebalance
 
 import (
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -126,7 +128,8 @@ func (p *originTracker) successor(g *pass, b *Rebalancer, center string, centers
 	for _, pr := range g.Progress {
 		r := pr.Replica
 		node := g.State.Members[r]
-		if pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) {
+		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained }) // it would hand the lead back
+		if drained || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) {
 			continue
 		}
 		if best == 0 || p.weights[node] > p.weights[g.State.Members[best]] {

@@ -211,7 +211,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		v.MayMove, v.LeadElsewhereLong = v.MayRespread, true
 	}
 	for i, n := range nodes {
-		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting, Newcomer: n.Newcomer}
+		v.Nodes[i] = planner.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Leaving: n.Leaving, NonVoting: n.NonVoting, Drained: n.Drained, Newcomer: n.Newcomer}
 	}
 	for _, pr := range g.Progress {
 		r := pr.Replica

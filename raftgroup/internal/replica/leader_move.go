@@ -1,9 +1,12 @@
 package replica
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 )
@@ -19,6 +22,30 @@ func (ask Move) serve(g *Replica, reply func(rebalance.Moved, error)) {
 	g.leader.rebalancer.BeginMove(g.now, g.state, planner.Move(ask), func(m rebalance.Moved) { reply(m, nil) })
 	g.quietness.offer = nil // its last agreement would quiesce the group
 	g.quietness.wakeUp(g, id.Node{})
+}
+
+// Transfer asks the leader to begin a leadership transfer, for an operator.
+type Transfer struct{ To id.Node }
+
+func (ask Transfer) serve(g *Replica, reply func(struct{}, error)) {
+	if err := g.requireLeader(); err != nil {
+		reply(struct{}{}, err)
+		return
+	}
+	g.quietness.offer = nil
+	g.quietness.wakeUp(g, id.Node{})
+	r, _ := g.state.ReplicaOn(ask.To)
+	v := g.leader.view(g, g.host.LiveNodes())
+	var err error
+	switch ready := func(p rebalance.Progress) bool { return p.Replica == r && !p.IsLearner && p.Current }; {
+	case v.ChangePending || grouplog.IsJoint(g.state.Conf):
+		err = fmt.Errorf("%w: a membership change is in flight", api.ErrBusy)
+	case !slices.ContainsFunc(v.Progress, ready): // the group would take no proposals while it catches up
+		err = fmt.Errorf("%w: the voter has not caught up", api.ErrBusy)
+	case !v.Transferring:
+		g.leader.transferLead(g, r, "an operator asks for it")
+	}
+	reply(struct{}{}, err)
 }
 
 // Subscribers asks the leader which nodes have sessions. It does not wake the group.

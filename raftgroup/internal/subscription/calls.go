@@ -75,7 +75,7 @@ func (m *machine) beginEntry(at *grouplog.State, e *grouplog.Delivery) {
 			continue
 		}
 		c := m.commit(at, e, call, event.Session)
-		_ = m.call("OnSession", func() error { m.observer.OnSession(c, sessionChange(event.Kind)); return nil })
+		_ = m.call("OnSession", func() error { m.observer.OnSession(c, event.Change()); return nil })
 	}
 	if call := position.CallFirstSession + uint32(len(e.Sessions)); e.Epoch && m.epochs != nil && m.broken == nil && !m.resume.covers(at.Index, call) {
 		c := m.commit(at, e, call, 0)
@@ -98,14 +98,4 @@ func (m *machine) applyChanges(at *grouplog.State, e *grouplog.Delivery) []any {
 		return m.user.Apply(e.First, e.Payloads)
 	}
 	return m.applier.ApplyCommit(m.commit(at, e, position.CallLast, e.Proposer()), e.Payloads)
-}
-
-func sessionChange(kind grouplog.Kind) api.SessionChange {
-	switch kind {
-	case grouplog.KindSessionOpen:
-		return api.SessionOpened
-	case grouplog.KindSessionClose:
-		return api.SessionClosed
-	}
-	return api.SessionExpired
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/mirror"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures"
@@ -44,24 +45,15 @@ func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[
 	}
 	go h.supervise()
 	if err = h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {}); err == nil {
-		err = node.Label(h.sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
+		if sub, ok := h.sub.(*copycat.Subscription); ok {
+			err = node.Label(sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
+		}
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
 		return nil, h.Wrap("open", err)
 	}
 	return h, nil
-}
-
-func subscribe(ctx context.Context, cc copycat.CopyCat, cfg Config, m copycat.StateMachine) (*copycat.Subscription, error) {
-	if cc == nil {
-		return nil, fmt.Errorf("%w: nil node", structures.ErrInvalid)
-	}
-	opts := append([]copycat.SubscribeOption{copycat.WithAllocation(cfg.Placement...)}, cfg.Subscribe...)
-	if cfg.SessionTTL != 0 {
-		opts = append(opts, copycat.WithSessionTTL(cfg.SessionTTL))
-	}
-	return copycat.SubscribeWith(ctx, cc, copycat.NamedID(cfg.Name), m, opts...)
 }
 
 // supervise ends the subscription when the replica stops, and stops the replica when the subscription ends.
@@ -94,7 +86,7 @@ func isFatal(err error) bool {
 		return d.Own && len(d.Tied) == 0 // a tie does not say which copy is wrong
 	}
 	for _, fatal := range []error{
-		copycat.ErrDeleted, copycat.ErrRebuilt, copycat.ErrHistoryConflict, copycat.ErrStorageFailed,
+		mirror.ErrLost, copycat.ErrDeleted, copycat.ErrRebuilt, copycat.ErrHistoryConflict, copycat.ErrStorageFailed,
 	} {
 		if errors.Is(err, fatal) {
 			return true
@@ -104,7 +96,7 @@ func isFatal(err error) bool {
 }
 
 // Subscription gives access to the session, the position and Send.
-func (h *Handle[R]) Subscription() *copycat.Subscription { return h.sub }
+func (h *Handle[R]) Subscription() Subscription { return h.sub }
 
 // Propose commits a command and returns the local machine's result. The command has had no effect unless
 // the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,

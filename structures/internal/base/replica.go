@@ -33,8 +33,8 @@ type Replica[R any] struct {
 	timers   copycat.TimerHandler    // the machine, or nil
 	sessions copycat.SessionObserver // the machine, or nil
 	done     chan struct{}
-	sub      *copycat.Subscription // nil outside a Handle
-	awaited  atomic.Bool           // a waiter has taken changed
+	sub      Subscription // nil outside a Handle
+	awaited  atomic.Bool  // a waiter has taken changed
 
 	mu      sync.RWMutex
 	machine Machine[R]

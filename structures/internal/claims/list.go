@@ -89,6 +89,9 @@ func (l *List) add(ctx context.Context, cmd claimspb.Command) (own Owned, err er
 		}
 		return err
 	})
+	if err == nil {
+		l.adopt(own.Lease)
+	}
 	return own, err
 }
 

@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"bytes"
 	"context"
 	"sync/atomic"
 	"testing"
@@ -73,4 +74,20 @@ func TestGrantInsideASnapshot(t *testing.T) {
 		rig.Is(t, holder.End(ctx, lease.Completed), nil)
 	}), nil)
 	rig.Equal(t, rig.Must(wait())(t).Token, queued[1].Token) // it kept its place
+}
+
+func TestBreakInsideASnapshot(t *testing.T) {
+	t.Parallel()
+	ctx, cc := t.Context(), copycattest.StartCluster(t, 1).Nodes[0]
+	l := rig.Must(Open(ctx, cc, base.LockSet, "l", time.Minute, nil))(t)
+	kept := rig.Must(l.Acquire(ctx, Request{Key: "kept"}))(t)
+	var snapshot bytes.Buffer
+	rig.Is(t, rig.Must(l.handle.Capture())(t)(&snapshot), nil)
+	gone := rig.Must(l.Acquire(ctx, Request{Key: "gone"}))(t)
+
+	rig.Is(t, l.handle.Restore(&snapshot), nil)
+	rig.Is(t, gone.Err(), ErrBroken)
+	rig.Is(t, kept.Err(), nil)
+	rig.Is(t, l.Break(ctx, kept.Token), nil)
+	rig.Is(t, kept.Err(), ErrBroken)
 }

@@ -79,6 +79,7 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 		if !exists {
 			return result{err: structures.ErrSessionLost}
 		}
+		old.evict()
 		m.remove(c, old)
 	default:
 		return result{err: structures.ErrInvalid}
@@ -175,6 +176,7 @@ func (m *machine) Restore(r *base.Reader) (func(), error) {
 		s.push(&entry{Claim: Claim{c.Token, lease.ID{Session: c.Session, Serial: c.Serial}, string(c.Name), c.Value, string(c.Key), c.Shared}})
 	}
 	return func() {
+		m.passOwners(&s)
 		m.state = s
 		m.waiters.wakeIf(s.isGranted)
 	}, nil

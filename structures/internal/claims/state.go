@@ -3,6 +3,7 @@ package claims
 import (
 	"cmp"
 	"maps"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
@@ -39,7 +40,8 @@ func (c *Claim) size() int64 { return int64(len(c.Name) + len(c.Value) + len(c.K
 type entry struct {
 	Claim
 	prev, next *entry
-	granted    bool // follows from the entries before it
+	granted    bool                        // follows from the entries before it
+	owner      atomic.Pointer[lease.Lease] // of a claim of this handle; not replicated
 }
 
 // mayFollow reports whether e is granted behind prev, which is nil at the head of a queue.

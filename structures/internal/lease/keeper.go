@@ -16,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
 // ID identifies a lease. Serials start at 1.
@@ -40,7 +41,7 @@ func CheckTTL(ttl time.Duration) error {
 
 // Handle is the part of a base.Handle that a Keeper uses.
 type Handle interface {
-	Subscription() *copycat.Subscription
+	Subscription() base.Subscription
 	Done() <-chan struct{}
 	Err() error
 	Close(context.Context) error

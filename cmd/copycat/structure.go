@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+// changed is the result of a command about a whole structure.
+type changed struct {
+	ID     string `json:"id"`
+	Name   string `json:"name,omitempty"`
+	Done   string `json:"done"`
+	Leader string `json:"leader,omitempty"`
+}
+
+func (t *task) changed(done string) changed {
+	return changed{ID: t.structure.ID.String(), Name: t.structure.Name, Done: done}
+}
+
+func dropStructure(ctx context.Context, t *task) error {
+	t.destructive()
+	if _, err := t.parse(ctx, "STRUCTURE", "Deletes a structure with all its data, and a sharded store with its shards."); err != nil {
+		return err
+	}
+	if t.structure.Kind == "shard" {
+		return errors.New("this is one shard of a sharded store: drop the store")
+	}
+	if _, err := request(ctx, t, nodestatus.Locate, t.structure.ID); err != nil {
+		return err
+	}
+	shown := displayName(t.name)
+	if err := t.confirm(ctx, "This deletes "+shown+" and all its data on every node. Only a backup can bring it back.", shown); err != nil {
+		return err
+	}
+	if _, err := request(ctx, t, nodestatus.Drop, t.structure.ID); err != nil {
+		return err
+	}
+	return emit(t, t.changed("deleted"), "deleted "+shown)
+}
+
+func alterStructure(ctx context.Context, t *task) error {
+	var a nodestatus.Alteration
+	number := func(name string, to **int, usage string) {
+		t.flags.Func(name, usage, func(text string) error {
+			n, err := strconv.Atoi(text)
+			*to = &n
+			return errors.Unwrap(err)
+		})
+	}
+	number("voters", &a.Voters, "odd `number` of voters, 1 to 9")
+	number("data-centers", &a.DataCenters, "`number` of data centers with a voter; also sets -voters, unless that is given")
+	number("learners", &a.Learners, "`number` of learners in each data center")
+	t.flags.Func("pin", "allow replicas only in these data `centers`, separated by commas; empty allows all", func(text string) error {
+		a.Pinned = &[]string{}
+		for name := range strings.SplitSeq(text, ",") {
+			if name = strings.TrimSpace(name); name != "" {
+				*a.Pinned = append(*a.Pinned, name)
+			}
+		}
+		return nil
+	})
+	t.flags.Func("prefer", "data `center` for the leader; empty allows any", func(text string) error {
+		a.Preferred = &text
+		return nil
+	})
+	t.destructive()
+	if _, err := t.parse(ctx, "STRUCTURE", "Changes where the replicas of a structure are. They move in the background. Other options stay."); err != nil {
+		return err
+	}
+	if a == (nodestatus.Alteration{}) {
+		return usageError(t.flags, "give at least one of -voters, -data-centers, -learners, -pin and -prefer")
+	}
+	if voters := cmp.Or(a.Voters, a.DataCenters); voters != nil && *voters == 1 {
+		if err := t.confirm(ctx, "With one voter, the loss of its disk loses the structure.", "alter"); err != nil {
+			return err
+		}
+	}
+	a.Structure = t.structure.ID
+	if _, err := request(ctx, t, nodestatus.Alter, a); err != nil {
+		return err
+	}
+	return emit(t, t.changed("altered"), "altered "+displayName(t.name)+"; its replicas move in the background")
+}
+
+func moveLeader(ctx context.Context, t *task) error {
+	operands, err := t.parse(ctx, "STRUCTURE NODE", "Transfers the leadership of a structure, a shard or the catalog to the voter on NODE.\n"+
+		"Balancing and traffic may move it again; copycat alter -prefer keeps it in a data center.")
+	if err != nil {
+		return err
+	}
+	to, err := resolveNode(ctx, t.dir, operands[0])
+	if err != nil {
+		return err
+	}
+	if _, err := request(ctx, t, nodestatus.MoveLeader, nodestatus.LeaderMove{Structure: t.structure.ID, To: to}); err != nil {
+		return err
+	}
+	result := t.changed("moved")
+	result.Leader = to.String()
+	return emit(t, result, fmt.Sprintf("node %s leads %s", displayName(operands[0]), nameOrID(result.ID, result.Name)))
+}

@@ -1,0 +1,192 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/shardset"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	tailBytes    = 4 << 20
+	// closePatience bounds the wait for the end of a proposal's session, which goes on in the background.
+	closePatience = 5 * time.Second
+)
+
+// data passes a structure's log to package mirror, and its changes back. A node need not link the
+// structure's package, so it interprets neither.
+type data struct {
+	node      *node.Node
+	proposeOn step[nodestatus.Proposal, nodestatus.Proposed]
+}
+
+func operating(n *node.Node) nodestatus.Operating {
+	d := &data{node: n}
+	d.proposeOn = newStep(n, "/propose", d.proposeHere)
+	return nodestatus.Operating{Export: d.export, Routes: append(maintenanceRoutes(n),
+		nodestatus.Locate.Route(d.locate), nodestatus.Tail.Route(d.tail), nodestatus.Propose.Route(d.propose),
+	)}
+}
+
+// locate falls back on gossip while the catalog has no quorum.
+func (d *data) locate(ctx context.Context, s id.Structure) (nodestatus.Location, error) {
+	n := d.node
+	at := nodestatus.Location{Cluster: n.Stores.Dir.Identity().Cluster, Group: id.Group{Structure: s}, Level: raftgroup.FeatureLevel}
+	if err := n.CheckID(&s); err != nil {
+		return at, err
+	}
+	for _, o := range n.Peers.Live() {
+		if level, known := n.Peers.FeatureLevel(o.ID); known {
+			at.Level = min(at.Level, level)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, shardset.LookupTimeout)
+	defer cancel()
+	record, err := n.Catalog.Confirm(ctx, s)
+	at.Group.Incarnation, at.Nodes = record.Incarnation, record.Nodes()
+	if errors.Is(err, catalog.ErrCatalogUnavailable) {
+		if holders := n.Peers.Holders(s); len(holders) > 0 {
+			at.Group.Incarnation, err = n.Peers.Incarnations(s)[holders[0]], nil
+		}
+	}
+	return at, n.Explain(err)
+}
+
+func (d *data) export(ctx context.Context, req nodestatus.ExportRequest, w io.Writer) error {
+	ctx, cancel := d.node.Within(ctx)
+	defer cancel()
+	record := catalog.Record{Structure: req.Group.Structure, Incarnation: req.Group.Incarnation}
+	x, err := shardset.Of(d.node).WithPatience(req.Patience).Export(ctx, record, nil)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(w, x)
+	return errors.Join(err, x.Close())
+}
+
+func (d *data) tail(ctx context.Context, req nodestatus.TailRequest) (nodestatus.TailAnswer, error) {
+	ctx, cancel := d.node.Within(ctx)
+	defer cancel()
+	maxBytes := uint64(tailBytes)
+	if req.Wait {
+		maxBytes = 0
+	}
+	for began := time.Now(); ; {
+		t, err := d.readTail(ctx, req, maxBytes)
+		due := !req.Deadline.IsZero() && t.Time.After(req.Deadline)
+		if err != nil || !req.Wait || t.Index > req.After || due || time.Since(began) > nodestatus.TailWait || pause(ctx) != nil {
+			return nodestatus.TailAnswer(t), err
+		}
+	}
+}
+
+// readTail asks the catalog whenever no leader is found for a while: the replicas may be gone.
+func (d *data) readTail(ctx context.Context, req nodestatus.TailRequest, maxBytes uint64) (raftgroup.Tail, error) {
+	for patience := shardset.LookupTimeout; ; patience *= 2 {
+		attempt, cancel := context.WithTimeout(ctx, patience)
+		t, err := d.node.Host.Tail(attempt, req.Group, req.After, maxBytes, req.Nodes...)
+		if cancel(); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+			return t, err
+		}
+		switch now, err := d.locate(ctx, req.Group.Structure); {
+		case errors.Is(err, raftgroup.ErrDeleted):
+			return t, err
+		case err == nil && req.Group.Incarnation.Less(now.Group.Incarnation):
+			return t, errors.New("the structure was recovered, or deleted and created again")
+		}
+	}
+}
+
+func pause(ctx context.Context) error {
+	select {
+	case <-time.After(pollInterval):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// propose tries the nodes with a replica, the leader's first, until one takes the change.
+func (d *data) propose(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
+	refusal := nodestatus.Refusal("no node has a replica")
+	for _, holder := range slices.Concat(d.node.Peers.Holders(p.Group.Structure), p.Nodes) {
+		done, err := d.proposeOn(ctx, holder, p)
+		switch {
+		case errors.Is(err, fault.ErrNotDelivered):
+			refusal = nodestatus.Refusal(err.Error())
+		case done.Refusal == "" || ctx.Err() != nil:
+			return done, err
+		case done.Refusal != noReplica:
+			return done, nil
+		}
+	}
+	return nodestatus.Proposed{Refusal: refusal}, nil
+}
+
+const noReplica nodestatus.Refusal = "this node has no usable replica"
+
+// proposeHere subscribes to the replica that is here, and never asks for one.
+func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
+	n := d.node
+	if g, here := n.Host.GroupStatus(p.Group.Structure); !here || g.Group != p.Group || g.Failed {
+		return nodestatus.Proposed{Refusal: noReplica}, nil
+	}
+	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: p.Group.Structure, Machine: blind{}, MaxProposal: n.Config.MaxProposalBytes})
+	if err != nil {
+		return nodestatus.Proposed{Refusal: noReplica}, nil // the node leaves or shuts down
+	}
+	defer func() {
+		closing, cancel := context.WithTimeout(n.Context(), closePatience)
+		defer cancel()
+		_ = sub.Unsubscribe(closing)
+	}()
+	if p.Change == nil {
+		_, err := sub.Session(ctx)
+		return nodestatus.Proposed{}, err
+	}
+	if p.Freeing {
+		ctx = raftgroup.UseDiskReserve(ctx)
+	}
+	result, err := sub.ProposeAndWait(ctx, p.Change)
+	if index, ok := result.(uint64); ok {
+		return nodestatus.Proposed{Index: index}, nil
+	}
+	if errors.Is(err, raftgroup.ErrOutcomeUnknown) || errors.Is(err, raftgroup.ErrNoResult) {
+		return nodestatus.Proposed{}, err
+	}
+	return nodestatus.Proposed{Refusal: nodestatus.Refusal(fmt.Sprint(err))}, nil
+}
+
+// blind is a state machine without state, whose result is the index of a change.
+type blind struct{}
+
+// Apply implements raftgroup.StateMachine. A subscription calls ApplyCommit instead.
+func (blind) Apply(uint64, [][]byte) []any { return nil }
+
+// ApplyCommit implements copycat.CommitApplier.
+func (blind) ApplyCommit(c raftgroup.Commit, _ [][]byte) []any { return []any{c.Position.Index()} }
+
+// Capture refuses, so that the leader asks a real subscriber.
+func (blind) Capture() (func(io.Writer) error, error) {
+	return nil, errors.New("the session of a copycat command makes no snapshots")
+}
+
+// Restore implements raftgroup.StateMachine.
+func (blind) Restore(io.Reader) error { return nil }
+
+// OnSession makes Unsubscribe wait until the end of the session has committed.
+func (blind) OnSession(raftgroup.Commit, raftgroup.SessionChange) {}
+
+// OnEpoch makes a restored structure begin its epoch before the change.
+func (blind) OnEpoch(raftgroup.Commit) {}

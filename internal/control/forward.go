@@ -1,0 +1,77 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/calls"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+)
+
+// servicePrefix keeps the nodes' own calls apart from those of programs.
+const servicePrefix = "copycat.control"
+
+// deliveryAttempts, a pollInterval apart, outlast the transport's pause between two dials.
+const deliveryAttempts = 30
+
+// step is the part of an operation that has to run on a particular node.
+type step[Request, Answer any] func(ctx context.Context, on id.Node, req Request) (Answer, error)
+
+// newStep offers f to the other nodes under a name. The step's error is fault.ErrNotDelivered if f has not run.
+func newStep[Request, Answer any](n *node.Node, name string, f func(context.Context, Request) (Answer, error)) step[Request, Answer] {
+	bounded := func(ctx context.Context, req Request) (Answer, error) {
+		ctx, cancel := n.Within(ctx)
+		defer cancel()
+		return f(ctx, req)
+	}
+	serve := func(ctx context.Context, req Request) (outcome[Answer], error) {
+		answer, err := bounded(ctx, req)
+		return outcome[Answer]{answer, nodestatus.Text(err)}, nil
+	}
+	// It fails only for a name that is taken, and no program has run yet.
+	_, _ = n.Services.Register(servicePrefix+name, nodestatus.Operation[Request, outcome[Answer]](name).Route(serve).Serve)
+	return func(ctx context.Context, on id.Node, req Request) (Answer, error) {
+		if on == n.Peers.Self {
+			return bounded(ctx, req)
+		}
+		var out outcome[Answer]
+		data, err := json.Marshal(req)
+		if err == nil {
+			data, err = deliver(ctx, n, on, servicePrefix+name, data)
+		}
+		if err == nil {
+			err = json.Unmarshal(data, &out)
+		}
+		if out.Error != "" {
+			err = errors.New(out.Error)
+		}
+		return out.Answer, err
+	}
+}
+
+// outcome carries a step's error in its own words.
+type outcome[Answer any] struct {
+	Answer Answer `json:"answer"`
+	Error  string `json:"error,omitempty"`
+}
+
+// deliver repeats a call that was not sent to a live node, which may just have restarted.
+func deliver(ctx context.Context, n *node.Node, to id.Node, service string, request []byte) ([]byte, error) {
+	for attempt := 1; ; attempt++ {
+		if peer, known := n.Peers.Gossip().Node(to); !known || !peer.Alive {
+			return nil, fmt.Errorf("%w: node %s is down or unknown", fault.ErrNotDelivered, to)
+		}
+		if level, known := n.Peers.FeatureLevel(to); known && level < 2 {
+			return nil, fmt.Errorf("%w: node %s runs a version without this command: upgrade it", fault.ErrNotDelivered, to)
+		}
+		answer, err := calls.Call(ctx, n.Transport, to.String(), service, request, n.Explain)
+		if !errors.Is(err, fault.ErrNotDelivered) || attempt == deliveryAttempts || pause(ctx) != nil {
+			return answer, err
+		}
+	}
+}

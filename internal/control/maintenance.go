@@ -1,0 +1,169 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/suggest"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// stepTimeout bounds one call to a node that may be down.
+const stepTimeout = 5 * time.Second
+
+// maintenance moves leaders and drains nodes.
+type maintenance struct {
+	node       *node.Node
+	leadOn     step[id.Structure, struct{}]
+	transferOn step[nodestatus.LeaderMove, struct{}]
+	drainOn    step[drainOrder, nodestatus.Drained]
+
+	draining sync.Mutex // keeps node.json and gossip alike
+}
+
+func maintenanceRoutes(n *node.Node) []nodestatus.Route {
+	m := &maintenance{node: n}
+	m.transferOn = newStep(n, "/transfer", func(ctx context.Context, move nodestatus.LeaderMove) (struct{}, error) {
+		return struct{}{}, n.Host.TransferLeadership(ctx, move.Structure, move.To)
+	})
+	m.leadOn = newStep(n, "/lead", func(ctx context.Context, s id.Structure) (struct{}, error) { return struct{}{}, m.leadHere(ctx, s) })
+	m.drainOn = newStep(n, "/drain", m.drainHere)
+	return []nodestatus.Route{
+		nodestatus.Drain.Route(m.drain),
+		nodestatus.MoveLeader.Route(func(ctx context.Context, move nodestatus.LeaderMove) (struct{}, error) {
+			return m.leadOn(ctx, move.To, move.Structure)
+		}),
+	}
+}
+
+// leadHere asks the leader for a leadership transfer until this node leads.
+func (m *maintenance) leadHere(ctx context.Context, s id.Structure) error {
+	n := m.node
+	last := errors.New("the structure has no leader")
+	for {
+		g, here := n.Host.GroupStatus(s)
+		switch preferred := g.Options.PreferredDataCenter; {
+		case here && g.IsLeader:
+			return nil
+		case !here || !g.Voter:
+			return errors.New("that node has no voter of the structure; copycat status lists the voters")
+		case n.Stores.Dir.Identity().Drained:
+			return errors.New("that node is drained")
+		case preferred != "" && !placement.SameDataCenter(preferred, n.Config.DataCenter):
+			return fmt.Errorf("the structure prefers its leader in data center %q; change that with copycat alter -prefer", preferred)
+		case !g.LeaderNode.IsZero():
+			asking, cancel := context.WithTimeout(ctx, stepTimeout)
+			_, err := m.transferOn(asking, g.LeaderNode, nodestatus.LeaderMove{Structure: s, To: n.Peers.Self})
+			if cancel(); ctx.Err() == nil {
+				last = cmp.Or(err, errors.New("the voter has not won the election"))
+			}
+		}
+		if err := pause(ctx); err != nil {
+			return fmt.Errorf("%w: %w", last, err)
+		}
+	}
+}
+
+// drainOrder is a DrainRequest for one node. Gossip may not show yet that the nodes in Together are drained.
+type drainOrder struct {
+	Drained  bool      `json:"drained"`
+	Together []id.Node `json:"together"`
+}
+
+func (m *maintenance) drain(ctx context.Context, req nodestatus.DrainRequest) ([]nodestatus.Drained, error) {
+	nodes, err := selectNodes(m.node.Removal.Nodes(), req, m.node.Peers.Self)
+	if err != nil {
+		return nil, err
+	}
+	order := drainOrder{Drained: !req.Undo}
+	for _, o := range nodes {
+		order.Together = append(order.Together, o.ID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	answers := make([]nodestatus.Drained, len(nodes))
+	var calls sync.WaitGroup
+	for i, o := range nodes {
+		calls.Go(func() {
+			a, err := m.drainOn(ctx, o.ID, order)
+			a.NodeID, a.Name, a.Error = o.ID.String(), o.Name, nodestatus.Text(err)
+			answers[i] = a
+		})
+	}
+	calls.Wait()
+	return answers, nil
+}
+
+// selectNodes refuses to drain the last nodes that could take over.
+func selectNodes(all []gossip.Node, req nodestatus.DrainRequest, self id.Node) (selected []gossip.Node, _ error) {
+	var centers []string
+	spare := false
+	for _, o := range all {
+		switch {
+		case o.Left || o.NonVoting:
+			continue
+		case req.DataCenter == "" && o.ID == cmp.Or(req.Node, self), req.DataCenter != "" && placement.SameDataCenter(o.DataCenter, req.DataCenter):
+			selected = append(selected, o)
+		default:
+			spare = spare || o.Alive && !o.Drained
+		}
+		centers = append(centers, o.DataCenter)
+	}
+	switch nearest, _ := suggest.Nearest(req.DataCenter, centers); {
+	case len(selected) == 0 && req.DataCenter != "":
+		return nil, fmt.Errorf("no voting node is in data center %q; the nearest is %q", req.DataCenter, nearest)
+	case len(selected) == 0:
+		return nil, fmt.Errorf("node %s is unknown, non-voting or leaving", cmp.Or(req.Node, self))
+	case !spare && !req.Undo:
+		return nil, errors.New("no live node would be left to take over; nothing was changed")
+	}
+	slices.SortFunc(selected, func(a, b gossip.Node) int { return a.ID.Compare(b.ID) })
+	return selected, nil
+}
+
+func (m *maintenance) drainHere(_ context.Context, order drainOrder) (nodestatus.Drained, error) {
+	n, out := m.node, nodestatus.Drained{Drained: order.Drained}
+	m.draining.Lock()
+	defer m.draining.Unlock()
+	if n.Stores.Dir.Identity().Drained != order.Drained {
+		if err := n.Stores.Dir.Change(func(i *datadir.Identity) { i.Drained = order.Drained }); err != nil {
+			return out, err
+		}
+		n.Log.Info("an operator has changed this node's drain", "drained", order.Drained)
+		n.Peers.Gossip().SetDrained(order.Drained)
+	}
+	staying := map[id.Node]bool{}
+	for _, o := range n.Peers.Gossip().Nodes() {
+		staying[o.ID] = o.Alive && !o.Drained && !slices.Contains(order.Together, o.ID)
+	}
+	for g := range n.Host.Statuses() {
+		if g.IsLeader && !g.Deleted {
+			out.Leads++
+		}
+		if order.Drained && g.Voter && !g.Deleted && !hasQuorumAmong(g, staying) {
+			out.Needed++
+		}
+	}
+	return out, nil
+}
+
+func hasQuorumAmong(g *raftgroup.GroupStatus, staying map[id.Node]bool) bool {
+	votes := 0
+	for _, voter := range g.Voters {
+		if staying[voter] {
+			votes++
+		}
+	}
+	return !g.Joint && votes > len(g.Voters)/2
+}

@@ -1,0 +1,269 @@
+// Package mirror lets a process that is no node open ready-made structures through a node's control protocol.
+//
+// A Subscription loads an export of the group into the state machine, and applies the committed entries after
+// it. So it adds no replica, and reading opens no session. A node with a replica commits each change in a
+// session of its own, and the Subscription finds the result at that entry.
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// timerGrace is how long a Subscription that nobody reads leaves a due timer to the structure's real subscribers.
+const timerGrace = time.Second
+
+// followDelay lets a short command end before it would abandon a connection, which the node logs.
+const followDelay = 250 * time.Millisecond
+
+// Node stands in for a copycat.CopyCat in the Open function of a structure, which never creates one then.
+// It supports no other use of that interface.
+type Node struct {
+	copycat.CopyCat
+	Dir     string        // or host:port
+	Name    string        // to open
+	ID      id.Structure  // that Name stands for
+	Timeout time.Duration // of each request, but not of a transfer
+	Freeing bool          // the changes add no data, and may use the disk reserve
+
+	main *Subscription // of Name
+}
+
+// Open loads the named structure into m. ctx bounds the call, and supplies its values to the Subscription.
+func (n *Node) Open(ctx context.Context, name string, m raftgroup.ReplayMachine) (*Subscription, error) {
+	structure := n.ID
+	if name != n.Name {
+		structure = *copycat.NamedID(name)
+	}
+	s := &Subscription{node: n, machine: m, errs: make(chan error, 1)}
+	var err error
+	if s.at, err = call(ctx, n, nodestatus.Locate, structure); err != nil {
+		return nil, err
+	}
+	if err := s.loadLocked(ctx); err != nil {
+		return nil, err
+	}
+	if name == n.Name {
+		n.main = s
+	}
+	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
+	go s.run(ctx)
+	return s, nil
+}
+
+// Location returns that of the structure Name, once it is open.
+func (n *Node) Location() nodestatus.Location { return n.main.at }
+
+// Owner returns the node of a session of the structure Name, once it is open.
+func (n *Node) Owner(session copycat.SessionID) id.Node {
+	n.main.mu.Lock()
+	defer n.main.mu.Unlock()
+	return n.main.replay.Owner(session)
+}
+
+func call[Request, Answer any](ctx context.Context, n *Node, op nodestatus.Operation[Request, Answer], req Request) (Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, n.Timeout)
+	defer cancel()
+	return op.Call(ctx, n.Dir, req)
+}
+
+// Subscription has the methods of copycat.Subscription that structures use, except those for sessions.
+type Subscription struct {
+	node    *Node
+	at      nodestatus.Location
+	machine raftgroup.ReplayMachine
+	errs    chan error
+	stop    context.CancelFunc
+
+	mu     sync.Mutex // held across requests, so that no entry passes before its proposer looks for it
+	replay *raftgroup.Replay
+}
+
+// ErrLost wraps the error that has ended a Subscription.
+var ErrLost = errors.New("cannot follow the structure any more")
+
+// run applies entries as they commit.
+func (s *Subscription) run(ctx context.Context) {
+	defer close(s.errs)
+	select {
+	case <-time.After(followDelay):
+	case <-ctx.Done():
+	}
+	err := ctx.Err()
+	for err == nil {
+		req := nodestatus.TailRequest{Location: s.at, After: s.Position().Index(), Wait: true}
+		if deadline := s.machine.NextDeadline(); !deadline.IsZero() && deadline.Year() < 9999 {
+			req.Deadline = deadline.Add(timerGrace)
+		}
+		waiting, cancel := context.WithTimeout(ctx, s.node.Timeout+2*nodestatus.TailWait)
+		_, err = nodestatus.Tail.Call(waiting, s.node.Dir, req)
+		if cancel(); err == nil {
+			err = s.sync(ctx, timerGrace)
+		}
+	}
+	if err != nil && ctx.Err() == nil {
+		s.errs <- fmt.Errorf("%w: %w", ErrLost, err)
+	}
+	<-ctx.Done()
+}
+
+func (s *Subscription) loadLocked(ctx context.Context) error {
+	export, err := nodestatus.Export(ctx, s.node.Dir, nodestatus.ExportRequest{Location: s.at, Patience: s.node.Timeout})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = export.Close() }() // it was only read
+	replay, err := raftgroup.NewReplay(export, s.at.Cluster, s.at.Group, s.machine)
+	if err == nil {
+		s.replay = replay
+	}
+	return err
+}
+
+// catchUpLocked applies all that was committed before the call. It returns the results of the entry at index
+// unless a snapshot has covered it, and the leader's log time.
+func (s *Subscription) catchUpLocked(ctx context.Context, index uint64) (results []any, now time.Time, _ error) {
+	for goal := uint64(0); goal == 0 || s.replay.Position().Index() < goal; {
+		tail, err := call(ctx, s.node, nodestatus.Tail, nodestatus.TailRequest{Location: s.at, After: s.replay.Position().Index()})
+		if err == nil && tail.Compacted {
+			err = s.loadLocked(ctx)
+		}
+		if err != nil {
+			return nil, now, err
+		}
+		if goal == 0 {
+			goal, now = tail.Index, tail.Time
+		}
+		for _, entry := range tail.Entries {
+			applied, err := s.replay.Apply(entry)
+			if err != nil {
+				return nil, now, err
+			}
+			if s.replay.Position().Index() == index {
+				results = applied
+			}
+		}
+	}
+	return results, now, nil
+}
+
+// Read treats every level but LocalRead as linearizable.
+func (s *Subscription) Read(ctx context.Context, level copycat.ReadLevel) error {
+	if level == copycat.LocalRead {
+		return nil
+	}
+	return s.sync(ctx, 0)
+}
+
+// sync catches up. A timer fires at a log entry, which only a subscriber asks for, so sync has one written
+// for a timer that is overdue by grace.
+func (s *Subscription) sync(ctx context.Context, grace time.Duration) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, now, err := s.catchUpLocked(ctx, 0)
+	if deadline := s.machine.NextDeadline(); err != nil || deadline.IsZero() || deadline.After(now.Add(-grace)) {
+		return err
+	}
+	if _, err = s.commitLocked(ctx, nil); err != nil {
+		return fmt.Errorf("expire what is due: %w", err)
+	}
+	return nil
+}
+
+// Propose is copycat.Subscription.Propose.
+func (s *Subscription) Propose(ctx context.Context, change []byte) (any, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	results, err := s.commitLocked(ctx, change)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(results) == 0:
+		return nil, copycat.ErrNoResult
+	}
+	return results[0], nil
+}
+
+func (s *Subscription) commitLocked(ctx context.Context, change []byte) ([]any, error) {
+	done, err := call(ctx, s.node, nodestatus.Propose, nodestatus.Proposal{Location: s.at, Change: change, Freeing: s.node.Freeing})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", copycat.ErrOutcomeUnknown, err)
+	case done.Refusal != "":
+		return nil, done.Refusal
+	}
+	results, _, err := s.catchUpLocked(ctx, done.Index)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", copycat.ErrNoResult, err)
+	}
+	return results, nil
+}
+
+// ProposeInSession is Propose. No caller can have learned of a session.
+func (s *Subscription) ProposeInSession(ctx context.Context, _ copycat.SessionID, change []byte) (any, error) {
+	return s.Propose(ctx, change)
+}
+
+// Position covers all that the machine has applied.
+func (s *Subscription) Position() copycat.Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.replay.Position()
+}
+
+// AvailableFeatureLevel is copycat.Subscription.AvailableFeatureLevel.
+func (s *Subscription) AvailableFeatureLevel() uint32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.at.Level, s.replay.FeatureLevel())
+}
+
+// RequireFeatureLevel raises nothing, so that a command never ends the chance of a rollback.
+func (s *Subscription) RequireFeatureLevel(_ context.Context, level uint32) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.replay.FeatureLevel() < level {
+		return fmt.Errorf("%w: the structure is below feature level %d", errors.ErrUnsupported, level)
+	}
+	return nil
+}
+
+// Errors has at most one, which is ErrLost. It closes after Unsubscribe.
+func (s *Subscription) Errors() <-chan error { return s.errs }
+
+// Unsubscribe stops following.
+func (s *Subscription) Unsubscribe(context.Context) error {
+	s.stop()
+	return nil
+}
+
+// QuorumContext returns ctx: each request has its own timeout.
+func (*Subscription) QuorumContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return ctx, func() {}
+}
+
+// Send is unsupported.
+func (*Subscription) Send(context.Context, []byte) error { return errors.ErrUnsupported }
+
+// ReadTime is unsupported.
+func (*Subscription) ReadTime(context.Context) (time.Time, error) {
+	return time.Time{}, errors.ErrUnsupported
+}
+
+// Session is unsupported.
+func (*Subscription) Session(context.Context) (*copycat.Session, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// CloseSession is unsupported.
+func (*Subscription) CloseSession(context.Context, copycat.SessionID) error {
+	return errors.ErrUnsupported
+}

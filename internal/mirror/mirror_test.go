@@ -1,0 +1,60 @@
+package mirror_test
+
+import (
+	"context"
+	"io"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/mirror"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/structures/value"
+)
+
+// stalling counts its restores, and applies nothing while its lock is held.
+type stalling struct {
+	copycat.StateMachine
+	sync.Mutex
+	restores int
+}
+
+func (m *stalling) Restore(io.Reader) error { m.restores++; return nil }
+func (m *stalling) ApplyCommit(copycat.Commit, [][]byte) []any {
+	m.Lock()
+	defer m.Unlock()
+	return nil
+}
+func (*stalling) OnSession(copycat.Commit, copycat.SessionChange) {}
+func (*stalling) OnEpoch(copycat.Commit)                          {}
+func (*stalling) OnTimer(copycat.Commit)                          {}
+func (*stalling) NextDeadline() time.Time                         { return time.Time{} }
+
+func TestSlowCopyStartsOverAfterCompaction(t *testing.T) {
+	long.Only(t)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cc := t.Context(), copycattest.StartCluster(t, 1, func(c *copycat.Config) { c.SnapshotEntries = 50 }).Nodes[0]
+	counter, err := value.OpenCounter(ctx, cc, "n")
+	check(err)
+	m, node := new(stalling), &mirror.Node{Dir: cc.Status().DataDir, Name: "n", ID: *copycat.NamedID("n"), Timeout: time.Minute}
+	sub, err := node.Open(ctx, "n", m)
+	check(err)
+	defer func() { check(sub.Unsubscribe(context.Background())) }()
+	m.Lock()
+	for range 3000 { // the log keeps 1,024 entries before its snapshot
+		_, err := counter.Add(ctx, 1)
+		check(err)
+	}
+	m.Unlock()
+	check(sub.Read(ctx, copycat.Linearizable))
+	if m.restores < 2 || sub.Position().Compare(counter.Position()) < 0 {
+		t.Errorf("%d restores, at %v instead of %v", m.restores, sub.Position(), counter.Position())
+	}
+}

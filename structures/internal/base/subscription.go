@@ -1,0 +1,42 @@
+package base
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/mirror"
+	"github.com/copycat-replication/copycat/structures"
+)
+
+// Subscription is a *copycat.Subscription or, in the command copycat, a *mirror.Subscription.
+type Subscription interface {
+	Propose(context.Context, []byte) (any, error)
+	ProposeInSession(context.Context, copycat.SessionID, []byte) (any, error)
+	Send(context.Context, []byte) error
+	Read(context.Context, copycat.ReadLevel) error
+	ReadTime(context.Context) (time.Time, error)
+	Position() copycat.Position
+	Session(context.Context) (*copycat.Session, error)
+	CloseSession(context.Context, copycat.SessionID) error
+	RequireFeatureLevel(context.Context, uint32) error
+	AvailableFeatureLevel() uint32
+	QuorumContext(context.Context) (context.Context, context.CancelFunc)
+	Errors() <-chan error
+	Unsubscribe(context.Context) error
+}
+
+func subscribe[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m *Replica[R]) (Subscription, error) {
+	switch cc := cc.(type) {
+	case nil:
+		return nil, fmt.Errorf("%w: nil node", structures.ErrInvalid)
+	case *mirror.Node:
+		return cc.Open(ctx, cfg.Name, m)
+	}
+	opts := append([]copycat.SubscribeOption{copycat.WithAllocation(cfg.Placement...)}, cfg.Subscribe...)
+	if cfg.SessionTTL != 0 {
+		opts = append(opts, copycat.WithSessionTTL(cfg.SessionTTL))
+	}
+	return copycat.SubscribeWith(ctx, cc, copycat.NamedID(cfg.Name), m, opts...)
+}
