@@ -25,10 +25,8 @@ func BenchmarkDrop(b *testing.B) {
 				var genesis Genesis
 				binary.BigEndian.PutUint64(genesis.Group.Structure[8:], n+1)
 				genesis.Token = Token(genesis.Group.Structure)
-				meta, err := wire.EncodeReplica(grouppb.Replica{Replica: 1, Phase: grouppb.Replica_PREPARED}, genesis)
-				if err == nil {
-					err = h.rt.Open(wal.GroupState{Group: n + 1, Meta: meta})
-				}
+				meta := wire.EncodeReplica(grouppb.Replica{Replica: 1, Phase: grouppb.Replica_PREPARED}, genesis)
+				err := h.rt.Open(wal.GroupState{Group: n + 1, Meta: meta})
 				if err != nil {
 					b.Fatal(err)
 				}

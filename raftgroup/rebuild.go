@@ -106,10 +106,7 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 	}
 	genesis.Group.Incarnation = r.To
 	genesis.Succession = &Succession{Shared: st.LastIndex, Leases: leasesAtRecovery(genesis.Succession, how.At)}
-	u := wal.Update{Group: st.Group}
-	if u.Meta, err = wire.EncodeReplica(meta, genesis); err != nil {
-		return wal.Update{}, Rebuild{}, err
-	}
+	u := wal.Update{Group: st.Group, Meta: wire.EncodeReplica(meta, genesis)}
 	term := max(st.HardState.GetTerm(), lastTerm) + 1
 	add := func(data []byte) {
 		grouplog.StampClock(data, how.At.UnixNano())

@@ -59,14 +59,12 @@ func (b *Builder) Append(e *raftpb.Entry) error {
 	return b.flush()
 }
 
-func (b *Builder) flush() (err error) {
+func (b *Builder) flush() error {
 	u := b.pending
 	b.pending, b.pendingBytes = wal.Update{}, 0
 	u.Group, u.HardState = b.LocalID, &raftpb.HardState{Term: new(b.last.Term), Vote: new(uint64(0)), Commit: new(b.last.Index)}
-	if u.Meta, err = wire.EncodeReplica(b.record, b.Genesis); err != nil {
-		return err
-	}
-	err = b.env.Write(u)
+	u.Meta = wire.EncodeReplica(b.record, b.Genesis)
+	err := b.env.Write(u)
 	b.stored = b.stored || err == nil
 	return err
 }

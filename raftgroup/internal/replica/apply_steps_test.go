@@ -51,9 +51,7 @@ func (l *countedLog) leave(t *testing.T, structure byte, voters, entries int) {
 		genesis.Members[id.Replica(n+1)] = fixture.NodeN(n + 1)
 	}
 	u := wal.Update{Group: local, HardState: &raftpb.HardState{Term: fixture.U64(1), Vote: fixture.U64(0), Commit: fixture.U64(uint64(entries))}}
-	if u.Meta, err = wire.EncodeReplica(grouppb.Replica{Version: wire.FirstVersion, Replica: 1, Phase: grouppb.Replica_STARTED}, genesis); err != nil {
-		t.Fatal(err)
-	}
+	u.Meta = wire.EncodeReplica(grouppb.Replica{Version: wire.FirstVersion, Replica: 1, Phase: grouppb.Replica_STARTED}, genesis)
 	data := grouplog.EncodeBatch(nil, 1, 1, 0, []grouplog.Item{{Payload: make([]byte, maxBatchBytes)}})
 	for i := range entries {
 		u.Entries = append(u.Entries, &raftpb.Entry{Index: fixture.U64(uint64(i + 1)), Term: fixture.U64(1), Type: raftpb.EntryNormal.Enum(), Data: data})

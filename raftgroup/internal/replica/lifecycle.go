@@ -39,12 +39,7 @@ func (g *Replica) becomeStarted(born id.Incarnation, done func(error)) {
 	genesis.Group.Incarnation = born
 	meta := g.record
 	meta.Phase = grouppb.Replica_STARTED
-	data, err := wire.EncodeReplica(meta, genesis)
-	if err != nil {
-		done(err)
-		return
-	}
-	g.writeRecord(genesis.Group, data, func(err error) {
+	g.writeRecord(genesis.Group, wire.EncodeReplica(meta, genesis), func(err error) {
 		if err != nil || g.record.Phase != grouppb.Replica_PREPARED {
 			done(err)
 			return
@@ -97,18 +92,11 @@ func (g *Replica) supersede(by id.Incarnation, done func(error)) {
 // shelve records that this replica is kept and never started again: superseded, or quarantined
 // if why is not nil. A call of done without an error runs in the step, and has to take the replica off the host.
 func (g *Replica) shelve(why *grouppb.Quarantine, done func(error)) {
-	meta := g.record
-	meta.Version, meta.Phase, meta.Quarantine = wire.SupersededVersion, grouppb.Replica_SUPERSEDED, why
-	data, err := wire.EncodeReplica(meta, g.genesis)
-	if err != nil {
-		done(err)
-		return
-	}
 	// From here on, not from the answer: a snapshot that is adopted meanwhile
 	// writes the record too, behind this.
 	was := g.record
-	g.record = meta
-	g.writeRecord(g.key, data, func(err error) {
+	g.record.Version, g.record.Phase, g.record.Quarantine = wire.SupersededVersion, grouppb.Replica_SUPERSEDED, why
+	g.writeRecord(g.key, wire.EncodeReplica(g.record, g.genesis), func(err error) {
 		if err != nil {
 			g.record.Version, g.record.Phase, g.record.Quarantine = was.Version, was.Phase, was.Quarantine
 		}

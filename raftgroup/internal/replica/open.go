@@ -227,9 +227,7 @@ func (h *Runtime) Create(meta grouppb.Replica, local *uint64, seed *wire.ToldSna
 		u.Compact = &wal.Mark{Index: seed.Index, Term: seed.Term}
 		u.HardState = &raftpb.HardState{Term: new(seed.ToldIn), Vote: new(uint64(0)), Commit: new(seed.Index)}
 	}
-	if u.Meta, err = wire.EncodeReplica(meta, genesis); err != nil {
-		return nil, err
-	}
+	u.Meta = wire.EncodeReplica(meta, genesis)
 	if err := h.Write(u); err != nil {
 		return nil, fmt.Errorf("group %s: new replica: %w", genesis.Group, err)
 	}
@@ -286,11 +284,7 @@ func (h *Runtime) Reopen(g *Replica, behind wire.ToldSnapshot) (*Replica, error)
 			u.HardState.Vote = new(uint64(0)) // a vote is for its term
 		}
 	}
-	data, err := wire.EncodeReplica(meta, g.genesis)
-	if err != nil {
-		return nil, err
-	}
-	u.Meta = data
+	u.Meta = wire.EncodeReplica(meta, g.genesis)
 	if err := h.Write(u); err != nil {
 		return nil, fmt.Errorf("group %s: start again: %w", g.key, err)
 	}

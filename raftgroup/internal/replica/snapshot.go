@@ -169,15 +169,8 @@ func (k *snapshotKeeper) adopt(g *Replica, ref snapshot.Ref, s *grouplog.State) 
 	g.files.Pin(ref)
 	a := &pendingAppend{ref: ref, adopt: s}
 	a.updates[0] = wal.Update{Group: g.localID, Compact: g.tail.compactTo(g, ref)}
-	meta := g.record
-	meta.Previous, meta.Snapshot = meta.Snapshot, grouplog.EncodeRef(ref)
-	data, err := wire.EncodeReplica(meta, g.genesis)
-	if err != nil {
-		g.fail(err)
-		return
-	}
-	g.record = meta
-	a.updates[0].Meta = data
+	g.record.Previous, g.record.Snapshot = g.record.Snapshot, grouplog.EncodeRef(ref)
+	a.updates[0].Meta = wire.EncodeReplica(g.record, g.genesis)
 	g.disk.hardDirty = true // the frame of a snapshot carries the hard state too
 	g.disk.queueAppend(g, a)
 	g.disk.submitAppends(g)
@@ -315,14 +308,8 @@ func (k *snapshotKeeper) installUpdate(g *Replica, a *pendingAppend, snap *raftp
 	if k.offeredState == nil || k.offeredRef.Index != snap.GetMetadata().GetIndex() {
 		return fmt.Errorf("%w: raft accepted snapshot %d, which was not fetched", api.ErrGroupFailed, snap.GetMetadata().GetIndex())
 	}
-	meta := g.record
-	meta.Snapshot, meta.Previous = grouplog.EncodeRef(*k.offeredRef), nil
-	data, err := wire.EncodeReplica(meta, g.genesis)
-	if err != nil {
-		return err
-	}
-	g.record = meta
-	a.updates[0].Meta = data
+	g.record.Snapshot, g.record.Previous = grouplog.EncodeRef(*k.offeredRef), nil
+	a.updates[0].Meta = wire.EncodeReplica(g.record, g.genesis)
 	a.updates[0].Compact = &wal.Mark{Index: k.offeredRef.Index, Term: k.offeredRef.Term}
 	a.install, a.ref = k.offeredState, *k.offeredRef
 	k.adopting = a.ref // an older one that arrives meanwhile must not follow it

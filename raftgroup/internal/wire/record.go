@@ -50,13 +50,9 @@ func DecodeGenesis(m *grouppb.Genesis) (api.Genesis, error) {
 
 // EncodeReplica encodes a replica record. A Replica keeps its genesis in one form
 // alone, since there are thousands: its record comes without.
-func EncodeReplica(meta grouppb.Replica, genesis api.Genesis) ([]byte, error) {
+func EncodeReplica(meta grouppb.Replica, genesis api.Genesis) []byte {
 	meta.Genesis = EncodeGenesis(genesis)
-	data, err := meta.Marshal()
-	if err != nil {
-		return nil, fmt.Errorf("group %s: encode replica: %w", genesis.Group, err)
-	}
-	return data, nil
+	return grouplog.Marshal(&meta)
 }
 
 // DecodeReplica reads what encodeReplica has written.
