@@ -105,8 +105,7 @@ func (srv rpcServer) diagnosis(a *grouppb.HealthResponse_Group, err error) *grou
 		return a
 	}
 	a = &grouppb.HealthResponse_Group{Lacks: fmt.Sprintf("node %s, which leads it or has led it, says: %v", h.env.Node, err)}
-	var nl *wire.NotLeader
-	if errors.As(err, &nl) && !nl.Leader.IsZero() {
+	if nl, ok := errors.AsType[*wire.NotLeader](err); ok && !nl.Leader.IsZero() {
 		a.Leader = nl.Leader[:]
 	}
 	return a

@@ -127,8 +127,7 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 		return err
 	}
 	defer func() {
-		var damage *snapshot.DamageError
-		if errors.As(err, &damage) || errno.Is(err, syscall.EIO) {
+		if _, damaged := errors.AsType[*snapshot.DamageError](err); damaged || errno.Is(err, syscall.EIO) {
 			g.Post(replica.Refetch{Ref: ref, Cause: err})
 		}
 	}()

@@ -73,11 +73,11 @@ const readStep = 4 << 20
 // state is that in the head of the replica's snapshot, nil if it has none;
 // entries reads the log, as wal.Log.Entries does.
 func ReadLog(r ReplicaRecord, state []byte, to uint64, entries func(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)) (LogView, error) {
-	return readLog(r, state, to, entries, nil)
+	return ReadChanges(r, state, to, entries, Changes{})
 }
 
 // Changes are what ReadChanges hands out, from one goroutine and in the order of
-// the log. The bytes belong to the receiver; an error ends the reading with it.
+// the log. The bytes belong to the receiver; an error ends the reading with it. Both may be nil.
 type Changes struct {
 	Base   func(base []byte) error             // what the group was founded with
 	Change func(n uint64, change []byte) error // with its N
@@ -87,11 +87,6 @@ type Changes struct {
 // replica's snapshot. Where that was made within an entry, changes that it holds
 // come too: their N is not above that of the snapshot.
 func ReadChanges(r ReplicaRecord, state []byte, to uint64, entries func(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error), changes Changes) (LogView, error) {
-	return readLog(r, state, to, entries, &changes)
-}
-
-// readLog is ReadLog, and ReadChanges with changes.
-func readLog(r ReplicaRecord, state []byte, to uint64, entries func(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error), changes *Changes) (LogView, error) {
 	s := grouplog.NewState(r.Group, r.First, r.Options)
 	if state != nil {
 		var err error
@@ -113,10 +108,8 @@ func readLog(r ReplicaRecord, state []byte, to uint64, entries func(lo, hi, maxB
 			if err != nil {
 				return viewOf(s, rebuilt), err
 			}
-			if changes != nil {
-				if err := changes.hand(o); err != nil {
-					return viewOf(s, rebuilt), err
-				}
+			if err := changes.hand(o); err != nil {
+				return viewOf(s, rebuilt), err
 			}
 			if o.Kind == grouplog.KindRebuilt {
 				rebuilt = append(rebuilt, rebuildOf(e.GetData()))
@@ -128,9 +121,9 @@ func readLog(r ReplicaRecord, state []byte, to uint64, entries func(lo, hi, maxB
 
 func (c *Changes) hand(o grouplog.Outcome) error {
 	switch {
-	case o.Kind == grouplog.KindBase && o.OK:
+	case c.Base != nil && o.Kind == grouplog.KindBase && o.OK:
 		return c.Base(slices.Clone(o.Base))
-	case o.Kind == grouplog.KindBatch && o.Verdict == grouplog.VerdictCounts:
+	case c.Change != nil && o.Kind == grouplog.KindBatch && o.Verdict == grouplog.VerdictCounts:
 		for i, change := range grouplog.CopyPayloads(nil, &o.Batch, o.From) {
 			if err := c.Change(o.FirstN+uint64(i), change); err != nil {
 				return err

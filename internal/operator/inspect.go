@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path"
 	"slices"
@@ -148,7 +147,11 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	r = Report{Version: ReportVersion, Dir: dir, Segments: []Segment{}, Groups: []Group{}}
 	over := vfs.NewOverlay(vfs.OS{})
 	defer func() { err = errors.Join(err, over.Close()) }()
-	r.readIdentity(over)
+	if identity, err := datadir.ReadIdentity(over, dir); err == nil {
+		r.Identity = &identity
+	} else {
+		r.Damage = append(r.Damage, err.Error())
+	}
 	if there, _, err := wal.Look(over, path.Join(dir, "wal")); err != nil || !there {
 		r.Damage = append(r.Damage, "wal: there is no log")
 		return r, err
@@ -163,7 +166,7 @@ func inspectOnce(dir string, verify bool) (r Report, err error) {
 	}
 	defer func() { err = errors.Join(err, l.Close()) }()
 	r.hasLog = true
-	snaps, err := snapshot.OpenStore(snapshot.Options{FS: over, Dir: path.Join(dir, "snapshots"), Logger: slog.New(slog.DiscardHandler)})
+	snaps, err := snapshot.OpenStore(snapshot.Options{FS: over, Dir: path.Join(dir, "snapshots")})
 	if err != nil {
 		return r, err
 	}
@@ -207,15 +210,6 @@ func Labels(reports []Report) map[id.Structure]catalog.Label {
 		}
 	}
 	return labels
-}
-
-func (r *Report) readIdentity(fsys vfs.FS) {
-	i, err := datadir.ReadIdentity(fsys, r.Dir)
-	if err != nil {
-		r.Damage = append(r.Damage, err.Error())
-		return
-	}
-	r.Identity = &i
 }
 
 // noCold stands for the cold store, which cannot be opened without writing to it.

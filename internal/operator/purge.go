@@ -3,11 +3,11 @@ package operator
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"path"
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -98,16 +98,16 @@ type PurgeRecord struct {
 // and what was removed before that stays so.
 func Purge(dir string, some []Leftover, reason string, now time.Time, done func(PurgeRecord)) (err error) {
 	fsys := vfs.OS{}
-	r := Report{Dir: dir}
-	if r.readIdentity(fsys); r.Identity == nil {
-		return fmt.Errorf("%s: %w: no identity: %v", dir, ErrKept, r.Damage)
+	identity, err := datadir.ReadIdentity(fsys, dir)
+	if err != nil {
+		return fmt.Errorf("%s: %w: no identity: [%v]", dir, ErrKept, err)
 	}
 	node, err := openStopped(dir, PurgeFile)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.close()) }()
-	snaps, err := snapshot.OpenStore(snapshot.Options{FS: fsys, Dir: path.Join(dir, "snapshots"), Logger: slog.New(slog.DiscardHandler)})
+	snaps, err := snapshot.OpenStore(snapshot.Options{FS: fsys, Dir: path.Join(dir, "snapshots")})
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func Purge(dir string, some []Leftover, reason string, now time.Time, done func(
 		if err := purgeOne(node.log, o); err != nil {
 			return fmt.Errorf("log number %d: %w", o.Group.Local, err)
 		}
-		rec := PurgeRecord{At: now.UTC(), NodeID: r.Identity.NodeID, Reason: reason, What: o}
+		rec := PurgeRecord{At: now.UTC(), NodeID: identity.NodeID, Reason: reason, What: o}
 		if err := node.tell(rec); err != nil {
 			return fmt.Errorf("the log of replica %d of %s was removed, and %s does not record it: %w", o.Group.Replica, o.Group.Structure, PurgeFile, err)
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path"
 
@@ -31,7 +30,7 @@ func openStopped(dir, recordFile string) (_ *stopped, err error) {
 	if s.lock, err = lock(dir); err != nil {
 		return nil, err
 	}
-	if s.log, err = wal.Open(wal.Options{FS: fsys, Dir: path.Join(dir, "wal"), NoSweep: true, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	if s.log, err = wal.Open(wal.Options{FS: fsys, Dir: path.Join(dir, "wal"), NoSweep: true}); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.log.Start()

@@ -26,7 +26,7 @@ func TestRestingFollowerReleasesItsState(t *testing.T) {
 	held, previous := snapshot.Ref{Index: 9, Term: 2}, snapshot.Ref{Index: 4, Term: 1}
 	g.files.SetNamed(held, previous)
 	g.snaps.held, g.snaps.previous, g.snaps.adopting, g.snaps.announcedAt, g.snaps.logUntil = held, previous, held, fixture.T0, fixture.T0
-	g.releaseActiveStateIn(3)
+	g.releaseActiveState(3)
 	if g.activeState != nil || g.leaderState != nil {
 		t.Fatal("something is left")
 	}
@@ -57,13 +57,13 @@ func TestWhatMattersIsNotReleased(t *testing.T) {
 	} {
 		g := restingGroup()
 		change(g)
-		if g.releaseActiveStateIn(3); g.activeState == nil {
+		if g.releaseActiveState(3); g.activeState == nil {
 			t.Errorf("%s is lost", name)
 		}
 	}
 	g := restingGroup()
 	g.role, g.leader.leading = raft.StateLeader, true
-	if g.releaseActiveStateIn(3); g.leaderState == nil {
+	if g.releaseActiveState(3); g.leaderState == nil {
 		t.Error("a leader's duties are lost")
 	}
 }

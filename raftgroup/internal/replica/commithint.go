@@ -197,15 +197,10 @@ func followHint(h wire.CommitHint, acked lastAck) (commit uint64, relayed wire.C
 // hintEcho marks the heartbeat by which raft is told of a commit, and raft's answer to it.
 const hintEcho = "hint"
 
-// hintReceiver holds the newest commit hint of the leader.
-type hintReceiver struct {
-	commitHint wire.CommitHint
-}
-
 // commitHinted commits what the leader has hinted at, as far as the disk here has it: what was
 // acknowledged to this leader, in its term, is its log, and durable.
-func (r *hintReceiver) commitHinted(g *Replica) {
-	h, a := r.commitHint, &g.acked
+func (g *Replica) commitHinted() {
+	h, a := g.commitHint, &g.acked
 	index, relayed := followHint(h, *a)
 	if index <= g.hardState.GetCommit() || g.diskFull {
 		return

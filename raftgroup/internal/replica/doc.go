@@ -21,7 +21,7 @@
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - raftClock, slowClock, earlyCampaign and quietness: timeouts, elections and quiescence.
-//   - commitHints, hintReceiver, relayQueue and heartbeatFilter: fewer messages and round trips.
+//   - commitHints, relayQueue and heartbeatFilter: fewer messages and round trips.
 //   - leaderContact (standing.go) and historyGuard (conflict.go): whether it still belongs to its group.
 //
 // A quiesced replica releases the parts in activeState and leaderState, and its next step restores them.

@@ -83,7 +83,10 @@ func (g *Replica) campaignAtBirth() {
 func (g *Replica) supersede(by id.Incarnation, done func(error)) {
 	g.shelve(nil, func(err error) {
 		if err == nil {
-			g.becomeSuperseded(by)
+			g.log.Error("this replica was superseded: the group was rebuilt from another one; it is set aside, and kept", "by", by.String())
+			g.sessions.evict(g, fmt.Errorf("%w as %s", api.ErrRebuilt, by))
+			g.host.registry.KeepSuperseded(g.key)
+			g.unlist()
 		}
 		done(err)
 	})
@@ -102,14 +105,6 @@ func (g *Replica) shelve(why *grouppb.Quarantine, done func(error)) {
 		}
 		done(err)
 	}, done)
-}
-
-// becomeSuperseded is the last step of a replica that is kept and not used.
-func (g *Replica) becomeSuperseded(by id.Incarnation) {
-	g.log.Error("this replica was superseded: the group was rebuilt from another one; it is set aside, and kept", "by", by.String())
-	g.sessions.evict(g, fmt.Errorf("%w as %s", api.ErrRebuilt, by))
-	g.host.registry.KeepSuperseded(g.key)
-	g.unlist()
 }
 
 // writeRecord writes the replica record, and calls written with the result in a later step. If the

@@ -149,7 +149,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	case raftpb.MsgTimeoutNow:
 		// Raft does not campaign before a change of the members is applied, which may have come in this step.
 		// And where much is written, a little is always left.
-		g.hinted.commitHinted(g)
+		g.commitHinted()
 		g.drainReady()
 		if g.catchingUp || g.failure != nil || g.diskFull {
 			return // the leader goes on after an election time-out, and may hand over the lead again

@@ -274,7 +274,7 @@ type activeState struct {
 	prompts       standingPrompts
 	replacement   replacement
 	acked         lastAck
-	hinted        hintReceiver
+	commitHint    wire.CommitHint // the leader's newest
 	earlyCampaign earlyCampaign
 	snaps         snapshotKeeper
 	guard         historyGuard
@@ -310,10 +310,7 @@ func (g *Replica) restoreActiveState() {
 
 // releaseActiveState lets go of what a replica that rests does not need, where restoreActiveState
 // makes the same again.
-func (g *Replica) releaseActiveState() { g.releaseActiveStateIn(g.term()) }
-
-// releaseActiveStateIn is releaseActiveState in a term.
-func (g *Replica) releaseActiveStateIn(term uint64) {
+func (g *Replica) releaseActiveState(term uint64) {
 	if d := &g.leader; !d.leading && !d.confirmPending && d.changeProposedAt.IsZero() {
 		g.leaderState = nil
 	}

@@ -76,8 +76,8 @@ func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 	within, cancel := h.Tasks.Within(ctx, h.CallTimeout)
 	defer cancel()
 	local, err := Ask(within, g, localRead{})
-	var nl *wire.NotLeader
-	if !errors.As(err, &nl) || nl.Leader.IsZero() {
+	nl, notLeader := errors.AsType[*wire.NotLeader](err)
+	if !notLeader || nl.Leader.IsZero() {
 		return local.point, err
 	}
 	question := g.named(g.self)

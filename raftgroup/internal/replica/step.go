@@ -34,7 +34,7 @@ func (g *Replica) run(now time.Time) {
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
 	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
 	if g.quietness.quiet {
-		g.releaseActiveState()
+		g.releaseActiveState(g.term())
 	}
 	clear(events)
 	m.mu.Lock()
@@ -79,7 +79,7 @@ func (g *Replica) step(events []event, ticks int) {
 		g.board.publishStatus(g, ticks > 0)
 		return
 	}
-	g.hinted.commitHinted(g)
+	g.commitHinted()
 	if g.quietness.quiet {
 		ticks = 0 // of before it fell quiet
 	}
@@ -130,8 +130,8 @@ func (g *Replica) handle(e *event) {
 	case e.appended != nil:
 		g.disk.onAppended(g, e.appended.err)
 	case e.hint != nil:
-		if e.hint.IsNewer(g.hinted.commitHint) {
-			g.hinted.commitHint = *e.hint
+		if e.hint.IsNewer(g.commitHint) {
+			g.commitHint = *e.hint
 		}
 	case e.message != nil:
 		g.onMessage(e.message, e.from)
