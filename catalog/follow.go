@@ -298,10 +298,24 @@ func (f *follower) follows() bool {
 	return followErr == nil && f.cfg.Engine.Holds(ID)
 }
 
+// lacksSpaceFor refuses to create a structure on this node alone while its disk is full. The catalog commits
+// from the disk's reserve, which is for deleting.
+func (f *follower) lacksSpaceFor(c command) error {
+	create, creates := c.(createCommand)
+	disk, known := f.cfg.Engine.(interface{ DiskFull() error })
+	if creates && known && len(create.members) == 1 && create.members[1] == f.cfg.Node {
+		return disk.DiskFull()
+	}
+	return nil
+}
+
 // commit proposes a command here and waits until the machine here has applied it.
 func (f *follower) commit(ctx context.Context, c command) (Result, error) {
 	if !f.follows() {
 		return Result{}, errNotHolder
+	}
+	if err := f.lacksSpaceFor(c); err != nil {
+		return Result{}, err
 	}
 	var nonce Nonce
 	if err := f.random(nonce[:]); err != nil {

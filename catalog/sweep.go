@@ -15,6 +15,8 @@ import (
 const (
 	// sweepsPerPatience is how often, within the patience, the sweeper looks.
 	sweepsPerPatience = 10
+	// firstSweepShare is how much sooner the first sweep comes, so that short-lived processes free space too.
+	firstSweepShare = 16
 	// settledAtOnce is how many prepared replicas are settled at the same time. Each
 	// takes a round trip and a commit of the catalog, and while that does not
 	// answer, retries of births leave hundreds behind: one after the other, a birth
@@ -48,7 +50,7 @@ type sweeper struct {
 func (sw *sweeper) sweepLoop() {
 	seen, groups := make(map[raftgroup.Token]time.Time), newSweepState()
 	often := max(sw.cfg.Patience/sweepsPerPatience, time.Millisecond)
-	for wait := often; sw.pause(sw.ctx, wait); {
+	for wait := max(often/firstSweepShare, time.Millisecond); sw.pause(sw.ctx, wait); {
 		sw.yieldToRebuilt()
 		sw.startDeferred()
 		err := sw.sweepPrepared(seen)
@@ -56,7 +58,7 @@ func (sw *sweeper) sweepLoop() {
 			err = sw.sweepGroups(groups)
 		}
 		if err == nil {
-			wait = often
+			wait = min(2*wait, often)
 			continue
 		}
 		wait = min(2*wait, max(sw.cfg.Patience, often))

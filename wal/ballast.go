@@ -6,6 +6,8 @@ import (
 	"path"
 	"slices"
 	"sync"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // ballastName ends like a temporary file, so that Open, of any release, turns it into free space.
@@ -46,13 +48,16 @@ func (b *ballast) release() bool {
 	if !b.held {
 		return false
 	}
-	if err := b.fs.Remove(path.Join(b.dir, ballastName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := RemoveBallast(b.fs, b.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		b.logger.Warn("wal: ballast not removed", "error", err)
 		return false
 	}
 	b.held = false
 	return true
 }
+
+// RemoveBallast frees the ballast of a log that is not open, for a process that needs space to start.
+func RemoveBallast(fsys vfs.FS, dir string) error { return fsys.Remove(path.Join(dir, ballastName)) }
 
 // releaseBallast gives up the ballast if the disk is exhausted and the batch being made may free space.
 func (w *writer) releaseBallast() {

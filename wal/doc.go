@@ -34,6 +34,7 @@
 //	LOCK                   held by the process that has the directory open
 //	0000000000000001.seg   segments, by number
 //	*.seg.damaged          freed segments with damage, or that were there when another was found missing
+//	ballast.tmp            holds space for writes that free more (ballast.go)
 //	*.tmp                  half made, or of a freed segment; removed by the next Open
 //	cold/                  Badger
 //	cold.damaged.*         what did not open; nothing reads it
@@ -147,12 +148,12 @@
 //
 // A failed write or sync is final (ErrFailed): what is on disk is unknown then,
 // and trying the sync again would lie. Running out of space is not: below the
-// reserve, entries are refused with ErrDiskFull while hard states, compactions
-// and removals still go, and nothing more moves to the cold store, since a
+// reserve, entries are refused with ErrDiskFull while hard states, compactions,
+// removals and updates with UseReserve still go, and nothing more moves to the cold store, since a
 // full disk under Badger's memory maps kills the process. Deletions from it may take two thirds of the
 // reserve, and with next to no room it is neither opened nor closed.
 // What is needed of the oldest segment moves to the newest one instead,
-// if more than half of what the segments hold is dead: one quiet group keeps no disk full.
+// if enough of what the segments hold is dead (idle.go): one quiet group keeps no disk full.
 //
 // The manifest alone says what the cold store must hold; what else it has is deleted in
 // steps after each start that has lost nothing (planSweep). A record that it

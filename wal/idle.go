@@ -68,7 +68,7 @@ func (r *reclaimer) worthCleaningLocked(states int64, low bool) bool {
 		if low {
 			cost /= 8
 		}
-		if dead >= r.opts.SegmentSize/4+cost+overhead {
+		if dead >= r.space.nextSegmentSize()/4+cost+overhead {
 			return true
 		}
 	}

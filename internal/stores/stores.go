@@ -41,6 +41,9 @@ type Stores struct {
 func (s *Stores) Lock() (err error) {
 	s.Files = vfs.NewGuard(s.FS)
 	s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), rand.Reader)
+	if errors.Is(err, vfs.ErrNoSpace) && wal.RemoveBallast(s.Files, path.Join(s.Path, "wal")) == nil {
+		s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), rand.Reader)
+	}
 	return err
 }
 

@@ -60,5 +60,5 @@ func failure(err error) *pb.Response {
 	case errors.Is(err, structures.ErrTooLarge):
 		code = pb.Code_TOO_LARGE
 	}
-	return &pb.Response{Code: code, Detail: err.Error(), NoQuorum: errors.Is(err, copycat.ErrNoQuorum)}
+	return &pb.Response{Code: code, Detail: err.Error(), NoQuorum: errors.Is(err, copycat.ErrNoQuorum), DiskFull: errors.Is(err, copycat.ErrDiskFull)}
 }

@@ -49,6 +49,10 @@ func (r *replica) serve(ctx context.Context, req *pb.Request) *pb.Response {
 	if req.Staleness == 0 && r.quorumLost.Load() {
 		return failure(copycat.ErrNoQuorum)
 	}
+	// With a full disk this copy falls behind. It still reads and deletes if no other server can.
+	if err := r.handle.Subscription().DiskFull(); err != nil && req.Type != pb.Request_STATUS && (!req.LastResort || !req.Command.FreesSpace()) {
+		return failure(err)
+	}
 	resp, err := r.answer(ctx, req)
 	if err != nil {
 		return failure(err)

@@ -87,6 +87,7 @@ type attempts struct {
 	fence    bool     // the request settles a doubt, and changes no key
 	unknown  bool     // a command may have been committed
 	noQuorum bool     // a replica has said so in this round
+	diskFull bool     // a server has said so
 	doubts   []*doubt // of a write
 	detail   string   // of the latest failure that had one
 }
@@ -105,6 +106,7 @@ func (a *attempts) followsWrites() bool {
 // note records a response and reports whether the shard itself gave it.
 func (a *attempts) note(resp *pb.Response) (answered bool) {
 	a.detail, a.noQuorum = cmp.Or(resp.Detail, a.detail), a.noQuorum || resp.NoQuorum
+	a.diskFull = a.diskFull || resp.DiskFull
 	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil && !a.fence
 	switch resp.Code {
 	case pb.Code_UNAVAILABLE, pb.Code_OUTCOME_UNKNOWN, pb.Code_WRONG_SESSION:
@@ -120,6 +122,9 @@ func (a *attempts) mustStop() bool { return a.unknown && !a.repeatable() }
 
 func (a *attempts) failed(cause error) error {
 	err := fmt.Errorf("shard %d is %w (%s)", a.req.Shard, ErrUnavailable, cmp.Or(a.detail, "no server has a current copy"))
+	if a.req.LastResort {
+		err = fmt.Errorf("%w: %w", err, copycat.ErrDiskFull)
+	}
 	if cause != nil {
 		err = fmt.Errorf("%w: %w", err, cause)
 	}
@@ -175,6 +180,7 @@ func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Re
 		case resp == nil && req.RequireQuorum && (a.noQuorum || rt.isCutOff(ctx)):
 			return nil, a.failed(copycat.ErrNoQuorum)
 		case resp == nil:
+			req.LastResort = req.LastResort || a.diskFull
 			pause(ctx, backoff)
 			backoff = min(2*backoff, tick)
 		case resp.Code == pb.Code_MOVED:

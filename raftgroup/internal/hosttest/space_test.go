@@ -249,6 +249,20 @@ func TestDeleteOnFullDisks(t *testing.T) {
 		awaitUse(c, pileStep)
 		p.grow(t, 1<<20)
 	})
+	inBubble(t, "a consumer keeps its session", func(t *testing.T) {
+		c, s := reclaiming(t, 1, 1)
+		c.Nodes[0].FS.SetCapacity(40 << 20)
+		openPile(t, c.Nodes[0], s).growUntilFull(t)
+		p := new(pile)
+		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: p, SessionTTL: time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		session, err := sub.Session(t.Context())
+		if time.Sleep(10 * time.Second); err != nil || session.Err() != nil {
+			t.Fatalf("the session has not lasted: %v", err)
+		}
+	})
 	inBubble(t, "sent changes keep their order", func(t *testing.T) {
 		c, s := reclaiming(t, 1, 1)
 		c.Nodes[0].FS.SetCapacity(40 << 20)

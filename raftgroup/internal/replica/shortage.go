@@ -156,6 +156,11 @@ func (s *shortage) holdsBack(g *Replica, sub *Session) bool {
 	return s != nil && (s.own || g.quorumFull.Load()) && !g.IsInternal() && !sub.prop.HasWaiter()
 }
 
+// holdsBackBase reports whether a subscription's initial state is too large for the reserve.
+func (s *shortage) holdsBackBase(g *Replica, sub *Session) bool {
+	return s != nil && (s.own || g.quorumFull.Load()) && len(sub.base) > maxBatchBytes
+}
+
 func (s *shortage) seeksSmaller(g *Replica) bool {
 	return g.snaps.held.Index < s.smaller && g.now.Before(s.smallerUntil)
 }

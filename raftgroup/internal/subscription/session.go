@@ -148,7 +148,7 @@ func (h leaseHolder) Status() lease.HolderStatus {
 	}
 	st := g.Status()
 	return lease.HolderStatus{
-		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && !st.DiskFull,
+		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && (!st.DiskFull || g.QuorumFull()), // then it writes into the reserve
 		Committed: st.Commit, Applied: h.s.machine.applied.Load(),
 	}
 }
