@@ -219,6 +219,9 @@ func (s *Subscription) Position() copycat.Position {
 	return s.replay.Position()
 }
 
+// DiskFull is nil: a mirror stores nothing.
+func (*Subscription) DiskFull() error { return nil }
+
 // AvailableFeatureLevel is copycat.Subscription.AvailableFeatureLevel.
 func (s *Subscription) AvailableFeatureLevel() uint32 {
 	s.mu.Lock()

@@ -23,6 +23,7 @@ type Subscription interface {
 	RequireFeatureLevel(context.Context, uint32) error
 	AvailableFeatureLevel() uint32
 	QuorumContext(context.Context) (context.Context, context.CancelFunc)
+	DiskFull() error
 	Errors() <-chan error
 	Unsubscribe(context.Context) error
 }
