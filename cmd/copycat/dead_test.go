@@ -105,10 +105,10 @@ func TestHealth(t *testing.T) {
 		{nodestatus.Member{Voter: true}, "DEAD"}, // the leader has not missed it for long enough
 		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2}, "DEAD, replaced in 34 s"},
 		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "no node can take its place"}, "DEAD, declared lost in 34 s: no node can take its place"},
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "it is dropped, since fewer voters are wished"}, "DEAD, declared lost in 34 s: it is dropped, since fewer voters are wished"},
+		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "it is dropped, since fewer voters are desired"}, "DEAD, declared lost in 34 s: it is dropped, since fewer voters are desired"},
 		{nodestatus.Member{Missing: 26, ReplacedIn: 33.2}, "DEAD, removed in 34 s"},
 		{nodestatus.Member{Voter: true, Missing: 70, Lost: true, Fate: "it is being replaced"}, "DEAD, lost: it is being replaced"},
-		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Fate: "its node lives, so it is not given up"}, "silent for 7 s: its node lives, so it is not given up"},
+		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Fate: "its node is alive, so it is not replaced"}, "silent for 7 s: its node is alive, so it is not replaced"},
 		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Lost: true, Fate: "it is being replaced"}, "silent for 7 s, lost: it is being replaced"},
 	} {
 		if got := health(leads, c.m); got != c.want {

@@ -61,7 +61,7 @@ func TestCatalogOfThree(t *testing.T) {
 		{nodestatus.Structure{Catalog: true, Members: []nodestatus.Member{there, there, there}}, 5, false},
 		{nodestatus.Structure{Catalog: true, Members: []nodestatus.Member{there}}, 1, false},
 	} {
-		c.g.Waits = "3 of 5 voters wished: too few nodes"
+		c.g.Waits = "3 of 5 desired voters: too few nodes"
 		var out bytes.Buffer
 		if printStructure(&out, c.g, c.alive); strings.Contains(out.String(), "too few nodes (this is fine") != c.fine {
 			t.Errorf("%+v with %d nodes:\n%s", c.g, c.alive, &out)

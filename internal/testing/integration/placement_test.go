@@ -46,7 +46,7 @@ func TestShortLivedNodesGetNoMajority(t *testing.T) {
 	}
 	waitStatus(t, first, "five nodes, and a catalog that does not grow", func(s copycat.Status) bool {
 		return alive(s) == 5 && slices.ContainsFunc(servers, func(n copycat.CopyCat) bool {
-			return strings.Contains(n.Status().Structures[0].Waits, "3 of 5 voters wished: too few established nodes")
+			return strings.Contains(n.Status().Structures[0].Waits, "3 of 5 desired voters: too few established nodes")
 		})
 	})
 	for i := range 20 {

@@ -46,7 +46,7 @@ func TestMissingMember(t *testing.T) {
 		w.Net.Cut(dead.ID, leader.ID)
 		w.Wait(time.Minute, "the leader misses it", func() bool {
 			m, ok := missing(w.Cluster, w.s, dead)
-			return ok && m.GiveUp.IsZero() && !m.Lost && strings.Contains(m.Fate, "its node lives")
+			return ok && m.GiveUp.IsZero() && !m.Lost && strings.Contains(m.Fate, "its node is alive")
 		})
 		w.Net.Heal()
 		w.Wait(time.Minute, "heard of again", func() bool {

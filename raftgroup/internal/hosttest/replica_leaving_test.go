@@ -176,7 +176,7 @@ func TestLeaveBesideACutLink(t *testing.T) {
 			if voters == 3 {
 				w.Wait(time.Minute, "which link is cut, said where the node leaves", func() bool {
 					text := waitsOn(goes)
-					return strings.Contains(text, "the leader does not hear of it, and its node "+unheard.ID.String()+" lives")
+					return strings.Contains(text, "the leader does not hear from it, although its node "+unheard.ID.String()+" is alive")
 				})
 				time.Sleep(4 * grace)
 				if nodes, _ := voterNodes(w.Cluster, w.s); len(nodes) != 3 {

@@ -13,7 +13,7 @@ import (
 func (v *View) Fate(r id.Replica, lost, willBe bool) string {
 	switch {
 	case !lost && !willBe:
-		return "its node lives, so it is not given up"
+		return "its node is alive, so it is not replaced"
 	case !slices.Contains(v.Voters, r):
 		if lost {
 			return "it is being removed"
@@ -24,7 +24,7 @@ func (v *View) Fate(r id.Replica, lost, willBe bool) string {
 		return slices.DeleteFunc(slices.Clone(of), func(o id.Replica) bool { return o == r })
 	}
 	if want := wishedVoters(v.Options); len(v.Voters) > want && (len(others(v.good)) >= want || !v.replaceable()) {
-		return "it is dropped, since fewer voters are wished" // see lowerAsWished
+		return "it is dropped, since fewer voters are desired" // see lowerAsWished
 	}
 	keep := v.nodesOf(others(v.Voters))
 	if _, ok := v.pick(keep); ok {

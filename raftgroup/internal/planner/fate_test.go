@@ -21,9 +21,9 @@ func TestFate(t *testing.T) {
 	}{
 		{"a node can take its place", 4, 3, grouplog.Options{}, nil, "", "it is being replaced", false},
 		{"none can", 3, 3, grouplog.Options{}, nil, "no node can take its place", "no node can take its place", false},
-		{"fewer are wished", 5, 5, grouplog.Options{Voters: 3}, nil, "it is dropped, since fewer voters are wished", "it is dropped, since fewer voters are wished", true},
-		{"fewer are wished, and one could take its place", 6, 5, grouplog.Options{Voters: 3}, nil, "it is dropped, since fewer voters are wished", "it is dropped, since fewer voters are wished", true},
-		{"fewer are wished, and one has to go besides", 6, 5, grouplog.Options{Voters: 3}, func(s *scene) { s.nodes[3].Leaving = true }, "it is dropped, since fewer voters are wished", "it is dropped, since fewer voters are wished", true},
+		{"fewer are wished", 5, 5, grouplog.Options{Voters: 3}, nil, "it is dropped, since fewer voters are desired", "it is dropped, since fewer voters are desired", true},
+		{"fewer are wished, and one could take its place", 6, 5, grouplog.Options{Voters: 3}, nil, "it is dropped, since fewer voters are desired", "it is dropped, since fewer voters are desired", true},
+		{"fewer are wished, and one has to go besides", 6, 5, grouplog.Options{Voters: 3}, func(s *scene) { s.nodes[3].Leaving = true }, "it is dropped, since fewer voters are desired", "it is dropped, since fewer voters are desired", true},
 		{"a node leaves besides, and enough are left", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) { s.nodes[3].Leaving = true }, "it is dropped, since a node leaves too and no other can take its place", "it is dropped, since a node leaves too and no other can take its place", true},
 		{"the one that could take its place has refused", 4, 3, grouplog.Options{}, func(s *scene) { s.rests[sceneNode(4)] = true }, "node " + sceneNode(4).String() + " did not get a replica in its place, and is asked again", "node " + sceneNode(4).String() + " did not get a replica in its place, and is asked again", false},
 	} {

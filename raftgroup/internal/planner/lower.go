@@ -17,7 +17,7 @@ import (
 // and where too few stay and nobody can join them, those that had to go the
 // least stay for now. So fewer voters can always be wished, whatever is lost.
 func (v *View) lowerAsWished(d *Decision) bool {
-	want, why := wishedVoters(v.Options), "fewer voters are wished"
+	want, why := wishedVoters(v.Options), "fewer voters are desired"
 	if len(v.Voters) <= want {
 		return false
 	}
@@ -106,7 +106,7 @@ func (v *View) waitsFor(d *Decision, why string, voters []id.Replica) bool {
 		}
 		d.Waits = fmt.Sprintf("%s; waiting for replica %d", why, r)
 		if live && v.Silent[r] {
-			d.Waits += fmt.Sprintf(": the leader does not hear of it, and its node %s lives", v.Members[r])
+			d.Waits += fmt.Sprintf(": the leader does not hear from it, although its node %s is alive", v.Members[r])
 		}
 		return true
 	}

@@ -222,7 +222,7 @@ func (v *View) unmetWish() string {
 	switch {
 	case spread.Replicas < len(now): // where one is, is not known at present
 	case spread.DataCenters < min(int(v.Options.DataCenters), len(now)):
-		return fmt.Sprintf("voters in %d of %d data centers wished: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
+		return fmt.Sprintf("voters in %d of %d desired data centers: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
 	case want != "" && !slices.ContainsFunc(now, v.isPreferred):
 		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica", want)
 	}

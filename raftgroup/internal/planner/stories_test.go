@@ -76,14 +76,14 @@ func TestDecideStories(t *testing.T) {
 		{"a node leaves, and another voter is not where it should be", 3, 3, grouplog.Options{}, func(s *scene) {
 			s.nodes[2].Leaving = true
 			s.opt.PinnedDataCenters = []string{"dc0"}
-		}, []int{1}, 0, "1 of 3 voters wished: too few nodes"},
+		}, []int{1}, 0, "1 of 3 desired voters: too few nodes"},
 		{"a node leaves, and all voters are not where they should be", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.nodes[0].Leaving = true
 			s.opt.PinnedDataCenters = []string{"elsewhere"}
 		}, []int{2, 3, 4}, 0, "no node can take its place; the structure is pinned to elsewhere"},
 		{"one of five leaves while one is lost: three", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.nodes[4].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true
-		}, []int{1, 3, 4}, 0, "3 of 5 voters wished: too few nodes"},
+		}, []int{1, 3, 4}, 0, "3 of 5 desired voters: too few nodes"},
 		{"two of five leave while one is lost: none of three could be lost", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.nodes[3].Leaving, s.nodes[4].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true, true
 		}, []int{1, 2, 3, 4, 5}, 0, "replica 2 is lost, with node 00000000000000000000000002 or its log there: no node can take its place"},
@@ -126,7 +126,7 @@ func TestDecideStories(t *testing.T) {
 		{"two of five leave, no other node is there, one is lost, and an operator wishes for three", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.nodes[3].Leaving, s.nodes[4].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true, true
 			s.opt.Voters = 3
-		}, []int{1}, 1, "1 of 3 voters wished: too few nodes"},
+		}, []int{1}, 1, "1 of 3 desired voters: too few nodes"},
 		{"an operator wishes for fewer", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) { s.opt.Voters = 3 }, []int{1, 3, 5}, 0, ""},
 		{"a better spread is used", 6, 3, grouplog.Options{}, func(s *scene) {
 			for i := range 3 {
@@ -210,7 +210,7 @@ func TestSpreadWithinTheWishedDataCenters(t *testing.T) {
 func TestWishForDataCentersThatAreNotThere(t *testing.T) {
 	t.Parallel()
 	for says, opt := range map[string]grouplog.Options{
-		"voters in 3 of 5 data centers wished":    {Voters: 5, DataCenters: 5},
+		"voters in 3 of 5 desired data centers":   {Voters: 5, DataCenters: 5},
 		"no voter in data center atlantis, where": {Voters: 5, PreferredDataCenter: "atlantis"},
 	} {
 		s := newScene(t, 1, 5, 5, opt)

@@ -43,7 +43,7 @@ func TestLeaveBesideAVoterThatIsNotHeard(t *testing.T) {
 		if lowers := len(d.Change) > 0; lowers != c.lowers {
 			t.Errorf("%s: change %v, waits %q", c.name, d.Change, d.Waits)
 		}
-		if !c.lowers && !strings.Contains(d.Waits, "waiting for replica 2") || c.long && !c.lowers && !strings.Contains(d.Waits, "does not hear of it") {
+		if !c.lowers && !strings.Contains(d.Waits, "waiting for replica 2") || c.long && !c.lowers && !strings.Contains(d.Waits, "does not hear from it") {
 			t.Errorf("%s: waits %q", c.name, d.Waits)
 		}
 		if c.lowers {

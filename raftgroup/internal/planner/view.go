@@ -80,7 +80,7 @@ type Decision struct {
 	Waits         string       // why the membership is not as wished, for people; empty: it is
 	Grows         bool         // there are nodes for more voters
 	Pending       bool         // what is here is on its way to what is wished: only time is missing
-	Better        bool         // a move would give a better spread, or fewer voters are wished
+	Better        bool         // a move would give a better spread, or fewer voters are desired
 	LeadElsewhere bool         // the lead could be where the options wish for it, and is not
 	Surplus       []id.Replica // learners that nobody needs
 	NoSpare       bool         // nobody can take a leaving voter's place, and few would be left
@@ -324,7 +324,7 @@ func (v *View) handOverLead(d *Decision) bool {
 		}
 		if d.Transfer = v.successor(of); d.Transfer != 0 {
 			d.Why = "this node is not to hold the replica any more"
-			d.Waits, d.Pending = v.whyReplace(v.Self)+": it is handing over the lead", true
+			d.Waits, d.Pending = v.whyReplace(v.Self)+": it is transferring leadership", true
 			return true
 		}
 	}
@@ -389,7 +389,7 @@ func (v *View) replace(d *Decision) bool {
 		return true
 	}
 	if old == v.Self && len(v.Voters) > 1 {
-		d.Waits, d.Pending = what+": it leads, and nobody else can at present", true
+		d.Waits, d.Pending = what+": it is the leader, and no other voter can take over yet", true
 		return true
 	}
 	if !v.waitsForWrite(d, what, next) {
@@ -452,7 +452,7 @@ func (v *View) grow(d *Decision) bool {
 	missing := v.target - len(v.Voters)
 	if missing <= 0 {
 		if wished := wishedVoters(v.Options); len(v.Voters) < wished {
-			d.Waits = fmt.Sprintf("%d of %d voters wished: too few established nodes", len(v.Voters), wished)
+			d.Waits = fmt.Sprintf("%d of %d desired voters: too few established nodes", len(v.Voters), wished)
 		}
 		return false
 	}
@@ -474,7 +474,7 @@ func (v *View) grow(d *Decision) bool {
 			ready = append(ready, l)
 		}
 	}
-	d.Waits = fmt.Sprintf("%d of %d voters wished", len(v.Voters), wishedVoters(v.Options))
+	d.Waits = fmt.Sprintf("%d of %d desired voters", len(v.Voters), wishedVoters(v.Options))
 	need := placement.VoterTarget(len(v.Voters)+found, int(v.Options.Voters)) - len(v.Voters)
 	if need <= 0 {
 		d.Waits += ": too few nodes"
