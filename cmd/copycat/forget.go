@@ -65,9 +65,9 @@ func forget(ctx context.Context, flags *flag.FlagSet, args []string, in io.Reade
 		}
 	}
 	fmt.Fprintln(out, "  Lost: ALL that was ever committed to it. If a directory of one of these nodes can still be found, or one of")
-	fmt.Fprintln(out, "  them has a quarantined replica, see copycat recover first: a replica that turns up later is removed by its node.")
+	_, _ = fmt.Fprintln(out, "  them has a quarantined replica, see copycat recover first: a replica that turns up later is removed by its node.")
 	if !*sure {
-		fmt.Fprint(out, "\nTo delete it, type the name or ID of the structure: ")
+		_, _ = fmt.Fprint(out, "\nTo delete it, type the name or ID of the structure: ")
 		if err := confirm(in, s.String(), found.Name); err != nil {
 			return err
 		}

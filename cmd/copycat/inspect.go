@@ -42,10 +42,10 @@ func printReport(out io.Writer, r operator.Report) {
 		fmt.Fprintf(out, "node     %s (started %d times)\ncluster  %s\nports    %d, gossip %d\npeers    %s\n", i.NodeID, i.Incarnation, i.ClusterID, i.CopyCatPort, i.GossipPort, strings.Join(i.Peers, " "))
 	}
 	if len(r.Damage) == 0 {
-		fmt.Fprintln(out, "corrupt  nothing found")
+		_, _ = fmt.Fprintln(out, "corrupt  nothing found")
 	}
 	for _, d := range r.Damage {
-		fmt.Fprintf(out, "CORRUPT  %s\n", d)
+		_, _ = fmt.Fprintf(out, "CORRUPT  %s\n", d)
 	}
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -69,10 +69,10 @@ func printReport(out io.Writer, r operator.Report) {
 func printGroup(out io.Writer, g operator.Group) {
 	_, _ = fmt.Fprintf(out, "\n%s@%s%s  replica %d, %s, log number %d\n", groupName(g.Structure), g.Incarnation, named(g.Name), g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
-		fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
+		_, _ = fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
 	}
 	if g.Phase == raftgroup.PhaseSuperseded {
-		fmt.Fprintln(out, "  superseded: the group was recovered from another replica; this one is not used, and stays until copycat purge removes it")
+		_, _ = fmt.Fprintln(out, "  superseded: the group was recovered from another replica; this one is not used, and stays until copycat purge removes it")
 	}
 	if g.Quarantined != "" {
 		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s; it is not used, and stays until copycat purge removes it\n", g.Quarantined)
@@ -98,6 +98,6 @@ func printGroup(out io.Writer, g operator.Group) {
 		fmt.Fprintf(out, "  cold     index %d to %d, %d bytes\n", c.First, c.Last, c.Bytes)
 	}
 	for _, b := range g.Rebuilt {
-		fmt.Fprintf(out, "  recovered %s as %s on %s at %s: %s\n", b.From, b.To, b.Node, b.At.Format("2006-01-02 15:04:05Z"), b.Reason)
+		_, _ = fmt.Fprintf(out, "  recovered %s as %s on %s at %s: %s\n", b.From, b.To, b.Node, b.At.Format("2006-01-02 15:04:05Z"), b.Reason)
 	}
 }

@@ -121,7 +121,7 @@ func printLeftover(out io.Writer, l operator.Leftover) {
 	g := l.Group
 	_, _ = fmt.Fprintf(out, "\n%s@%s%s  replica %d, %s, log number %d\n", leftoverName(g), g.Incarnation, named(g.Name), g.Replica, g.Phase, g.Local)
 	if g.SetAside != "" {
-		fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
+		_, _ = fmt.Fprintf(out, "  QUARANTINED (corrupt): %s\n", g.SetAside)
 	}
 	if g.Quarantined != "" {
 		_, _ = fmt.Fprintf(out, "  QUARANTINED: %s\n", g.Quarantined)

@@ -97,10 +97,10 @@ func rebuild(ctx context.Context, flags *flag.FlagSet, args []string, in io.Read
 		switch {
 		case *which == "all":
 			word = cases[0].Survivors[0].NodeID
-			fmt.Fprintf(out, "\nTo recover these %d structures, type the ID of the node (%s): ", len(cases), word)
+			_, _ = fmt.Fprintf(out, "\nTo recover these %d structures, type the ID of the node (%s): ", len(cases), word)
 		case cases[0].Catalog:
 			word = "catalog"
-			fmt.Fprint(out, "\nTo recover it, type the word catalog: ")
+			_, _ = fmt.Fprint(out, "\nTo recover it, type the word catalog: ")
 		default:
 			name = cases[0].Survivors[0].Group.Name
 			_, _ = fmt.Fprint(out, "\nTo recover it, type the name or ID of the structure: ")
@@ -164,7 +164,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 	}
 	for _, r := range reports { // replicas may be missing there that nothing else tells of
 		for _, d := range r.Damage {
-			fmt.Fprintf(out, "CORRUPTION in %s: %s\n", r.Dir, d)
+			_, _ = fmt.Fprintf(out, "CORRUPTION in %s: %s\n", r.Dir, d)
 		}
 	}
 	if which != "all" && which != "catalog" {
@@ -276,7 +276,7 @@ at its end that were perhaps never acknowledged. What only other nodes have is L
 	for _, c := range cases {
 		name := caseName(c)
 		if c.Later != "" {
-			fmt.Fprintf(out, "LATER INCARNATION of %s: %s. What it holds is lost.\n", name, c.Later)
+			_, _ = fmt.Fprintf(out, "LATER INCARNATION of %s: %s. What it holds is lost.\n", name, c.Later)
 		}
 		if c.Ended != "" {
 			fmt.Fprintf(out, "DELETED: %s: %s. It ends again when it reaches the catalog.\n", name, c.Ended)
@@ -286,7 +286,7 @@ at its end that were perhaps never acknowledged. What only other nodes have is L
 	if !asked && surveyed {
 		_, _ = fmt.Fprintln(out, "The catalog has no quorum, so creations and deletions that these directories have missed are unknown.")
 	} else if !asked {
-		fmt.Fprint(out, `No node was asked whether a structure has moved to other nodes, was deleted, or was recovered elsewhere since its
+		_, _ = fmt.Fprint(out, `No node was asked whether a structure has moved to other nodes, was deleted, or was recovered elsewhere since its
 newest entry. If any node of the cluster runs, stop here, and ask it: -ask.
 `)
 	}

@@ -117,7 +117,7 @@ func printStatus(out io.Writer, s nodestatus.Status) {
 	_ = w.Flush() // errors of out show when it is closed
 	printPlaces(out, s)
 	if len(s.SetAside)+len(s.Superseded) > 0 {
-		fmt.Fprintln(out, "\nunused replicas; copycat purge removes them")
+		_, _ = fmt.Fprintln(out, "\nunused replicas; copycat purge removes them")
 	}
 	for _, k := range s.SetAside {
 		_, _ = fmt.Fprintf(out, "  quarantined  %s replica %d: %s\n", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
@@ -199,7 +199,7 @@ func printPlaces(out io.Writer, s nodestatus.Status) {
 			p.add(m)
 		}
 	}
-	fmt.Fprintf(out, "\n%d structures have a replica here. This node leads %d: it knows the lag only of those.\n", len(s.Structures), led)
+	_, _ = fmt.Fprintf(out, "\n%d structures have a replica here. This node leads %d: it knows the lag only of those.\n", len(s.Structures), led)
 	if unled > 0 {
 		fmt.Fprintf(out, "%d of them have NO LEADER: changes to them wait.\n", unled)
 	}
@@ -283,7 +283,7 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 		fmt.Fprintln(out, "  the voters are changing: a majority of those before the change is needed too")
 	}
 	if g.Deleted {
-		fmt.Fprintln(out, "  deleted: this replica is about to be removed")
+		_, _ = fmt.Fprintln(out, "  deleted: this replica is about to be removed")
 	}
 	lag := "unknown" // without a leader, the commit index here may be far behind
 	if g.Leader != "" {
