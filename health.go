@@ -135,6 +135,11 @@ const (
 	ConditionUnknownDataCenter ConditionKind = "unknown_data_center"
 )
 
+// ConditionSiteDependency names structures that the loss of one data center would stop, although the cluster could
+// place them better or could before. It is critical while the live nodes allow a safer placement, to which the
+// voters are then moving. The cause is ErrUnderReplicated.
+const ConditionSiteDependency ConditionKind = "site_dependency"
+
 // Conditions of the replicas on this node.
 const (
 	// ConditionNoQuorum: a replica has known no leader for several election timeouts, so nothing

@@ -131,7 +131,8 @@ func WithPinnedDataCenters(names ...string) AllocationOption {
 }
 
 // WithPreferredDataCenter asks for the leader to be in a data center, if a
-// voter there can lead. Empty: anywhere.
+// voter there can lead. Of two data centers, that one also gets the majority of the voters.
+// Empty: the cluster's primary data center ([SetPrimaryDataCenter]), or else anywhere.
 func WithPreferredDataCenter(name string) AllocationOption {
 	return func(a *allocation) error {
 		a.set(raftgroup.OptionPreferredDataCenter, func(o *raftgroup.Options) { o.PreferredDataCenter = name })

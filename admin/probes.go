@@ -29,7 +29,7 @@ func notReady(s copycat.Status) []string {
 		reasons = append(reasons, "leaving")
 	}
 	for _, c := range s.Conditions {
-		aboutPeer := c.Kind == copycat.ConditionVoterDown || c.Kind == copycat.ConditionPeerUnreachable
+		aboutPeer := c.Kind == copycat.ConditionVoterDown || c.Kind == copycat.ConditionPeerUnreachable || c.Kind == copycat.ConditionSiteDependency
 		if c.Severity == copycat.SeverityCritical && c.Structure.IsZero() && !aboutPeer {
 			reasons = append(reasons, string(c.Kind))
 		}

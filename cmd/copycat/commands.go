@@ -69,6 +69,7 @@ func sections() []section {
 			{"move-leader", asTask(moveLeader), "transfer a structure's leadership to a node"},
 			{"drain", asTask(drain), "move leaders and voters off a node or a data center"},
 			{"undrain", asTask(undrain), "end a drain"},
+			{"primary", asTask(primary), "show or move the primary data center"},
 		}},
 		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},

@@ -24,6 +24,16 @@ func (c control) removeNode(ctx context.Context, name string, apply bool) (nodes
 	return c.node.Removal.Remove(ctx, name, apply)
 }
 
+func (c control) primary(ctx context.Context, req nodestatus.PrimaryRequest) (answer nodestatus.PrimaryAnswer, err error) {
+	if req.Set != nil {
+		err = c.node.SetPrimary(ctx, *req.Set)
+	}
+	if err == nil {
+		answer.DataCenter, err = c.node.Primary(ctx)
+	}
+	return answer, err
+}
+
 // askCatalog calls the catalog's service about a structure that is given as text.
 func (c control) askCatalog(ctx context.Context, structure string, ask func(context.Context, *catalog.Service, id.Structure) error) error {
 	s, err := id.ParseStructure(structure)

@@ -36,6 +36,7 @@ func operating(n *node.Node) nodestatus.Operating {
 	d.proposeOn = newStep(n, "/propose", d.proposeHere)
 	return nodestatus.Operating{Export: d.export, Routes: append(maintenanceRoutes(n),
 		nodestatus.Locate.Route(d.locate), nodestatus.Tail.Route(d.tail), nodestatus.Propose.Route(d.propose),
+		nodestatus.Primary.Route(control{n}.primary),
 	)}
 }
 

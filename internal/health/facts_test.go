@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -52,6 +53,7 @@ func TestConditionsOfFacts(t *testing.T) {
 		joining     = map[id.Structure]bool{group.Structure: true}
 		stuck       = map[id.Structure]error{group.Structure: broken}
 		outvoted    = &raftgroup.DivergenceError{Outvoted: []string{self.String()}}
+		needed      = map[string][]id.Structure{"oslo": {group.Structure}}
 		misdialed   = transport.Conflict{Kind: transport.OtherNode, Err: broken, First: now, Last: now.Add(misdialGrace)}
 	)
 	type (
@@ -65,6 +67,9 @@ func TestConditionsOfFacts(t *testing.T) {
 		cause error  // of the first
 	}{
 		"nothing": {Facts{}, "[]", nil},
+
+		"a site is needed until another returns": {Facts{Sites: sites.Risk{Stops: needed}}, "[warning site_dependency]", fault.ErrUnderReplicated},
+		"a site is needed, and need not be":      {Facts{Sites: sites.Risk{Stops: needed, Avoidable: true}}, "[critical site_dependency]", fault.ErrUnderReplicated},
 
 		"failed log":         {Facts{LogHealth: wal.ErrFailed, LogWait: time.Minute}, "[critical storage_failed]", wal.ErrFailed},
 		"full disk":          {Facts{LogHealth: wal.ErrDiskFull}, "[critical disk_full]", wal.ErrDiskFull},

@@ -13,6 +13,8 @@ import (
 	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/internal/peers"
+	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -57,6 +59,7 @@ const (
 	ConditionDuplicateStructure    ConditionKind = "duplicate_structure"
 	ConditionGrowthBlocked         ConditionKind = "growth_blocked"
 	ConditionUnknownDataCenter     ConditionKind = "unknown_data_center"
+	ConditionSiteDependency        ConditionKind = "site_dependency"
 	ConditionNoQuorum              ConditionKind = "no_quorum"
 	ConditionReplicaStopped        ConditionKind = "replica_stopped"
 	ConditionAwaitingSnapshot      ConditionKind = "awaiting_snapshot"
@@ -102,6 +105,8 @@ type Facts struct {
 	Nodes              []gossip.Node    // all that gossip knows
 	Peers              []gossip.Node    // the others that are alive and not leaving
 	Voters             []placement.Node // the live nodes that may vote
+	Preference         peers.Preference
+	Sites              sites.Risk
 	Probes             map[id.Node]ProbeResult
 	GossipConflicts    []gossip.Conflict
 	TransportConflicts []transport.Conflict
@@ -135,6 +140,7 @@ func (f *Facts) Conditions() []Condition {
 		f.catalogConditions(),
 		f.duplicateStructureConditions(),
 		f.placementConditions(),
+		f.siteConditions(),
 		f.replicaConditions(),
 		f.quarantineConditions(),
 		f.subscriptionConditions(),

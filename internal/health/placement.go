@@ -14,7 +14,13 @@ import (
 )
 
 func (f *Facts) placementConditions() []Condition {
-	return misplaced(slices.Values(f.Groups), f.Voters)
+	groups := slices.Clone(f.Groups)
+	if i := slices.IndexFunc(groups, func(g *raftgroup.GroupStatus) bool { return g.Group.Structure == catalog.ID }); i >= 0 {
+		g := *groups[i] // its leader keeps it small on purpose
+		g.Options.Voters = uint32(f.Preference.Placement(catalog.ID, g.Options).SafestVoters(catalog.ID, f.Voters))
+		groups[i] = &g
+	}
+	return misplaced(slices.Values(groups), f.Voters)
 }
 
 // misplaced returns at most one condition of each kind, however many groups it affects.
@@ -47,7 +53,7 @@ func misplaced(groups iter.Seq[*raftgroup.GroupStatus], nodes []placement.Node) 
 			Kind: ConditionUnknownDataCenter, Severity: SeverityWarning,
 			Cause: fmt.Errorf("%w: %d structures led here name a data center without a live voting node; %s names %q, and the data centers are %q",
 				catalog.ErrNoNodes, len(unmatched), g.Group.Structure, unknownDataCenters(g.Options, names), names),
-			Remedy: "start a node there, or correct the name with AlterDataStructure",
+			Remedy: "start a node there, or correct the name with AlterDataStructure, or for the catalog with copycat primary",
 		})
 	}
 	return found

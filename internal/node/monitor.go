@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/internal/metrics"
+	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -31,6 +33,10 @@ func (n *Node) startMonitor() {
 	n.running.Go(func() { n.repeat(n.probeNow, func() { n.Health.Probe(n.ctx, n.Peers.Live()) }) }) // apart, because a probe can take seconds
 	n.running.Go(func() { n.repeat(nil, n.Removal.Readmit) })
 	n.running.Go(func() { n.repeat(nil, n.Removal.TrackLost) })
+	n.running.Go(func() {
+		n.Sites.Refresh(n.ctx)
+		n.repeat(nil, func() { n.Sites.Refresh(n.ctx) })
+	})
 	n.running.Go(func() { n.Names.Run(n.ctx) })
 	known := n.Peers.LiveNames()
 	n.running.Go(func() { n.watchNodes(known) })
@@ -69,6 +75,7 @@ func (n *Node) facts() (_ *health.Facts, current bool) {
 		Nodes: g.Nodes(), Peers: n.Peers.Live(), Voters: n.Peers.LiveVoters(), GossipConflicts: g.Conflicts(), TransportConflicts: n.Transport.Conflicts(),
 		Duplicates: n.Catalog.Duplicates(), Groups: slices.Collect(h.Statuses()), Obstacles: h.SubscriptionObstacles(),
 		Conflicts: h.Conflicts(), Quarantined: h.Quarantined(), Aside: h.Aside(), Superseded: h.Kept(),
+		Preference: n.Peers.Preference(), Sites: n.Sites.Risk(),
 		Leaderless: map[id.Structure]string{}, Joining: map[id.Structure]bool{}, Holders: map[id.Structure]int{},
 	}
 	if skew, excessive := h.ClockSkew(); excessive {
@@ -105,7 +112,25 @@ func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Conditio
 	case n.probeNow <- struct{}{}:
 	default:
 	}
-	return n.Health.Await(ctx, func() error { return n.Host.AwaitHealthy(ctx, program) })
+	var elsewhere []health.Condition
+	conditions, err := n.Health.Await(ctx, func() error {
+		if err := n.Host.AwaitHealthy(ctx, program); err != nil {
+			return err
+		}
+		peer, risk, waited := n.Sites.AwaitSpread(ctx)
+		switch {
+		case risk != "":
+			elsewhere = append(elsewhere, health.SiteDependency(peer, names.AnnotateError(errors.New(risk), n.NameOf).Error()))
+			return &raftgroup.UnhealthyError{Err: context.Cause(ctx)}
+		case waited: // replicas may have moved here
+			return n.Host.AwaitHealthy(ctx, program)
+		}
+		return nil
+	})
+	if !slices.ContainsFunc(conditions, func(c health.Condition) bool { return c.Kind == health.ConditionSiteDependency }) {
+		conditions = append(conditions, elsewhere...)
+	}
+	return conditions, err
 }
 
 // WriteMetrics writes the node's metrics in the Prometheus text format.

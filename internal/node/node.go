@@ -26,6 +26,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/peers"
 	"github.com/copycat-replication/copycat/internal/removal"
+	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/internal/stores"
 	"github.com/copycat-replication/copycat/internal/survey"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -46,6 +47,7 @@ type Node struct {
 	Names     names.Registry
 	Health    *health.Monitor
 	Removal   removal.Service
+	Sites     sites.Service
 	Services  calls.Services
 	Leaving   atomic.Bool // Leave runs, or has ended well
 
@@ -183,6 +185,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.Names.Attach(c, h)
 	n.Health = health.NewMonitor(n.facts, n.probe, n.Log)
 	n.Removal = removal.Service{Dir: n.Stores.Dir, Host: h, Transport: n.Transport, Peers: &n.Peers, Log: n.Log}
+	n.Sites = sites.Service{Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Nodes: n.expectedNodes}
 	n.surveyor = survey.Surveyor{
 		Dir: n.Stores.Dir, Host: h, Catalog: c, Transport: n.Transport, Peers: &n.Peers, Health: n.Health, Events: &n.recent,
 		Names: &n.Names, NameOf: n.NameOf, Nodes: n.Removal.Nodes,

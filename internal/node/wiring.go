@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/datadir"
 	"github.com/copycat-replication/copycat/internal/peers"
 	"github.com/copycat-replication/copycat/internal/removal"
+	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/internal/survey"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -78,6 +79,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return nil, raftgroup.ErrClosed
 	case method == removal.Method:
 		return i.n.Removal.Serve(request)
+	case method == sites.Method:
+		return i.n.Sites.Serve(from, request)
 	case method == survey.MethodReport:
 		return i.n.surveyor.Serve(ctx)
 	case method == survey.MethodPing:
@@ -169,6 +172,11 @@ func (d deferral) Claim(births []uint64) (claimed []uint64, err error) {
 
 // isRemoved implements raftgroup.Config.Removed.
 func (n *Node) isRemoved(other id.Node) bool { return removal.IsRemoved(n.Stores.Dir, other) }
+
+// expectedNodes implements sites.Service.Nodes.
+func (n *Node) expectedNodes() []gossip.Node {
+	return slices.DeleteFunc(n.Removal.Nodes(), func(o gossip.Node) bool { return !o.Alive && n.isRemoved(o.ID) })
+}
 
 // unhosted implements raftgroup.Config.Unhosted.
 func (n *Node) unhosted(g id.Group) {

@@ -37,6 +37,8 @@ const (
 	MoveLeader Operation[LeaderMove, struct{}] = "/move-leader"
 	// Drain drains nodes or undoes that, and says what still depends on them. It may be repeated.
 	Drain Operation[DrainRequest, []Drained] = "/drain"
+	// Primary returns the primary data center, after changing it if the request says so.
+	Primary Operation[PrimaryRequest, PrimaryAnswer] = "/primary"
 )
 
 // Location says where an incarnation of a structure is.
@@ -95,6 +97,16 @@ type Alteration struct {
 type LeaderMove struct {
 	Structure id.Structure `json:"structure"`
 	To        id.Node      `json:"to"`
+}
+
+// PrimaryRequest names the new primary data center. Nil keeps it, and the empty name means none.
+type PrimaryRequest struct {
+	Set *string `json:"set,omitempty"`
+}
+
+// PrimaryAnswer has the primary data center, if there is one.
+type PrimaryAnswer struct {
+	DataCenter string `json:"data_center"`
 }
 
 // DrainRequest selects a data center, a node, or else the node that gets it.

@@ -43,6 +43,8 @@ first. Their puts and gets are checked for linearizability. They run copycat or 
   link-cut    the link between the first and second data center is cut for -seconds, and
               restored for as long: each client's longest pause in each step
   one-way     the same, but only from the first data center to the second
+  site-loss   the third data center is cut off for -seconds and restored, and then the
+              first; with -seconds 75 the voters of each are replaced meanwhile
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers.
@@ -100,6 +102,10 @@ func wanCases() []wanCase {
 		}},
 		{name: "one-way", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, steps: []step{
 			{name: "cut", cut: [][2]int{{0, 1}}}, {name: "restored"},
+		}},
+		{name: "site-loss", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, steps: []step{
+			{name: "center3 lost", cut: [][2]int{{0, 2}, {2, 0}, {1, 2}, {2, 1}}}, {name: "center3 back"},
+			{name: "center1 lost", cut: [][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}}}, {name: "center1 back"},
 		}},
 	}
 }

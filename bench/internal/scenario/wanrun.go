@@ -70,7 +70,9 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 		}
 		fmt.Fprintf(stderr, "a plain TCP connection: %.1f MB/s\n", r.result.Stream/1e6)
 	}
-	ctx, cancel := limit(ctx, r.plan)
+	whole := r.plan
+	whole.Seconds *= float64(max(len(c.steps), 1))
+	ctx, cancel := limit(ctx, whole)
 	defer cancel()
 	defer r.nodes.close()
 	leader, err := r.launch(ctx, command, dir)

@@ -1,0 +1,32 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+)
+
+func (f *Facts) siteConditions() []Condition {
+	if len(f.Sites.Stops) == 0 {
+		return nil
+	}
+	c := SiteDependency(id.Node{}, f.Sites.String())
+	if !f.Sites.Avoidable {
+		c.Severity = SeverityWarning
+		c.Remedy = "start the nodes that are down, or see copycat remove-node -h if they are gone; the preferred one of two data centers needs nodes for a majority"
+	}
+	return []Condition{c}
+}
+
+// SiteDependency is the condition for an avoidable sites.Risk. peer is the node that has reported it, or zero.
+func SiteDependency(peer id.Node, risk string) Condition {
+	c := Condition{
+		Kind: ConditionSiteDependency, Severity: SeverityCritical, Cause: fmt.Errorf("%w: %s", fault.ErrUnderReplicated, risk),
+		Remedy: "stop no data center until the voters have moved; if they do not, check the other nodes' conditions, disk space and connections",
+	}
+	if !peer.IsZero() {
+		c.Peer = peer.String()
+	}
+	return c
+}

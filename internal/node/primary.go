@@ -1,0 +1,28 @@
+package node
+
+import (
+	"context"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// SetPrimary implements copycat.SetPrimaryDataCenter.
+func (n *Node) SetPrimary(ctx context.Context, name string) error {
+	if n.Closed() {
+		return raftgroup.ErrClosed
+	}
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	return n.Explain(n.Sites.SetPrimary(ctx, name))
+}
+
+// Primary implements copycat.PrimaryDataCenter.
+func (n *Node) Primary(ctx context.Context) (string, error) {
+	if n.Closed() {
+		return "", raftgroup.ErrClosed
+	}
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	name, err := n.Sites.Primary(ctx)
+	return name, n.Explain(err)
+}
