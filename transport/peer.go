@@ -31,6 +31,7 @@ type peer struct {
 	inboundBackoff backoff            // of its dials to us
 	links          map[*link]struct{} // connections that stand
 	route          route
+	revival        revival
 
 	calls   callDialer
 	traffic traffic
@@ -49,6 +50,7 @@ type peer struct {
 // link is a standing connection, as its peer knows it.
 type link struct {
 	c        *conn
+	made     time.Time
 	replaced bool          // by another of the same kind; under peer.mu
 	done     chan struct{} // closed when nothing of it is handled any more
 }
@@ -220,7 +222,7 @@ func (p *peer) outdated(c *conn) bool { return c.remote.incarnation < p.newest()
 // one before is handled any more, so that order holds across the two. A connection with a
 // process, or on a route, that was replaced since its handshake is closed.
 func (p *peer) attach(c *conn) *link {
-	l := &link{c: c, done: make(chan struct{})}
+	l := &link{c: c, made: time.Now(), done: make(chan struct{})}
 	var olds []*link
 	p.mu.Lock()
 	for other := range p.links {

@@ -3,6 +3,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"time"
 )
@@ -11,6 +12,9 @@ import (
 func (t *Transport) serve(raw net.Conn, number uint64) {
 	defer t.release(raw)
 	c, who, err := t.accept(raw)
+	if who.node.IsZero() && who.purpose == 0 && errors.Is(err, io.EOF) {
+		return // a connect that only checks the link: see awaitOutageEnd
+	}
 	if who.purpose == purposeOperator {
 		if err == nil {
 			t.serveOperator(c)

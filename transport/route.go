@@ -24,7 +24,7 @@ const (
 // route says how connections to a peer are dialed. The peer's mu guards it.
 type route struct {
 	via     id.Node
-	current context.Context // ends when via changes
+	current context.Context // ends when via changes, or dials are to start over
 	change  context.CancelFunc
 
 	searching  bool
@@ -124,6 +124,7 @@ func (p *peer) suspect() {
 	if p.t.cfg.Relays == nil {
 		return
 	}
+	p.watchOutage()
 	p.mu.Lock()
 	start := !p.route.searching && !time.Now().Before(p.route.nextSearch)
 	p.route.searching = p.route.searching || start
