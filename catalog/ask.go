@@ -141,21 +141,26 @@ func (cl *client) lookup(ctx context.Context, structure id.Structure) (Record, u
 		index  uint64
 	}
 	f, err := ask(ctx, cl, func(ctx context.Context, node id.Node) (found, error) {
-		if node == cl.cfg.Node {
-			rec, index, err := cl.follower.localRecord(structure)
-			return found{rec, index}, err
-		}
-		var m catalogpb.LookupResponse
-		if err := cl.call(ctx, node, methodLookup, &catalogpb.LookupRequest{Structure: structure[:]}, &m); err != nil {
-			return found{}, err
-		}
-		rec, err := decodeRecord(m.Record)
-		return found{rec, m.Index}, err
+		rec, index, err := cl.lookupAt(ctx, node, structure)
+		return found{rec, index}, err
 	})
 	if err != nil {
 		return Record{}, 0, fmt.Errorf("structure %s: %w", structure, err)
 	}
 	return f.record, f.index, nil
+}
+
+// lookupAt is lookup at one holder, which may be this node.
+func (cl *client) lookupAt(ctx context.Context, node id.Node, structure id.Structure) (Record, uint64, error) {
+	if node == cl.cfg.Node {
+		return cl.follower.localRecord(structure)
+	}
+	var m catalogpb.LookupResponse
+	if err := cl.call(ctx, node, methodLookup, &catalogpb.LookupRequest{Structure: structure[:]}, &m); err != nil {
+		return Record{}, 0, err
+	}
+	rec, err := decodeRecord(m.Record)
+	return rec, m.Index, err
 }
 
 // localRecord looks the structure up in the machine here.

@@ -321,12 +321,29 @@ func (g *Gossip) contactLoop() {
 			continue
 		}
 		addresses := slices.Concat(g.contacts.takeMoves(), g.contacts.candidates(limit))
-		if len(addresses) > 0 {
-			if _, err := g.contactAll(g.ctx, addresses, false); err != nil {
-				g.log.Debug("looking for peers", "error", err)
-			}
+		joined, err := g.contactAll(g.ctx, addresses, false)
+		if err != nil {
+			g.log.Debug("looking for peers", "error", err)
+		}
+		if joined.IsZero() {
+			signal(g.contacts.unanswered)
 		}
 	}
+}
+
+// AwaitContact returns when other members are known, when none of the peers has answered after Found,
+// or when ctx ends.
+func (g *Gossip) AwaitContact(ctx context.Context) {
+	for changed := g.Changed(); g.contacts.alive.Load() == 0; changed = g.Changed() {
+		select {
+		case <-changed:
+		case <-g.contacts.unanswered:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+	_ = g.pause(ctx, g.timing.tick/20) // the members of one exchange arrive one by one
 }
 
 // nextContacts waits for the next round and says how many addresses it is for.

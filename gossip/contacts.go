@@ -27,13 +27,14 @@ const (
 // which forgets a dead node within a minute: without this, a partition that is
 // longer than that would never heal.
 type contacts struct {
-	peers  []string          // given by the user
-	kick   chan struct{}     // capacity 1: the contact loop has something to do now
-	dirty  chan struct{}     // capacity 1: addresses to remember may have changed
-	former chan *net.TCPAddr // capacity 1: where members hold this node to be, if not where it is
-	hurry  chan struct{}     // capacity 1: other nodes have moved
-	salt   maphash.Seed
-	alive  atomic.Int64 // live members, self not counted
+	peers      []string          // given by the user
+	kick       chan struct{}     // capacity 1: the contact loop has something to do now
+	dirty      chan struct{}     // capacity 1: addresses to remember may have changed
+	former     chan *net.TCPAddr // capacity 1: where members hold this node to be, if not where it is
+	hurry      chan struct{}     // capacity 1: other nodes have moved
+	unanswered chan struct{}     // capacity 1: a round of contacts has joined nobody
+	salt       maphash.Seed
+	alive      atomic.Int64 // live members, self not counted
 	// contested is set from heldAt until that address has been examined. It changes under mu.
 	contested atomic.Bool
 
@@ -57,7 +58,7 @@ type contacts struct {
 func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.Time) {
 	c.peers, c.salt = peers, maphash.MakeSeed()
 	c.kick, c.dirty, c.former, c.hurry = make(chan struct{}, 1), make(chan struct{}, 1), make(chan *net.TCPAddr, 1), make(chan struct{}, 1)
-	c.joining = make(chan struct{}, 1)
+	c.joining, c.unanswered = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.random = random
 	c.live = make(map[string]int)
 	c.lost = make(map[string]time.Time)

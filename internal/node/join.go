@@ -28,6 +28,7 @@ func (n *Node) enterCluster(self datadir.Identity) (err error) {
 		return err
 	}
 	n.ready.Store(true)
+	n.dropDeleted()
 	if !n.Stores.Dir.Identity().Founding {
 		return nil
 	}
