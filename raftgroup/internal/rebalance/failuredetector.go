@@ -134,7 +134,7 @@ func (g *pass) catchUpTime() time.Duration {
 
 // detectLost finds out who is lost: a member that neither raft nor gossip has heard
 // of for the whole grace period, by this leader's clock; one that has stopped
-// on its node for as long, or hangs; and one whose node says that it is not there.
+// on its node for as long, or hangs; one whose node says that it is not there; and a voter in a crash loop.
 func (b *Rebalancer) detectLost(g *pass, v *planner.View) {
 	maps.DeleteFunc(b.members, func(r id.Replica, _ memberHealth) bool { _, member := v.Members[r]; return !member })
 	unseen := false
@@ -145,15 +145,15 @@ func (b *Rebalancer) detectLost(g *pass, v *planner.View) {
 		m.unseen = learner && !live
 		unseen = unseen || m.unseen
 		sched.TrackSince(&m.silentSince, !v.Active[r], g.Now)
-		lost := false
+		lost := !learner && b.crashLoops.isLost(g, node)
 		if v.Active[r] {
 			// A slow link looks the same from here as a disk that hangs, so its node is asked.
 			if !learner && r != g.Self && !m.since.IsZero() && g.Now.Sub(m.since) >= SilenceTime && g.Now.Sub(m.askedAt) >= standTime {
 				m.askedAt = g.Now
 				g.do(AskHosting{Replica: r, Node: node})
 			}
-			lost = !learner && (m.hangs || m.isStuck(g.Now))
-			m.goneSince, m.absent, m.stopped = time.Time{}, false, lost
+			m.goneSince, m.absent, m.stopped = time.Time{}, false, !learner && (m.hangs || m.isStuck(g.Now))
+			lost = lost || m.stopped
 			m.reported = m.reported && lost
 			delete(v.Stopped, r)
 		} else {
@@ -165,7 +165,7 @@ func (b *Rebalancer) detectLost(g *pass, v *planner.View) {
 				g.do(AskHosting{Replica: r, Node: node})
 			}
 			sched.TrackSince(&m.goneSince, !live || m.stopped, g.Now)
-			lost = m.absent || !live && v.Removed[r] || !m.goneSince.IsZero() && g.Now.Sub(m.goneSince) >= g.Config.ReplaceAfter
+			lost = lost || m.absent || !live && v.Removed[r] || !m.goneSince.IsZero() && g.Now.Sub(m.goneSince) >= g.Config.ReplaceAfter
 		}
 		long := func(since time.Time) bool { return !since.IsZero() && g.Now.Sub(since) >= SilenceTime }
 		m.unwell = long(m.silentSince) || long(m.since)

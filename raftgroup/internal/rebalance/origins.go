@@ -129,7 +129,7 @@ func (p *originTracker) successor(g *pass, b *Rebalancer, center string, centers
 		r := pr.Replica
 		node := g.State.Members[r]
 		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained }) // it would hand the lead back
-		if drained || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) {
+		if drained || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) || b.lag.isSlow(g, r) {
 			continue
 		}
 		if best == 0 || p.weights[node] > p.weights[g.State.Members[best]] {

@@ -49,6 +49,8 @@ const (
 // leader begins without any: each grace period is one leader's own.
 type Rebalancer struct {
 	origins            originTracker
+	lag                lagTracker
+	crashLoops         crashLoops
 	move               *move
 	members            map[id.Replica]memberHealth // of those that are not well
 	placements         map[id.Node]*placementRequest
@@ -68,6 +70,8 @@ type Rebalancer struct {
 // Tick returns what the leader should do now. The leader calls it about twice a second.
 func (b *Rebalancer) Tick(v View) []Action {
 	g := pass{View: v}
+	b.lag.observe(&g)
+	b.crashLoops.observe(&g)
 	b.origins.tick(&g, b, v.Centers)
 	b.rebalance(&g)
 	return g.actions
@@ -106,6 +110,9 @@ func (b *Rebalancer) rebalance(g *pass) {
 	v := b.view(g)
 	b.detectLost(g, v)
 	d := v.Decide()
+	if b.lag.isSlow(g, g.Self) {
+		v.ReplaceSlowLeader(&d)
+	}
 	if d.Settled() && len(v.Active) == len(v.Members) {
 		b.settledAt = g.Now
 	}
@@ -225,6 +232,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 			lazymap.Put(&v.HasWritten, r, true)
 		}
 	}
+	b.lag.passOverSlow(g, v)
 	replaceAfter := g.Config.ReplaceAfter
 	for r, m := range b.members {
 		learner := slices.Contains(st.Conf.GetLearners(), uint64(r))
@@ -253,6 +261,9 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		if r, has := st.ReplicaOn(node); (!has || b.members[r].absent) && !atIt && p.cooldowns >= maxCooldowns {
 			lazymap.Put(&v.GivenUp, node, p.cooldowns)
 		}
+	}
+	for _, node := range b.crashLoops.replaced(g) {
+		lazymap.Put(&v.Avoided, node, true)
 	}
 	if v.Internal = g.Passive; !v.Internal {
 		for _, s := range st.Sessions.Live {
