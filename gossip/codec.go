@@ -19,6 +19,10 @@ const (
 	kindDelta byte = 2 // broadcast packet
 	kindWant  byte = 3 // request, over a stream
 	kindPage  byte = 4 // answer, over a stream
+
+	// Packets without protobuf: see udp.go.
+	kindEcho      byte = 5
+	kindEchoReply byte = 6
 )
 
 // Bounds on messages. A decoded protobuf message takes up to about 40 times its

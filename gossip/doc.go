@@ -20,6 +20,7 @@
 //   - probe.go: a scout for a process that is not a node.
 //   - move.go: going on at another address, after a restart or without one.
 //   - duplicate.go, supersede.go, conflicts.go: two processes with one ID, and what is reported of conflicts.
+//   - udp.go: finding members whose packets are lost, and gossiping with them over TCP.
 //   - sockets.go: UDP and TCP for memberlist.
 //
 // # Membership
@@ -110,7 +111,8 @@
 //
 // A message is a version byte (1), a kind byte, and the protobuf message of that
 // kind in package gossippb: Hello (push/pull state, and in part as a reminder, in a
-// packet), Delta (packet), Want and Page (stream). Unknown kinds and unknown fields
+// packet), Delta (packet), Want and Page (stream). An echo and its reply (packets) hold
+// the ClusterID, the sender's NodeID and padding instead. Unknown kinds and unknown fields
 // are skipped: that is a minor version. Another version byte is ErrVersion: such a
 // node is not let in. Whatever is larger than 256 KiB is not decoded.
 //

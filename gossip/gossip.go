@@ -45,6 +45,7 @@ type Gossip struct {
 	contacts   contacts
 	counters   counters
 	conflicts  conflicts
+	udp        udpWatch
 	reminded   time.Time // when peers were last reminded; of the loop's goroutine
 	superseded time.Time // when the own list last superseded a foreign version; likewise
 	followed   uint64    // the memberlist whose events count; likewise

@@ -155,6 +155,8 @@ func (g *Gossip) takeMessage(b []byte) error {
 		if g.ours(p.cluster) {
 			g.takePage(&p)
 		}
+	case kindEcho, kindEchoReply:
+		return g.takeEcho(kind, body)
 	default:
 		return nil // a minor version may add kinds
 	}

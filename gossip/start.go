@@ -57,6 +57,8 @@ func Start(config Config) (*Gossip, error) {
 	g.owned.Go(g.rememberLoop)
 	g.owned.Go(g.followName)
 	g.owned.Go(g.leaveFormer)
+	g.owned.Go(g.watchUDP)
+	g.owned.Go(g.syncOverTCP)
 	for range senders {
 		g.owned.Go(g.send)
 	}

@@ -20,11 +20,12 @@ import (
 // wire is a network in virtual time, for a synctest bubble: it has no limit of
 // nodes, can be cut into sides, and counts what each node sends.
 type wire struct {
-	mu    sync.Mutex
-	ends  map[string]*wireEnd // by address
-	sides map[string]int
-	deaf  string // packets to this address are lost
-	shut  string // so are attempts to connect to this one
+	mu     sync.Mutex
+	ends   map[string]*wireEnd // by address
+	sides  map[string]int
+	deaf   string // packets to this address are lost
+	passes int    // unless they have at most so many bytes
+	shut   string // so are attempts to connect to this one
 }
 
 const (
@@ -44,16 +45,19 @@ func (w *wire) cut(sides map[string]int) {
 }
 
 // deafen has the packets to an address get lost; streams are not.
-func (w *wire) deafen(address string) {
+func (w *wire) deafen(address string) { w.limit(address, 0) }
+
+// limit is deafen for packets above a size.
+func (w *wire) limit(address string, passes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.deaf = address
+	w.deaf, w.passes = address, passes
 }
 
-func (w *wire) isDeaf(address string) bool {
+func (w *wire) isDeaf(address string, size int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.deaf == address
+	return w.deaf == address && size > w.passes
 }
 
 // dropStreams has nobody connect to an address; packets pass.
@@ -158,7 +162,7 @@ func (e *wireEnd) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 	e.sent.Add(uint64(len(b) + udpHeaders))
 	packet := &memberlist.Packet{Buf: slices.Clone(b), From: &net.UDPAddr{IP: e.ip(), Port: e.port}}
 	time.AfterFunc(wireLatency, func() {
-		if to := e.wire.peer(e.addr(), a.Addr); to != nil && !e.wire.isDeaf(a.Addr) {
+		if to := e.wire.peer(e.addr(), a.Addr); to != nil && !e.wire.isDeaf(a.Addr, len(packet.Buf)) {
 			packet.Timestamp = time.Now()
 			select {
 			case to.packets <- packet:
