@@ -107,6 +107,10 @@ const (
 	// ConditionPeerUnreachable: gossip reports a peer alive, but this node cannot connect to it.
 	// It is critical if the peer leads a group with a replica here. The cause is ErrUnreachable.
 	ConditionPeerUnreachable ConditionKind = "peer_unreachable"
+	// ConditionLinkDown: this node reaches a peer only through a third node, which costs latency. The cause is ErrUnreachable.
+	ConditionLinkDown ConditionKind = "link_down"
+	// ConditionUDPBlocked: a peer's gossip port answers over TCP, but all or large UDP packets are lost. The cause is ErrUnreachable.
+	ConditionUDPBlocked ConditionKind = "udp_blocked"
 	// ConditionIsolated: this node can connect to none of its live peers. The cause is ErrUnreachable.
 	ConditionIsolated ConditionKind = "isolated"
 	// ConditionVoterDown: a node with voters of groups replicated here is down, or does not answer

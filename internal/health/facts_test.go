@@ -88,6 +88,8 @@ func TestConditionsOfFacts(t *testing.T) {
 		"another's name":       {certified(t, now, now, "b"), "[warning certificate_unsuitable]", fault.ErrConfig},
 		"anyone may connect":   {Facts{Config: nodeconfig.Config{TLS: &tls.Config{}}}, "[warning unauthenticated]", fault.ErrConfig},
 
+		"relayed peer":       {Facts{Relayed: []transport.Relayed{{Peer: a, Via: b}}}, "[warning link_down]", fault.ErrUnreachable},
+		"lost packets":       {Facts{UDPFaults: []gossip.UDPFault{{Node: a}}}, "[warning udp_blocked]", fault.ErrUnreachable},
 		"unreachable peer":   {Facts{Peers: peers, Probes: onlyB}, "[warning peer_unreachable]", broken},
 		"unreachable leader": {Facts{Peers: peers, Probes: onlyB, Groups: []*status{{LeaderNode: a}}}, "[critical peer_unreachable]", fault.ErrUnreachable},
 		"stopped peers": {Facts{Peers: peers, Nodes: append(peers, gossip.Node{ID: self, Alive: true}), Probes: map[id.Node]ProbeResult{a: {Err: ErrSilent}, b: {Err: ErrSilent}},

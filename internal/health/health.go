@@ -52,6 +52,8 @@ const (
 	ConditionWrongCluster          ConditionKind = "wrong_cluster"
 	ConditionWrongNode             ConditionKind = "wrong_node"
 	ConditionPeerUnreachable       ConditionKind = "peer_unreachable"
+	ConditionLinkDown              ConditionKind = "link_down"
+	ConditionUDPBlocked            ConditionKind = "udp_blocked"
 	ConditionIsolated              ConditionKind = "isolated"
 	ConditionVoterDown             ConditionKind = "voter_down"
 	ConditionClockSkew             ConditionKind = "clock_skew"
@@ -108,6 +110,8 @@ type Facts struct {
 	Preference         peers.Preference
 	Sites              sites.Risk
 	Probes             map[id.Node]ProbeResult
+	Relayed            []transport.Relayed
+	UDPFaults          []gossip.UDPFault
 	GossipConflicts    []gossip.Conflict
 	TransportConflicts []transport.Conflict
 
@@ -135,6 +139,7 @@ func (f *Facts) Conditions() []Condition {
 		f.tlsConditions(),
 		f.conflictConditions(),
 		f.connectionConditions(),
+		f.linkConditions(),
 		f.voterConditions(),
 		f.clockConditions(),
 		f.catalogConditions(),

@@ -73,6 +73,7 @@ func (n *Node) facts() (_ *health.Facts, current bool) {
 		Self: n.Peers.Self, NameOf: n.NameOf, Config: *n.Config, ConfigWarnings: n.configWarnings, Certificates: *n.certificates.Load(),
 		LogHealth: log.LastHealth(), LogFaults: log.Faults(), LogLoss: n.Stores.Loss, LogWait: h.Troubles().LogWait,
 		Nodes: g.Nodes(), Peers: n.Peers.Live(), Voters: n.Peers.LiveVoters(), GossipConflicts: g.Conflicts(), TransportConflicts: n.Transport.Conflicts(),
+		Relayed: n.Transport.Relayed(), UDPFaults: g.UDPFaults(),
 		Duplicates: n.Catalog.Duplicates(), Groups: slices.Collect(h.Statuses()), Obstacles: h.SubscriptionObstacles(),
 		Conflicts: h.Conflicts(), Quarantined: h.Quarantined(), Aside: h.Aside(), Superseded: h.Kept(),
 		Preference: n.Peers.Preference(), Sites: n.Sites.Risk(),

@@ -1,0 +1,29 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/copycat-replication/copycat/internal/fault"
+)
+
+// linkConditions are warnings, because the node works around both faults.
+func (f *Facts) linkConditions() (found []Condition) {
+	for _, r := range f.Relayed {
+		found = append(found, Condition{
+			Kind: ConditionLinkDown, Severity: SeverityWarning, Peer: r.Peer.String(),
+			Cause:  fmt.Errorf("%w: the link from node %s to node %s is down; node %s relays its connections", fault.ErrUnreachable, f.Self, r.Peer, r.Via),
+			Remedy: "check routes and firewalls for CopyCatPort between the two nodes, in both directions",
+		})
+	}
+	for _, u := range f.UDPFaults {
+		lost, remedy := "UDP packets", "open or forward GossipPort for UDP as well as TCP, on both nodes"
+		if u.LostBytes > 0 {
+			lost, remedy = fmt.Sprintf("UDP packets of %d bytes", u.LostBytes), "raise the MTU between the two nodes to at least 1280, or let IP fragments pass"
+		}
+		found = append(found, Condition{
+			Kind: ConditionUDPBlocked, Severity: SeverityWarning, Peer: u.Node.String(), Remedy: remedy,
+			Cause: fmt.Errorf("%w: %s are lost between this node and node %s at %s; gossip falls back to TCP", fault.ErrUnreachable, lost, u.Node, u.Address),
+		})
+	}
+	return found
+}
