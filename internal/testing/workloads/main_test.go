@@ -14,6 +14,7 @@ func TestMain(m *testing.M) {
 		eventlogWorkload.service(),
 		groupWorkload.service(),
 		kvWorkload.service(),
+		linkService(),
 		lockSetWorkload.service(),
 		lockWorkload.service(),
 		queueWorkload.service(),
