@@ -33,7 +33,8 @@ func TestLostPacketsAreReportedAndBypassed(t *testing.T) {
 					for n := 3; n < len(w.nodes); n++ {
 						w.host(n, n, 1)
 						w.start(n)
-						w.until(8*time.Second, "all know the new node and its replica", func() bool { return w.agree(everyone) })
+						w.until(8*time.Second, "the node without UDP knows the new one", func() bool { return w.nodes[deaf].Stats().Alive == n+1 })
+						w.until(20*time.Second, "all know its replica", func() bool { return w.agree(everyone) })
 					}
 					w.wire.deafen("")
 					w.until(time.Minute, "the faults clear", func() bool {
