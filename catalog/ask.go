@@ -228,6 +228,6 @@ func (cl *client) holders() []id.Node {
 	}
 	first := cl.turn.Add(1) % uint64(len(others))
 	others = slices.Concat(others[first:], others[:first])
-	slices.SortStableFunc(others, func(a, b id.Node) int { return cmp.Compare(cl.cfg.Distance(a), cl.cfg.Distance(b)) })
+	slices.SortStableFunc(others, func(a, b id.Node) int { return cmp.Compare(cl.cfg.distance(a), cl.cfg.distance(b)) })
 	return append(out, others...)
 }

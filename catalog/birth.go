@@ -364,10 +364,10 @@ func (cr *creator) farthest(members map[id.Replica]id.Node) id.Replica {
 		return 0
 	}
 	r := id.Replica(3)
-	if cr.cfg.Distance(members[2]) > cr.cfg.Distance(members[3]) {
+	if cr.cfg.distance(members[2]) > cr.cfg.distance(members[3]) {
 		r = 2
 	}
-	if cr.cfg.Distance(members[r]) <= cr.cfg.Distance(members[1]) {
+	if cr.cfg.distance(members[r]) <= cr.cfg.distance(members[1]) {
 		return 0
 	}
 	return r

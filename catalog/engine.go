@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -62,6 +63,12 @@ type Subscription interface {
 // call is carried out once at most.
 type Network interface {
 	Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error)
+}
+
+// Distances lets a service ask near nodes first, and not wait for the farthest.
+type Distances interface {
+	// Distance returns the round trip to a node across a WAN, and zero for any other.
+	Distance(id.Node) time.Duration
 }
 
 // Directory is gossip's hint of where the catalog's replicas are.

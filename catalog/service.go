@@ -25,8 +25,7 @@ type Config struct {
 	Random    io.Reader       // default crypto/rand; only this service reads it
 	Logger    *slog.Logger    // nil: discard
 	Deferral  Deferral        // nil: with two nodes answering, a structure starts with one voter
-	// Distance returns the round trip to a node across a WAN, and zero for any other. It may be nil.
-	Distance func(id.Node) time.Duration
+	Distances Distances       // nil: no node is across a WAN
 
 	// CallTimeout bounds one attempt at one node: a call, and the commit that
 	// it waits for. Then another holder is tried. Default 3 s: several round
@@ -49,14 +48,18 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Distance == nil {
-		c.Distance = func(id.Node) time.Duration { return 0 }
-	}
 	c.CallTimeout = cmp.Or(c.CallTimeout, 3*time.Second)
 	c.Patience = cmp.Or(c.Patience, 10*time.Second)
 	c.MaxRequests = cmp.Or(c.MaxRequests, 1024)
 	c.MaxPrepared = cmp.Or(c.MaxPrepared, 4096)
 	return c
+}
+
+func (c Config) distance(node id.Node) time.Duration {
+	if c.Distances == nil {
+		return 0
+	}
+	return c.Distances.Distance(node)
 }
 
 func (c Config) check() error {

@@ -32,10 +32,10 @@ func runSites(t *testing.T, layout string, test func(*testing.T, *sites)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &sites{world: newWorld(t, 0, 1), layout: layout}
 		s.primary.Store("")
-		s.distances = make(map[id.Node]func(id.Node) time.Duration)
+		s.distances = make(map[id.Node]catalog.Distances)
 		for _, name := range layout {
 			n := s.c.Add(string(name))
-			s.distances[n.ID] = func(to id.Node) time.Duration { return s.rtt(n.ID, to) }
+			s.distances[n.ID] = distancesFrom{s, n.ID}
 		}
 		s.c.Net.KeepOrder()
 		s.c.Net.SetDelay(s.delay)
@@ -50,6 +50,13 @@ func runSites(t *testing.T, layout string, test func(*testing.T, *sites)) {
 		test(t, s)
 	})
 }
+
+type distancesFrom struct {
+	sites *sites
+	node  id.Node
+}
+
+func (d distancesFrom) Distance(to id.Node) time.Duration { return d.sites.rtt(d.node, to) }
 
 type withPrimary struct {
 	raftgroup.Directory

@@ -26,7 +26,7 @@ type world struct {
 	c           *rig.Cluster
 	directories map[id.Node]raftgroup.Directory
 	deferrals   map[id.Node]catalog.Deferral
-	distances   map[id.Node]func(id.Node) time.Duration
+	distances   map[id.Node]catalog.Distances
 
 	mu        sync.Mutex
 	processes map[id.Node]*process
@@ -73,7 +73,7 @@ func (w *world) newProcess(n *rig.Node) *process {
 	svc, err := catalog.New(catalog.Config{
 		Node: n.ID, Engine: deadlyEngine{catalog.ForHost(n.Host), p}, Network: deadlyNetwork{n.Endpoint, p},
 		Directory: w.directories[n.ID], Clock: clock{}, Random: rand.NewChaCha8(seed), Patience: patience,
-		Logger: w.logger(n), Deferral: w.deferrals[n.ID], Distance: w.distances[n.ID],
+		Logger: w.logger(n), Deferral: w.deferrals[n.ID], Distances: w.distances[n.ID],
 	})
 	if err != nil {
 		w.t.Fatalf("seed %d: %v", w.c.Seed, err)

@@ -176,7 +176,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.Host = h
 	c, err := catalog.New(catalog.Config{
 		Node: self.Node, Engine: catalog.ForHost(h), Network: outbound{n.Transport}, Directory: &n.Peers,
-		Clock: SystemClock{}, Logger: n.Log, Deferral: deferral{n}, Distance: n.distance,
+		Clock: SystemClock{}, Logger: n.Log, Deferral: deferral{n}, Distances: distances{n},
 	})
 	if err != nil {
 		return err

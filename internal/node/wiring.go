@@ -126,9 +126,11 @@ type directory struct {
 
 func (d directory) Silent(peer id.Node) bool { return d.n.wired.Load() && d.n.Health.Silent(peer) }
 
-// distance implements catalog.Config.Distance.
-func (n *Node) distance(other id.Node) time.Duration {
-	if rtt, known := n.Transport.RTT(other); known && n.distant(other) {
+// distances implements catalog.Distances.
+type distances struct{ n *Node }
+
+func (d distances) Distance(other id.Node) time.Duration {
+	if rtt, known := d.n.Transport.RTT(other); known && d.n.distant(other) {
 		return rtt
 	}
 	return 0
