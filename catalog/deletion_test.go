@@ -410,3 +410,26 @@ func TestList(t *testing.T) {
 		}
 	})
 }
+
+// A node that was cut off has asked about its replica in vain. It does not wait for the next question's turn.
+func TestDeletionIsLearnedSoonAfterAPartition(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{15 * time.Second, 45 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, 3, 1)
+			w.found(3)
+			s, away := rig.Structure(81), w.c.Nodes[2]
+			w.born(s, raftgroup.Options{})
+			for _, n := range w.c.Nodes[:2] {
+				w.c.Net.Cut(n.ID, away.ID)
+				w.c.Net.Cut(away.ID, n.ID)
+			}
+			if err := w.on(0).svc.DeleteStructure(t.Context(), s); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(outage)
+			w.c.Net.Heal()
+			w.c.Wait(5*time.Second, "the replica to go", func() bool { _, here := away.Host.Group(s); return !here })
+		})
+	}
+}

@@ -238,7 +238,8 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 		}
 	}
 	if st.outdated && !outdated {
-		clear(st.described) // that replica may have confirmed groups whose deletion it had missed
+		clear(st.described)                                         // that replica may have confirmed groups whose deletion it had missed
+		st.askAgainBy(now.Add(sw.cfg.Patience / sweepsPerPatience)) // and denied others; it catches up until then
 	}
 	st.outdated = outdated
 	if err := sw.finishDeletions(st, ended, now); err != nil {
@@ -247,6 +248,7 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 	aside = slices.DeleteFunc(aside, func(g id.Group) bool { return led[g] }) // it has another replica here, which does well
 	leaderless := due(st.alone, append(alone, aside...), now, sw.cfg.Patience)
 	if err := checkAll(sw, leaderless, sw.checkLeaderless, structureOf); err != nil {
+		st.askAgainBy(now)
 		return err
 	}
 	awaited := due(st.waiting, waiting, now, sw.cfg.Patience)
@@ -254,6 +256,15 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 		return err
 	}
 	return sw.describeAll(st, groups, catalog)
+}
+
+// askAgainBy brings the questions about leaderless replicas forward, since this node was cut off from the catalog.
+func (st *sweepState) askAgainBy(when time.Time) {
+	for g, at := range st.alone {
+		if at.After(when) {
+			st.alone[g] = when
+		}
+	}
 }
 
 func structureOf(g id.Group) id.Structure { return g.Structure }
