@@ -49,6 +49,9 @@
 // node decides for the connections that it dials. It returns to the direct link when that has worked for 5 ping
 // intervals, and for up to 60 if it keeps failing. Nothing above the transport knows the route.
 //
+// TCP retransmits ever more rarely during an outage. So while a peer is silent, four fresh connects per
+// ping interval look for the end of it, and then the silent connections are replaced (revive.go).
+//
 // # One process per node
 //
 // A transport is bound to one process of each peer (process.go). When another process

@@ -61,6 +61,37 @@ func TestNodeGoneForGood(t *testing.T) {
 		latencies(h, time.Time{}, killed), latencies(h, killed, healed))
 }
 
+// TestCrashLoop kills a node again and again, under load. It is never down for ReplaceAfter, and loses its votes all the same.
+func TestCrashLoop(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc3"}, ReplaceAfter: "10s", Seed: newSeed()})
+	r.StartAll()
+	s := r.Structure()
+	sub := r.Nodes[0].Subscribe(s)
+	sub.Load(pace)
+	r.Wait(4*time.Minute, "three voters", func() (bool, string) { return whole(r) })
+	var victim *Node
+	var victimID string
+	for _, n := range r.Nodes[2:] {
+		st, err := n.Status()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if x, _ := st.Structure(s.ID); victim == nil || x.isOn([]string{st.NodeID}) {
+			victim, victimID = n, st.NodeID
+		}
+	}
+	r.Wait(3*time.Minute, "its replacement", func() (bool, string) {
+		victim.Kill()
+		hold(r, 3*time.Second, sub)
+		victim.Start()
+		hold(r, time.Second, sub)
+		return whole(r, victimID)
+	})
+	finish(t, r)
+}
+
 // whole reports whether each structure of the rig has one leader, as whose
 // members it has three voters and nothing on the nodes that are gone.
 func whole(r *Rig, gone ...string) (bool, string) {
