@@ -46,9 +46,9 @@
 // Restarts: a new process has a greater incarnation (from the data directory) in
 // its metadata. At the same address it refutes what the others say of its former
 // life. At a new address memberlist refuses it until its former life is dead, plus
-// DeadNodeReclaimTime (LAN 5 s, WAN 10 s), which takes a minute and more. So the new
-// process says in the name of its former life that this has left (move.go), and is
-// known within seconds. An address whose node has a new NodeID is simply another node.
+// DeadNodeReclaimTime (LAN 1 s, WAN 2 s), which takes a minute and more. So the new
+// process says in the name of its former life that this has left (move.go), checks that
+// the members agree, and is known within seconds. An address whose node has a new NodeID is simply another node.
 //
 // Copies: before it says so, the process looks who is at that address, and asks members
 // whether they reach another process of it (duplicate.go). If one answers at an address that
