@@ -105,9 +105,9 @@ type Replica struct {
 	diskFull         bool // appends wait, and raft stands still
 	quorumLost       bool // no leader was known for so long that it was said
 	catchingUp       bool // committed entries are left for the next step: raft would read them all before it asked to lead
+	noQuorum         bool // as the subscriptions were told
 
-	slow          slowClock
-	campaignTicks uint8 // ticks for which this replica, of a group just born, asks to lead
+	slow slowClock
 }
 
 // Key names the group.
@@ -281,7 +281,8 @@ type activeState struct {
 	reclaim       reclaimer
 	shortage      *shortage // nil while no member's disk is full
 
-	unansweredCampaigns int // since it last knew a leader: see campaignBackoff
+	unansweredCampaigns int   // since it last knew a leader: see campaignBackoff
+	campaignTicks       uint8 // ticks for which this replica, of a group just born, asks to lead
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

@@ -28,7 +28,6 @@ type sessions struct {
 	bySession      map[uint64]*Session
 	byNonce        map[[16]byte]*Session // of the SessionOpens under way; nil: who asked has gone
 	orphanSessions orphanSessions
-	noQuorum       bool // as the subscriptions were told
 }
 
 // of returns the session of a subscription, or nil if it is not attached.
@@ -61,7 +60,7 @@ func (ss *sessions) attach(g *Replica, sub *Session) {
 		ss.bySession, ss.byNonce = make(map[uint64]*Session), make(map[[16]byte]*Session)
 	}
 	ss.subs = append(ss.subs, sub)
-	sub.port.NoteQuorum(ss.noQuorum)
+	sub.port.NoteQuorum(g.noQuorum)
 	if sub.Level() > grouplog.LevelBase {
 		timingOf(g)
 	}

@@ -213,8 +213,8 @@ func (l *leaderContact) watchQuorum(g *Replica) {
 func (ss *sessions) tellQuorum(g *Replica) {
 	since := g.leaderContact.lostAt
 	stalled := g.diskFull && !since.IsZero() && g.now.Sub(since) >= quorumLostAfter*g.election()
-	if lost := g.quorumLost || g.failure != nil || stalled; lost != ss.noQuorum {
-		ss.noQuorum = lost
+	if lost := g.quorumLost || g.failure != nil || stalled; lost != g.noQuorum {
+		g.noQuorum = lost
 		for _, sub := range ss.subs {
 			sub.port.NoteQuorum(lost)
 		}
