@@ -226,7 +226,7 @@ func TestSplitAmidGrowth(t *testing.T) {
 			if st := status(n); len(st.Outgoing) == 0 || maps.Equal(st.Outgoing, st.Voters) {
 				t.Errorf("in %s: outgoing voters %v, incoming %v", n.DataCenter, st.Outgoing, st.Voters)
 			}
-			if st := status(n); !st.Joint || st.Leader != 0 || !strings.Contains(st.Waits, "majority of the voters before it") {
+			if st := status(n); !st.Joint || st.Leader != 0 || !strings.Contains(st.Waits, "majority of the former voters") {
 				t.Errorf("in %s: joint %t, leader %d, waits %q", n.DataCenter, st.Joint, st.Leader, st.Waits)
 			}
 		}

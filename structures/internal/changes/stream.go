@@ -5,6 +5,7 @@ package changes
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -21,6 +22,7 @@ type change[E any] struct {
 type Stream[E any] struct {
 	feed  *copycat.Feed[change[E]]
 	slots slots[E]
+	last  atomic.Pointer[copycat.Position] // of the call that published last
 }
 
 // NewStream returns a stream without watchers.
@@ -34,6 +36,7 @@ func (s *Stream[E]) Options() []copycat.SubscribeOption {
 // Publish reports the change that led to a revision. It retains only what a watcher has yet to read.
 func (s *Stream[E]) Publish(c copycat.Commit, revision uint64, event E) {
 	if slot := s.slots.add(event); slot != nil {
+		s.last.Store(new(c.Position))
 		s.feed.Publish(c, change[E]{revision, slot})
 	}
 }
@@ -58,9 +61,14 @@ func Watch[S, E any](ctx context.Context, s *Stream[E], w Watcher[S, E]) error {
 	if err != nil || !w.OnState(state) {
 		return err
 	}
+	var loaded *copycat.Position // the state that was loaded after a gap covers the events up to here
 	for {
 		next, err := listener.Next(ctx)
-		if _, gap := errors.AsType[*copycat.GapError](err); gap {
+		if gap, ok := errors.AsType[*copycat.GapError](err); ok {
+			if loaded != nil && gap.Resume.Compare(*loaded) <= 0 {
+				continue // the feed has dropped only events that the watcher would skip
+			}
+			loaded = s.last.Load()
 			state, revision, err := w.Load()
 			if err != nil || revision > seen && !w.OnState(state) {
 				return err
