@@ -184,7 +184,7 @@ func (r *wanRun) play(ctx context.Context, epoch time.Time) (marks []time.Durati
 	}
 	links := r.network(wan.Auto, false).Link
 	for _, s := range r.steps {
-		fmt.Fprintf(r.stderr, "%s, for %.0f s\n", s.name, r.plan.Seconds)
+		_, _ = fmt.Fprintf(r.stderr, "%s, for %.0f s\n", s.name, r.plan.Seconds)
 		marks = append(marks, time.Since(epoch))
 		for from := range r.rtt {
 			for to := range r.rtt {
