@@ -19,8 +19,9 @@
 // Before its next write or linearizable read of that key, it has any replica close that session in the shard's
 // log. If the server is known to have withdrawn the write, a read barrier there is enough.
 //
-// A server below feature level 2 ignores the binding. A write to a server that has not named its session
-// therefore gets a random idempotency token, and the router settles it by committing a rival with that token.
+// A server below feature level 2 ignores the binding and cannot close a session, so the router keeps no doubt
+// about a write to it, and drops a doubt that it is asked to settle. Idempotency tokens are no substitute:
+// their receipts would evict those of the callers' keys.
 //
 // # Adding a shard
 //

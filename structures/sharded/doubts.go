@@ -1,14 +1,13 @@
 package sharded
 
 import (
+	"cmp"
 	"context"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 
-	"github.com/copycat-replication/copycat/structures/internal/kvpb"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 	pb "github.com/copycat-replication/copycat/structures/internal/shardedpb"
 )
@@ -24,9 +23,8 @@ const (
 type doubt struct {
 	point   uint64
 	shard   uint32
-	session uint64    // the only one in which it can commit, or unknownSession
-	arrived bool      // the server has seen the attempt end
-	rival   *pb.Write // with unknownSession: a write without effect that has the attempt's token
+	session uint64 // the only one in which it can commit
+	arrived bool   // the server has seen the attempt end
 }
 
 // ledger is what a router knows about its writes to one shard.
@@ -38,20 +36,12 @@ type ledger struct {
 	doubts   []*doubt
 }
 
-// bind returns a copy of a write request that can be settled without the server's help.
+// bind returns a copy of a write request that names the server's session.
 func (l *ledger) bind(req *pb.Request, node string) *pb.Request {
-	bound := *req
 	l.mu.Lock()
-	bound.Session = l.sessions[node]
-	l.mu.Unlock()
-	if bound.Session != 0 {
-		return &bound
-	}
-	bound.Session = unknownSession
-	if w := *req.Command.Write; w.Token == 0 {
-		w.Token = rand.Uint64() | 1
-		bound.Command = &pb.Command{Write: &w}
-	}
+	defer l.mu.Unlock()
+	bound := *req
+	bound.Session = cmp.Or(l.sessions[node], unknownSession)
 	return &bound
 }
 
@@ -65,19 +55,14 @@ func (l *ledger) learn(node string, session uint64) {
 	l.sessions[node] = session
 }
 
-// newDoubt describes a bound copy of req with an unknown outcome. It returns nil if nothing can settle it.
-func newDoubt(req, bound *pb.Request, resp *pb.Response) *doubt {
-	w := bound.Command.Write
-	d := &doubt{shard: bound.Shard, session: bound.Session, arrived: resp.Session == bound.Session}
-	d.point, _ = shard.WritePoint(w)
-	switch {
-	case d.session != unknownSession:
-	case req.Command.Write.Token != 0:
-		return nil // a rival would take the caller's idempotency key, which makes a retry safe anyway
-	default:
-		d.rival = &pb.Write{Token: w.Token, Revisions: []*kvpb.KeyCondition{{Key: shard.Keys(w)[0], Revision: math.MaxUint64}}, Fingerprint: 1}
+// newDoubt describes a bound write with an unknown outcome. It returns nil if there is no session to close:
+// the server then either refuses the write or binds none.
+func newDoubt(bound *pb.Request, resp *pb.Response) *doubt {
+	if bound.Session == unknownSession {
+		return nil
 	}
-	return d
+	point, _ := shard.WritePoint(bound.Command.Write)
+	return &doubt{point: point, shard: bound.Shard, session: bound.Session, arrived: resp.Session == bound.Session}
 }
 
 func (l *ledger) add(d *doubt) {
@@ -104,7 +89,7 @@ func (l *ledger) coveredBy(d *doubt) map[*doubt]bool {
 	defer l.mu.Unlock()
 	covered := map[*doubt]bool{d: true}
 	for _, other := range l.doubts {
-		if d.rival == nil && other.session == d.session && (other.arrived || !d.arrived) {
+		if other.session == d.session && (other.arrived || !d.arrived) {
 			covered[other] = true
 		}
 	}
@@ -118,17 +103,15 @@ func (l *ledger) remove(settled map[*doubt]bool) {
 	l.pending.Store(len(l.doubts) > 0)
 }
 
-// settle returns when each failed write to a point of a shard has committed or never will.
+// settle returns when each failed write to a point of a shard has committed or never will. It drops a doubt
+// if an owner below feature level 2 refuses the fence, because no other kind of owner may be left.
 func (rt *router) settle(ctx context.Context, index uint32, point uint64) error {
 	l := &rt.ledgers[index]
 	for doubts := l.concerning(point); len(doubts) > 0; {
 		d := doubts[0]
 		covered := l.coveredBy(d)
 		fence := &pb.Request{Type: pb.Request_FENCE, Shard: index, Session: d.session, Arrived: d.arrived}
-		if d.rival != nil {
-			fence = &pb.Request{Type: pb.Request_COMMAND, Shard: index, Command: &pb.Command{Write: d.rival}}
-		}
-		if resp, err := rt.follow(ctx, &attempts{req: fence, fence: true}, d.point); resp == nil {
+		if resp, err := rt.follow(ctx, &attempts{req: fence}, d.point); resp == nil {
 			return err
 		}
 		l.remove(covered)

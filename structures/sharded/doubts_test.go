@@ -17,6 +17,7 @@ import (
 type detour struct {
 	mu     sync.Mutex
 	old    bool               // the servers know no sessions
+	tokens int                // counts the writes that had an idempotency token
 	giveUp context.CancelFunc // of the write to hold back
 	held   func()             // delivers that write
 }
@@ -28,6 +29,9 @@ func (d *detour) handler(c *cluster, server *host) copycat.CallHandler {
 			return nil, err
 		}
 		d.mu.Lock()
+		if w := req.Command.GetWrite(); w != nil && w.Token != 0 {
+			d.tokens++
+		}
 		if d.old {
 			req.Session = 0
 			if req.Type == pb.Request_FENCE {
@@ -60,14 +64,20 @@ func (d *detour) abandon(c *cluster, s *Store[string], key string, opts ...Write
 	return d.held
 }
 
-func TestAbandonedWriteNeverLandsAfterALaterCall(t *testing.T) {
-	c := start(t, 4, 4, WithShards(1))
-	node := slices.IndexFunc(c.stores, func(s *Store[string]) bool { return hosted(s) == 0 })
-	s, d := c.stores[node], &detour{}
+// startDetour returns a node that holds no shard, and whose requests take a detour.
+func startDetour(t *testing.T) (c *cluster, node int, d *detour) {
+	c, d = start(t, 4, 4, WithShards(1)), &detour{}
+	node = slices.IndexFunc(c.stores, func(s *Store[string]) bool { return hosted(s) == 0 })
 	for i, server := range c.stores {
 		modelrig.Must(copycat.HandleCalls(c.Nodes[i], "detour", d.handler(c, server.host)))(t)
 	}
-	s.router.service = "detour"
+	c.stores[node].router.service = "detour"
+	return c, node, d
+}
+
+func TestAbandonedWriteNeverLandsAfterALaterCall(t *testing.T) {
+	c, node, d := startDetour(t)
+	s := c.stores[node]
 	laterCalls := map[string]func(key string){
 		"get":  func(key string) { modelrig.Equal(t, c.get(node, key).Value, "kept") },
 		"list": func(key string) { modelrig.Equal(t, c.list(node, key)[0].Value, "kept") },
@@ -99,13 +109,38 @@ func TestAbandonedWriteNeverLandsAfterALaterCall(t *testing.T) {
 	warmUp("early")
 	d.abandon(c, s, "early")()
 	modelrig.Equal(t, c.get(node, "early").Value, "abandoned")
+}
 
+// A token would take the place of a caller's idempotency key among the shard's receipts.
+func TestPlainWritesToOldServersHaveNoToken(t *testing.T) {
+	c, node, d := startDetour(t)
 	d.mu.Lock()
 	d.old = true
 	d.mu.Unlock()
-	for name, later := range laterCalls {
-		check("old "+name, later)
+	for i := range 5 {
+		c.put(node, testKey(i), "v")
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	modelrig.Equal(t, d.tokens, 0)
+}
+
+func TestKeyStaysAvailableWhenOnlyOldOwnersRemain(t *testing.T) {
+	c, node, d := startDetour(t)
+	s := c.stores[node]
+	c.put(node, "k", "kept")
+	d.abandon(c, s, "k")
+	modelrig.Equal(t, s.router.ledgers[0].pending.Load(), true)
+	d.mu.Lock()
+	d.old = true
+	d.mu.Unlock()
+
+	var cancel context.CancelFunc
+	c.ctx, cancel = context.WithTimeout(c.ctx, 20*time.Second)
+	defer cancel()
+	modelrig.Equal(t, c.get(node, "k").Value, "kept")
+	c.put(node, "k", "next")
+	modelrig.Equal(t, c.list(node, "k")[0].Value, "next")
 }
 
 // The server's own writes need no new session.

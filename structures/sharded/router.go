@@ -84,7 +84,6 @@ func (rt *router) route(index uint32) *route {
 type attempts struct {
 	req      *pb.Request
 	patience time.Duration
-	fence    bool     // the request settles a doubt, and changes no key
 	unknown  bool     // a command may have been committed
 	noQuorum bool     // a replica has said so in this round
 	diskFull bool     // a server has said so
@@ -100,19 +99,17 @@ func (a *attempts) repeatable() bool {
 // followsWrites reports whether the request must not overtake the failed writes of its router.
 func (a *attempts) followsWrites() bool {
 	reads := a.req.Type == pb.Request_GET || a.req.Type == pb.Request_LIST
-	return !a.fence && (reads && a.req.Staleness == 0 || a.req.Command.GetWrite() != nil)
+	return reads && a.req.Staleness == 0 || a.req.Command.GetWrite() != nil
 }
 
 // note records a response and reports whether the shard itself gave it.
 func (a *attempts) note(resp *pb.Response) (answered bool) {
 	a.detail, a.noQuorum = cmp.Or(resp.Detail, a.detail), a.noQuorum || resp.NoQuorum
 	a.diskFull = a.diskFull || resp.DiskFull
-	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil && !a.fence
+	a.unknown = a.unknown || resp.Code == pb.Code_OUTCOME_UNKNOWN && a.req.Command != nil
 	switch resp.Code {
 	case pb.Code_UNAVAILABLE, pb.Code_OUTCOME_UNKNOWN, pb.Code_WRONG_SESSION:
 		return false
-	case pb.Code_MALFORMED:
-		return a.req.Type != pb.Request_FENCE // which an older server does not know
 	}
 	return true
 }
@@ -227,7 +224,7 @@ func (rt *router) round(ctx context.Context, a *attempts) *pb.Response {
 
 // try asks one server. It binds a write to that server's session, which it may have to learn first.
 func (rt *router) try(ctx context.Context, a *attempts, node string) (resp *pb.Response) {
-	if a.req.Command.GetWrite() == nil || a.fence {
+	if a.req.Command.GetWrite() == nil {
 		return rt.send(ctx, a, node, a.req)
 	}
 	l := &rt.ledgers[a.req.Shard]
@@ -237,7 +234,7 @@ func (rt *router) try(ctx context.Context, a *attempts, node string) (resp *pb.R
 		switch resp.Code {
 		case pb.Code_UNAVAILABLE:
 		case pb.Code_OUTCOME_UNKNOWN:
-			if d := newDoubt(a.req, bound, resp); d != nil && !slices.ContainsFunc(a.doubts, func(o *doubt) bool { return *o == *d }) {
+			if d := newDoubt(bound, resp); d != nil && !slices.ContainsFunc(a.doubts, func(o *doubt) bool { return *o == *d }) {
 				a.doubts = append(a.doubts, d)
 			}
 		default:
