@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -125,6 +126,17 @@ type typedResult[R any] struct {
 // typedHeader begins each snapshot. It tells a state that encodes to no bytes from no state at all.
 const typedHeader = "typed/1\n"
 
+// initialMark follows the JSON of an initial state that JSON would alter. It is white space, which builds
+// without this check ignore.
+const initialMark = "\n"
+
+// initialJSON encodes such a state as the structure's base. A copy whose Initial returns the same data uses
+// that, with its exact types. Any other copy decodes the base, so that all start from the creator's data.
+func initialJSON[S any](state S) ([]byte, error) {
+	data, err := json.Marshal(&state)
+	return append(data, initialMark...), err
+}
+
 func (m *typedCopy[S, C, R]) decode(data []byte) (C, error) {
 	change, err := m.spec.ChangeCodec.Decode(data)
 	if err != nil {
@@ -161,7 +173,7 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	data, err := m.spec.StateCodec.Encode(m.state)
 	if _, strict := m.spec.StateCodec.(stateCodec[S]); err != nil && strict && m.initial {
-		return func(io.Writer) error { return nil }, nil // Restore calls Initial
+		data, err = initialJSON(m.state)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
@@ -181,8 +193,9 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 		return err
 	}
 	var state S
+	initial := len(data) == 0
 	switch encoded, ok := bytes.CutPrefix(data, []byte(typedHeader)); {
-	case len(data) == 0:
+	case initial:
 		state = m.spec.Initial()
 	case !ok:
 		return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
@@ -190,10 +203,16 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 		if state, err = m.spec.StateCodec.Decode(encoded); err != nil {
 			return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
 		}
+		if _, strict := m.spec.StateCodec.(stateCodec[S]); strict && bytes.HasSuffix(encoded, []byte(initialMark)) {
+			own := m.spec.Initial()
+			if same, err := initialJSON(own); err == nil && bytes.Equal(same, encoded) {
+				state, initial = own, true
+			}
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state, m.initial = state, len(data) == 0
+	m.state, m.initial = state, initial
 	return nil
 }
 

@@ -96,6 +96,25 @@ func TestTypedStateThatJSONWouldAlterIsReplayed(t *testing.T) {
 	})
 }
 
+func TestTypedCopiesStartFromTheCreatorsState(t *testing.T) {
+	type state struct {
+		Seed  int
+		cache map[int]int
+	}
+	inVirtualCluster(t, 3, func(t *testing.T, c virtualCluster) {
+		for node := range 2 {
+			replica, err := TypedMachine[state, int, int]{
+				Initial: func() state { return state{Seed: 7 + node, cache: map[int]int{}} },
+				Apply:   func(s *state, _ int, _ Commit) int { return s.Seed + len(s.cache) },
+			}.Subscribe(c.ctx(), c.node(node), &c.id)
+			c.expect(err, nil)
+			if seed, err := replica.Propose(c.ctx(), 0); seed != 7 || err != nil {
+				t.Fatalf("node %d has the seed %d, %v", node, seed, err)
+			}
+		}
+	})
+}
+
 func checkCodec[T any](t *testing.T, value T, want string) {
 	t.Helper()
 	data, err := DefaultCodec[T]().Encode(value)

@@ -124,9 +124,8 @@ func (r Rule) compareDynamic(a, b reflect.Value) *difference {
 
 func isEmptyObject(v reflect.Value) bool { return v.Kind() == reflect.Map && v.Len() == 0 }
 
-// checkIntegers refuses a value whose JSON has an integer that a float64 may round.
+// checkIntegers refuses a value whose JSON has an integer that a float64 would round.
 func checkIntegers(v reflect.Value) error {
-	const exact = 1 << 53
 	data, err := json.Marshal(v.Interface())
 	if err != nil {
 		return err
@@ -135,7 +134,7 @@ func checkIntegers(v reflect.Value) error {
 	tokens.UseNumber()
 	for token, err := tokens.Token(); err == nil; token, err = tokens.Token() {
 		if number, ok := token.(json.Number); ok && !strings.ContainsAny(string(number), ".eE") {
-			if n, err := number.Int64(); err != nil || n < -exact || n > exact {
+			if f, err := number.Float64(); err != nil || strconv.FormatFloat(f, 'f', -1, 64) != string(number) {
 				return errors.New("JSON rounds an integer beyond 2^53 in an interface")
 			}
 		}
@@ -153,7 +152,7 @@ func (r Rule) compareFields(t *typeInfo, a, b reflect.Value) *difference {
 		case inlined || f.IsExported():
 			d = r.compare(x, y)
 		case r == SameState:
-			d = differs(x.IsZero(), errUnexported)
+			d = differs(x.IsZero() || x.Comparable() && x.Equal(y), errUnexported) // the type's own methods may keep it
 		}
 		if d != nil {
 			return d.under("." + f.Name)

@@ -56,7 +56,17 @@ type (
 func (x text) MarshalText() ([]byte, error)     { return []byte(x.s), nil }
 func (x *text) UnmarshalText(data []byte) error { x.s = string(data); return nil }
 
+// stamp replaces the methods of its embedded type.
+type stamp struct {
+	time.Time
+	zone string
+}
+
+func (s stamp) MarshalJSON() ([]byte, error)     { return json.Marshal(s.zone) }
+func (s *stamp) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &s.zone) }
+
 func TestOrdinaryValuesAreKept(t *testing.T) {
+	check(t, stamp{zone: "CET"}, kept, "")
 	check(t, box[string]{"é <\u2028> \ufffd \\ufffd"}, kept, "")
 	check(t, box[[]byte]{[]byte("\xff")}, kept, "")
 	check(t, map[int64]uint64{math.MinInt64: math.MaxUint64}, kept, "")
@@ -83,6 +93,7 @@ func TestOrdinaryValuesAreKept(t *testing.T) {
 
 func TestConversionsChangeAState(t *testing.T) {
 	check(t, map[string]any{"n": 1 << 53}, converted, `["n"]: JSON does not keep the type int`)
+	check(t, box[any]{[]float64{1e16}}, converted, ".V")
 	check(t, box[any]{inner{A: 1}}, converted, ".V")
 	check(t, box[any]{time.Now()}, converted, ".V")
 	check(t, box[any]{(*int)(nil)}, converted, ".V")
