@@ -104,7 +104,7 @@ func (s *sites) open(node int, opt raftgroup.Options) (id.Structure, *raftgroup.
 		return placement.CandidatesFor(placement.Node{ID: p.node.ID, DataCenter: p.node.DataCenter}, structure, live, opt.Placement(), silent)
 	})
 	s.must(err)
-	sub, err := p.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: structure, Machine: &timed.Machine{}, Join: true})
+	sub, err := p.Subscribe(raftgroup.SubscriptionConfig{Structure: structure, Machine: &timed.Machine{}, Join: true})
 	s.must(err)
 	s.must(sub.AwaitLevel(ctx))
 	s.must(sub.ReadBarrier(ctx))

@@ -94,7 +94,8 @@ func (l *Lease) lookUp(ctx context.Context) (lease kvstate.Lease, err error) {
 
 // KeepAlive renews the lease at once and then three times per TTL, and returns when it has to stop:
 //
-//   - with ctx's error when ctx ends, or copycat.ErrNoQuorum under copycat.RequireQuorum. The lease then runs out, unless you revoke or resume it.
+//   - with ctx's error when ctx ends, or copycat.ErrNoQuorum under copycat.RequireQuorum. The lease then
+//     runs out, unless you revoke or resume it.
 //   - with [ErrLeaseNotFound] if a renewal finds that the lease has ended.
 //   - with [ErrLeaseUnconfirmed] if no renewal has committed for nine tenths of the TTL.
 //   - with the reason why the handle has stopped.
@@ -102,12 +103,15 @@ func (l *Lease) KeepAlive(ctx context.Context) error {
 	const op = "keep lease alive"
 	ctx, stop := l.store.handle.Guard(ctx)
 	defer stop()
-	confirmed := time.Now()
 	lease, err := l.lookUp(ctx)
 	if err != nil {
 		return l.store.handle.Wrap(op, err)
 	}
+	// Until the first renewal, only the time of day tells how much is left. It may be far from log time,
+	// so that renewal gets a tenth of the TTL at least.
 	ttl := time.Duration(lease.TTL)
+	left := min(max(time.Until(time.Unix(0, lease.Expires)), ttl/5), ttl)
+	confirmed := time.Now().Add(left - ttl)
 	for {
 		sent, pause := time.Now(), ttl/3
 		attempt, cancel := context.WithDeadline(ctx, confirmed.Add(ttl-ttl/10))

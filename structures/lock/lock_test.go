@@ -133,6 +133,20 @@ func TestCloseAndDelete(t *testing.T) {
 	rig.Is(t, rig.Err(waitB()), copycat.ErrDeleted)
 }
 
+func TestCloseEndsAnUnlockWithoutQuorum(t *testing.T) {
+	ctx, c := rig.Start(t, 3)
+	l := rig.Must(lock.Open(ctx, c.Nodes[0], "l", lock.WithPlacement(copycat.WithVoters(3))))(t)
+	hold := rig.Must(l.Lock(ctx))(t)
+	c.Nodes[1].Shutdown()
+	c.Nodes[2].Shutdown()
+	unlocked := rig.Go(func() (bool, error) { return true, hold.Unlock(ctx) })
+	<-hold.Done()
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	rig.Is(t, l.Close(ended), context.Canceled)
+	rig.Is(t, rig.Err(unlocked()), structures.ErrClosed)
+}
+
 func TestBadInput(t *testing.T) {
 	ctx, c := rig.Start(t, 1)
 	hold := rig.Must(open(ctx, t, c.Nodes[0]).Lock(ctx))(t)

@@ -52,12 +52,14 @@ type Release func(context.Context, ID, Reason) error
 
 // Keeper owns the leases of one handle. It has one goroutine for the session, and one for each release.
 type Keeper struct {
-	handle  Handle
-	release Release
-	ctx     context.Context // ends with Close
-	cancel  context.CancelCauseFunc
-	serial  atomic.Uint64
-	slots   *semaphore.Weighted // one for each request or lease
+	handle     Handle
+	release    Release
+	ctx        context.Context // ends with Close
+	cancel     context.CancelCauseFunc
+	closed     context.Context // ends when Close returns
+	markClosed context.CancelFunc
+	serial     atomic.Uint64
+	slots      *semaphore.Weighted // one for each request or lease
 
 	mu      sync.Mutex
 	session *copycat.Session // of the latest lease
@@ -68,6 +70,7 @@ type Keeper struct {
 func NewKeeper(h Handle, release Release) *Keeper {
 	k := &Keeper{handle: h, release: release, slots: semaphore.NewWeighted(structures.MaxLeases)}
 	k.ctx, k.cancel = context.WithCancelCause(context.Background())
+	k.closed, k.markClosed = context.WithCancel(context.Background())
 	return k
 }
 
@@ -154,6 +157,7 @@ func (k *Keeper) err() error {
 
 // Close signals the end of all leases to their owners, and then closes the handle, whose session releases them.
 func (k *Keeper) Close(ctx context.Context) error {
+	defer k.markClosed()
 	k.cancel(structures.ErrClosed)
 	if err := k.handle.Close(ctx); err != nil {
 		return err

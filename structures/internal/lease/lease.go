@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,9 +87,14 @@ func (l *Lease) wait(ctx context.Context) error {
 	defer stop()
 	select {
 	case <-l.settled:
-		return l.result
+	case <-l.keeper.closed.Done(): // Close has given up, unless the release is settled
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, ctx.Err())
+	}
+	select {
+	case <-l.settled:
+		return l.result
+	default:
+		return fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, cmp.Or(ctx.Err(), structures.ErrClosed))
 	}
 }
 
