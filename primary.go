@@ -29,7 +29,8 @@ func SetPrimaryDataCenter(ctx context.Context, cc CopyCat, name string) error {
 }
 
 // PrimaryDataCenter returns the name that SetPrimaryDataCenter has stored, or "". It needs no quorum, so a
-// node that is cut off may return an earlier one.
+// node that is cut off may return an earlier one. A node that has not read the catalog yet waits until ctx
+// ends (ErrCatalogUnavailable).
 func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
 	n, err := node.Of(cc)
 	if err != nil {

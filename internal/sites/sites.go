@@ -226,10 +226,10 @@ func (s *Service) AwaitSpread(ctx context.Context) (node id.Node, risk string, w
 
 // Primary implements copycat.PrimaryDataCenter.
 func (s *Service) Primary(ctx context.Context) (string, error) {
-	if s.readCatalog() {
-		return s.Peers.Preference().Primary, nil
+	unknown := func(message) bool { return s.learn(statement{}).Index == 0 } // as on a node that has just started
+	if !s.readCatalog() || unknown(message{}) {
+		s.poll(ctx, unknown)
 	}
-	s.survey(ctx)
 	if known := s.learn(statement{}); known.Index != 0 {
 		return known.Primary, nil
 	}
