@@ -204,7 +204,20 @@ func (j *journal) Capture() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { _, err := w.Write(data); return err }, nil
 }
 
+// Restore also finds the last number, because no change may follow the snapshot.
 func (j *journal) Restore(from io.Reader) (err error) {
-	j.data, err = io.ReadAll(from)
-	return err
+	if j.data, err = io.ReadAll(from); err != nil {
+		return err
+	}
+	for rest := bytes.NewBuffer(j.data); rest.Len() > 0; {
+		if j.last, err = binary.ReadUvarint(rest); err != nil {
+			return err
+		}
+		size, err := binary.ReadUvarint(rest)
+		if err != nil {
+			return err
+		}
+		rest.Next(int(size))
+	}
+	return nil
 }
