@@ -41,10 +41,10 @@ var (
 		{File: "transport/record.go", Old: "versionMinor = 2", New: "versionMinor = 3"},
 		{File: "raftgroup/internal/hostenv/config.go", Old: "import (", New: `import (
 	"os"`},
-		{File: "raftgroup/internal/hostenv/config.go", Old: "setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
+		{File: "raftgroup/internal/hostenv/config.go", Old: "c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
 		c.SessionTimeout = d
 	}
-	setDefault(&c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))`},
+	c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))`},
 		{File: "internal/vfs/os.go", Old: "	if err := f.sync(); err != nil {", New: `	err := f.sync()
 	if name := os.Getenv("` + failSyncVariable + `"); name != "" {
 		if _, there := os.Stat(name); there == nil {
