@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -68,11 +69,23 @@ func (o outsider) stream(args ...string) func(part string) {
 	}
 }
 
+// currentStatus returns a status that covers all that has committed. A replica publishes its own with the next tick.
+func (o outsider) currentStatus(name string) (g copycat.StructureStatus) {
+	o.Helper()
+	id, dir := copycat.NamedID(name), o.cluster.dir("app")
+	at, err := nodestatus.Locate.Call(o.Context(), dir, *id)
+	noError(o, err)
+	tail, err := nodestatus.Tail.Call(o.Context(), dir, nodestatus.TailRequest{Location: at, After: math.MaxUint64})
+	noError(o, err)
+	pollUntil(o.T, "a current status", func() bool { g, _ = o.app.DataStructureStatus(id); return g.Applied >= tail.Index })
+	return g
+}
+
 func (o outsider) leftNothing(name string, sessions int) {
 	o.Helper()
 	s, err := nodestatus.Ask(o.Context(), o.cluster.dir("a"))
 	noError(o, err)
-	g, _ := o.app.DataStructureStatus(copycat.NamedID(name))
+	g := o.currentStatus(name)
 	if slices.ContainsFunc(s.Structures, func(g nodestatus.Structure) bool { return !g.Catalog }) || len(g.Members) != 1 || g.Sessions != sessions {
 		o.Errorf("left behind: replicas %v, members %v, %d sessions instead of %d", s.Structures, g.Members, g.Sessions, sessions)
 	}

@@ -279,15 +279,19 @@ func TestRecoverTheFounder(t *testing.T) {
 	}
 }
 
-// threeStopped leaves the directories of a cluster of three, with one structure.
+// threeStopped leaves the directories of a cluster of three, with one structure. The last one's catalog has
+// nothing that the first one's lacks.
 func threeStopped(t *testing.T) []*copycat.Config {
 	t.Helper()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
 	nodes, _ := three(t, cfgs)
 	settled(t, nodes)
-	for _, n := range nodes {
-		n.Shutdown()
-	}
+	// The two that are left may elect a leader and append, so the first node is one of them.
+	nodes[2].Shutdown()
+	_, err := nodes[0].DataStructures(t.Context()) // catches up with the catalog
+	noError(t, err)
+	nodes[1].Shutdown()
+	nodes[0].Shutdown()
 	return cfgs
 }
 
