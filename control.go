@@ -38,7 +38,7 @@ func (a *api) serveAlter(ctx context.Context, req nodestatus.Alteration) (struct
 		optional(req.Preferred, WithPreferredDataCenter),
 		optional(req.Pinned, func(names []string) AllocationOption { return WithPinnedDataCenters(names...) }),
 	)
-	return struct{}{}, a.AlterDataStructure(ctx, &req.Structure, opts...)
+	return struct{}{}, a.alter(ctx, &req.Structure, req.Name, opts)
 }
 
 func optional[T any](value *T, option func(T) AllocationOption) []AllocationOption {
@@ -49,8 +49,8 @@ func optional[T any](value *T, option func(T) AllocationOption) []AllocationOpti
 }
 
 // serveDrop answers copycat drop.
-func (a *api) serveDrop(ctx context.Context, s ID) (struct{}, error) {
-	return struct{}{}, a.DeleteDataStructure(ctx, &s)
+func (a *api) serveDrop(ctx context.Context, req nodestatus.DropRequest) (struct{}, error) {
+	return struct{}{}, a.structures.Drop(ctx, req.Structure, req.Name)
 }
 
 // markSilent corrects a status for the nodes that have stopped answering, which gossip notices late.

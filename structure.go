@@ -246,11 +246,15 @@ func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Rea
 
 // AlterDataStructure implements CopyCat.
 func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+	return a.alter(ctx, s, "", opts)
+}
+
+func (a *api) alter(ctx context.Context, s *ID, name string, opts []AllocationOption) error {
 	change, err := collect(opts)
 	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
 	}
-	return a.structures.Alter(ctx, s, change)
+	return a.structures.Alter(ctx, s, name, change)
 }
 
 // DeleteDataStructure implements CopyCat.

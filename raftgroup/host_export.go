@@ -46,7 +46,8 @@ type Export struct {
 
 // Export opens a stream with everything that a group committed before the call. It asks each holder once,
 // nearest first, and those in avoid last. hints are further nodes that may hold a replica. The error is an
-// *UpgradeError if all holders are too old, and matches ErrNotLeader if no quorum was reached.
+// *UpgradeError if all holders are too old, and matches ErrNotLeader if no quorum was reached. It matches
+// both if a live holder is too old and the other nodes reached no quorum.
 func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Node) (*Export, error) {
 	nodes := append([]id.Node{h.env.Node}, h.env.Sources(group.Structure, id.Node{}, hints)...)
 	for _, node := range avoid {
@@ -55,7 +56,7 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 		}
 	}
 	var old []string
-	var errs []error
+	var errs, unavailable []error
 	for _, node := range nodes {
 		if h.isFirstRelease(node) {
 			old = append(old, node.String())
@@ -69,17 +70,45 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 		if now := h.env.Clock.Now(); now.Sub(began) >= exportStall {
 			h.env.NoteStalled(node, now) // or each of thousands of structures would wait for it
 		}
-		if !errors.Is(err, ErrUnknownGroup) {
+		if _, ok := errors.AsType[unreachedError](err); ok || errors.Is(err, ErrBusy) {
+			unavailable = append(unavailable, err)
+		} else if !errors.Is(err, ErrUnknownGroup) {
 			errs = append(errs, err)
 		}
 	}
+	err := errors.Join(errs...)
+	if !errors.Is(err, wire.ErrUnreadable) { // which proves a quorum without the unavailable nodes
+		err = errors.Join(append(errs, unavailable...)...)
+	}
 	switch {
-	case len(errs) > 0:
-		return nil, errors.Join(errs...)
+	case errors.Is(err, ErrNotLeader) && h.heldByFirstRelease(group):
+		return nil, errors.Join(err, &UpgradeError{Structure: group.Structure, Nodes: old})
+	case err != nil:
+		return nil, err
 	case len(old) > 0:
 		return nil, &UpgradeError{Structure: group.Structure, Nodes: old}
 	}
 	return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: "no replica was found"}
+}
+
+// unreachedError is the failure to ask a node, which may have left the group long ago.
+type unreachedError struct{ error }
+
+// Unwrap returns ErrNotLeader.
+func (unreachedError) Unwrap() error { return ErrNotLeader }
+
+// heldByFirstRelease reports whether a live node of feature level 0 advertises a replica of a group.
+func (h *Host) heldByFirstRelease(group id.Group) bool {
+	directory, ok := h.env.Directory.(interface {
+		Incarnations(id.Structure) map[id.Node]id.Incarnation
+	})
+	if !ok {
+		return false
+	}
+	incarnations := directory.Incarnations(group.Structure)
+	return slices.ContainsFunc(h.env.Directory.Holders(group.Structure), func(node id.Node) bool {
+		return h.isFirstRelease(node) && incarnations[node].Birth == group.Incarnation.Birth
+	})
 }
 
 func (h *Host) isFirstRelease(node id.Node) bool {
@@ -94,7 +123,7 @@ func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*E
 	req := &grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}
 	in, err := h.env.Network.Fetch(ctx, node, grouplog.Marshal(req, []byte(exportPrefix)...))
 	if err != nil {
-		return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: err.Error()}
+		return nil, unreachedError{err}
 	}
 	head, err := readExportAnswer(node, in)
 	if err != nil {

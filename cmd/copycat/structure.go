@@ -28,9 +28,6 @@ func dropStructure(ctx context.Context, t *task) error {
 	if _, err := t.parse(ctx, "STRUCTURE", "Deletes a structure with all its data, and a sharded store with its shards."); err != nil {
 		return err
 	}
-	if t.structure.Kind == "shard" {
-		return errors.New("this is one shard of a sharded store: drop the store")
-	}
 	if _, err := request(ctx, t, nodestatus.Locate, t.structure.ID); err != nil {
 		return err
 	}
@@ -38,7 +35,7 @@ func dropStructure(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, "This deletes "+shown+" and all its data on every node. Only a backup can bring it back.", shown); err != nil {
 		return err
 	}
-	if _, err := request(ctx, t, nodestatus.Drop, t.structure.ID); err != nil {
+	if _, err := request(ctx, t, nodestatus.Drop, nodestatus.DropRequest{Structure: t.structure.ID, Name: t.structure.Name}); err != nil {
 		return err
 	}
 	return emit(t, t.changed("deleted"), "deleted "+shown)
@@ -81,7 +78,7 @@ func alterStructure(ctx context.Context, t *task) error {
 			return err
 		}
 	}
-	a.Structure = t.structure.ID
+	a.Structure, a.Name = t.structure.ID, t.structure.Name
 	if _, err := request(ctx, t, nodestatus.Alter, a); err != nil {
 		return err
 	}

@@ -41,8 +41,8 @@ func (l *Service) Create(ctx context.Context, s *id.Structure, change raftgroup.
 	return nil
 }
 
-// Alter implements CopyCat.AlterDataStructure for a checked ID.
-func (l *Service) Alter(ctx context.Context, s *id.Structure, change raftgroup.OptionsChange) error {
+// Alter implements CopyCat.AlterDataStructure for a checked ID. name is the structure's name, or empty.
+func (l *Service) Alter(ctx context.Context, s *id.Structure, name string, change raftgroup.OptionsChange) error {
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
 	if err := l.alterGroup(ctx, *s, change); err != nil {
@@ -54,7 +54,7 @@ func (l *Service) Alter(ctx context.Context, s *id.Structure, change raftgroup.O
 			known.Incarnation = incarnation
 		}
 	}
-	return l.Node.Explain(shardset.Of(l.Node).AlterShards(ctx, known, func(ctx context.Context, shard id.Structure) error {
+	return l.Node.Explain(shardset.Of(l.Node).AlterShards(ctx, known, name, func(ctx context.Context, shard id.Structure) error {
 		return l.alterGroup(ctx, shard, change)
 	}))
 }
@@ -108,7 +108,21 @@ func (l *Service) Delete(ctx context.Context, s *id.Structure) error {
 	}
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
-	return l.Node.Explain(shardset.Of(l.Node).Delete(ctx, *s))
+	return l.Node.Explain(shardset.Of(l.Node).Delete(ctx, *s, ""))
+}
+
+// Drop is Delete for an operator, who may have given the name. It refuses a shard whose store exists.
+func (l *Service) Drop(ctx context.Context, s id.Structure, name string) error {
+	if err := l.Node.CheckID(&s); err != nil {
+		return err
+	}
+	ctx, cancel := l.Node.Within(ctx)
+	defer cancel()
+	groups := shardset.Of(l.Node)
+	if err := groups.RefuseShard(ctx, s, name); err != nil {
+		return l.Node.Explain(err)
+	}
+	return l.Node.Explain(groups.Delete(ctx, s, name))
 }
 
 // newOptions are the options of a structure that this node is to create.

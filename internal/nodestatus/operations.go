@@ -31,8 +31,8 @@ const (
 	Propose Operation[Proposal, Proposed] = "/propose"
 	// Alter changes a structure's options.
 	Alter Operation[Alteration, struct{}] = "/alter"
-	// Drop deletes a structure.
-	Drop Operation[id.Structure, struct{}] = "/drop"
+	// Drop deletes a structure. It refuses a shard whose store exists.
+	Drop Operation[DropRequest, struct{}] = "/drop"
 	// MoveLeader returns when the node leads the structure.
 	MoveLeader Operation[LeaderMove, struct{}] = "/move-leader"
 	// Drain drains nodes or undoes that, and says what still depends on them. It may be repeated.
@@ -86,11 +86,18 @@ type Proposed struct {
 // Alteration has the options to change. Nil keeps one.
 type Alteration struct {
 	Structure   id.Structure `json:"structure"`
+	Name        string       `json:"name,omitempty"` // the structure's, if known
 	Voters      *int         `json:"voters,omitempty"`
 	DataCenters *int         `json:"data_centers,omitempty"`
 	Learners    *int         `json:"learners_per_data_center,omitempty"`
 	Pinned      *[]string    `json:"pinned_data_centers,omitempty"`
 	Preferred   *string      `json:"preferred_data_center,omitempty"`
+}
+
+// DropRequest names the structure to delete.
+type DropRequest struct {
+	Structure id.Structure `json:"structure"`
+	Name      string       `json:"name,omitempty"` // if known
 }
 
 // LeaderMove names the node that is to lead.

@@ -12,16 +12,26 @@ import (
 )
 
 // storeOf returns nil unless a record is that of a shard map. A structure that no replica can read counts
-// as none, so that it can still be deleted.
-func (c Cluster) storeOf(ctx context.Context, r catalog.Record) (*Store, error) {
+// as none, so that it can still be deleted. name may be the structure's name.
+func (c Cluster) storeOf(ctx context.Context, r catalog.Record, name string) (*Store, error) {
 	switch g, err := c.Scan(ctx, r, DepthMap); {
 	case err != nil && ctx.Err() != nil:
 		return nil, errors.Join(ctx.Err(), err)
 	case err != nil || g.Kind != KindMap:
 		return nil, nil
 	default:
-		return NewStore(g, nil), nil
+		return NewStore(g, []string{name, r.Label.Name}), nil
 	}
+}
+
+// namesOf returns the names in the labels of records. They can be trusted, since a name must yield the ID.
+func namesOf(records []catalog.Record) (names []string) {
+	for _, r := range records {
+		if r.Label.Name != "" {
+			names = append(names, r.Label.Name)
+		}
+	}
+	return names
 }
 
 // forShards calls f for the first shard of a store, and then for the others. A store that is growing copies
@@ -31,7 +41,7 @@ func (c Cluster) forShards(ctx context.Context, s *Store, f func(context.Context
 	if err != nil {
 		return err
 	}
-	shards, err := c.Shards(ctx, s, all, nil)
+	shards, err := c.WithPatience(surveyPatience).Shards(ctx, s, all, namesOf(all))
 	if err != nil || len(shards) == 0 {
 		return err
 	}
@@ -45,7 +55,8 @@ func (c Cluster) forShards(ctx context.Context, s *Store, f func(context.Context
 }
 
 // Delete deletes a structure. A store's map goes last, so that a repeated call finds the remaining shards.
-func (c Cluster) Delete(ctx context.Context, structure id.Structure) error {
+// name is the structure's name, or empty.
+func (c Cluster) Delete(ctx context.Context, structure id.Structure, name string) error {
 	r, err := c.Catalog.Locate(ctx, structure)
 	switch {
 	case errors.Is(err, raftgroup.ErrDeleted):
@@ -55,7 +66,7 @@ func (c Cluster) Delete(ctx context.Context, structure id.Structure) error {
 	case len(r.Nodes()) == 0:
 		return fmt.Errorf("structure %s: %w: it was recovered, and does not list the structure yet", structure, catalog.ErrCatalogUnavailable)
 	}
-	s, err := c.storeOf(ctx, r)
+	s, err := c.storeOf(ctx, r, name)
 	if err == nil && s != nil {
 		err = c.forShards(ctx, s, c.Catalog.DeleteRecord)
 	}
@@ -94,8 +105,8 @@ func (c Cluster) DeleteAll(ctx context.Context, records []catalog.Record) error 
 }
 
 // AlterShards calls alter for each shard of a structure, if it is a store. The incarnation is a hint, which
-// keeps other structures from needing the catalog.
-func (c Cluster) AlterShards(ctx context.Context, hint id.Group, alter func(context.Context, id.Structure) error) error {
+// keeps other structures from needing the catalog. name is the structure's name, or empty.
+func (c Cluster) AlterShards(ctx context.Context, hint id.Group, name string, alter func(context.Context, id.Structure) error) error {
 	if hint.Incarnation.Birth != 0 {
 		brief, cancel := context.WithTimeout(ctx, LookupTimeout)
 		g, err := c.Scan(brief, catalog.Record{Structure: hint.Structure, Incarnation: hint.Incarnation}, DepthKind)
@@ -107,7 +118,7 @@ func (c Cluster) AlterShards(ctx context.Context, hint id.Group, alter func(cont
 	if err != nil {
 		return err
 	}
-	s, err := c.storeOf(ctx, r)
+	s, err := c.storeOf(ctx, r, name)
 	if s == nil {
 		return err
 	}

@@ -24,6 +24,9 @@ const (
 	// LookupTimeout bounds one attempt to reach a group or the catalog. It is longer than an election.
 	LookupTimeout = 3 * time.Second
 
+	// surveyPatience bounds the wait for each group when a change must read structures that it does not concern.
+	surveyPatience = 2 * LookupTimeout
+
 	exportPause, maxExportPause = 50 * time.Millisecond, time.Second
 	// maxFailedScans is how often a group that has a quorum may fail to be read.
 	maxFailedScans = 3
@@ -93,7 +96,7 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 		switch {
 		case lookupErr == nil && now.Ends(r.Incarnation.Birth):
 			return nil, raftgroup.ErrDeleted
-		case errors.Is(err, raftgroup.ErrUpgradeRequired), giveUp(err):
+		case errors.Is(err, raftgroup.ErrUpgradeRequired) && !errors.Is(err, raftgroup.ErrNotLeader), giveUp(err):
 			return nil, err
 		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
 			r = now
@@ -106,15 +109,16 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 	return nil, errors.Join(context.Cause(ctx), last)
 }
 
-// Scan summarizes a group. It waits for a quorum, and for unreadable replicas only if its patience is bounded.
+// Scan summarizes a group. It waits for a quorum. Only if its patience is bounded does it also wait for unreadable
+// replicas, and for a group that a node of feature level 0 holds, which is no part of a store.
 func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Group, error) {
 	var broken []id.Node
 	for failures := 0; ; {
 		x, err := c.export(ctx, r, broken, func(err error) bool {
-			if !errors.Is(err, raftgroup.ErrNotLeader) && c.patience == 0 {
+			if !errors.Is(err, raftgroup.ErrNotLeader) && !errors.Is(err, raftgroup.ErrBusy) && c.patience == 0 {
 				failures++
 			}
-			return failures >= maxFailedScans
+			return failures >= maxFailedScans || c.patience == 0 && errors.Is(err, raftgroup.ErrUpgradeRequired)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("structure %s: %w", r.Structure, err)

@@ -41,7 +41,7 @@ func (g *Replica) OpenExport(ctx context.Context) (_ *Export, err error) {
 		}
 	}()
 	if x.from, err = g.host.loadPoint(g); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", wire.ErrUnreadable, err)
 	}
 	if x.Head, err = Ask(ctx, g, exportEnd{}); err != nil {
 		return nil, err

@@ -45,6 +45,7 @@ const (
 	codeBusy
 
 	codeInvalidOptions uint32 = 16
+	codeUnreadable     uint32 = 17
 )
 
 // ProtoMessage is what gogo/protobuf generates.
@@ -84,6 +85,8 @@ func AnswerFor(err error) grouppb.Answer {
 		a.Code = codeInvalidOptions
 	case errors.Is(err, api.ErrBusy):
 		a.Code = codeBusy
+	case errors.Is(err, ErrUnreadable):
+		a.Code = codeUnreadable
 	}
 	return a
 }
@@ -109,6 +112,8 @@ func DecodeAnswer(node id.Node, data []byte, response ProtoMessage) error {
 		return fmt.Errorf("%w: node %s: %s", ErrGone, node, a.Message)
 	case codeInvalidOptions:
 		return &RemoteError{Kind: api.ErrInvalidOptions, Text: a.Message}
+	case codeUnreadable:
+		return &RemoteError{Kind: ErrUnreadable, Text: fmt.Sprintf("node %s: %s", node, a.Message)}
 	case codeRefused:
 		return fmt.Errorf("%w: node %s: %s", ErrRefused, node, a.Message)
 	case codeBusy:
@@ -134,6 +139,9 @@ var ErrRefused = errors.New("refused")
 
 // ErrGone says that nobody wants this replica any more.
 var ErrGone = errors.New("replica is not wanted any more")
+
+// ErrUnreadable says that a replica has reached a quorum, but cannot open its snapshot.
+var ErrUnreadable = errors.New("unreadable snapshot")
 
 // Decode reads what another node has sent.
 func Decode(data []byte, m interface{ Unmarshal([]byte) error }) error {
