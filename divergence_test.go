@@ -126,7 +126,11 @@ func TestTieIsRepairedFromTheLog(t *testing.T) {
 				if test.crash {
 					c.Nodes[away].Crash(1)
 				} else {
+					began := time.Now()
 					c.expect(subs[test.first].Unsubscribe(c.ctx()), nil)
+					if took := time.Since(began); took > time.Second {
+						t.Errorf("the tied copy stayed for %s", took)
+					}
 				}
 				c.propose(subs[1-test.first], "c", "d")
 				time.Sleep(40 * time.Second)

@@ -171,6 +171,9 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 	if g.rn == nil || g.failure != nil || g.state.Deleted || sub.prop.Session == 0 || sub.port.FailedMake() == subscription.NeverMakes {
 		return false
 	}
+	if sub.voter.outvoted || g.state.Digests.IsTied(sub.prop.Session) {
+		return false // its snapshot would not be adopted, and the repair begins with its end
+	}
 	request, asked := g.state.Request, false
 	if request != nil {
 		_, asked, _ = g.state.Sessions.Last(request.Session)
