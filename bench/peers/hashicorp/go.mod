@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/copycat-replication/copycat v0.0.0
 	github.com/hashicorp/go-hclog v1.6.3
-	github.com/hashicorp/raft v1.8.0
+	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-wal v0.4.0
 )
 
@@ -30,3 +30,6 @@ require (
 )
 
 replace github.com/copycat-replication/copycat => ../../..
+
+// hashicorp/raft v1.7.3 imports go-metrics/compat, which the version that memberlist selects lacks.
+replace github.com/hashicorp/go-metrics => github.com/hashicorp/go-metrics v0.5.4
