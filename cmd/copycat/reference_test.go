@@ -8,13 +8,14 @@ import (
 	"testing"
 )
 
-// TestReferenceMatchesHelp checks that docs/reference/cli.md lists exactly the commands and flags that -h prints.
+// TestReferenceMatchesHelp checks that the reference pages list exactly the commands and flags that -h prints.
 func TestReferenceMatchesHelp(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/reference/cli.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
+	data, err := os.ReadFile("../../docs/reference/cli-data.md")
+	noError(t, err)
+	page = append(data, page...)
 	help := func(args ...string) string {
 		var out strings.Builder
 		if code := run(t.Context(), append(args, "-h"), strings.NewReader(""), &out, &out); code != 0 {
