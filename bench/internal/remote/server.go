@@ -28,6 +28,7 @@ const (
 	DoAwait    Verb = "await" // that end
 	DoOpen     Verb = "open"  // a Client, instead of a load
 	DoCall     Verb = "call"
+	DoSchedule Verb = "schedule" // calls that may overlap
 	DoStop     Verb = "stop"
 )
 
@@ -39,6 +40,8 @@ type Request struct {
 	To    int       // DoHandOver
 	Call  Call      // DoCall
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
+	// Schedule is for DoSchedule, sorted by time.
+	Schedule []ScheduledCall
 	// Leaders, by structure, makes DoLoad run only this node's share of the plan. Nil: all of it.
 	Leaders []int
 	// Profile is the path, without extension, of the profiles that DoLoad writes. Empty: none.
@@ -53,6 +56,8 @@ type Answer struct {
 	Lost   uint64        // DoAwait: proposals that failed, or did not come back
 	Result report.Result // DoStop; without a load, only its Errors
 	Part   *report.Part  // DoStop, after a load
+	// Replies has one for each call of DoSchedule.
+	Replies []TimedReply
 }
 
 // Status is how a node stands.
@@ -147,6 +152,8 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 		err = s.open(ctx)
 	case DoCall:
 		a.Reply, err = s.call(ctx, &r.Call)
+	case DoSchedule:
+		a.Replies, err = s.schedule(ctx, r.Schedule)
 	case DoStop:
 		a.Result, a.Part, err = s.stop(r.Lost)
 	default:

@@ -45,6 +45,7 @@ first. Their puts and gets are checked for linearizability. They run copycat or 
   one-way     the same, but only from the first data center to the second
   site-loss   the third data center is cut off for -seconds and restored, and then the
               first; with -seconds 75 the voters of each are replaced meanwhile
+  reads       each client gets 100 times a second, and one of them puts each second
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers.
@@ -70,6 +71,7 @@ type wanCase struct {
 	fault       fault
 	clients     bool   // calls from each data center replace the load
 	steps       []step // what happens to the network meanwhile; none: latencies are measured
+	reads       bool   // the clients get at a fixed rate
 }
 
 const (
@@ -107,6 +109,7 @@ func wanCases() []wanCase {
 			{name: "center3 lost", cut: [][2]int{{0, 2}, {2, 0}, {1, 2}, {2, 1}}}, {name: "center3 back"},
 			{name: "center1 lost", cut: [][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}}}, {name: "center1 back"},
 		}},
+		{name: "reads", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, reads: true},
 	}
 }
 

@@ -82,6 +82,8 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 	measure := r.latencies
 	if len(r.steps) > 0 {
 		measure = r.pauses
+	} else if r.reads {
+		measure = r.fixedRate
 	}
 	if err := measure(ctx, clients); err != nil {
 		return err
