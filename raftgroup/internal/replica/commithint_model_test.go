@@ -84,6 +84,7 @@ type modelState struct {
 	nodes   [modelNodes]modelNode
 	terms   [modelTerms + 1]modelTerm
 	applied modelLog // the longest sequence that anybody has applied
+	reader  modelReader
 }
 
 // modelRules say how large the model is, and which mistakes are in it.
@@ -91,6 +92,7 @@ type modelRules struct {
 	terms                                                                     uint8
 	entries                                                                   uint8
 	hintBeforeCommit, hintSent, commitUnwritten, commitAnyTerm, readCommitted bool
+	delay                                                                     delayRules
 }
 
 // modelStep is what happens in a node. To another one, if it takes part.
@@ -104,6 +106,9 @@ type modelStep struct {
 type visitor func(step modelStep, to *modelState, broken string)
 
 func (s *modelState) next(r modelRules, visit visitor) {
+	if r.delay.on {
+		s.readWithDelay(r, visit)
+	}
 	for at := range s.nodes {
 		n := &s.nodes[at]
 		if n.log != n.disk {
@@ -252,18 +257,18 @@ func (s *modelState) lead(r modelRules, at int, visit visitor) {
 			}
 		}
 	}
-	if !s.readsAll(r, at) {
+	if index, confirmed := s.readIndex(r, at); confirmed && !r.delay.on && s.applied.size() > index {
 		visit(modelStep{"reads", at, at, term}, s, "a read has missed a change")
 	}
 }
 
-// readsAll reports whether a read at a leader sees all that was applied before it. The read counts if a
+// readIndex returns a leader's answer to a read. It is confirmed if a
 // majority still follows the leader afterwards: then nobody has been elected since.
-func (s *modelState) readsAll(r modelRules, at int) bool {
+func (s *modelState) readIndex(r modelRules, at int) (index uint8, confirmed bool) {
 	term := s.nodes[at].term
 	reach, followers := s.terms[term].committed, 0
 	if reach == 0 {
-		return true // a new leader answers no read before it has committed something
+		return 0, false // a new leader answers no read before it has committed something
 	}
 	for i := range s.nodes {
 		if !r.readCommitted {
@@ -273,7 +278,7 @@ func (s *modelState) readsAll(r modelRules, at int) bool {
 			followers++
 		}
 	}
-	return followers <= modelNodes/2 || s.applied.size() <= reach
+	return reach, followers > modelNodes/2
 }
 
 // canLose reports whether somebody could be elected who lacks what was applied.
@@ -351,7 +356,9 @@ func explore(r modelRules) (states int, story string) {
 			for k := len(queue) - 1; queue[k].from >= 0; k = queue[k].from {
 				before, step := &queue[queue[k].from].state, queue[k].step
 				line := fmt.Sprintf("term %d: %s (%v)", step.term, step.what, before.nodes[step.at])
-				if step.with != step.at {
+				if step.term == 0 { // the reader's, which is on no particular node
+					line = step.what
+				} else if step.with != step.at {
 					line += fmt.Sprintf(", with another (%v)", before.nodes[step.with])
 				}
 				lines = append(lines, line)
@@ -369,6 +376,7 @@ func TestCommitHintModel(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	t.Run("FixedVoters", checkFixedVoters)
+	t.Run("ReadDelay", checkReadDelay)
 	t.Run("Memberships", checkMemberships)
 	t.Run("MembershipMistakes", checkMembershipMistakes)
 }
