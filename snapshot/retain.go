@@ -36,6 +36,7 @@ func (s *Store) removeIfThere(file string) error {
 	if closed {
 		return nil
 	}
+	defer s.size.fresh.Store(false)
 	if err := s.fs.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -184,6 +185,7 @@ func (s *Store) RemoveGroup(group uint64) error {
 	maps.DeleteFunc(s.left, func(file string, _ *stream) bool { return path.Dir(file) == s.groupDir(group) })
 	s.mu.Unlock()
 	err := s.fs.RemoveAll(s.groupDir(group))
+	s.size.fresh.Store(false)
 	if err == nil {
 		err = s.fs.SyncDir(s.dir)
 	}

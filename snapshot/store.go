@@ -44,6 +44,7 @@ type Store struct {
 	reserve uint64
 	yield   func() bool
 	logger  *slog.Logger
+	size    sizeCache
 
 	mu       sync.Mutex
 	closed   bool

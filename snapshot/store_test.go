@@ -108,6 +108,28 @@ func TestRoundTripProperty(t *testing.T) {
 	})
 }
 
+func TestSizeFollowsTheFiles(t *testing.T) {
+	t.Parallel()
+	m := newMem(t)
+	s := openStore(t, m)
+	sizeIs := func(limit, want int64) {
+		t.Helper()
+		if got := s.Size(limit); got != want {
+			t.Errorf("Size(%d) is %d, want %d", limit, got, want)
+		}
+	}
+	sizeIs(1<<20, 0)
+	a, b := makeSnap(t, s, 1, testHead(5), testBytes(300)), makeSnap(t, s, 1, testHead(6), testBytes(900))
+	sizeIs(10, 10)
+	sizeIs(1<<20, directoryBytes+a.Size+b.Size)
+	must(t, s.Retain(1, b))
+	sizeIs(1<<20, directoryBytes+b.Size)
+	s = openStore(t, m)
+	sizeIs(1<<20, directoryBytes+b.Size)
+	must(t, s.RemoveGroup(1))
+	sizeIs(1<<20, 0)
+}
+
 func TestListAndGroups(t *testing.T) {
 	t.Parallel()
 	m := newMem(t)

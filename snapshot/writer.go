@@ -171,6 +171,7 @@ func (s *Store) finish(group uint64, file vfs.File, temp string, ref Ref) error 
 	}
 	if err == nil {
 		err = s.fs.Rename(temp, s.snapPath(group, ref))
+		s.size.fresh.Store(false)
 	}
 	if err != nil {
 		return errors.Join(err, s.removeIfThere(temp))

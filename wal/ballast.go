@@ -19,40 +19,77 @@ type ballast struct {
 	*env
 
 	mu   sync.Mutex
-	held bool
+	size int64 // of the file; 0: there is none
 }
 
-// restore creates the file, if it is missing and takes at most a quarter of the free space.
-func (b *ballast) restore(free uint64) {
+// resize creates the file or changes its size, if it then takes at most a quarter of the free space.
+func (b *ballast) resize(size int64, free uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.held || b.opts.BallastBytes <= 0 || free/4 < uint64(b.opts.BallastBytes) {
+	if size == b.size || free/4 < uint64(size) {
 		return
 	}
+	if err := b.allocateLocked(size); err != nil {
+		b.logger.Debug("wal: ballast not allocated, will try again", "error", err)
+		return
+	}
+	b.size = size
+}
+
+func (b *ballast) allocateLocked(size int64) error {
 	name := path.Join(b.dir, ballastName)
-	f, err := b.fs.Create(name)
-	if err == nil {
-		if err = errors.Join(f.Preallocate(b.opts.BallastBytes), f.Close()); err != nil {
-			_ = b.fs.Remove(name) // or the next attempt replaces it
-		}
+	f, err := b.fs.OpenReadWrite(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		b.size = 0
+		f, err = b.fs.Create(name)
 	}
-	if b.held = err == nil; err != nil {
-		b.logger.Debug("wal: ballast not created, will try again", "error", err)
+	if err != nil {
+		return err
 	}
+	if size < b.size {
+		return errors.Join(f.Truncate(size), f.Close())
+	}
+	if err = errors.Join(f.Preallocate(size), f.Close()); err != nil && b.size == 0 {
+		_ = b.fs.Remove(name) // or the next attempt takes it over
+	}
+	return err
+}
+
+// keepBallast sizes the ballast for a small segment and the snapshots that free space, which are smaller than
+// what they replace. Segments count with their whole size, so the ballast grows before they fill.
+func (r *reclaimer) keepBallast() {
+	limit := r.opts.BallastBytes
+	if limit <= 0 {
+		return
+	}
+	size := r.lowSegmentSize()
+	r.index.mu.RLock()
+	for _, s := range r.index.order {
+		size += s.size
+	}
+	r.index.mu.RUnlock()
+	if size < limit {
+		_, cold := r.index.coldSize()
+		size += int64(cold)
+	}
+	if size < limit && r.opts.Snapshots != nil {
+		size += r.opts.Snapshots.Size(limit - size)
+	}
+	r.space.ballast.resize(min(size, limit), r.space.free.Load())
 }
 
 // release removes the file, and reports whether there was one.
 func (b *ballast) release() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.held {
+	if b.size == 0 {
 		return false
 	}
 	if err := RemoveBallast(b.fs, b.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		b.logger.Warn("wal: ballast not removed", "error", err)
 		return false
 	}
-	b.held = false
+	b.size = 0
 	return true
 }
 
@@ -67,11 +104,14 @@ func (w *writer) releaseBallast() {
 	}
 }
 
-// nextSegmentSize is smaller while space is low, so that a segment fits into the ballast and leaves the reserve
-// to snapshots. A full one must not count as mostlyFree, or its entries would move forever.
-func (s *space) nextSegmentSize() int64 {
+// segmentLimit bounds the next segment. It is smaller while space is low, so that a segment fits into the ballast
+// and leaves the reserve to snapshots.
+func (s *space) segmentLimit() int64 {
 	if s.opts.BallastBytes > 0 && s.low.Load() {
-		return 4 * s.littleBytes()
+		return s.lowSegmentSize()
 	}
 	return s.opts.SegmentSize
 }
+
+// lowSegmentSize is large enough that a full segment does not count as mostlyFree, or its entries would move forever.
+func (e *env) lowSegmentSize() int64 { return 4 * e.littleBytes() }

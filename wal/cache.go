@@ -31,7 +31,7 @@ const maxCachedUpdates = 16 << 10
 
 // passedCacheBytes replaces CacheBytes for entries that all known readers have passed. It serves
 // readers that appear later: a relay, a new leader or a retransmission.
-const passedCacheBytes = 4 << 20
+const passedCacheBytes = 1 << 20
 
 // cacheItem is one update's entries in the order of arrival over all groups.
 type cacheItem struct {

@@ -93,7 +93,7 @@ func TestCacheIsBoundedInAge(t *testing.T) {
 
 func TestCacheEvictsPassedEntriesEarly(t *testing.T) {
 	t.Parallel()
-	const size, passed, last = 1 << 20, 3, 10
+	const size, passed, last = passedCacheBytes / 4, 3, 10
 	r := newRig(t, func(o *Options) { o.SegmentSize, o.CacheBytes = 16<<20, defaultCacheBytes })
 	g := r.group()
 	for i := uint64(1); i <= last; i++ {

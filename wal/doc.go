@@ -26,7 +26,7 @@
 //
 // Log only declares the API. Its state belongs to the queue, the index (index.go, group.go, cache.go),
 // the writer (flush.go, admit.go, roll.go, carry.go), the reclaimer (reclaim.go, moving.go, trash.go, pace.go),
-// the cold tier (cold.go, readcold.go), the spare files (spare.go) and the free space (space.go).
+// the cold tier (cold.go, readcold.go), the spare files (spare.go), the size of segments (growth.go) and the free space (space.go).
 //
 // # Files
 //

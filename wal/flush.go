@@ -159,7 +159,8 @@ func (w *writer) flushTaken() error {
 // beginLocked starts a batch of at most size bytes of frames: in a new
 // segment if the active one has no room.
 func (w *writer) beginLocked(size int) error {
-	need := int64(batchHeaderSize + size + frameHeaderSize + 16 + batchAlign)
+	// The second header is the segment's end. Recovery takes a small segment without room for it for a truncated one.
+	need := int64(2*batchHeaderSize + size + frameHeaderSize + 16 + batchAlign)
 	if w.active == nil || w.active.end+need > w.active.size {
 		if err := w.rollLocked(need); err != nil {
 			return err

@@ -21,6 +21,7 @@ const (
 type activity struct {
 	written  uint64 // by the last look
 	calm     int    // looks in a row
+	silent   int    // looks in a row without a write
 	busy     bool   // at the last look
 	examined bool   // the segments were examined since the last write, while calm
 }
@@ -28,12 +29,15 @@ type activity struct {
 // look measures the write rate, and reports whether the segments should be examined.
 func (r *reclaimer) look() bool {
 	r.space.check() // others may have filled the disk
-	r.space.ballast.restore(r.space.free.Load())
+	r.keepBallast()
 	a, written := &r.activity, r.count.bytes.Load()
 	changed := written != a.written
 	a.busy, a.written = written-a.written > uint64(r.opts.SegmentSize/calmShare), written
 	if a.calm++; a.busy {
 		a.calm = 0
+	}
+	if a.silent++; changed {
+		a.silent = 0
 	}
 	if a.calm >= idleLooks {
 		r.releaseIdle()
@@ -51,6 +55,9 @@ func (r *reclaimer) releaseIdle() {
 	if cap(r.writer.buf) > idleBufferBytes {
 		r.writer.buf = nil
 	}
+	if r.activity.silent >= idleLooks {
+		r.writer.shrinkLocked()
+	}
 	spares := min(len(r.spares.files), sparesPerLook)
 	r.writer.mu.Unlock()
 	for ; spares > 0 && r.spares.trim(0) && r.run.sleep(trimPause/sparesPerLook); spares-- {
@@ -62,13 +69,17 @@ func (r *reclaimer) releaseIdle() {
 // groups' state frames, which may be written again for each segment.
 func (r *reclaimer) worthCleaningLocked(states int64, low bool) bool {
 	var dead, live, overhead int64
+	least := r.space.segmentLimit() / 4
+	if r.opts.FirstSegmentSize > 0 {
+		least = min(least, r.index.order[len(r.index.order)-1].size/4)
+	}
 	for _, s := range r.index.order[:len(r.index.order)-1] {
 		dead, live, overhead = dead+s.end-s.liveBytes, live+s.liveBytes, overhead+states
 		cost := live
 		if low {
 			cost /= 8
 		}
-		if dead >= r.space.nextSegmentSize()/4+cost+overhead {
+		if dead >= least+cost+overhead {
 			return true
 		}
 	}

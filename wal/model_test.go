@@ -439,6 +439,7 @@ func TestModel(t *testing.T) {
 		m := &machine{t: rt, durable: model{}, want: model{}}
 		m.rig = newRig(t, func(o *Options) {
 			o.SegmentSize = 16 << 10
+			o.FirstSegmentSize = rapid.SampledFrom([]int64{0, 4 << 10}).Draw(rt, "first segment")
 			o.HotBytes = 40 << 10
 			o.CacheBytes = int64(rapid.SampledFrom([]int{1, 4 << 10, 1 << 20}).Draw(rt, "cache"))
 			o.GroupQuota = 2 << 10

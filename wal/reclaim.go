@@ -177,7 +177,7 @@ func (r *reclaimer) due(victim *segment, calm bool) (due, hot, pressing bool) {
 // would free nothing, and take the room of votes and compactions.
 func (r *reclaimer) hasRoomLocked(n int64) bool {
 	newest := r.index.order[len(r.index.order)-1]
-	return r.space.free.Load() >= uint64(min(r.opts.SegmentSize, n+r.space.nextSegmentSize())) || n+min(r.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
+	return r.space.free.Load() >= uint64(min(r.opts.SegmentSize, n+r.space.segmentLimit())) || n+min(r.opts.SegmentSize, carryStep)/16 <= newest.size-newest.end
 }
 
 // stateSize is an upper bound of a group's state frame without entries.

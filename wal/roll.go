@@ -135,7 +135,10 @@ func (w *writer) endSegment() {
 }
 
 // rollLocked starts a new segment with room for need bytes.
-func (w *writer) rollLocked(need int64) error {
+func (w *writer) rollLocked(need int64) error { return w.startSegmentLocked(w.nextSizeLocked(), need) }
+
+// startSegmentLocked starts a segment of size bytes, or of more if that has no room for need bytes.
+func (w *writer) startSegmentLocked(size, need int64) error {
 	head := segmentHead{
 		identity: w.identity, number: w.nextNumber, prevSeq: w.seq, prevChain: w.chain,
 		prevEnd: uint64(w.lastEnd), table: w.index.table(),
@@ -146,7 +149,7 @@ func (w *writer) rollLocked(need int64) error {
 	w.index.mu.RLock()
 	head.ceiling = w.index.next + ceilingStep
 	w.index.mu.RUnlock()
-	size := max(w.space.nextSegmentSize(), need+int64(headFixed+len(head.table)*20+64))
+	size = max(size, need+int64(headFixed+len(head.table)*20+64))
 	if size > maxSegmentSize {
 		return fmt.Errorf("%w: a batch of %d bytes", ErrTooLarge, need)
 	}

@@ -139,7 +139,8 @@ func (r *reclaimer) reclaimLoop() {
 	look, retry := time.NewTicker(lookEvery), time.NewTicker(spareTime)
 	defer look.Stop()
 	defer retry.Stop()
-	r.space.ballast.restore(r.space.free.Load())
+	r.keepBallast()
+	segments := r.count.segments.Load()
 	for {
 		select {
 		case <-r.run.done:
@@ -151,6 +152,10 @@ func (r *reclaimer) reclaimLoop() {
 		case <-retry.C:
 			r.cold.retry()
 		case <-r.run.reclaim:
+			if made := r.count.segments.Load(); made != segments {
+				segments = made
+				r.keepBallast()
+			}
 		}
 		for more := true; more; {
 			var pause time.Duration

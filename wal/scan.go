@@ -51,7 +51,8 @@ func (r *recovery) batches(sc *scan, off int64) int64 {
 		}
 		off += size
 	}
-	// A whole one may be full. Were SegmentSize ever raised, a full one of an earlier life would seem cut here.
+	// Only one of SegmentSize, from an older build, may be full: see beginLocked. Were SegmentSize ever raised,
+	// it would seem cut here.
 	if sc.last && off+batchHeaderSize > sc.size && sc.size < r.l.opts.SegmentSize {
 		return r.cutShort(sc, min(off, sc.size))
 	}

@@ -17,6 +17,9 @@ type Options struct {
 	Dir string
 	// SegmentSize is the size of a segment in bytes, preallocated. Default 64 MiB.
 	SegmentSize int64
+	// FirstSegmentSize, if set, is the size of the segments of a log with little data and few writes. They
+	// grow to SegmentSize with either.
+	FirstSegmentSize int64
 	// CacheBytes bounds the cache of recent entries, over all groups; 16,384 updates fill
 	// it, too. Default 32 MiB.
 	CacheBytes int64
@@ -27,9 +30,12 @@ type Options struct {
 	// (ErrDiskFull). It must hold the segments that votes, commits and
 	// compactions still need to get the node out of it. Default three segments.
 	ReserveBytes uint64
-	// BallastBytes is the size of a file that is removed when an update with UseReserve or Remove finds less
-	// than that free. Segments are then small while space is low. Default 0: no such file.
+	// BallastBytes is the largest size of a file that is removed when an update with UseReserve or Remove finds less
+	// than that free. Segments are then small while space is low. The file holds one such segment and as much as
+	// is stored. Default 0: no such file.
 	BallastBytes int64
+	// Snapshots, if set, adds to what counts as stored for the ballast. Size may stop counting at limit.
+	Snapshots interface{ Size(limit int64) int64 }
 	// HotBytes is how much the segments may hold before live entries of the
 	// oldest one move to the cold store (if they are few, they move to the newest segment,
 	// and do not wait for that). Default sixteen segments: with eight,
@@ -155,6 +161,9 @@ func (o Options) withDefaults() Options {
 		o.SegmentSize = defaultSegmentSize
 	}
 	o.SegmentSize = min(max(o.SegmentSize, minSegmentSize), maxSegmentSize/2)
+	if o.FirstSegmentSize > 0 {
+		o.FirstSegmentSize = min(max(o.FirstSegmentSize, minSegmentSize), o.SegmentSize)
+	}
 	if o.CacheBytes <= 0 {
 		o.CacheBytes = defaultCacheBytes
 	}

@@ -58,7 +58,7 @@ func (s *Stores) Open(opt wal.Options) error {
 	if err != nil {
 		return fail(err)
 	}
-	opt.BallastBytes = ballastBytes
+	opt.FirstSegmentSize, opt.BallastBytes, opt.Snapshots = firstSegmentBytes, ballastBytes, snapshotSizer{s}
 	s.Log, err = wal.OpenExpecting(opt, expected)
 	if errors.Is(err, wal.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", raftgroup.ErrNewerFormat, err)
@@ -69,10 +69,10 @@ func (s *Stores) Open(opt wal.Options) error {
 	if err := s.recordLogPosition(); err != nil {
 		return err
 	}
-	s.Log.Start()
 	if err := s.openSnapshots(expected.HighestGroup == 0); err != nil {
 		return fail(err)
 	}
+	s.Log.Start()
 	if err := s.Files.Remove(path.Join(s.Path, AcceptLossFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fail(err) // it would accept the next loss, too
 	}
@@ -195,5 +195,13 @@ func describeLoss(f wal.Findings) error {
 	return nil
 }
 
-// ballastBytes holds a small segment and the snapshots that follow a purge.
-const ballastBytes = 16 << 20
+const (
+	firstSegmentBytes = 1 << 20
+	// ballastBytes holds a small segment and the snapshots that follow a purge.
+	ballastBytes = 16 << 20
+)
+
+// snapshotSizer stands for the snapshot store, which opens after the log and before the log starts.
+type snapshotSizer struct{ stores *Stores }
+
+func (s snapshotSizer) Size(limit int64) int64 { return s.stores.Snapshots.Size(limit) }

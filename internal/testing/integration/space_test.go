@@ -192,7 +192,7 @@ func TestFullNodeFailsNoCallElsewhere(t *testing.T) {
 func TestStartWithoutAFreeByte(t *testing.T) {
 	t.Parallel()
 	m := startOnMemory(t, 1)[0]
-	waitStatus(t, m, "the ballast", func(copycat.Status) bool { return m.disk.Used() >= (64+16)<<20 })
+	waitStatus(t, m, "the ballast", func(copycat.Status) bool { return m.disk.Used() >= (1+5)<<20 })
 	m.Shutdown()
 	m.disk.SetCapacity(m.disk.Used())
 	m.start(t)

@@ -31,8 +31,8 @@ type Cluster struct {
 	Nodes []*Node
 	// Tune changes the host's configuration before a node starts.
 	Tune func(*raftgroup.Config)
-	// BallastBytes is that of the nodes' logs.
-	BallastBytes int64
+	// FirstSegmentSize and BallastBytes are those of the nodes' logs.
+	FirstSegmentSize, BallastBytes int64
 	// Wrap puts something in front of a host on the network, such as the catalog.
 	Wrap func(*Node) Handler
 
@@ -105,7 +105,7 @@ func (n *Node) Start() {
 	n.Incarnation++
 	logger := c.Logger().With("node", n.DataCenter)
 	var err error
-	n.Log, err = wal.Open(wal.Options{FS: n.FS, Dir: "wal", SegmentSize: 4 << 20, BallastBytes: c.BallastBytes, Cold: n.Cold, Entropy: entropy(c.Seed, n.ID), Logger: logger})
+	n.Log, err = wal.Open(wal.Options{FS: n.FS, Dir: "wal", SegmentSize: 4 << 20, FirstSegmentSize: c.FirstSegmentSize, BallastBytes: c.BallastBytes, Cold: n.Cold, Entropy: entropy(c.Seed, n.ID), Logger: logger})
 	if err != nil {
 		c.T.Fatalf("seed %d: open log: %v", c.Seed, err)
 	}

@@ -118,7 +118,7 @@ func (p *pile) growUntilFull(t *testing.T) {
 
 func reclaiming(t *testing.T, nodes, voters int) (*rig.Cluster, id.Structure) {
 	c := rig.New(t, nodes, 1)
-	c.BallastBytes = ballastBytes
+	c.FirstSegmentSize, c.BallastBytes = segmentBytes/64, ballastBytes
 	c.Tune = func(cfg *raftgroup.Config) { cfg.ReclaimBytes = 256 << 10 }
 	return c, c.Born(rig.Structure(1), voters, raftgroup.Options{Voters: uint32(voters), SnapshotBytes: 8 << 20})
 }
