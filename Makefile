@@ -1,4 +1,4 @@
-.PHONY: test test-long lint bench generate
+.PHONY: test test-long lint bench bench-check generate
 
 test:
 	go test ./...
@@ -11,6 +11,9 @@ lint:
 
 bench:
 	go run ./bench
+
+bench-check:
+	go run ./bench check
 
 generate:
 	pb/generate.sh

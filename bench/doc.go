@@ -1,41 +1,23 @@
-// Bench measures CopyCat, alone or beside its peers: a number of nodes in one
-// process, over loopback, on real disks, through the public API alone.
+// Bench measures CopyCat through its public API, alone or beside its peers, over loopback and on real disks.
+// Each command explains itself with -h, and results/README.md has the method.
 //
-//	go run ./bench -h
-//	go run ./bench -outstanding 4096 -seconds 20 -runs 5 -json results.jsonl
+//	go run ./bench            # one load on three nodes in one process
+//	go run ./bench cluster    # the same with a process for each node
+//	go run ./bench failover   # the pause after the leader's process is killed
+//	go run ./bench wan        # three data centers on an emulated network
+//	go run ./bench compare    # those, beside peers or releases, in alternating rounds
+//	go run ./bench report     # tables and plots from the results that compare saved
+//	go run ./bench all        # everything that docs/performance.md shows
+//	go run ./bench check      # the working tree against the last release
 //
-// Beside its peers, in rounds, in named scenarios (internal/compare), with
-// tables and plots for bench/results/tables.md (report, and the module in plot):
+// The packages under internal:
 //
-//	go run ./bench compare -h
-//	go run ./bench report -h
+//   - driver runs CopyCat's nodes.
+//   - load and calls generate the load, measure reads the machine, and report writes results, tables and plots.
+//   - cli is a system's command line, and remote runs one of its nodes in a process of its own.
+//   - scenario starts such processes for cluster, failover and wan. Package wan emulates the network.
+//   - compare has the named scenarios, builds the systems, and runs the rounds.
 //
-// With a process for each node, as in the headline table:
-//
-//	go run ./bench compare -scenario headline
-//	go run ./bench cluster -blocking -outstanding 4096 -profiles profiles
-//
-// With a process for each node, of which the leader's is killed:
-//
-//	go run ./bench failover -h
-//	go run ./bench failover -system etcd -ops 100 -outstanding 3000
-//
-// Across data centers, with one process for each node, on an emulated network
-// (internal/wan); as root, if the kernel's own TCP is to meet loss and delay:
-//
-//	go run ./bench wan -h
-//	go run ./bench wan -seconds 20 -runs 5 -json wan.jsonl
-//
-// All of that, once and shortly, to see that it works after a change to it:
-//
-//	go run ./bench all -quick
-//
-// internal/driver runs CopyCat's nodes, and internal/scenario holds cluster, failover, wan and all.
-// The load generator (internal/load), the readings of the machine
-// (internal/measure), the form of the results (internal/report), a node in a process of its own
-// (internal/remote) and the command line (internal/cli) know nothing of CopyCat: other systems are
-// measured by the same code, each from a module of its own (peers), so that none
-// of them enters this library's dependencies. The main module's tests do not see
-// those: peers/check.sh runs theirs. The program in bare shows what the machine allows
-// without consensus.
+// Only driver imports CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
+// by the same code without entering the library's dependencies. peers/check.sh tests those modules.
 package main

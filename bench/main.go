@@ -18,10 +18,10 @@ func main() {
 		os.Exit(driver.Command().Main())
 	}
 	run, known := map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
-		"compare": compare.Run, "report": compare.Report, "cluster": scenario.RunCluster, "failover": scenario.RunFailover, "wan": scenario.RunWAN, "all": scenario.RunAll,
+		"compare": compare.Run, "report": compare.Report, "cluster": scenario.RunCluster, "failover": scenario.RunFailover, "wan": scenario.RunWAN, "all": compare.All, "check": compare.Check,
 	}[os.Args[1]]
 	if !known {
-		fmt.Fprintf(os.Stderr, "no such command: %q; there are compare, report, cluster, failover, wan and all, and bench itself, which takes flags alone: bench -h\n", os.Args[1])
+		fmt.Fprintf(os.Stderr, "no such command: %q; there are compare, report, cluster, failover, wan, all and check, and bench itself, which takes flags alone: bench -h\n", os.Args[1])
 		os.Exit(2)
 	}
 	os.Exit(cli.Main(run, os.Args[2:]))

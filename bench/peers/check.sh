@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds, vets and runs each peer for some seconds, and draws a plot: what a
+# Builds, vets and runs each peer for some seconds: what a
 # change to bench/internal, or to what that imports, may break without the main
 # module's tests noticing. Fetches the peers' modules where they are not yet there.
 #
@@ -7,7 +7,7 @@
 # it imports, and vets the smallest peer: to compile them all takes minutes.
 set -euo pipefail
 cd "$(dirname "$0")"
-for dir in hashicorp etcd nats dragonboat ../plot; do
+for dir in hashicorp etcd nats dragonboat; do
 	echo "$dir"
 	if [ "${1:-}" != quick ]; then
 		go -C "$dir" vet ./...

@@ -22,6 +22,7 @@ const (
 	modeLoad     = "load"
 	modeIdle     = "idle"
 	modeRecovery = "recovery"
+	modeDisk     = "disk"
 )
 
 const modeUsage = `what is measured, one of these ` + "`words`" + `:
@@ -30,7 +31,8 @@ idle      structures that nothing is proposed to: -warmup seconds after they wer
           created, the processor time of -seconds, and the memory; then -wake of them
           are proposed to; then all nodes are closed and opened again
 recovery  -fill bytes are proposed and all nodes closed; how long they take from
-          the start until each has applied a new commit`
+          the start until each has applied a new commit
+disk      one change is committed; the disk use of a running node -seconds later`
 
 // measurement is one run in a directory of its own.
 type measurement struct {
@@ -74,6 +76,24 @@ func (m *measurement) load(ctx context.Context) error {
 	w := &m.window
 	m.result.Add(l.Outcome(), w.after.Since(w.before), w.after.At.Sub(w.before.At), w.peak)
 	m.result.Samples = w.samples
+	return nil
+}
+
+// disk measures the files of nodes that hold one change.
+func (m *measurement) disk(ctx context.Context) error {
+	m.o.plan.Outstanding = 1
+	l := load.New(m.o.plan)
+	sys, err := m.open(ctx, l)
+	if err != nil {
+		return err
+	}
+	// The pause lets nodes reserve space in the background.
+	err = errors.Join(l.Fill(ctx, sys, 1), Pause(ctx, m.o.plan.Seconds))
+	size, sizeErr := diskUse(m.dir)
+	if err := m.close(sys, errors.Join(err, sizeErr)); err != nil {
+		return err
+	}
+	m.result.Plan, m.result.NodeDisk, m.result.Errors = m.o.plan, size/int64(m.o.plan.Nodes), report.ErrorsOf(l.Outcome())
 	return nil
 }
 

@@ -84,7 +84,7 @@ func parse(c *Command, args []string, stderr io.Writer) (_ *options, code int, d
 	f.IntVar(&o.plan.Subscribers, "subscribers", 0, "`number` of subscribers of each structure, number i on node i modulo -nodes; 0: one on each node;\nthe others only look on, and with fewer the other nodes' replicas have none")
 	f.Float64Var(&o.plan.Seconds, "seconds", 10, "`length` of the measured window")
 	f.Float64Var(&o.plan.Warmup, "warmup", 5, "`seconds` of load before it")
-	Choice(f, &o.mode, "measure", modeUsage, modeLoad, modeIdle, modeRecovery)
+	Choice(f, &o.mode, "measure", modeUsage, modeLoad, modeIdle, modeRecovery, modeDisk)
 	f.Int64Var(&o.fill, "fill", 256<<20, "`bytes` of payloads that are proposed before a recovery")
 	f.Int64Var(&o.plan.State, "state", 0, "`bytes` of a consumer's snapshot; 0: a few")
 	f.Float64Var(&o.sample, "sample", 0, "`seconds` between samples of memory and disk; 0: none")

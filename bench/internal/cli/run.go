@@ -126,6 +126,8 @@ func (c *Command) once(ctx context.Context, o *options, run int, args []string, 
 		err = m.idle(ctx)
 	case modeRecovery:
 		err = m.recovery(ctx)
+	case modeDisk:
+		err = m.disk(ctx)
 	default:
 		err = m.load(ctx)
 	}

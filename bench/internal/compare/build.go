@@ -1,7 +1,6 @@
 package compare
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 const module = "github.com/copycat-replication/copycat"
@@ -32,17 +29,6 @@ func source(ctx context.Context) (string, error) {
 	return root, nil
 }
 
-// sourceDir is where a system's program is.
-func sourceDir(root, system string) string {
-	switch system {
-	case copycat:
-		return filepath.Join(root, "bench")
-	case report.Yardstick:
-		return filepath.Join(root, "bench", system)
-	}
-	return filepath.Join(root, "bench", "peers", system)
-}
-
 // Build makes a system's program, from the source tree that the current directory is in, and returns its path.
 func Build(ctx context.Context, into, system string) (string, error) {
 	if !slices.Contains(systems, system) {
@@ -59,14 +45,27 @@ func Build(ctx context.Context, into, system string) (string, error) {
 }
 
 // build makes a system's program, and returns its path.
-func build(ctx context.Context, root, into, system string) (string, error) {
-	program := filepath.Join(into, system)
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", program, ".")
-	cmd.Dir = sourceDir(root, system)
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("build %s: %w: %s", system, err, why(said.String(), root))
+func build(ctx context.Context, root, into, system string) (program string, err error) {
+	program = filepath.Join(into, system)
+	switch {
+	case slices.Contains(releases, system):
+		err = buildRelease(ctx, root, system, program)
+	case system == copycat:
+		err = runTool(ctx, filepath.Join(root, "bench"), "go", "build", "-o", program, ".")
+	default:
+		err = runTool(ctx, filepath.Join(root, "bench", "peers", system), "go", "build", "-o", program, ".")
+	}
+	if err != nil {
+		return "", fmt.Errorf("build %s: %w", system, err)
 	}
 	return program, nil
+}
+
+func runTool(ctx context.Context, dir, name string, args ...string) error {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = dir
+	if said, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", name, err, why(string(said), dir))
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package compare
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // fake makes a program that notes its name and its flags, and answers with a
@@ -69,7 +71,7 @@ func TestRoundsAlternate(t *testing.T) {
 		broken:   map[string]string{"dragonboat": "no such module"},
 		dir:      t.TempDir(), scratch: t.TempDir(), stderr: &progress, planned: 15,
 	}
-	p := preset{name: "row", flags: []string{"-outstanding", "7"}, variants: []variant{{"etcd, other", "etcd", []string{"-more"}}}}
+	p := preset{name: "row", flags: []string{"-outstanding", "7"}, entrants: []entrant{ours, plain(etcd), variant(etcd, "other", "-more"), plain(nats), plain(dragonboat)}}
 	c := r.measure(t.Context(), &p, []string{"copycat", "etcd", "nats", "dragonboat"}, 1.5, 2, 3)
 	names, all := calls(t, dir)
 	want := []string{
@@ -83,8 +85,8 @@ func TestRoundsAlternate(t *testing.T) {
 	if strings.Count(all, "-outstanding 7 -seconds 1.5 -warmup 2 ") != 12 || strings.Count(all, " -more ") != 3 {
 		t.Errorf("flags:\n%s", all)
 	}
-	told := fmt.Sprint(failures(&report.Comparison{Scenario: "lan", Cases: []report.Case{c}}))
-	if !strings.Contains(told, "lan, row: nats: round 3: no result") || !strings.Contains(told, "dragonboat: no such module") || strings.Contains(told, "etcd") {
+	told := fmt.Sprint(failures(&c))
+	if !strings.Contains(told, "row: nats: round 1: no result") || !strings.Contains(told, "; round 3") || !strings.Contains(told, "dragonboat: no such module") || strings.Contains(told, "etcd") {
 		t.Errorf("what failed is told as %s", told)
 	}
 	if len(c.Contenders) != 5 || c.Contenders[1].Ratio["ops_per_second"].Median != 2 || len(c.Contenders[2].Runs) != 3 {
@@ -109,7 +111,7 @@ func TestRunsOfProcesses(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	r := &runner{self: fake(t, dir, "bench", 1), programs: map[string]string{"etcd": "/built/etcd"}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
-	p := preset{command: "wan", flags: outstanding(7), only: []string{none}, variants: []variant{etcdUnwatched}}
+	p := preset{command: "wan", flags: outstanding(7), entrants: []entrant{etcdUnwatched}}
 	c := r.measure(t.Context(), &p, []string{"etcd"}, 1, 2, 1)
 	const want = "bench wan -runs 1 -system /built/etcd -system-flags -watch=false -outstanding 7 -seconds 1 -warmup 2 "
 	if _, got := calls(t, dir); !strings.HasPrefix(got, want) || len(c.Contenders[0].Runs) != 1 {
@@ -117,28 +119,31 @@ func TestRunsOfProcesses(t *testing.T) {
 	}
 }
 
-func TestContenders(t *testing.T) {
+func TestAmong(t *testing.T) {
 	t.Parallel()
-	p := preset{only: []string{"etcd"}, variants: []variant{{"v", "nats", nil}, {"w", "copycat", nil}}}
-	for _, c := range []struct {
-		chosen []string
-		want   string
-	}{
-		{[]string{"copycat", "etcd", "nats"}, "w etcd v"},
-		{[]string{"nats", "etcd"}, "v etcd"},
-		{[]string{"dragonboat"}, ""},
-	} {
-		var names []string
-		for _, k := range first(contenders(&p, c.chosen)) {
-			names = append(names, k.Name)
+	p := preset{entrants: []entrant{ours, plain(etcd), natsAcked}}
+	for chosen, want := range map[string]string{"copycat etcd nats": "copycat etcd nats", "nats etcd nats": "nats etcd", "dragonboat": ""} {
+		var got []string
+		for _, e := range p.among(strings.Fields(chosen)) {
+			got = append(got, e.system)
 		}
-		if got := strings.Join(names, " "); got != c.want {
-			t.Errorf("%v: %q, want %q", c.chosen, got, c.want)
+		if !slices.Equal(got, strings.Fields(want)) {
+			t.Errorf("%s: %q, want %q", chosen, got, want)
 		}
 	}
 }
 
-func first(k []report.Contender, _ []string) []report.Contender { return k }
+func TestAllCommandLine(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]int{
+		"-h": 0, "-quick -thorough": 2, "-rounds 0": 2, "-scenario moon": 2, "-match none": 2, "-doc /nonexistent": 1, "-redraw -results /nonexistent": 1,
+	} {
+		var said bytes.Buffer
+		if code := All(t.Context(), strings.Fields(args), io.Discard, &said); code != want || said.Len() == 0 {
+			t.Errorf("%s: exit code %d, says %s", args, code, &said)
+		}
+	}
+}
 
 func TestCommandLine(t *testing.T) {
 	t.Parallel()
@@ -197,41 +202,57 @@ func TestTelling(t *testing.T) {
 // TestMatch: a scenario may be run in part.
 func TestMatch(t *testing.T) {
 	t.Parallel()
-	for match, want := range map[string]int{"": 6, "8 structures": 1, "1 structures|1000 structures": 2, "no such": 0} {
-		if got := len(chosen(&options{match: match, systems: systems}, &scenario{cases: groups})); got != want {
-			t.Errorf("%q takes %d cases, want %d", match, got, want)
-		}
-	}
-	if got := len(chosen(&options{most: 64, systems: systems}, &scenario{cases: groups})); got != 3 {
-		t.Errorf("%d cases of up to 64 structures, want 3", got)
-	}
-	for _, s := range scenarios() {
-		quick, _, done := parse([]string{"-quick", "-scenario", s.name}, io.Discard)
-		if done {
-			t.Fatalf("%s: no quick form", s.name)
-		}
-		if n := len(chosen(quick, &s)); n < 1 || n > 7 {
-			t.Errorf("the quick form of %s has %d cases", s.name, n)
+	for args, want := range map[string]int{"": 5, "-match 256": 2, "-match follower|pipelined": 2, "-most 10": 4} {
+		o, _, _ := parse(strings.Fields("-scenario headline "+args), t.Output())
+		if got := len(chosen(o, &o.scenarios[0])); got != want {
+			t.Errorf("%q takes %d cases, want %d", args, got, want)
 		}
 	}
 }
 
-// TestKept: a file holds the newest results of each scenario.
-func TestKept(t *testing.T) {
+// A new measurement replaces only its scenario, or with -match its cases, and the saved results give the same files again.
+func TestResultsAreKept(t *testing.T) {
 	t.Parallel()
-	name := filepath.Join(t.TempDir(), "results.json")
-	a, b := report.Comparison{Scenario: "a", Rounds: 1}, report.Comparison{Scenario: "b", Rounds: 1}
-	all := put(put(nil, a), b)
-	a.Rounds = 2
-	if err := writeFile(name, put(all, a)); err != nil {
+	dir := t.TempDir()
+	o := options{json: filepath.Join(dir, resultsFile), doc: filepath.Join(dir, "doc.md"), plots: dir}
+	shown := func() string {
+		doc, err := os.ReadFile(o.doc)
+		plot, plotErr := os.ReadFile(filepath.Join(dir, "headline.svg"))
+		if err := errors.Join(err, plotErr, os.WriteFile(o.doc, nil, 0o600), os.Remove(filepath.Join(dir, "headline.svg"))); err != nil {
+			t.Fatal(err)
+		}
+		return string(doc) + string(plot)
+	}
+	measured := func(scenario string, rate float64, names ...string) {
+		c := report.Comparison{Scenario: scenario, Rounds: 1}
+		for i, name := range names {
+			c.Cases = append(c.Cases, report.Case{Name: name, Contenders: []report.Contender{{Name: copycat, Runs: []report.Result{{OpsPerSecond: rate}}}}})
+			c.Cases[i].Sum()
+		}
+		saved, err := openResults(&o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := saved.keep(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile(o.doc, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := readFile(name)
-	if err != nil || len(got) != 2 || got[0].Rounds != 2 || got[1].Scenario != "b" {
-		t.Errorf("%+v, %v", got, err)
+	measured("headline", 1111, "a", "b", "dropped")
+	measured("tail", 2222, "a")
+	measured("headline", 3333, "a", "b")
+	o.match = "b"
+	measured("headline", 4444, "b")
+	first := shown()
+	for text, want := range map[string]int{"1,111": 0, "2,222": 1, "3,333": 2, "4,444": 2} {
+		if got := strings.Count(first, text); got != want {
+			t.Errorf("%s is %d times in the tables and the plot, want %d", text, got, want)
+		}
 	}
-	if left, err := os.ReadDir(filepath.Dir(name)); err != nil || len(left) != 1 {
-		t.Errorf("left behind: %v, %v", left, err)
+	if code := All(t.Context(), []string{"-redraw", "-results", dir, "-doc", o.doc, "-plots", dir}, io.Discard, t.Output()); code != 0 || shown() != first {
+		t.Errorf("exit code %d, or the files differ", code)
 	}
 }
 
@@ -239,16 +260,57 @@ func TestKept(t *testing.T) {
 func TestScenariosAreWhole(t *testing.T) {
 	t.Parallel()
 	names := map[string]bool{}
-	for _, s := range scenarios() {
-		if names[s.name] || s.about == "" {
-			t.Errorf("scenario %q is twice, or says nothing", s.name)
-		}
-		names[s.name] = true
-		for _, p := range s.cases(&options{logBytes: 1 << 20, snapshotBytes: 1 << 20}) {
-			k, _ := contenders(&p, systems)
-			if len(k) == 0 || !strings.HasPrefix(k[0].Name, copycat) {
-				t.Errorf("%s, %s: the first contender is not copycat: %+v", s.name, p.name, k)
+	for _, s := range scenarios(&options{}) {
+		for _, p := range s.cases {
+			name := s.name + ", " + p.name
+			if names[name] || s.about == "" || s.seconds == 0 || p.entrants[0].system != copycat {
+				t.Errorf("%s is twice, incomplete, or not about copycat", name)
 			}
+			names[name] = true
+		}
+	}
+}
+
+func TestJudge(t *testing.T) {
+	t.Parallel()
+	for want, rates := range map[string][]float64{
+		"ok 0.95 (0.70 to 1.10)":        {95, 70, 110, 92, 99},
+		"REGRESSED 0.80 (0.70 to 1.10)": {80, 70, 110, 85, 75},
+		"UNCLEAR 0.85 (0.70 to 1.20)":   {80, 70, 110, 85, 120},
+		"FAILED 1.00 row":               {100, 0, 100},
+	} {
+		c := report.Case{Name: "row", Contenders: make([]report.Contender, 2)}
+		for round, rate := range rates {
+			c.Contenders[0].Runs = append(c.Contenders[0].Runs, report.Result{Run: round, OpsPerSecond: rate})
+			c.Contenders[1].Runs = append(c.Contenders[1].Runs, report.Result{Run: round, OpsPerSecond: 100})
+		}
+		var out strings.Builder
+		err := judge(&out, []report.Case{c})
+		if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) || errors.Is(err, errCheck) == strings.HasPrefix(want, "ok") {
+			t.Errorf("want %q, got %v and %s", want, err, &out)
+		}
+	}
+}
+
+// The working tree's harness must still fit each release.
+func TestReleasesRun(t *testing.T) {
+	long.Only(t)
+	root, err := source(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, commit := range releases {
+		if err := runTool(t.Context(), root, "git", "cat-file", "-e", commit); err != nil {
+			t.Skipf("the git history lacks %s: %v", commit, err)
+		}
+		program, err := build(t.Context(), root, t.TempDir(), commit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &runner{programs: map[string]string{commit: program}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
+		c := r.measure(t.Context(), &preset{flags: outstanding(8, "-blocking"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
+		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
+			t.Errorf("%s measured nothing: %v", commit, errs)
 		}
 	}
 }
@@ -274,18 +336,5 @@ func TestWhy(t *testing.T) {
 		if got := why(c.said, dir); got != c.want {
 			t.Errorf("%q: %q, want %q", c.said, got, c.want)
 		}
-	}
-}
-
-func TestOnlyFinalistsGoOn(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	r := &runner{
-		programs: map[string]string{"copycat": fake(t, dir, "copycat", 1), "etcd": fake(t, dir, "etcd", 2), "nats": fake(t, dir, "nats", 3)},
-		dir:      t.TempDir(), scratch: t.TempDir(), stderr: new(bytes.Buffer),
-	}
-	r.measure(t.Context(), &preset{finalists: 1}, []string{"copycat", "etcd", "nats"}, 1, 0, 2)
-	if names, _ := calls(t, dir); !slices.Equal(names, []string{"copycat", "etcd", "nats", "nats", "copycat"}) {
-		t.Errorf("runs: %v", names)
 	}
 }

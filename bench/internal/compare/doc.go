@@ -1,9 +1,7 @@
-// Package compare measures several systems side by side. It builds each of
-// them, the peers in the modules where they live, and runs them in turn, each
-// run a process of its own: round after round, beginning with another system
-// each time, so that what the machine does meanwhile hits all alike. What it
-// reports are medians with their spread, and ratios of the runs of the same
-// round.
+// Package compare measures several systems side by side. It builds each one, and runs them in turn, each run
+// in new processes. Each round begins with another system, so that the machine's drift affects all alike.
+// It reports medians with their range, and ratios between runs of the same round.
 //
-// A peer that cannot be built is reported and left out.
+// published.go has the scenarios of "bench all", and extras.go those that run on request.
+// A system that cannot be built or run is shown as failed.
 package compare

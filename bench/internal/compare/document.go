@@ -1,27 +1,38 @@
 package compare
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// rewrite replaces a scenario's tables in a document, and its table at a glance,
-// for which a document need not have a place.
-func rewrite(name string, c *report.Comparison) error {
-	if err := report.Rewrite(name, c.Scenario, func(w io.Writer) error { return report.Markdown(w, c) }); err != nil {
-		return err
+// publish writes a comparison's tables into a document, and its plot, if it has one, into a directory.
+// Either name may be empty.
+func publish(c *report.Comparison, doc, plots string) error {
+	if doc != "" {
+		if err := report.Rewrite(doc, c.Scenario, func(w io.Writer) error { return report.Markdown(w, c) }); err != nil {
+			return err
+		}
 	}
-	err := report.Rewrite(name, c.Scenario+" at a glance", func(w io.Writer) error { return report.Glance(w, c) })
-	if errors.Is(err, report.ErrMark) {
-		return nil
+	for _, s := range published() {
+		if s.name != c.Scenario || s.plot == nil || plots == "" {
+			continue
+		}
+		var svg bytes.Buffer
+		if err := errors.Join(s.plot(c).SVG(&svg), os.MkdirAll(plots, 0o755)); err != nil {
+			return fmt.Errorf("plot: %w", err)
+		}
+		return os.WriteFile(filepath.Join(plots, s.name+".svg"), svg.Bytes(), 0o644)
 	}
-	return err
+	return nil
 }
 
 const reportUsage = `bench report shows results that "bench compare" has kept: as Markdown on the
@@ -29,46 +40,29 @@ terminal, or with -doc in a document, with -plots as plots.
 `
 
 // Report shows earlier results, as the arguments say, and returns the process's exit code.
-func Report(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func Report(_ context.Context, args []string, stdout, stderr io.Writer) int {
 	f := flag.NewFlagSet("bench report", flag.ContinueOnError)
-	file := f.String("json", "bench-results.json", "`file` of results")
+	file := f.String("json", resultsFile, "`file` of results")
 	doc := f.String("doc", "", "`file` whose tables are to be replaced; empty: print them")
 	plots := f.String("plots", "", "`directory` for plots; empty: none")
 	if code, done := cli.Flags(f, reportUsage, args, stderr); done {
 		return code
 	}
-	if err := show(ctx, *file, *doc, *plots, stdout, stderr); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return exitCode(show(*file, *doc, *plots, stdout), stderr)
 }
 
-func show(ctx context.Context, file, doc, plots string, stdout, stderr io.Writer) error {
+func show(file, doc, plots string, stdout io.Writer) error {
 	all, err := readFile(file)
-	if err != nil {
-		return err
-	}
-	for i := range all {
-		for k := range all[i].Cases {
-			all[i].Cases[k].Sum() // as this version does it
+	for i := 0; i < len(all) && err == nil; i++ {
+		c := &all[i]
+		for k := range c.Cases {
+			c.Cases[k].Sum() // as this version does it
 		}
-		if doc != "" {
-			err = rewrite(doc, &all[i])
-		} else {
-			fmt.Fprintf(stdout, "\n## %s\n", all[i].Scenario)
-			err = report.Markdown(stdout, &all[i])
+		if doc == "" {
+			_, _ = fmt.Fprintf(stdout, "\n## %s\n", c.Scenario)
+			err = report.Markdown(stdout, c)
 		}
-		if err != nil {
-			return err
-		}
+		err = errors.Join(err, publish(c, doc, plots))
 	}
-	if plots == "" {
-		return nil
-	}
-	root, err := source(ctx)
-	if err != nil {
-		return err
-	}
-	return plot(ctx, root, file, plots, stderr)
+	return err
 }

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -13,85 +14,84 @@ import (
 )
 
 type options struct {
-	scenarios   []scenario
-	systems     []string
-	rounds      int
-	roundsGiven bool
-	seconds     float64
-	warmup      float64
-	match       string
-	most        float64
-	dir         string
-	json        string
-	plots       string
-	doc         string
-	quick       bool
-	rtt         string
-	lossless    bool // no packets can be lost here
+	scenarios []scenario
+	systems   []string
+	rounds    int
+	seconds   float64
+	warmup    float64
+	match     string
+	most      float64
+	dir       string
+	json      string
+	plots     string
+	doc       string
+	programs  string
+	command   string // as results name it
+	rtt       string
+	lossless  bool // no packets can be lost here
 
 	logBytes, snapshotBytes int64
 }
 
-const usage = `bench compare runs CopyCat and its peers side by side, and reports medians,
-their spread, and ratios of runs of the same round.
+const usage = `bench compare runs CopyCat beside its peers or its releases, and reports medians,
+their range, and ratios between runs of the same round.
 
-It needs the go command and this source tree: it builds CopyCat's bench and
-those of the peers (bench/peers, each a module of its own). A peer that cannot
-be built is reported and left out. Results go to a file (-json), tables to the
-terminal, progress to stderr; with -plots also plots (SVG), with -doc also tables
-into a document, between the lines <!-- results:NAME --> and <!-- end -->.
+It needs the go command and this source tree, from which it builds each system.
+Results go to a file (-json), tables to the terminal, and progress to stderr.
+With -doc, tables also go between the lines <!-- results:NAME --> and <!-- end -->.
 
 For example, from the root of the source tree:
-  go run ./bench compare                    the rows of the lan scenario, five rounds: 50 minutes
-  go run ./bench compare -scenario headline    one process per node, as one Markdown table: 15 minutes
-  go run ./bench compare -scenario lan -match 4,096 -systems copycat,dragonboat -rounds 3 -seconds 2
-  go run ./bench compare -scenario groups -most 1000 -systems copycat,etcd -rounds 1
+  go run ./bench compare -scenario headline
+  go run ./bench compare -scenario lan -match 4,096 -systems copycat,dragonboat -seconds 2
   go run ./bench compare -scenario centers -rtt 10ms,20ms,25ms    between your data centers
-  go run ./bench compare -scenario all,soak -quick    whether everything works here: twenty minutes
-  go run ./bench compare -scenario all -doc bench/results/tables.md -plots bench/results/plots
 
-A scenario has cases, whose names are the heads of its tables, and which -match
-picks; each case is one run for each system and round. The whole of groups, rate,
-idle and recovery takes hours with the peers, and tens of GB of disk and memory.
-
-Scenarios:
+Scenarios (those with * are no part of all):
 `
+
+const (
+	resultsFile   = "bench-results.json"
+	matchUsage    = "only cases whose name contains this `text`, or one of several with | between them"
+	programsUsage = "`directory` that keeps the systems' programs, which saves linking them again; empty: a temporary one"
+)
 
 // parse reads the command line; done says that the command ends with it, and with
 // this exit code.
 func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
-	o := &options{}
+	o := &options{command: commandText("compare", args)}
 	f := flag.NewFlagSet("bench compare", flag.ContinueOnError)
-	names := f.String("scenario", "lan", "`names` of scenarios, with commas; all: every one but soak")
+	names := f.String("scenario", "lan", "`names` of scenarios, with commas, or all")
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
-	f.IntVar(&o.rounds, "rounds", defaultRounds, "`number` of rounds (headline: 3); with fewer than five say so where you show the figures")
-	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: 5, or what the scenario needs; most cases of backpressure have their own")
-	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: 5, or what the scenario needs")
-	f.StringVar(&o.match, "match", "", "only cases whose name contains this `text`, or one of several with | between them; a document then has those alone")
-	f.Float64Var(&o.most, "most", 0, "only cases of up to this `number` of structures, subscribers or proposals, where that is what differs; 0: all")
+	f.IntVar(&o.rounds, "rounds", defaultRounds, "`number` of rounds")
+	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: the case's own")
+	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: the case's own")
+	f.StringVar(&o.match, "match", "", matchUsage)
+	f.Float64Var(&o.most, "most", 0, "only cases of up to this `number` of structures; 0: all")
+	f.StringVar(&o.programs, "programs", "", programsUsage)
 	f.StringVar(&o.rtt, "rtt", defaultRTT, "`durations` of the round trips in the scenario centers: between the first and second, first and third, second and third")
 	f.StringVar(&o.dir, "dir", os.TempDir(), "`directory` for the nodes' files: on the disk that you care about")
-	f.StringVar(&o.json, "json", "bench-results.json", "`file` of results; scenarios of an earlier one that are not run now stay in it")
+	f.StringVar(&o.json, "json", resultsFile, "`file` of results, which keeps what is not measured again; empty: none")
 	f.StringVar(&o.plots, "plots", "", "`directory` for plots; empty: none")
 	f.StringVar(&o.doc, "doc", "", "`file` whose tables are to be replaced; empty: none")
 	f.Int64Var(&o.logBytes, "log-bytes", 1<<30, "`size` of the log in the recovery scenario")
 	f.Int64Var(&o.snapshotBytes, "snapshot-bytes", 1<<30, "`size` of the snapshot in the recovery and backpressure scenarios")
-	f.BoolVar(&o.quick, "quick", false, "see that everything works, and not how fast: one round, short windows, little data, and only cases of up to\nten structures, subscribers or proposals; other flags still count")
+	quick := f.Bool("quick", false, "see that everything works, and not how fast: one round, short windows, little data, and only cases of up to\n"+quickMost+" structures; other flags still count")
 	about := usage
-	for _, s := range scenarios() {
+	for _, s := range scenarios(o) {
+		if s.extra {
+			s.name += "*"
+		}
 		about += fmt.Sprintf("  %-13s %s\n", s.name, s.about)
 	}
 	if code, done := cli.Flags(f, about, args, stderr); done {
 		return nil, code, true
 	}
 	var errs []error
-	if o.quick {
-		for name, value := range map[string]string{"rounds": "1", "warmup": "0.5", "most": quickMost, "log-bytes": quickBytes, "snapshot-bytes": quickBytes} {
+	if *quick {
+		for name, value := range map[string]string{"rounds": "1", "seconds": "1", "warmup": "0.5", "most": quickMost, "log-bytes": quickBytes, "snapshot-bytes": quickBytes} {
 			errs = append(errs, f.Set(name, value))
 		}
 		errs = append(errs, f.Parse(args)) // what is given goes before
 	}
-	f.Visit(func(x *flag.Flag) { o.roundsGiven = o.roundsGiven || x.Name == "rounds" })
 	check := func(ok bool, format string, a ...any) {
 		if !ok {
 			errs = append(errs, fmt.Errorf(format, a...))
@@ -103,8 +103,8 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	}
 	for _, name := range strings.Split(*names, ",") {
 		known := false
-		for _, s := range scenarios() {
-			if name == s.name || (name == "all" && s.name != "soak") {
+		for _, s := range scenarios(o) {
+			if name == s.name || (name == "all" && !s.extra) {
 				o.scenarios, known = append(o.scenarios, s), true
 			}
 		}
@@ -123,39 +123,25 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	return o, 0, false
 }
 
-const defaultRounds = 5
+const defaultRounds = 3
 
-func (o *options) roundsOf(s *scenario) int {
-	if o.roundsGiven || s.rounds == 0 {
-		return o.rounds
+// lengths are the window and the warm-up of a case's runs.
+func (o *options) lengths(s *scenario, p *preset) (seconds, warmup float64) {
+	seconds, warmup = cmp.Or(o.seconds, p.seconds, s.seconds), cmp.Or(o.warmup, p.warmup, s.warmup)
+	if p.fixed {
+		seconds = max(seconds, cmp.Or(p.seconds, s.seconds))
 	}
-	return s.rounds
-}
-
-// lengths are the window and the warm-up of a scenario's runs.
-func (o *options) lengths(s *scenario) (seconds, warmup float64) {
-	first := func(of ...float64) float64 {
-		for _, f := range of {
-			if f > 0 {
-				return f
-			}
-		}
-		return 0
-	}
-	if o.quick {
-		return first(o.seconds, s.quick, 1), o.warmup
-	}
-	return first(o.seconds, s.seconds, 5), first(o.warmup, s.warmup, 5)
+	return seconds, warmup
 }
 
 const (
 	quickBytes = "33554432"
-	quickMost  = "10"
+	quickMost  = "1000"
 )
 
 // takes reports whether a case takes part.
 func (o *options) takes(p *preset) bool {
-	if o.most > 0 && p.x > o.most || o.lossless && p.losesPackets {
+	if o.most > 0 && float64(p.structures) > o.most || o.lossless && p.losesPackets {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(p.name, text) })

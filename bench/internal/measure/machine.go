@@ -43,7 +43,7 @@ const (
 	rateFiles    = 3
 	rateFileSize = 16 << 20
 	rateBlock    = 256 << 10
-	rateFor      = 500 * time.Millisecond
+	rateFor      = 150 * time.Millisecond
 )
 
 // ReadMachine reads the facts, and measures the disk under dir.

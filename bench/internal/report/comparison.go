@@ -19,6 +19,7 @@ type Comparison struct {
 	About    string          `json:"about"`
 	Command  string          `json:"command"`
 	Began    time.Time       `json:"began"`
+	Took     time.Duration   `json:"took_ns"`
 	Rounds   int             `json:"rounds"`
 	Machine  measure.Machine `json:"machine"` // before the first run
 	Cases    []Case          `json:"cases"`
@@ -26,11 +27,9 @@ type Comparison struct {
 
 // Case is one row of a scenario: the same flags for all contenders.
 type Case struct {
-	Name    string   `json:"name"`
-	Flags   []string `json:"flags"`
-	Measure string   `json:"measure"`
-	// X places the case in plots, where a scenario varies one thing.
-	X          float64     `json:"x,omitempty"`
+	Name       string      `json:"name"`
+	Flags      []string    `json:"flags"`
+	Measure    string      `json:"measure"` // selects the metrics
 	Contenders []Contender `json:"contenders"`
 }
 
@@ -51,40 +50,51 @@ type Contender struct {
 	Ratio map[string]Summary `json:"ratio,omitempty"`
 }
 
-// Yardstick is the contender that makes copies without consensus (bench/bare). It shows what the
-// machine allows, and is never counted as a peer.
-const Yardstick = "bare"
+// Metrics are the figures by which the case's contenders are compared.
+func (c *Case) Metrics() (out []Metric) {
+	switch c.Measure {
+	case KindSites:
+		for _, row := range c.siteRows() {
+			for center := range row.Milliseconds {
+				out = append(out, siteMetric(row.Figure, center))
+			}
+		}
+		return out
+	case KindRate:
+		return []Metric{p99, p50, given, cpu, rss}
+	case KindSteady:
+		return []Metric{disk2, disk1, given}
+	case KindOverload:
+		return []Metric{rate, offered, p50, p99, memory1, memory2}
+	case KindIdle:
+		return []Metric{idleCPU, memory, rss, create, reopen}
+	case KindFailover:
+		return []Metric{silence}
+	case KindRecovery:
+		return []Metric{committed, stored, rss}
+	case KindDisk:
+		return []Metric{nodeDisk}
+	}
+	return []Metric{rate, p50, p99, p999, cpu, rss}
+}
 
-// kind is what the case measures: what its flags said, and what its runs show.
-func (c *Case) kind() string {
-	for i := range c.Contenders {
-		for j := range c.Contenders[i].Runs {
-			switch r := &c.Contenders[i].Runs[j]; {
-			case r.Emulation != nil && c.Measure == "idle":
-				return idleApart
-			case c.Measure != "" && c.Measure != "load":
-				return c.Measure
-			case r.Emulation != nil:
-				return apart
-			case r.Plan.Overload > 0:
-				return overload
-			case len(r.Samples) > 0:
-				return overTime
-			case r.Plan.Rate > 0:
-				return fixedRate
+// siteRows has the first row of each figure that any run measured.
+func (c *Case) siteRows() (rows []SiteRow) {
+	for _, k := range c.Contenders {
+		for i := range k.Runs {
+			for _, row := range k.Runs[i].Sites {
+				if !slices.ContainsFunc(rows, func(old SiteRow) bool { return old.Figure == row.Figure }) {
+					rows = append(rows, row)
+				}
 			}
 		}
 	}
-	return c.Measure
+	return rows
 }
 
 // Sum fills in what follows from the runs: summaries, ratios and settings.
 func (c *Case) Sum() {
-	metrics := Metrics(c.kind())
-	if i := slices.IndexFunc(metrics, func(m Metric) bool { return m.Key == share.Key }); i >= 0 {
-		disk := c.diskRate()
-		metrics[i].Of = func(r *Result) float64 { return shareOf(disk, r) }
-	}
+	metrics := c.Metrics()
 	for i := range c.Contenders {
 		k := &c.Contenders[i]
 		k.Summary, k.Ratio = nil, nil
@@ -99,7 +109,7 @@ func (c *Case) Sum() {
 				if k.Ratio == nil {
 					k.Ratio = make(map[string]Summary)
 				}
-				k.Ratio[m.Key] = summarize(ratios)
+				k.Ratio[m.Key] = SummaryOf(ratios)
 			}
 		}
 	}
@@ -113,7 +123,12 @@ func (c *Case) diskRate() float64 {
 			rates = append(rates, k.Runs[i].Machine.DiskRate)
 		}
 	}
-	return summarize(rates).Median
+	return SummaryOf(rates).Median
+}
+
+// ThroughputRatios divides the first contender's throughput by the second's, round by round.
+func (c *Case) ThroughputRatios() []float64 {
+	return paired(rate, c.Contenders[0].Runs, c.Contenders[1].Runs)
 }
 
 // paired divides the figures of the same rounds. Rounds in which one of them

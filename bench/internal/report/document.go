@@ -14,10 +14,10 @@ const (
 	endMark   = "<!-- end -->\n"
 )
 
-// ErrMark says that a document has no place for some results.
+// ErrMark says that a part of a document has no end.
 var ErrMark = errors.New("no such place in the document")
 
-// Rewrite replaces the part of a document that has a name, by what write writes.
+// Rewrite replaces the part of a document that has a name, by what write writes. It appends a part that is missing.
 func Rewrite(file, part string, write func(io.Writer) error) error {
 	old, err := os.ReadFile(file)
 	if err != nil {
@@ -33,8 +33,8 @@ func Rewrite(file, part string, write func(io.Writer) error) error {
 	return nil
 }
 
-// Places tells whether a document has a place for each of these parts: before hours
-// of measuring, and not after them. Without a name there is nothing to tell.
+// Places tells whether these parts of a document can be rewritten, so that a mistake shows before the measuring.
+// Without a name there is nothing to tell.
 func Places(file string, parts ...string) error {
 	if file == "" {
 		return nil
@@ -56,7 +56,7 @@ func replace(text []byte, part string, write func(io.Writer) error) ([]byte, err
 	begin := fmt.Appendf(nil, beginMark, part)
 	before, rest, ok := bytes.Cut(text, begin)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s", ErrMark, bytes.TrimSpace(begin))
+		before, rest = fmt.Appendf(bytes.Clone(text), "\n## %s\n\n", part), []byte(endMark)
 	}
 	_, after, ok := bytes.Cut(rest, []byte(endMark))
 	if !ok {

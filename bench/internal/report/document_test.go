@@ -30,8 +30,9 @@ func TestReplace(t *testing.T) {
 	if err != nil || !bytes.Equal(got, again) {
 		t.Errorf("a second time it is different: %v\n%s", err, again)
 	}
-	if _, err := replace(doc, "moon", write); !errors.Is(err, ErrMark) {
-		t.Errorf("a part without a place: %v", err)
+	want := string(doc) + "\n## moon\n\n<!-- results:moon -->\nNew words.\n\n<!-- end -->\n"
+	if got, err := replace(doc, "moon", write); err != nil || string(got) != want {
+		t.Errorf("a part without a place: %v\n%s", err, got)
 	}
 	if _, err := replace([]byte("<!-- results:lan -->\nno end"), "lan", write); !errors.Is(err, ErrMark) {
 		t.Errorf("a place without an end: %v", err)

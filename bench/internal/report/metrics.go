@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -43,13 +44,11 @@ var (
 	fill      = Metric{"fill_seconds", "filled in", ofRecovery(func(r *Recovery) float64 { return r.Fill * 1e6 }), span, 0}
 	stored    = Metric{"disk_bytes", "on disk", ofRecovery(func(r *Recovery) float64 { return float64(r.Disk) }), Size, 0}
 	opened    = Metric{"open_seconds", "open after", ofRecovery(func(r *Recovery) float64 { return r.Open * 1e6 }), span, -1}
-	roundTrip = Metric{"rtt_measured_p50_us", "round trip", ofEmulation(func(e *Emulation) float64 { return e.RoundTrip }), span, 0}
-	late      = Metric{"late_p99_us", "relay late, p99", ofEmulation(func(e *Emulation) float64 { return e.LateP99 }), span, 0}
-	dropped   = Metric{"dropped", "dropped by it", ofEmulation(func(e *Emulation) float64 { return float64(e.Dropped) }), thousands, 0}
 	memory1   = Metric{"memory_most_1st_half", "memory, 1st half", ofSamples(firstHalf, sampleMemory), sampledSize, 0}
 	memory2   = Metric{"memory_most_2nd_half", "memory, 2nd half", ofSamples(secondHalf, sampleMemory), sampledSize, -1}
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), Size, 0}
 	disk2     = Metric{"disk_most_2nd_half", "disk, 2nd half", ofSamples(secondHalf, sampleDisk), Size, -1}
+	nodeDisk  = Metric{"disk_bytes_per_node", "disk per node", func(r *Result) float64 { return float64(r.NodeDisk) }, Size, -1}
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
 )
 
@@ -97,51 +96,44 @@ func ofRecovery(f func(*Recovery) float64) func(*Result) float64 {
 	}
 }
 
-func ofEmulation(f func(*Emulation) float64) func(*Result) float64 {
-	return func(r *Result) float64 {
-		if r.Emulation == nil {
+// siteMetric is one figure of Result.Sites in one data center. It is 0 for a run that lacks it.
+func siteMetric(figure string, center int) Metric {
+	name := fmt.Sprintf("%s, site %d", figure, center+1)
+	return Metric{name, name, func(r *Result) float64 {
+		at := slices.IndexFunc(r.Sites, func(row SiteRow) bool { return row.Figure == figure })
+		if at < 0 || center >= len(r.Sites[at].Milliseconds) {
 			return 0
 		}
-		return f(r.Emulation)
-	}
+		return r.Sites[at].Milliseconds[center] * 1000
+	}, span, -1}
 }
 
-// Kinds of measurement beside those that -measure names. A case is of one of
-// them by what its runs have.
+// The kinds of measurement, for Case.Measure. Result.Measure has only those that -measure names, and KindFailover.
 const (
-	fixedRate = "rate"     // so many operations a second were given: they are no result
-	overTime  = "soak"     // samples were taken
-	overload  = "overload" // more was offered than the system takes
-	// The nodes were apart. The relay's processor time is not counted, so none is shown.
-	apart     = "apart"
-	idleApart = "idle apart"
+	KindLoad     = "load"
+	KindIdle     = "idle"
+	KindRecovery = "recovery"
+	KindDisk     = "disk"
+	KindFailover = "failover"
+	KindRate     = "rate"     // the throughput is given, so latency and cost are compared
+	KindSteady   = "steady"   // disk use is sampled under a given load
+	KindOverload = "overload" // more is offered than the system takes
+	KindSites    = "sites"    // a client in each data center
 )
 
-// Beside is the Measure of a case whose contenders are one system: first alone,
-// then beside one trouble each.
-const Beside = "beside"
-
-// Metrics are the figures of a kind of measurement, in the order of a table.
+// Metrics are the figures in the table of a single run.
 func Metrics(measure string) []Metric {
 	switch measure {
-	case fixedRate:
-		return []Metric{p99, p50, p999, slowest, cpu, given, cores, others, allocs, rss, disk, share, sent}
-	case overTime:
-		return []Metric{memory1, memory2, disk1, disk2, given, p50, p99, cpu, others}
-	case overload:
+	case KindOverload:
 		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss, memory1, memory2}
-	case Beside:
-		return []Metric{p99, rate, p50, p999, slowest, cpu, cores, others, rss, disk, sent}
-	case apart:
-		return []Metric{rate, p50, p99, p999, sent, others, roundTrip, late, dropped}
-	case idleApart:
-		return []Metric{woken, awake, others, roundTrip, late, dropped}
-	case "idle":
+	case KindIdle:
 		return []Metric{idleCPU, memory, threads, rss, create, reopen, woken, awake, others}
-	case "failover":
+	case KindFailover:
 		return []Metric{silence, given, p50, p99, cpu, rss, others}
-	case "recovery":
+	case KindRecovery:
 		return []Metric{committed, opened, fill, stored, rss, others}
+	case KindDisk:
+		return []Metric{nodeDisk}
 	}
 	return []Metric{rate, p50, p99, p999, slowest, cpu, cores, others, allocs, rss, disk, share, sent}
 }
@@ -195,8 +187,10 @@ func Size(bytes float64) string {
 	switch {
 	case bytes >= 10<<30:
 		return fmt.Sprintf("%.1f GB", bytes/(1<<30))
-	case bytes >= 1<<20:
+	case bytes >= 10<<20:
 		return fmt.Sprintf("%.0f MB", bytes/(1<<20))
+	case bytes >= 1<<20:
+		return fmt.Sprintf("%.1f MB", bytes/(1<<20))
 	}
 	return fmt.Sprintf("%.1f kB", bytes/(1<<10))
 }

@@ -32,21 +32,3 @@ func diskWarning(r *Result, usual float64) string {
 	}
 	return CheckReference("the disk probe", probe, usual, probe*shareOf(probe, r))
 }
-
-// remarks lists a case's missing runs and collapsed references.
-func remarks(c *Case) (lines []string) {
-	usual := c.diskRate()
-	for _, k := range c.Contenders {
-		for _, why := range []string{k.Skipped, k.Failed} {
-			if why != "" {
-				lines = append(lines, k.Name+": "+why)
-			}
-		}
-		for i := range k.Runs {
-			if warning := diskWarning(&k.Runs[i], usual); warning != "" {
-				lines = append(lines, fmt.Sprintf("%s, round %d: %s", k.Name, k.Runs[i].Run, warning))
-			}
-		}
-	}
-	return lines
-}

@@ -62,16 +62,24 @@ type Result struct {
 
 	Errors Errors `json:"errors"`
 
-	// Measure is "load", "idle", "failover" or "recovery"; empty: load.
+	// Measure is "load", "idle", "failover", "recovery" or "disk"; empty: load.
 	Measure  string    `json:"measure,omitempty"`
 	Idle     *Idle     `json:"idle,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`
 	Samples  []Sample  `json:"samples,omitempty"`
-	// Emulation is nil for plain loopback, and for "bench wan", whose results tell of each link.
+	NodeDisk int64     `json:"disk_bytes_per_node,omitempty"`
+	Sites    []SiteRow `json:"sites,omitempty"`
+	// Emulation is nil for plain loopback.
 	Emulation *Emulation `json:"emulation,omitempty"`
 }
 
-// Emulation says what network stood between nodes in one process, and how well it held.
+// SiteRow is one figure of a WAN case with clients, for each data center.
+type SiteRow struct {
+	Figure       string    `json:"figure"`
+	Milliseconds []float64 `json:"ms"`
+}
+
+// Emulation says what network stood between the nodes, and how well it held.
 type Emulation struct {
 	Mode       string  `json:"mode"`
 	Congestion string  `json:"congestion"`

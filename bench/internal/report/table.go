@@ -18,7 +18,7 @@ func Table(w io.Writer, results []Result) error {
 	if len(results) > 0 {
 		describe(&b, &results[0])
 		if metrics = Metrics(results[0].Measure); results[0].Plan.Overload > 0 {
-			metrics = Metrics(overload)
+			metrics = Metrics(KindOverload)
 		}
 	}
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -103,16 +103,26 @@ type Summary struct {
 	Most   float64 `json:"most"`
 }
 
+// Text shows the median, and the range unless it is a single value.
+func (s Summary) Text(show func(float64) string) string {
+	least, most := show(s.Least), show(s.Most)
+	if least == most {
+		return show(s.Median)
+	}
+	return fmt.Sprintf("%s (%s to %s)", show(s.Median), least, most)
+}
+
 // Summarize takes the middle of the runs and their extremes.
 func Summarize(m Metric, results []Result) Summary {
 	all := make([]float64, len(results))
 	for i := range results {
 		all[i] = m.Of(&results[i])
 	}
-	return summarize(all)
+	return SummaryOf(all)
 }
 
-func summarize(all []float64) Summary {
+// SummaryOf takes the middle of some figures and their extremes.
+func SummaryOf(all []float64) Summary {
 	if len(all) == 0 {
 		return Summary{}
 	}

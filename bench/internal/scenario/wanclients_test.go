@@ -50,13 +50,13 @@ func TestLongestPause(t *testing.T) {
 func TestSiteTable(t *testing.T) {
 	t.Parallel()
 	run := func(system string, ms float64) wanResult {
-		return wanResult{Result: report.Result{System: system}, Case: "sites", Checked: 7, Sites: []siteRow{{"put", []float64{ms, 2, 3}}}}
+		return wanResult{Result: report.Result{System: system}, Case: "sites", Checked: 7, Sites: []siteRow{{Figure: "put", Milliseconds: []float64{ms, 2, 3}}}}
 	}
 	var out strings.Builder
 	if err := siteTable(&out, []wanResult{run("copycat", 30), run("etcd", 50), run("copycat", 34)}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| sites | copycat | put | 32 (30 to 34) |", "| sites | etcd | put | 50 | 2 | 3 | 1 | - | 7 |"} {
+	for _, want := range []string{"| put, site 1 | 32.0 ms (30.0 ms to 34.0 ms) | 50.0 ms |", "7 linearizable operations"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in %s", want, &out)
 		}

@@ -5,13 +5,11 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// siteRow is one figure of a case with clients, for each data center.
-type siteRow struct {
-	Figure       string    `json:"figure"`
-	Milliseconds []float64 `json:"ms"`
-}
+type siteRow = report.SiteRow
 
 // splitResults separates the cases with a load from those with clients.
 func splitResults(all []wanResult) (loads, clients []wanResult) {
@@ -25,36 +23,32 @@ func splitResults(all []wanResult) (loads, clients []wanResult) {
 	return loads, clients
 }
 
-// siteTable writes the cases with clients as a Markdown table, with the runs of each case and system together.
+// siteTable writes a table for each case with clients, with a column for each system.
 func siteTable(w io.Writer, results []wanResult) error {
-	if len(results) == 0 {
-		return nil
-	}
 	var b strings.Builder
-	b.WriteString("\nOne client in each data center, and the leader in the first. Times are in milliseconds. A lock is acquired and released.\n\n")
-	b.WriteString("| case | system | figure | center1 | center2 | center3 | runs | leader changes | linearizable operations |\n")
-	b.WriteString("| --- | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |\n")
-	results = slices.Clone(results)
-	slices.SortStableFunc(results, func(a, b wanResult) int { return strings.Compare(a.Case+" "+a.System, b.Case+" "+b.System) })
-	for len(results) > 0 {
-		first, n := &results[0], 1
-		for n < len(results) && results[n].Case == first.Case && results[n].System == first.System {
-			n++
+	for i, first := range results {
+		if slices.IndexFunc(results, func(r wanResult) bool { return r.Case == first.Case }) < i {
+			continue
 		}
-		row := wanRow{runs: results[:n]}
-		changes := "-"
-		if first.LeaderChanges != nil {
-			changes = row.of(figure("", 0), func(r *wanResult) float64 { return float64(*r.LeaderChanges) })
-		}
-		checked := row.of(figure("", 0), func(r *wanResult) float64 { return float64(r.Checked) })
-		for i, s := range first.Sites {
-			fmt.Fprintf(&b, "| %s | %s | %s |", first.Case, first.System, s.Figure)
-			for center := range s.Milliseconds {
-				fmt.Fprintf(&b, " %s |", row.of(figure("", 0), func(r *wanResult) float64 { return r.Sites[i].Milliseconds[center] }))
+		c := report.Case{Name: first.Case, Flags: []string{"-case", first.Case}, Measure: report.KindSites}
+		var notes strings.Builder
+		for _, r := range results {
+			if r.Case != first.Case {
+				continue
 			}
-			fmt.Fprintf(&b, " %d | %s | %s |\n", n, changes, checked)
+			at := slices.IndexFunc(c.Contenders, func(k report.Contender) bool { return k.Name == r.System })
+			if at < 0 {
+				at, c.Contenders = len(c.Contenders), append(c.Contenders, report.Contender{Name: r.System})
+			}
+			r.Result.Sites = r.Sites
+			c.Contenders[at].Runs = append(c.Contenders[at].Runs, r.Result)
+			fmt.Fprintf(&notes, "\n%s, run %d: %d linearizable operations", r.System, r.Run, r.Checked)
+			if r.LeaderChanges != nil {
+				fmt.Fprintf(&notes, ", %d leader changes", *r.LeaderChanges)
+			}
 		}
-		results = results[n:]
+		c.Sum()
+		b.WriteString(c.Markdown() + notes.String() + "\n")
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

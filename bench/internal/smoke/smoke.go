@@ -73,6 +73,9 @@ func All(t *testing.T, command *cli.Command) {
 	if r := check("-measure", "idle", "-structures", "5", "-wake", "3"); r.Idle == nil || r.Idle.Reopen <= 0 || r.Idle.Woken <= 0 || r.Idle.Awake <= 0 {
 		t.Errorf("idle: %+v", r.Idle)
 	}
+	if r := check("-measure", "disk"); r.NodeDisk <= 0 {
+		t.Errorf("disk: %d bytes", r.NodeDisk)
+	}
 	r := check("-measure", "recovery", "-fill", "200000", "-outstanding", "32")
 	if r.Recovery == nil || r.Recovery.FirstCommit <= 0 || r.Recovery.Disk < 200000 {
 		t.Errorf("recovery: %+v", r.Recovery)

@@ -31,13 +31,6 @@
 // datagrams only, a rate belongs to each pair of hosts, and a proxy's timers are
 // Go's. [Report] says which of the two it was, and how well it held.
 //
-// # A cluster in one process
-//
-// The programs that measure CopyCat's peers have all nodes in one process, on
-// loopback addresses. With Config.Loopback such a program runs unchanged on one host
-// whose loopback goes through the relay. All its nodes are then equally far from
-// each other, and share one line.
-//
 // # Packets that the kernel has not cut yet
 //
 // The MTU is 1500. But the devices offer segmentation offload, as network cards

@@ -115,7 +115,7 @@ func newNamespaces(n *Net) (_ backend, err error) {
 		h.Bind, h.StreamPort, h.GossipPort = h.Address, streamPort, gossipPort
 		s := &spot{thread: newThread(), tun: -1, address: address}
 		b.spots = append(b.spots, s)
-		if err := s.thread.do(func() error { return s.enter(n.cfg.Loopback) }); err != nil {
+		if err := s.thread.do(s.enter); err != nil {
 			return nil, fmt.Errorf("namespace of host %s: %w", h.Name, err)
 		}
 	}
@@ -166,7 +166,7 @@ func lacking(err error) error {
 }
 
 // enter moves the thread into a new namespace and sets that up.
-func (s *spot) enter(loopback bool) (err error) {
+func (s *spot) enter() (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return lacking(fmt.Errorf("unshare: %w", err))
 	}
@@ -195,10 +195,7 @@ func (s *spot) enter(loopback bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if loopback {
-		return divertLoopback()
-	}
-	return addRoute(unix.RT_TABLE_MAIN, netip.MustParsePrefix(network))
+	return addRoute(netip.MustParsePrefix(network))
 }
 
 // setIPv4 changes settings of the kernel: /proc/sys/net shows the namespace of the thread that opens it.

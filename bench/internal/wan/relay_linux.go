@@ -231,8 +231,8 @@ func (r *relay) route(raw []byte) {
 		}
 		return
 	}
-	from, known := r.hostOf(f.source)
-	to, reachable := r.hostOf(f.target)
+	from, known := r.index[f.source]
+	to, reachable := r.index[f.target]
 	if !known || !reachable {
 		r.strange++
 		return
@@ -255,13 +255,6 @@ func (r *relay) route(raw []byte) {
 	if first >= 0 {
 		r.queue(p, &f, first, f.segments, to, now)
 	}
-}
-
-// hostOf finds the host with an address. Those of loopback come here only with Config.Loopback,
-// where there is one host.
-func (r *relay) hostOf(address [4]byte) (host int, known bool) {
-	host, known = r.index[address]
-	return host, known || address[0] == 127
 }
 
 func (r *relay) queue(p *pipe, f *frame, from, below, to int, now int64) {

@@ -81,7 +81,7 @@ func (n *Net) Report(probes int) (*Report, error) {
 	}
 	for from, a := range n.cfg.Centers {
 		for to, b := range n.cfg.Centers {
-			if from == to && a.Hosts < 2 && !n.cfg.Loopback {
+			if from == to && a.Hosts < 2 {
 				continue
 			}
 			r.Links = append(r.Links, LinkReport{From: from, To: to, Names: a.Name + " → " + b.Name, Link: n.links[[2]int{from, to}]})
@@ -103,7 +103,7 @@ func (n *Net) measureLocked(l *LinkReport, probes int) error {
 	l.Wanted = there.Delay + back.Delay
 	// What is longer than a jittered round trip behind a full queue is lost.
 	wait := l.Wanted + there.Jitter + back.Jitter + 500*time.Millisecond
-	took, err := n.backend.probe(n.nth(l.From, 0), n.nth(l.To, boolInt(l.From == l.To && !n.cfg.Loopback)), probes, wait)
+	took, err := n.backend.probe(n.nth(l.From, 0), n.nth(l.To, boolInt(l.From == l.To)), probes, wait)
 	if err != nil {
 		return err
 	}

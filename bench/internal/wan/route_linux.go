@@ -2,7 +2,6 @@ package wan
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net/netip"
 	"syscall"
@@ -11,58 +10,17 @@ import (
 )
 
 // addRoute puts a network behind the device, with our congestion control for connections to it.
-func addRoute(table byte, to netip.Prefix) error {
+func addRoute(to netip.Prefix) error {
 	index, err := deviceIndex()
 	if err != nil {
 		return err
 	}
-	body := []byte{unix.AF_INET, byte(to.Bits()), 0, 0, table, unix.RTPROT_STATIC, unix.RT_SCOPE_LINK, unix.RTN_UNICAST, 0, 0, 0, 0}
+	body := []byte{unix.AF_INET, byte(to.Bits()), 0, 0, unix.RT_TABLE_MAIN, unix.RTPROT_STATIC, unix.RT_SCOPE_LINK, unix.RTN_UNICAST, 0, 0, 0, 0}
 	body = appendAttribute(body, unix.RTA_DST, to.Addr().AsSlice())
 	body = appendAttribute(body, unix.RTA_OIF, binary.NativeEndian.AppendUint32(nil, index))
 	body = appendAttribute(body, unix.RTA_METRICS, appendAttribute(nil, unix.RTAX_CC_ALGO, append([]byte(congestion), 0)))
 	if err := netlink(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL, body); err != nil {
 		return fmt.Errorf("add route: %w", err)
-	}
-	return nil
-}
-
-// divertedTable has the route of all that a host with Config.Loopback sends.
-const divertedTable = 100
-
-// divertLoopback has what the host sends to itself leave by the device, and be delivered when it
-// comes back from there. The kernel's first rule looks for local addresses; here that is the second:
-//
-//	ip route add default dev tun0 table 100
-//	ip rule add pref 1 iif lo lookup 100
-//	ip rule add pref 2 lookup local
-//	ip rule del pref 0
-func divertLoopback() error {
-	err := setIPv4(map[string]string{
-		"conf/all/route_localnet":       "1", // 127.0.0.0/8 may be on a device
-		"conf/all/accept_local":         "1", // and so may packets from this host
-		"conf/all/rp_filter":            "0",
-		"conf/" + device + "/rp_filter": "0",
-	})
-	if err != nil {
-		return err
-	}
-	if err := addRoute(divertedTable, netip.PrefixFrom(netip.IPv4Unspecified(), 0)); err != nil {
-		return err
-	}
-	rule := func(priority uint32, table byte) []byte {
-		body := []byte{unix.AF_INET, 0, 0, 0, table, 0, 0, unix.FR_ACT_TO_TBL, 0, 0, 0, 0}
-		return appendAttribute(body, unix.FRA_PRIORITY, binary.NativeEndian.AppendUint32(nil, priority))
-	}
-	err = errors.Join(
-		netlink(unix.RTM_NEWRULE, unix.NLM_F_CREATE, appendAttribute(rule(1, divertedTable), unix.FRA_IIFNAME, []byte("lo\x00"))),
-		netlink(unix.RTM_NEWRULE, unix.NLM_F_CREATE, rule(2, unix.RT_TABLE_LOCAL)),
-		netlink(unix.RTM_DELRULE, 0, rule(0, unix.RT_TABLE_LOCAL)),
-	)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT) {
-		return fmt.Errorf("%w: the kernel has no rules for routing: %w", ErrUnsupported, err)
-	}
-	if err != nil {
-		return fmt.Errorf("rules for routing: %w", err)
 	}
 	return nil
 }

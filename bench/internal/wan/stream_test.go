@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"net/netip"
 	"testing"
 	"time"
 )
@@ -120,23 +119,4 @@ func BenchmarkStream(b *testing.B) {
 	b.ReportMetric(r.RelayCores, "relay-cores")
 	b.ReportMetric(float64(r.LateP99)/1e6, "late-p99-ms")
 	b.Log(r.Late, r.Delivered, r.LateMax, r.Links[0].Traffic)
-}
-
-// TestLoopback: what a host sends to itself, at any loopback address, takes the link's time, and arrives.
-func TestLoopback(t *testing.T) {
-	t.Parallel()
-	const delay = 20 * time.Millisecond
-	n := open(t, Config{Centers: []Center{{"all", 1}}, Mode: Namespaces, Loopback: true, Link: func(int, int) Link { return Link{Delay: delay} }})
-	for _, address := range []string{"127.0.0.1", "127.99.3.7"} {
-		self := *n.Hosts()[0]
-		self.Address = netip.MustParseAddr(address)
-		self.Bind = self.Address
-		if took := stream(t, &self, &self, 1<<20); took < 3*delay { // TCP begins with less than that for a round trip
-			t.Errorf("%s: %v", address, took)
-		}
-	}
-	r := report(t, n, 3)
-	if l := r.Links[0]; l.Measured < 2*delay || l.Traffic.Bytes < 2<<20 || r.Congestion != congestion || r.Strange+r.Refused+r.Overrun > 0 {
-		t.Errorf("report %+v", r)
-	}
 }

@@ -69,10 +69,6 @@ type Config struct {
 	// nil: all are zero.
 	Link func(from, to int) Link
 	Mode Mode
-	// Loopback sends what a host has for itself, at any loopback address, over the link
-	// inside its data center: the nodes of a cluster in one process are then that far from
-	// each other, whatever system they are of. It needs one host, and the mode Namespaces.
-	Loopback bool
 	// Seed decides about loss and jitter.
 	Seed uint64
 	// Realtime gives this whole process a real-time priority, for good, and not
@@ -108,9 +104,6 @@ func (c *Config) validate() error {
 	}
 	if !slices.Contains([]Mode{Auto, Namespaces, Proxies}, c.Mode) {
 		errs = append(errs, fmt.Errorf("mode %q, need %q or %q", c.Mode, Namespaces, Proxies))
-	}
-	if c.Loopback && (hosts != 1 || c.Mode != Namespaces) {
-		errs = append(errs, fmt.Errorf("loopback with %d hosts and mode %q, need one and %q", hosts, c.Mode, Namespaces))
 	}
 	return errors.Join(errs...)
 }

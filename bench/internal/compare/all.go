@@ -1,0 +1,76 @@
+package compare
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/copycat-replication/copycat/bench/internal/cli"
+)
+
+const allUsage = `bench all measures everything that docs/performance.md shows, and writes the tables and
+plots in bench/results. It needs an idle machine, 30 minutes on two cores, 12 GB of disk,
+8 GB of memory and the git history. As root it emulates the WAN with network namespaces.
+
+Results are saved after each case. A run that fails is shown as failed, and the rest goes on.
+
+  go run ./bench all -scenario groups,rate              measure these again, and keep the rest
+  go run ./bench all -scenario headline -match 4,096    the same for some cases
+  go run ./bench all -redraw                            write tables and plots from the saved results
+`
+
+// All is the command "bench all": "bench compare" with the project's own files.
+func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	f := flag.NewFlagSet("bench all", flag.ContinueOnError)
+	// These go to "bench compare" if they are given.
+	passed := map[string]string{
+		"scenario": "`names` of scenarios, with commas; bench compare -h lists them (default all)",
+		"match":    matchUsage,
+		"systems":  "`names` of the systems, with commas (default: all)",
+		"rounds":   fmt.Sprintf("`number` of rounds (default %d)", defaultRounds),
+		"programs": programsUsage,
+	}
+	for name, usage := range passed {
+		f.String(name, "", usage)
+	}
+	dir := f.String("dir", os.TempDir(), "`directory` for the nodes' files: on the disk that you care about")
+	results := f.String("results", ".", "`directory` for "+resultsFile)
+	doc := f.String("doc", "bench/results/tables.md", "`file` whose tables are to be replaced")
+	plots := f.String("plots", "bench/results/plots", "`directory` for plots; empty: none")
+	thorough := f.Bool("thorough", false, "windows of 20 s after 10 s of warm-up: about two hours")
+	quick := f.Bool("quick", false, "see that everything works, and keep nothing")
+	redraw := f.Bool("redraw", false, "measure nothing")
+	if code, done := cli.Flags(f, allUsage, args, stderr); done {
+		return code
+	}
+	files := []string{"-json", filepath.Join(*results, resultsFile), "-doc", *doc, "-plots", *plots}
+	line := []string{"-scenario", "all", "-dir", *dir}
+	switch {
+	case *redraw:
+		return Report(ctx, files, stdout, stderr)
+	case *quick && *thorough:
+		_, _ = fmt.Fprintln(stderr, "quick and thorough: choose one")
+		return 2
+	case *quick:
+		line = append(line, "-quick", "-json", "")
+	case *thorough:
+		line = append(append(line, files...), "-seconds", "20", "-warmup", "10")
+	default:
+		line = append(line, files...)
+	}
+	f.Visit(func(given *flag.Flag) {
+		if passed[given.Name] != "" {
+			line = append(line, "-"+given.Name, given.Value.String())
+		}
+	})
+	o, code, done := parse(line, stderr)
+	if done {
+		return code
+	}
+	o.command = commandText("all", args)
+	_, err := compare(ctx, o, stdout, stderr)
+	return exitCode(err, stderr)
+}

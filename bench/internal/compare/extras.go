@@ -1,0 +1,107 @@
+package compare
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/copycat-replication/copycat/bench/internal/report"
+)
+
+// extras are the scenarios that run only on request.
+func extras(o *options) []scenario {
+	all := []scenario{
+		{name: "check", cases: againstLastRelease(), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
+		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
+		{name: "recovery", cases: recovery(o), seconds: 1, warmup: 5, about: "All nodes are closed and opened again, in one process. The peers read from the page cache, and CopyCat reads its log from the disk."},
+		{name: "backpressure", cases: backpressure(o), seconds: 40, warmup: 6, about: "CopyCat under more load than it can carry, and beside a structure in trouble."},
+		{name: "centers", cases: centers(o), seconds: 6, warmup: 5, about: "Three data centers with one node each, at the round trips of -rtt. The leader is in the first. CPU time and RSS are of the proposer's process."},
+	}
+	for i := range all {
+		all[i].extra = true
+	}
+	return all
+}
+
+func againstLastRelease() []preset {
+	rows := headline()
+	for i := range rows {
+		rows[i].entrants = []entrant{ours, plain(lastRelease)}
+	}
+	return rows
+}
+
+func lan() []preset {
+	row := func(name string, flags []string) preset {
+		return preset{name: name, flags: flags, entrants: []entrant{ours, plain(hashicorp), etcdUnwatched, plain(nats), plain(dragonboat)}}
+	}
+	many := row("64 structures, 128 B, 4,096 outstanding in total", outstanding(4096, "-structures", "64"))
+	many.entrants, many.structures = []entrant{ours, hashicorpSmall, etcdUnwatched, plain(nats), dragonboatPebble}, 64
+	return []preset{
+		row("1 structure, 128 B, 1 outstanding", outstanding(1)),
+		row("128 B, 256 outstanding", outstanding(256)),
+		row("128 B, 4,096 outstanding", outstanding(4096)),
+		row("1 KiB, 1,024 outstanding", outstanding(1024, "-payload", "1024")),
+		many,
+		row("proposers on a follower, 128 B, 256 outstanding", outstanding(256, "-proposers", "follower")),
+	}
+}
+
+func recovery(o *options) []preset {
+	const never = "1000000000"
+	row := func(name, entries string, flags ...string) preset {
+		due := []string{"-snapshot-entries", entries}
+		return preset{
+			name: name, flags: slices.Concat(outstanding(1024, "-payload", "1024", "-measure", "recovery"), flags), kind: report.KindRecovery, setup: 10 * time.Minute,
+			entrants: []entrant{{copycat, copycat, append([]string{"-snapshot-bytes", never + "000"}, due...)}, {hashicorp, hashicorp, due}, {dragonboat, dragonboat, due}},
+		}
+	}
+	return []preset{
+		row(fmt.Sprintf("a log of %d MB, no snapshot", o.logBytes>>20), never, "-fill", strconv.FormatInt(o.logBytes, 10)),
+		row(fmt.Sprintf("a snapshot of %d MB", o.snapshotBytes>>20), "10000", "-fill", "12000000", "-state", strconv.FormatInt(o.snapshotBytes, 10)),
+	}
+}
+
+func backpressure(o *options) []preset {
+	return []preset{
+		{
+			name: "128 B, twice as much offered, for a minute", flags: outstanding(1<<20, "-overload", "2.5", "-sample", "5"),
+			kind: report.KindOverload, entrants: []entrant{ours}, seconds: 60,
+		},
+		{
+			name: "8 structures, 1,024 outstanding in total, alone and beside structures in trouble", flags: outstanding(1024, "-structures", "8"),
+			entrants: []entrant{
+				ours,
+				variant(copycat, "beside a stuck consumer", "-beside", "stuck"),
+				variant(copycat, "beside that and a large snapshot", "-beside", "both", "-beside-bytes", strconv.FormatInt(o.snapshotBytes, 10)),
+				variant(copycat, "beside 50 MB of changes a second", "-beside", "snapshots", "-beside-bytes", "1024"),
+			},
+		},
+	}
+}
+
+// defaultRTT is the matrix of round trips of the scenario centers.
+const defaultRTT = "30ms,70ms,100ms"
+
+func centers(o *options) []preset {
+	// More requests in flight may help where latency is high, say the authors of hashicorp/raft.
+	piped := variant(hashicorp, "130 in flight", "-in-flight", "130")
+	row := func(name string, flags []string) preset {
+		return preset{
+			name: name, command: "wan", flags: append([]string{"-rtt", o.rtt, "-nodes", "1"}, flags...),
+			entrants: []entrant{ours, piped, etcdUnwatched, natsAcked, plain(dragonboat)},
+		}
+	}
+	lossy := row("1,000 outstanding, 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s", outstanding(1000, "-loss", "0.001", "-jitter", "1ms", "-rate", "100000000"))
+	lossy.losesPackets = true
+	killed := row("the leader's process is killed, 100 operations a second in each other data center", append([]string{"-fault", "killed"}, amidFault...))
+	killed.kind, killed.seconds, killed.fixed = report.KindFailover, 16, true
+	return []preset{
+		row("1 outstanding, next to the leader", outstanding(1)),
+		row("1,000 outstanding, next to the leader", outstanding(1000)),
+		row("1,000 outstanding, in the second data center", outstanding(1000, "-elsewhere")),
+		lossy,
+		killed,
+	}
+}

@@ -1,0 +1,149 @@
+package compare
+
+import (
+	"time"
+
+	"github.com/copycat-replication/copycat/bench/internal/report"
+)
+
+// published are the scenarios of docs/performance.md. Three rounds of all must fit into 30 minutes on two cores.
+func published() []scenario {
+	return []scenario{
+		{
+			name: "headline", cases: headline(), seconds: 3, warmup: 2, plot: report.ThroughputPlot,
+			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time and peak RSS are summed over the three.",
+		},
+		{
+			name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 2,
+			about: "This build against the first release, under the same load generator. Each node is a process unless stated.",
+		},
+		{
+			name: "structures", cases: structures(), seconds: 2, warmup: 1,
+			about: "The map, locks and queue, with blocking callers on three nodes in one process: 10,000 keys, values of 128 B. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.",
+		},
+		{
+			name: "footprint", cases: footprint(), seconds: 3, warmup: 3,
+			about: "Memory and disk of three nodes in one process.",
+		},
+		{
+			name: "groups", seconds: 5, warmup: 3,
+			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
+			cases: []preset{{
+				name: "10000 structures", flags: outstanding(10000, "-structures", "10000"),
+				entrants: []entrant{ours, etcdUnwatched}, structures: 10000, setup: 10 * time.Minute,
+			}},
+		},
+		{
+			name: "rate", seconds: 6, warmup: 2,
+			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
+			cases: []preset{{
+				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
+				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
+			}},
+		},
+		{
+			name: "idle", seconds: 4, warmup: 5,
+			about: "Idle structures with a subscriber on each of three nodes in one process. Reopening follows a shutdown of all nodes.",
+			cases: []preset{{
+				name: "1000 structures", flags: []string{"-measure", "idle", "-structures", "1000"},
+				kind: report.KindIdle, entrants: []entrant{ours, plain(etcd)}, structures: 1000,
+			}},
+		},
+		{
+			name: "memory", seconds: 2, warmup: 0.5, dir: "/dev/shm",
+			about: "Three nodes in one process with their files on tmpfs, where a sync takes no time.",
+			cases: []preset{{name: "1 outstanding, no disk", flags: outstanding(1), entrants: []entrant{ours, plain(hashicorp)}}},
+		},
+		{
+			name: "tail", seconds: 4, warmup: 0.5,
+			about: "One proposal at a time, on three nodes in one process.",
+			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
+		},
+		{
+			name: "failover", seconds: 4, warmup: 0.5,
+			about: "The longest time in which a follower's proposer has nothing applied, after a SIGKILL of the leader's process.",
+			cases: []preset{{
+				name: "the leader's process is killed, 100 operations a second", command: "failover", flags: amidFault,
+				kind: report.KindFailover, entrants: []entrant{ours, plain(hashicorp), plain(etcd)}, fixed: true,
+			}},
+		},
+		{
+			name: "sites", cases: sites(), seconds: 4, warmup: 1, plot: report.SitesPlot,
+			about: "A node and a client in each of three data centers, with emulated round trips of 30 ms (1 to 2), 70 ms (1 to 3) and 100 ms (2 to 3). The leader is in the first. A run fails unless its puts and gets are linearizable.",
+		},
+		{
+			name: "site-faults", cases: siteFaults(), seconds: 4, warmup: 1,
+			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get.",
+		},
+	}
+}
+
+// headline enters each peer once in each row, in its fastest setup.
+func headline() []preset {
+	row := func(name string, flags []string) preset {
+		return preset{name: name, command: "cluster", flags: flags, entrants: []entrant{ours, hashicorpSnapshots, etcdUnwatched, natsAcked, plain(dragonboat)}}
+	}
+	many := row("64 structures, 4,096 outstanding in total", outstanding(4096, "-structures", "64"))
+	many.entrants, many.structures = []entrant{ours, hashicorpSmall, etcdUnwatched, natsAcked, dragonboatPebble}, 64
+	return []preset{
+		row("blocking, 256 callers", outstanding(256, "-blocking")),
+		row("blocking, 4,096 callers", outstanding(4096, "-blocking")),
+		row("blocking on a follower, 256 callers", outstanding(256, "-blocking", "-proposers", "follower")),
+		row("pipelined, 4,096 outstanding", outstanding(4096)),
+		many,
+	}
+}
+
+func againstFirstRelease() []preset {
+	both := []entrant{ours, plain(firstRelease)}
+	return []preset{
+		{name: "pipelined, 4,096 outstanding, one process", flags: outstanding(4096), entrants: both},
+		{name: "blocking, 64 structures, 4,096 callers", command: "cluster", flags: outstanding(4096, "-blocking", "-structures", "64"), entrants: both},
+	}
+}
+
+func structures() []preset {
+	row := func(name, call string, peers ...entrant) preset {
+		return preset{name: name, flags: outstanding(256, "-proposers", "all", "-call", call), entrants: append([]entrant{ours}, peers...)}
+	}
+	return []preset{
+		row("puts, 256 callers", "put", plain(etcd), plain(nats)),
+		row("gets, 256 callers", "get", plain(etcd), plain(nats)),
+		row("queue put, take and ack, 256 callers", "queue", plain(nats)),
+		row("keyed lock and unlock, 256 callers", "keyed-lock", plain(etcd), plain(nats)),
+		row("uncontended lock and unlock, 256 callers", "lock", plain(nats)),
+	}
+}
+
+func footprint() []preset {
+	return []preset{
+		{name: "blocking, 256 callers", flags: outstanding(256, "-blocking"), entrants: []entrant{ours, plain(hashicorp)}},
+		{
+			name: "one key", flags: outstanding(1, "-measure", "disk", "-proposers", "all", "-call", "put"),
+			kind: report.KindDisk, entrants: []entrant{ours, plain(nats)}, seconds: 1,
+		},
+		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over six times.
+		{
+			name: "64 KiB, 500 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "500", "-sample", "0.9"),
+			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 12, warmup: 0.5,
+		},
+	}
+}
+
+// amidFault is the load around a fault. Its rate leaves most of the window free: some systems answer
+// proposals to a dead leader only after a timeout, and later proposals must not wait for those.
+var amidFault = outstanding(3000, "-ops", "100")
+
+func withClients(name, wanCase string, entrants ...entrant) preset {
+	return preset{name: name, command: "wan", flags: []string{"-case", wanCase}, kind: report.KindSites, entrants: entrants}
+}
+
+func sites() []preset {
+	return []preset{withClients("defaults", "sites", ours, plain(etcd))}
+}
+
+func siteFaults() []preset {
+	cut := withClients("the link between the first two is cut", "link-cut", ours)
+	cut.seconds = 6
+	return []preset{withClients("a data center is lost", "site-loss", ours), cut}
+}

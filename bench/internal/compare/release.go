@@ -1,0 +1,80 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+// The released commits.
+const (
+	firstRelease = "67dcd3a"
+	lastRelease  = "2634e33e"
+)
+
+var releases = []string{firstRelease, lastRelease}
+
+// driverCommit has a driver that uses only the first release's API, once releaseFiles have replaced its map and locks.
+const driverCommit = "2634e33e"
+
+// harnessPackages know nothing of CopyCat. A release gets those of the working tree, so that a change to the load
+// generator counts for both sides of a comparison.
+var harnessPackages = []string{"calls", "cli", "load", "measure", "ports", "remote", "report"}
+
+var releaseFiles = map[string]string{
+	"main.go": `package main
+
+import (
+	"os"
+
+	"` + module + `/bench/internal/driver"
+)
+
+func main() { os.Exit(driver.Command().Main()) }
+`,
+	"internal/driver/store.go": `package driver
+
+import (
+	"context"
+
+	"` + module + `/bench/internal/calls"
+	"` + module + `/bench/internal/load"
+)
+
+func (*cluster) startCalls(context.Context, calls.Kind) (load.System, error) {
+	return nil, load.ErrUnsupported
+}
+`,
+}
+
+// buildRelease builds the benchmark program around a commit's library, which it takes from the git history.
+func buildRelease(ctx context.Context, root, commit, program string) (err error) {
+	tree, err := os.MkdirTemp("", "copycat-release-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(tree)) }()
+	for _, part := range [][]string{{commit, ":!bench"}, {driverCommit, "bench/internal/driver"}} {
+		archive := filepath.Join(tree, "part.tar")
+		if err := runTool(ctx, root, "git", append([]string{"archive", "-o", archive}, part...)...); err != nil {
+			return err
+		}
+		if err := runTool(ctx, tree, "tar", "-xf", archive); err != nil {
+			return err
+		}
+	}
+	bench := filepath.Join(tree, "bench")
+	for _, name := range harnessPackages {
+		if err := os.CopyFS(filepath.Join(bench, "internal", name), os.DirFS(filepath.Join(root, "bench", "internal", name))); err != nil {
+			return err
+		}
+	}
+	for name, text := range releaseFiles {
+		if err := os.WriteFile(filepath.Join(bench, name), []byte(text), 0o600); err != nil {
+			return err
+		}
+	}
+	// With -trimpath the build cache serves every temporary directory.
+	return runTool(ctx, bench, "go", "build", "-trimpath", "-buildvcs=false", "-o", program, ".")
+}
