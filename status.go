@@ -174,13 +174,14 @@ type Options struct {
 	PreferredDataCenter   string   // of the leader; empty: any
 	SnapshotEntries       uint64
 	SnapshotBytes         uint64
+	ReadDelay             time.Duration // 0: none
 }
 
 func publicOptions(o raftgroup.Options) Options {
 	return Options{
 		Voters: int(o.Voters), DataCenters: int(o.DataCenters), LearnersPerDataCenter: int(o.LearnersPerDataCenter),
 		PinnedDataCenters: slices.Clone(o.PinnedDataCenters), PreferredDataCenter: o.PreferredDataCenter,
-		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes,
+		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes, ReadDelay: o.ReadDelay,
 	}
 }
 

@@ -140,6 +140,23 @@ func WithPreferredDataCenter(name string) AllocationOption {
 	}
 }
 
+// WithReadDelay lets every subscriber serve linearizable reads from its own copy, without a round trip. In
+// return each change becomes visible, and its Propose returns, d later. Choose about twice the longest round
+// trip from a reader to the leader. A reader for which d is too short asks the leader as usual, and its node
+// reports ConditionReadDelayTooShort. Zero, the default, turns it off, and the limit is 10 s.
+//
+// It needs no synchronized clocks, but each clock's rate must be right to within 1/12, and a clock must count
+// the time for which its machine is frozen. While older nodes remain, the error is an *UpgradeError.
+func WithReadDelay(d time.Duration) AllocationOption {
+	return func(a *allocation) error {
+		if d < 0 || d > raftgroup.MaxReadDelay {
+			return invalidOption("WithReadDelay(%s): must be 0 to %s", d, raftgroup.MaxReadDelay)
+		}
+		a.set(raftgroup.OptionReadDelay, func(o *raftgroup.Options) { o.ReadDelay = d })
+		return nil
+	}
+}
+
 func invalidOption(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrInvalidOptions, fmt.Errorf(format, args...))
 }

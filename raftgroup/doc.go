@@ -13,7 +13,8 @@
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
 //   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
-//   - internal/grouplog defines what a group's log means. internal/wire and raftcodec encode messages.
+//   - internal/grouplog defines what a group's log means, and internal/readdelay when an entry becomes
+//     visible. internal/wire and raftcodec encode messages.
 //   - [api] declares the types and errors that this package exports as aliases. internal/position has the content of a Position.
 //
 // Tests of whole hosts are in internal/hosttest.
@@ -21,7 +22,7 @@
 // # Where to look
 //
 //   - Exported names of the internal packages: commit.go, errors.go, features.go, succession.go, group.go, options.go,
-//     session.go, subscription.go, subscription_reads.go, types.go.
+//     readdelay.go, session.go, subscription.go, subscription_reads.go, types.go.
 //   - The host and its lists: config.go, host.go, host_registry.go, host_subscribers.go, host_callbacks.go.
 //   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
 //   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,

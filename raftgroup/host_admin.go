@@ -29,12 +29,19 @@ const (
 // when a node says that the structure has ended and none is found that leads
 // it, which leaves open whether it was created anew since: the catalog knows;
 // ErrUnknownGroup or ErrNotLeader wrapped beside the context's error, when no
-// leader was found. After the context's error the change may still happen.
+// leader was found; an *UpgradeError for a read delay. After the context's error the change may still happen.
 func (h *Host) Alter(ctx context.Context, s id.Structure, change OptionsChange, hints ...id.Node) (Options, error) {
+	change, err := h.fitChange(s, change)
+	if err != nil {
+		return Options{}, err
+	}
 	var resp grouppb.AlterResponse
 	req := &grouppb.AlterRequest{Structure: s[:], Change: change.Encode([16]byte{})}
 	if err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
 		return Options{}, fmt.Errorf("alter structure %s: %w", s, err)
+	}
+	if len(resp.OldNodes)+len(resp.UnknownNodes) > 0 {
+		return Options{}, &UpgradeError{Structure: s, Nodes: resp.OldNodes, Unknown: resp.UnknownNodes}
 	}
 	return DecodeOptions(resp.Options), nil
 }

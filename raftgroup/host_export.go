@@ -161,7 +161,7 @@ func (srv rpcServer) serveExport(ctx context.Context, request []byte, w io.Write
 		return err
 	}
 	out := bufio.NewWriterSize(srv.host.rt.Files.PacedWriter(ctx, w), exportBuffer)
-	if err := x.WriteBody(out); err != nil {
+	if err := x.WriteBody(ctx, out); err != nil {
 		return err
 	}
 	return out.Flush()

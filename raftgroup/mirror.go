@@ -26,8 +26,8 @@ type Tail struct {
 func (h *Host) Tail(ctx context.Context, group id.Group, after, maxBytes uint64, hints ...id.Node) (Tail, error) {
 	s, life := group.Structure, group.Incarnation
 	var point grouppb.ReadResponse
-	var found grouppb.EntriesResponse
 	for {
+		var found grouppb.EntriesResponse
 		leader, err := h.askGroupLeader(ctx, s, hints, wire.MethodRead, &grouppb.ReplicaRequest{Structure: s[:], Birth: life.Birth, Recovery: life.Recovery}, &point)
 		if err != nil {
 			return Tail{}, fmt.Errorf("read structure %s: %w", s, err)
@@ -39,6 +39,9 @@ func (h *Host) Tail(ctx context.Context, group id.Group, after, maxBytes uint64,
 		req := &grouppb.EntriesRequest{Structure: s[:], Birth: life.Birth, Recovery: life.Recovery, First: after + 1, MaxBytes: maxBytes}
 		err = h.env.Ask(ctx, leader, wire.MethodEntries, req, &found)
 		tail.Entries, tail.Compacted = found.Entries, len(found.Entries) == 0 && found.Snapshot.GetIndex() > after
+		if err == nil && found.Hidden > 0 {
+			err = h.env.Sleep(ctx, min(time.Duration(found.Hidden), 2*MaxReadDelay))
+		}
 		if err == nil && (len(tail.Entries) > 0 || tail.Compacted) {
 			return tail, nil
 		}

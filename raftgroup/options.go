@@ -28,6 +28,7 @@ const (
 	OptionLearnersPerDataCenter = api.OptionLearnersPerDataCenter
 	OptionPinnedDataCenters     = api.OptionPinnedDataCenters
 	OptionPreferredDataCenter   = api.OptionPreferredDataCenter
+	OptionReadDelay             = api.OptionReadDelay
 )
 
 // Errors of what the log says.

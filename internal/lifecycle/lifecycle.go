@@ -66,7 +66,7 @@ func (l *Service) alterGroup(ctx context.Context, s id.Structure, change raftgro
 		attempt, done := context.WithTimeout(ctx, alterAttempt)
 		_, err := l.Node.Host.Alter(attempt, s, l.Node.Peers.Respell(change), hints...)
 		done()
-		if err == nil || errors.Is(err, raftgroup.ErrInvalidOptions) {
+		if err == nil || errors.Is(err, raftgroup.ErrInvalidOptions) || errors.Is(err, raftgroup.ErrUpgradeRequired) {
 			return l.Node.Explain(err)
 		}
 		if gone := errors.Is(err, raftgroup.ErrDeleted); ctx.Err() != nil {
@@ -133,7 +133,7 @@ func (l *Service) newOptions(s id.Structure, change raftgroup.OptionsChange) (ra
 		err = raftgroup.ErrLeaving // it would be created, and no replica of it come here
 	}
 	if err != nil {
-		err = fmt.Errorf("structure %s: %w", s, err)
+		return opt, fmt.Errorf("structure %s: %w", s, err)
 	}
-	return opt, err
+	return opt, l.Node.Host.CheckCreation(s, opt)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/placement"
@@ -31,6 +32,9 @@ type Options struct {
 	// comes first. Zero means 100,000 commits and 64 MiB.
 	SnapshotEntries uint64
 	SnapshotBytes   uint64
+	// ReadDelay is how long each replica hides a committed entry from its subscriptions, so that read
+	// barriers need no round trip. Zero means none. It needs feature level 2.
+	ReadDelay time.Duration
 }
 
 // WithDefaults puts the defaults in place of zeros.
@@ -48,7 +52,18 @@ func (o Options) Encode() *grouppb.Options {
 		Voters: o.Voters, DataCenters: o.DataCenters, MaxSessions: o.MaxSessions,
 		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes,
 		LearnersPerDataCenter: o.LearnersPerDataCenter, PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter,
+		ReadDelay: int64(o.ReadDelay),
 	}
+}
+
+// MaxReadDelay bounds Options.ReadDelay. It is part of the log's meaning.
+const MaxReadDelay = 10 * time.Second
+
+// ShortDelay describes a read delay that is too short for a node, whose reads therefore need round trips.
+type ShortDelay struct {
+	Delay     time.Duration
+	RoundTrip time.Duration // of a ReadIndex request
+	Enough    time.Duration // a delay that would do
 }
 
 // ErrInvalidOptions says that options contradict one another, or are out of bounds.
@@ -76,6 +91,7 @@ const (
 	OptionLearnersPerDataCenter Option = 6
 	OptionPinnedDataCenters     Option = 7
 	OptionPreferredDataCenter   Option = 8
+	OptionReadDelay             Option = 9
 )
 
 // OptionsChange sets some options and keeps the others, so that two changes of
@@ -105,6 +121,8 @@ func (c OptionsChange) Apply(to Options) Options {
 			to.PinnedDataCenters = c.Options.PinnedDataCenters
 		case OptionPreferredDataCenter:
 			to.PreferredDataCenter = c.Options.PreferredDataCenter
+		case OptionReadDelay:
+			to.ReadDelay = c.Options.ReadDelay
 		}
 	}
 	return to.WithDefaults()
@@ -131,6 +149,7 @@ func (o Options) Check() error {
 	p := o.PreferredDataCenter
 	check(len(p) <= maxDataCenterName, "preferred data center %q: its name has %d bytes at most", p, maxDataCenterName)
 	check(p == "" || len(o.PinnedDataCenters) == 0 || slices.Contains(o.PinnedDataCenters, p), "preferred data center %q is none of the pinned ones", p)
+	check(o.ReadDelay >= 0 && o.ReadDelay <= MaxReadDelay, "read delay of %s: must be 0 to %s", o.ReadDelay, MaxReadDelay)
 	if len(faults) == 0 {
 		return nil
 	}

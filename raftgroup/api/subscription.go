@@ -73,4 +73,6 @@ type SubscriptionObstacles struct {
 	Provider map[id.Structure]error
 	// Failed lists those that a state machine ended with ErrStateMachine, until the next Subscribe.
 	Failed map[id.Structure]error
+	// ShortDelay lists those that do receive changes, but whose read delay is too short for local reads here.
+	ShortDelay map[id.Structure]ShortDelay
 }

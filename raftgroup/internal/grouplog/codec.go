@@ -22,6 +22,7 @@ func (s *State) Encode() []byte {
 		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
 		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
 		Options: s.Options.Encode(), Deleted: s.Deleted, Digests: s.Digests.Encode(), Epoch: s.Epoch.encode(),
+		ReadDelay: s.ReadDelay.encode(),
 	}
 	s.Sessions.encode(&m)
 	for _, i := range s.Intents {
@@ -55,7 +56,7 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 	s := &State{
 		Group: group, Index: m.Index, Term: m.Term, Commits: m.Commits, bytes: m.Bytes, Clock: m.Clock, BaseSet: m.BaseSet,
 		Conf: decodeConf(m.Conf), next: id.Replica(m.NextReplica), Options: decodeOptions(m.Options), Deleted: m.Deleted, Level: Level(m.Version - 1),
-		Epoch: decodeEpoch(m.Epoch),
+		Epoch: decodeEpoch(m.Epoch), ReadDelay: decodeReadDelay(m.ReadDelay),
 	}
 	err := CheckConf(s.Conf)
 	if err != nil {

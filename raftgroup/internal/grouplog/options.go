@@ -2,6 +2,7 @@ package grouplog
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -14,7 +15,7 @@ type SnapshotRef = snapshot.Ref
 // Options are replicated with the group.
 type Options = api.Options
 
-const lastOption = api.OptionPreferredDataCenter
+const lastOption = api.OptionReadDelay
 
 // DecodeOptions reads options as they were encoded; of nil, the zero ones.
 func DecodeOptions(m *grouppb.Options) Options {
@@ -25,6 +26,7 @@ func DecodeOptions(m *grouppb.Options) Options {
 		Voters: m.Voters, DataCenters: m.DataCenters, MaxSessions: m.MaxSessions,
 		SnapshotEntries: m.SnapshotEntries, SnapshotBytes: m.SnapshotBytes,
 		LearnersPerDataCenter: m.LearnersPerDataCenter, PinnedDataCenters: m.PinnedDataCenters, PreferredDataCenter: m.PreferredDataCenter,
+		ReadDelay: time.Duration(m.ReadDelay),
 	}
 }
 
@@ -57,8 +59,13 @@ func (s *State) applyOptions(data []byte, o *Outcome) error {
 		return err
 	}
 	copy(o.Nonce[:], m.Nonce)
-	if next := c.Apply(s.Options); !s.Deleted && next.Check() == nil {
-		s.Options, o.OK = next, true
+	next := c.Apply(s.Options)
+	if s.Deleted || next.Check() != nil || SetsReadDelay(c) && !s.maySetReadDelay(m.Initial) {
+		return nil
+	}
+	s.Options, o.OK = next, true
+	if SetsReadDelay(c) {
+		s.ReadDelay = &ReadDelay{Delay: next.ReadDelay}
 	}
 	return nil
 }

@@ -41,6 +41,7 @@ type State struct {
 	Level     Level
 	Digests   *divergence.Tally // nil until a copy has voted
 	Epoch     *Epoch            // nil until one has begun
+	ReadDelay *ReadDelay        // nil until an entry has set one
 }
 
 // Announcement is the newest snapshot that the log knows.
@@ -333,6 +334,12 @@ func (s *State) applyDeleted(data []byte, o *Outcome) error {
 		return err
 	}
 	copy(o.Nonce[:], m.Nonce)
+	if s.ReadDelay != nil && !m.AfterDelay {
+		if !s.ReadDelay.Deleting {
+			s.ReadDelay = &ReadDelay{Deleting: true}
+		}
+		return nil
+	}
 	o.OK, s.Deleted = !s.Deleted, true
 	return nil
 }

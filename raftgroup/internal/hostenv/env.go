@@ -25,6 +25,8 @@ type Env struct {
 	DiskFull      atomic.Bool  // as of the last tick or refused append
 	Leaving       atomic.Bool  // this node must not hold replicas any more
 
+	LocalReads, RemoteReads atomic.Uint64 // read barriers under a read delay, without and with a round trip
+
 	cancel       context.CancelFunc
 	peerWarnings peerWarnings               // of nodes whose messages are refused
 	nodes        atomic.Pointer[[]api.Node] // nil since a tick: see liveNodes

@@ -23,6 +23,7 @@ type recordWaiter struct {
 
 // apply moves the apply cursor over committed entries and tells raft so.
 func (g *Replica) apply(m *raftpb.Message) {
+	holdNext(g)
 	for _, e := range m.GetEntries() {
 		o, err := g.state.Apply(e)
 		if err != nil {
@@ -33,11 +34,14 @@ func (g *Replica) apply(m *raftpb.Message) {
 		if g.state.Level > grouplog.LevelBase {
 			timingOf(g).followCheckpoints(g, e, o.Kind)
 		}
+		if o.Kind != grouplog.KindBatch && followReadDelay(g) && g.state.Index < m.GetEntries()[len(m.GetEntries())-1].GetIndex() {
+			holdNext(g)
+		}
 		if g.onApplied(&o); g.failure != nil {
 			return
 		}
 	}
-	g.applied.Store(g.state.Index)
+	g.publishApplied()
 	g.reads.answerConfirmations(g)
 	g.sessions.tellSubscriptions(g, m.GetEntries())
 	g.respond(m.GetResponses())

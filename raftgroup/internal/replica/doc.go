@@ -20,6 +20,7 @@
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
+//   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - raftClock, slowClock, earlyCampaign and quietness: timeouts, elections and quiescence.
 //   - commitHints, relayQueue and heartbeatFilter: fewer messages and round trips.
 //   - leaderContact (standing.go) and historyGuard (conflict.go): whether it still belongs to its group.

@@ -69,8 +69,11 @@ func (g *Replica) awaitCurrent(ctx context.Context) error {
 	return nil
 }
 
-// WriteBody writes what follows the head.
-func (x *Export) WriteBody(w io.Writer) error {
+// WriteBody writes what follows the head, once a read delay has stopped hiding it.
+func (x *Export) WriteBody(ctx context.Context, w io.Writer) error {
+	if err := x.g.awaitVisible(ctx, x.Head.LastIndex); err != nil {
+		return err
+	}
 	err := export.WriteLog(w, onceReader{x.g.store}, x.from.State.Index+1, x.Head.LastIndex)
 	if x.unpin(); err != nil || x.from.Reader == nil {
 		return err
@@ -99,6 +102,8 @@ func (exportEnd) serve(g *Replica, reply func(*grouppb.ExportHead, error)) {
 		reply(nil, g.failure)
 	case s.Deleted:
 		reply(nil, fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted))
+	case s.IsDeleting():
+		reply(nil, errDeleting(g))
 	default:
 		reply(&grouppb.ExportHead{LastIndex: s.Index, Commits: s.Commits, Options: s.Options.Encode(), LogBytes: s.LogBytes()}, nil)
 	}

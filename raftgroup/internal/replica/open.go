@@ -154,7 +154,8 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	}
 	g.rn, g.toldIndex = rn, hard.GetCommit()
 	g.store.hard, g.store.conf = nil, nil // raft has asked for them
-	g.applied.Store(g.state.Index)
+	followReadDelay(g)
+	g.publishApplied()
 	g.catchingUp = hard.GetCommit() > g.state.Index
 	g.statusDirty = true
 	g.board.publishStatus(g, false)

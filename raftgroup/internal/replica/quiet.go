@@ -54,7 +54,7 @@ func (g *Replica) isIdle() bool {
 	switch {
 	case g.rn == nil || g.failure != nil || g.shortage != nil || g.awaitingSnapshot || g.retired || g.guard.inDispute(g):
 		return false
-	case g.lead == raft.None || g.state.Deleted: // what is deleted waits to be removed
+	case g.lead == raft.None || g.state.Deleted || g.state.IsDeleting() || awaitsReadDelay(g): // what is deleted waits to be removed
 		return false
 	case !g.leaderContact.lostAt.IsZero(): // a learner, whose next tick ends that, now that its leader is heard
 		return false

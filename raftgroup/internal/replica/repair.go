@@ -317,6 +317,7 @@ func (g *Replica) Entries(req *grouppb.EntriesRequest) (wire.ProtoMessage, error
 		}
 		resp.Entries = append(resp.Entries, b)
 	}
+	resp.Hidden = int64(g.hiddenFor(req.First + uint64(len(entries)) - 1))
 	return resp, nil
 }
 

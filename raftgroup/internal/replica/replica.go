@@ -55,8 +55,9 @@ type Replica struct {
 	applied        atomic.Uint64                // apply cursor: all entries up to here are committed and durable here
 	newestSnapshot atomic.Pointer[snapshot.Ref] // newest snapshot held
 	status         atomic.Pointer[api.GroupStatus]
-	unwritten      atomic.Int64 // bytes of the entries in appends
-	first          atomic.Bool  // it is the catalog's: births wait for its commits, and give up after seconds
+	delay          atomic.Pointer[delayState] // nil unless the group has had a read delay
+	unwritten      atomic.Int64               // bytes of the entries in appends
+	first          atomic.Bool                // it is the catalog's: births wait for its commits, and give up after seconds
 
 	quorumFull atomic.Bool // the voters that have disk space are no majority
 
@@ -164,7 +165,7 @@ func (g *Replica) fail(err error) {
 	}
 	g.quietness.stopResting(g)
 	if g.state != nil {
-		g.applied.Store(g.state.Index) // it may stop while it applies, and what is settled is to be delivered
+		g.publishApplied() // it may stop while it applies, and what is settled is to be delivered
 	}
 	g.board.publishStatus(g, false) // first: deliveries look there
 	for _, sub := range g.sessions.subs {

@@ -164,11 +164,22 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, fmt.Errorf("group %s: %w", g.key, err))
 		return
 	}
-	g.records.commitRecord(g, grouplog.KindOptions, func(nonce [16]byte) wire.ProtoMessage { return ask.Change.Encode(nonce) }, func(o grouplog.Outcome, err error) {
+	change, ready, blocked := prepareAlter(g, ask.Change)
+	switch {
+	case blocked != nil:
+		reply(&grouppb.AlterResponse{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}, nil)
+		return
+	case !ready:
+		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised", g.key, api.ErrBusy))
+		return
+	}
+	g.records.commitRecord(g, grouplog.KindOptions, func(nonce [16]byte) wire.ProtoMessage { return change.Encode(nonce) }, func(o grouplog.Outcome, err error) {
 		switch {
 		case err != nil || o.OK:
 		case g.state.Deleted:
 			err = fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)
+		case g.state.IsDeleting():
+			err = errDeleting(g)
 		default:
 			err = fmt.Errorf("group %s: %w: they do not go with what was changed meanwhile", g.key, api.ErrInvalidOptions)
 		}
@@ -189,7 +200,14 @@ func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, err)
 		return
 	}
+	if g.state.IsDeleting() {
+		reply(nil, errDeleting(g))
+		return
+	}
 	g.records.commitRecord(g, grouplog.KindDeleted, func(nonce [16]byte) wire.ProtoMessage { return &grouppb.Deleted{Nonce: nonce[:]} }, func(_ grouplog.Outcome, err error) {
+		if err == nil && !g.state.Deleted {
+			err = errDeleting(g)
+		}
 		reply(&grouppb.DeleteResponse{LeaseTtl: int64(leaseTTL(g))}, err)
 	})
 }

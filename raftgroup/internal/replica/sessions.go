@@ -61,6 +61,7 @@ func (ss *sessions) attach(g *Replica, sub *Session) {
 	}
 	ss.subs = append(ss.subs, sub)
 	sub.port.NoteQuorum(g.noQuorum)
+	sub.port.SetGate(g.gate())
 	if sub.Level() > grouplog.LevelBase {
 		timingOf(g)
 	}
@@ -112,7 +113,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if g.rn == nil || g.failure != nil || ss.isClosing(g, sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
 		return
 	}
-	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted {
+	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) {
 		return // see requestLevel
 	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
@@ -430,7 +431,7 @@ func (ss *sessions) evictOne(g *Replica, sub *Session, cause error) {
 
 // tellSubscriptions has entries delivered that were just applied.
 func (ss *sessions) tellSubscriptions(g *Replica, entries []*raftpb.Entry) {
-	direct := subscription.CanDeliverDirect(len(ss.subs), entries)
+	direct := g.visible() == g.state.Index && subscription.CanDeliverDirect(len(ss.subs), entries)
 	for _, sub := range ss.subs {
 		ss.maybeStartDelivery(g, sub)
 		if !direct || !sub.port.DeliverDirect(g.Source(), entries) {

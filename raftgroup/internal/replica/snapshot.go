@@ -325,6 +325,7 @@ func (k *snapshotKeeper) installUpdate(g *Replica, a *pendingAppend, snap *raftp
 // state jumps, and everyone who hangs on it follows.
 func (k *snapshotKeeper) installed(g *Replica, a *pendingAppend) {
 	g.state = a.install
+	followReadDelay(g)
 	g.statusDirty = true
 	k.held, k.previous, k.givenUp = a.ref, snapshot.Ref{}, 0
 	if k.wanted.Index <= a.ref.Index {
@@ -337,7 +338,7 @@ func (k *snapshotKeeper) installed(g *Replica, a *pendingAppend) {
 	g.files.Unpin(a.ref)
 	g.host.retainSnapshots(g)
 	g.sessions.reconcileAll(g)
-	g.applied.Store(g.state.Index)
+	g.publishApplied()
 	for _, sub := range g.sessions.subs {
 		sub.Notify()
 	}

@@ -25,7 +25,8 @@ func (g *Replica) Source() subscription.Source { return source{g} }
 
 func (s source) Status() *api.GroupStatus                       { return s.g.status.Load() }
 func (s source) Key() id.Group                                  { return s.g.key }
-func (s source) Applied() uint64                                { return s.g.applied.Load() }
+func (s source) Applied() uint64                                { return s.g.visible() }
+func (s source) Committed() uint64                              { return s.g.applied.Load() }
 func (s source) FirstIndex() (uint64, error)                    { return s.g.store.FirstIndex() }
 func (s source) SnapshotIndex() uint64                          { return s.g.Snapshot().Index }
 func (s source) OpenSnapshot() (*subscription.LoadPoint, error) { return s.g.host.loadPoint(s.g) }
@@ -43,7 +44,10 @@ func (s source) FetchRange(first, end, term uint64) ([]*raftpb.Entry, error) {
 	return s.g.host.fetchRange(s.g, first, end, term)
 }
 
-func (s source) AwaitClosed(ctx context.Context, session uint64) { s.g.awaitClosed(ctx, session) }
+func (s source) AwaitClosed(ctx context.Context, session uint64) {
+	s.g.awaitClosed(ctx, session)
+	_ = s.g.awaitVisible(ctx, s.g.applied.Load()) // the caller gives up in any case
+}
 
 func (s source) Refetch(ref snapshot.Ref, cause error) { s.g.Post(Refetch{Ref: ref, Cause: cause}) }
 
@@ -93,7 +97,11 @@ func (s source) RaiseLevel(ctx context.Context, sub *subscription.Subscription, 
 }
 
 func (s source) CloseSession(ctx context.Context, session uint64) (bool, error) {
-	return Ask(ctx, s.g, closeRequest{session})
+	ended, err := Ask(ctx, s.g, closeRequest{session})
+	if ended {
+		err = s.g.awaitVisible(ctx, s.g.applied.Load())
+	}
+	return ended && err == nil, err
 }
 
 // closeRequest has a session of any node closed. The answer says whether it has ended.

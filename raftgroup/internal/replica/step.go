@@ -97,6 +97,9 @@ func (g *Replica) step(events []event, ticks int) {
 	if ticks > 0 {
 		g.onTick()
 	}
+	if d := g.delay.Load(); d != nil {
+		d.step(g)
+	}
 	if g.timing != nil || g.state.Level > grouplog.LevelBase {
 		timingOf(g).step(g)
 	}

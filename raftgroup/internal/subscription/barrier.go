@@ -61,29 +61,35 @@ func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
 
 // barrier is ReadBarrier, and returns the index that it has waited for with the leader's log time.
 func (s *Subscription) barrier(ctx context.Context) (ReadPoint, error) {
-	q := &s.machine.reads
-	r := q.join()
-	if r == nil {
-		return ReadPoint{}, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, s.machine.why())
-	}
-	defer q.leave(r)
 	var err error
-	if s.env.Tasks.Await(ctx, r.done) == nil {
-		err = r.err
-	} else {
-		err = s.owner.ExplainConflict(s.explainLeaderless(ctx.Err()))
+	point, due, cached := s.machine.cachedPoint(ctx)
+	if !cached {
+		point, err = s.machine.reads.await(ctx)
+		due = point.Time
 	}
 	if err == nil {
-		err = s.machine.awaitIndex(ctx, r.point.Index)
+		err = s.machine.awaitIndex(ctx, point.Index)
 	}
-	var index uint64
 	if err == nil {
-		index, err = s.machine.awaitTimers(ctx, r.point)
+		point.Index, err = s.machine.awaitTimers(ctx, ReadPoint{Index: point.Index, Time: due})
 	}
 	if err != nil {
 		return ReadPoint{}, fmt.Errorf("structure %s: read barrier: %w", s.cfg.Structure, err)
 	}
-	return ReadPoint{Index: index, Time: r.point.Time}, nil
+	return point, nil
+}
+
+// await returns the result of the next round.
+func (q *readRounds) await(ctx context.Context) (ReadPoint, error) {
+	s, r := q.m.sub, q.join()
+	if r == nil {
+		return ReadPoint{}, q.m.why()
+	}
+	defer q.leave(r)
+	if s.env.Tasks.Await(ctx, r.done) != nil {
+		return ReadPoint{}, s.owner.ExplainConflict(s.explainLeaderless(ctx.Err()))
+	}
+	return r.point, r.err
 }
 
 // join takes part in the next round; nil: there is none any more.
@@ -147,7 +153,7 @@ var errAskAgain = errors.New("there is another leader")
 // confirmUntil is confirm until ctx ends: errAskAgain.
 func (q *readRounds) confirmUntil(ctx context.Context, r *readRound) (ReadPoint, error) {
 	for pause := firstReadRetry; ; pause = min(2*pause, lastReadRetry) {
-		point, err := q.m.sub.readIndex(ctx)
+		point, err := q.m.readIndex(ctx)
 		switch {
 		case err == nil:
 			return point, nil

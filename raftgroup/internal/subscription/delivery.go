@@ -72,7 +72,7 @@ func (d *deliverer) poll() step {
 		if st == 0 {
 			continue
 		}
-		if (st == stepWait || d.pauses >= strandedTries) && d.sub.isStranded() {
+		if (st == stepWait && !d.awaitsRelease() || d.pauses >= strandedTries) && d.sub.isStranded() {
 			return d.end()
 		}
 		return st

@@ -5,7 +5,7 @@
 // (delivery.go) to the commit channel or the state machine (machine.go). A subscription outlives its
 // source: when a replica is replaced, delivery continues on the next one. While a cursor waits, the step
 // may put small batches into the commit channel itself (direct.go). Delivery has no goroutine while the
-// replica is quiesced (run.go).
+// replica is quiesced (run.go). With a read delay the source shows commits late, and reads are local (localreads.go).
 //
 // # Why a cursor has its own state
 //

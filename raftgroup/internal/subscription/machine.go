@@ -42,6 +42,7 @@ type machine struct {
 	slot     sessionSlot
 	reads    readRounds
 	fresh    freshness
+	cache    readCache
 	reached  highWater
 	resume   resumption
 	digests  atomic.Pointer[[]divergence.Vote]

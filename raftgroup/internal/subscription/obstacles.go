@@ -47,6 +47,7 @@ func (o *obstacles) consumerResumed() {
 
 // AddObstacles adds the subscription's current obstacles to o.
 func (s *Subscription) AddObstacles(o *api.SubscriptionObstacles) {
+	s.addShortDelay(o)
 	if err := s.obstacles.slow.Load(); err != nil {
 		lazymap.Put(&o.Slow, s.cfg.Structure, *err)
 	}

@@ -254,7 +254,11 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session api.Session
 		// not wrapped: under an errgroup it says what became of another change.
 		return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
 	}
-	return r.take(&s.env.Replies)
+	result, err := r.take(&s.env.Replies)
+	if err != nil {
+		err = s.concealCommit(change, err)
+	}
+	return result, err
 }
 
 // offer puts a proposal into the inbox when there is room for it in the window.

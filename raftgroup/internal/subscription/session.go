@@ -63,6 +63,9 @@ func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
 		if err == nil {
 			err = s.awaitHoldOff(ctx, l)
 		}
+		if err == nil {
+			err = s.awaitVisible(ctx, uint64(l.ID()))
+		}
 		if err != nil {
 			return nil, fmt.Errorf("structure %s: wait for a session: %w", s.cfg.Structure, err)
 		}
@@ -149,7 +152,7 @@ func (h leaseHolder) Status() lease.HolderStatus {
 	st := g.Status()
 	return lease.HolderStatus{
 		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && (!st.DiskFull || g.QuorumFull()), // then it writes into the reserve
-		Committed: st.Commit, Applied: h.s.machine.applied.Load(),
+		Committed: h.s.gate.Load().Visible(st.Commit), Applied: h.s.machine.applied.Load(),
 	}
 }
 

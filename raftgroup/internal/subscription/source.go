@@ -22,8 +22,10 @@ type Source interface {
 	// QuorumFull reports whether the voters that have disk space are no majority.
 	QuorumFull() bool
 
-	// Applied is the index up to which the log is committed and can be read.
+	// Applied is the index up to which the log is committed and may be delivered.
 	Applied() uint64
+	// Committed is Applied, and includes the entries that a read delay still hides.
+	Committed() uint64
 	FirstIndex() (uint64, error)
 	// Log reads the log. With once, the entries are not cached for other readers.
 	Log(once bool) grouplog.EntryReader

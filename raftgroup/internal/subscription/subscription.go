@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
 )
 
 func withDefaults(c api.SubscriptionConfig) api.SubscriptionConfig {
@@ -51,6 +52,8 @@ type Subscription struct {
 	owed           atomic.Uint64          // index up to which entries with its own changes were settled
 	lastCommit     atomic.Uint64          // number of the last one before the structure's deletion; 0: there is none, or it is not known
 	drainAt        atomic.Uint64          // deliver up to here and close; stored +1, 0: not draining
+
+	gate atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay
 
 	begin          chan struct{} // closed: delivery may start
 	baseDue        chan struct{} // cap 1: the provider is to bring the base
@@ -162,6 +165,7 @@ func (s *Subscription) settleAt(f grouplog.Settlement, applied uint64, cause err
 		err = api.ErrNeverCommitted
 	default:
 		err = api.ErrOutcomeUnknown
+		s.expireCachedReads()
 	}
 	switch {
 	case f.Fate == grouplog.FateVoided:

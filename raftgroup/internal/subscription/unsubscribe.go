@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -20,6 +21,7 @@ func (s *Subscription) leaveGroup() {
 		case <-s.env.WorkersDone: // the workers have ended: nobody steps the group any more
 		}
 	}
+	_ = s.awaitVisible(context.Background(), s.owed.Load()) // the end reveals which proposals have committed
 	s.rejectRest()
 }
 

@@ -1,0 +1,160 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
+)
+
+// delayState is a replica's state for a read delay, which package readdelay explains. Only groups that
+// have had one have it. All fields but the gate are owned by the step.
+type delayState struct {
+	gate      *readdelay.Gate
+	inForce   *grouplog.ReadDelay // what the gate was last set to
+	level     levelRequest
+	proposing retry
+	blockedAt time.Time // when older nodes were last seen to prevent the initial delay
+}
+
+// delayOf returns the replica's delayState, and creates it at first use.
+func delayOf(g *Replica) *delayState {
+	d := g.delay.Load()
+	if d == nil {
+		d = &delayState{gate: readdelay.NewGate()}
+		g.delay.Store(d)
+		for _, sub := range g.sessions.subs {
+			sub.port.SetGate(d.gate)
+		}
+	}
+	return d
+}
+
+// gate is nil for a group that has never had a delay. It may be called outside the step.
+func (g *Replica) gate() *readdelay.Gate {
+	if d := g.delay.Load(); d != nil {
+		return d.gate
+	}
+	return nil
+}
+
+// visible is the index up to which user code may see the log. It may be called outside the step.
+func (g *Replica) visible() uint64 {
+	applied := g.applied.Load() // first: a gate holds entries before they count as applied
+	return g.gate().Visible(applied)
+}
+
+// hiddenFor returns how long a committed entry stays hidden. It may be called outside the step.
+func (g *Replica) hiddenFor(index uint64) time.Duration {
+	if gate := g.gate(); gate != nil {
+		return gate.Remaining(index, g.host.BootClock.Now())
+	}
+	return 0
+}
+
+// awaitVisible waits, outside the step, until the caller may reveal a committed entry.
+func (g *Replica) awaitVisible(ctx context.Context, index uint64) error {
+	if left := g.hiddenFor(index); left > 0 {
+		return g.host.Sleep(ctx, left)
+	}
+	return nil
+}
+
+// followReadDelay passes the state's delay to the gate, and reports whether it has changed.
+func followReadDelay(g *Replica) bool {
+	if g.state.ReadDelay == nil && !g.state.NeedsReadDelay() {
+		return false
+	}
+	d := delayOf(g)
+	if d.inForce == g.state.ReadDelay || g.state.ReadDelay == nil {
+		return false
+	}
+	d.inForce, d.proposing = g.state.ReadDelay, retry{}
+	d.gate.Set(d.inForce.Delay, g.state.Index)
+	return true
+}
+
+// publishApplied lets other goroutines read the log up to the applied state.
+func (g *Replica) publishApplied() {
+	if gate := g.gate(); gate != nil {
+		gate.Advance(g.state.Index)
+	}
+	g.applied.Store(g.state.Index)
+}
+
+// holdNext hides the entries that the step is about to apply.
+func holdNext(g *Replica) {
+	gate := g.gate()
+	if gate == nil || !gate.Hold(g.state.Index+1, g.host.BootClock.Now()) { // g.now may precede the commit
+		return
+	}
+	g.host.Spawn(func() {
+		for wait := gate.Release(g.host.BootClock.Now()); wait > 0 && g.host.Sleep(g.host.Ctx, wait) == nil; {
+			wait = gate.Release(g.host.BootClock.Now())
+			g.Post(released{})
+		}
+		g.Post(released{}) // a pause may have outlasted the delay before the first wait
+	})
+}
+
+// released says that the gate may have let entries pass.
+type released struct{}
+
+func (released) handle(g *Replica) {
+	for _, sub := range g.sessions.subs {
+		sub.Notify()
+	}
+}
+
+// step proposes the delay of the genesis, and the second entry of a deletion.
+func (d *delayState) step(g *Replica) {
+	switch {
+	case g.state.IsDeleting():
+		if g.isLeader() && g.visible() >= g.state.Index {
+			d.propose(g, grouplog.KindDeleted, &grouppb.Deleted{AfterDelay: true})
+		}
+	case !g.state.NeedsReadDelay():
+	case g.state.Level >= grouplog.Level2:
+		d.blockedAt = time.Time{}
+		d.propose(g, grouplog.KindOptions, g.state.InitialReadDelay())
+	case !d.blockedAt.IsZero() && g.now.Sub(d.blockedAt) < upgradeCheck:
+	case d.level.raise(g, grouplog.Level2) != nil:
+		d.blockedAt = g.now
+	}
+}
+
+func (d *delayState) propose(g *Replica, kind grouplog.Kind, body grouplog.Record) {
+	if g.lead != raft.None && d.proposing.isDue(g.now, g.host.TickInterval/2) {
+		d.proposing.tried(g.now)
+		proposeOrRetry(g, kind, body)
+	}
+}
+
+// errDeleting has the caller ask again, without revealing the deletion.
+func errDeleting(g *Replica) error {
+	return fmt.Errorf("group %s: %w: waiting for its read delay", g.key, api.ErrBusy)
+}
+
+// awaitsReadDelay reports whether the delay of the genesis is about to take effect.
+func awaitsReadDelay(g *Replica) bool {
+	return g.state.NeedsReadDelay() && delayOf(g).blockedAt.IsZero()
+}
+
+// prepareAlter returns a change in the form that the group's feature level allows. If there is none, it
+// proposes the raise and returns false, with the nodes that prevent it, if any.
+func prepareAlter(g *Replica, c api.OptionsChange) (_ api.OptionsChange, ready bool, blocked *api.UpgradeError) {
+	switch {
+	case !grouplog.SetsReadDelay(c):
+	case c.Options.ReadDelay == 0 && g.state.Options.ReadDelay == 0 && g.state.ReadDelay == nil:
+		c = grouplog.WithoutReadDelay(c)
+	case g.state.Level < grouplog.Level2:
+		return c, false, delayOf(g).level.raise(g, grouplog.Level2)
+	}
+	return c, true, nil
+}

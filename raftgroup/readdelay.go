@@ -1,0 +1,59 @@
+package raftgroup
+
+import (
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// MaxReadDelay bounds Options.ReadDelay.
+const MaxReadDelay = api.MaxReadDelay
+
+// ShortDelay describes a read delay that is too short for a node. See [api.ShortDelay].
+type ShortDelay = api.ShortDelay
+
+// ReadCounts returns how many read barriers under a read delay used a cached ReadIndex result, and how many
+// needed a round trip.
+func (s *Subscription) ReadCounts() (local, remote uint64) { return s.inner().ReadCounts() }
+
+// ReadCounts is Subscription.ReadCounts for all subscriptions that the host has had.
+func (h *Host) ReadCounts() (local, remote uint64) {
+	return h.env.LocalReads.Load(), h.env.RemoteReads.Load()
+}
+
+// CheckCreation returns an *UpgradeError if a new structure's options need a feature that a live node lacks.
+func (h *Host) CheckCreation(s id.Structure, opt Options) error {
+	if opt.ReadDelay == 0 {
+		return nil
+	}
+	var nodes []id.Node
+	for _, n := range h.env.LiveNodes() {
+		nodes = append(nodes, n.ID)
+	}
+	return h.requireLevel2(s, nodes)
+}
+
+// fitChange adapts a change to holders below feature level 2, which would not understand it as leaders.
+func (h *Host) fitChange(s id.Structure, change OptionsChange) (OptionsChange, error) {
+	if !grouplog.SetsReadDelay(change) {
+		return change, nil
+	}
+	err := h.requireLevel2(s, h.env.Directory.Holders(s))
+	if err != nil && change.Options.ReadDelay == 0 {
+		return grouplog.WithoutReadDelay(change), nil // such a group has no delay
+	}
+	return change, err
+}
+
+func (h *Host) requireLevel2(s id.Structure, nodes []id.Node) error {
+	var old []string
+	for _, node := range nodes {
+		if level, known := h.env.LevelOf(node); known && level < grouplog.Level2 {
+			old = append(old, node.String())
+		}
+	}
+	if len(old) > 0 {
+		return &UpgradeError{Structure: s, Nodes: old}
+	}
+	return nil
+}
