@@ -23,7 +23,7 @@ func (h *Host) ReadCounts() (local, remote uint64) {
 
 // CheckCreation returns an *UpgradeError if a new structure's options need a feature that a live node lacks.
 func (h *Host) CheckCreation(s id.Structure, opt Options) error {
-	if opt.ReadDelay == 0 {
+	if opt.ReadDelay == 0 || len(h.env.Directory.Holders(s)) > 0 { // nothing will be created
 		return nil
 	}
 	var nodes []id.Node

@@ -20,14 +20,14 @@ type Options struct {
 	DataCenters uint32
 	// LearnersPerDataCenter is how many learners each data center has beside its voters.
 	LearnersPerDataCenter uint32
+	// MaxSessions bounds the subscriptions of a structure that may propose at
+	// the same time, over all nodes. Zero means 4,096.
+	MaxSessions uint32
 	// PinnedDataCenters, if not empty, are the only ones where replicas may be.
 	// The slice is shared and must not be changed.
 	PinnedDataCenters []string
 	// PreferredDataCenter is where the leader should be. Empty: anywhere.
 	PreferredDataCenter string
-	// MaxSessions bounds the subscriptions of a structure that may propose at
-	// the same time, over all nodes. Zero means 4,096.
-	MaxSessions uint32
 	// A snapshot is due after that many commits, or payload bytes, whichever
 	// comes first. Zero means 100,000 commits and 64 MiB.
 	SnapshotEntries uint64

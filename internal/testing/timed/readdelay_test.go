@@ -280,6 +280,10 @@ func TestSessionsUnderADelayLongerThanTheirTTL(t *testing.T) {
 			t.Error("a read misses a session that its owner has")
 		}
 		time.Sleep(5 * time.Second)
+		c.isolate(1) // its gate opens later than the leader's
+		c.must(reader.Send(c.ctx(), timed.After(0)))
+		time.Sleep(800 * time.Millisecond)
+		c.Net.Heal()
 		owner.after(0)
 		c.must(s.Err())
 		c.must(owner.Unsubscribe(c.ctx()))
@@ -304,7 +308,7 @@ func TestDeletionWaitsForCachedReads(t *testing.T) {
 				if err := c.Nodes[0].Host.EndGroup(ctx, c.structure, 2); err == nil {
 					t.Error("the deletion did not wait")
 				}
-				c.Wait(3*time.Second, "the deletion, without its caller", func() bool { return c.status(0).Deleted })
+				c.Wait(3*time.Second, "the deletion, without its caller", func() bool { return c.Nodes[0].Host.Groups()[0].Deleted })
 				ctx, cancel = context.WithTimeout(c.ctx(), time.Millisecond)
 				defer cancel()
 				if all[2].ReadBarrier(ctx) == nil {
@@ -358,7 +362,7 @@ func TestReadDelayNeedsNewMembers(t *testing.T) {
 
 		// A genesis with a delay waits for the upgrade, and works meanwhile.
 		c.old[b].Store(true)
-		if err := c.Nodes[a].Host.CheckCreation(c.structure, raftgroup.Options{ReadDelay: readDelay}); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if err := c.Nodes[a].Host.CheckCreation(rig.Structure(10), raftgroup.Options{ReadDelay: readDelay}); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
 			t.Errorf("creation: %v", err)
 		}
 		c.structure = c.Born(rig.Structure(10), 3, raftgroup.Options{ReadDelay: readDelay})

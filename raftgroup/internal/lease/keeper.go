@@ -127,7 +127,7 @@ func (k *Keeper) takeDue() (due []renewal, elapsed time.Duration) {
 // canAct reports whether a holder could learn of a grant and release it. A holder that lags can, if it has
 // made progress since its last keep-alive.
 func (h HolderStatus) canAct(before HolderStatus) bool {
-	return h.Running && (h.Applied >= before.Committed || h.Applied > before.Applied)
+	return h.Running && (max(h.Applied, h.Hidden) >= before.Committed || h.Applied > before.Applied)
 }
 
 // targets returns the leader. If it is unknown or silent, the other replicas are tried too: the local one

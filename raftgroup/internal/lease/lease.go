@@ -45,6 +45,7 @@ type HolderStatus struct {
 	Running   bool   // the replica can store and propose entries
 	Committed uint64 // as far as the replica knows
 	Applied   uint64 // by the state machine
+	Hidden    uint64 // up to here only a read delay keeps entries from the state machine
 }
 
 // Lease is a session as its holder sees it. It is safe for concurrent use.

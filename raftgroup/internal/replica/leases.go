@@ -100,7 +100,7 @@ func (r KeepAlive) handle(g *Replica) {
 		}
 		// An expiry by an earlier leader has been applied by now, or will never commit.
 		ack.Sessions = slices.DeleteFunc(ack.Sessions, func(session uint64) bool { return g.state.Sessions.Live[session] == nil })
-		ack.Applied = g.gate().Visible(g.state.Index)
+		ack.Applied = g.state.Index
 		g.host.Leases.Acknowledge(r.From, &ack)
 	}
 	g.reads.confirmWith(g, q)

@@ -30,8 +30,8 @@ const (
 // heartbeats become rarer with them, and stay a tenth of the time-out.
 // Replicas need not agree on it: a slow clock is nothing new to raft.
 type raftClock struct {
-	factor   int // clock ticks to one of raft's; 0 is 1
-	pending  int // clock ticks that raft has not had
+	factor   int32 // clock ticks to one of raft's; 0 is 1
+	pending  int32 // clock ticks that raft has not had
 	lookedAt time.Time
 	maxRTT   time.Duration // round trip to another voter, as of then
 }
@@ -67,10 +67,9 @@ func (p *raftClock) campaignBackoff(g *Replica) int {
 
 // ticks turns ticks of the clock into raft's, which are rarer by so many doublings besides.
 func (p *raftClock) ticks(n, doublings int) int {
-	stretch := max(p.factor, 1) << doublings
-	p.pending = min(p.pending, stretch-1) + n // what a slower clock has saved up is not due at once
-	n = p.pending / stretch
-	p.pending %= stretch
+	stretch := int(max(p.factor, 1)) << doublings
+	n += min(int(p.pending), stretch-1) // what a slower clock has saved up is not due at once
+	n, p.pending = n/stretch, int32(n%stretch)
 	return n
 }
 
@@ -92,10 +91,10 @@ func (p *raftClock) tick(g *Replica) {
 		}
 	}
 	stretch := TimeoutFactor(p.maxRTT, g.baseElection())
-	if stretch != max(p.factor, 1) {
+	if stretch != int(max(p.factor, 1)) {
 		g.log.Debug("election time-outs follow the round trip", "rtt", p.maxRTT, "stretch", stretch)
 	}
-	p.factor = stretch
+	p.factor = int32(stretch)
 }
 
 // baseElection is the shortest election time-out where round trips are short.

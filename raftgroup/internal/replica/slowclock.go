@@ -196,7 +196,7 @@ func (c *slowClock) ticksToSkip(g *Replica) uint8 {
 		left := 2*c.pauseTime(g) - g.now.Sub(g.leaderContact.heardAt)
 		pause = uint8(min(max(left/g.host.TickInterval, 0), time.Duration(pause)))
 	}
-	if ticks := int(pause) / g.host.HeartbeatTicks; ticks > max(g.raftClock.factor, 1) {
+	if ticks := int(pause) / g.host.HeartbeatTicks; ticks > int(max(g.raftClock.factor, 1)) {
 		return uint8(ticks - 1)
 	}
 	return 0

@@ -150,10 +150,14 @@ func (h leaseHolder) Status() lease.HolderStatus {
 		return lease.HolderStatus{}
 	}
 	st := g.Status()
-	return lease.HolderStatus{
+	status := lease.HolderStatus{
 		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && (!st.DiskFull || g.QuorumFull()), // then it writes into the reserve
-		Committed: h.s.gate.Load().Visible(st.Commit), Applied: h.s.machine.applied.Load(),
+		Committed: st.Commit, Applied: h.s.machine.applied.Load(),
 	}
+	if h.s.gate.Load() != nil && status.Applied >= g.Applied() {
+		status.Hidden = g.Committed()
+	}
+	return status
 }
 
 func (h leaseHolder) Wake() { h.s.wakeSource() }
