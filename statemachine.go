@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -71,6 +72,11 @@ type nodeHandle = node.Handle
 
 // Subscribe implements CopyCat.
 func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+	return a.subscribe(id, machine, nil)
+}
+
+// subscribe uses ring, which may be nil, unless the request has a keyring of its own.
+func (a *api) subscribe(id *ID, machine StateMachine, ring *Keyring) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
 	}
@@ -78,6 +84,7 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if !ok {
 		req = newSubscribeRequest(context.Background(), machine)
 	}
+	req.arrived, req.config.Keyring = true, cmp.Or(req.config.Keyring, ring)
 	creation, err := collect(req.allocation)
 	if err != nil {
 		return nil, err

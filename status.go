@@ -137,6 +137,11 @@ type StructureStatus struct {
 	// Name, Kind and Parent are those of DataStructure.
 	Name, Kind string
 	Parent     ID
+	// Key encrypts everything new. It is zero unless the structure is encrypted. OldKeys lists the earlier keys that
+	// the log or a snapshot of any replica may still need, and OldKeysOn the NodeIDs of those replicas.
+	Key       KeyID
+	OldKeys   []KeyID
+	OldKeysOn []string
 }
 
 // MemberStatus is one replica of a group, as another one knows it.
@@ -263,6 +268,9 @@ func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) Struc
 		Term: g.Term, Commit: g.Commit, Applied: g.Applied, Commits: g.Commits, Lag: g.Commit - min(g.Applied, g.Commit),
 		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions,
 		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: g.Waits,
+	}
+	if k := g.Keys; k != nil {
+		s.Key, s.OldKeys, s.OldKeysOn = k.Active, slices.Clone(k.Old), slices.Clone(k.Waiting)
 	}
 	if !g.LeaderNode.IsZero() {
 		s.Leader = g.LeaderNode.String()

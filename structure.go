@@ -249,6 +249,7 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 //
 // The structure appears only when the snapshot is stored. It starts with one voter on this node, so keep
 // the original data until WaitHealthy returns. The other errors are those of RestoreStructure.
+// To create an encrypted structure, pass the result of [Encrypted] as cc.
 func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Reader, size int64, opts ...AllocationOption) error {
 	n, err := node.Of(cc)
 	if err != nil {
@@ -258,7 +259,7 @@ func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Rea
 	if err := cmp.Or(n.CheckID(id), err); err != nil {
 		return err
 	}
-	return (&lifecycle.Service{Node: n}).CreateFromSnapshot(ctx, id, snapshot, size, change)
+	return (&lifecycle.Service{Node: n}).CreateFromSnapshot(ctx, id, snapshot, size, change, node.KeyringOf(cc))
 }
 
 // AlterDataStructure implements CopyCat.
@@ -277,4 +278,36 @@ func (a *api) alter(ctx context.Context, s *ID, name string, opts []AllocationOp
 // DeleteDataStructure implements CopyCat.
 func (a *api) DeleteDataStructure(ctx context.Context, s *ID) error {
 	return a.structures.Delete(ctx, s)
+}
+
+// SetPrimaryDataCenter names the data center that all structures prefer, and the catalog too, as if each had
+// [WithPreferredDataCenter]. A structure's own preference and pins come first. In a cluster of two data
+// centers the primary one gets every majority, so that the loss of the other stops nothing. The empty name
+// means none. The cluster stores the name; backups do not.
+//
+// For a planned switch-over, name the other data center while both run. The call returns when leaders and
+// voters have moved. If ctx ends after the name was stored, the error says so, and the moves continue.
+//
+// A name without a live voting node is ErrInvalidOptions. All live nodes must have feature level 2
+// (ErrUpgradeRequired), and the catalog its quorum (ErrCatalogUnavailable).
+func SetPrimaryDataCenter(ctx context.Context, cc CopyCat, name string) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if err := n.SetPrimary(ctx, name); err != nil {
+		return fmt.Errorf("set the primary data center to %q: %w", name, err)
+	}
+	return nil
+}
+
+// PrimaryDataCenter returns the name that SetPrimaryDataCenter has stored, or "". It needs no quorum, so a
+// node that is cut off may return an earlier one. A node that has not read the catalog yet waits until ctx
+// ends (ErrCatalogUnavailable).
+func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
+	n, err := node.Of(cc)
+	if err != nil {
+		return "", err
+	}
+	return n.Primary(ctx)
 }

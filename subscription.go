@@ -3,6 +3,7 @@ package copycat
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/quorum"
@@ -20,6 +21,16 @@ type subscribeRequest struct {
 	config     raftgroup.SubscriptionConfig
 	allocation []AllocationOption
 	feed       *feedBinding
+	arrived    bool // at the node, and not wrapped in another state machine
+}
+
+// Capture is called only if a wrapper of CopyCat has hidden the request from the node. Without its keyring,
+// the subscription must then produce no base.
+func (r *subscribeRequest) Capture() (func(io.Writer) error, error) {
+	if r.config.Keyring != nil {
+		return nil, errKeyringHidden
+	}
+	return r.StateMachine.Capture()
 }
 
 // WithAllocation sets the options of the structure if this call creates it. An existing one keeps its own.
@@ -52,14 +63,24 @@ func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine
 		return nil, fmt.Errorf("structure %s: %w", id, err)
 	}
 	if req.feed != nil {
-		return req.feed.bind(func() (*Subscription, error) { return cc.Subscribe(id, req) })
+		return req.feed.bind(func() (*Subscription, error) { return req.subscribe(cc, id) })
 	}
-	sub, err := cc.Subscribe(id, req)
+	return req.subscribe(cc, id)
+}
+
+func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) {
+	sub, err := cc.Subscribe(id, r)
 	if err != nil || sub == nil || sub.sub == nil { // cc may be a mock
 		return sub, err
 	}
-	if err := sub.sub.AwaitLevel(ctx); err != nil {
-		_ = sub.Unsubscribe(ctx) // it ends even if ctx has
+	switch keyed := r.config.Keyring != nil; {
+	case keyed && !r.arrived:
+		err = errKeyringHidden
+	case keyed || r.feed == nil:
+		err = sub.sub.AwaitLevel(r.ctx)
+	}
+	if err != nil {
+		_ = sub.Unsubscribe(r.ctx) // it ends even if ctx has
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
 	return sub, nil
@@ -140,10 +161,14 @@ func (a *api) SubscribeToDataStructureWithStringID(text string, provider Snapsho
 
 // SubscribeToDataStructure implements CopyCat.
 func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	return a.subscribeChannels(s, provider, nil)
+}
+
+func (a *api) subscribeChannels(s *ID, provider SnapshotProvider, ring *Keyring) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
-	sub, err := a.structures.Subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider)}, raftgroup.OptionsChange{})
+	sub, err := a.structures.Subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), Keyring: ring}, raftgroup.OptionsChange{})
 	if err != nil {
 		return nil, nil, nil, nil, err
 	}

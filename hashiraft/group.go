@@ -43,12 +43,18 @@ type Option func(*options)
 
 type options struct {
 	imported  bool
-	placement []copycat.AllocationOption
+	subscribe []copycat.SubscribeOption
 }
 
 // WithPlacement sets the options of the structure if Open creates it.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return func(o *options) { o.placement = append(o.placement, placement...) }
+	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithAllocation(placement...)) }
+}
+
+// WithKeyring encrypts the structure. See copycat.WithKeyring. For an [Import], pass the result of
+// copycat.Encrypted as the node.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithKeyring(ring)) }
 }
 
 // RequireImport makes Open wait for an [Import] instead of creating the structure, and fail with
@@ -77,7 +83,7 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 	opening, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	m := &machine{fsm: fsm, requireImport: o.imported, failOpen: fail, header: header{Term: 1}}
-	sub, err := copycat.SubscribeWith(ctx, cc, id, m, copycat.WithAllocation(o.placement...))
+	sub, err := copycat.SubscribeWith(ctx, cc, id, m, o.subscribe...)
 	if err != nil {
 		return nil, err
 	}

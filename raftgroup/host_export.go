@@ -198,5 +198,10 @@ func ScanExport(from io.Reader, change func([]byte) error, state func(from io.Re
 
 // SnapshotExport returns the export of a structure that starts from a snapshot of size bytes.
 func SnapshotExport(opt Options, snapshot io.Reader, size int64) (io.Reader, error) {
-	return export.OfSnapshot(opt, snapshot, size)
+	return export.OfSnapshot(opt, snapshot, size, nil, nil)
+}
+
+// SnapshotExport is the function of that name for a structure that ring, unless it is nil, encrypts.
+func (h *Host) SnapshotExport(opt Options, snapshot io.Reader, size int64, ring *Keyring) (io.Reader, error) {
+	return export.OfSnapshot(opt, snapshot, size, ring, h.env.ReadRandom)
 }

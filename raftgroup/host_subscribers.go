@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
@@ -47,6 +48,9 @@ func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Ses
 	h := ss.host
 	if cfg.Provider == nil && cfg.Machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, ErrNoProvider)
+	}
+	if cfg.Keyring != nil && cfg.Keyring.Primary() == 0 {
+		return nil, fmt.Errorf("structure %s: %w: the keyring has no primary key", cfg.Structure, api.ErrInvalidKey)
 	}
 	if cfg.Machine == nil {
 		cfg.SessionTTL = 0 // nothing would renew it

@@ -65,7 +65,12 @@ type Replay struct{ inner *export.Replay }
 
 // NewReplay gives m the state of an export.
 func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine) (*Replay, error) {
-	inner, err := export.NewReplay(from, cluster, group, m)
+	return NewEncryptedReplay(from, cluster, group, m, nil)
+}
+
+// NewEncryptedReplay is NewReplay with the structure's keyring, or with nil if it is not encrypted.
+func NewEncryptedReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *Keyring) (*Replay, error) {
+	inner, err := export.NewReplay(from, cluster, group, m, ring)
 	if err != nil {
 		return nil, fmt.Errorf("structure %s: %w", group.Structure, err)
 	}
@@ -74,6 +79,15 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachi
 
 // Apply takes the next entry of a Tail, and returns the results of its changes.
 func (r *Replay) Apply(entry []byte) ([]any, error) { return r.inner.Apply(entry) }
+
+// Seal encrypts a change for a relay, which must propose it as the first change of that session.
+// See SubscriptionConfig.Relay.
+func (r *Replay) Seal(session SessionID, change []byte, random io.Reader) ([]byte, error) {
+	return r.inner.Seal(uint64(session), change, func(p []byte) error {
+		_, err := io.ReadFull(random, p)
+		return err
+	})
+}
 
 // Position covers the last entry.
 func (r *Replay) Position() Position { return r.inner.Position() }

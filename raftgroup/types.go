@@ -121,3 +121,6 @@ type Quarantine = api.Quarantine
 
 // Conflict says that a replica here and one on another node have contradicted each other. See [api.Conflict].
 type Conflict = api.Conflict
+
+// Keyring holds the keys of encrypted structures. See [api.Keyring].
+type Keyring = api.Keyring

@@ -8,12 +8,14 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/mirror"
 	"github.com/copycat-replication/copycat/internal/names"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
@@ -27,12 +29,14 @@ type task struct {
 	in    io.Reader
 	out   io.Writer
 
-	json, yes bool
-	timeout   time.Duration
+	json, yes   bool
+	timeout     time.Duration
+	keyringFile string
 
 	dir       string
 	structure names.Structure
 	name      string // of the structure, or else its ID
+	keyring   *copycat.Keyring
 }
 
 // asTask adapts a command that works through a task.
@@ -46,6 +50,32 @@ func asTask(run func(context.Context, *task) error) func(context.Context, *flag.
 		}
 		return nil
 	}
+}
+
+// asDataTask is asTask for a command that reads or writes a structure's data.
+func asDataTask(run func(context.Context, *task) error) func(context.Context, *flag.FlagSet, []string, io.Reader, io.Writer) error {
+	return asTask(func(ctx context.Context, t *task) error {
+		t.flags.StringVar(&t.keyringFile, "keyring-file", "", "read the keys of an encrypted structure from this `file`")
+		err := run(ctx, t)
+		if errors.Is(err, copycat.ErrKeyMissing) && t.keyringFile == "" {
+			err = fmt.Errorf("%w: give -keyring-file", err)
+		}
+		return err
+	})
+}
+
+func (t *task) readKeyring() error {
+	if t.keyringFile == "" {
+		return nil
+	}
+	text, err := os.ReadFile(t.keyringFile)
+	if err == nil {
+		t.keyring, err = copycat.ParseKeyring(string(text))
+	}
+	if err != nil {
+		return fmt.Errorf("-keyring-file: %w", err)
+	}
+	return nil
 }
 
 // printableError escapes an error that may quote stored text.
@@ -69,6 +99,9 @@ func (t *task) parse(ctx context.Context, operands, text string) ([]string, erro
 	case t.timeout <= 0:
 		return nil, usageError(t.flags, "-timeout must be positive")
 	}
+	if err := t.readKeyring(); err != nil {
+		return nil, err
+	}
 	if t.dir = got[0]; len(got) == 1 {
 		return nil, nil
 	}
@@ -87,7 +120,7 @@ func (t *task) parse(ctx context.Context, operands, text string) ([]string, erro
 
 // node is what the Open function of a structure takes in place of a node.
 func (t *task) node() *mirror.Node {
-	return &mirror.Node{Dir: t.dir, Name: t.name, ID: t.structure.ID, Timeout: t.timeout}
+	return &mirror.Node{Dir: t.dir, Name: t.name, ID: t.structure.ID, Timeout: t.timeout, Keyring: t.keyring}
 }
 
 // isKind reports whether the structure has a kind, by its label or by the error of opening it as another.

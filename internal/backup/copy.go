@@ -121,11 +121,15 @@ func (b *copier) copyStore(ctx context.Context, r catalog.Record) error {
 		return err
 	}
 	s := shardset.NewStore(m, b.opt.Names)
-	for i := uint32(0); s.Name != "" && i < max(s.Map.Listed(), s.Needed()); i++ {
+	for i := uint32(0); s.Name != "" && i < shardset.MaxShards; i++ {
+		needed, err := b.needs(ctx, r, s, i)
+		if err != nil || !needed && i >= s.Map.Listed() {
+			return err
+		}
 		shard := shardset.ShardID(s.Name, i)
 		r, planned := b.pending[shard]
 		if !planned {
-			if i >= s.Needed() || slices.Contains(b.opt.Exclude, shard) || b.opt.AllowIncomplete && len(b.opt.Structures) > 0 {
+			if !needed || slices.Contains(b.opt.Exclude, shard) || b.opt.AllowIncomplete && len(b.opt.Structures) > 0 {
 				continue
 			}
 			lookup, done := context.WithTimeout(ctx, b.opt.QuorumTimeout)
@@ -142,6 +146,21 @@ func (b *copier) copyStore(ctx context.Context, r catalog.Record) error {
 		}
 	}
 	return nil
+}
+
+// needs reports whether keys may have moved to a shard from those copied before it. Encrypted shards do not
+// tell, but the map lists a shard before anything moves there.
+func (b *copier) needs(ctx context.Context, shardMap catalog.Record, s *shardset.Store, index uint32) (bool, error) {
+	if !s.Map.Encrypted() || index < s.Map.Listed() {
+		return s.Map.Encrypted() || index < s.Needed(), nil
+	}
+	now, err := b.node.Groups.Scan(ctx, shardMap, shardset.DepthMap)
+	if errors.Is(err, raftgroup.ErrDeleted) {
+		return false, nil
+	} else if err != nil {
+		return false, s.Wrap(err)
+	}
+	return index < now.Map.Listed(), nil
 }
 
 // prefetch finds a structure's kind, and reads it into memory if it is small. After an error it returns nil.

@@ -29,6 +29,7 @@ const (
 type data struct {
 	node      *node.Node
 	proposeOn step[nodestatus.Proposal, nodestatus.Proposed]
+	held      heldSessions
 }
 
 func operating(n *node.Node) nodestatus.Operating {
@@ -121,7 +122,11 @@ func pause(ctx context.Context) error {
 // propose tries the nodes with a replica, the leader's first, until one takes the change.
 func (d *data) propose(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
 	refusal := nodestatus.Refusal("no node has a replica")
-	for _, holder := range slices.Concat(d.node.Peers.Holders(p.Group.Structure), p.Nodes) {
+	holders := slices.Concat(d.node.Peers.Holders(p.Group.Structure), p.Nodes)
+	if p.In != nil {
+		holders = []id.Node{p.In.Node}
+	}
+	for _, holder := range holders {
 		done, err := d.proposeOn(ctx, holder, p)
 		switch {
 		case errors.Is(err, fault.ErrNotDelivered):
@@ -143,15 +148,31 @@ func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestat
 	if g, here := n.Host.GroupStatus(p.Group.Structure); !here || g.Group != p.Group || g.Failed {
 		return nodestatus.Proposed{Refusal: noReplica}, nil
 	}
-	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: p.Group.Structure, Machine: blind{}, MaxProposal: n.Config.MaxProposalBytes})
+	if p.In != nil {
+		return d.proposeHeld(ctx, p)
+	}
+	if p.Encrypted && p.Change != nil {
+		return nodestatus.Proposed{Refusal: "an encrypted change needs a session"}, nil
+	}
+	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: p.Group.Structure, Machine: blind{}, MaxProposal: n.Config.MaxProposalBytes, Relay: p.Encrypted})
 	if err != nil {
 		return nodestatus.Proposed{Refusal: noReplica}, nil // the node leaves or shuts down
 	}
-	defer func() {
-		closing, cancel := context.WithTimeout(n.Context(), closePatience)
-		defer cancel()
-		_ = sub.Unsubscribe(closing)
-	}()
+	if p.Hold {
+		return d.hold(ctx, p.Group, sub), nil
+	}
+	defer d.unsubscribe(sub)
+	return commit(ctx, sub, 0, p)
+}
+
+func (d *data) unsubscribe(sub *raftgroup.Subscription) {
+	closing, cancel := context.WithTimeout(d.node.Context(), closePatience)
+	defer cancel()
+	_ = sub.Unsubscribe(closing)
+}
+
+// commit proposes p's change in a session, or in any if that is zero.
+func commit(ctx context.Context, sub *raftgroup.Subscription, session raftgroup.SessionID, p nodestatus.Proposal) (nodestatus.Proposed, error) {
 	if p.Change == nil {
 		_, err := sub.Session(ctx)
 		return nodestatus.Proposed{}, err
@@ -159,7 +180,7 @@ func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestat
 	if p.Freeing {
 		ctx = raftgroup.UseDiskReserve(ctx)
 	}
-	result, err := sub.ProposeAndWait(ctx, p.Change)
+	result, err := sub.ProposeInSession(ctx, session, p.Change)
 	if index, ok := result.(uint64); ok {
 		return nodestatus.Proposed{Index: index}, nil
 	}

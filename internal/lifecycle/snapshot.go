@@ -12,7 +12,7 @@ import (
 )
 
 // CreateFromSnapshot implements copycat.CreateFromSnapshot.
-func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snapshot io.Reader, size int64, change raftgroup.OptionsChange) error {
+func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snapshot io.Reader, size int64, change raftgroup.OptionsChange, ring *raftgroup.Keyring) error {
 	if snapshot == nil || size < 0 {
 		return fault.Config("a snapshot needs a reader and a size that is not negative")
 	}
@@ -20,7 +20,7 @@ func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snaps
 	if err != nil {
 		return err
 	}
-	export, err := raftgroup.SnapshotExport(opt, io.LimitReader(snapshot, max(size, size+1)), size)
+	export, err := l.Node.Host.SnapshotExport(opt, io.LimitReader(snapshot, max(size, size+1)), size, ring)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,9 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -28,22 +30,24 @@ const followDelay = 250 * time.Millisecond
 // It supports no other use of that interface.
 type Node struct {
 	copycat.CopyCat
-	Dir     string        // or host:port
-	Name    string        // to open
-	ID      id.Structure  // that Name stands for
-	Timeout time.Duration // of each request, but not of a transfer
-	Freeing bool          // the changes add no data, and may use the disk reserve
+	Dir     string           // or host:port
+	Name    string           // to open
+	ID      id.Structure     // that Name stands for
+	Timeout time.Duration    // of each request, but not of a transfer
+	Freeing bool             // the changes add no data, and may use the disk reserve
+	Keyring *copycat.Keyring // for the caller to pass to Open
 
 	main *Subscription // of Name
 }
 
 // Open loads the named structure into m. ctx bounds the call, and supplies its values to the Subscription.
-func (n *Node) Open(ctx context.Context, name string, m raftgroup.ReplayMachine) (*Subscription, error) {
+// ring is nil unless the structure is encrypted. It never leaves this process.
+func (n *Node) Open(ctx context.Context, name string, m raftgroup.ReplayMachine, ring *copycat.Keyring) (*Subscription, error) {
 	structure := n.ID
 	if name != n.Name {
 		structure = *copycat.NamedID(name)
 	}
-	s := &Subscription{node: n, machine: m, errs: make(chan error, 1)}
+	s := &Subscription{node: n, machine: m, ring: ring, errs: make(chan error, 1)}
 	var err error
 	if s.at, err = call(ctx, n, nodestatus.Locate, structure); err != nil {
 		return nil, err
@@ -80,6 +84,7 @@ type Subscription struct {
 	node    *Node
 	at      nodestatus.Location
 	machine raftgroup.ReplayMachine
+	ring    *copycat.Keyring
 	errs    chan error
 	stop    context.CancelFunc
 
@@ -121,7 +126,7 @@ func (s *Subscription) loadLocked(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = export.Close() }() // it was only read
-	replay, err := raftgroup.NewReplay(export, s.at.Cluster, s.at.Group, s.machine)
+	replay, err := raftgroup.NewEncryptedReplay(export, s.at.Cluster, s.at.Group, s.machine, s.ring)
 	if err == nil {
 		s.replay = replay
 	}
@@ -193,7 +198,13 @@ func (s *Subscription) Propose(ctx context.Context, change []byte) (any, error) 
 }
 
 func (s *Subscription) commitLocked(ctx context.Context, change []byte) ([]any, error) {
-	done, err := call(ctx, s.node, nodestatus.Propose, nodestatus.Proposal{Location: s.at, Change: change, Freeing: s.node.Freeing})
+	p := nodestatus.Proposal{Location: s.at, Change: change, Freeing: s.node.Freeing, Encrypted: s.ring != nil}
+	if p.Encrypted && change != nil {
+		if err := s.sealLocked(ctx, &p); err != nil {
+			return nil, err
+		}
+	}
+	done, err := call(ctx, s.node, nodestatus.Propose, p)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", copycat.ErrOutcomeUnknown, err)
@@ -205,6 +216,23 @@ func (s *Subscription) commitLocked(ctx context.Context, change []byte) ([]any, 
 		return nil, fmt.Errorf("%w: %w", copycat.ErrNoResult, err)
 	}
 	return results, nil
+}
+
+// sealLocked has a node open a session, and encrypts p's change for it.
+func (s *Subscription) sealLocked(ctx context.Context, p *nodestatus.Proposal) error {
+	opened, err := call(ctx, s.node, nodestatus.Propose, nodestatus.Proposal{Location: s.at, Encrypted: true, Hold: true})
+	switch {
+	case err != nil:
+		return err
+	case opened.Held == nil:
+		return cmp.Or(opened.Refusal, "the node has opened no session")
+	}
+	if _, _, err = s.catchUpLocked(ctx, 0); err != nil { // for the session's key
+		return err
+	}
+	p.In = opened.Held
+	p.Change, err = s.replay.Seal(copycat.SessionID(p.In.Session), p.Change, rand.Reader)
+	return err
 }
 
 // ProposeInSession is Propose. No caller can have learned of a session.

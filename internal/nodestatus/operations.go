@@ -75,12 +75,25 @@ type Proposal struct {
 	Location
 	Change  []byte `json:"change"`
 	Freeing bool   `json:"freeing"` // it may use the disk reserve
+
+	// An encrypted change is bound to its session, so it takes two requests. The first has no change and asks to
+	// hold a session open. The second names that session.
+	Encrypted bool  `json:"encrypted,omitempty"`
+	Hold      bool  `json:"hold,omitempty"`
+	In        *Held `json:"in,omitempty"`
+}
+
+// Held is a session that waits for one encrypted change.
+type Held struct {
+	Node    id.Node `json:"node"`
+	Session uint64  `json:"session"`
 }
 
 // Proposed has the entry of a change, or why it will never commit.
 type Proposed struct {
 	Index   uint64  `json:"index"`
 	Refusal Refusal `json:"refusal"`
+	Held    *Held   `json:"held,omitempty"`
 }
 
 // Alteration has the options to change. Nil keeps one.

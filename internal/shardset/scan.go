@@ -40,9 +40,13 @@ type Map struct {
 	Name                     string
 	Initial, Settled, Target uint32
 
+	key          string // of an encrypted store
 	version      uint64
 	inconsistent bool // it was restored from an incomplete backup
 }
+
+// Encrypted reports whether the store's shards are. Their moves are then unknown to a scan.
+func (m Map) Encrypted() bool { return m.key != "" }
 
 // Listed returns the number of shards that the map has assigned to servers.
 func (m Map) Listed() uint32 { return min(m.Settled+1, m.Target) }
@@ -110,6 +114,11 @@ func Scan(from io.Reader, s id.Structure, depth Depth) (*Group, error) {
 	})
 	if err == errScanned {
 		err = nil
+	}
+	if g.Info.Encrypted {
+		if g.Kind = KindOther; g.Info.EncryptedKind == "shard" {
+			g.Kind = KindShard
+		}
 	}
 	return g, err
 }
@@ -189,7 +198,7 @@ func (g *Group) readMap(m message, snapshot bool) {
 	if version > g.Map.version || snapshot && version == g.Map.version {
 		g.Map = Map{
 			Name: g.Map.Name, Initial: m.count(mapInitial), Settled: m.count(mapSettled), Target: m.count(mapTarget),
-			version: version, inconsistent: m.bytes(mapInconsistent) != nil,
+			key: string(m.bytes(mapKey)), version: version, inconsistent: m.bytes(mapInconsistent) != nil,
 		}
 	}
 }

@@ -49,7 +49,7 @@ func Resolve(groups []*Group, names []string) []*Store {
 			unnamed = append(unnamed, s)
 		}
 	}
-	eliminate(unnamed, slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool { return g.Kind != KindShard || unclaimed[g.ID] == nil }))
+	eliminate(unnamed, slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool { return g.Kind != KindShard || g.Info.Encrypted || unclaimed[g.ID] == nil }))
 	return stores
 }
 
@@ -129,6 +129,9 @@ func (s *Store) place(shards []*Group) {
 // Needed returns how many shards hold the store's keys, as far as the shards found so far tell.
 func (s *Store) Needed() uint32 {
 	n := s.Map.Initial
+	if s.Map.Encrypted() && !s.Map.inconsistent {
+		return s.Map.Settled
+	}
 	for i := uint32(0); i < n && !s.Map.inconsistent; i++ {
 		if g := s.Shards[i]; g != nil {
 			n = max(n, g.shard.released.reach())

@@ -17,7 +17,7 @@ const (
 	envelopeBytes = 4 // the magic and a version
 	maxRecord     = 16 << 20
 
-	mapVersion, mapInitial, mapSettled, mapTarget, mapShards, mapInconsistent, mapName = 1, 3, 4, 5, 6, 8, 30
+	mapVersion, mapInitial, mapSettled, mapTarget, mapShards, mapInconsistent, mapName, mapKey = 1, 3, 4, 5, 6, 8, 30, 31
 
 	commandWrite, commandFreeze, commandChunk, commandRelease, commandSkip = 1, 2, 3, 4, 30
 
@@ -80,6 +80,7 @@ func readRecord(from *bufio.Reader) message {
 
 // Snapshot returns the state of a shard map with the same numbers of shards, another name and no servers.
 // An alias makes it version 2, because older servers would look for the shards under the store's own name.
+// So does a key, which they would drop.
 func (m Map) Snapshot(name string, alias bool) []byte {
 	var body []byte
 	for _, f := range [][2]uint32{{mapVersion, 1}, {mapInitial, m.Initial}, {mapSettled, m.Settled}, {mapTarget, m.Target}} {
@@ -89,8 +90,11 @@ func (m Map) Snapshot(name string, alias bool) []byte {
 		body = protowire.AppendBytes(protowire.AppendTag(body, mapShards, protowire.BytesType), nil)
 	}
 	body = protowire.AppendString(protowire.AppendTag(body, mapName, protowire.BytesType), name)
+	if m.Encrypted() {
+		body = protowire.AppendString(protowire.AppendTag(body, mapKey, protowire.BytesType), m.key)
+	}
 	version := byte(1)
-	if alias {
+	if alias || m.Encrypted() {
 		version = 2
 	}
 	data := binary.AppendUvarint(append([]byte(shardMapMagic), version), uint64(len(body))+1)

@@ -5,4 +5,7 @@ type ExportInfo struct {
 	Commits uint64
 	Options Options
 	Bytes   int64 // approximate size of the stream
+	// Only ScanExport sets these. EncryptedKind is that of an encrypted ready-made structure.
+	Encrypted     bool
+	EncryptedKind string
 }

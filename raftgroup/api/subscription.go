@@ -24,6 +24,11 @@ type SubscriptionConfig struct {
 	Progress Progress
 	// SessionTTL is the TTL of a Machine's sessions. Zero leaves their expiry to Config.SessionTimeout.
 	SessionTTL time.Duration
+	// Keyring, if not nil, encrypts the structure. See copycat.WithKeyring.
+	Keyring *Keyring
+	// Relay subscribes a Machine to an encrypted structure without a keyring. It gets ciphertext, makes no
+	// snapshots, and may propose one result of Replay.Seal.
+	Relay bool
 	// MaxProposal bounds one proposal, in bytes. Default 8 MiB.
 	MaxProposal int
 	// Window bounds the proposals whose fate is not known yet, in bytes (each

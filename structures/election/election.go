@@ -37,7 +37,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, fmt.Errorf("election: open: %w", err)
 	}
-	list, err := claims.Open(ctx, cc, base.Election, name, o.ttl, o.placement)
+	list, err := claims.Open(ctx, cc, base.Election, name, o.ttl, o.placement, o.subscribe...)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, fmt.Errorf("eventlog: open: %w", err)
 	}
 	l := &Log[T]{machine: newMachine(), values: values}
-	if l.handle, err = base.Open(ctx, cc, base.Config{Format: format, Name: name, Placement: o.placement}, l.machine); err != nil {
+	if l.handle, err = base.Open(ctx, cc, base.Config{Format: format, Name: name, Placement: o.placement, Subscribe: o.subscribe}, l.machine); err != nil {
 		return nil, err
 	}
 	if err := l.updateRetention(ctx, o.retention); err != nil {

@@ -10,6 +10,7 @@ type Option func(*options)
 
 type options struct {
 	placement []copycat.AllocationOption
+	subscribe []copycat.SubscribeOption
 	codec     base.CodecOption
 	retention Retention
 }
@@ -27,6 +28,11 @@ func newOptions(opts []Option) options {
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithKeyring encrypts the log. See copycat.WithKeyring.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithKeyring(ring)) }
 }
 
 // WithCodec replaces copycat.DefaultCodec.

@@ -24,6 +24,11 @@ func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
+// WithKeyring encrypts the map. See copycat.WithKeyring.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.Subscribe = append(o.Subscribe, copycat.WithKeyring(ring)) }
+}
+
 // WithCodec replaces copycat.DefaultCodec for this handle.
 func WithCodec[T any](codec copycat.Codec[T]) Option {
 	return func(o *options) { o.codec = base.WithCodec(codec) }

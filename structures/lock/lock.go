@@ -27,7 +27,7 @@ func open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, 
 	if err := base.CheckSize("label", len(o.label), MaxLabelBytes); err != nil {
 		return nil, fmt.Errorf("%s: open: %w", kind, err)
 	}
-	list, err := claims.Open(ctx, cc, kind, name, o.ttl, o.placement)
+	list, err := claims.Open(ctx, cc, kind, name, o.ttl, o.placement, o.subscribe...)
 	return &handle{list, []byte(o.label)}, err
 }
 

@@ -12,6 +12,7 @@ type Option func(*options)
 
 type options struct {
 	placement []copycat.AllocationOption
+	subscribe []copycat.SubscribeOption
 	ttl       time.Duration
 	label     string
 }
@@ -29,6 +30,11 @@ func newOptions(opts []Option) options {
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithKeyring encrypts the lock. See copycat.WithKeyring.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithKeyring(ring)) }
 }
 
 // WithTTL sets how long this handle's holds outlive its process or its connection to the cluster.

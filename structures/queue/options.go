@@ -16,6 +16,7 @@ type Option func(*options)
 
 type options struct {
 	placement []copycat.AllocationOption
+	subscribe []copycat.SubscribeOption
 	ttl       time.Duration
 	codec     base.CodecOption
 	capacity  int
@@ -48,6 +49,11 @@ func (o options) check() error {
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithKeyring encrypts the queue. See copycat.WithKeyring.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithKeyring(ring)) }
 }
 
 // WithTTL sets how long this handle's deliveries outlive its process or its connection to the cluster.

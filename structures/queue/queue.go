@@ -50,7 +50,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, fmt.Errorf("queue: open: %w", err)
 	}
 	m := newMachine()
-	h, err := base.Open(ctx, cc, base.Config{Format: format, Name: name, Placement: o.placement, SessionTTL: o.ttl}, m)
+	h, err := base.Open(ctx, cc, base.Config{Format: format, Name: name, Placement: o.placement, SessionTTL: o.ttl, Subscribe: o.subscribe}, m)
 	if err != nil {
 		return nil, err
 	}

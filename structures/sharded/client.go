@@ -27,7 +27,7 @@ type client struct {
 
 // openClient makes s a client. The store stops with the first error of any mirror.
 func (s *Store[T]) openClient(ctx context.Context, node *mirror.Node, name string) (err error) {
-	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name))}
+	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), ring: node.Keyring}
 	if m.handle, err = base.Open(ctx, node, base.Config{Format: shardmap.Format, Name: name}, &m.state); err != nil {
 		return err
 	}
@@ -38,6 +38,8 @@ func (s *Store[T]) openClient(ctx context.Context, node *mirror.Node, name strin
 		err = errors.New("give the store's name, from which those of its shards derive")
 	case m.unaudited(m.state.Current()):
 		err = errors.New("no server has opened the store since it was created or restored")
+	default:
+		err = m.checkKey(m.state.Current())
 	}
 	if err != nil {
 		closeHandle(m.handle)

@@ -88,6 +88,9 @@ func (h *host) subscribe(ctx context.Context, index uint32, rt *router) (err err
 	if cfg.Placement, err = h.placementOf(ctx, index); err != nil {
 		return err
 	}
+	if cfg.Subscribe, err = h.member.shardOptions(); err != nil {
+		return err
+	}
 	r := &replica{
 		cc: h.cc, id: copycat.NamedID(cfg.Name), server: &h.member.self,
 		state: shard.New(index, h.member.state.Current().Initial), wake: newSignal(),

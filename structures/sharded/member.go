@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/keys"
 	"github.com/copycat-replication/copycat/internal/shardset"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
@@ -22,16 +23,17 @@ type member struct {
 	handle  *base.Handle[bool]
 	state   shardmap.Machine
 	self    pb.Server
-	name    string       // of the store
-	alias   string       // see shardset.Alias
-	store   uint64       // see storeIdentity
-	shards  uint32       // of the store, should this server create it
-	leaving atomic.Int32 // calls of leave that are running or have succeeded
-	wake    signal       // the server has something new to report
+	name    string           // of the store
+	alias   string           // see shardset.Alias
+	store   uint64           // see storeIdentity
+	shards  uint32           // of the store, should this server create it
+	leaving atomic.Int32     // calls of leave that are running or have succeeded
+	ring    *copycat.Keyring // nil unless the store is encrypted
+	wake    signal           // the server has something new to report
 }
 
 func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options) (*member, error) {
-	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: newSignal()}
+	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: newSignal(), ring: o.keyring}
 	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
 	var err error
 	if m.handle, err = base.Open(ctx, cc, cfg, &m.state); err != nil {
@@ -44,6 +46,9 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 	_ = m.handle.Sync(brief, nil) // an old map is safe, but may make the server load shards that it no longer owns
 	if m.store, err = storeIdentity(ctx, cc, name, m.handle); err == nil && m.shards > 0 && m.state.Current().Initial == 0 {
 		err = m.createShards(ctx, cc, o.placement)
+	}
+	if err == nil {
+		err = m.confirmKey(ctx)
 	}
 	if err != nil {
 		_ = m.handle.Close(ctx) // finishes in the background if ctx has ended
@@ -62,18 +67,28 @@ func (m *member) prefix() string {
 	return m.name
 }
 
-func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
+// run returns nil, or why the keyring keeps this node from being a server.
+func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) error {
+	if m.ring != nil {
+		defer (*keys.Ring)(m.ring).Watch(m.wake.notify)()
+	}
 	report := shardmap.Report{Server: m.self}
 	for ctx.Err() == nil {
 		changed, err := m.handle.Watch(func() {})
 		if err != nil {
-			return
+			return nil
+		}
+		if err, ok := errors.AsType[*copycat.KeyError](m.confirmKey(ctx)); ok {
+			return err
 		}
 		err = m.update(ctx, func(next *pb.Map) error {
+			if next.Initial == 0 && m.shards == 0 {
+				return ErrNotFound
+			}
+			if err := m.editKey(ctx, next); err != nil {
+				return err
+			}
 			if next.Initial == 0 {
-				if m.shards == 0 {
-					return ErrNotFound
-				}
 				next.Store = m.store
 				next.Initial, next.Settled, next.Target = m.shards, m.shards, m.shards
 			}
@@ -87,6 +102,9 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
 			shardmap.Record(next, &report)
 			return nil
 		})
+		if errors.Is(err, copycat.ErrUpgradeRequired) {
+			return err
+		}
 		if err != nil {
 			pause(ctx, tick)
 			continue
@@ -98,6 +116,7 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) {
 		case <-ctx.Done():
 		}
 	}
+	return nil
 }
 
 // update commits an edit and its consequences, if there are any. It repeats the edit after a concurrent change.

@@ -32,6 +32,8 @@ type options struct {
 	takeoverAfter time.Duration
 	placement     []copycat.AllocationOption
 	codec         base.CodecOption
+	keyring       *copycat.Keyring
+	keyed         bool // WithKeyring was given
 }
 
 // WithShards sets the number of shards if Open creates the store: 16 by default. With 0, Open waits for
@@ -45,6 +47,12 @@ func WithTakeoverAfter(d time.Duration) Option { return func(o *options) { o.tak
 // WithPlacement places the Raft groups that this server creates. Give all servers the same options.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithKeyring encrypts the shards and the requests between servers. The shard map, which lists servers and holds
+// no keys or values, stays readable. See copycat.WithKeyring.
+func WithKeyring(ring *copycat.Keyring) Option {
+	return func(o *options) { o.keyring, o.keyed = ring, true }
 }
 
 // WithCodec replaces copycat.DefaultCodec for this handle.
@@ -62,6 +70,9 @@ func newOptions(opts []Option) (options, error) {
 	}
 	if o.takeoverAfter <= 0 || o.takeoverAfter > maxTakeoverAfter {
 		return o, fmt.Errorf("%w: takeover delay %v must be positive and at most a year", structures.ErrInvalid, o.takeoverAfter)
+	}
+	if o.keyed && (o.keyring == nil || o.keyring.Primary() == 0) {
+		return o, fmt.Errorf("%w: the keyring is nil, or has no primary key", copycat.ErrInvalidKey)
 	}
 	if o.shards == 0 {
 		return o, nil

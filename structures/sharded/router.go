@@ -259,7 +259,7 @@ func (rt *router) send(ctx context.Context, a *attempts, node string, req *pb.Re
 		defer cancel()
 	}
 	began, resp := time.Now(), new(pb.Response)
-	answer, err := copycat.Call(ctx, rt.cc, node, rt.service, base.Encode(req))
+	answer, err := rt.host.member.call(ctx, rt.cc, node, rt.service, base.Encode(req))
 	a.patience = max(a.patience, min(2*time.Since(began), movePatience))
 	if err == nil {
 		err = resp.Unmarshal(answer)

@@ -1,6 +1,7 @@
 package sharded
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,13 +59,14 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if node, ok := cc.(*mirror.Node); ok {
 		return s, s.openClient(ctx, node, name)
 	}
+	cc = o.takeKeyring(cc)
 	if s.member, err = openMember(ctx, cc, name, o); err != nil {
 		return nil, err
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.host = newHost(cc, o.placement, s.member)
 	s.router = &router{cc: cc, service: "sharded/" + name, self: &s.member.self, shardMap: &s.member.state, host: s.host, running: s.ctx}
-	unregister, err := copycat.HandleCalls(cc, s.router.service, s.host.handleCall)
+	unregister, err := copycat.HandleCalls(cc, s.router.service, s.member.answering(s.router.service, s.host.handleCall))
 	if err != nil {
 		return nil, errors.Join(wrap(err), s.member.handle.Close(ctx))
 	}
@@ -74,6 +76,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		err = s.member.audit(ctx, s.router)
 	}
 	if err != nil {
+		err = cmp.Or(context.Cause(s.ctx), err)
 		_ = s.Close(ctx) // finishes in the background if ctx has ended
 		return nil, wrap(err)
 	}
@@ -84,7 +87,11 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 func (s *Store[T]) run(unregister func()) {
 	defer close(s.closed)
 	var tasks sync.WaitGroup
-	tasks.Go(func() { s.member.run(s.ctx, s.host.layouts) })
+	tasks.Go(func() {
+		if err := s.member.run(s.ctx, s.host.layouts); err != nil {
+			s.stop(err)
+		}
+	})
 	tasks.Go(func() { s.host.run(s.ctx, s.router) })
 	select {
 	case <-s.ctx.Done():

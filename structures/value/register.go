@@ -20,7 +20,7 @@ func openRegister(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name 
 	m := newMachine()
 	h, err := base.Open(ctx, cc, base.Config{
 		Format: base.Format{Kind: kind, Version: formatVersion}, Name: name,
-		Placement: o.placement, Subscribe: m.events.Options(),
+		Placement: o.placement, Subscribe: append(m.events.Options(), o.subscribe...),
 	}, m)
 	return register{h, m}, err
 }

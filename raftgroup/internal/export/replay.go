@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/crypt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
@@ -30,7 +31,8 @@ type Replay struct {
 }
 
 // NewReplay reads an export into m. It holds the export's log in memory until the snapshot has arrived.
-func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine) (*Replay, error) {
+// A keyring is needed for an encrypted structure, and refused for another.
+func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine, ring *api.Keyring) (*Replay, error) {
 	d, err := newDecoder(from, group, id.Node{})
 	if err != nil {
 		return nil, err
@@ -43,13 +45,20 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine) (*
 		}
 		entries = append(entries, bytes.Clone(d.buf.Bytes()))
 	}
+	cipher := grouplog.NewCipher(ring, false)
 	if s.BaseSet {
-		snapshot := &io.LimitedReader{R: from, N: d.head.SnapshotBytes}
-		if err := m.Restore(snapshot); err != nil {
+		snapshot, _, err := cipher.OpenSnapshot(s, io.LimitReader(from, d.head.SnapshotBytes), d.head.SnapshotBytes)
+		if err == nil {
+			err = m.Restore(snapshot)
+		}
+		if err == nil {
+			_, err = io.Copy(io.Discard, snapshot) // its end is authenticated too
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
-	r := &Replay{cluster: cluster, machine: m, cursor: grouplog.Cursor{State: s, ConsumerHolds: true}}
+	r := &Replay{cluster: cluster, machine: m, cursor: grouplog.Cursor{State: s, ConsumerHolds: true, Cipher: cipher}}
 	for _, e := range entries {
 		if _, err := r.Apply(e); err != nil {
 			return nil, err
@@ -63,6 +72,15 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine) (*
 
 // State is that after the last entry. The caller must not change it.
 func (r *Replay) State() *grouplog.State { return r.cursor.State }
+
+// Seal encrypts a change as the first one of a relay's session.
+func (r *Replay) Seal(session uint64, change []byte, random crypt.Random) ([]byte, error) {
+	e := r.cursor.State.Encryption
+	if e == nil {
+		return nil, &api.KeyError{Err: api.ErrNotEncrypted}
+	}
+	return r.cursor.Cipher.SealRelayed(e.Active().Key, session, change, random)
+}
 
 // Position covers the last entry.
 func (r *Replay) Position() api.Position { return r.position(position.CallLast) }
@@ -81,7 +99,9 @@ func (r *Replay) Apply(entry []byte) (results []any, _ error) {
 	}
 	d, err := r.cursor.Apply(e)
 	at, m := r.cursor.State, r.machine
-	switch {
+	switch _, isKeyError := errors.AsType[*api.KeyError](err); {
+	case isKeyError:
+		return nil, err
 	case err != nil:
 		return nil, malformed(err)
 	case at.Deleted:

@@ -22,7 +22,8 @@ func (s *State) Encode() []byte {
 		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
 		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
 		Options: s.Options.Encode(), Deleted: s.Deleted, Digests: s.Digests.Encode(), Epoch: s.Epoch.encode(),
-		ReadDelay: s.ReadDelay.encode(),
+		ReadDelay:  s.ReadDelay.encode(),
+		Encryption: s.Encryption.encode(),
 	}
 	s.Sessions.encode(&m)
 	for _, i := range s.Intents {
@@ -67,6 +68,9 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 	}
 	if s.Digests, err = divergence.DecodeTally(m.Digests); err != nil {
 		return nil, fmt.Errorf("%w: group %s: applied state: %w", ErrMalformedEntry, group, err)
+	}
+	if s.Encryption, err = decodeEncryption(m.Encryption); err != nil {
+		return nil, fmt.Errorf("group %s: applied state: %w", group, err)
 	}
 	if s.Members, err = DecodeMembers(m.Members); err != nil {
 		return nil, fmt.Errorf("group %s: applied state: %w", group, err)

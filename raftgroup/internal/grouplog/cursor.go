@@ -24,10 +24,11 @@ const readAhead = 1 << 20
 // there must hold.
 type Cursor struct {
 	State         *State
-	Session       uint64 // session of this subscription; 0 while there is none
-	lastRequest   uint64 // index of the last request handed out
-	ConsumerHolds bool   // the consumer brought a base of its own, of more than no bytes
-	ReadAhead     uint64 // bytes; 0: readAhead
+	Session       uint64  // session of this subscription; 0 while there is none
+	lastRequest   uint64  // index of the last request handed out
+	ConsumerHolds bool    // the consumer brought a base of its own, of more than no bytes
+	ReadAhead     uint64  // bytes; 0: readAhead
+	Cipher        *Cipher // nil: the subscription has no keyring
 	Prefetched    []*raftpb.Entry
 	payloads      *[][]byte // of payloadSlices, for the payloads handed out last and next; nil: none yet
 }
@@ -128,10 +129,21 @@ func (c *Cursor) Next(r EntryReader, limit uint64) (d Delivery, ok bool, err err
 
 // Apply advances over an entry, which is the next one.
 func (c *Cursor) Apply(e *raftpb.Entry) (Delivery, error) {
+	if c.Cipher != nil || c.State.Encryption != nil {
+		return c.applyEncrypted(e)
+	}
+	return c.apply(e, nil)
+}
+
+// apply is Apply with the plaintext of an encrypted batch or base, or else nil.
+func (c *Cursor) apply(e *raftpb.Entry, plain []byte) (Delivery, error) {
 	hadBase := c.State.BaseSet
 	o, err := c.State.Apply(e)
 	if err != nil {
 		return Delivery{}, err
+	}
+	if plain != nil {
+		o.Batch.Body, o.Base = plain, plain
 	}
 	d := c.interpret(o)
 	switch {

@@ -19,4 +19,5 @@
 // level.go has the feature level, and sessionevents.go the session events that state machines see.
 // fork.go rewrites a history for a restore, and epoch.go keeps its numbers from repeating.
 // readdelay.go has the read delay that is in force.
+// keys.go has the keys of an encrypted structure, and cipher.go encrypts and decrypts its entries.
 package grouplog

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/crypt"
 )
 
 // The data of every entry that CopyCat proposes begins with a fixed header,
@@ -14,7 +15,7 @@ import (
 //
 //	0  u8   format version
 //	1  u8   kind
-//	2  u16  flags: flagVerified, or zero
+//	2  u16  flags: flagVerified and flagSealed
 //	4  i64  leader's clock, Unix nanoseconds, stamped by the leader at append
 //
 // A batch continues:
@@ -58,8 +59,10 @@ const (
 	KindTick             Kind = 14
 	KindDigest           Kind = 15
 	KindEpoch            Kind = 16
+	KindKey              Kind = 17
+	KindKeyRelease       Kind = 18
 
-	lastKind = KindEpoch
+	lastKind = KindKeyRelease
 )
 
 // Errors of the entry format.
@@ -86,6 +89,7 @@ type Batch struct {
 	voids   uint32 // so many of its numbers are void
 	lengths []byte // count × u32
 	Body    []byte
+	sealed  []byte // Body and the trailer after it; nil unless it is encrypted
 }
 
 // EncodeBatch lays the items out as one entry, in buf if that has the room: the
@@ -188,6 +192,9 @@ func DecodeBatch(data []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("%w: batch of %d numbers from %d in %d bytes", ErrMalformedEntry, b.Count, b.First, len(data))
 	}
 	b.lengths, b.Body = rest[:4*b.Count], rest[4*b.Count:]
+	if data[2]&flagSealed != 0 && len(b.Body) >= crypt.TrailerBytes {
+		b.sealed, b.Body = b.Body, b.Body[:len(b.Body)-crypt.TrailerBytes]
+	}
 	var total uint64
 	for lengths := b.lengths; len(lengths) >= 4; lengths = lengths[4:] {
 		switch length := binary.LittleEndian.Uint32(lengths); {

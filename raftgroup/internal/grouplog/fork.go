@@ -24,6 +24,7 @@ func (f Fork) Base() (*State, error) {
 	sole := NewState(s.Group, map[id.Replica]id.Node{1: f.Node}, s.Options)
 	s.Conf, s.Members, s.next = sole.Conf, sole.Members, sole.next
 	s.Intents, s.newMembers, s.Announced, s.Digests = nil, nil, Announcement{}, nil
+	s.Encryption = s.Encryption.forked()
 	return s, nil
 }
 
@@ -36,7 +37,7 @@ func (f Fork) Rewrite(e *raftpb.Entry) (*raftpb.Entry, error) {
 	// Abandoning replica 0 has no effect except on log time.
 	kind, body := KindIntentAbandon, Record(&grouppb.IntentAbandon{})
 	switch o.Kind {
-	case KindNone, KindReplicaIntent, KindIntentAbandon, KindSnapshotRequest, KindSnapshotAnnounce, KindDigest:
+	case KindNone, KindReplicaIntent, KindIntentAbandon, KindSnapshotRequest, KindSnapshotAnnounce, KindDigest, KindKeyRelease:
 	case KindFeatureLevel:
 		if o.OK {
 			kind, body = o.Kind, &grouppb.FeatureLevel{Level: uint32(f.Original.Level), Nodes: [][]byte{f.Node[:]}}

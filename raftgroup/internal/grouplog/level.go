@@ -19,7 +19,7 @@ const (
 	LevelBase Level = 0
 	// LevelExtended adds verified log time, ticks, session TTLs and state digests.
 	LevelExtended Level = 1
-	// Level2 adds epochs, read delays, and version 2 of the ready-made structures' commands and snapshots.
+	// Level2 adds epochs, read delays, encryption, and version 2 of the ready-made structures' commands and snapshots.
 	Level2 Level = 2
 
 	// MaxLevel is the level that this build supports.

@@ -34,14 +34,15 @@ type State struct {
 	Intents    []Intent               // oldest first
 	newMembers []newMember            // oldest first
 
-	Announced Announcement
-	Request   *SnapshotRequest // the snapshot that is due and not yet announced
-	Options   Options
-	Deleted   bool
-	Level     Level
-	Digests   *divergence.Tally // nil until a copy has voted
-	Epoch     *Epoch            // nil until one has begun
-	ReadDelay *ReadDelay        // nil until an entry has set one
+	Announced  Announcement
+	Request    *SnapshotRequest // the snapshot that is due and not yet announced
+	Options    Options
+	Deleted    bool
+	Level      Level
+	Digests    *divergence.Tally // nil until a copy has voted
+	Epoch      *Epoch            // nil until one has begun
+	ReadDelay  *ReadDelay        // nil until an entry has set one
+	Encryption *Encryption       // nil unless the structure is encrypted
 }
 
 // Announcement is the newest snapshot that the log knows.
@@ -117,6 +118,7 @@ func (s *State) Apply(e *raftpb.Entry) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("group %s: entry %d: %w", s.Group, e.GetIndex(), err)
 	}
 	s.Index, s.Term = e.GetIndex(), e.GetTerm()
+	s.forgetOldKeys()
 	return o, nil
 }
 
@@ -151,6 +153,10 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 		return s.applyDigest(data, o)
 	case KindEpoch:
 		return s.applyEpoch(data, o)
+	case KindKey:
+		return s.applyKey(data, o)
+	case KindKeyRelease:
+		return s.applyRelease(data, o)
 	case KindRebuilt:
 		return s.applyRebuilt(data, o)
 	}
@@ -168,8 +174,8 @@ func (s *State) applyBatch(data []byte, o *Outcome) error {
 		o.Verdict = VerdictUnknown
 		return nil
 	}
-	if !s.trustsStamp(data) {
-		o.Verdict = VerdictGap // its time would be stale, so the proposer sends it again
+	if !s.trustsStamp(data) || !s.fitsKey(&b) {
+		o.Verdict = VerdictGap // its time or its key is stale, so the proposer sends it again
 		return nil
 	}
 	o.From, o.Verdict = s.Sessions.count(b.Session, b.First, b.Count)
@@ -197,7 +203,7 @@ func (s *State) applySession(kind Kind, data []byte, o *Outcome) error {
 		}
 		copy(o.Nonce[:], m.Nonce)
 		o.Node, o.Session = node, o.Index
-		if s.Deleted {
+		if s.Deleted || m.Keyed != (s.Encryption != nil) {
 			return nil
 		}
 		// A node that lags asks again and again before it sees its first copy.
@@ -227,10 +233,15 @@ func (s *State) applySession(kind Kind, data []byte, o *Outcome) error {
 	return nil
 }
 
+func decodeBase(data []byte) (m grouppb.Base, err error) {
+	err = DecodeRecord(data, &m)
+	return m, err
+}
+
 // applyBase takes the first base; others come too late.
 func (s *State) applyBase(data []byte, o *Outcome) error {
-	var m grouppb.Base
-	if err := DecodeRecord(data, &m); err != nil {
+	m, err := decodeBase(data)
+	if err != nil {
 		return err
 	}
 	o.Session = m.Session
@@ -303,7 +314,7 @@ const maxLogBehind = 1 << 30
 // maxLogBehind: the next one writes and sends all of the state again, and may hold up its
 // maker for that long.
 func (s *State) SnapshotDue() bool {
-	if s.IsSnapshotDisputed() {
+	if s.IsSnapshotDisputed() || s.isRotationPending() {
 		return true
 	}
 	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes

@@ -62,7 +62,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if g.timing != nil {
 			g.timing.leases.Opened()
 		}
-	case grouplog.KindFeatureLevel, grouplog.KindEpoch:
+	case grouplog.KindFeatureLevel, grouplog.KindEpoch, grouplog.KindKey:
 		g.schedule() // subscriptions may be waiting for it
 	case grouplog.KindSessionClose, grouplog.KindSessionExpire:
 		if o.OK {

@@ -18,6 +18,7 @@
 //   - snapshotKeeper (snapshot*.go) and tail (compaction.go): snapshots and log compaction.
 //   - reclaimer (reclaim.go) and shortage (shortage.go): freeing disk space, and working without any.
 //   - digestVoter and digestCheck (digests.go): divergence detection.
+//   - keyHolder (keys.go): key checks, rotation and the encryption of proposals.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.

@@ -29,14 +29,18 @@ type levelRequest struct {
 	unknownSince time.Time
 }
 
-// requestLevel admits a subscription once the group has its level and its epoch, or ends it with an UpgradeError.
+// requestLevel admits a subscription once the group has its level, its key and its epoch, or ends it with an UpgradeError.
 func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 	r, want := &sub.level, sub.Level()
 	sub.port.NoteLevel(g.state.Level)
+	keyed := ss.checkKeys(g, sub)
+	sub.proposeKey(g)
 	switch {
 	case sub.NeedsEpoch() && !sub.finished && g.succession.beginEpoch(g):
 		return
 	case want == grouplog.LevelBase || r.granted || sub.finished:
+		return
+	case g.state.Level >= want && !keyed:
 		return
 	case g.state.Level >= want:
 		r.granted = true

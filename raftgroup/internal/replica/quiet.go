@@ -72,7 +72,7 @@ func (g *Replica) isIdle() bool {
 			return false
 		}
 	}
-	return !g.reclaim.isPending(g)
+	return !g.reclaim.isPending(g) && !g.hasKeyWork()
 }
 
 // allCaughtUp reports whether every member has all of the log, as the leader knows it.

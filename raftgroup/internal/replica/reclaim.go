@@ -215,6 +215,11 @@ func (r *reclaimer) trim(g *Replica) {
 	if mark == nil || mark.Index < want {
 		g.store.trim, r.trimAt = trimBlocked, g.now.Add(settleTime)
 	}
+	g.compactAt(mark)
+}
+
+// compactAt drops the log up to a mark, which may be nil.
+func (g *Replica) compactAt(mark *wal.Mark) {
 	if mark != nil {
 		g.disk.hardDirty = true
 		g.disk.queueAppend(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID, Compact: mark}}})

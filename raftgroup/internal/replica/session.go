@@ -27,6 +27,7 @@ type Session struct {
 	opening          retry              // of the SessionOpen, and then of the expiry of a lost lease
 	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before, on the boot clock
 	level            levelRequest
+	keys             *keyHolder
 	voter            digestVoter
 	refused          bool // the structure had no room for its session
 	started          bool
@@ -41,7 +42,7 @@ type Session struct {
 // NewSession creates a subscription that is not attached, and that nothing serves yet.
 func NewSession(env *hostenv.Env, owner subscription.Owner, cfg api.SubscriptionConfig) *Session {
 	sub, port := subscription.New(env, owner, cfg)
-	return &Session{Subscription: sub, port: port, prop: port.Window()}
+	return &Session{Subscription: sub, port: port, prop: port.Window(), keys: newKeyHolder(sub.NewCipher())}
 }
 
 // NoteBirth records which incarnation first answered a join for this session.

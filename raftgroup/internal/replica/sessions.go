@@ -88,6 +88,7 @@ func (ss *sessions) resumeSubscription(g *Replica, sub *Session) {
 		ss.maybeStartDelivery(g, sub)
 		return
 	}
+	ss.checkKeys(g, sub)
 	if s := sub.prop.Session; s != 0 {
 		// It came from a replica that was removed; the session is the group's. The
 		// log from which this replica starts may have shown it its opening.
@@ -113,7 +114,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if g.rn == nil || g.failure != nil || ss.isClosing(g, sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
 		return
 	}
-	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) {
+	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) || !ss.checkKeys(g, sub) {
 		return // see requestLevel
 	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
@@ -133,7 +134,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 		return
 	}
 	err := g.proposeRecord(grouplog.KindSessionOpen, &grouppb.SessionOpen{
-		Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation(), Ttl: int64(sub.Config().SessionTTL),
+		Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation(), Ttl: int64(sub.Config().SessionTTL), Keyed: sub.keys != nil,
 	})
 	if err == nil {
 		sub.opening.tried(g.now)
@@ -162,7 +163,9 @@ func (ss *sessions) onSessionOpen(g *Replica, o *grouplog.Outcome) {
 	}
 	if !o.OK {
 		delete(ss.byNonce, o.Nonce)
-		sub.nonce = [16]byte{}
+		if sub.nonce = [16]byte{}; !ss.checkKeys(g, sub) {
+			return
+		}
 		sub.Report(fmt.Errorf("group %s: %w", g.key, api.ErrTooManySessions))
 		sub.refused, sub.opening = true, retry{at: g.now, tries: 1} // and ask again later
 		return

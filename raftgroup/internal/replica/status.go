@@ -83,7 +83,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.Bytes = g.state.StoredBytes()
 	st.SnapshotError = g.snaps.fetchError()
-	st.Divergence = divergenceOf(g.state)
+	st.Divergence, st.Keys = divergenceOf(g.state), g.state.KeyStatus()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())
 	switch before := g.status.Load(); {

@@ -30,6 +30,8 @@ type timing struct {
 	alarm    time.Time
 	ledger   lease.Ledger
 
+	releasing retry // see releaseKeys
+
 	tickFor  int64 // the deadline of the last tick proposed here
 	tickedAt time.Time
 
@@ -62,6 +64,7 @@ func (t *timing) step(g *Replica) {
 		for _, sub := range g.sessions.subs {
 			g.sessions.requestLevel(g, sub)
 		}
+		t.releaseKeys(g)
 		alarm = sched.Earlier(t.proposeTick(g), t.expireLeases(g))
 	}
 	if !alarm.IsZero() || !t.alarm.IsZero() {

@@ -105,6 +105,8 @@ func (d *deliverer) advance() step {
 	case errors.Is(err, wal.ErrDamage) && d.group.Status().Snapshot.Index > d.cursor.State.Index:
 		// The entry is being fetched from another replica; a snapshot is here.
 		return d.jump(d.group, false)
+	case err != nil && s.endOnKeyError(err):
+		return d.end()
 	case err != nil:
 		s.Report(fmt.Errorf("group %s: delivery after %d: %w", d.group.Key(), d.cursor.State.Index, err))
 		return stepPause
@@ -205,7 +207,7 @@ func (d *deliverer) jump(g Source, start bool) step {
 		// replica's step has not heard yet that it is durable. The consumer must not go back.
 		return stepPause
 	}
-	d.group = g
+	d.group, d.cursor.Cipher = g, s.NewCipher()
 	if at.Reader == nil || s.machine != nil && s.machine.resumesAfter(at.State) {
 		d.seek(at.State)
 		return 0

@@ -17,7 +17,7 @@ const (
 
 // AwaitLevel implements raftgroup.Subscription.AwaitLevel, which has the contract.
 func (s *Subscription) AwaitLevel(ctx context.Context) error {
-	if s.Level() == grouplog.LevelBase {
+	if s.Level() == grouplog.LevelBase || s.machine == nil {
 		return nil
 	}
 	return s.awaitSlot(ctx, func(t *sessionSlot) bool { return t.admitted })
@@ -25,6 +25,9 @@ func (s *Subscription) AwaitLevel(ctx context.Context) error {
 
 // Level is the feature level that the group needs before it serves this subscription.
 func (s *Subscription) Level() grouplog.Level {
+	if s.IsKeyed() {
+		return grouplog.KindKey.Level()
+	}
 	if s.machine != nil && (s.cfg.SessionTTL > 0 || s.machine.needsLevel()) {
 		return grouplog.LevelExtended
 	}
@@ -33,8 +36,9 @@ func (s *Subscription) Level() grouplog.Level {
 
 // Admit notes that the group has the subscription's Level, which is above the base level.
 func (p Port) Admit() {
-	t := &p.s.machine.slot
-	t.update(func() { t.admitted = true })
+	if m := p.s.machine; m != nil {
+		m.slot.update(func() { m.slot.admitted = true })
+	}
 }
 
 // NoteLevel records the group's applied feature level.

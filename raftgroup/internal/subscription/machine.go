@@ -197,7 +197,7 @@ func (m *machine) startWatch() {
 
 // fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
 func (m *machine) fail(err error, stack []byte) {
-	m.sub.owner.NoteBroken(err) // first: who hears of it may subscribe again at once
+	m.sub.owner.NoteBroken(m.sub.forStatus(err)) // first: who hears of it may subscribe again at once
 	m.broken = err
 	m.sub.failedMake.Store(NeverMakes)
 	m.applyWaiters.end(err)
@@ -271,7 +271,7 @@ func (m *machine) write(r *rendezvous, write func(io.Writer) error) (err error) 
 		return errors.Join(api.ErrUnknownGroup, write(noWriter{}))
 	}
 	called := false
-	err = g.StoreSnapshot(r.state, r.maker, func(w io.Writer) error {
+	err = m.sub.storeSnapshot(g, r, func(w io.Writer) error {
 		called = true
 		if err := write(w); err != nil {
 			return fmt.Errorf("%w: writing a snapshot: %w", api.ErrStateMachine, err)
@@ -304,6 +304,9 @@ func (m *machine) restore(d *deliverer, r *rendezvous) bool {
 	for err != nil && m.broken == nil {
 		if isClosed(s.stop) {
 			return false
+		}
+		if r.failed = s.endOnKeyError(err); r.failed {
+			return true
 		}
 		s.Report(fmt.Errorf("structure %s: load a snapshot, will try again: %w", s.cfg.Structure, err))
 		if s.expectsNoReplica() || s.leaving() && errors.Is(err, api.ErrStateMachine) {
@@ -344,7 +347,7 @@ func (m *machine) load(r *rendezvous) error {
 		return err
 	}
 	if at.Reader == nil {
-		base, behind, err := findBase(g, at.State)
+		base, behind, err := m.sub.findBase(g, at.State)
 		if err != nil {
 			return err
 		}
@@ -353,7 +356,11 @@ func (m *machine) load(r *rendezvous) error {
 	}
 	r.rewind = at.State
 	defer m.sub.closeReader(at.Reader)
-	from := &watchedReader{from: at.Reader}
+	plain, _, err := m.sub.plaintext(at)
+	if err != nil {
+		return failLoad(g, at, err)
+	}
+	from := &watchedReader{from: plain}
 	m.reach(at.State)
 	err = m.replaceState(from)
 	if err == nil && from.err == nil {
@@ -365,9 +372,7 @@ func (m *machine) load(r *rendezvous) error {
 		}
 		return err
 	}
-	// The file went bad under us. It is fetched again.
-	g.Refetch(at.Ref, from.err)
-	return from.err
+	return failLoad(g, at, from.err)
 }
 
 // loadBase restores the base. at is the state after the base's entry.

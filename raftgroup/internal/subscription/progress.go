@@ -48,7 +48,7 @@ func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64
 	}
 	if at.Request != nil && at.Request.Index == at.Index && !m.resume.covers(at.Index, position.CallLast) {
 		m.savePosition(at)
-		m.takeDigest(at.Index, session)
+		m.takeDigest(at, session)
 	}
 }
 

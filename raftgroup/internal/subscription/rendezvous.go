@@ -128,7 +128,7 @@ func (s *Subscription) makeSnapshot(r *rendezvous) ([]byte, error) {
 		return err
 	}
 	before := g.Applied()
-	err = g.StoreSnapshot(r.state, r.maker, write, !s.manual)
+	err = s.storeSnapshot(g, r, write, !s.manual)
 	r.missed = g.Applied() - before
 	if err != nil && s.env.Ctx.Err() == nil { // after a shutdown, another one is made
 		// Nothing is lost: the log is still there, and the consumer's state is
@@ -163,6 +163,9 @@ func (s *Subscription) loadNewest(r *rendezvous) ([]byte, error) {
 				r.rewind = at
 				return data, nil
 			}
+			if r.failed = s.endOnKeyError(err); r.failed {
+				return nil, err
+			}
 			if !errors.Is(err, api.ErrClosed) {
 				s.Report(fmt.Errorf("group %s: load snapshot, will try again: %w", g.Key(), err))
 			}
@@ -196,15 +199,12 @@ func (s *Subscription) loadBytes(g Source) ([]byte, *grouplog.State, error) {
 		return nil, nil, err
 	}
 	if at.Reader == nil {
-		return findBase(g, at.State)
+		return s.findBase(g, at.State)
 	}
-	data, err := readSnapshot(at.Reader, s.stop)
+	data, err := s.readSnapshot(at)
 	s.closeReader(at.Reader)
 	if err != nil {
-		if !errors.Is(err, api.ErrClosed) {
-			g.Refetch(at.Ref, err)
-		}
-		return nil, nil, err
+		return nil, nil, failLoad(g, at, err)
 	}
 	return data, at.State, nil
 }
@@ -214,8 +214,8 @@ var errNoBase = errors.New("the base is not applied yet")
 
 // findBase walks the log from its beginning to the base, and returns a copy of
 // it with the state behind it.
-func findBase(g Source, s *grouplog.State) ([]byte, *grouplog.State, error) {
-	c := &grouplog.Cursor{State: s}
+func (s *Subscription) findBase(g Source, start *grouplog.State) ([]byte, *grouplog.State, error) {
+	c := &grouplog.Cursor{State: start, Cipher: s.NewCipher()}
 	for {
 		d, ok, err := c.Next(g.Log(false), g.Applied())
 		switch {
@@ -237,11 +237,15 @@ func findBase(g Source, s *grouplog.State) ([]byte, *grouplog.State, error) {
 // loadPiece is how much of a snapshot a shutdown waits for: 8 ms of a disk that reads 125 MB/s.
 const loadPiece = 1 << 20
 
-// readSnapshot reads a whole snapshot, and has it checked to its end. ErrClosed: stop came first.
-func readSnapshot(r *snapshot.Reader, stop <-chan struct{}) ([]byte, error) {
-	data := make([]byte, r.UserSize())
+// readSnapshot reads a whole snapshot, and has it checked to its end. ErrClosed: the host shuts down.
+func (s *Subscription) readSnapshot(at *LoadPoint) ([]byte, error) {
+	r, size, err := s.plaintext(at)
+	if err != nil {
+		return nil, err
+	}
+	data := make([]byte, size)
 	for piece := range slices.Chunk(data, loadPiece) {
-		if isClosed(stop) {
+		if isClosed(s.stop) {
 			return nil, api.ErrClosed
 		}
 		if _, err := io.ReadFull(r, piece); err != nil {

@@ -84,6 +84,8 @@ type Subscription struct {
 	commitBytes channelBytes   // its too: what lies in commitCh
 	direct      directDelivery // which lends that, and its deliverer, to a step
 
+	unwatchKeyring func() // nil without a keyring
+
 	failedMake atomic.Uint64 // index of the last request for a snapshot that it has failed at
 
 	// Owned by the group's step; while there is no group, guarded by mu.
@@ -106,6 +108,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		ended:          make(chan struct{}),
 		windowBytes:    byteSemaphore{limit: cfg.Window, pool: env.Proposals},
 	}
+	s.watchKeyring()
 	if cfg.Machine != nil {
 		s.machine = newMachine(s, cfg.Machine)
 		s.cfg.Provider = s.machine.provide
@@ -213,9 +216,9 @@ func (s *Subscription) Report(err error) {
 	if errors.Is(err, api.ErrSlowConsumer) {
 		s.owner.NoteSlowConsumer()
 	}
-	s.obstacles.note(err)
+	s.obstacles.note(s.forStatus(err))
 	if g := s.source(); g != nil && isProviderFault(err) {
-		g.NoteError(err)
+		g.NoteError(s.forStatus(err))
 	}
 	s.errs.warn(err)
 }

@@ -35,6 +35,9 @@ func (s *Subscription) rejectRest() {
 	for _, p := range left {
 		s.reportUncommitted(p, fmt.Errorf("%w: %w", api.ErrNeverCommitted, s.why()))
 	}
+	if s.unwatchKeyring != nil {
+		s.unwatchKeyring()
+	}
 	if s.machine != nil {
 		s.machine.end()
 	}

@@ -85,6 +85,9 @@ func isFatal(err error) bool {
 	if d, ok := errors.AsType[*copycat.DivergenceError](err); ok {
 		return d.Own && len(d.Tied) == 0 // a tie does not say which copy is wrong
 	}
+	if _, ok := errors.AsType[*copycat.KeyError](err); ok {
+		return true
+	}
 	for _, fatal := range []error{
 		mirror.ErrLost, copycat.ErrDeleted, copycat.ErrRebuilt, copycat.ErrHistoryConflict, copycat.ErrStorageFailed,
 	} {

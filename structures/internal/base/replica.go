@@ -55,6 +55,9 @@ func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
 	return r
 }
 
+// ReadyMadeKind is stored unencrypted beside the key of an encrypted structure.
+func (r *Replica[R]) ReadyMadeKind() string { return r.format.Kind.String() }
+
 // View calls read while the state cannot change. Calls may overlap. read must not block or run user code.
 func (r *Replica[R]) View(read func()) error {
 	r.mu.RLock()

@@ -33,7 +33,10 @@ func subscribe[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m *Re
 	case nil:
 		return nil, fmt.Errorf("%w: nil node", structures.ErrInvalid)
 	case *mirror.Node:
-		return cc.Open(ctx, cfg.Name, m)
+		if cfg.Format.Kind == ShardMap { // it is never encrypted
+			return cc.Open(ctx, cfg.Name, m, nil)
+		}
+		return cc.Open(ctx, cfg.Name, m, cc.Keyring)
 	}
 	opts := append([]copycat.SubscribeOption{copycat.WithAllocation(cfg.Placement...)}, cfg.Subscribe...)
 	if cfg.SessionTTL != 0 {

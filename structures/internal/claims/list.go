@@ -31,14 +31,14 @@ type List struct {
 }
 
 // Open opens the named list as a structure of the given kind.
-func Open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, ttl time.Duration, placement []copycat.AllocationOption) (*List, error) {
+func Open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, ttl time.Duration, placement []copycat.AllocationOption, subscribe ...copycat.SubscribeOption) (*List, error) {
 	if err := lease.CheckTTL(ttl); err != nil {
 		return nil, fmt.Errorf("%s: open: %w", kind, err)
 	}
 	m := newMachine(kind)
 	h, err := base.Open(ctx, cc, base.Config{
 		Format: formatOf(kind), Name: name,
-		Placement: placement, SessionTTL: ttl, Subscribe: m.events.Options(),
+		Placement: placement, SessionTTL: ttl, Subscribe: append(m.events.Options(), subscribe...),
 	}, m)
 	if err != nil {
 		return nil, err

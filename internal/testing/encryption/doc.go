@@ -1,0 +1,3 @@
+// Package encryption tests encrypted structures on real nodes, and searches their files, logs and traffic for
+// plaintext.
+package encryption

@@ -1,0 +1,235 @@
+package encryption
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/backup"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/testing/nodetest"
+)
+
+func subscribeList(t testing.TB, cc copycat.CopyCat, s *copycat.ID) *nodetest.List {
+	return must(nodetest.Subscribe(t, cc.SubscribeToDataStructureWithStringID, s.String(), nil))(t)
+}
+
+func TestKeyErrorsEndOneSubscriber(t *testing.T) {
+	c, ctx := startCluster(t, 2, 0), within(t)
+	ring, s := keyring(t, 1), copycat.NamedID("journal")
+	j := must(journals.Subscribe(ctx, c.Nodes[0], s, copycat.WithKeyring(ring)))(t)
+	write(t, j, 2)
+	wrong := must(copycat.NewKeyring(1, secret(9)))(t)
+	for _, n := range c.Nodes {
+		wantKeyError(t, failure(t, n, s), copycat.ErrKeyMissing)
+		wantKeyError(t, failure(t, n, s, copycat.WithKeyring(keyring(t, 2))), copycat.ErrKeyMissing)
+		wantKeyError(t, failure(t, n, s, copycat.WithKeyring(wrong)), copycat.ErrWrongKey)
+
+		propose, commits, errs, _, err := n.SubscribeToDataStructure(s, func() ([]byte, error) { return []byte(marker), nil })
+		check(t, err)
+		propose <- []byte(marker)
+		for commit := range commits {
+			t.Errorf("a subscriber without a key got %q", commit)
+		}
+		for e := range errs {
+			err = errors.Join(err, e)
+		}
+		wantKeyError(t, err, copycat.ErrKeyMissing)
+	}
+	write(t, j, 1)
+	wantChanges(t, j, 3)
+
+	plain := copycat.NamedID("plain")
+	counter := must(c.Nodes[0].Subscribe(plain, new(nodetest.Counter)))(t)
+	check(t, counter.ReadBarrier(ctx))
+	must(counter.Session(ctx))(t)
+	wantKeyError(t, failure(t, c.encrypted(1, ring), plain), copycat.ErrNotEncrypted)
+
+	// A re-created structure decides anew, either way.
+	for _, id := range []*copycat.ID{s, plain} {
+		check(t, c.Nodes[0].DeleteDataStructure(ctx, id))
+		check(t, c.Nodes[0].CreateDataStructure(ctx, id))
+		c.awaitStatus(0, id, func(st copycat.StructureStatus) bool { return !st.Deleted && st.Leader != "" })
+	}
+	wantChanges(t, must(journals.Subscribe(ctx, c.encrypted(0, wrong), plain))(t), 0)
+	must(must(c.Nodes[0].Subscribe(s, new(nodetest.Counter)))(t).Session(ctx))(t)
+	c.wantNoMarker()
+}
+
+func TestRaceOfFirstSubscribers(t *testing.T) {
+	c, ctx := startCluster(t, 2, 0), within(t)
+	ring := keyring(t, 1)
+	var races sync.WaitGroup
+	lost := make([]bool, 8)
+	for i := range lost {
+		s := copycat.NamedID(fmt.Sprint("race", i))
+		check(t, c.Nodes[0].CreateDataStructure(ctx, s))
+		var keyed error
+		done := make(chan struct{})
+		races.Go(func() {
+			defer close(done)
+			keyed = failure(t, c.Nodes[i%2], s, copycat.WithKeyring(ring))
+		})
+		races.Go(func() {
+			if i >= 4 { // these begin when the level has been raised, or later
+				await(t, func() error {
+					if st, _ := c.Nodes[i%2].DataStructureStatus(s); st.Applied < 2 {
+						return errors.New("nothing is committed")
+					}
+					return nil
+				})
+			}
+			text := fmt.Sprint("plaintext of race ", i)
+			j, plain := copycat.TypedMachine[[]string, string, int]{Initial: func() []string { return []string{text} }, Apply: journals.Apply}.Subscribe(ctx, c.Nodes[i/2%2], s)
+			if plain == nil {
+				_, plain = j.Propose(ctx, text)
+			}
+			<-done
+			if lost[i] = plain != nil; !(keyed == nil && errors.Is(plain, copycat.ErrKeyMissing) || plain == nil && errors.Is(keyed, copycat.ErrNotEncrypted)) {
+				t.Errorf("race %d needs one winner: with a key %v, without %v", i, keyed, plain)
+			}
+		})
+	}
+	races.Wait()
+	c.wantNoMarker()
+	for i := range lost {
+		if places := c.find(fmt.Sprint("plaintext of race ", i)); lost[i] == (len(places) > 0) {
+			t.Errorf("race %d: the subscriber without a key has lost: %t, and its data is in %v", i, lost[i], places)
+		}
+	}
+}
+
+func TestStorageNodeVotesAndRepairs(t *testing.T) {
+	c, ctx := startCluster(t, 3, 8), within(t)
+	ring, s := keyring(t, 1), copycat.NamedID("journal")
+	j := must(journals.Subscribe(ctx, c.encrypted(0, ring), s))(t)
+	write(t, j, 1)
+	check(t, c.Nodes[0].WaitHealthy(ctx))
+	c.Nodes[1].Shutdown()
+	write(t, j, 20) // with the vote of node 2
+	c.awaitStatus(2, s, func(st copycat.StructureStatus) bool { return st.Snapshot >= 8 && st.Commits == 21 })
+	c.Nodes[0].Shutdown()
+	c.Start(1)
+	j = must(journals.Subscribe(ctx, c.encrypted(1, ring), s))(t)
+	wantChanges(t, j, 21)
+	c.awaitStatus(1, s, hasSnapshot) // only node 2 had one
+	c.wantNoMarker()
+}
+
+func TestRotation(t *testing.T) {
+	c, ctx := startCluster(t, 3, 0), within(t)
+	ring, late, s, channels := keyring(t, 1), keyring(t, 1), copycat.NamedID("journal"), copycat.NamedID("list")
+	j := must(journals.Subscribe(ctx, c.encrypted(0, ring), s))(t)
+	behind := must(journals.Subscribe(ctx, c.encrypted(1, late), s))(t)
+	list := subscribeList(t, c.encrypted(0, ring), channels)
+	list.Propose <- []byte(marker)
+	list.WaitFor(1)
+	write(t, j, 3)
+	check(t, c.Nodes[0].WaitHealthy(ctx))
+	away := c.Nodes[2].Status().NodeID
+	c.Nodes[2].Shutdown()
+
+	var writers sync.WaitGroup
+	for range 4 {
+		writers.Go(func() { write(t, j, 25) })
+	}
+	check(t, errors.Join(ring.Add(2, secret(2)), ring.Use(2)))
+	writers.Wait()
+	c.awaitStatus(0, s, func(st copycat.StructureStatus) bool {
+		return st.Key == 2 && slices.Equal(st.OldKeys, []copycat.KeyID{1}) && slices.Equal(st.OldKeysOn, []string{away})
+	})
+	wantKeyError(t, behind.ReadBarrier(ctx), copycat.ErrKeyMissing)
+
+	c.Start(2)
+	for n := range c.Nodes {
+		c.awaitStatus(n, s, hasOnlyKey(2))
+		c.awaitStatus(n, channels, hasOnlyKey(2))
+	}
+	check(t, ring.Remove(1))
+	write(t, j, 1)
+	for n := range c.Nodes {
+		wantChanges(t, must(journals.Subscribe(ctx, c.encrypted(n, keyring(t, 2)), s))(t), 104)
+		subscribeList(t, c.encrypted(n, keyring(t, 2)), channels).WaitFor(1)
+	}
+
+	// A keyring whose primary key is still the old one does not rotate back, and a quiesced group rotates too.
+	check(t, late.Add(2, secret(2)))
+	stale := must(journals.Subscribe(ctx, c.encrypted(1, late), s))(t)
+	write(t, stale, 1)
+	c.awaitStatus(1, s, func(st copycat.StructureStatus) bool { return st.Quiet && hasOnlyKey(2)(st) })
+	check(t, errors.Join(late.Add(3, secret(3)), late.Use(3)))
+	c.awaitStatus(1, s, hasOnlyKey(3))
+	wantChanges(t, stale, 105)
+	c.wantNoMarker()
+}
+
+func TestTamperingEndsTheSubscriber(t *testing.T) {
+	c, ctx := startCluster(t, 1, 0), within(t)
+	ring := keyring(t, 1)
+	cc, n := c.encrypted(0, ring), must(node.Of(c.Nodes[0]))(t)
+	inLog, inSnapshot := copycat.NamedID("log"), copycat.NamedID("snapshot")
+	write(t, must(journals.Subscribe(ctx, cc, inLog))(t), 1)
+	state := fmt.Sprintf("typed/1\n[%q]", marker)
+	check(t, copycat.CreateFromSnapshot(ctx, cc, inSnapshot, strings.NewReader(state), int64(len(state))))
+	wantChanges(t, must(journals.Subscribe(ctx, cc, inSnapshot))(t), 0)
+
+	for _, original := range []*copycat.ID{inLog, inSnapshot} {
+		x := must(n.Host.Export(ctx, must(n.Catalog.Locate(ctx, *original))(t).Group(), nil, nil))(t)
+		data := must(io.ReadAll(x))(t)
+		check(t, x.Close())
+		data[len(data)-36] ^= 1 // in the ciphertext that ends an export. The import computes new checksums
+		altered := copycat.NamedID("altered " + original.String())
+		check(t, backup.Adopt(ctx, backup.Through(n), bytes.NewReader(data), altered))
+		wantKeyError(t, failure(t, cc, altered), copycat.ErrTampered)
+
+		_, commits, errs, consume, err := cc.SubscribeToDataStructure(altered, func() ([]byte, error) { return nil, nil })
+		check(t, err)
+		for commit := range commits {
+			if commit != nil {
+				t.Errorf("got the altered change %q", commit)
+			} else if loaded, err := consume(); err == nil && original == inSnapshot {
+				t.Errorf("got the altered snapshot %q", loaded)
+			}
+		}
+		wantKeyError(t, <-errs, copycat.ErrTampered)
+	}
+	c.wantNoMarker()
+}
+
+// rewrapping hides the options of SubscribeWith from the node.
+type rewrapping struct{ copycat.CopyCat }
+
+func (r rewrapping) Subscribe(s *copycat.ID, m copycat.StateMachine) (*copycat.Subscription, error) {
+	return r.CopyCat.Subscribe(s, struct{ copycat.StateMachine }{m})
+}
+
+func TestMistakesLeakNothing(t *testing.T) {
+	c, ctx := startCluster(t, 1, 0), within(t)
+	ring, s := keyring(t, 1), copycat.NamedID("journal")
+	for _, bad := range []*copycat.Keyring{nil, new(copycat.Keyring)} {
+		_, err := copycat.Encrypted(c.Nodes[0], bad)
+		if other := failure(t, c.Nodes[0], s, copycat.WithKeyring(bad)); !errors.Is(err, copycat.ErrInvalidKey) || !errors.Is(other, copycat.ErrInvalidKey) {
+			t.Errorf("%v: got %v and %v, want ErrInvalidKey", bad, err, other)
+		}
+	}
+	if err := failure(t, rewrapping{c.Nodes[0]}, copycat.NamedID("wrapped"), copycat.WithKeyring(ring)); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("a lost keyring: got %v", err)
+	}
+	panicking := copycat.TypedMachine[int, string, int]{Apply: func(_ *int, change string, _ copycat.Commit) int { panic(change) }}
+	if _, err := must(panicking.Subscribe(ctx, c.encrypted(0, ring), s))(t).Propose(ctx, marker); !strings.Contains(fmt.Sprint(err), marker) {
+		t.Errorf("the subscriber itself lacks the details: %v", err)
+	}
+	await(t, func() error {
+		if !strings.Contains(fmt.Sprint(c.Nodes[0].Status().Conditions), "only its subscriber") {
+			return errors.New("no condition reports the panic")
+		}
+		return nil
+	})
+	c.wantNoMarker()
+}

@@ -1,0 +1,107 @@
+package copycat
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/copycat-replication/copycat/internal/node"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
+)
+
+// Keyring holds the keys of encrypted structures. To rotate, Add the new key in every program, then Use it, and
+// Remove the old one when no [StructureStatus] lists it. docs/operations/encryption.md is the manual.
+// See [github.com/copycat-replication/copycat/raftgroup/api.Keyring].
+type Keyring = engine.Keyring
+
+// KeyID numbers the keys of a Keyring, from 1. A newer key has a greater ID.
+// See [github.com/copycat-replication/copycat/raftgroup/api.KeyID].
+type KeyID = engine.KeyID
+
+// KeyError says why a subscriber cannot read or write a structure: Err is the cause, and Key the key concerned.
+// It ends that subscription and no other. See [github.com/copycat-replication/copycat/raftgroup/api.KeyError].
+type KeyError = engine.KeyError
+
+// The causes of a KeyError.
+var (
+	// ErrKeyMissing means that the structure is encrypted, and the subscriber has no keyring or lacks a key.
+	ErrKeyMissing = engine.ErrKeyMissing
+	// ErrWrongKey means that the subscriber's keyring has another secret under the ID of the structure's key.
+	ErrWrongKey = engine.ErrWrongKey
+	// ErrNotEncrypted means that the subscriber has a keyring, but the structure was first used without one.
+	ErrNotEncrypted = engine.ErrNotEncrypted
+	// ErrTampered means that ciphertext was altered, truncated, or moved from elsewhere.
+	ErrTampered = engine.ErrTampered
+)
+
+// ErrInvalidKey means that a key or a keyring is malformed, or that a keyring has refused a change.
+var ErrInvalidKey = engine.ErrInvalidKey
+
+var errKeyringHidden = fmt.Errorf("%w: the keyring is lost if a wrapper of CopyCat replaces the state machine: wrap the result of Encrypted", errors.ErrUnsupported)
+
+// NewKeyring returns a keyring whose primary key is a copy of secret, which must be 32 random bytes.
+func NewKeyring(id KeyID, secret []byte) (*Keyring, error) { return engine.NewKeyring(id, secret) }
+
+// ParseKeyring reads the text of a keyring file. Each line has an ID and a secret of 64 hex digits, and # starts
+// a comment. A secret alone, as copycat keygen writes it, is key 1. The greatest ID is the primary key, unless
+// its line ends with the word "staged". The error is ErrInvalidKey, and quotes nothing from the text.
+func ParseKeyring(text string) (*Keyring, error) { return engine.ParseKeyring(text) }
+
+// WithKeyring encrypts the structure's changes, base and snapshots before they leave this node. Nodes without
+// the keyring store, vote and repair as usual. The first subscriber decides permanently whether a structure is
+// encrypted, and one that disagrees ends with a *KeyError. It needs feature level 2. Nil is ErrInvalidKey.
+func WithKeyring(ring *Keyring) SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.Keyring = ring
+		return checkKeyring(ring)
+	}
+}
+
+func checkKeyring(ring *Keyring) error {
+	if ring == nil || ring.Primary() == 0 {
+		return fmt.Errorf("%w: the keyring is nil, or has no primary key", ErrInvalidKey)
+	}
+	return nil
+}
+
+// Encrypted returns the same node with [WithKeyring] as the default of every subscription, including those with
+// channels and those of ready-made structures. The errors are ErrInvalidKey, and errors.ErrUnsupported if cc
+// came neither from NewCopyCat nor from Encrypted.
+func Encrypted(cc CopyCat, ring *Keyring) (CopyCat, error) {
+	if err := checkKeyring(ring); err != nil {
+		return nil, err
+	}
+	switch cc := cc.(type) {
+	case *api:
+		return encrypted{cc, node.NewKeyed(ring)}, nil
+	case encrypted:
+		return encrypted{cc.api, node.NewKeyed(ring)}, nil
+	}
+	return nil, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
+}
+
+type encrypted struct {
+	*api
+	node.Keyed
+}
+
+// Subscribe implements CopyCat.
+func (e encrypted) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+	return e.subscribe(id, machine, node.KeyringOf(e))
+}
+
+// SubscribeToDataStructure implements CopyCat.
+func (e encrypted) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	return e.subscribeChannels(s, provider, node.KeyringOf(e))
+}
+
+// SubscribeToDataStructureWithStringID implements CopyCat.
+func (e encrypted) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	s, err := ParseID(text)
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return e.SubscribeToDataStructure(s, provider)
+}
+
+// Unwrap returns the node without a keyring, for the shard map of a sharded store.
+func (e encrypted) Unwrap() CopyCat { return e.api }

@@ -1,0 +1,102 @@
+package subscription
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/copycat-replication/copycat/internal/keys"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// The replica's step encrypts batches and the base as it proposes them, and the cursor decrypts them.
+// This file has the rest: snapshots, digests and error texts.
+
+// IsKeyed reports whether the subscription is for an encrypted structure.
+func (s *Subscription) IsKeyed() bool { return s.cfg.Keyring != nil || s.cfg.Relay }
+
+// NewCipher returns a cipher for one goroutine, or nil unless IsKeyed.
+func (s *Subscription) NewCipher() *grouplog.Cipher {
+	return grouplog.NewCipher(s.cfg.Keyring, s.cfg.Relay)
+}
+
+// watchKeyring has the replica look at each change of the keyring, even while it is quiesced.
+func (s *Subscription) watchKeyring() {
+	if ring := s.cfg.Keyring; ring != nil {
+		s.unwatchKeyring = (*keys.Ring)(ring).Watch(s.wakeSource)
+	}
+}
+
+// endOnKeyError ends the subscription if err is a *api.KeyError, which no retry would cure. It runs where
+// user code is called.
+func (s *Subscription) endOnKeyError(err error) bool {
+	if _, ok := errors.AsType[*api.KeyError](err); !ok {
+		return false
+	}
+	s.failedMake.Store(NeverMakes)
+	if m := s.machine; m != nil {
+		m.broken = err
+		m.applyWaiters.end(err)
+	}
+	if g := s.source(); g != nil && errors.Is(err, api.ErrTampered) {
+		g.NoteError(err)
+	}
+	s.Dismiss(err, 0)
+	return true
+}
+
+// storeSnapshot is Source.StoreSnapshot with encryption.
+func (s *Subscription) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) error, paced bool) error {
+	e := r.state.Encryption
+	if e == nil {
+		return g.StoreSnapshot(r.state, r.maker, write, paced)
+	}
+	return g.StoreSnapshot(r.state, r.maker, func(file io.Writer) error {
+		w, err := e.Active().NewWriter(file, s.cfg.Keyring, r.state.Index, s.env.ReadRandom)
+		if err == nil {
+			err = write(w)
+		}
+		if err == nil {
+			err = w.Close()
+		}
+		return err
+	}, paced)
+}
+
+// plaintext returns the user's bytes of a snapshot, with their size.
+func (s *Subscription) plaintext(at *LoadPoint) (io.Reader, int64, error) {
+	return s.NewCipher().OpenSnapshot(at.State, at.Reader, at.Reader.UserSize())
+}
+
+// failLoad has a snapshot file fetched again, unless the fault is not the file's: its checksums are right.
+func failLoad(g Source, at *LoadPoint, err error) error {
+	if _, permanent := errors.AsType[*api.KeyError](err); permanent {
+		return fmt.Errorf("group %s: snapshot %d: %w", g.Key(), at.State.Index, err)
+	}
+	if !errors.Is(err, api.ErrClosed) {
+		g.Refetch(at.Ref, err)
+	}
+	return err
+}
+
+// hideDigest returns what may be published of a state's digest, or nil.
+func (s *Subscription) hideDigest(at *grouplog.State, digest []byte) []byte {
+	if at.Encryption != nil && digest != nil {
+		digest, _ = at.Encryption.Active().Digest(s.cfg.Keyring, at.Index, digest) // the step reports a missing key
+	}
+	return digest
+}
+
+// forStatus strips what user code has said from an error, since the status travels to other nodes and into logs.
+func (s *Subscription) forStatus(err error) error {
+	if s.cfg.Keyring == nil {
+		return err
+	}
+	for _, fault := range []error{api.ErrBaseTooLarge, api.ErrStateMachine, api.ErrProvider} {
+		if errors.Is(err, fault) {
+			return fmt.Errorf("structure %s: %w; it is encrypted, so only its subscriber gets the details", s.cfg.Structure, fault)
+		}
+	}
+	return err
+}
