@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/redact"
 	"github.com/copycat-replication/copycat/internal/setting"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Profile is a named set of time-outs for a kind of network. See [gossip.Profile].
@@ -26,6 +27,22 @@ const (
 	// Local is for nodes of one machine: development and tests.
 	Local = gossip.Local
 )
+
+// SecurityMode says whether a node that has a ClusterKey or TLS still accepts or sends plain traffic. See [security.Mode].
+type SecurityMode = security.Mode
+
+// The security modes. Package security also has modes that apply only to the key, or only to TLS.
+const (
+	// SecurityStrict, like the empty mode, sends and accepts only secured traffic.
+	SecurityStrict = security.Strict
+	// SecurityAccept sends plain traffic, and accepts both kinds.
+	SecurityAccept = security.Accept
+	// SecurityPrefer sends secured traffic, and accepts both kinds.
+	SecurityPrefer = security.Prefer
+)
+
+// CredentialFiles are the paths for Config.LoadCredentials. See [security.Files].
+type CredentialFiles = security.Files
 
 // Config says how a node works. The zero value of a field means its default,
 // but for the ports, where 0 takes a free one. NewCopyCat copies the struct and does
@@ -135,17 +152,24 @@ type Config struct {
 	// belong. Without it, whoever reaches the ports can join.
 	ClusterKey []byte
 	// OtherClusterKeys are accepted as well, from nodes that have one of them as their
-	// ClusterKey. So the key can be changed while the cluster runs, with three rolling
-	// restarts: see docs/operations/security.md.
+	// ClusterKey. So the key can be changed while the cluster runs:
+	// see docs/operations/security.md.
 	OtherClusterKeys [][]byte
 	// TLS, if set, encrypts the traffic between nodes, but not gossip (see
 	// ClusterKey). It serves both sides: it needs a certificate, RootCAs to check
 	// that of the node connected to (for its Hostname, unless ServerName is set). The node that
 	// connects is checked against ClientCAs, or else RootCAs: see SECURITY.md. It is
-	// cloned. All nodes of a cluster have it, or none. Certificates are checked when a connection
+	// cloned. All nodes of a cluster have it, or none, except while SecurityMode switches it on. Certificates are checked when a connection
 	// is made, which may be months ago: see docs/operations/security.md for how to renew them. Its callbacks must
 	// return when their context ends: Shutdown waits for them.
 	TLS *tls.Config
+	// SecurityMode switches ClusterKey, TLS or both on in a running cluster, by three rolling restarts:
+	// SecurityAccept, SecurityPrefer, SecurityStrict. If the node has already required one of the two on its
+	// own, that one stays strict. ConditionPlainTraffic says when the next step is safe. Default: strict.
+	SecurityMode SecurityMode
+	// CredentialOrigin is set by LoadCredentials, ParseFlags and RegisterFlags. The node reloads the files that
+	// it names, except those of a field that the program has since replaced. Set it to nil to reload nothing.
+	CredentialOrigin *security.Origin `json:"-"`
 
 	// Logger takes what an operator should know. Default: nothing is logged.
 	// It is called from the goroutines that do the work: a handler that blocks holds the node up, and one that
@@ -179,6 +203,12 @@ func ParseClusterKey(text string) ([]byte, error) {
 		return nil, fault.Config("%w", err)
 	}
 	return key, nil
+}
+
+// LoadCredentials sets ClusterKey, OtherClusterKeys and TLS from those files that are named, as the flags do. A
+// running node reloads them within two seconds of a change. The error is ErrConfig, and leaves c unchanged.
+func (c *Config) LoadCredentials(files CredentialFiles) error {
+	return (*nodeconfig.Config)(c).LoadCredentials(files)
 }
 
 // ParseFlags fills c from command-line arguments and the environment. It defines -config, which names

@@ -71,10 +71,11 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 	tlsDir, _ := tlsDirs(t)
 	samples := map[string]string{
 		"bool": "true", "time.Duration": "7s", "gossip.Profile": "wan", "[]uint8": flagKey, "[][]uint8": flagKey,
-		"*tls.Config": tlsDir, "*slog.Logger": "debug",
+		"*tls.Config": tlsDir, "*slog.Logger": "debug", "security.Mode": "accept",
 	}
+	derived := func(field string) bool { return field == "UnknownVariables" || field == "CredentialOrigin" }
 	for field := range reflect.TypeFor[Config]().Fields() {
-		if field.Name == "UnknownVariables" {
+		if derived(field.Name) {
 			continue
 		}
 		t.Run(field.Name, func(t *testing.T) {
@@ -90,7 +91,7 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 			t.Setenv("COPYCAT_"+strings.ToUpper(strings.ReplaceAll(row[1], "-", "_")), sample+"\r")
 			for _, c := range []*Config{byFlag, configOfFlags(t)} {
 				for other, value := range reflect.ValueOf(*c).Fields() {
-					if other.Name != "UnknownVariables" && value.IsZero() == (other.Name == field.Name) {
+					if !derived(other.Name) && value.IsZero() == (other.Name == field.Name) {
 						t.Errorf("after -%s, %s is %v", row[1], other.Name, value)
 					}
 				}
@@ -123,6 +124,7 @@ func TestFlagsOverrideEnvironmentOverridesConfig(t *testing.T) {
 	key, _ := hex.DecodeString(flagKey)
 	want.DataCenter, want.Rack, want.NonVoting, want.WindowBytes = "flag", "env", true, 3<<19
 	want.UnknownVariables = got.UnknownVariables // whatever the test was started with
+	want.CredentialOrigin = got.CredentialOrigin
 	want.PeersToContact, want.ClusterKey, want.OtherClusterKeys = []string{}, key, [][]byte{key, key}
 	if err != nil || *own != "own" || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, -dir %q, %v\nwant %v", got, *own, err, want)

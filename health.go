@@ -80,13 +80,23 @@ const (
 
 // Conditions of Config.TLS. Their cause is ErrConfig.
 const (
-	// ConditionCertificateInvalid: this node's certificate has expired or is not valid yet.
+	// ConditionCertificateInvalid: this node's certificate, or a CA in its chain, has expired or is not valid yet.
 	ConditionCertificateInvalid ConditionKind = "certificate_invalid"
 	// ConditionCertificateUnsuitable: other nodes will refuse this node's certificate, because it
 	// lacks the node's name or a usage; or a callback fails to supply one.
 	ConditionCertificateUnsuitable ConditionKind = "certificate_unsuitable"
 	// ConditionUnauthenticated: TLS encrypts, but neither it nor a ClusterKey keeps outsiders away.
 	ConditionUnauthenticated ConditionKind = "unauthenticated"
+)
+
+// Conditions of switching security on, and of rotation. Their cause is ErrConfig.
+const (
+	// ConditionPlainTraffic: a live node's SecurityMode accepts plain traffic. Every node reports it, and the
+	// remedy says whether the next step is safe.
+	ConditionPlainTraffic ConditionKind = "plain_traffic"
+	// ConditionCredentialsNotReloaded: a key or certificate file is unreadable, incomplete or mismatched, so
+	// the node still uses the previous one.
+	ConditionCredentialsNotReloaded ConditionKind = "credentials_not_reloaded"
 )
 
 // Conditions of conflicting identities. Both sides of a conflict report it.

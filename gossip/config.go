@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/security"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -69,6 +70,9 @@ type Config struct {
 	Key []byte
 	// OtherKeys decrypt as well, while the key is being changed. They are not copied.
 	OtherKeys [][]byte
+	// Security is published as Node.Security. Its Key stage can make this node accept, or also
+	// send, plain gossip although it has a Key.
+	Security security.Posture
 	// Profile picks the time-outs. The zero value is LAN.
 	Profile Profile
 	// Logger takes the log; nil discards it. Its handler may be called while

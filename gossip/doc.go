@@ -21,13 +21,14 @@
 //   - move.go: going on at another address, after a restart or without one.
 //   - duplicate.go, supersede.go, conflicts.go: two processes with one ID, and what is reported of conflicts.
 //   - udp.go: finding members whose packets are lost, and gossiping with them over TCP.
+//   - keys.go: encryption, which can be optional, and its keys.
 //   - sockets.go: UDP and TCP for memberlist.
 //
 // # Membership
 //
 // A node's memberlist name is the text of its NodeID. Its metadata, at most 512
 // bytes, holds a version byte and the protobuf message Identity: cluster, process
-// incarnation, transport port, host, data center, rack, capacity, version.
+// incarnation, transport port, host, data center, rack, capacity, version, security posture.
 //
 // A node is looking, a member, or has left. While it looks it refuses everyone's
 // nodes and everyone refuses it: two nodes that look are no cluster for each

@@ -59,6 +59,8 @@ type Gossip struct {
 	lists    uint64 // how many there have been; guarded by staying
 	staying  chan struct{}
 
+	rekeying sync.Mutex // orders changes of keys
+
 	says       atomic.Pointer[statement]
 	saying     sync.Mutex             // orders changes of says, and is held over nothing else
 	advertised atomic.Pointer[[]byte] // the metadata that memberlist has taken for this node
@@ -247,7 +249,7 @@ func (g *Gossip) self() Node {
 		ID: c.Node, Incarnation: g.incarnation(), Address: g.address().String(),
 		Transport:  net.JoinHostPort(g.host, strconv.Itoa(c.TransportPort)),
 		DataCenter: c.DataCenter, Rack: c.Rack, Capacity: c.Capacity, Version: c.Version, Alive: true, Left: g.says.Load().leaving, Since: g.since,
-		NonVoting: c.NonVoting, Drained: g.says.Load().drained, Name: c.Name,
+		NonVoting: c.NonVoting, Drained: g.says.Load().drained, Name: c.Name, Security: c.Security,
 	}
 }
 
@@ -261,7 +263,7 @@ func (m *member) node(node id.Node) Node {
 		Transport:  net.JoinHostPort(host, strconv.Itoa(m.identity.transportPort)),
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
 		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
-		NonVoting: m.identity.nonVoting, Drained: m.identity.drained, Name: m.identity.name,
+		NonVoting: m.identity.nonVoting, Drained: m.identity.drained, Name: m.identity.name, Security: m.identity.security,
 	}
 }
 

@@ -5,11 +5,12 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/gossippb"
+	"github.com/copycat-replication/copycat/security"
 	"github.com/hashicorp/memberlist"
 )
 
 // Bounds of the texts in the metadata. With the other fields at their longest
-// they fill 471 of memberlist's 512 bytes, which panics beyond that.
+// they fill 477 of memberlist's 512 bytes, which panics beyond that.
 const (
 	maxHost     = 253 // the longest DNS name; the node's name shares this space
 	maxLocation = 64  // data center, rack, name
@@ -29,6 +30,7 @@ type identity struct {
 	nonVoting     bool
 	drained       bool // never with nonVoting
 	name          string
+	security      security.Posture
 }
 
 func (m identity) encode() ([]byte, error) {
@@ -36,6 +38,7 @@ func (m identity) encode() ([]byte, error) {
 		Cluster: clusterBytes(m.cluster), Incarnation: m.incarnation, TransportPort: uint32(m.transportPort), Host: m.host,
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
 		NonVoting: m.nonVoting || m.drained, Drained: m.drained, Name: m.name,
+		KeyStage: uint32(m.security.Key), TlsStage: uint32(m.security.TLS),
 	}
 	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
@@ -66,5 +69,8 @@ func decodeIdentity(b []byte) (identity, error) {
 		cluster: cluster, incarnation: w.Incarnation, transportPort: int(w.TransportPort), host: w.Host,
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
 		nonVoting: w.NonVoting && !w.Drained, drained: w.Drained, name: w.Name,
+		security: security.Posture{Key: decodeStage(w.KeyStage), TLS: decodeStage(w.TlsStage)},
 	}, nil
 }
+
+func decodeStage(n uint32) security.Stage { return security.Stage(min(n, uint32(security.Required))) }

@@ -31,7 +31,7 @@ var probeID = id.Node{11: 'p', 'r', 'o', 'b', 'e'}
 func Probe(ctx context.Context, conn net.Conn, key []byte) (ProbeResult, error) {
 	defer func() { _ = conn.Close() }()
 	c := WAN.memberlist()
-	c.SecretKey = key
+	c.SecretKey, c.GossipVerifyIncoming = key, false // a node at security.Accepting answers in plain
 	d := &scoutDelegate{name: probeID.String(), meta: []byte{formatVersion}, live: make(map[id.Node]netip.AddrPort)}
 	unused := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} // memberlist wants addresses, but only conn is used
 	dials := &dialOnly{lent: lent{NodeAwareTransport: dialed{conn: conn}, at: unused}, ctx: ctx}

@@ -67,7 +67,7 @@ func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (p
 
 func (g *Gossip) scoutConfig() *memberlist.Config {
 	c := g.config.Profile.memberlist()
-	c.Keyring = g.keys
+	g.secure(c)
 	c.TCPTimeout = min(c.TCPTimeout, g.timing.contact)
 	return c
 }

@@ -3,6 +3,10 @@ package gossip
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/copycat-replication/copycat/security"
 )
 
 // With a key, memberlist trusts two things before it has authenticated anything, and the sockets look at
@@ -17,15 +21,24 @@ import (
 const (
 	labelBytes        = 2 + len(label)
 	encryptedType     = 10
+	checksumType      = 12
 	sealedHeadBytes   = 6
 	encryptionVersion = 1
 	// maxSealedBytes is more than the list of 4,096 nodes with the longest metadata, and a message of ours.
 	maxSealedBytes = 4 << 20
 )
 
-// passesScreen reports whether an encrypted packet may be shown to memberlist.
-func passesScreen(packet []byte) bool {
-	return len(packet) <= labelBytes || packet[labelBytes] != 0 // it refuses the other versions itself
+// screenPacket returns what memberlist may see of a packet, or nil.
+func screenPacket(packet []byte, key security.Stage) []byte {
+	switch {
+	case key == security.Off || len(packet) <= labelBytes || packet[labelBytes] != 0: // it refuses the other versions itself
+		return packet
+	case key == security.Required:
+		return nil
+	}
+	// A plain ping begins with 0 too. Behind a checksum it cannot be taken for ciphertext.
+	message := packet[labelBytes:]
+	return slices.Concat(packet[:labelBytes], binary.BigEndian.AppendUint32([]byte{checksumType}, crc32.ChecksumIEEE(message)), message)
 }
 
 // streamScreen looks at the beginning of an encrypted stream, as that is read. The zero value passes all.

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/copycat-replication/copycat/internal/errno"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Why not memberlist.NetTransport: it wraps no errors, so that an address in
@@ -40,7 +41,7 @@ type sockets struct {
 	udp       *net.UDPConn
 	advertise netip.Addr
 	port      int
-	encrypted bool // what comes is screened: see screen.go
+	key       security.Stage // unless it is Off, what comes is screened: see screen.go
 	packets   chan *memberlist.Packet
 	streams   chan net.Conn
 	ctx       context.Context
@@ -58,11 +59,11 @@ type sockets struct {
 var _ memberlist.NodeAwareTransport = (*sockets)(nil)
 
 // listen binds TCP and UDP to the same port.
-func listen(address string, port int, advertise netip.Addr, encrypted bool) (*sockets, error) {
+func listen(address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
 	var err error
 	for range bindAttempts {
 		var s *sockets
-		if s, err = listenOnce(address, port, advertise, encrypted); err == nil {
+		if s, err = listenOnce(address, port, advertise, key); err == nil {
 			return s, nil
 		}
 		if port != 0 || !errors.Is(err, ErrAddressInUse) {
@@ -72,7 +73,7 @@ func listen(address string, port int, advertise netip.Addr, encrypted bool) (*so
 	return nil, err
 }
 
-func listenOnce(address string, port int, advertise netip.Addr, encrypted bool) (*sockets, error) {
+func listenOnce(address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
 	ip := net.ParseIP(address)
 	tcp, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
 	if err != nil {
@@ -88,7 +89,7 @@ func listenOnce(address string, port int, advertise netip.Addr, encrypted bool) 
 	for size := receiveBuffer; size > 0 && udp.SetReadBuffer(size) != nil; size /= 2 {
 	}
 	s := &sockets{
-		tcp: tcp, udp: udp, advertise: advertise, port: port, encrypted: encrypted,
+		tcp: tcp, udp: udp, advertise: advertise, port: port, key: key,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		dialed: make(map[*stream]struct{}), cut: make(map[*stream]struct{}),
 	}
@@ -143,11 +144,12 @@ func (s *sockets) receive() {
 				continue
 			}
 		}
-		if n == 0 || s.encrypted && !passesScreen(buf[:n]) {
+		screened := screenPacket(buf[:n], s.key)
+		if len(screened) == 0 {
 			continue
 		}
 		// memberlist keeps the packet beyond this round.
-		packet := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: time.Now()}
+		packet := &memberlist.Packet{Buf: slices.Clone(screened), From: from, Timestamp: time.Now()}
 		select {
 		case s.packets <- packet:
 		case <-s.ctx.Done():
@@ -222,7 +224,7 @@ func (s *sockets) Shutdown() error {
 // the oldest one is cut: an honest exchange takes some round trips.
 func (s *sockets) track(conn net.Conn, inbound bool) (net.Conn, error) {
 	tracked := &stream{Conn: conn, sockets: s}
-	if s.encrypted {
+	if s.key != security.Off {
 		tracked.screen = newStreamScreen(inbound)
 	}
 	var oldest *stream

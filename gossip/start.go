@@ -88,7 +88,7 @@ func newGossip(config Config) *Gossip {
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
-		nonVoting: config.NonVoting, drained: config.Drained && !config.NonVoting, name: config.Name,
+		nonVoting: config.NonVoting, drained: config.Drained && !config.NonVoting, name: config.Name, security: config.Security,
 	}})
 	g.conflicts.timing, g.conflicts.seen = g.timing, make(map[conflictKey]sighting)
 	g.adapter = &logAdapter{logger: g.log}
@@ -123,7 +123,7 @@ func (g *Gossip) bind() error {
 		if err != nil {
 			return err
 		}
-		s, err := listen(g.config.BindAddress, g.config.BindPort, addr, g.keys != nil)
+		s, err := listen(g.config.BindAddress, g.config.BindPort, addr, g.config.keyStage())
 		if err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (g *Gossip) newMemberlist(address netip.AddrPort, list uint64) (*memberlist
 	defer close(made)
 	c := g.config.Profile.memberlist()
 	c.Name = g.name
-	c.Keyring = g.keys
+	g.secure(c)
 	c.Transport = &lent{g.network, net.TCPAddrFromAddrPort(address), made}
 	c.Logger = g.adapter.stdLogger()
 	d := delegate{g, list}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Node is what gossip knows of one node of the cluster. It is a copy: the
@@ -17,9 +18,10 @@ type Node struct {
 	Rack        string
 	Capacity    uint32
 	Version     uint32
-	NonVoting   bool   // see Config.NonVoting
-	Drained     bool   // see Gossip.SetDrained
-	Name        string // see Config.Name
+	NonVoting   bool             // see Config.NonVoting
+	Drained     bool             // see Gossip.SetDrained
+	Name        string           // see Config.Name
+	Security    security.Posture // see Config.Security
 	// Alive is gossip's opinion: a hint, wrong for a while after a crash, a
 	// partition, or on a loaded machine.
 	Alive bool

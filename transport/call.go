@@ -80,14 +80,14 @@ func parseOutcome(b []byte) ([]byte, error) {
 // ErrBusy; with any other one, the end of ctx included, it may have. Calls to this
 // node itself run the handler directly.
 func (t *Transport) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
-	answer, err := t.call(ctx, to, method, request)
+	answer, err := t.call(ctx, to, purposeCalls, method, request)
 	if err != nil {
 		return nil, fmt.Errorf("call %d to node %s: %w", method, to, err)
 	}
 	return answer, nil
 }
 
-func (t *Transport) call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
+func (t *Transport) call(ctx context.Context, to id.Node, use purpose, method uint16, request []byte) ([]byte, error) {
 	if len(request) > t.cfg.MaxFrame {
 		return nil, unsentCall(fmt.Errorf("%w: request of %d bytes", ErrTooLarge, len(request)))
 	}
@@ -102,13 +102,13 @@ func (t *Transport) call(ctx context.Context, to id.Node, method uint16, request
 		return nil, unsentCall(err)
 	}
 	for {
-		c, err := p.calls.connect(ctx, p)
+		c, err := p.callDialer(use).connect(ctx, p, use)
 		if err != nil {
 			return nil, unsentCall(err)
 		}
 		number, answer, err := c.submit(ctx, method, request)
 		if err == errIdle {
-			p.calls.forget(c) // it closed at this very moment
+			p.callDialer(use).forget(c) // it closed at this very moment
 			continue
 		}
 		if err != nil {
@@ -133,6 +133,13 @@ type callDialer struct {
 	dialing *callAttempt
 }
 
+func (p *peer) callDialer(use purpose) *callDialer {
+	if use == purposeSecuredCalls {
+		return &p.securedCalls
+	}
+	return &p.calls
+}
+
 // callAttempt is an attempt to connect that several callers wait for.
 type callAttempt struct {
 	done   chan struct{}
@@ -142,7 +149,7 @@ type callAttempt struct {
 
 // connect returns the connection for calls, and makes it if there is none. The
 // attempt outlives the caller who began it: others may wait for it as well.
-func (d *callDialer) connect(ctx context.Context, p *peer) (*callClient, error) {
+func (d *callDialer) connect(ctx context.Context, p *peer, use purpose) (*callClient, error) {
 	d.mu.Lock()
 	if d.client != nil {
 		defer d.mu.Unlock()
@@ -151,7 +158,7 @@ func (d *callDialer) connect(ctx context.Context, p *peer) (*callClient, error) 
 	a := d.dialing
 	if a == nil {
 		a = &callAttempt{done: make(chan struct{})}
-		if !p.t.spawn(func() { d.dial(p, a) }) {
+		if !p.t.spawn(func() { d.dial(p, use, a) }) {
 			d.mu.Unlock()
 			return nil, ErrClosed
 		}
@@ -167,8 +174,8 @@ func (d *callDialer) connect(ctx context.Context, p *peer) (*callClient, error) 
 }
 
 // dial connects, and then stays as the connection's writer until it ends.
-func (d *callDialer) dial(p *peer, a *callAttempt) {
-	conn, err := p.t.dial(p.t.ctx, p, purposeCalls)
+func (d *callDialer) dial(p *peer, use purpose, a *callAttempt) {
+	conn, err := p.t.dial(p.t.ctx, p, use)
 	if err == nil {
 		a.client = newCallClient(p, conn)
 	}

@@ -115,11 +115,11 @@ func (c *callClient) serve() {
 	reader.Wait()
 	if err == errIdle {
 		p.ended(&p.dialBackoff, made, nil)
-		p.calls.forget(c)
+		p.callDialer(c.conn.remote.purpose).forget(c)
 		return
 	}
 	p.ended(&p.dialBackoff, made, err) // before somebody dials again
-	p.calls.forget(c)
+	p.callDialer(c.conn.remote.purpose).forget(c)
 	if c.readErr != nil && !errors.Is(err, c.readErr) && !errors.Is(err, ErrStalled) {
 		err = fmt.Errorf("%w (%w)", err, c.readErr)
 	}

@@ -29,6 +29,9 @@ func (p *peer) serveCalls(c *conn) error {
 	c.readTimeout = p.t.inboundTimeout(c)
 	ctx, cancel := context.WithCancel(p.t.ctx)
 	defer cancel()
+	if c.plain {
+		ctx = context.WithValue(ctx, plainKey{}, struct{}{})
+	}
 	s := &callServer{peer: p, conn: c, writing: make(chan struct{}, 1), running: make(map[uint64]context.CancelFunc)}
 	for {
 		f, err := c.next()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Message is one marshalled raft message on its way from a replica of a group
@@ -106,6 +107,9 @@ type Config struct {
 	Key []byte
 	// OtherKeys are accepted from nodes that connect, while the key is being changed. They are not copied.
 	OtherKeys [][]byte
+	// Security can make the Key or TLS optional for inbound connections, and leave them out of outbound ones.
+	// By default both are required if they are set. An operator always needs both.
+	Security security.Posture
 	// Operator, if set, serves a connection from DialOperator, and returns when that has ended. Close closes
 	// the connection. Only a client with a verified certificate and the Key gets here.
 	Operator func(net.Conn)
@@ -206,12 +210,19 @@ func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.random = cmp.Or(c.random, rand.Reader)
 	c.Key = bytes.Clone(c.Key)
-	if c.TLS != nil {
-		c.TLS = c.TLS.Clone()
-		c.TLS.Renegotiation = tls.RenegotiateNever // any other value disables the channel binding
-		c.TLS.MinVersion = cmp.Or(c.TLS.MinVersion, tls.VersionTLS13)
-	}
+	c.TLS = c.TLS.Clone()
+	c.Security = security.Posture{Key: stageOf(len(c.Key) > 0, c.Security.Key), TLS: stageOf(c.TLS != nil, c.Security.TLS)}
 	return c
+}
+
+func stageOf(configured bool, wanted security.Stage) security.Stage {
+	switch {
+	case !configured:
+		return security.Off
+	case wanted.Optional():
+		return wanted
+	}
+	return security.Required
 }
 
 // maxFrameLimit keeps sizes well inside 32 bits on the wire.

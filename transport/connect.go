@@ -34,6 +34,8 @@ type conn struct {
 	traffic  *traffic // its peer's; nil during the handshake
 	via      id.Node  // the relay that it was dialed through
 	inbound  uint64   // its place among the connections that came in; 0: dialed from here
+	evidence *evidence
+	plain    bool // it lacks the key or TLS, although this node has it
 
 	congestion congestion // for messages and fetched streams
 
@@ -139,7 +141,9 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("dial node %s: %w", p.node, context.Cause(ctx)) // says nothing about the peer
 	}
-	p.unreachable(err)
+	if use != purposeSecuredCalls { // plain connections may still work
+		p.unreachable(err)
+	}
 	if !errors.Is(err, ErrNotReady) {
 		t.warnings.warn("dial "+p.node.String(), "cannot connect", "node", p.node, "for", use, "error", err)
 	}
@@ -150,11 +154,15 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 }
 
 // connectVia connects and shakes hands, directly or through a relay.
-func (t *Transport) connectVia(ctx context.Context, p *peer, via id.Node, use purpose) (_ *conn, err error) {
-	me, err := t.identity()
+func (t *Transport) connectVia(ctx context.Context, p *peer, via id.Node, use purpose) (*conn, error) {
+	me, err := t.dialer(use)
 	if err != nil {
 		return nil, err
 	}
+	return t.connectAs(ctx, me, p, via, use)
+}
+
+func (t *Transport) connectAs(ctx context.Context, me *identity, p *peer, via id.Node, use purpose) (_ *conn, err error) {
 	if me.cluster.IsZero() {
 		return nil, fmt.Errorf("%w: this node", ErrNotReady)
 	}
@@ -214,8 +222,8 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 	// Closing is the one way to interrupt a handshake that works for TLS too.
 	stop := context.AfterFunc(ctx, func() { closeQuietly(raw) })
 	secured := raw
-	if t.cfg.TLS != nil {
-		client := tls.Client(raw, t.clientTLS(address))
+	if me.tls != nil {
+		client := tls.Client(raw, clientTLS(me.tls, address))
 		if err := client.HandshakeContext(ctx); err != nil {
 			stop()
 			return nil, fmt.Errorf("TLS: %w", err)
@@ -235,6 +243,9 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 	c.remote.at = endpoint{raw.RemoteAddr().String(), address}
 	if !stop() && err == nil {
 		err = ctx.Err() // the connection is being closed
+	}
+	if err == nil {
+		err = t.authenticated(c, me, false)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -328,9 +339,14 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout)); err != nil {
 		return nil, remoteNode{}, err
 	}
-	secured := raw
-	if t.cfg.TLS != nil {
-		server := tls.Server(raw, t.tls.Load().inbound)
+	secured, isTLS := raw, t.cfg.TLS != nil
+	if t.cfg.Security.TLS.Optional() {
+		if secured, isTLS, err = sniff(raw); err != nil {
+			return nil, remoteNode{}, err
+		}
+	}
+	if isTLS {
+		server := tls.Server(secured, me.credentials.inbound)
 		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout) // for the user's callbacks, which no deadline reaches
 		defer cancel()
 		if err := server.HandshakeContext(ctx); err != nil {
@@ -344,10 +360,13 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	c := newConn(raw, secured, t.cfg.MaxFrame, readBuffer)
 	c.remote, err = me.acceptHandshake(c, func(remote remoteNode) error {
 		if remote.purpose == purposeOperator {
-			return t.admitOperator(secured)
+			return t.admitOperator(secured, me.credentials.outbound)
 		}
 		return t.admit(remote)
 	})
+	if err == nil {
+		err = t.authenticated(c, me, true)
+	}
 	if err != nil {
 		return nil, c.remote, err
 	}
@@ -355,15 +374,18 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 }
 
 func (t *Transport) identity() (*identity, error) {
-	me := &identity{cluster: t.cfg.Cluster(), node: t.cfg.Node, incarnation: t.incarnation.get(), instance: t.instance, key: t.cfg.Key, otherKeys: t.cfg.OtherKeys}
+	c := t.credentials.Load()
+	me := &identity{
+		cluster: t.cfg.Cluster(), node: t.cfg.Node, incarnation: t.incarnation.get(), instance: t.instance,
+		credentials: c, key: c.key, otherKeys: c.otherKeys, keyOptional: t.cfg.Security.Key.Optional(),
+	}
 	if len(me.key) == 0 {
 		return me, nil
 	}
 	return me, t.readRandom(me.nonce[:])
 }
 
-func (t *Transport) clientTLS(address string) *tls.Config {
-	cfg := t.tls.Load().outbound
+func clientTLS(cfg *tls.Config, address string) *tls.Config {
 	if cfg.ServerName != "" {
 		return cfg
 	}

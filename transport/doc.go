@@ -62,6 +62,13 @@
 // told what to exceed, and raises its own first (incarnation.go). Both sides keep recent
 // refusals for Transport.Conflicts.
 //
+// # Changing credentials
+//
+// While Config.Security makes TLS optional, the listener tells TLS from a plain handshake by the first byte. The
+// hello says whether there is a key. A dialer uses what its own posture says, also through a relay, and never
+// retries with less. Each connection keeps the key and the certificates that authenticated it, so that
+// ReplaceCredentials can close it when they are revoked (credentials.go). TLS sessions are never resumed.
+//
 // # Wire format, version 1.2
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
@@ -86,6 +93,8 @@
 // An operator's connection (operator.go) has purpose 5, which older listeners refuse as malformed. Its
 // bytes after the welcome belong to Config.Operator. They also refuse purpose 6, a relay's connection, on which
 // the destination's ID follows the welcome, and then the bytes of a whole connection to it.
+//
+// Purpose 7 is for calls, like 2. Only a node that sends plain traffic otherwise uses it (secured.go).
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the

@@ -3,6 +3,7 @@ package transport
 import (
 	"crypto/hmac"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -22,6 +23,11 @@ type identity struct {
 	otherKeys   [][]byte // that a dialer may have as well
 	binding     []byte   // ties the proofs to the TLS session, if there is one
 	nonce       [nonceSize]byte
+
+	credentials *credentials // from which the keys and tls come
+	tls         *tls.Config  // for a dialer; nil: it does not use TLS
+	keyOptional bool         // a listener also admits nodes without a key
+	proven      []byte       // set by the handshake: the key that both sides have proven
 
 	address, floor, candidate uint64 // for a dialer's hello
 }
@@ -83,6 +89,9 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 		return remote, wrongCluster(me.cluster, w.cluster)
 	case w.node != target:
 		return remote, wrongNode(target, w.node)
+	}
+	if h.keyed {
+		me.proven = me.key
 	}
 	return remote, nil
 }
@@ -171,7 +180,7 @@ func (me *identity) examine(rw io.ReadWriter, admit func(remoteNode) error) (rem
 	case h.from == me.node || h.from.IsZero():
 		return remote, fmt.Errorf("%w: the other side calls itself %s, and this is %s", ErrWrongNode, h.from, me.node)
 	}
-	if h.keyed != (len(me.key) > 0) {
+	if excused := me.keyOptional && h.purpose != purposeOperator; h.keyed != (len(me.key) > 0) && !excused {
 		return remote, fmt.Errorf("%w: only one of the two sides has one", ErrBadKey)
 	}
 	w := welcome{cluster: me.cluster, node: me.node, incarnation: me.incarnation, instance: me.instance}
@@ -185,6 +194,7 @@ func (me *identity) examine(rw io.ReadWriter, admit func(remoteNode) error) (rem
 		if key == nil {
 			return remote, fmt.Errorf("%w: node %s did not prove that it knows the key", ErrBadKey, h.from)
 		}
+		me.proven = key
 		copy(w.mac[:], me.proof(key, "listener", r.raw, challenge, w.appendProven(nil)))
 	}
 	if err := admit(remote); err != nil {

@@ -9,6 +9,7 @@ import (
 	"net"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // maxOperators bounds the connections that Config.Operator serves at a time.
@@ -41,13 +42,13 @@ func DialOperator(ctx context.Context, address string, config *tls.Config, key [
 }
 
 // admitOperator requires a client certificate that was verified. A key alone admits a node, but no operator.
-func (t *Transport) admitOperator(c net.Conn) error {
+func (t *Transport) admitOperator(c net.Conn, config *tls.Config) error {
 	secured, ok := c.(*tls.Conn)
 	if !ok || t.cfg.Operator == nil {
 		return ErrNotMutual
 	}
-	state, config := secured.ConnectionState(), t.tls.Load().outbound
-	verified := len(state.VerifiedChains) > 0 || verifiesItself(config) || len(t.cfg.Key) == 0
+	state := secured.ConnectionState()
+	verified := len(state.VerifiedChains) > 0 || verifiesItself(config) || t.cfg.Security.Key != security.Required
 	switch {
 	case len(state.PeerCertificates) == 0 || !verified || CheckInboundTLS(config) != nil:
 		return ErrNotMutual

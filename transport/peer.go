@@ -33,8 +33,9 @@ type peer struct {
 	route          route
 	revival        revival
 
-	calls   callDialer
-	traffic traffic
+	calls        callDialer
+	securedCalls callDialer // see Secured
+	traffic      traffic
 
 	vetting chan struct{}            // capacity 1: full while its processes are probed
 	detour  atomic.Pointer[endpoint] // where its bound process answers while Config.Resolve leads to another one

@@ -14,6 +14,6 @@ func (t *Transport) Probe(ctx context.Context, to id.Node) error {
 	if err != nil {
 		return err
 	}
-	_, err = p.calls.connect(ctx, p)
+	_, err = p.calls.connect(ctx, p, purposeCalls)
 	return err
 }

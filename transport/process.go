@@ -181,7 +181,7 @@ func (p *peer) floor() uint64 {
 // half of what the waiting candidate allows for its own.
 func (p *peer) probe(ctx context.Context, e endpoint, candidate uint64) uint64 {
 	t := p.t
-	me, err := t.identity()
+	me, err := t.dialer(purposeFetch)
 	if err != nil {
 		return 0
 	}

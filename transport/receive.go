@@ -70,7 +70,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 	switch c.remote.purpose {
 	case purposeMessages, purposeUrgent:
 		err = p.receiveMessages(c)
-	case purposeCalls:
+	case purposeCalls, purposeSecuredCalls:
 		err = p.serveCalls(c)
 	case purposeFetch:
 		err = p.serveFetch(c)

@@ -37,12 +37,13 @@ const (
 type purpose byte
 
 const (
-	purposeMessages purpose = 1
-	purposeCalls    purpose = 2
-	purposeFetch    purpose = 3
-	purposeUrgent   purpose = 4 // urgent messages
-	purposeOperator purpose = 5 // see DialOperator; the hello names no cluster and no nodes
-	purposeRelay    purpose = 6 // see relay.go
+	purposeMessages     purpose = 1
+	purposeCalls        purpose = 2
+	purposeFetch        purpose = 3
+	purposeUrgent       purpose = 4 // urgent messages
+	purposeOperator     purpose = 5 // see DialOperator; the hello names no cluster and no nodes
+	purposeRelay        purpose = 6 // see relay.go
+	purposeSecuredCalls purpose = 7 // calls of a node whose other connections are plain; see Secured
 )
 
 // singleUse reports whether a node may have many such connections to another, whose ends say nothing about it.
@@ -56,6 +57,8 @@ func (p purpose) String() string {
 		return "urgent messages"
 	case purposeCalls:
 		return "calls"
+	case purposeSecuredCalls:
+		return "secured calls"
 	case purposeFetch:
 		return "fetch"
 	case purposeOperator:
@@ -118,7 +121,7 @@ func parseHello(body []byte) (h hello, err error) {
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
 	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
-	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeRelay {
+	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeSecuredCalls {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil

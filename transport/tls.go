@@ -7,20 +7,6 @@ import (
 	"fmt"
 )
 
-// tlsSides are the configurations for the two directions.
-type tlsSides struct{ outbound, inbound *tls.Config }
-
-func newTLSSides(c *tls.Config, key []byte) *tlsSides {
-	return &tlsSides{outbound: c, inbound: serverTLS(c, len(key) > 0)}
-}
-
-// ReplaceTLS makes new connections use a copy of c. It cannot turn TLS on or off.
-func (t *Transport) ReplaceTLS(c *tls.Config) {
-	if c != nil && t.cfg.TLS != nil {
-		t.tls.Store(newTLSSides(c.Clone(), t.cfg.Key))
-	}
-}
-
 // CheckInboundTLS returns why a transport with this configuration and without a Key cannot
 // restrict inbound connections to its own CA, or nil if it can or the user's callbacks decide.
 func CheckInboundTLS(c *tls.Config) error {
@@ -68,6 +54,7 @@ func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
 func authenticating(c *tls.Config, optional bool) *tls.Config {
 	c = c.Clone()
 	c.Renegotiation = tls.RenegotiateNever
+	c.SessionTicketsDisabled = true // a resumed session could outlive its CA
 	if c.ClientCAs == nil && c.ClientAuth >= tls.VerifyClientCertIfGiven {
 		c.ClientCAs = c.RootCAs // nil would mean the system's roots
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/budget"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Transport carries messages, calls and streams between this node and others.
@@ -27,8 +28,8 @@ type Transport struct {
 
 	incarnation incarnation
 	conflicts   conflicts
-	tls         atomic.Pointer[tlsSides] // nil without Config.TLS
-	operators   atomic.Int64             // connections that Config.Operator serves
+	credentials atomic.Pointer[credentials] // replaced under mu
+	operators   atomic.Int64                // connections that Config.Operator serves
 
 	// ctx ends when Close begins.
 	ctx    context.Context
@@ -53,7 +54,7 @@ type Transport struct {
 
 	mu       sync.Mutex
 	closed   bool
-	conns    map[net.Conn]struct{}
+	conns    map[net.Conn]*evidence // nil until the handshake is done
 	halfOpen halfOpen
 }
 
@@ -83,11 +84,9 @@ func New(cfg Config) (*Transport, error) {
 		callBytes:  newQuota(requestFrames * (cfg.MaxFrame + frameSlack)),
 		fetchConns: newQuota(fetchConns * cfg.MaxFetches),
 		tunnels:    newQuota(maxTunnels),
-		conns:      make(map[net.Conn]struct{}),
+		conns:      make(map[net.Conn]*evidence),
 	}
-	if cfg.TLS != nil {
-		t.tls.Store(newTLSSides(cfg.TLS, cfg.Key))
-	}
+	t.credentials.Store(newCredentials(security.Credentials{Key: cfg.Key, OtherKeys: cfg.OtherKeys, TLS: cfg.TLS}, cfg.Security))
 	t.incarnation.value.Store(cfg.Incarnation)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[id.Node]*peer{})
@@ -153,7 +152,7 @@ func (t *Transport) track(c net.Conn, halfOpen bool) error {
 		closeQuietly(c)
 		return ErrClosed
 	}
-	t.conns[c] = struct{}{}
+	t.conns[c] = nil
 	if halfOpen {
 		cut = t.halfOpen.add(c, t.cfg.MaxHandshakes)
 	}

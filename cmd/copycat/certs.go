@@ -16,30 +16,79 @@ import (
 
 const maxCertificateDays = 3650
 
-// certs creates a cluster CA and node certificates.
+// certs creates and renews a cluster CA and node certificates.
 func certs(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader, out io.Writer) error {
 	days := flags.Int("days", 730, "lifetime of the node certificates")
+	renew := flags.Bool("renew", false, "replace the certificates of the nodes NAME..., or of all, and keep their keys")
+	addCA := flags.Bool("add-ca", false, "create a new CA, and add it to every ca.crt in DIR")
+	dropCA := flags.Bool("drop-ca", false, "remove the older CAs from every ca.crt in DIR")
 	explain(flags, "[FLAGS] DIR [NAME=]HOST[,HOST...]...", "Creates DIR/NAME for each node, to be used as its -tls-dir. HOST is the node's -host, and the default NAME.\n"+
-		"The CA in DIR signs the certificates, and is created if there is none. No file is ever replaced.\n\n"+
-		"  copycat certs certs berlin=10.1.0.1 paris.example.com")
+		"The newest CA in DIR signs the certificates, and is created if there is none. No private key is ever replaced.\n\n"+
+		"  copycat certs certs berlin=10.1.0.1 paris.example.com\n\n"+
+		"To roll the CA, run -add-ca, -renew and -drop-ca, and copy the files to all nodes after each.")
 	if err := parseFlags(flags, args); err != nil {
 		return err
 	}
-	operands, dir := flags.Args(), flags.Arg(0)
-	if *days < 1 || *days > maxCertificateDays {
+	dir, now, rolls := flags.Arg(0), time.Now(), *addCA || *dropCA
+	first, err := pki.ParseNode(dir)
+	switch {
+	case *days < 1 || *days > maxCertificateDays:
 		return usageError(flags, fmt.Sprintf("-days must be from 1 to %d", maxCertificateDays))
-	}
-	if first, err := pki.ParseNode(dir); len(operands) < 2 || err == nil && strings.HasPrefix(dir, first.Name+"=") {
+	case *addCA && *dropCA || *renew && rolls:
+		return usageError(flags, "-add-ca, -renew and -drop-ca are separate steps: copy the files to all nodes after each")
+	case rolls && flags.NArg() != 1:
+		return usageError(flags, "give only DIR")
+	case *addCA:
+		return addAuthority(dir, now, out)
+	case *dropCA:
+		return dropAuthorities(dir, out)
+	case dir == "", flags.NArg() < 2 && !*renew, err == nil && strings.HasPrefix(dir, first.Name+"="):
 		return usageError(flags, "give DIR first, then at least one node")
 	}
-	nodes, err := parseCertificateNodes(operands[1:])
+	parse, write := pki.ParseNode, issueCertificates
+	if *renew {
+		parse, write = pki.ParseRenewal, renewCertificates
+	}
+	nodes, err := parseCertificateNodes(flags.Args()[1:], parse)
 	if err != nil {
 		return usageError(flags, err.Error())
 	}
-	now := time.Now()
-	issued, err := pki.Issue(dir, nodes, now, now.AddDate(0, 0, *days))
+	return write(dir, nodes, now, now.AddDate(0, 0, *days), out)
+}
+
+func addAuthority(dir string, now time.Time, out io.Writer) error {
+	keyFile, err := pki.AddAuthority(dir, now)
+	if err == nil {
+		_, err = fmt.Fprintf(out, "every ca.crt has the old and the new CA; keep %s private and off the nodes\nnext: copy ca.crt to all nodes, then run copycat certs -renew\n", keyFile)
+	}
+	return err
+}
+
+func dropAuthorities(dir string, out io.Writer) error {
+	err := pki.DropAuthorities(dir)
+	if err == nil {
+		_, err = fmt.Fprintln(out, "every ca.crt has only the new CA\nnext: once all nodes have their renewed tls.crt, copy ca.crt to them")
+	}
+	return err
+}
+
+func renewCertificates(dir string, nodes []pki.Node, now, expiry time.Time, out io.Writer) error {
+	nodes, expiry, err := pki.Renew(dir, nodes, now, expiry)
+	if err != nil {
+		return err
+	}
+	var report []byte
+	for _, n := range nodes {
+		report = fmt.Appendf(report, "renewed %s for %s, valid until %s\n", filepath.Join(dir, n.Name, "tls.crt"), strings.Join(n.Hosts, ", "), expiry.Format(time.DateOnly))
+	}
+	_, err = out.Write(report)
+	return err
+}
+
+func issueCertificates(dir string, nodes []pki.Node, now, expiry time.Time, out io.Writer) error {
+	issued, err := pki.Issue(dir, nodes, now, expiry)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%w; nothing was written. To renew a certificate, use another NAME", err)
+		return fmt.Errorf("%w; nothing was written. To renew a certificate, add -renew", err)
 	} else if err != nil {
 		return err
 	}
@@ -54,10 +103,10 @@ func certs(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader, o
 	return err
 }
 
-func parseCertificateNodes(args []string) (nodes []pki.Node, err error) {
+func parseCertificateNodes(args []string, parse func(string) (pki.Node, error)) (nodes []pki.Node, err error) {
 	seen := make(map[string]bool)
 	for _, arg := range args {
-		n, err := pki.ParseNode(arg)
+		n, err := parse(arg)
 		if err != nil {
 			return nil, err
 		}

@@ -87,3 +87,47 @@ func TestCertsChangesNothingWhenItRefuses(t *testing.T) {
 	noError(t, os.Remove(dir+"/ca.crt"))
 	refuses(1, "has node certificates", "b")
 }
+
+func TestCertsRenewsAndRollsTheCA(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	expect(t, 1, "ca.crt: no such file", "certs", "-add-ca", dir)
+	expect(t, 0, "created a CA", "certs", dir, "a=a.test,127.0.0.1", "b.test")
+	secrets := func() string { return readPrivate(t, dir+"/ca.key") + readPrivate(t, dir+"/a/tls.key") }
+	original, first := secrets(), tlsOf(t, dir+"/b.test").RootCAs
+	verify := func(node, host string, roots *x509.CertPool) error {
+		pair, err := tls.LoadX509KeyPair(dir+"/"+node+"/tls.crt", dir+"/"+node+"/tls.key")
+		noError(t, err)
+		_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host, CurrentTime: time.Now().AddDate(0, 0, 800)})
+		return err
+	}
+	refuses := func(code int, why string, args ...string) {
+		t.Helper()
+		before := files(t, dir)
+		if expect(t, code, why, append([]string{"certs", dir}, args...)...); files(t, dir) != before {
+			t.Errorf("%q changed files", args)
+		}
+	}
+	refuses(1, "no such file", "-renew", "a", "absent")
+	refuses(1, "only one CA", "-drop-ca")
+	refuses(2, "separate steps", "-add-ca", "-renew")
+	expect(t, 0, "for a.test, 127.0.0.1", "certs", "-renew", "-days", "900", dir, "a")
+	if verify("a", "127.0.0.1", first) != nil || verify("b.test", "b.test", first) == nil {
+		t.Error("want a renewed, and b not")
+	}
+
+	added := expect(t, 0, "the old and the new CA", "certs", "-add-ca", dir)
+	noError(t, os.Remove(dir+"/b.test/ca.crt")) // as if that run had been interrupted
+	expect(t, 0, added, "certs", "-add-ca", dir)
+	both := tlsOf(t, dir+"/b.test").RootCAs
+	noError(t, verify("a", "a.test", both))
+	refuses(1, "node a is from an older CA", "-drop-ca")
+	expect(t, 0, "renewed", "certs", "-renew", "-days", "900", dir)
+	expect(t, 0, "for c.test", "certs", "-renew", "-days", "900", dir, "b.test=c.test")
+	expect(t, 0, "only the new CA", "certs", "-drop-ca", dir)
+	second := tlsOf(t, dir+"/a").RootCAs
+	noError(t, verify("a", "a.test", both), verify("b.test", "c.test", second))
+	if verify("a", "a.test", first) == nil || second.Equal(both) || secrets() != original {
+		t.Error("the old CA is still in use, or a key has changed")
+	}
+}

@@ -40,7 +40,7 @@ func sections() []section {
 	return []section{
 		{"to set up a cluster", false, []command{
 			{"keygen", keygen, "create a cluster key"},
-			{"certs", certs, "create a cluster CA and node certificates"},
+			{"certs", certs, "create and renew a cluster CA and node certificates"},
 			{"serve", serve, "run a node that stores replicas, without application code"},
 		}},
 		{"while the node runs", true, []command{

@@ -20,7 +20,6 @@ type serveOptions struct {
 	config *copycat.Config
 	http   string // empty: no HTTP server
 	stay   bool
-	apply  func() error // fills config from flags, variables and files
 }
 
 // serve runs a node without subscriptions.
@@ -66,7 +65,7 @@ func serve(ctx context.Context, flags *flag.FlagSet, args []string, _ io.Reader,
 		case <-ctx.Done():
 			return nil
 		case <-hangup:
-			o.reloadTLS(cc)
+			o.reload(cc)
 		case <-web.ended:
 			return nil // close reports why
 		case _, running := <-events:
@@ -90,13 +89,13 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 		}},
 		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
 	})
-	o.apply = o.config.RegisterFlags(flags)
+	apply := o.config.RegisterFlags(flags)
 	explain(flags, "[FLAGS]", "Runs a node that stores replicas and votes, without application code, until SIGTERM, Ctrl-C or copycat leave.\n"+
-		"A flag overrides the environment variable shown beside it, and both override -config. SIGHUP reloads the certificates.")
+		"A flag overrides the environment variable shown beside it, and both override -config. Key and certificate files are reloaded when they change.")
 	if err := parseAtMost(flags, args, 0, "write -dir DIR, -peers A,B and -bootstrap=false"); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(own.Apply(os.LookupEnv), o.apply()); err != nil {
+	if err := errors.Join(own.Apply(os.LookupEnv), apply()); err != nil {
 		return nil, usageError(flags, err.Error())
 	}
 	return o, nil

@@ -5,20 +5,15 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 )
 
-// reloadTLS reads the certificate, its key and the CA again. On an error the node keeps what it has.
-func (o *serveOptions) reloadTLS(cc copycat.CopyCat) {
-	log := o.config.Logger
-	if o.config.TLS == nil {
-		log.Info("SIGHUP: this node has no certificates to reload")
-		return
-	}
+// reload reads the key and certificate files at once, which the node also does every second, and logs the result.
+func (o *serveOptions) reload(cc copycat.CopyCat) {
 	n, err := node.Of(cc)
 	if err == nil {
-		err = o.apply()
+		err = n.ReloadCredentials()
 	}
 	if err != nil {
-		log.Error("SIGHUP: certificates not reloaded; the previous ones stay in use", "error", err)
+		o.config.Logger.Error("SIGHUP: not reloaded; the previous keys or certificates stay in use", "error", err)
 		return
 	}
-	log.Info("SIGHUP: certificates reloaded", "expiry", n.ReplaceTLS(o.config.TLS))
+	o.config.Logger.Info("SIGHUP: the key and certificate files are in use")
 }

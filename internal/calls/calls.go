@@ -32,13 +32,21 @@ const (
 // Handler is copycat.CallHandler.
 type Handler func(ctx context.Context, request []byte) ([]byte, error)
 
+// Caller is a transport, or its Secured.
+type Caller interface {
+	Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error)
+}
+
+// ErrPlain refuses an operator's command that another node has forwarded without this node's key or TLS.
+var ErrPlain = errors.New("commands are not accepted over a plain connection: run it on a node that has the cluster's credentials")
+
 // Undelivered is the error of a call whose handler has not run.
 func Undelivered(nodeID, service string, cause error) error {
 	return fmt.Errorf("service %q on node %s: %w: %w", service, nodeID, fault.ErrNotDelivered, cause)
 }
 
 // Call implements copycat.Call. explain adds the node's state to an error after which the handler may have run.
-func Call(ctx context.Context, t *transport.Transport, nodeID, service string, request []byte, explain func(error) error) ([]byte, error) {
+func Call(ctx context.Context, t Caller, nodeID, service string, request []byte, explain func(error) error) ([]byte, error) {
 	to, err := id.ParseNode(nodeID)
 	if err != nil {
 		return nil, Undelivered(nodeID, service, err)

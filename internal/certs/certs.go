@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -15,20 +16,41 @@ import (
 // Interval is how often callbacks are asked for their certificates while those are sound.
 const Interval = 10 * time.Second
 
-// Own are the chains that this node presents, leaf first. TLS picks one from each list.
+// Own are the chains that this node presents, from the leaf to the CA if that is known. TLS picks one from each list.
 type Own struct {
 	server, client [][]*x509.Certificate
 	err            error // why the callbacks supplied none
 }
 
 // Expiry returns when the first of the certificates expires, or zero if there is none.
-func (o *Own) Expiry() (end time.Time) {
-	for _, c := range slices.Concat(slices.Concat(o.server, o.client)...) {
+func (o *Own) Expiry() time.Time { return expiry(slices.Concat(slices.Concat(o.server, o.client)...)) }
+
+func expiry(certs []*x509.Certificate) (end time.Time) {
+	for _, c := range certs {
 		if end.IsZero() || c.NotAfter.Before(end) {
 			end = c.NotAfter
 		}
 	}
 	return end
+}
+
+// anchored completes a presented chain with its CA among roots. Of several valid chains it returns the one
+// that lasts longest. A pool cannot be listed, so an expired CA is taken from the error that names it.
+func anchored(presented []*x509.Certificate, roots *x509.CertPool) []*x509.Certificate {
+	if roots == nil {
+		return presented
+	}
+	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	for _, c := range presented[1:] {
+		opts.Intermediates.AddCert(c)
+	}
+	chains, err := presented[0].Verify(opts)
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
+		return append(slices.Clip(presented), invalid.Cert)
+	} else if err != nil {
+		return presented
+	}
+	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return expiry(a).Compare(expiry(b)) })
 }
 
 // Static returns the certificates of c, and whether that is all: if not, callbacks supply them.
@@ -37,6 +59,9 @@ func Static(c *tls.Config) (own *Own, all bool) {
 		return &Own{}, false
 	}
 	chains := parseChains(c.Certificates)
+	for i, chain := range chains {
+		chains[i] = anchored(chain, c.RootCAs)
+	}
 	return &Own{server: chains, client: chains}, true
 }
 
@@ -66,10 +91,10 @@ func Presented(ctx context.Context, c *tls.Config, hostname string, ip net.IP) *
 	clientErr, serverErr := handshakeAndClose(ctx, client), <-served
 	own := &Own{err: cmp.Or(serverErr, clientErr)}
 	if chain := client.ConnectionState().PeerCertificates; len(chain) > 0 {
-		own.server, own.err = append(own.server, chain), cmp.Or(clientErr, serverErr) // the server's callback has succeeded
+		own.server, own.err = append(own.server, anchored(chain, c.RootCAs)), cmp.Or(clientErr, serverErr) // the server's callback has succeeded
 	}
 	if chain := server.ConnectionState().PeerCertificates; len(chain) > 0 {
-		own.client = append(own.client, chain)
+		own.client = append(own.client, anchored(chain, cmp.Or(c.ClientCAs, c.RootCAs)))
 	}
 	return own
 }

@@ -29,7 +29,7 @@ func (o *Own) Check(cfg *nodeconfig.Config, now time.Time) (invalid, unsuitable 
 // checkChains returns the first fault of each kind, unless TLS can pick a chain without faults.
 func checkChains(chains [][]*x509.Certificate, now time.Time, suits func(leaf *x509.Certificate) error) (invalid, unsuitable error) {
 	for _, chain := range chains {
-		expired, refused := checkValidity(chain[0], now), suits(chain[0])
+		expired, refused := checkValidity(chain, now), suits(chain[0])
 		if expired == nil && refused == nil {
 			return nil, nil
 		}
@@ -38,12 +38,18 @@ func checkChains(chains [][]*x509.Certificate, now time.Time, suits func(leaf *x
 	return invalid, unsuitable
 }
 
-func checkValidity(leaf *x509.Certificate, now time.Time) error {
-	switch {
-	case now.After(leaf.NotAfter):
-		return fmt.Errorf("this node's certificate expired at %s", leaf.NotAfter.Format(time.RFC3339))
-	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("this node's certificate is not valid before %s", leaf.NotBefore.Format(time.RFC3339))
+func checkValidity(chain []*x509.Certificate, now time.Time) error {
+	for i, c := range chain {
+		what := "this node's certificate"
+		if i > 0 {
+			what = fmt.Sprintf("the CA %q in this node's certificate chain", c.Subject.CommonName)
+		}
+		switch {
+		case now.After(c.NotAfter):
+			return fmt.Errorf("%s expired at %s", what, c.NotAfter.Format(time.RFC3339))
+		case now.Before(c.NotBefore):
+			return fmt.Errorf("%s is not valid before %s", what, c.NotBefore.Format(time.RFC3339))
+		}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/nodestatus"
+	"github.com/copycat-replication/copycat/transport"
 )
 
 // servicePrefix keeps the nodes' own calls apart from those of programs.
@@ -30,6 +31,9 @@ func newStep[Request, Answer any](n *node.Node, name string, f func(context.Cont
 		return f(ctx, req)
 	}
 	serve := func(ctx context.Context, req Request) (outcome[Answer], error) {
+		if transport.ArrivedPlain(ctx) {
+			return outcome[Answer]{Error: calls.ErrPlain.Error()}, nil
+		}
 		answer, err := bounded(ctx, req)
 		return outcome[Answer]{answer, nodestatus.Text(err)}, nil
 	}
@@ -69,7 +73,7 @@ func deliver(ctx context.Context, n *node.Node, to id.Node, service string, requ
 		if level, known := n.Peers.FeatureLevel(to); known && level < 2 {
 			return nil, fmt.Errorf("%w: node %s runs a version without this command: upgrade it", fault.ErrNotDelivered, to)
 		}
-		answer, err := calls.Call(ctx, n.Transport, to.String(), service, request, n.Explain)
+		answer, err := calls.Call(ctx, n.Transport.Secured(), to.String(), service, request, n.Explain)
 		if !errors.Is(err, fault.ErrNotDelivered) || attempt == deliveryAttempts || pause(ctx) != nil {
 			return answer, err
 		}

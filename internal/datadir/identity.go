@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // IdentityFile holds the Identity of a data directory.
@@ -45,6 +46,8 @@ type Identity struct {
 	LastBackup int64 `json:"last_backup,omitempty"`
 	// Lost are the voting nodes that are down.
 	Lost []Lost `json:"lost,omitempty"`
+	// Established is the protection that the node has required on its own. See security.Mode.Resolve.
+	Established security.Protection `json:"established,omitempty"`
 
 	// Node and Cluster are NodeID and ClusterID, parsed. Only a Dir sets them.
 	Node    id.Node    `json:"-"`

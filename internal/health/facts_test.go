@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/security"
 	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -86,6 +87,8 @@ func TestConditionsOfFacts(t *testing.T) {
 		"sound certificate":    {certified(t, now, now, "a"), "[]", nil},
 		"expired certificate":  {certified(t, now, now.Add(-time.Second), "a"), "[critical certificate_invalid]", fault.ErrConfig},
 		"another's name":       {certified(t, now, now, "b"), "[warning certificate_unsuitable]", fault.ErrConfig},
+		"half-written file":    {Facts{ReloadFault: broken}, "[warning credentials_not_reloaded]", fault.ErrConfig},
+		"optional key":         {Facts{Nodes: []gossip.Node{{Alive: true, Security: security.Posture{Key: security.Preferring}}}}, "[warning plain_traffic]", fault.ErrConfig},
 		"anyone may connect":   {Facts{Config: nodeconfig.Config{TLS: &tls.Config{}}}, "[warning unauthenticated]", fault.ErrConfig},
 
 		"relayed peer":       {Facts{Relayed: []transport.Relayed{{Peer: a, Via: b}}}, "[warning link_down]", fault.ErrUnreachable},

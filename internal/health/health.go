@@ -38,46 +38,48 @@ type ConditionKind string
 
 // The root package documents each kind.
 const (
-	ConditionStorageFailed         ConditionKind = "storage_failed"
-	ConditionDiskFull              ConditionKind = "disk_full"
-	ConditionLogStalled            ConditionKind = "log_stalled"
-	ConditionLogLost               ConditionKind = "log_lost"
-	ConditionColdStoreFailed       ConditionKind = "cold_store_failed"
-	ConditionSuspectConfig         ConditionKind = "suspect_config"
-	ConditionDataCenterSpelling    ConditionKind = "data_center_spelling"
-	ConditionCertificateInvalid    ConditionKind = "certificate_invalid"
-	ConditionCertificateUnsuitable ConditionKind = "certificate_unsuitable"
-	ConditionUnauthenticated       ConditionKind = "unauthenticated"
-	ConditionDuplicateNode         ConditionKind = "duplicate_node"
-	ConditionWrongCluster          ConditionKind = "wrong_cluster"
-	ConditionWrongNode             ConditionKind = "wrong_node"
-	ConditionPeerUnreachable       ConditionKind = "peer_unreachable"
-	ConditionLinkDown              ConditionKind = "link_down"
-	ConditionUDPBlocked            ConditionKind = "udp_blocked"
-	ConditionIsolated              ConditionKind = "isolated"
-	ConditionVoterDown             ConditionKind = "voter_down"
-	ConditionClockSkew             ConditionKind = "clock_skew"
-	ConditionNoCatalog             ConditionKind = "no_catalog"
-	ConditionDuplicateStructure    ConditionKind = "duplicate_structure"
-	ConditionGrowthBlocked         ConditionKind = "growth_blocked"
-	ConditionUnknownDataCenter     ConditionKind = "unknown_data_center"
-	ConditionSiteDependency        ConditionKind = "site_dependency"
-	ConditionNoQuorum              ConditionKind = "no_quorum"
-	ConditionReplicaStopped        ConditionKind = "replica_stopped"
-	ConditionAwaitingSnapshot      ConditionKind = "awaiting_snapshot"
-	ConditionSnapshotLost          ConditionKind = "snapshot_lost"
-	ConditionSnapshotNotFetched    ConditionKind = "snapshot_not_fetched"
-	ConditionHistoryConflict       ConditionKind = "history_conflict"
-	ConditionReplicaQuarantined    ConditionKind = "replica_quarantined"
-	ConditionReplicaCorrupt        ConditionKind = "replica_corrupt"
-	ConditionReplicaSuperseded     ConditionKind = "replica_superseded"
-	ConditionNoReplica             ConditionKind = "no_replica"
-	ConditionNoSession             ConditionKind = "no_session"
-	ConditionStateMachineFailed    ConditionKind = "state_machine_failed"
-	ConditionProviderFailed        ConditionKind = "provider_failed"
-	ConditionSlowConsumer          ConditionKind = "slow_consumer"
-	ConditionSnapshotLoop          ConditionKind = "snapshot_loop"
-	ConditionDiverged              ConditionKind = "diverged"
+	ConditionStorageFailed          ConditionKind = "storage_failed"
+	ConditionDiskFull               ConditionKind = "disk_full"
+	ConditionLogStalled             ConditionKind = "log_stalled"
+	ConditionLogLost                ConditionKind = "log_lost"
+	ConditionColdStoreFailed        ConditionKind = "cold_store_failed"
+	ConditionSuspectConfig          ConditionKind = "suspect_config"
+	ConditionDataCenterSpelling     ConditionKind = "data_center_spelling"
+	ConditionCertificateInvalid     ConditionKind = "certificate_invalid"
+	ConditionCertificateUnsuitable  ConditionKind = "certificate_unsuitable"
+	ConditionUnauthenticated        ConditionKind = "unauthenticated"
+	ConditionPlainTraffic           ConditionKind = "plain_traffic"
+	ConditionCredentialsNotReloaded ConditionKind = "credentials_not_reloaded"
+	ConditionDuplicateNode          ConditionKind = "duplicate_node"
+	ConditionWrongCluster           ConditionKind = "wrong_cluster"
+	ConditionWrongNode              ConditionKind = "wrong_node"
+	ConditionPeerUnreachable        ConditionKind = "peer_unreachable"
+	ConditionLinkDown               ConditionKind = "link_down"
+	ConditionUDPBlocked             ConditionKind = "udp_blocked"
+	ConditionIsolated               ConditionKind = "isolated"
+	ConditionVoterDown              ConditionKind = "voter_down"
+	ConditionClockSkew              ConditionKind = "clock_skew"
+	ConditionNoCatalog              ConditionKind = "no_catalog"
+	ConditionDuplicateStructure     ConditionKind = "duplicate_structure"
+	ConditionGrowthBlocked          ConditionKind = "growth_blocked"
+	ConditionUnknownDataCenter      ConditionKind = "unknown_data_center"
+	ConditionSiteDependency         ConditionKind = "site_dependency"
+	ConditionNoQuorum               ConditionKind = "no_quorum"
+	ConditionReplicaStopped         ConditionKind = "replica_stopped"
+	ConditionAwaitingSnapshot       ConditionKind = "awaiting_snapshot"
+	ConditionSnapshotLost           ConditionKind = "snapshot_lost"
+	ConditionSnapshotNotFetched     ConditionKind = "snapshot_not_fetched"
+	ConditionHistoryConflict        ConditionKind = "history_conflict"
+	ConditionReplicaQuarantined     ConditionKind = "replica_quarantined"
+	ConditionReplicaCorrupt         ConditionKind = "replica_corrupt"
+	ConditionReplicaSuperseded      ConditionKind = "replica_superseded"
+	ConditionNoReplica              ConditionKind = "no_replica"
+	ConditionNoSession              ConditionKind = "no_session"
+	ConditionStateMachineFailed     ConditionKind = "state_machine_failed"
+	ConditionProviderFailed         ConditionKind = "provider_failed"
+	ConditionSlowConsumer           ConditionKind = "slow_consumer"
+	ConditionSnapshotLoop           ConditionKind = "snapshot_loop"
+	ConditionDiverged               ConditionKind = "diverged"
 )
 
 // Severity says whether a condition makes the node unhealthy.
@@ -96,6 +98,7 @@ type Facts struct {
 	Config         nodeconfig.Config
 	ConfigWarnings []nodeconfig.Warning
 	Certificates   certs.Own
+	ReloadFault    error                    // of the key and certificate files
 	NameOf         func(ulid string) string // of a structure or node; may be nil
 	Skew           time.Duration            // of this node's clock, if it is excessive
 
@@ -106,10 +109,12 @@ type Facts struct {
 
 	Nodes              []gossip.Node    // all that gossip knows
 	Peers              []gossip.Node    // the others that are alive and not leaving
+	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
 	Voters             []placement.Node // the live nodes that may vote
 	Preference         peers.Preference
 	Sites              sites.Risk
 	Probes             map[id.Node]ProbeResult
+	Rehearsals         map[id.Node]ProbeResult // of the credentials that this node does not send yet
 	Relayed            []transport.Relayed
 	UDPFaults          []gossip.UDPFault
 	GossipConflicts    []gossip.Conflict
@@ -137,6 +142,8 @@ func (f *Facts) Conditions() []Condition {
 		f.storageConditions(),
 		f.configConditions(),
 		f.tlsConditions(),
+		f.reloadConditions(),
+		f.plainConditions(),
 		f.conflictConditions(),
 		f.connectionConditions(),
 		f.linkConditions(),

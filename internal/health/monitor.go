@@ -12,13 +12,14 @@ import (
 
 // Monitor is the one source of a node's health conditions. It is safe for concurrent use.
 type Monitor struct {
-	facts   func() (f *Facts, current bool)
-	tracker conditionTracker
-	prober  prober
-	log     conditionLog
+	facts      func() (f *Facts, current bool)
+	tracker    conditionTracker
+	prober     prober
+	rehearsals prober
+	log        conditionLog
 }
 
-// NewMonitor returns a monitor of the node that facts describes, except for Now and Probes. Once the
+// NewMonitor returns a monitor of the node that facts describes, except for Now, Probes and Rehearsals. Once the
 // facts are not current, as after Shutdown, the last conditions stand. connect probes one peer.
 func NewMonitor(facts func() (f *Facts, current bool), connect func(context.Context, id.Node) error, log *slog.Logger) *Monitor {
 	return &Monitor{facts: facts, prober: prober{connect: connect}, log: conditionLog{log: log}}
@@ -31,7 +32,7 @@ func (m *Monitor) Conditions() []Condition { return lasting(m.Observe(), time.No
 func (m *Monitor) Observe() []Condition {
 	return m.tracker.observe(time.Now(), func() ([]Condition, bool) {
 		f, current := m.facts()
-		f.Now, f.Probes = time.Now(), m.prober.last()
+		f.Now, f.Probes, f.Rehearsals = time.Now(), m.prober.last(), m.rehearsals.last()
 		return f.Conditions(), current
 	})
 }
@@ -43,12 +44,19 @@ func (m *Monitor) Silent(peer id.Node) bool { return m.prober.result(peer).silen
 func (m *Monitor) LogChanges() { m.log.report(m.Conditions()) }
 
 // Probe runs one round of connection checks, which can take seconds.
-func (m *Monitor) Probe(ctx context.Context, peers []gossip.Node) {
-	var live []id.Node
+func (m *Monitor) Probe(ctx context.Context, peers []gossip.Node) { m.prober.probe(ctx, idsOf(peers)) }
+
+// Rehearse is like Probe, for the secured connections that connect makes. Calls must not overlap.
+func (m *Monitor) Rehearse(ctx context.Context, peers []gossip.Node, connect func(context.Context, id.Node) error) {
+	m.rehearsals.connect = connect
+	m.rehearsals.probe(ctx, idsOf(peers))
+}
+
+func idsOf(peers []gossip.Node) (live []id.Node) {
 	for _, peer := range peers {
 		live = append(live, peer.ID)
 	}
-	m.prober.probe(ctx, live)
+	return live
 }
 
 // Await waits for healthy replicas and the end of all critical conditions. Those count from their first

@@ -96,7 +96,7 @@ func (f *Facts) tlsConditions() []Condition {
 	}
 	invalid, unsuitable := f.Certificates.Check(&f.Config, f.Now)
 	found := slices.Concat(
-		tlsCondition(ConditionCertificateInvalid, SeverityCritical, invalid, "check this machine's clock, or renew the certificate; restart the node unless a callback supplies it"),
+		tlsCondition(ConditionCertificateInvalid, SeverityCritical, invalid, "check this machine's clock, or renew the certificate; restart the node unless a file or callback supplies it"),
 		tlsCondition(ConditionCertificateUnsuitable, SeverityWarning, unsuitable, "supply a certificate with this node's Hostname as a SAN and the serverAuth and clientAuth usages"),
 	)
 	if len(f.Config.ClusterKey) > 0 {

@@ -175,7 +175,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "apply_duration_seconds", help: "Time of one call of a state machine's Apply.", histogram: &m.Apply},
 
 		{name: "backup_last_success_timestamp_seconds", help: "When the last good backup through this node began, in Unix time. 0: there was none.", value: float64(s.LastBackup)},
-		{name: "certificate_expiry_timestamp_seconds", help: "When the first of this node's certificates expires, in Unix time. No connection can be made with it afterwards.", value: float64(s.Expiry.Unix()), absent: s.Expiry.IsZero()},
+		{name: "certificate_expiry_timestamp_seconds", help: "When the first certificate in this node's chain expires, including the CA, in Unix time. No connection can be made with it afterwards.", value: float64(s.Expiry.Unix()), absent: s.Expiry.IsZero()},
 	}
 }
 

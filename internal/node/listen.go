@@ -22,11 +22,11 @@ const engineCalls = 128
 // listen opens the two ports. A port that was chosen freely once is kept, so
 // that a restarted node is where the others look for it. own is this node's address.
 func (n *Node) listen(self datadir.Identity, own string) error {
-	bind := cmp.Or(n.Config.BindAddress, own)
+	bind, secrets := cmp.Or(n.Config.BindAddress, own), n.credentials.Credentials()
 	err := listenOnPort(n.Config.CopyCatPort, self.CopyCatPort, func(port int) (err error) {
 		n.Transport, err = transport.New(transport.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
-			BindAddress: bind, Port: port, TLS: n.Config.TLS, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys,
+			BindAddress: bind, Port: port, TLS: secrets.TLS, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture,
 			Resolve: n.Peers.Resolve, LastSeen: n.Peers.LastSeen, Relays: n.Peers.Relays, Handler: inbound{n}, Logger: n.Log, Compress: n.Peers.Far,
 			Operator:        n.serveOperator,
 			TotalQueueBytes: n.Config.MemoryShares().Unsent,
@@ -46,7 +46,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.Config.Hostname, AdvertiseAddress: own,
 			AdvertisePort: n.Config.AdvertiseGossipPort, TransportPort: cmp.Or(n.Config.AdvertiseCopyCatPort, port),
 			Name: n.Config.NodeName, DataCenter: n.Config.DataCenter, Rack: n.Config.Rack, Capacity: n.Config.Capacity, NonVoting: n.Config.NonVoting, Drained: self.Drained, Version: protocolVersion,
-			Peers: n.Config.PeersToContact, Remembered: self.Peers, Key: n.Config.ClusterKey, OtherKeys: n.Config.OtherClusterKeys, Profile: n.Config.Profile, Logger: n.Log,
+			Peers: n.Config.PeersToContact, Remembered: self.Peers, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture, Profile: n.Config.Profile, Logger: n.Log,
 			Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
 		})
 		if err == nil {

@@ -1,19 +1,15 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/certs"
 	"github.com/copycat-replication/copycat/internal/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/health"
 	"github.com/copycat-replication/copycat/internal/metrics"
@@ -31,6 +27,9 @@ func (n *Node) startMonitor() {
 	n.Health.LogChanges()
 	n.running.Go(func() { n.repeat(nil, n.Health.LogChanges) })
 	n.running.Go(func() { n.repeat(n.probeNow, func() { n.Health.Probe(n.ctx, n.Peers.Live()) }) }) // apart, because a probe can take seconds
+	if n.posture.SendsPlain() {
+		n.running.Go(func() { n.repeat(nil, n.rehearse) })
+	}
 	n.running.Go(func() { n.repeat(nil, n.Removal.Readmit) })
 	n.running.Go(func() { n.repeat(nil, n.Removal.TrackLost) })
 	n.running.Go(func() {
@@ -73,6 +72,7 @@ func (n *Node) facts() (_ *health.Facts, current bool) {
 		Self: n.Peers.Self, NameOf: n.NameOf, Config: *n.Config, ConfigWarnings: n.configWarnings, Certificates: *n.certificates.Load(),
 		LogHealth: log.LastHealth(), LogFaults: log.Faults(), LogLoss: n.Stores.Loss, LogWait: h.Troubles().LogWait,
 		Nodes: g.Nodes(), Peers: n.Peers.Live(), Voters: n.Peers.LiveVoters(), GossipConflicts: g.Conflicts(), TransportConflicts: n.Transport.Conflicts(),
+		ReloadFault: n.credentials.Fault(), Expected: n.expectedNodes(),
 		Relayed: n.Transport.Relayed(), UDPFaults: g.UDPFaults(),
 		Duplicates: n.Catalog.Duplicates(), Groups: slices.Collect(h.Statuses()), Obstacles: h.SubscriptionObstacles(),
 		Conflicts: h.Conflicts(), Quarantined: h.Quarantined(), Aside: h.Aside(), Superseded: h.Kept(),
@@ -158,42 +158,6 @@ func (n *Node) watchStores() {
 			}
 		})
 	})
-}
-
-// watchCertificates sets n.certificates, and keeps it current if callbacks supply them. Watching real
-// handshakes would not do: connections outlive certificates, so a renewal would go unseen.
-func (n *Node) watchCertificates(ownAddress string) {
-	c := cmp.Or(n.Config.TLS, &tls.Config{})
-	own, all := certs.Static(c)
-	if n.certificates.Store(own); all {
-		return
-	}
-	var asked time.Time
-	refresh := func() {
-		if time.Since(asked) >= certs.Interval || cmp.Or(n.certificates.Load().Check(n.Config, time.Now())) != nil {
-			asked = time.Now()
-			n.certificates.Store(certs.Presented(n.ctx, c, n.Config.Hostname, net.ParseIP(ownAddress)))
-		}
-	}
-	first := make(chan struct{})
-	n.running.Go(func() {
-		refresh()
-		close(first)
-		n.repeat(nil, refresh)
-	})
-	select {
-	case <-first:
-	case <-time.After(monitorInterval): // a callback may wait for the program to finish starting
-	}
-}
-
-// ReplaceTLS makes new connections use c, which must come from the same files as Config.TLS. It returns
-// when the certificate expires.
-func (n *Node) ReplaceTLS(c *tls.Config) time.Time {
-	n.Transport.ReplaceTLS(c)
-	own := certs.Presented(n.ctx, c, n.Config.Hostname, nil)
-	n.certificates.Store(own)
-	return own.Expiry()
 }
 
 // nodeEventPause spaces the looks at gossip, which also signals each change of the replica directory.

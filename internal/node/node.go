@@ -26,10 +26,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 	"github.com/copycat-replication/copycat/internal/peers"
 	"github.com/copycat-replication/copycat/internal/removal"
+	"github.com/copycat-replication/copycat/internal/rotation"
 	"github.com/copycat-replication/copycat/internal/sites"
 	"github.com/copycat-replication/copycat/internal/stores"
 	"github.com/copycat-replication/copycat/internal/survey"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/security"
 	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -53,6 +55,8 @@ type Node struct {
 
 	env            Environment
 	owner          Owner
+	credentials    *rotation.Reloader
+	posture        security.Posture
 	certificates   atomic.Pointer[certs.Own] // of Config.TLS
 	configWarnings []nodeconfig.Warning
 	misspelled     error       // near misses among the environment variables
@@ -134,10 +138,14 @@ func (n *Node) start() error {
 		return err
 	}
 	n.watchStores()
+	if err := n.openCredentials(self); err != nil {
+		return err
+	}
 	n.watchCertificates(own)
 	if err := n.listen(self, own); err != nil {
 		return err
 	}
+	n.followCredentials()
 	if err := n.claimID(self); err != nil {
 		return err
 	}

@@ -77,6 +77,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 	switch {
 	case !i.n.wired.Load():
 		return nil, raftgroup.ErrClosed
+	case method == removal.Method && transport.ArrivedPlain(ctx):
+		return nil, calls.ErrPlain
 	case method == removal.Method:
 		return i.n.Removal.Serve(request)
 	case method == sites.Method:

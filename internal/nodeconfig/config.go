@@ -18,6 +18,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // Config has the fields of copycat.Config, which documents them and converts to it.
@@ -50,6 +51,8 @@ type Config struct {
 	ClusterKey           []byte
 	OtherClusterKeys     [][]byte
 	TLS                  *tls.Config
+	SecurityMode         security.Mode
+	CredentialOrigin     *security.Origin
 	Logger               *slog.Logger
 	UnknownVariables     map[string]string
 }
@@ -129,7 +132,7 @@ func (c *Config) Validate() error {
 	check(isPlace(c.NodeName), "NodeName %q: %s", c.NodeName, placeRule)
 	check(c.Profile <= gossip.Local, "Profile %d is not known", c.Profile)
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %q is not an IP address", c.BindAddress)
-	faults = append(faults, tlsFaults(c.TLS)...)
+	faults = slices.Concat(faults, tlsFaults(c.TLS), c.modeFaults())
 	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
 	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
 	for i, key := range c.OtherClusterKeys {

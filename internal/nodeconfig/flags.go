@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/setting"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // RegisterFlags implements copycat.Config.RegisterFlags.
@@ -21,15 +22,10 @@ func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 	set := setting.Register(fs, Prefix, parsed.settings())
 	return func() error {
 		*parsed = flagValues{Config: *c}
-		err := set.Apply(os.LookupEnv)
-		if parsed.tls != (tlsFiles{}) {
-			var tlsErr error
-			parsed.TLS, tlsErr = parsed.tls.load()
-			err = errors.Join(err, tlsErr)
-		}
-		if err != nil {
+		if err := errors.Join(set.Apply(os.LookupEnv), parsed.loadTLS()); err != nil {
 			return fmt.Errorf("%w: %w", fault.ErrConfig, err)
 		}
+		parsed.recordOrigin()
 		if parsed.log.given {
 			parsed.Logger = parsed.log.logger(fs.Output())
 		}
@@ -50,8 +46,8 @@ func RegisterCredentials(fs *flag.FlagSet) (load func() (*Config, error)) {
 			text, set := os.LookupEnv(name)
 			return text, set && name != Prefix+"CONFIG"
 		})
-		if err == nil && v.tls != (tlsFiles{}) {
-			v.TLS, err = v.tls.load()
+		if err == nil {
+			err = v.loadTLS()
 		}
 		return &v.Config, err
 	}
@@ -60,8 +56,8 @@ func RegisterCredentials(fs *flag.FlagSet) (load func() (*Config, error)) {
 // flagValues is a Config with the parts of those fields that several flags make up.
 type flagValues struct {
 	Config
-	tls tlsFiles
-	log logFlags
+	files security.Files
+	log   logFlags
 }
 
 func (v *flagValues) settings() []setting.Setting {
@@ -92,12 +88,14 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Size("window-bytes", &v.WindowBytes, "`size` of pending proposals per subscription"),
 		setting.Size("memory-bytes", &v.MemoryBytes, "`size` of the budget for changes in transit (default 1GiB)"),
 		setting.Duration("proposal-timeout", &v.ProposalTimeout, "`time` after which uncommitted proposals are canceled; 0 disables it"),
-		{Name: "cluster-key", Secret: true, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
-		{Name: "other-cluster-keys", Secret: true, List: true, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
-		setting.Path("tls-dir", &v.tls.dir, "`directory` with tls.crt, tls.key and ca.crt, for mutual TLS"),
-		setting.Path("tls-cert", &v.tls.cert, "PEM `file` with this node's certificate"),
-		setting.Path("tls-key", &v.tls.key, "PEM `file` with this node's private key"),
-		setting.Path("tls-ca", &v.tls.ca, "PEM `file` with the cluster's CA certificates"),
+		{Name: "cluster-key", Secret: true, File: &v.files.ClusterKey, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
+		{Name: "other-cluster-keys", Secret: true, List: true, File: &v.files.OtherClusterKeys, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
+		setting.Path("tls-dir", &v.files.TLSDir, "`directory` with tls.crt, tls.key and ca.crt, for mutual TLS"),
+		setting.Path("tls-cert", &v.files.TLSCert, "PEM `file` with this node's certificate"),
+		setting.Path("tls-key", &v.files.TLSKey, "PEM `file` with this node's private key"),
+		setting.Path("tls-ca", &v.files.TLSCA, "PEM `file` with the cluster's CA certificates"),
+		{Name: "security-mode", Default: string(v.SecurityMode), Parse: v.parseMode,
+			Usage: "`mode` for switching the key or TLS on without a stop: accept, then prefer, then strict (the default)"},
 		{Name: "log", Parse: v.log.parseLevel, Usage: "log `level`: debug, info, warn or error"},
 		{Name: "log-format", Parse: v.log.parseFormat, Usage: "log `format`: text or json"},
 	}
@@ -118,6 +116,11 @@ func (v *flagValues) parseProfile(text string) error {
 	return fmt.Errorf("%q is none of lan, wan, local", text)
 }
 
+func (v *flagValues) parseMode(text string) error {
+	v.SecurityMode = security.Mode(strings.ToLower(strings.TrimSpace(text)))
+	return v.SecurityMode.Check()
+}
+
 func (v *flagValues) parseKey(text string) (err error) {
 	v.ClusterKey, err = DecodeClusterKey(text)
 	return err
@@ -125,7 +128,7 @@ func (v *flagValues) parseKey(text string) (err error) {
 
 func (v *flagValues) parseOtherKeys(text string) error {
 	v.OtherClusterKeys = nil
-	for i, field := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
+	for i, field := range SplitKeys(text) {
 		key, err := DecodeClusterKey(field)
 		if err != nil {
 			return fmt.Errorf("number %d: %w", i+1, err)

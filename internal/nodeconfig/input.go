@@ -80,6 +80,9 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 	if c.ClusterKey != nil && len(c.ClusterKey) == 0 {
 		warn("check where the key is read from, or set ClusterKey to nil", "ClusterKey is empty, so gossip is not encrypted and any node can join")
 	}
+	if p, _ := c.SecurityMode.Resolve(c.Credentials(), ""); c.SecurityMode.Posture().AcceptsPlain() && !p.AcceptsPlain() {
+		warn("set the ClusterKey or TLS, or clear SecurityMode", fmt.Sprintf("SecurityMode %q has no ClusterKey or TLS to apply to", c.SecurityMode))
+	}
 	if rest, ok := strings.CutPrefix(filepath.ToSlash(c.CopyCatDataDir)+"/", "~/"); ok {
 		home, err := os.UserHomeDir()
 		if _, unused := os.Stat(filepath.Join(c.CopyCatDataDir, datadir.IdentityFile)); os.IsNotExist(unused) && err == nil {

@@ -9,64 +9,88 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/copycat-replication/copycat/internal/pki"
 	"github.com/copycat-replication/copycat/internal/setting"
 )
 
-// tlsFiles are the paths of the -tls flags. dir supplies those that are not given.
-type tlsFiles struct{ dir, cert, key, ca string }
-
-// load returns a configuration for mutual TLS. Each handshake reads the certificate and its key
-// again, so that a renewal needs no restart.
-func (f tlsFiles) load() (*tls.Config, error) {
-	if f.dir != "" {
-		f.cert = cmp.Or(f.cert, filepath.Join(f.dir, "tls.crt"))
-		f.key = cmp.Or(f.key, filepath.Join(f.dir, "tls.key"))
-		f.ca = cmp.Or(f.ca, filepath.Join(f.dir, "ca.crt"))
+// loadTLS sets a configuration for mutual TLS, if any of its files is named. The node reloads them itself. The
+// callbacks read the certificate again for a program that also uses the configuration elsewhere.
+func (v *flagValues) loadTLS() error {
+	f := &v.files
+	switch {
+	case f.TLSDir != "":
+		f.TLSCert = cmp.Or(f.TLSCert, filepath.Join(f.TLSDir, "tls.crt"))
+		f.TLSKey = cmp.Or(f.TLSKey, filepath.Join(f.TLSDir, "tls.key"))
+		f.TLSCA = cmp.Or(f.TLSCA, filepath.Join(f.TLSDir, "ca.crt"))
+	case f.TLSCert == "" && f.TLSKey == "" && f.TLSCA == "":
+		return nil
+	case f.TLSCert == "" || f.TLSKey == "" || f.TLSCA == "":
+		return errors.New("TLS needs -tls-dir, or all of -tls-cert, -tls-key and -tls-ca")
 	}
-	if f.cert == "" || f.key == "" || f.ca == "" {
-		return nil, errors.New("TLS needs -tls-dir, or all of -tls-cert, -tls-key and -tls-ca")
-	}
-	pair, err := f.readPair()
+	certFile, keyFile := f.TLSCert, f.TLSKey
+	pair, err := readPair(certFile, keyFile)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	authorities, err := setting.ReadFile(f.ca)
+	authorities, err := setting.ReadFile(f.TLSCA)
 	if err != nil {
-		return nil, fmt.Errorf("TLS CA %q: %w", f.ca, err)
+		return fmt.Errorf("TLS CA %q: %w", f.TLSCA, err)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(authorities) {
-		return nil, fmt.Errorf("TLS CA %q holds no PEM certificate", f.ca)
+	roots, err := ParseRoots(f.TLSCA, authorities)
+	if err != nil {
+		return err
 	}
 	var last atomic.Pointer[tls.Certificate]
 	last.Store(pair)
 	current := func() *tls.Certificate {
-		if pair, err := f.readPair(); err == nil { // midway through a renewal the two files do not match
+		if pair, err := readPair(certFile, keyFile); err == nil { // midway through a renewal the two files do not match
 			last.Store(pair)
 		}
 		return last.Load()
 	}
-	return &tls.Config{
+	v.TLS = &tls.Config{
 		RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current(), nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current(), nil },
-	}, nil
+	}
+	return nil
 }
 
-func (f tlsFiles) readPair() (*tls.Certificate, error) {
-	cert, err := setting.ReadFile(f.cert)
+func readPair(certFile, keyFile string) (*tls.Certificate, error) {
+	cert, err := setting.ReadFile(certFile)
 	if err != nil {
-		return nil, fmt.Errorf("TLS certificate %q: %w", f.cert, err)
+		return nil, fmt.Errorf("TLS certificate %q: %w", certFile, err)
 	}
-	key, err := setting.ReadFile(f.key)
+	key, err := setting.ReadFile(keyFile)
 	if err != nil {
-		return nil, fmt.Errorf("TLS key file for %q: %w", f.cert, err)
+		return nil, fmt.Errorf("TLS key file for %q: %w", certFile, err)
+	}
+	return ParsePair(certFile, cert, key)
+}
+
+// ParsePair parses the certificate chain that was read from path, and its private key.
+func ParsePair(path string, cert, key []byte) (*tls.Certificate, error) {
+	if _, err := pki.ParseCertificates(cert); err != nil {
+		return nil, fmt.Errorf("TLS certificate %q: %w", path, err)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("TLS certificate %q and its key: %w", f.cert, err)
+		return nil, fmt.Errorf("TLS certificate %q and its key: %w", path, err)
 	}
 	return &pair, nil
+}
+
+// ParseRoots parses the CA bundle that was read from path.
+func ParseRoots(path string, bundle []byte) (*x509.CertPool, error) {
+	authorities, err := pki.ParseCertificates(bundle)
+	if err != nil {
+		return nil, fmt.Errorf("TLS CA %q: %w", path, err)
+	}
+	roots := x509.NewCertPool()
+	for _, ca := range authorities {
+		roots.AddCert(ca)
+	}
+	return roots, nil
 }
 
 // tlsFaults returns the contradictions in Config.TLS. Faults of the certificates themselves are

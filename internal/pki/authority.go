@@ -11,8 +11,13 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
+	"path/filepath"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/setting"
 )
 
 const (
@@ -26,6 +31,12 @@ type pair struct{ cert, key []byte }
 type authority struct {
 	cert *x509.Certificate
 	key  crypto.PrivateKey
+
+	// Set by readAuthority.
+	keyFile string
+	bundle  []byte              // ca.crt
+	others  []*x509.Certificate // in the bundle
+	rolling bool                // those are older CAs, and not the issuers of cert
 }
 
 func newAuthority(now time.Time) (pair, error) {
@@ -36,24 +47,64 @@ func newAuthority(now time.Time) (pair, error) {
 	})
 }
 
-func parseAuthority(p pair, now time.Time) (*authority, error) {
-	parsed, err := tls.X509KeyPair(p.cert, p.key)
+// readAuthority returns the first CA in dir's ca.crt.
+func readAuthority(dir string) (*authority, error) {
+	path := filepath.Join(dir, "ca.crt")
+	certs, err := readCertificates(path)
 	if err != nil {
 		return nil, err
 	}
-	cert, err := x509.ParseCertificate(parsed.Certificate[0])
-	switch {
-	case err != nil:
-		return nil, err
-	case !cert.IsCA:
-		return nil, errors.New("not a CA certificate")
-	case !now.Before(cert.NotAfter):
-		return nil, fmt.Errorf("expired on %s", cert.NotAfter.Format(time.DateOnly))
+	if !certs[0].IsCA {
+		return nil, fmt.Errorf("%s: not a CA certificate", path)
 	}
-	return &authority{cert, parsed.PrivateKey}, nil
+	a := &authority{cert: certs[0], bundle: encodeCertificates(certs...), others: certs[1:]}
+	a.rolling = len(a.others) > 0 && a.cert.CheckSignatureFrom(a.others[0]) != nil
+	a.key, a.keyFile, err = findKey(dir, a.cert)
+	return a, err
 }
 
-func (a *authority) issue(n Node, now, expiry time.Time) (pair, error) {
+// findKey returns a CA's key, and its file.
+func findKey(dir string, ca *x509.Certificate) (crypto.PrivateKey, string, error) {
+	later, _ := fs.Glob(os.DirFS(dir), "ca-*.key") // the pattern is valid
+	var faults []error
+	for _, name := range append(later, "ca.key") {
+		var parsed tls.Certificate
+		path := filepath.Join(dir, name)
+		key, err := setting.ReadFile(path)
+		if err == nil {
+			parsed, err = tls.X509KeyPair(encodeCertificates(ca), key)
+		}
+		if err == nil {
+			return parsed.PrivateKey, path, nil
+		}
+		faults = append(faults, fmt.Errorf("%s: %w", path, err))
+	}
+	return nil, "", errors.Join(faults...)
+}
+
+func readCertificates(path string) (certs []*x509.Certificate, _ error) {
+	text, err := setting.ReadFile(path)
+	if err == nil {
+		certs, err = ParseCertificates(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return certs, nil
+}
+
+// limit returns the wanted expiry of a node's certificate, or the CA's if that is earlier.
+func (a *authority) limit(now, wanted time.Time) (time.Time, error) {
+	switch end := a.cert.NotAfter; {
+	case !now.Before(end):
+		return end, fmt.Errorf("the CA expired on %s: replace it with -add-ca", end.Format(time.DateOnly))
+	case wanted.After(end):
+		return end, nil
+	}
+	return wanted, nil
+}
+
+func nodeTemplate(n Node, now, expiry time.Time) *x509.Certificate {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: n.Name},
 		NotBefore: now.Add(-clockSkew), NotAfter: expiry,
@@ -67,7 +118,13 @@ func (a *authority) issue(n Node, now, expiry time.Time) (pair, error) {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	return sign(a, template)
+	return template
+}
+
+// certify returns a certificate in PEM.
+func (a *authority) certify(template *x509.Certificate, key crypto.PublicKey) ([]byte, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key, a.key)
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
 }
 
 // sign certifies a new key. Without an authority the certificate is self-signed.
@@ -77,15 +134,15 @@ func sign(by *authority, template *x509.Certificate) (pair, error) {
 		return pair{}, err
 	}
 	if by == nil {
-		by = &authority{template, key}
+		by = &authority{cert: template, key: key}
 	}
-	cert, err := x509.CreateCertificate(rand.Reader, template, by.cert, key.Public(), by.key)
+	cert, err := by.certify(template, key.Public())
 	if err != nil {
 		return pair{}, err
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	return pair{
-		cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
+		cert: cert,
 		key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
 	}, err
 }

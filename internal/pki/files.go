@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
-
-	"github.com/copycat-replication/copycat/internal/setting"
 )
 
 // Issued is what Issue did.
@@ -36,53 +34,47 @@ func Issue(dir string, nodes []Node, now, expiry time.Time) (issued Issued, err 
 			err = errors.Join(err, made.remove())
 		}
 	}()
-	root, found, err := readAuthority(dir)
-	if err == nil && !found {
-		if root, err = newAuthority(now); err == nil {
-			err = made.pair(dir, "ca", root)
-		}
+	if issued.NewAuthority, err = made.authority(dir, now); err != nil {
+		return issued, err
+	}
+	ca, err := readAuthority(dir)
+	if err == nil {
+		issued.Expiry, err = ca.limit(now, expiry)
 	}
 	if err != nil {
 		return issued, err
 	}
-	ca, err := parseAuthority(root, now)
-	if err != nil {
-		return issued, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.crt"), err)
-	}
-	if expiry.After(ca.cert.NotAfter) {
-		expiry = ca.cert.NotAfter
-	}
 	for _, n := range nodes {
-		own, err := ca.issue(n, now, expiry)
+		own, err := sign(ca, nodeTemplate(n, now, issued.Expiry))
 		if err == nil {
-			err = made.node(filepath.Join(dir, n.Name), own, root.cert)
+			err = made.node(filepath.Join(dir, n.Name), own, ca.bundle)
 		}
 		if err != nil {
 			return issued, fmt.Errorf("node %s: %w", n.Name, err)
 		}
 	}
-	return Issued{NewAuthority: !found, Expiry: expiry}, nil
-}
-
-func readAuthority(dir string) (p pair, found bool, err error) {
-	cert, certErr := setting.ReadFile(filepath.Join(dir, "ca.crt"))
-	key, keyErr := setting.ReadFile(filepath.Join(dir, "ca.key"))
-	switch {
-	case errors.Is(certErr, fs.ErrNotExist) && errors.Is(keyErr, fs.ErrNotExist):
-		if issued, _ := fs.Glob(os.DirFS(dir), "*/ca.crt"); len(issued) > 0 { // the pattern is valid
-			return p, false, fmt.Errorf("%s has node certificates, but not their ca.crt and ca.key: restore those, or use a new directory", dir)
-		}
-		return p, false, nil
-	case certErr != nil:
-		return p, false, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.crt"), certErr)
-	case keyErr != nil:
-		return p, false, fmt.Errorf("%s: %w", filepath.Join(dir, "ca.key"), keyErr)
-	}
-	return pair{cert, key}, true, nil
+	return issued, nil
 }
 
 // created lists the paths that one call has made, oldest first.
 type created []string
+
+// authority creates a CA, unless dir has a part of one.
+func (c *created) authority(dir string, now time.Time) (made bool, _ error) {
+	for _, name := range []string{"ca.crt", "ca.key"} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			return false, nil
+		}
+	}
+	if issued, _ := fs.Glob(os.DirFS(dir), "*/ca.crt"); len(issued) > 0 { // the pattern is valid
+		return false, fmt.Errorf("%s has node certificates, but not their ca.crt and ca.key: restore those, or use a new directory", dir)
+	}
+	root, err := newAuthority(now)
+	if err != nil {
+		return false, err
+	}
+	return true, c.pair(dir, "ca", root)
+}
 
 func (c *created) node(dir string, own pair, caCert []byte) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -18,6 +18,14 @@ var (
 	hostPattern = regexp.MustCompile(`^(\*\.)?\w[\w-]{0,62}(\.\w[\w-]{0,62})*$`)
 )
 
+// ParseRenewal reads NAME, or NAME=HOST[,HOST...] for a node whose hosts change.
+func ParseRenewal(text string) (Node, error) {
+	if namePattern.MatchString(text) {
+		return Node{Name: text}, nil
+	}
+	return ParseNode(text)
+}
+
 // ParseNode reads NAME=HOST[,HOST...]. Without NAME=, the first host is the name.
 func ParseNode(text string) (Node, error) {
 	name, hosts, named := strings.Cut(text, "=")

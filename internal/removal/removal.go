@@ -132,7 +132,7 @@ func (s *Service) callRemoval(ctx context.Context, peer id.Node, req removalRequ
 	if err != nil {
 		return a, err
 	}
-	if data, err = s.Transport.Call(ctx, peer, Method, data); err != nil {
+	if data, err = s.Transport.Secured().Call(ctx, peer, Method, data); err != nil {
 		return a, err
 	}
 	if json.Unmarshal(data, &a) != nil {

@@ -15,6 +15,8 @@ type Setting struct {
 	// Secret adds a flag NAME-file and its variable, which name a file that holds the value.
 	// The errors of Parse must not contain the text.
 	Secret bool
+	// File, if set, receives the path of the file that a secret was read from.
+	File *string
 	// List lets a configuration file give a sequence, which Parse gets with commas.
 	List bool
 
@@ -109,6 +111,8 @@ func (s Set) Apply(lookupEnv func(string) (string, bool)) error {
 		case 1:
 			if err := given[0].parse(b.Parse); err != nil {
 				faults = append(faults, fmt.Errorf("%s: %w", given[0].origin, err))
+			} else if given[0].file && b.File != nil {
+				*b.File = given[0].text
 			}
 		default:
 			faults = append(faults, fmt.Errorf("%s and %s are both set", given[0].origin, given[1].origin))

@@ -7,7 +7,10 @@ copycat serve -dir berlin -host 10.1.0.1 -dc berlin -profile wan -tls-dir certs/
 await copycat status berlin
 {{doc "docs/operations/deploy.md" "-dc lisbon -profile wan"}} &
 await copycat wait lib/copycat
-{{doc $page "berlin-2"}}
+{{doc $page "-renew certs berlin"}}
+{{doc $page "-add-ca"}}
+{{doc $page "-renew -days"}}
+{{doc $page "-drop-ca"}}
 
 {{doc "docs/operations/kubernetes.md" "copycat certs"}}
 {{doc "docs/operations/kubernetes.md" "copycat keygen"}}

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/certs"
+	"github.com/copycat-replication/copycat/internal/datadir"
+	"github.com/copycat-replication/copycat/internal/rotation"
+	"github.com/copycat-replication/copycat/security"
+)
+
+// openCredentials sets the node's credentials and its posture.
+func (n *Node) openCredentials(self datadir.Identity) error {
+	n.credentials = rotation.New(n.Config)
+	var established security.Protection
+	if n.posture, established = n.Config.SecurityMode.Resolve(n.Config.Credentials(), self.Established); established == self.Established {
+		return nil
+	}
+	return n.Stores.Dir.Change(func(i *datadir.Identity) { i.Established = established })
+}
+
+// followCredentials reloads the credential files until Shutdown. Both ports must be open.
+func (n *Node) followCredentials() {
+	if n.credentials.HasFiles() {
+		n.running.Go(func() { n.repeat(nil, func() { _ = n.ReloadCredentials() }) }) // a condition reports the error
+	}
+}
+
+// ReloadCredentials reads the credential files now, and returns why some are not in use.
+func (n *Node) ReloadCredentials() error {
+	if !n.credentials.HasFiles() {
+		return errors.New("this node has no key or certificate files")
+	}
+	if n.credentials.Reload(n.ctx, ports{n}) && n.credentials.Fault() == nil {
+		n.Log.Info("key and certificate files reloaded")
+	}
+	return n.credentials.Fault()
+}
+
+// ports implements rotation.Node.
+type ports struct{ n *Node }
+
+func (p ports) Use(c security.Credentials) error {
+	if err := p.n.Transport.ReplaceCredentials(c); err != nil || len(c.Key) == 0 {
+		return err
+	}
+	return p.n.Peers.Gossip().ReplaceKeys(c.Key, c.OtherKeys)
+}
+
+// One trial of a key asks at most keyTrialPeers, chosen at random, and waits keyTrialTimeout for them.
+const keyTrialPeers, keyTrialTimeout = 4, 3 * time.Second
+
+// TryKey succeeds if a peer accepts the key, or if no live peer has a key.
+func (p ports) TryKey(ctx context.Context, key []byte) (err error) {
+	peers := slices.DeleteFunc(p.n.Peers.Live(), func(o gossip.Node) bool {
+		return p.n.posture.Key == security.Accepting && o.Security.Key == security.Off
+	})
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	for _, peer := range peers[:min(len(peers), keyTrialPeers)] {
+		attempt, cancel := context.WithTimeout(ctx, keyTrialTimeout)
+		err = p.n.Transport.Rehearse(attempt, peer.ID, key)
+		if cancel(); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// rehearse checks that the peers would accept the credentials that this node does not send yet.
+func (n *Node) rehearse() {
+	ready := slices.DeleteFunc(n.Peers.Live(), func(o gossip.Node) bool { return !o.Security.Covers(n.posture) })
+	n.Health.Rehearse(n.ctx, ready, func(ctx context.Context, peer id.Node) error { return n.Transport.Rehearse(ctx, peer, nil) })
+}
+
+// watchCertificates sets n.certificates, and keeps it current if files or callbacks supply them. Watching real
+// handshakes would not do: connections outlive certificates, so a renewal would go unseen.
+func (n *Node) watchCertificates(ownAddress string) {
+	seen := n.credentials.Credentials().TLS
+	own, static := certs.Static(cmp.Or(seen, &tls.Config{}))
+	if n.certificates.Store(own); static && !n.credentials.HasFiles() {
+		return
+	}
+	var asked time.Time
+	refresh := func() {
+		if c := n.credentials.Credentials().TLS; c != seen {
+			seen = c
+			own, static = certs.Static(c)
+			n.certificates.Store(own)
+		}
+		if !static && (time.Since(asked) >= certs.Interval || cmp.Or(n.certificates.Load().Check(n.Config, time.Now())) != nil) {
+			asked = time.Now()
+			n.certificates.Store(certs.Presented(n.ctx, seen, n.Config.Hostname, net.ParseIP(ownAddress)))
+		}
+	}
+	first := make(chan struct{})
+	n.running.Go(func() {
+		refresh()
+		close(first)
+		n.repeat(nil, refresh)
+	})
+	select {
+	case <-first:
+	case <-time.After(monitorInterval): // a callback may wait for the program to finish starting
+	}
+}
