@@ -73,7 +73,7 @@ func published() []scenario {
 		},
 		{
 			name: "site-faults", cases: siteFaults(), seconds: 4, warmup: 1,
-			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get.",
+			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
 		},
 	}
 }
@@ -122,10 +122,10 @@ func footprint() []preset {
 			name: "one key", flags: outstanding(1, "-measure", "disk", "-proposers", "all", "-call", "put"),
 			kind: report.KindDisk, entrants: []entrant{ours, plain(nats)}, seconds: 1,
 		},
-		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over six times.
+		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over four times.
 		{
-			name: "64 KiB, 500 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "500", "-sample", "0.9"),
-			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 12, warmup: 0.5,
+			name: "64 KiB, 250 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "250", "-sample", "0.9"),
+			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 16, warmup: 0.5,
 		},
 	}
 }

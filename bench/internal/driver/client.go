@@ -28,7 +28,8 @@ func (m member) OpenClient(ctx context.Context, leaderCenter string) (remote.Cli
 	m.ids[0] = copycat.NamedID("map")
 	err = await(ctx, node, func(st *copycat.Status) bool {
 		return !slices.ContainsFunc(st.Structures, func(s copycat.StructureStatus) bool {
-			return !s.Catalog && (s.LeaderDataCenter != leaderCenter || len(s.Voters) < 3 || s.Joint)
+			// Nodes that race to create a structure leave replicas without voters, which take ten seconds to go.
+			return !s.Catalog && len(s.Voters) > 0 && (s.LeaderDataCenter != leaderCenter || len(s.Voters) < 3 || s.Joint)
 		})
 	})
 	return func(ctx context.Context, c *remote.Call) (string, error) {

@@ -17,7 +17,8 @@ const about = `bench measures CopyCat, through its public API. Beside that:
   bench cluster -h    a steady load, with one process for each node
   bench failover -h   how long a SIGKILL of the leader's process stops commits
   bench wan -h        CopyCat or a peer over emulated links between data centers
-  bench all -h        all of that one after the other, into a document`
+  bench all -h        everything that docs/performance.md shows
+  bench check -h      the working tree against the last release`
 
 // Command returns CopyCat as a system to measure, with its own flags.
 func Command() *cli.Command {

@@ -23,7 +23,7 @@ const (
 	startTimeout = 10 * time.Minute
 	look         = 20 * time.Millisecond
 	// starting bounds how many shards are started at the same time.
-	starting = 16
+	starting = 64
 	// proposalTimeout is after when a proposal counts as failed: those that a leader
 	// takes with it are not answered.
 	proposalTimeout = 10 * time.Second

@@ -25,7 +25,7 @@ const (
 	startTimeout = 5 * time.Minute
 	look         = 20 * time.Millisecond
 	// starting bounds how many structures are started at the same time.
-	starting    = 32
+	starting    = 64
 	connections = 3 // that the transport keeps to a node: the library's example
 	rpcTimeout  = 10 * time.Second
 	snapshots   = 2 // kept
