@@ -124,6 +124,10 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
 			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
 		}
+		one.Key, one.OldKeysOn = uint32(g.Key), g.OldKeysOn
+		for _, key := range g.OldKeys {
+			one.OldKeys = append(one.OldKeys, uint32(key))
+		}
 		if !g.Parent.IsZero() {
 			one.Parent = g.Parent.String()
 		}

@@ -40,7 +40,8 @@
 // [Backup] streams the structures of a running cluster. [Restore] turns a backup into a new cluster, and
 // [RestoreStructure] brings one structure back into a running one. [CopyCat.Status], [CopyCat.WaitHealthy],
 // [CopyCat.Events] and [CopyCat.WriteMetrics] report on a node, and package
-// [github.com/copycat-replication/copycat/admin] serves a status page.
+// [github.com/copycat-replication/copycat/admin] serves a status page. With [WithKeyring] or
+// [Encrypted], nodes and backups hold only ciphertext.
 //
 // # Guarantees
 //

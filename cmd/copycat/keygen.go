@@ -28,6 +28,6 @@ func keygen(_ context.Context, flags *flag.FlagSet, args []string, _ io.Reader, 
 	if err := pki.WriteNew(flags.Arg(0), line, 0o600); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "created %s; give it to every node as -cluster-key-file\n", flags.Arg(0))
+	_, err := fmt.Fprintf(out, "created %s; give it to every node as -cluster-key-file, or else use it as a keyring\n", flags.Arg(0))
 	return err
 }

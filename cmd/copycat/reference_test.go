@@ -47,6 +47,9 @@ func TestReferenceMatchesHelp(t *testing.T) {
 		if strings.Contains(help(command), "one JSON object per line") {
 			documented = slices.Sorted(slices.Values(append(documented, "-json", "-timeout")))
 		}
+		if at := strings.Index(string(data), "## copycat "+command+"\n"); at >= 0 && at <= strings.Index(string(data), "## copycat tail\n") {
+			documented = slices.Sorted(slices.Values(append(documented, "-keyring-file")))
+		}
 		if command != "serve" && slices.Contains(flags, "-tls-dir") { // the section on remote nodes lists the rest
 			_, remote, _ := strings.Cut(string(page), "\n## Remote nodes\n")
 			documented = slices.Compact(slices.Sorted(slices.Values(append(documented, find("`(-[a-z-]+)`(?:,| \\|)", remote)...))))

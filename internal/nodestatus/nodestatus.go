@@ -168,6 +168,9 @@ type Structure struct {
 	Quiet            bool     `json:"quiet,omitempty"`
 	Wished           int      `json:"wished_voters,omitempty"`
 	Waits            string   `json:"waits,omitempty"` // at the leader: why the replicas are not where they should be
+	Key              uint32   `json:"key,omitempty"`   // of an encrypted structure
+	OldKeys          []uint32 `json:"old_keys,omitempty"`
+	OldKeysOn        []string `json:"old_keys_on,omitempty"`
 }
 
 // Member is one replica of a structure's group.

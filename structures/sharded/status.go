@@ -19,6 +19,8 @@ type Status struct {
 	// Settled shards have all their keys. Their number is below Target while shards are being added.
 	Settled, Target int
 	Servers         []Server
+	// Key is that of the key check and of forwarded requests, or zero. Each shard's status has its own keys.
+	Key copycat.KeyID
 }
 
 // Server is a node that has opened the store.
@@ -49,6 +51,9 @@ func (s *Store[T]) Status(ctx context.Context) (Status, error) {
 	}
 	current := shardmap.Clone(s.member.state.Current())
 	status := Status{Shards: make([]ShardStatus, len(current.Shards)), Settled: int(current.Settled), Target: int(current.Target)}
+	if key, err := keyOf(current); err == nil {
+		status.Key = key.ID
+	}
 	for _, n := range current.Servers {
 		status.Servers = append(status.Servers, Server{Node: n.Node, Name: n.Name, DataCenter: n.DataCenter, Down: !shardmap.Up(n), Leaving: n.Leaving})
 	}

@@ -35,6 +35,7 @@ func Command() *cli.Command {
 			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
 			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB), snapshots (again and again,\nfor which it is sent 50 MB a second) or both (stuck, and snapshot in another one); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots, besideBoth)
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
+			f.BoolVar(&s.encrypt, "encrypt", false, "encrypt the structures with a keyring")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
 		},
 		Settings: s.String,
@@ -49,6 +50,7 @@ type settings struct {
 	snapshotEntries, snapshotBytes uint64
 	logLevel                       string
 	api                            string // apiChannels or apiMachine
+	encrypt                        bool
 	detached                       bool
 	beside                         string // "", or what goes on there: besideStuck and its like
 	besideBytes                    int64
@@ -68,6 +70,9 @@ func (s *settings) String() string {
 	}
 	if s.api != apiChannels {
 		parts = append(parts, "subscriptions with a state machine")
+	}
+	if s.encrypt {
+		parts = append(parts, "encrypted")
 	}
 	if s.detached {
 		parts = append(parts, "no subscriptions")

@@ -114,7 +114,7 @@ func (s *settings) startNodes(ctx context.Context, c *cluster, dir string) error
 			return err
 		}
 		cfg.Hostname, cfg.CopyCatPort, cfg.GossipPort, cfg.PeersToContact = "127.0.0.1", 0, 0, peers
-		node, err := copycat.NewCopyCat(cfg)
+		node, err := s.newNode(cfg)
 		if err != nil {
 			return fmt.Errorf("node %d: %w", i, err)
 		}

@@ -93,5 +93,5 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 	if place.Self > 0 {
 		cfg.PeersToContact = []string{place.Nodes[0].Side.Address}
 	}
-	return copycat.NewCopyCat(cfg)
+	return s.newNode(cfg)
 }

@@ -138,6 +138,9 @@ func TestShardedStore(t *testing.T) {
 	check(t, errors.Join(ring.Add(2, secret(2)), ring.Use(2)))
 	check(t, stores[1].Grow(ctx, 3))
 	await(t, func() error {
+		if st, err := stores[0].Status(ctx); err != nil || st.Key != 2 {
+			return fmt.Errorf("the store has the status %+v: %w", st, err)
+		}
 		for _, n := range c.Nodes {
 			for _, st := range n.Status().Structures {
 				if st.Kind == "shard" && !hasOnlyKey(2)(st) {

@@ -1,0 +1,21 @@
+package driver
+
+import (
+	"crypto/sha256"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// newNode starts a node. With -encrypt all its subscriptions have a keyring, the same in every process.
+func (s *settings) newNode(cfg *copycat.Config) (copycat.CopyCat, error) {
+	secret := sha256.Sum256([]byte("bench"))
+	ring, err := copycat.NewKeyring(1, secret[:])
+	if err != nil {
+		return nil, err
+	}
+	node, err := copycat.NewCopyCat(cfg)
+	if err != nil || !s.encrypt {
+		return node, err
+	}
+	return copycat.Encrypted(node, ring)
+}
