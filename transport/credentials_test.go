@@ -184,3 +184,28 @@ func TestRevokedConnectionsEnd(t *testing.T) {
 		})
 	}
 }
+
+func TestConnectionThroughARevokedRelayEnds(t *testing.T) {
+	t.Parallel()
+	c, before, after := tcpCluster(t), testTLS(t), testTLS(t)
+	start := func(n byte, own *tls.Config) *Transport {
+		cfg := c.config(n, newRecorder())
+		cfg.TLS = trusting(t, own, before, after)
+		return c.start(cfg)
+	}
+	a, b, relay := start(1, after), start(2, after), start(3, before)
+	p, err := a.locate(b.cfg.Node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := a.connectVia(t.Context(), p, relay.cfg.Node, purposeCalls)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := a.ReplaceCredentials(security.Credentials{TLS: trusting(t, after, after)}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Write([]byte{0}); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("got %v, want a closed connection", err)
+	}
+}
