@@ -35,7 +35,7 @@ func (a *api) control(n *node.Node) nodestatus.Answers {
 func (a *api) serveAlter(ctx context.Context, req nodestatus.Alteration) (struct{}, error) {
 	opts := slices.Concat(
 		optional(req.Voters, WithVoters), optional(req.DataCenters, WithDataCenterReplicas), optional(req.Learners, WithLearnersPerDataCenter),
-		optional(req.Preferred, WithPreferredDataCenter),
+		optional(req.Preferred, WithPreferredDataCenter), optional(req.ReadDelay, WithReadDelay),
 		optional(req.Pinned, func(names []string) AllocationOption { return WithPinnedDataCenters(names...) }),
 	)
 	return struct{}{}, a.alter(ctx, &req.Structure, req.Name, opts)

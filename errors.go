@@ -79,6 +79,9 @@ var (
 	ErrUpgradeRequired = raftgroup.ErrUpgradeRequired
 	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks.
 	ErrClockSkew = fault.ErrClockSkew
+	// ErrReadDelayTooShort: the round trip from this node to a structure's leader is too long for its
+	// WithReadDelay. It is only the cause of a Condition: reads still succeed.
+	ErrReadDelayTooShort = fault.ErrReadDelayTooShort
 	// ErrTooManySessions: the structure has as many subscriptions as it may have.
 	ErrTooManySessions = raftgroup.ErrTooManySessions
 	// ErrDeleted: the data structure was deleted.

@@ -207,6 +207,9 @@ const (
 	// ConditionSnapshotLoop: a subscriber is on its third or later snapshot load without having caught up,
 	// because the log outgrows what is retained for it. The cause is ErrSlowConsumer.
 	ConditionSnapshotLoop ConditionKind = "snapshot_loop"
+	// ConditionReadDelayTooShort: linearizable reads on this node need round trips despite WithReadDelay.
+	// The cause is ErrReadDelayTooShort, and names a delay that would do.
+	ConditionReadDelayTooShort ConditionKind = "read_delay_too_short"
 )
 
 // ConditionDiverged means that copies of a structure disagree. It is critical on the nodes whose copies

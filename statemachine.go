@@ -138,6 +138,9 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error { return s
 // disks of a majority. Without a quorum it waits until ctx ends. Many at a time cost as
 // much as one. Not from within the state machine. Errors, each wrapped: ctx's, ErrClosed, and what
 // has ended the subscription (ErrDeleted, ErrRebuilt, ErrStateMachine).
+//
+// Under [WithReadDelay] it needs no round trip while reads continue. A change then counts as committed
+// once any subscriber has received it.
 func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.sub.ReadBarrier(ctx) }
 
 // Errors hands out *ProposalError for what was sent by Send and is not committed, or

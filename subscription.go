@@ -176,5 +176,6 @@ func (a *api) subscribeChannels(s *ID, provider SnapshotProvider, ring *Keyring)
 }
 
 // ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
-// time have fired. The time is zero for a structure that does not use log time.
+// time have fired. The time is zero for a structure that does not use log time. A local read under
+// [WithReadDelay] returns a lower bound of the leader's present log time.
 func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) { return s.sub.ReadTime(ctx) }

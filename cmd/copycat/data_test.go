@@ -131,9 +131,10 @@ func TestMapCommands(t *testing.T) {
 
 	o.command("", 2, "at least one", "alter", "orders")
 	o.command("", 1, "must be odd", "alter", "orders", "-voters", "2")
+	o.command("", 1, "must be 0 to 10s", "alter", "orders", "-read-delay", "1m")
 	o.command("", 1, "not confirmed", "alter", "orders", "-voters", "1")
-	o.command("", 0, `"done":"altered"`, "alter", "orders", "-voters", "5", "-prefer", "app", "-json")
-	if g, _ := o.app.DataStructureStatus(copycat.NamedID("orders")); g.Options.Voters != 5 || g.Options.PreferredDataCenter != "app" {
+	o.command("", 0, `"done":"altered"`, "alter", "orders", "-voters", "5", "-prefer", "app", "-read-delay", "20ms", "-json")
+	if g, _ := o.app.DataStructureStatus(copycat.NamedID("orders")); g.Options.Voters != 5 || g.Options.PreferredDataCenter != "app" || g.Options.ReadDelay.Milliseconds() != 20 {
 		t.Errorf("options %+v", g.Options)
 	}
 	next := o.stream("watch", "orders")

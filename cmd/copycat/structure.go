@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/nodestatus"
 )
@@ -66,12 +67,17 @@ func alterStructure(ctx context.Context, t *task) error {
 		a.Preferred = &text
 		return nil
 	})
+	t.flags.Func("read-delay", "`duration` for which changes stay hidden, so that linearizable reads are local; 0 turns it off", func(text string) error {
+		d, err := time.ParseDuration(text)
+		a.ReadDelay = &d
+		return err
+	})
 	t.destructive()
-	if _, err := t.parse(ctx, "STRUCTURE", "Changes where the replicas of a structure are. They move in the background. Other options stay."); err != nil {
+	if _, err := t.parse(ctx, "STRUCTURE", "Changes the placement or the read delay of a structure. Replicas move in the background. Other options stay."); err != nil {
 		return err
 	}
 	if a == (nodestatus.Alteration{}) {
-		return usageError(t.flags, "give at least one of -voters, -data-centers, -learners, -pin and -prefer")
+		return usageError(t.flags, "give at least one of -voters, -data-centers, -learners, -pin, -prefer and -read-delay")
 	}
 	if voters := cmp.Or(a.Voters, a.DataCenters); voters != nil && *voters == 1 {
 		if err := t.confirm(ctx, "With one voter, the loss of its disk loses the structure.", "alter"); err != nil {
@@ -82,7 +88,11 @@ func alterStructure(ctx context.Context, t *task) error {
 	if _, err := request(ctx, t, nodestatus.Alter, a); err != nil {
 		return err
 	}
-	return emit(t, t.changed("altered"), "altered "+displayName(t.name)+"; its replicas move in the background")
+	text := "altered " + displayName(t.name)
+	if a != (nodestatus.Alteration{Structure: a.Structure, Name: a.Name, ReadDelay: a.ReadDelay}) {
+		text += "; its replicas move in the background"
+	}
+	return emit(t, t.changed("altered"), text)
 }
 
 func moveLeader(ctx context.Context, t *task) error {

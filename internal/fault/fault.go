@@ -11,6 +11,8 @@ import (
 
 // The root package documents each of these.
 var (
+	ErrReadDelayTooShort = errors.New("the read delay is too short for local reads")
+
 	ErrClockSkew       = errors.New("clock skew")
 	ErrConfig          = errors.New("invalid configuration")
 	ErrAddressInUse    = errors.New("address in use")

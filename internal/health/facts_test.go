@@ -133,6 +133,11 @@ func TestConditionsOfFacts(t *testing.T) {
 		"no initial state": {Facts{Obstacles: obstacles{Provider: stuck, NoBase: stuck}}, "[critical provider_failed]", broken},
 		"slow consumer":    {Facts{Obstacles: obstacles{Slow: stuck}}, "[warning slow_consumer]", broken},
 		"reloading":        {Facts{Obstacles: obstacles{Reloading: stuck}}, "[critical snapshot_loop]", broken},
+
+		"short read delay": {
+			Facts{Obstacles: obstacles{ShortDelay: map[id.Structure]raftgroup.ShortDelay{{1}: {Enough: time.Second}}}},
+			"[warning read_delay_too_short]", fault.ErrReadDelayTooShort,
+		},
 	} {
 		found := c.facts.Conditions()
 		var got []string

@@ -79,6 +79,7 @@ const (
 	ConditionProviderFailed         ConditionKind = "provider_failed"
 	ConditionSlowConsumer           ConditionKind = "slow_consumer"
 	ConditionSnapshotLoop           ConditionKind = "snapshot_loop"
+	ConditionReadDelayTooShort      ConditionKind = "read_delay_too_short"
 	ConditionDiverged               ConditionKind = "diverged"
 )
 
@@ -156,6 +157,7 @@ func (f *Facts) Conditions() []Condition {
 		f.replicaConditions(),
 		f.quarantineConditions(),
 		f.subscriptionConditions(),
+		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)
 	for i, c := range found {

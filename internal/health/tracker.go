@@ -24,6 +24,7 @@ var gracePeriods = map[ConditionKind]time.Duration{
 	ConditionGrowthBlocked:      30 * time.Second,
 	ConditionUnknownDataCenter:  5 * time.Second,
 	ConditionSiteDependency:     3 * time.Second,
+	ConditionReadDelayTooShort:  2 * time.Second,
 	ConditionVoterDown:          10 * time.Second,
 }
 

@@ -126,6 +126,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 	health, troubles := s.Log.LastHealth(), s.Host.Troubles()
 	log, net, nodes := s.Log.Stats(), s.Transport.Stats(), s.Gossip.Stats()
 	leaderMoves, voterMoves := s.Host.BalanceMoves()
+	local, remote := s.Host.ReadCounts()
 	return []metric{
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
@@ -146,6 +147,10 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "structures_without_replica", help: "Structures whose subscriptions here wait for a replica: they get nothing.", value: float64(troubles.Waiting)},
 		{name: "state_machines_failed", help: "Structures whose state machine has ended its subscription, and to which nobody has subscribed since.", value: float64(troubles.Broken)},
 		{name: "slow_consumers_total", help: "How often a consumer or a state machine has taken nothing for long: its copy falls behind.", value: float64(troubles.SlowConsumers)},
+		{
+			name: "linearizable_reads_total", help: "Read barriers on structures with a read delay: served locally, or after a round trip to the leader.",
+			labels: []string{"served"}, series: seriesOf(map[string]float64{"local": float64(local), "leader": float64(remote)}),
+		},
 
 		{name: "disk_full", help: "1: this node takes no changes, since the disk is below its reserve, or no new file can be made for the log.", value: one(errors.Is(health, wal.ErrDiskFull))},
 		{name: "storage_failed", help: "1: a write or a sync has failed, and this node writes no more until it is started again.", value: one(errors.Is(health, wal.ErrFailed))},

@@ -105,6 +105,8 @@ type Alteration struct {
 	Learners    *int         `json:"learners_per_data_center,omitempty"`
 	Pinned      *[]string    `json:"pinned_data_centers,omitempty"`
 	Preferred   *string      `json:"preferred_data_center,omitempty"`
+
+	ReadDelay *time.Duration `json:"read_delay_ns,omitempty"`
 }
 
 // DropRequest names the structure to delete.

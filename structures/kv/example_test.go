@@ -83,3 +83,22 @@ func ExampleWatcher() {
 	// rare changed; before it, the watcher was current up to 2
 	// resume from 4
 }
+
+func ExampleWithPlacement() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "kv-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir})
+	check(err)
+	defer cc.Shutdown()
+
+	m, err := kv.Open[string](ctx, cc, "routes", kv.WithPlacement(copycat.WithReadDelay(250*time.Millisecond)))
+	check(err)
+	_, err = m.Put(ctx, "eu", "frankfurt") // takes 250 ms longer
+	check(err)
+	e, err := m.Get(ctx, "eu") // linearizable, from local memory, in every data center
+	check(err)
+	fmt.Println(e.Value)
+	// Output: frankfurt
+}

@@ -105,6 +105,7 @@ func (p Port) SessionReplaced() {
 // CloseSession implements raftgroup.Subscription.CloseSession, which has the contract.
 func (s *Subscription) CloseSession(ctx context.Context, session api.SessionID) error {
 	for pause := time.Millisecond; ; pause = min(2*pause, lastReadRetry) {
+		s.expireCachedReads()
 		err := s.ReadBarrier(ctx) // the replica then knows of the session
 		if g := s.source(); err == nil && g != nil {
 			var ended bool

@@ -179,6 +179,13 @@ func (s *Subscription) awaitVisible(ctx context.Context, index uint64) error {
 	return nil
 }
 
+// revealsOpenSessions reports whether a read could miss a session that its owner already has. A state
+// machine that rules that out spares its first proposal in a session a second delay.
+func (s *Subscription) revealsOpenSessions() bool {
+	_, hides := s.machine.user.(interface{ HidesOpenSessions() })
+	return !hides
+}
+
 // concealCommit replaces the ErrNoResult of a subscription that has ended, if reads may still miss the change.
 func (s *Subscription) concealCommit(change []byte, err error) error {
 	ended := errors.Is(err, api.ErrNoResult) && err != api.ErrNoResult //nolint:errorlint // delivery has passed a change with the bare error

@@ -63,7 +63,7 @@ func (s *Subscription) Session(ctx context.Context) (*lease.Lease, error) {
 		if err == nil {
 			err = s.awaitHoldOff(ctx, l)
 		}
-		if err == nil {
+		if err == nil && s.revealsOpenSessions() {
 			err = s.awaitVisible(ctx, uint64(l.ID()))
 		}
 		if err != nil {

@@ -229,6 +229,10 @@ func (r *Replica[R]) OnTimer(c copycat.Commit) {
 	}
 }
 
+// HidesOpenSessions tells the engine that no read shows a session before it has proposed something. Session
+// then need not wait for a read delay.
+func (*Replica[R]) HidesOpenSessions() {}
+
 // OnSession implements copycat.SessionObserver.
 func (r *Replica[R]) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	r.update(func() error {
