@@ -42,7 +42,7 @@ func (u *undecided) decideLocked() {
 // awaitAbandoned waits for the outcome of everything abandoned so far. Only read rounds call it, one at a
 // time. It fails only when the subscription has ended.
 func (m *machine) awaitAbandoned() error {
-	abandoned := m.cache.abandoned.Load() // first: each is undecided before it is counted
+	abandoned := m.sub.cache.abandoned.Load() // first: each is undecided before it is counted
 	m.mu.Lock()
 	u := m.undecided
 	m.undecided = nil
@@ -50,7 +50,7 @@ func (m *machine) awaitAbandoned() error {
 	if u != nil && m.sub.env.Tasks.Await(m.ctx, u.decided) != nil {
 		return m.why()
 	}
-	m.cache.settled.Store(abandoned)
+	m.sub.cache.settled.Store(abandoned)
 	return nil
 }
 
@@ -69,11 +69,7 @@ func (s *Subscription) abandon(r *reply) bool {
 
 // expireCachedReads sends the next read through a read round, which settles what was abandoned. Even a
 // change that has committed needs that, since a read delay may still hide it.
-func (s *Subscription) expireCachedReads() {
-	if s.machine != nil {
-		s.machine.cache.abandoned.Add(1)
-	}
-}
+func (s *Subscription) expireCachedReads() { s.cache.abandoned.Add(1) }
 
 func isAbandoned(p *grouplog.Proposal) bool {
 	r, waits := p.Waiter.(*reply)

@@ -25,7 +25,7 @@ const (
 	renewalGrace = time.Second
 )
 
-// readCache is a state machine's part in local reads.
+// readCache is a subscription's part in local reads.
 type readCache struct {
 	abandoned atomic.Uint32 // counts the proposals whose callers have not learned the outcome
 	settled   atomic.Uint32 // what abandoned was when a read round last began to wait for them
@@ -52,12 +52,12 @@ func (m *machine) cachedPoint(ctx context.Context) (_ ReadPoint, due int64, ok b
 	if gate == nil || gate.Delay() == 0 || ctx.Err() != nil {
 		return ReadPoint{}, 0, false
 	}
-	if m.cache.local.Load() == nil {
-		m.cache.local.CompareAndSwap(nil, new(localReads))
+	if s.cache.local.Load() == nil {
+		s.cache.local.CompareAndSwap(nil, new(localReads))
 	}
-	l := m.cache.local.Load()
+	l := s.cache.local.Load()
 	l.keepRenewing(m)
-	p, ok := l.results.Load().Choose(gate, m.cache.abandoned.Load(), s.env.BootClock.Now())
+	p, ok := l.results.Load().Choose(gate, s.cache.abandoned.Load(), s.env.BootClock.Now())
 	if ok {
 		l.local.Add(1)
 		s.env.LocalReads.Add(1)
@@ -70,11 +70,11 @@ func (m *machine) cachedPoint(ctx context.Context) (_ ReadPoint, due int64, ok b
 
 // readIndex asks the leader, and caches the answer if the structure has a delay.
 func (m *machine) readIndex(ctx context.Context) (ReadPoint, error) {
-	l, clock := m.cache.local.Load(), m.sub.env.BootClock
+	l, clock := m.sub.cache.local.Load(), m.sub.env.BootClock
 	if l == nil {
 		return m.sub.readIndex(ctx)
 	}
-	r := readdelay.Result{Settled: m.cache.settled.Load(), Began: clock.Now()}
+	r := readdelay.Result{Settled: m.sub.cache.settled.Load(), Began: clock.Now()}
 	point, err := m.sub.readIndex(ctx)
 	if err == nil {
 		r.Index, r.LogTime, r.Received = point.Index, point.Time, clock.Now()
@@ -131,22 +131,15 @@ func (l *localReads) renew(m *machine) {
 
 // ReadCounts implements raftgroup.Subscription.ReadCounts, which has the contract.
 func (s *Subscription) ReadCounts() (local, remote uint64) {
-	if l := s.localReads(); l != nil {
+	if l := s.cache.local.Load(); l != nil {
 		return l.local.Load(), l.remote.Load()
 	}
 	return 0, 0
 }
 
-func (s *Subscription) localReads() *localReads {
-	if s.machine == nil {
-		return nil
-	}
-	return s.machine.cache.local.Load()
-}
-
 // addShortDelay reports a delay that does not cover this node's round trip.
 func (s *Subscription) addShortDelay(o *api.SubscriptionObstacles) {
-	l := s.localReads()
+	l := s.cache.local.Load()
 	if l == nil {
 		return
 	}

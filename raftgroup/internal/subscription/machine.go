@@ -42,7 +42,6 @@ type machine struct {
 	slot     sessionSlot
 	reads    readRounds
 	fresh    freshness
-	cache    readCache
 	reached  highWater
 	resume   resumption
 	digests  atomic.Pointer[[]divergence.Vote]

@@ -53,7 +53,8 @@ type Subscription struct {
 	lastCommit     atomic.Uint64          // number of the last one before the structure's deletion; 0: there is none, or it is not known
 	drainAt        atomic.Uint64          // deliver up to here and close; stored +1, 0: not draining
 
-	gate atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay
+	gate  atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay
+	cache readCache
 
 	begin          chan struct{} // closed: delivery may start
 	baseDue        chan struct{} // cap 1: the provider is to bring the base
