@@ -31,6 +31,8 @@ const (
 	tell = time.Second
 	// births bounds how many structures are created at the same time.
 	births = 16
+	// soleBirths does so where only one node creates each, so that their commits to the catalog are batched.
+	soleBirths = 128
 )
 
 // cluster is a CopyCat of several nodes in this process, under load.
@@ -178,8 +180,8 @@ func await(ctx context.Context, node copycat.CopyCat, cond func(*copycat.Status)
 	}
 }
 
-// subscribeAll subscribes every node to every structure: the nodes at the same
-// moment, as programs do that start together.
+// subscribeAll subscribes every node to every structure. One node goes first and creates it,
+// because a race leaves replicas whose removal would fall into the window.
 func (c *cluster) subscribeAll(ctx context.Context) error {
 	plan := c.load.Plan()
 	for s := range plan.Structures {
@@ -189,11 +191,15 @@ func (c *cluster) subscribeAll(ctx context.Context) error {
 		}
 		c.ids = append(c.ids, id)
 	}
-	return plan.EachStructure(ctx, births, func(s int) error {
+	return plan.EachStructure(ctx, soleBirths, func(s int) error {
 		var subscribing sync.WaitGroup
 		errs := make([]error, plan.Seats())
+		first := s % plan.Subscribed()
+		errs[first] = c.subscribe(first, s)
 		for seat := range errs {
-			subscribing.Go(func() { errs[seat] = c.subscribe(seat, s) })
+			if seat != first {
+				subscribing.Go(func() { errs[seat] = c.subscribe(seat, s) })
+			}
 		}
 		subscribing.Wait()
 		return errors.Join(errs...)
