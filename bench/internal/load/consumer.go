@@ -10,8 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // Consumer is the data structure of one node: for each proposer of the
@@ -30,7 +28,7 @@ type Consumer struct {
 	// begins; a snapshot may come before that.
 	own atomic.Pointer[lane]
 
-	hist    *hdrhistogram.Histogram
+	hist    *latencies
 	slices  []uint64 // operations applied, by second of the window
 	applied uint64   // in the window
 	slowest int64
@@ -53,24 +51,8 @@ type Consumer struct {
 // errOrder says that a consumer saw what a replicated log must not show.
 var errOrder = errors.New("order is broken")
 
-// Latencies are recorded in nanoseconds, from half a microsecond to a minute.
-const (
-	lowestLatency  = 1000
-	highestLatency = int64(time.Minute)
-	// manyLanes is from where on the histograms have two digits instead of
-	// three: 10,000 of them are to fit into memory.
-	manyLanes = 128
-	// maxState bounds a snapshot: it is one slice of bytes.
-	maxState = 8 << 30
-)
-
-func newHistogram(lanes int) *hdrhistogram.Histogram {
-	digits := 3
-	if lanes > manyLanes {
-		digits = 2
-	}
-	return hdrhistogram.New(lowestLatency, highestLatency, digits)
-}
+// maxState bounds a snapshot: it is one slice of bytes.
+const maxState = 8 << 30
 
 func newConsumer(l *Load, seat, structure int) *Consumer {
 	node := seat
@@ -84,8 +66,8 @@ func newConsumer(l *Load, seat, structure int) *Consumer {
 }
 
 // take makes the consumer the receiving end of a lane.
-func (c *Consumer) take(ln *lane, lanes int) {
-	c.hist = newHistogram(lanes)
+func (c *Consumer) take(ln *lane, hist *latencies) {
+	c.hist = hist
 	c.slices = make([]uint64, int(math.Ceil(c.load.plan.Seconds)))
 	c.own.Store(ln)
 }
@@ -196,7 +178,7 @@ func (c *Consumer) count(sent int64) int64 {
 	if sent >= c.load.start {
 		latency := now - sent
 		c.slowest = max(c.slowest, latency)
-		_ = c.hist.RecordValue(min(latency, highestLatency)) // in range, so it cannot fail
+		c.hist.record(latency)
 	}
 	return now
 }

@@ -86,7 +86,7 @@ func BenchmarkHarness(b *testing.B) {
 	l.end = 1 << 62
 	ln := newLane(l, 0, 0, p.Outstanding)
 	c := l.Consumer(0, 0)
-	c.take(ln, 1)
+	c.take(ln, &latencies{hist: newHistogram()})
 	b.ReportAllocs()
 	ln.propose(&direct{c: c, left: b.N})
 }

@@ -146,6 +146,7 @@ type Load struct {
 	plan      Plan
 	consumers []*Consumer // structure*seats + seat
 	lanes     []*lane
+	latencies []*latencies
 	template  []byte // random bytes that payloads are cut from
 
 	unordered  bool
@@ -363,7 +364,7 @@ func (l *Load) place(ctx context.Context, sys System) error {
 		}
 		ln := newLane(l, seats[i].node, seats[i].structure, window)
 		l.lanes = append(l.lanes, ln)
-		l.Consumer(ln.node, ln.structure).take(ln, lanes)
+		l.Consumer(ln.node, ln.structure).take(ln, l.nextLatencies())
 	}
 	return nil
 }

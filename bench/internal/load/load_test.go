@@ -387,7 +387,7 @@ func TestRestoreSettles(t *testing.T) {
 	l.plan.Seconds = 3600
 	c := l.Consumer(1, 0)
 	ln := newLane(l, 1, 0, 8)
-	c.take(ln, 1)
+	c.take(ln, &latencies{hist: newHistogram()})
 	for seq := uint64(1); seq <= 8; seq++ {
 		ln.ring.put(seq, l.now()+1)
 		ln.sent.Store(seq)

@@ -33,7 +33,10 @@ func (o *Outcome) Errors() uint64 { return o.Failed + o.Broken + o.Unfinished }
 // have no locks.
 func (l *Load) Outcome() Outcome {
 	l.proposing.Wait()
-	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Broken: l.behind, Latency: newHistogram(len(l.lanes))}
+	o := Outcome{Offered: l.offered(), Warnings: l.warnings.Load(), Unfinished: l.left, Broken: l.behind, Latency: newHistogram()}
+	for _, shared := range l.latencies {
+		o.Latency.Merge(shared.hist)
+	}
 	var resumed int64
 	for _, c := range l.consumers {
 		o.Skipped, resumed = o.Skipped+c.skipped, max(resumed, c.resumed)
@@ -52,7 +55,6 @@ func (l *Load) Outcome() Outcome {
 		}
 		o.Silence = max(o.Silence, c.silence())
 		o.Slowest = max(o.Slowest, time.Duration(c.slowest))
-		o.Latency.Merge(c.hist)
 		if o.PerSecond == nil {
 			o.PerSecond = make([]uint64, len(c.slices))
 		}

@@ -33,7 +33,7 @@ func (l *Load) Wake(ctx context.Context, sys System, n int) (Woken, error) {
 		}
 		ln := newLane(l, node, structure, 1)
 		l.lanes = append(l.lanes, ln)
-		l.Consumer(ln.node, ln.structure).take(ln, manyLanes+1)
+		l.Consumer(ln.node, ln.structure).take(ln, l.nextLatencies())
 		for _, took := range []*[]time.Duration{&w.First, &w.Next} {
 			d, err := ln.once(ctx, sys)
 			if err != nil {
