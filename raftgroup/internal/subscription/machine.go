@@ -142,7 +142,11 @@ func (m *machine) caughtUp(d *deliverer) {
 		m.publishSize(d)
 	}
 	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, position.CallTimer) {
-		m.advance(d.index(), nil, nil)
+		index := d.index()
+		if index > 0 && d.cursor.State.Deleted {
+			index-- // a read whose index covers the deletion must fail, when delivery ends
+		}
+		m.advance(index, nil, nil)
 	}
 }
 
