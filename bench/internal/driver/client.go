@@ -17,7 +17,7 @@ func (m member) OpenClient(ctx context.Context, leaderCenter string) (remote.Cli
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	node, preferred := m.nodes[0], copycat.WithPreferredDataCenter(leaderCenter)
-	values, err := kv.Open[string](ctx, node, "map", kv.WithPlacement(preferred))
+	values, err := kv.Open[string](ctx, node, "map", kv.WithPlacement(preferred, m.readDelay))
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/calls"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
@@ -36,6 +37,7 @@ func Command() *cli.Command {
 			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB), snapshots (again and again,\nfor which it is sent 50 MB a second) or both (stuck, and snapshot in another one); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots, besideBoth)
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
 			f.BoolVar(&s.encrypt, "encrypt", false, "encrypt the structures with a keyring")
+			f.DurationVar(&s.readDelay, "read-delay", 0, "read delay of the structures, as a `duration`; only with a process for each node")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
 		},
 		Settings: s.String,
@@ -54,6 +56,7 @@ type settings struct {
 	detached                       bool
 	beside                         string // "", or what goes on there: besideStuck and its like
 	besideBytes                    int64
+	readDelay                      time.Duration
 }
 
 // String names what is not the default.
@@ -73,6 +76,9 @@ func (s *settings) String() string {
 	}
 	if s.encrypt {
 		parts = append(parts, "encrypted")
+	}
+	if s.readDelay > 0 {
+		parts = append(parts, "read delay "+s.readDelay.String())
 	}
 	if s.detached {
 		parts = append(parts, "no subscriptions")

@@ -57,6 +57,9 @@ type subscriber struct {
 }
 
 func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.System, err error) {
+	if s.readDelay != 0 {
+		return nil, errors.New("read-delay: needs a process for each node, as in bench wan and bench cluster")
+	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+time.Duration(l.Plan().Structures)*startEach)
 	defer cancel()
 	c := &cluster{load: l, api: s.api, done: make(chan struct{}), subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats())}

@@ -15,7 +15,8 @@ import (
 // member is a cluster of which one node is in this process.
 type member struct {
 	*cluster
-	self int // among the plan's nodes
+	self      int // among the plan's nodes
+	readDelay copycat.AllocationOption
 }
 
 // Leader fails unless this node leads.
@@ -53,12 +54,13 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 	if err := c.awaitNodes(ctx); err != nil {
 		return nil, err
 	}
+	readDelay := copycat.WithReadDelay(s.readDelay)
 	err = l.Plan().EachStructure(ctx, births, func(structure int) (err error) {
 		if c.ids[structure], err = structureID(structure); err != nil {
 			return err
 		}
 		// All create it: one that only subscribed might be the first, and give it other options.
-		err = node.CreateDataStructure(ctx, c.ids[structure], copycat.WithPreferredDataCenter(place.LeaderCenter))
+		err = node.CreateDataStructure(ctx, c.ids[structure], copycat.WithPreferredDataCenter(place.LeaderCenter), readDelay)
 		if err != nil && !errors.Is(err, copycat.ErrExists) {
 			return err
 		}
@@ -67,7 +69,7 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 	if err != nil {
 		return nil, err
 	}
-	return member{c, place.Self}, c.awaitVoters(ctx, false)
+	return member{c, place.Self, readDelay}, c.awaitVoters(ctx, false)
 }
 
 // startAt starts a node that finds the others by the first one.

@@ -26,6 +26,7 @@ Without -rtt it runs a list of cases:
 
   matrix      round trips of 30, 70 and 100 ms; 1 and 1,000 outstanding proposals
   elsewhere   the same with the proposer 30 ms away from the leader, which stays where it is
+  delay-load  as matrix, with a read delay of 250 ms and 10,000 outstanding proposals; copycat only
   lossy       as matrix, with 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s; as root only
   bandwidth   100 ms and 500 Mbit/s everywhere, one node for each data center: how
               much of what a plain TCP connection gets through becomes commits
@@ -46,6 +47,7 @@ first. Their puts and gets are checked for linearizability. They run copycat or 
   site-loss   the third data center is cut off for -seconds and restored, and then the
               first; with -seconds 75 the voters of each are replaced meanwhile
   reads       each client gets 100 times a second, and one of them puts each second
+  read-delay  the same with a read delay of 250 ms; copycat only
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers.
@@ -72,6 +74,7 @@ type wanCase struct {
 	clients     bool   // calls from each data center replace the load
 	steps       []step // what happens to the network meanwhile; none: latencies are measured
 	reads       bool   // the clients get at a fixed rate
+	readDelay   time.Duration
 }
 
 const (
@@ -110,6 +113,8 @@ func wanCases() []wanCase {
 			{name: "center1 lost", cut: [][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}}}, {name: "center1 back"},
 		}},
 		{name: "reads", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, reads: true},
+		{name: "read-delay", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, reads: true, readDelay: wanReadDelay},
+		{name: "delay-load", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 10_000, readDelay: wanReadDelay},
 	}
 }
 
@@ -226,12 +231,15 @@ func (o *wanOptions) choose(rtt string, own wanCase) error {
 		o.cases = []wanCase{own}
 	} else {
 		for _, c := range wanCases() {
+			if c.readDelay > 0 && o.system.name != ownSystem && !strings.ContainsRune(o.system.name, os.PathSeparator) { // a path may be a build of CopyCat
+				continue
+			}
 			if o.only == "" && (!c.clients || o.system.name == ownSystem) || c.name == o.only {
 				o.cases = append(o.cases, c)
 			}
 		}
 		if len(o.cases) == 0 {
-			errs = append(errs, fmt.Errorf("case: %q is not known; -h lists them", o.only))
+			errs = append(errs, fmt.Errorf("case: %q is not known for %s; -h lists them", o.only, o.system.name))
 		}
 	}
 	if o.system.name != ownSystem && o.doc != "" {

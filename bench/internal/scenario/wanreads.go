@@ -11,6 +11,8 @@ import (
 )
 
 const (
+	// wanReadDelay is enough for round trips of up to 100 ms.
+	wanReadDelay = 250 * time.Millisecond
 	// readInterval is the time between two gets of one client.
 	readInterval = 10 * time.Millisecond
 	// readsPerWrite makes one put a second. The clients take turns.

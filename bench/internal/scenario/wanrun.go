@@ -48,6 +48,9 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *
 	if err != nil {
 		return nil, err
 	}
+	if c.readDelay > 0 {
+		command = append(command, "-read-delay", c.readDelay.String())
+	}
 	machine, err := measure.ReadMachine(dir)
 	if err != nil {
 		return nil, err
