@@ -8,6 +8,8 @@ type bug struct {
 	units []string // packages whose inner tests might see it
 	rigs  []string // packages whose outer tests run clusters that might
 	sim   bool     // the simulation runs this code
+	// simTest is the simulation's test that does; empty: TestSeeds.
+	simTest string
 }
 
 // edit replaces a text that stands in the file exactly once.
@@ -166,5 +168,23 @@ var bugs = []bug{
 		why:   "a slow acknowledgement lets the owner's lease outlast the leader's",
 		edits: []edit{{"raftgroup/internal/lease/keeper.go", `k.epoch.Add(min(time.Duration(m.Sent), k.lastTick))`, `k.env.BootClock.Now()`}},
 		units: []string{"raftgroup/internal/lease"},
+	},
+	{
+		name:  "read delay: no gate on direct delivery",
+		why:   "a commit channel receives a change at once, while other nodes still serve reads without it",
+		edits: []edit{{"raftgroup/internal/replica/sessions.go", `g.visible() == g.state.Index && subscription.CanDeliverDirect`, `subscription.CanDeliverDirect`}},
+		sim:   true, simTest: "TestReadDelay",
+	},
+	{
+		name:  "read delay: no clock margin",
+		why:   "a slow clock keeps a ReadIndex result valid after a fast clock has released the next change",
+		edits: []edit{{"raftgroup/internal/readdelay/readdelay.go", `atLeast(delay) - clockError`, `delay - clockError`}},
+		sim:   true, simTest: "TestReadDelay",
+	},
+	{
+		name:  "read delay: delete at once",
+		why:   "a deletion returns while a node that is cut off still serves reads",
+		edits: []edit{{"raftgroup/internal/replica/readdelay.go", `g.isLeader() && g.visible() >= g.state.Index`, `g.isLeader()`}},
+		sim:   true, simTest: "TestReadDelay",
 	},
 }

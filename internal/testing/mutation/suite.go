@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func suitesOf(root string, b *bug, seeds int) ([kinds][]suite, error) {
 		}
 	}
 	if b.sim {
-		out[simulation] = []suite{{simulation, "internal/testing/sim", []string{"-test.run=^TestSeeds$", "-sim.seed=1", fmt.Sprintf("-sim.seeds=%d", seeds)}}}
+		out[simulation] = []suite{{simulation, "internal/testing/sim", []string{"-test.run=^" + cmp.Or(b.simTest, "TestSeeds") + "$", "-sim.seed=1", fmt.Sprintf("-sim.seeds=%d", seeds)}}}
 	}
 	return out, nil
 }
@@ -107,7 +108,7 @@ type verdict struct {
 
 var (
 	failLine = regexp.MustCompile(`^\s*--- FAIL: (\S+)`)
-	seedLine = regexp.MustCompile(`^\s+sim_test\.go:\d+: seed (\d+):`)
+	seedLine = regexp.MustCompile(`^\s+\w+_test\.go:\d+: seed (\d+):`)
 	fatal    = regexp.MustCompile(`^(panic|fatal error): `)
 )
 

@@ -49,7 +49,7 @@ func start[H, Q, A any](t *testing.T, w workload[H, Q, A]) *cluster[Q, A] {
 func startWith[H, Q, A any](t *testing.T, w workload[H, Q, A], opt procrig.Options) *cluster[Q, A] {
 	long.Only(t)
 	t.Parallel()
-	opt.Seed, opt.SnapshotEntries = cmp.Or(*seed, rand.Uint64()), 50
+	opt.Seed, opt.SnapshotEntries = cmp.Or(*seed, rand.Uint64()), cmp.Or(opt.SnapshotEntries, 50)
 	c := &cluster[Q, A]{
 		Rig: procrig.New(t, opt),
 		t:   t, name: w.name, structure: &procrig.Structure{ID: copycat.NamedID(w.name).String()}, began: time.Now(),

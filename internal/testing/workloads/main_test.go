@@ -21,6 +21,7 @@ func TestMain(m *testing.M) {
 		tenantWorkload.service(),
 		jobsWorkload.service(),
 		readBeforeRetryWorkload.service(),
+		readDelayWorkload.service(),
 		valueWorkload.service(),
 		watchWorkload.service(),
 	)
