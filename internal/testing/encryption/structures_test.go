@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
@@ -164,5 +166,46 @@ func TestShardedStore(t *testing.T) {
 
 	must(sharded.Open[string](ctx, c.Nodes[0], "plain", sharded.WithShards(1)))(t)
 	wantKeyError(t, errOf(sharded.Open[string](ctx, c.encrypted(1, ring), "plain")), copycat.ErrNotEncrypted)
+	c.wantNoMarker()
+}
+
+// interrupted calls during once, when it holds more than a shard map.
+type interrupted struct {
+	file   bytes.Buffer
+	during func()
+}
+
+func (w *interrupted) Write(p []byte) (int, error) {
+	if w.file.Len()+len(p) > 100<<10 {
+		w.during()
+	}
+	return w.file.Write(p)
+}
+
+func TestStoreGrowsDuringItsBackup(t *testing.T) {
+	c, ctx := startCluster(t, 1, 0), within(t)
+	cc, value := c.encrypted(0, keyring(t, 1)), strings.Repeat(marker, 4000)
+	s := must(sharded.Open[string](ctx, cc, "store", sharded.WithShards(2)))(t)
+	const keys = 24
+	for i := range keys {
+		must(s.Put(ctx, fmt.Sprint(i), value))(t)
+	}
+	var grown error
+	w := &interrupted{during: sync.OnceFunc(func() { grown = s.Grow(ctx, 4) })}
+	info, err := copycat.Backup(ctx, cc, w, copycat.BackupOptions{})
+	if check(t, errors.Join(err, grown)); len(info.Structures) != 5 {
+		t.Fatalf("the backup has %+v, want the map and four shards", info.Structures)
+	}
+	restore(t, cc, w.file.Bytes(), "store", "copy")
+	s = must(sharded.Open[string](ctx, cc, "copy"))(t)
+	for i := range keys {
+		if got, _, err := s.Get(ctx, fmt.Sprint(i), copycat.Linearizable); err != nil || got.Value != value {
+			t.Errorf("key %d has %d bytes: %v", i, len(got.Value), err)
+		}
+	}
+	check(t, cc.DeleteDataStructure(ctx, copycat.NamedID("store")))
+	if left := must(cc.DataStructures(ctx))(t); slices.ContainsFunc(left, func(d copycat.DataStructure) bool { return d.Parent == *copycat.NamedID("store") }) {
+		t.Errorf("shards are left: %+v", left)
+	}
 	c.wantNoMarker()
 }
