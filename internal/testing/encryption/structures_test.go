@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
 	"github.com/copycat-replication/copycat/structures/group"
@@ -117,6 +118,7 @@ func restore(t *testing.T, cc copycat.CopyCat, file []byte, name, as string) {
 }
 
 func TestShardedStore(t *testing.T) {
+	long.Only(t)
 	c, ctx := startCluster(t, 4, 4), within(t)
 	ring := keyring(t, 1)
 	stores := []*sharded.Store[string]{must(sharded.Open[string](ctx, c.Nodes[0], "store", sharded.WithShards(2), sharded.WithKeyring(ring)))(t)}
@@ -183,6 +185,7 @@ func (w *interrupted) Write(p []byte) (int, error) {
 }
 
 func TestStoreGrowsDuringItsBackup(t *testing.T) {
+	long.Only(t)
 	c, ctx := startCluster(t, 1, 0), within(t)
 	cc, value := c.encrypted(0, keyring(t, 1)), strings.Repeat(marker, 4000)
 	s := must(sharded.Open[string](ctx, cc, "store", sharded.WithShards(2)))(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/backup"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
@@ -106,6 +107,7 @@ func TestRaceOfFirstSubscribers(t *testing.T) {
 }
 
 func TestStorageNodeVotesAndRepairs(t *testing.T) {
+	long.Only(t)
 	c, ctx := startCluster(t, 3, 8), within(t)
 	ring, s := keyring(t, 1), copycat.NamedID("journal")
 	j := must(journals.Subscribe(ctx, c.encrypted(0, ring), s))(t)
@@ -123,6 +125,7 @@ func TestStorageNodeVotesAndRepairs(t *testing.T) {
 }
 
 func TestRotation(t *testing.T) {
+	long.Only(t)
 	c, ctx := startCluster(t, 3, 0), within(t)
 	ring, late, s, channels := keyring(t, 1), keyring(t, 1), copycat.NamedID("journal"), copycat.NamedID("list")
 	j := must(journals.Subscribe(ctx, c.encrypted(0, ring), s))(t)
