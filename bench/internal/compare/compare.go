@@ -15,6 +15,7 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/measure"
 	"github.com/copycat-replication/copycat/bench/internal/report"
+	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
 // Run compares as the arguments say, and returns the process's exit code.
@@ -74,6 +75,15 @@ func compare(ctx context.Context, o *options, stdout, stderr io.Writer) (finishe
 		}
 	}
 	return finished, errors.Join(failed...)
+}
+
+// needNamespaces says why there are none.
+func needNamespaces() error {
+	net, err := wan.New(wan.Config{Centers: []wan.Center{{Name: "probe", Hosts: 1}}, Mode: wan.Namespaces})
+	if err != nil {
+		return err
+	}
+	return net.Close()
 }
 
 // buildAll builds the systems that take part, and notes those that cannot be built.

@@ -10,12 +10,20 @@ import (
 func published() []scenario {
 	return []scenario{
 		{
-			name: "headline", cases: headline(), seconds: 3, warmup: 2, plot: report.ThroughputPlot,
+			name: "headline", cases: headline(), seconds: 3, warmup: 1.5, plot: report.ThroughputPlot,
 			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time and peak RSS are summed over the three.",
 		},
 		{
-			name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 2,
+			name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5,
 			about: "This build against the first release, under the same load generator. Each node is a process unless stated.",
+		},
+		{
+			name: "encryption", seconds: 3, warmup: 1.5,
+			about: "An encrypted structure against a plain one, with a process for each node.",
+			cases: []preset{{
+				name: "blocking, 256 callers", command: "cluster", flags: outstanding(256, "-blocking"),
+				entrants: []entrant{variant(copycat, "encrypted", "-encrypt"), ours},
+			}},
 		},
 		{
 			name: "structures", cases: structures(), seconds: 2, warmup: 1,
@@ -26,7 +34,7 @@ func published() []scenario {
 			about: "Memory and disk of three nodes in one process.",
 		},
 		{
-			name: "groups", seconds: 5, warmup: 3,
+			name: "groups", seconds: 6, warmup: 3,
 			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
 			cases: []preset{{
 				name: "10000 structures", flags: outstanding(10000, "-structures", "10000"),
@@ -55,7 +63,7 @@ func published() []scenario {
 			cases: []preset{{name: "1 outstanding, no disk", flags: outstanding(1), entrants: []entrant{ours, plain(hashicorp)}}},
 		},
 		{
-			name: "tail", seconds: 4, warmup: 0.5,
+			name: "tail", seconds: 3, warmup: 0.5,
 			about: "One proposal at a time, on three nodes in one process.",
 			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
 		},
@@ -72,7 +80,7 @@ func published() []scenario {
 			about: "A node and a client in each of three data centers, with emulated round trips of 30 ms (1 to 2), 70 ms (1 to 3) and 100 ms (2 to 3). The leader is in the first. A run fails unless its puts and gets are linearizable.",
 		},
 		{
-			name: "site-faults", cases: siteFaults(), seconds: 4, warmup: 1,
+			name: "site-faults", cases: siteFaults(), seconds: 3, warmup: 1,
 			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
 		},
 	}
@@ -122,10 +130,10 @@ func footprint() []preset {
 			name: "one key", flags: outstanding(1, "-measure", "disk", "-proposers", "all", "-call", "put"),
 			kind: report.KindDisk, entrants: []entrant{ours, plain(nats)}, seconds: 1,
 		},
-		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over four times.
+		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over three times.
 		{
-			name: "64 KiB, 250 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "250", "-sample", "0.9"),
-			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 16, warmup: 0.5,
+			name: "64 KiB, 300 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "300", "-sample", "0.9"),
+			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 12, warmup: 0.5,
 		},
 	}
 }
@@ -139,7 +147,9 @@ func withClients(name, wanCase string, entrants ...entrant) preset {
 }
 
 func sites() []preset {
-	return []preset{withClients("defaults", "sites", ours, plain(etcd))}
+	delayed := withClients("read delay of 250 ms", "read-delay", ours)
+	delayed.seconds = 6 // two puts for each client
+	return []preset{withClients("defaults", "sites", ours, plain(etcd)), delayed}
 }
 
 func siteFaults() []preset {

@@ -57,7 +57,7 @@ For example:
   wan -case matrix -runs 3
   wan -rtt 10ms,20ms,25ms -rate 100000000 -outstanding 1000 -payload 1024
   wan -rtt 10ms,20ms,25ms -system etcd -system-flags -watch=false
-  wan -runs 5 -json wan.jsonl -doc bench/results/tables.md
+  wan -runs 5 -json wan.jsonl
 `
 
 // wanCase is one thing to measure.
@@ -154,9 +154,8 @@ type wanResult struct {
 	Election float64     `json:"election_timeout_ms,omitempty"`
 	Back     float64     `json:"back_ms,omitempty"`
 	Network  *wan.Report `json:"network"`
-	// Sites are the figures of a case with clients, and Checked counts its puts and gets, which were linearizable.
-	Sites   []siteRow `json:"sites,omitempty"`
-	Checked int       `json:"checked_operations,omitempty"`
+	// Checked counts the puts and gets of a case with clients, which were linearizable.
+	Checked int `json:"checked_operations,omitempty"`
 }
 
 // parseWAN reads the command line; done says that the command ends with it, and with

@@ -50,7 +50,7 @@ func TestLongestPause(t *testing.T) {
 func TestSiteTable(t *testing.T) {
 	t.Parallel()
 	run := func(system string, ms float64) wanResult {
-		return wanResult{Result: report.Result{System: system}, Case: "sites", Checked: 7, Sites: []siteRow{{Figure: "put", Milliseconds: []float64{ms, 2, 3}}}}
+		return wanResult{Result: report.Result{System: system, Sites: []siteRow{{Figure: "put", Milliseconds: []float64{ms, 2, 3}}}}, Case: "sites", Checked: 7}
 	}
 	var out strings.Builder
 	if err := siteTable(&out, []wanResult{run("copycat", 30), run("etcd", 50), run("copycat", 34)}); err != nil {

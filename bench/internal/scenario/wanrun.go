@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
@@ -196,13 +195,33 @@ func (r *wanRun) take(measured *outcome) error {
 		l, b := &after.Links[i], &r.before.Links[i]
 		l.Wanted, l.Measured, l.Worst, l.Probes, l.Answers = b.Wanted, b.Measured, b.Worst, b.Probes, b.Answers
 	}
+	measured.Sites = r.result.Sites
 	r.result.Result, r.result.Network = measured.Result, after
 	if r.term > 0 {
 		changes := measured.term - r.term
 		r.result.LeaderChanges = &changes
 	}
-	r.result.Emulation, err = compare.Emulation(r.before, after)
+	r.result.Emulation, err = emulation(r.before, after)
 	return err
+}
+
+// emulation says in short how a network held, by its reports before a run, with probes, and after it. The
+// round trip is that of its first link that has a delay. The error is the relay's.
+func emulation(before, after *wan.Report) (*report.Emulation, error) {
+	if after.Failure != "" {
+		return nil, errors.New(after.Failure)
+	}
+	const us = float64(time.Microsecond)
+	e := &report.Emulation{
+		Mode: string(after.Mode), Congestion: after.Congestion, LateP99: float64(after.LateP99) / us,
+		Dropped: after.Overrun + after.Refused + after.Strange,
+	}
+	first := max(0, slices.IndexFunc(before.Links, func(l wan.LinkReport) bool { return l.Link.Delay > 0 }))
+	e.RoundTrip = float64(before.Links[first].Measured) / us
+	for _, l := range after.Links {
+		e.Lost, e.Dropped = e.Lost+l.Traffic.Lost, e.Dropped+l.Traffic.Overflowed
+	}
+	return e, nil
 }
 
 // plainStream sends for some seconds over one TCP connection, and returns

@@ -40,7 +40,6 @@ func siteTable(w io.Writer, results []wanResult) error {
 			if at < 0 {
 				at, c.Contenders = len(c.Contenders), append(c.Contenders, report.Contender{Name: r.System})
 			}
-			r.Result.Sites = r.Sites
 			c.Contenders[at].Runs = append(c.Contenders[at].Runs, r.Result)
 			fmt.Fprintf(&notes, "\n%s, run %d: %d linearizable operations", r.System, r.Run, r.Checked)
 			if r.LeaderChanges != nil {
