@@ -27,8 +27,9 @@ func (l *Load) startCallers(ctx context.Context, sys System) error {
 	for _, ln := range l.lanes {
 		l.proposing.Go(func() {
 			var callers sync.WaitGroup
-			for i := range int(ln.window) {
-				callers.Go(func() { ln.call(ctx, blocker, i) })
+			cut := slab{template: l.template, size: l.plan.Payload, most: int(ln.window)}
+			for range ln.window {
+				callers.Go(func() { ln.call(ctx, blocker, &cut) })
 			}
 			callers.Wait()
 			ln.ended.Store(true)
@@ -37,28 +38,33 @@ func (l *Load) startCallers(ctx context.Context, sys System) error {
 	return nil
 }
 
-// call makes one call after another until the window ends.
-func (ln *lane) call(ctx context.Context, sys Blocker, caller int) {
+// call makes one call after another until the window ends. The lane's callers share cut, under the consumer's lock:
+// with a slab each, their cache misses and allocations would take a tenth of the CPU time.
+func (ln *lane) call(ctx context.Context, sys Blocker, cut *slab) {
 	l := ln.load
 	// Each caller has its own context, because callers would contend for a shared Done channel.
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(l.end-l.now())+2*drainTime)
 	defer cancel()
 	consumer := l.Consumer(ln.node, ln.structure)
-	cut := slab{template: l.template, at: caller * (len(l.template) / int(ln.window)), size: l.plan.Payload, most: 1}
+	consumer.settle.Lock()
+	payload := cut.next()
+	consumer.settle.Unlock()
 	for began := l.now(); began < l.end && ctx.Err() == nil; ln.done.Add(1) {
-		payload := cut.next()
 		binary.LittleEndian.PutUint64(payload, ln.tag|ln.sent.Add(1))
-		switch err := sys.Call(ctx, ln.node, ln.structure, payload); {
-		case err == nil:
-			consumer.settle.Lock()
+		err := sys.Call(ctx, ln.node, ln.structure, payload)
+		consumer.settle.Lock()
+		if payload = cut.next(); err == nil {
 			began = consumer.count(began)
-			consumer.settle.Unlock()
-		case l.stopped():
-			return // already counted as unfinished
-		default:
-			consumer.Failed(nil, err)
-			time.Sleep(failurePause)
-			began = l.now()
 		}
+		consumer.settle.Unlock()
+		if err == nil {
+			continue
+		}
+		if l.stopped() {
+			return // already counted as unfinished
+		}
+		consumer.Failed(nil, err)
+		time.Sleep(failurePause)
+		began = l.now()
 	}
 }

@@ -14,7 +14,9 @@ import (
 // takeInboxes moves what subscriptions propose into their windows.
 func (ss *sessions) takeInboxes(g *Replica) {
 	for _, sub := range ss.subs {
-		sub.port.TakeInbox(g.now)
+		if g.state.Deleted || !sub.port.Gathers() {
+			sub.port.TakeInbox(g.now)
+		}
 		if g.state.Deleted {
 			sub.prop.Abandon(sub.settle)
 		}

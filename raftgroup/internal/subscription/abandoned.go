@@ -58,7 +58,7 @@ func (m *machine) awaitAbandoned() error {
 func (s *Subscription) abandon(r *reply) bool {
 	defer s.expireCachedReads()
 	if !s.machine.forgetReply(r) {
-		return !isClosed(r.done)
+		return !r.answered
 	}
 	s.mu.Lock()
 	s.hasAbandoned = true

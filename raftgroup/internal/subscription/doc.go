@@ -1,9 +1,10 @@
 // Package subscription is the only part of the engine that calls user code or waits for it.
 //
 // Proposals pass from the propose channel (pump.go) or from Send (reply.go) into an inbox. The replica's
-// step takes them from there through a [Port]. Commits pass from a [Source] through a delivery cursor
-// (delivery.go) to the commit channel or the state machine (machine.go). A subscription outlives its
-// source: when a replica is replaced, delivery continues on the next one. While a cursor waits, the step
+// step takes them from there through a [Port], once concurrent callers have joined (gather.go).
+// Commits pass from a [Source] through a delivery cursor (delivery.go) to the commit channel or the state
+// machine (machine.go). A subscription outlives its source: when a replica is replaced, delivery continues
+// on the next one. While a cursor waits, the step
 // may put small batches into the commit channel itself (direct.go). Delivery has no goroutine while the
 // replica is quiesced (run.go). With a read delay the source shows commits late, and reads are local (localreads.go).
 //

@@ -92,6 +92,9 @@ func (p Port) TakeInbox(now time.Time) {
 	s.mu.Lock()
 	inbox, hasAbandoned := s.inbox, s.hasAbandoned
 	s.inbox, s.spare, s.hasAbandoned = s.spare, nil, false
+	if s.machine != nil {
+		s.machine.gathering.resetLocked()
+	}
 	s.mu.Unlock()
 	if inbox != nil {
 		s.addToWindow(inbox, now)

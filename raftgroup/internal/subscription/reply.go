@@ -24,12 +24,24 @@ type reply struct {
 	abandoned atomic.Bool // nobody waits any more
 
 	// Guarded by applyWaiters.mu.
-	settled bool       // the step has reported the outcome
-	awaited *undecided // not nil if it was abandoned before that
+	settled  bool       // the step has reported the outcome
+	answered bool       // result and err are set
+	counted  bool       // in gathering.returning
+	awaited  *undecided // not nil if it was abandoned before it was settled
 }
 
+// answer sets the outcome, under applyWaiters.mu. A call of wake must follow.
 func (r *reply) answer(result any, err error) {
-	r.result, r.err = result, err
+	r.result, r.err, r.answered = result, err, true
+}
+
+// refuse answers with an error and wakes the caller.
+func (r *reply) refuse(err error) {
+	r.answer(nil, err)
+	r.wake()
+}
+
+func (r *reply) wake() {
 	if r.pooled {
 		r.done <- struct{}{} // the caller may reuse r from here on
 	} else {
@@ -51,7 +63,7 @@ func (s *Subscription) newReply() *reply {
 func (r *reply) take(pool *sync.Pool) (any, error) {
 	result, err := r.result, r.err
 	if r.pooled && !r.abandoned.Load() {
-		r.result, r.err, r.settled = nil, nil, false
+		r.result, r.err, r.settled, r.answered, r.counted = nil, nil, false, false, false
 		pool.Put(r)
 	}
 	return result, err
@@ -67,6 +79,8 @@ type applyWaiters struct {
 	count   atomic.Int32
 	callers atomic.Int32  // goroutines inside ProposeAndWait
 	applied atomic.Uint64 // index of the entry up to which all is applied
+
+	gathering gathering
 
 	mu      sync.Mutex
 	replies []*reply      // of changes that are committed, in their order
@@ -97,10 +111,12 @@ func (w *applyWaiters) committed(r *reply) {
 	w.count.Add(1)
 	switch {
 	case w.ended != nil:
-		r.answer(nil, noResult(w.ended))
+		r.refuse(noResult(w.ended))
 	case w.applied.Load() >= r.index:
-		r.answer(nil, api.ErrNoResult)
+		r.refuse(api.ErrNoResult)
 	case !r.abandoned.Load():
+		r.counted = true
+		w.gathering.returning.Add(1)
 		w.replies = append(w.replies, r)
 		return
 	}
@@ -112,7 +128,7 @@ func (w *applyWaiters) failed(r *reply, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r.settleLocked()
-	r.answer(nil, err)
+	r.refuse(err)
 }
 
 func (r *reply) settleLocked() {
@@ -141,13 +157,27 @@ func (w *applyWaiters) advance(index uint64, last *grouplog.Delivery, results []
 		return
 	}
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	n := w.answerRepliesLocked(index, last, results)
+	answered := w.replies[:n]
+	w.replies = w.replies[n:]
+	w.count.Add(int32(-n))
+	w.answerReadsLocked(index)
+	w.mu.Unlock()
+	// Waking thousands of callers takes milliseconds, and the step needs mu for the next commit.
+	for _, r := range answered {
+		r.wake()
+	}
+	clear(answered)
+}
+
+// answerRepliesLocked answers the first replies, as far as advance's arguments decide them, and returns how many.
+func (w *applyWaiters) answerRepliesLocked(index uint64, last *grouplog.Delivery, results []any) int {
 	var at grouplog.PayloadFinder
 	if last != nil {
 		at = last.Finder()
 	}
-	for len(w.replies) > 0 {
-		r, i := w.replies[0], -1
+	for n, r := range w.replies {
+		i := -1
 		if last != nil {
 			i = at.Find(r.session, r.number)
 		}
@@ -159,14 +189,10 @@ func (w *applyWaiters) advance(index uint64, last *grouplog.Delivery, results []
 		case r.index <= index || last != nil && last.IsBehind(r.session, r.number):
 			r.answer(nil, api.ErrNoResult)
 		default:
-			w.answerReadsLocked(index)
-			return
+			return n
 		}
-		w.replies[0] = nil
-		w.replies = w.replies[1:]
-		w.count.Add(-1)
 	}
-	w.answerReadsLocked(index)
+	return len(w.replies)
 }
 
 // forgetReply lets go of a reply that nobody waits for any more, and reports whether its proposal is pending.
@@ -216,7 +242,7 @@ func (w *applyWaiters) end(why error) {
 		w.ended = why
 	}
 	for _, r := range w.replies {
-		r.answer(nil, noResult(why))
+		r.refuse(noResult(why))
 	}
 	for _, r := range w.reads {
 		r.answer(why)
@@ -249,16 +275,20 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session api.Session
 	if err := s.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r, OnlyIn: uint64(session)}); err != nil {
 		return nil, err
 	}
-	if s.env.Tasks.Await(ctx, r.done) != nil && s.abandon(r) {
-		// The error's bytes are its receiver's, and the window may still hold the change. The context's cause is
-		// not wrapped: under an errgroup it says what became of another change.
-		return nil, s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
+	gaveUp := s.env.Tasks.Await(ctx, r.done) != nil && s.abandon(r)
+	if r.counted {
+		s.callerReturns()
 	}
-	result, err := r.take(&s.env.Replies)
-	if err != nil {
-		err = s.concealCommit(change, err)
+	if gaveUp {
+		return nil, s.unknownOutcome(ctx, change)
 	}
-	return result, err
+	return r.take(&s.env.Replies)
+}
+
+// unknownOutcome is the error for a caller whose context has ended. Its bytes are its receiver's, and the window may
+// still hold the change. The context's cause is not wrapped: under an errgroup it says what became of another change.
+func (s *Subscription) unknownOutcome(ctx context.Context, change []byte) error {
+	return s.proposalError(bytes.Clone(change), s.explainLeaderless(fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, ctx.Err())))
 }
 
 // offer puts a proposal into the inbox when there is room for it in the window.
@@ -279,13 +309,13 @@ func (s *Subscription) offer(ctx context.Context, p grouplog.Proposal) error {
 		s.windowBytes.release(p.Cost())
 		return s.proposalError(p.Payload, fmt.Errorf("%w: %w", api.ErrNeverCommitted, s.machine.why()))
 	}
-	first := len(s.inbox) == 0 // else a step is on its way already
 	s.inbox = append(s.inbox, p)
+	wake := len(s.inbox) == 1 && !s.gatherLocked() // behind other changes, a step is on its way already
 	s.mu.Unlock()
-	if first && p.Waiter != nil {
+	if wake && p.Waiter != nil {
 		s.yieldToCallers()
 	}
-	if g := s.source(); first && g != nil {
+	if g := s.source(); wake && g != nil {
 		g.Wake()
 	}
 	return nil

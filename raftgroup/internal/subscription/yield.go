@@ -14,14 +14,15 @@ const (
 
 // yieldToCallers lets other runnable callers reach the inbox before the first one wakes the replica.
 //
-// One commit releases many callers, but Go would run the woken worker before them, and each of their next changes
-// would become an entry of its own. One yield is not enough: the scheduler resumes a goroutine that yielded after
-// about 60 others.
+// A server often wakes many callers at once, but Go would run the woken worker before them, and each change would
+// become an entry of its own. One yield is not enough: the scheduler resumes a goroutine that yielded after
+// about 60 others. Callers that a commit has released are counted instead: see gathering.
 func (s *Subscription) yieldToCallers() {
-	if s.machine.callers.Load() <= 1 {
+	callers := int(s.machine.callers.Load())
+	if callers <= 1 {
 		return
 	}
-	callers, began := s.machine.callersAfterRelease(), s.env.Clock.Now()
+	began := s.env.Clock.Now()
 	for yields, seen := 0, 1; yields < maxYields && seen < callers; yields++ {
 		runtime.Gosched()
 		s.mu.Lock()
@@ -32,11 +33,4 @@ func (s *Subscription) yieldToCallers() {
 		}
 		seen = queued
 	}
-}
-
-// callersAfterRelease waits until advance has released all callers of its entry, and then counts the callers.
-func (w *applyWaiters) callersAfterRelease() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return int(w.callers.Load())
 }
