@@ -44,7 +44,7 @@ func TestSlowCopyStartsOverAfterCompaction(t *testing.T) {
 	counter, err := value.OpenCounter(ctx, cc, "n")
 	check(err)
 	m, node := new(stalling), &mirror.Node{Dir: cc.Status().DataDir, Name: "n", ID: *copycat.NamedID("n"), Timeout: time.Minute}
-	sub, err := node.Open(ctx, "n", m)
+	sub, err := node.Open(ctx, "n", m, nil)
 	check(err)
 	defer func() { check(sub.Unsubscribe(context.Background())) }()
 	m.Lock()
