@@ -148,7 +148,7 @@ func (r *trial) commit(cmd *kvpb.Command, want bool) {
 	check(r.t, err)
 	revision := r.model.revision
 	r.everywhere(func(m *Map[string]) {
-		if got := m.handle.ApplyCommit(c, [][]byte{data})[0].(kvstate.Outcome); got.Applied != want || got.Revision != revision {
+		if got := m.handle.ApplyCommit(c, [][]byte{data})[0].(*kvstate.Outcome); got.Applied != want || got.Revision != revision {
 			r.t.Fatalf("%v: got %+v, want %v at revision %d", cmd, got, want, revision)
 		}
 	})

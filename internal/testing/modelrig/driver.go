@@ -62,9 +62,9 @@ func (d *Driver[R]) Apply(session uint64, command []byte) R {
 	d.Next.First++
 	var results []R
 	d.step(func(m Machine) {
-		result, ok := m.ApplyCommit(c, [][]byte{bytes.Clone(command)})[0].(R)
+		result, ok := m.ApplyCommit(c, [][]byte{bytes.Clone(command)})[0].(*R)
 		Equal(d.t, ok, true)
-		results = append(results, result)
+		results = append(results, *result)
 	})
 	return results[0]
 }

@@ -153,8 +153,8 @@ func (h *Handle[R]) propose(ctx context.Context, session copycat.SessionID, form
 	for session == 0 && isDropped(err) {
 		answer, err = h.sub.Propose(ctx, data)
 	}
-	if result, ok := answer.(R); ok && err == nil {
-		return result, nil
+	if result, ok := answer.(*R); ok && err == nil {
+		return *result, nil
 	}
 	switch {
 	case err == nil: // the replica stopped before the command

@@ -148,16 +148,17 @@ func (r *Replica[R]) Apply(first uint64, changes [][]byte) []any {
 	return r.ApplyCommit(copycat.Commit{First: first}, changes)
 }
 
-// ApplyCommit implements copycat.CommitApplier. A result is an R, or nil for a command that was not applied.
+// ApplyCommit implements copycat.CommitApplier. A result is an *R, or nil for a command that was not applied.
 func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
-	results := make([]any, len(changes))
+	results, values := make([]any, len(changes)), make([]R, len(changes)) // an R in an interface would be allocated
 	c = renumber(c)
 	r.update(func() error {
 		for i, change := range changes {
 			version, command, err := r.format.open(change)
 			if err == nil {
 				r.version = max(r.version, version)
-				results[i] = r.machine.Apply(c, command)
+				values[i] = r.machine.Apply(c, command)
+				results[i] = &values[i]
 			} else if errors.Is(err, structures.ErrNewerVersion) {
 				return err
 			}

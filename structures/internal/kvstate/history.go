@@ -25,20 +25,19 @@ const (
 // Event is one change of a key.
 type Event struct {
 	Kind          EventType
+	bytes         uint32 // of the key and the values; set by History.add
 	Revision      uint64
 	Key           string
 	Before, After *Record
 }
 
-func (e *Event) size() uint64 {
-	n := len(e.Key)
-	if e.Before != nil {
-		n += len(e.Before.Value)
+func (e *Event) size() uint64 { return uint64(e.bytes) }
+
+func (r *Record) valueLen() int {
+	if r == nil {
+		return 0
 	}
-	if e.After != nil {
-		n += len(e.After.Value)
-	}
-	return uint64(n)
+	return len(r.Value)
 }
 
 // History holds the events of the latest revisions. It is replicated state, so a watch can resume on any
@@ -59,8 +58,10 @@ type History struct {
 
 func (h *History) add(e Event) {
 	if len(h.Events) == cap(h.Events) {
-		h.dropped = 0
+		// append would add a quarter, and so copy a full history four times while it is replaced once.
+		h.Events, h.dropped = append(make([]Event, 0, len(h.Events)*7/4+1), h.Events...), 0
 	}
+	e.bytes = uint32(len(e.Key) + e.Before.valueLen() + e.After.valueLen())
 	h.Events = append(h.Events, e)
 	h.measure(&e)
 	h.Bytes += e.size()

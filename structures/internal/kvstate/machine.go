@@ -32,7 +32,8 @@ type Machine struct {
 	digest    base.Digest
 	bytes     int64
 
-	calls []call // since the last command
+	calls   []call // since the last command
+	decoder decoder
 }
 
 // Outcome is the result of a command.
@@ -60,11 +61,11 @@ func NewMachine() *Machine {
 
 // Apply implements base.Machine.
 func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
-	var cmd kvpb.Command
-	if cmd.Unmarshal(command) != nil {
+	cmd, err := m.decoder.decode(command)
+	if err != nil {
 		return m.refuse(Refusal{Why: Malformed})
 	}
-	return m.Execute(c, &cmd)
+	return m.Execute(c, cmd)
 }
 
 // Execute applies a decoded command.
@@ -182,7 +183,7 @@ func (m *Machine) Publish(e Event) {
 	}
 }
 
-// Insert stores a record as it is, without an event.
+// Insert stores a new record as it is, without an event.
 func (m *Machine) Insert(key string, r *Record) {
 	if old := m.Entries.Set(key, r); old != nil {
 		m.untrack(key, old)
@@ -201,7 +202,8 @@ func (m *Machine) Extract(key string) *Record {
 
 // track adds an entry to the derived state.
 func (m *Machine) track(key string, r *Record) {
-	m.digest += r.digest(key)
+	r.sum = r.digest(key)
+	m.digest += r.sum
 	m.bytes += r.size(key)
 	m.deadlines.add(r.Expires, key)
 	m.sessions.add(r.Session, key)
@@ -209,7 +211,7 @@ func (m *Machine) track(key string, r *Record) {
 }
 
 func (m *Machine) untrack(key string, r *Record) {
-	m.digest -= r.digest(key)
+	m.digest -= r.sum
 	m.bytes -= r.size(key)
 	m.deadlines.remove(r.Expires, key)
 	m.sessions.remove(r.Session, key)

@@ -22,8 +22,8 @@ func TestSpillAgainstModel(t *testing.T) {
 				revision += all[len(all)-1].Revision
 			}
 			for range events {
-				all = append(all, Event{Revision: revision, Key: strconv.Itoa(len(all))})
-				h.add(all[len(all)-1])
+				h.add(Event{Revision: revision, Key: strconv.Itoa(len(all))})
+				all = append(all, h.Events[len(h.Events)-1])
 			}
 			h.Trim()
 		}
