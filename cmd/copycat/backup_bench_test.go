@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +20,8 @@ import (
 )
 
 var backupMiB = flag.Int64("backup-mib", 64, "size of the structure in BenchmarkBackup")
+
+const calmPeriod = 2 * time.Second
 
 // noise is a state machine whose snapshot has size incompressible bytes.
 type noise struct {
@@ -36,7 +39,8 @@ func (n *noise) Capture() (func(io.Writer) error, error) {
 
 // BenchmarkBackup runs copycat backup against three nodes in this process, while another structure commits
 // about 1,000 changes a second. The data is on another node than the one that is asked, as a snapshot or
-// as a log. The heap figures are peaks of the whole process, garbage included.
+// as a log. Each iteration is a backup between two undisturbed periods, and the ratio is the median over the
+// iterations, because a disk's p99 drifts. The heap figures are peaks of the whole process, garbage included.
 func BenchmarkBackup(b *testing.B) {
 	for _, shape := range []string{"snapshot", "log"} {
 		b.Run(shape, func(b *testing.B) {
@@ -50,23 +54,39 @@ func BenchmarkBackup(b *testing.B) {
 			load, err := nodes[0].Subscribe(copycat.NamedID("load"), stateless{})
 			noError(b, err)
 			noError(b, load.ReadBarrier(b.Context()), nodes[0].WaitHealthy(b.Context()))
-			file := filepath.Join(b.TempDir(), "backup")
-			calmP99, _ := measureLoad(b, load, func() { time.Sleep(10 * time.Second) })
-			p99, heap := measureLoad(b, load, func() {
-				for b.Loop() {
-					expectCommand(b, "", 0, "backed up", "backup", "-force", nodes[0].Status().DataDir, file)
-				}
-			})
+			var file string
+			calm := func() float64 {
+				p99, _ := measureLoad(b, load, func() { time.Sleep(calmPeriod) })
+				return float64(p99.Microseconds())
+			}
+			var ratios []float64
+			var heap uint64
+			calms, files := []float64{calm()}, b.TempDir()
+			for b.Loop() {
+				file = filepath.Join(files, strconv.Itoa(len(ratios))) // to remove a file disturbs the disk too
+				p99, extra := measureLoad(b, load, func() {
+					expectCommand(b, "", 0, "backed up", "backup", nodes[0].Status().DataDir, file)
+				})
+				before, after := calms[len(calms)-1], calm()
+				calms, heap = append(calms, after), max(heap, extra)
+				ratios = append(ratios, float64(p99.Microseconds())/((before+after)/2))
+			}
+			b.Logf("ratios %.2f, undisturbed p99 in µs %.0f", ratios, calms)
 			_, restoreHeap := measureLoad(b, load, func() { expectCommand(b, "", 0, "restored", "restore", file, b.TempDir()) })
 			info, err := os.Stat(file)
 			noError(b, err)
 			b.ReportMetric(float64(info.Size()>>20), "file-MiB")
-			b.ReportMetric(float64(calmP99.Microseconds()), "undisturbed-p99-µs")
-			b.ReportMetric(float64(p99)/float64(calmP99), "p99-ratio")
+			b.ReportMetric(median(calms), "undisturbed-p99-µs")
+			b.ReportMetric(median(ratios), "p99-ratio")
 			b.ReportMetric(float64(heap)/1e6, "extra-heap-MB")
 			b.ReportMetric(float64(restoreHeap)/1e6, "restore-extra-heap-MB")
 		})
 	}
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 func fillNoise(b *testing.B, cc copycat.CopyCat, asSnapshot bool) {
