@@ -42,6 +42,7 @@ type readRound struct {
 	point   ReadPoint
 	err     error
 	done    chan struct{} // closed: point or err are there
+	left    chan struct{} // closed by the last reader to leave, if release waits for that; guarded by the rounds
 }
 
 // ReadBarrier implements raftgroup.Subscription.ReadBarrier, which has the contract.
@@ -109,8 +110,10 @@ func (q *readRounds) join() *readRound {
 
 func (q *readRounds) leave(r *readRound) {
 	q.mu.Lock()
-	r.waiting--
-	q.mu.Unlock()
+	defer q.mu.Unlock()
+	if r.waiting--; r.waiting == 0 && r.left != nil {
+		close(r.left)
+	}
 }
 
 // serve makes rounds as long as somebody waits for one.
@@ -125,7 +128,22 @@ func (q *readRounds) serve() {
 			return
 		}
 		r.point, r.err = q.confirm(r)
-		close(r.done)
+		q.release(r)
+	}
+}
+
+// release wakes a round's readers and waits until they have left it, which takes no user code. Many read again
+// at once. If the next round began before them, they would wait for two round trips, and rounds would be half as large.
+func (q *readRounds) release(r *readRound) {
+	q.mu.Lock()
+	if r.waiting > 1 {
+		r.left = make(chan struct{})
+	}
+	left := r.left
+	q.mu.Unlock()
+	close(r.done)
+	if left != nil {
+		_ = q.m.sub.env.Tasks.Await(q.m.ctx, left) // the next round reports that the subscription has ended
 	}
 }
 
