@@ -36,12 +36,14 @@ func (r *reclaimer) planMove(victim *segment, hot bool) (jobs []moveJob, err err
 	live := victim.live // none is added to it
 	r.index.mu.RUnlock()
 	slices.Sort(numbers)
+	// The writer keeps a buffer of the size of its largest batch, so a small segment is carried in small steps.
+	step := int(min(max(victim.size/8, carryStep/8), carryStep))
 	cold, carried := 0, 0
 	for _, n := range numbers {
-		if cold >= coldStep || carried >= carryStep {
+		if cold >= coldStep || carried >= step {
 			break
 		}
-		job, toCold, toHot := r.index.planGroup(n, victim, hot, coldStep-cold, carryStep-carried, &live)
+		job, toCold, toHot := r.index.planGroup(n, victim, hot, coldStep-cold, step-carried, &live)
 		if toHot > 0 {
 			cold, carried = cold+toCold, carried+toHot
 			jobs = append(jobs, job)
