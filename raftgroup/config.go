@@ -56,7 +56,7 @@ type Config struct {
 	HeartbeatTicks int
 	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
 	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to twenty,
-	// or twice ElectionTicks.
+	// or twice ElectionTicks. While a quarter as many wait for a worker, commits in flight go before new proposals.
 	// Default 512 and 3.
 	SlowClockThreshold int
 	SlowClockPause     int

@@ -23,7 +23,7 @@
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - raftClock, slowClock, earlyCampaign and quietness: timeouts, elections and quiescence.
-//   - commitHints, relayQueue and heartbeatFilter: fewer messages and round trips.
+//   - commitHints, relayQueue, heartbeatFilter and heldNotices (turns.go): fewer messages and round trips.
 //   - leaderContact (standing.go) and historyGuard (conflict.go): whether it still belongs to its group.
 //
 // A quiesced replica releases the parts in activeState and leaderState, and its next step restores them.

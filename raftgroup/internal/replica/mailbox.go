@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -33,13 +34,17 @@ type mailbox struct {
 	bytes        int // of what came from other nodes
 	ticks        uint8
 	scheduled    bool
-	due          bool  // something is here that must not wait
-	busy         bool  // the last step had work: one tick may wait for the next one
-	skipTicks    uint8 // behind each tick that counts, as many may be left out: see ticksToSkip
-	skippedTicks uint8 // since the last one that counted
+	due          bool // something is here that must not wait
+	busy         bool // the last step had work: one tick may wait for the next one
+	deferred     bool // the group waits for its turn: see turns.go
+	hasTurn      bool // the next step is a turn, even if the group has been deferred again
 	closed       bool
 	hinted       bool // a commit hint is here
 	awaitsCommit bool // the disk here has what is not known to be committed: a hint may change that
+
+	// A tick that is left out takes no lock: with thousands of groups, each would wait for a cache miss.
+	skippedTicks uint8         // since the last one that counted; owned by the caller of tick
+	skipTicks    atomic.Uint32 // behind each tick that counts, as many may be left out: see ticksToSkip
 }
 
 // eventOverhead is what a message costs beside its bytes, roughly: most are small.
@@ -119,13 +124,12 @@ func (g *Replica) schedule() {
 // host has missed before this one are among them: the other replicas' clocks went on.
 func (g *Replica) tick(missed uint8) {
 	m := &g.mailbox
-	m.mu.Lock()
-	if m.skippedTicks+missed < m.skipTicks {
+	if uint32(m.skippedTicks+missed) < m.skipTicks.Load() {
 		m.skippedTicks += missed + 1
-		m.mu.Unlock()
 		return
 	}
 	m.skippedTicks = 0
+	m.mu.Lock()
 	m.ticks = min(m.ticks+1, 2)                    // a node that was paused does not make up for lost time
 	waits := m.busy && m.ticks == 1 && missed == 0 // one that is late has waited
 	m.mu.Unlock()

@@ -289,6 +289,7 @@ type activeState struct {
 
 	unansweredCampaigns int   // since it last knew a leader: see campaignBackoff
 	campaignTicks       uint8 // ticks for which this replica, of a group just born, asks to lead
+	awaitsTurn          bool  // in this step: see turns.go
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes
@@ -297,6 +298,7 @@ type leaderState struct {
 	leader     leaderDuties
 	heartbeats heartbeatFilter
 	hints      commitHints
+	notices    heldNotices
 }
 
 // restoreActiveState makes a replica ready for a step.

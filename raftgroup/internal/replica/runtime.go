@@ -91,7 +91,7 @@ type Registry interface {
 // NewRuntime returns a runtime without replicas. It starts no goroutine.
 func NewRuntime(env *hostenv.Env, registry Registry) *Runtime {
 	return &Runtime{
-		Env: env, registry: registry, Files: snapfiles.NewStore(env), ready: sched.NewQueue[*Replica](),
+		Env: env, registry: registry, Files: snapfiles.NewStore(env), ready: sched.NewQueue[*Replica](env.SlowClockThreshold / 4),
 		Watch:      liveness.NewWatch(func(g *Replica) bool { return g.status.Load().Subscriptions > 0 }),
 		Silence:    liveness.NewSilence(&env.Config),
 		placements: newPlacementLimiter(), repairSlots: make(chan struct{}, maxRepairs),
@@ -143,12 +143,21 @@ const stepsPerFlush = 64
 
 // Work steps groups until the host closes, or the pool has too many workers.
 func (h *Runtime) Work(w *sched.Worker) {
-	for g := h.ready.Take(true); g != nil; g = h.ready.Take(true) {
+	for g := h.next(true); g != nil; g = h.next(true) {
 		w.Step(func() { g.run(h.Clock.Now()) })
 		h.stepWaiting(w, stepsPerFlush-1)
 		h.Network.Flush()
 		if w.Retire() {
 			return
+		}
+	}
+}
+
+// next returns a group that the caller must step. It is nil if none has work and wait is false, or if the host closes.
+func (h *Runtime) next(wait bool) *Replica {
+	for {
+		if g, deferred := h.ready.Take(wait); !deferred || g.beginTurn() {
+			return g
 		}
 	}
 }
@@ -159,10 +168,10 @@ func (h *Runtime) Work(w *sched.Worker) {
 func (h *Runtime) stepWaiting(w *sched.Worker, n int) {
 	yielded := false
 	for range n {
-		g := h.ready.Take(false)
+		g := h.next(false)
 		if g == nil && !yielded && h.ready.IsMixed() {
 			runtime.Gosched()
-			g, yielded = h.ready.Take(false), true
+			g, yielded = h.next(false), true
 		}
 		if g == nil {
 			return
@@ -173,7 +182,7 @@ func (h *Runtime) stepWaiting(w *sched.Worker, n int) {
 
 // Step steps one replica that has work, and reports whether there was one.
 func (h *Runtime) Step() bool {
-	g := h.ready.Take(false)
+	g := h.next(false)
 	if g == nil {
 		return false
 	}

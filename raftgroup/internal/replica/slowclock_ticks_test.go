@@ -19,7 +19,8 @@ func TestTickLeftOut(t *testing.T) {
 	t.Parallel()
 	h := bareRuntime(hostenv.Config{})
 	for leaveOut, want := range map[uint8]int{0: 12, 1: 6, 2: 4} {
-		g := &Replica{host: h, mailbox: mailbox{skipTicks: leaveOut}}
+		g := &Replica{host: h}
+		g.mailbox.skipTicks.Store(uint32(leaveOut))
 		got := 0
 		for range 12 {
 			g.tick(0)

@@ -30,7 +30,8 @@ func (s source) Committed() uint64                              { return s.g.app
 func (s source) FirstIndex() (uint64, error)                    { return s.g.store.FirstIndex() }
 func (s source) SnapshotIndex() uint64                          { return s.g.Snapshot().Index }
 func (s source) OpenSnapshot() (*subscription.LoadPoint, error) { return s.g.host.loadPoint(s.g) }
-func (s source) Wake()                                          { s.g.schedule() }
+func (s source) Wake()                                          { s.g.scheduleInTurn() }
+func (s source) WakeNow()                                       { s.g.scheduleOutOfTurn() }
 func (s source) NoteError(err error)                            { s.g.Post(providerFailed{err}) }
 
 func (s source) Log(once bool) grouplog.EntryReader {

@@ -20,12 +20,14 @@ func (g *Replica) run(now time.Time) {
 	m.mu.Lock()
 	events, ticks := m.events, int(m.ticks)
 	m.events, m.spare = m.spare[:0], nil
-	m.ticks, m.due, m.hinted = 0, false, false
+	awaitsTurn := m.deferred && !m.hasTurn
+	m.ticks, m.due, m.hinted, m.hasTurn = 0, false, false, false
 	g.countMail(-m.bytes)
 	m.mu.Unlock()
 
 	g.now = now
 	g.restoreActiveState()
+	g.awaitsTurn = awaitsTurn
 	g.contain(func() { g.step(events, ticks) })
 
 	worked := g.lead != raft.None && len(g.relay.relays) == 0 && (len(events) > 0 || ticks == 0)
@@ -37,8 +39,9 @@ func (g *Replica) run(now time.Time) {
 		g.releaseActiveState(g.term())
 	}
 	clear(events)
+	m.skipTicks.Store(uint32(skipTicks))
 	m.mu.Lock()
-	m.busy, m.skipTicks, m.awaitsCommit = worked && !pausing, skipTicks, awaitsCommit
+	m.busy, m.awaitsCommit = worked && !pausing, awaitsCommit
 	if !g.quietness.quiet {
 		m.spare = events[:0]
 	}
@@ -103,13 +106,18 @@ func (g *Replica) step(events []event, ticks int) {
 	if g.timing != nil || g.state.Level > grouplog.LevelBase {
 		timingOf(g).step(g)
 	}
-	g.sessions.takeInboxes(g)
+	if !g.awaitsTurn {
+		g.sessions.takeInboxes(g)
+	}
 	if g.shortage != nil {
 		g.shortage.step(g, ticks > 0)
 	}
 	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)
 	g.drainReady()
+	if !g.awaitsTurn {
+		g.notices.flush(g)
+	}
 	if now := g.setupProgress(); now != setup && now.lead != raft.None {
 		g.Post(now)
 	}
@@ -168,6 +176,7 @@ func (g *Replica) drainReady() {
 				applies = append(applies, m)
 			case m.GetType() == raftpb.MsgVote:
 				voteRequests = append(voteRequests, m)
+			case m.GetType() == raftpb.MsgApp && g.notices.hold(g, m, rd.CommittedEntries):
 			default:
 				g.send(m)
 			}
@@ -186,6 +195,7 @@ func (g *Replica) drainReady() {
 
 // onSoftState follows a change of the leader, or of this replica's role.
 func (g *Replica) onSoftState(s *raft.SoftState) {
+	g.notices.flush(g)
 	changed := s.Lead != g.lead
 	if g.role == raft.StateLeader && s.RaftState != raft.StateLeader {
 		g.quietness.tellNotLeading(g)

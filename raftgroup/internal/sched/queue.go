@@ -3,15 +3,24 @@ package sched
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
-// Queue is the line of groups that have work. A group stands in it once
-// at most, so it is bounded by their number.
+// maxOvertakes is how many groups are taken in a row while deferred ones wait. A commit takes about
+// eight steps on three nodes, so new work is slowed only while work in flight piles up.
+const maxOvertakes = 8
+
+// Queue holds the groups that have work. Deferred groups go after the others, but do not starve.
+// A group is put once and deferred once at most, so their number bounds the queue.
 type Queue[T comparable] struct {
+	crowd   int
+	crowded atomic.Bool
+
 	mu        sync.Mutex
 	wake      *sync.Cond
-	groups    []T
-	head      int  // of groups: those before it were taken
+	groups    fifo[T]
+	deferred  fifo[T]
+	overtakes int  // groups taken since the last deferred one
 	first     []T  // who goes before the others
 	tookFirst bool // the last that was taken is of those
 	closed    bool
@@ -20,9 +29,9 @@ type Queue[T comparable] struct {
 	mixed bool // the one before was another
 }
 
-// NewQueue returns an empty queue.
-func NewQueue[T comparable]() *Queue[T] {
-	q := &Queue[T]{}
+// NewQueue returns an empty queue, which is crowded when crowd groups wait.
+func NewQueue[T comparable](crowd int) *Queue[T] {
+	q := &Queue[T]{crowd: max(crowd, 1)}
 	q.wake = sync.NewCond(&q.mu)
 	return q
 }
@@ -36,41 +45,55 @@ func (q *Queue[T]) Put(g T, first bool) {
 		q.first = append(q.first, g)
 		return
 	}
-	if len(q.groups) == cap(q.groups) && q.head > len(q.groups)/2 {
-		n := copy(q.groups, q.groups[q.head:])
-		clear(q.groups[n:])
-		q.groups, q.head = q.groups[:n], 0
-	}
-	q.groups = append(q.groups, g)
+	q.groups.push(g)
+	q.updateCrowdedLocked()
 }
 
-// Take takes the first; without one it waits, or returns the zero T. It returns the zero T
-// when the queue is closed.
-func (q *Queue[T]) Take(wait bool) (none T) {
+// Defer adds a group behind those that Put adds, now or later.
+func (q *Queue[T]) Defer(g T) {
+	q.mu.Lock()
+	defer q.wake.Signal()
+	defer q.mu.Unlock()
+	q.deferred.push(g)
+	q.updateCrowdedLocked()
+}
+
+// IsCrowded reports whether many groups wait, or any deferred one.
+func (q *Queue[T]) IsCrowded() bool { return q.crowded.Load() }
+
+func (q *Queue[T]) updateCrowdedLocked() {
+	if crowded := q.groups.len() >= q.crowd || q.deferred.len() > 0; crowded != q.crowded.Load() {
+		q.crowded.Store(crowded)
+	}
+}
+
+// Take takes the next group, and reports whether Defer added it. Without one it waits, or returns the zero T.
+// It returns the zero T when the queue is closed.
+func (q *Queue[T]) Take(wait bool) (g T, deferred bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.isEmpty() && wait && !q.closed {
 		q.wake.Wait()
 	}
 	if q.isEmpty() || q.closed {
-		return none
+		return g, false
 	}
-	if len(q.first) > 0 && (!q.tookFirst || q.head == len(q.groups)) { // every other one at most
-		g := q.first[0]
+	if len(q.first) > 0 && (!q.tookFirst || q.groups.len()+q.deferred.len() == 0) { // every other one at most
+		g = q.first[0]
 		q.first, q.tookFirst = slices.Delete(q.first, 0, 1), true
-		return g
+		return g, false
 	}
-	q.tookFirst = false
-	g := q.groups[q.head]
-	q.groups[q.head] = none
-	q.last, q.mixed = g, g != q.last
-	if q.head++; q.head == len(q.groups) {
-		q.groups, q.head = q.groups[:0], 0
+	if deferred = q.deferred.len() > 0 && (q.groups.len() == 0 || q.overtakes >= maxOvertakes); deferred {
+		g, q.overtakes = q.deferred.pop(), 0
+	} else {
+		g, q.overtakes = q.groups.pop(), min(q.overtakes+1, maxOvertakes)
 	}
-	return g
+	q.tookFirst, q.last, q.mixed = false, g, g != q.last
+	q.updateCrowdedLocked()
+	return g, deferred
 }
 
-func (q *Queue[T]) isEmpty() bool { return q.head == len(q.groups) && len(q.first) == 0 }
+func (q *Queue[T]) isEmpty() bool { return q.groups.len()+q.deferred.len()+len(q.first) == 0 }
 
 // Close wakes all callers of Take, and hands out nothing more.
 func (q *Queue[T]) Close() {
@@ -85,4 +108,29 @@ func (q *Queue[T]) IsMixed() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.mixed
+}
+
+// fifo is a first-in, first-out list that reuses its memory.
+type fifo[T any] struct {
+	items []T
+	head  int // the items before it were popped
+}
+
+func (f *fifo[T]) len() int { return len(f.items) - f.head }
+
+func (f *fifo[T]) push(item T) {
+	if len(f.items) == cap(f.items) && f.head > len(f.items)/2 {
+		n := copy(f.items, f.items[f.head:])
+		clear(f.items[n:])
+		f.items, f.head = f.items[:n], 0
+	}
+	f.items = append(f.items, item)
+}
+
+func (f *fifo[T]) pop() (item T) {
+	item, f.items[f.head] = f.items[f.head], item
+	if f.head++; f.head == len(f.items) {
+		f.items, f.head = f.items[:0], 0
+	}
+	return item
 }

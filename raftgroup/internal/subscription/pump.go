@@ -128,7 +128,9 @@ func (s *Subscription) put(batch []grouplog.Proposal) {
 	s.inbox = append(s.inbox, batch...)
 	s.mu.Unlock()
 	clear(batch)
-	s.wakeSource()
+	if g := s.source(); g != nil {
+		g.Wake()
+	}
 }
 
 // seal notes that the user closed the propose channel.

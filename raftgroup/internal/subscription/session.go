@@ -164,6 +164,6 @@ func (h leaseHolder) Wake() { h.s.wakeSource() }
 
 func (s *Subscription) wakeSource() {
 	if g := s.source(); g != nil {
-		g.Wake()
+		g.WakeNow()
 	}
 }

@@ -47,8 +47,10 @@ type Source interface {
 	// Refetch replaces a snapshot file that could not be read.
 	Refetch(ref snapshot.Ref, cause error)
 
-	// Wake schedules a step, which takes the subscription's inbox.
+	// Wake schedules a step, which takes the subscription's inbox. On a crowded node it waits for the group's turn.
 	Wake()
+	// WakeNow is Wake without that wait: the very next step takes the inbox.
+	WakeNow()
 	// NoteError shows an error in the replica's status.
 	NoteError(err error)
 	// OfferBase proposes the initial state until one is committed. False: the replica was removed.
