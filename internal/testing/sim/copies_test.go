@@ -20,7 +20,7 @@ import (
 )
 
 // TestCopies runs state machines with events, durable resume, read levels and digests under random faults.
-// Replay a seed with -run TestCopies -sim.seed N -sim.seeds 1.
+// Every third seed has a read delay. Replay a seed with -run TestCopies -sim.seed N -sim.seeds 1.
 func TestCopies(t *testing.T) {
 	seen := make(map[string]int)
 	for i := range (*seeds + 1) / 2 {
@@ -74,6 +74,9 @@ func runCopies(plan Plan, seen map[string]int) error {
 	}
 	w := &copiesWorkload{s: s, structure: id.Structure{15: 99}, seen: seen, programs: map[*node]*copyProgram{}, databases: map[*node][]copyRecord{}}
 	g := raftgroup.Genesis{Group: id.Group{Structure: w.structure}, Members: map[id.Replica]id.Node{}, Options: raftgroup.Options{SnapshotEntries: 60}}
+	if plan.Seed%3 == 2 {
+		g.Options.ReadDelay = 100 * time.Millisecond
+	}
 	copy(g.Token[:], w.structure[:])
 	for i, n := range s.nodes[:3] {
 		g.Members[id.Replica(i+1)] = n.id
