@@ -92,7 +92,8 @@ func TestRaceOfFirstSubscribers(t *testing.T) {
 				_, plain = j.Propose(ctx, text)
 			}
 			<-done
-			if lost[i] = plain != nil; !(keyed == nil && errors.Is(plain, copycat.ErrKeyMissing) || plain == nil && errors.Is(keyed, copycat.ErrNotEncrypted)) {
+			lost[i] = keyed == nil && errors.Is(plain, copycat.ErrKeyMissing)
+			if won := plain == nil && errors.Is(keyed, copycat.ErrNotEncrypted); !won && !lost[i] {
 				t.Errorf("race %d needs one winner: with a key %v, without %v", i, keyed, plain)
 			}
 		})
