@@ -330,7 +330,8 @@ func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
 			return c.Nodes[node].Host.SubscriptionObstacles().ShortDelay[c.structure]
 		}
 		far := short(2)
-		if far.RoundTrip != 100*time.Millisecond || short(1).Enough != 0 {
+		// The rig delivers messages that were sent at one instant a nanosecond apart.
+		if far.RoundTrip.Truncate(time.Microsecond) != 100*time.Millisecond || short(1).Enough != 0 {
 			t.Fatalf("far: %+v, near: %+v", far, short(1))
 		}
 		c.must(c.tryDelay(0, far.Enough))
