@@ -40,7 +40,7 @@ func (n *Node) ReloadCredentials() error {
 	if !n.credentials.HasFiles() {
 		return errors.New("this node has no key or certificate files")
 	}
-	if n.credentials.Reload(n.ctx, ports{n}) && n.credentials.Fault() == nil {
+	if n.credentials.Reload(n.ctx, ports{n}) {
 		n.Log.Info("key and certificate files reloaded")
 	}
 	return n.credentials.Fault()

@@ -36,7 +36,7 @@ type Reloader struct {
 
 	mu       sync.Mutex // held by Reload; guards what follows
 	last     contents
-	verified bool // the certificate in use passed verify when it was loaded
+	verified bool // the certificate in use has passed verify
 }
 
 type state struct {
@@ -64,13 +64,12 @@ func (r *Reloader) Credentials() security.Credentials { return r.state.Load().cr
 // Fault returns why files are not in use, or nil.
 func (r *Reloader) Fault() error { return r.state.Load().fault }
 
-// Reload reads the files, and has n use what is usable. It reports whether it found complete changes; Fault
-// says whether they were refused.
-func (r *Reloader) Reload(ctx context.Context, n Node) (changed bool) {
+// Reload reads the files, and has n use what is usable. It reports whether the last of the changed files has
+// just come into use. Fault says why some have not.
+func (r *Reloader) Reload(ctx context.Context, n Node) (reloaded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := read(r.files)
-	if changed = now != r.last; changed {
+	if now := read(r.files); now != r.last {
 		select {
 		case <-time.After(settle):
 		case <-ctx.Done():
@@ -87,11 +86,11 @@ func (r *Reloader) Reload(ctx context.Context, n Node) (changed bool) {
 	if len(next.Key) > 0 && !accepts(current, next.Key) {
 		if keysErr = tryKey(ctx, n, current, next.Key); keysErr != nil {
 			r.state.Store(&state{current, errors.Join(keysErr, tlsErr)})
-			return changed
+			return false
 		}
 	}
 	r.state.Store(&state{next, errors.Join(keysErr, tlsErr, n.Use(next))})
-	return changed
+	return r.Fault() == nil
 }
 
 // tryKey checks a cluster key that was not among the other keys before. The node goes on accepting it even if the

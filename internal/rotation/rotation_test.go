@@ -192,3 +192,31 @@ func TestFileThatIsBeingWrittenIsNotUsed(t *testing.T) {
 		}
 	})
 }
+
+func TestReloadReportsAFaultThatPassed(t *testing.T) {
+	t.Parallel()
+	withFixture(t, loadByFunction, func(f *fixture) {
+		_, _, err := pki.Renew(f.dir, nil, time.Now().Add(2*time.Hour), time.Now().AddDate(1, 0, 0))
+		f.must(err)
+		if f.Reload(f.t.Context(), f) {
+			f.t.Error("a certificate that is not valid yet was reported as reloaded")
+		}
+		time.Sleep(2 * time.Hour)
+		if !f.Reload(f.t.Context(), f) || f.Reload(f.t.Context(), f) {
+			f.t.Errorf("want one report once it is valid: %v", f.Fault())
+		}
+	})
+}
+
+func TestCertificateThatBecameValidAfterTheStartIsKept(t *testing.T) {
+	t.Parallel()
+	withFixture(t, func(f *fixture, c *nodeconfig.Config) error {
+		_, _, err := pki.Renew(f.dir, nil, time.Now().Add(2*time.Hour), time.Now().AddDate(1, 0, 0))
+		return errors.Join(err, loadByFunction(f, c))
+	}, func(f *fixture) {
+		time.Sleep(2 * time.Hour)
+		if before := f.using.TLS; f.change("a/ca.crt", f.read("foreign/ca.crt")) == nil || f.using.TLS != before {
+			f.t.Error("a foreign CA replaced the node's own")
+		}
+	})
+}

@@ -32,6 +32,9 @@ func (r *Reloader) withTLS(c security.Credentials) (security.Credentials, error)
 	}
 	next.RootCAs = roots
 	err := verify(next, r.hostname)
+	if err != nil && !r.verified && len(c.TLS.Certificates) > 0 {
+		r.verified = verify(c.TLS, r.hostname) == nil // the clock may have been behind when it was loaded
+	}
 	if err != nil && r.verified { // else there is nothing better to keep
 		return c, fmt.Errorf("the TLS certificate %q is not valid for this node and the CAs in %q: %w", r.files.TLSCert, r.files.TLSCA, err)
 	}
