@@ -168,7 +168,7 @@ type Config struct {
 	// own, that one stays strict. ConditionPlainTraffic says when the next step is safe. Default: strict.
 	SecurityMode SecurityMode
 	// CredentialOrigin is set by LoadCredentials, ParseFlags and RegisterFlags. The node reloads the files that
-	// it names, except those of a field that the program has since replaced. Set it to nil to reload nothing.
+	// it names, except those of a field that the program has since changed. Set it to nil to reload nothing.
 	CredentialOrigin *security.Origin `json:"-"`
 
 	// Logger takes what an operator should know. Default: nothing is logged.

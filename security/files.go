@@ -3,7 +3,9 @@ package security
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+	"reflect"
 	"slices"
 )
 
@@ -32,17 +34,22 @@ type Files struct {
 // Origin records the files from which credentials were read. It is immutable.
 type Origin struct {
 	files Files
-	read  *Credentials // a pointer, so that fmt prints no key
+	read  *Credentials   // a pointer, so that fmt prints no key
+	roots *x509.CertPool // a copy, because the program may add to RootCAs
 }
 
 // NewOrigin records that c was read from files.
 func NewOrigin(files Files, c Credentials) *Origin {
 	c.TLS = c.TLS.Clone() // the program may assign to the fields of its own
-	return &Origin{files, &c}
+	o := &Origin{files: files, read: &c}
+	if c.TLS != nil && c.TLS.RootCAs != nil {
+		o.roots = c.TLS.RootCAs.Clone()
+	}
+	return o
 }
 
-// Files returns the paths of those parts of c that the program has not replaced or removed since they were
-// read. A clone of the TLS configuration counts as the same while it has the same RootCAs. o may be nil.
+// Files returns the paths of those parts of c that the program has not changed or removed since they were
+// read. A TLS configuration counts as unchanged while it has the same RootCAs and certificates. o may be nil.
 func (o *Origin) Files(c Credentials) Files {
 	if o == nil || o.read == nil {
 		return Files{}
@@ -54,8 +61,19 @@ func (o *Origin) Files(c Credentials) Files {
 	if len(c.Key) == 0 && len(o.read.Key) > 0 || !slices.EqualFunc(c.OtherKeys, o.read.OtherKeys, bytes.Equal) {
 		f.OtherClusterKeys = ""
 	}
-	if c.TLS == nil || o.read.TLS == nil || c.TLS.RootCAs != o.read.TLS.RootCAs {
+	if !o.hasTLS(c.TLS) {
 		f.TLSDir, f.TLSCert, f.TLSKey, f.TLSCA = "", "", "", ""
 	}
 	return f
+}
+
+// hasTLS reports whether the fields of c that a reload replaces are still those that were read.
+func (o *Origin) hasTLS(c *tls.Config) bool {
+	read := o.read.TLS
+	return c != nil && read != nil && c.RootCAs == read.RootCAs && c.RootCAs.Equal(o.roots) && len(c.Certificates) == len(read.Certificates) &&
+		sameCode(c.GetCertificate, read.GetCertificate) && sameCode(c.GetClientCertificate, read.GetClientCertificate)
+}
+
+func sameCode[Request any](a, b func(Request) (*tls.Certificate, error)) bool {
+	return reflect.ValueOf(a).Pointer() == reflect.ValueOf(b).Pointer()
 }

@@ -36,9 +36,9 @@ func (v *flagValues) loadTLS() error {
 	if err != nil {
 		return fmt.Errorf("TLS CA %q: %w", f.TLSCA, err)
 	}
-	roots, err := ParseRoots(f.TLSCA, authorities)
-	if err != nil {
-		return err
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(authorities) { // an unusable entry does not stop a node, which reports it
+		return fmt.Errorf("TLS CA %q holds no PEM certificate", f.TLSCA)
 	}
 	var last atomic.Pointer[tls.Certificate]
 	last.Store(pair)
@@ -78,19 +78,6 @@ func ParsePair(path string, cert, key []byte) (*tls.Certificate, error) {
 		return nil, fmt.Errorf("TLS certificate %q and its key: %w", path, err)
 	}
 	return &pair, nil
-}
-
-// ParseRoots parses the CA bundle that was read from path.
-func ParseRoots(path string, bundle []byte) (*x509.CertPool, error) {
-	authorities, err := pki.ParseCertificates(bundle)
-	if err != nil {
-		return nil, fmt.Errorf("TLS CA %q: %w", path, err)
-	}
-	roots := x509.NewCertPool()
-	for _, ca := range authorities {
-		roots.AddCert(ca)
-	}
-	return roots, nil
 }
 
 // tlsFaults returns the contradictions in Config.TLS. Faults of the certificates themselves are

@@ -3,6 +3,7 @@ package rotation
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"flag"
@@ -217,6 +218,42 @@ func TestCertificateThatBecameValidAfterTheStartIsKept(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		if before := f.using.TLS; f.change("a/ca.crt", f.read("foreign/ca.crt")) == nil || f.using.TLS != before {
 			f.t.Error("a foreign CA replaced the node's own")
+		}
+	})
+}
+
+func TestProgramsChangesToTLSAreKept(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*fixture, *tls.Config){
+		"a CA added to the pool": func(f *fixture, c *tls.Config) { c.RootCAs.AppendCertsFromPEM([]byte(f.read("foreign/ca.crt"))) },
+		"Certificates":           func(_ *fixture, c *tls.Config) { c.Certificates = make([]tls.Certificate, 1) },
+		"GetCertificate": func(_ *fixture, c *tls.Config) {
+			c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return new(tls.Certificate), nil }
+		},
+		"GetClientCertificate": func(_ *fixture, c *tls.Config) { c.GetClientCertificate = nil },
+	} {
+		var own *tls.Config
+		withFixture(t, func(f *fixture, c *nodeconfig.Config) error {
+			f.must(loadByFunction(f, c))
+			own = c.TLS
+			change(f, own)
+			return nil
+		}, func(f *fixture) {
+			if got := f.using.TLS; got.RootCAs != own.RootCAs || len(got.Certificates) != len(own.Certificates) || got.GetCertificate == nil {
+				f.t.Errorf("%s: the files replaced it", name)
+			}
+		})
+	}
+}
+
+func TestNodeStartsWithAnUnusableEntryInItsBundle(t *testing.T) {
+	t.Parallel()
+	withFixture(t, loadByFunction, func(f *fixture) {
+		f.write("a/ca.crt", f.read("a/ca.crt")+"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
+		c := &nodeconfig.Config{Hostname: "a"}
+		f.must(loadByFunction(f, c))
+		if r := New(c); r.Fault() == nil || !r.Credentials().TLS.RootCAs.Equal(f.using.TLS.RootCAs) {
+			f.t.Errorf("want the usable CA, and a fault: %v", r.Fault())
 		}
 	})
 }

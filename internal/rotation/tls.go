@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/internal/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/pki"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -21,7 +22,7 @@ func (r *Reloader) withTLS(c security.Credentials) (security.Credentials, error)
 		return c, err
 	}
 	pair, pairErr := nodeconfig.ParsePair(r.files.TLSCert, []byte(r.last.cert.text), []byte(r.last.certKey.text))
-	roots, rootsErr := nodeconfig.ParseRoots(r.files.TLSCA, []byte(r.last.ca.text))
+	roots, rootsErr := parseRoots(r.files.TLSCA, []byte(r.last.ca.text))
 	if err := errors.Join(pairErr, rootsErr); err != nil {
 		return c, err
 	}
@@ -40,6 +41,19 @@ func (r *Reloader) withTLS(c security.Credentials) (security.Credentials, error)
 	}
 	c.TLS, r.verified = next, err == nil
 	return c, nil
+}
+
+// parseRoots parses the CA bundle that was read from path. It refuses a bundle with an unusable entry.
+func parseRoots(path string, bundle []byte) (*x509.CertPool, error) {
+	authorities, err := pki.ParseCertificates(bundle)
+	if err != nil {
+		return nil, fmt.Errorf("TLS CA %q: %w", path, err)
+	}
+	roots := x509.NewCertPool()
+	for _, ca := range authorities {
+		roots.AddCert(ca)
+	}
+	return roots, nil
 }
 
 // verify checks the certificate as a peer with the same CAs would, in both roles.

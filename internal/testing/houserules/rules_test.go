@@ -45,7 +45,7 @@ var allowed = map[string][]string{
 	"internal/peers":                    {"catalog", "gossip", "id", "internal/nodeconfig", "placement", "raftgroup"},
 	"internal/removal":                  {"catalog", "gossip", "id", "internal/datadir", "internal/nodestatus", "internal/peers", "placement", "raftgroup", "transport"},
 	"internal/stores":                   {"id", "internal/datadir", "internal/vfs", "raftgroup", "snapshot", "wal"},
-	"internal/rotation":                 {"internal/nodeconfig", "internal/setting", "security"},
+	"internal/rotation":                 {"internal/nodeconfig", "internal/pki", "internal/setting", "security"},
 	"security":                          {},
 	"internal/sites":                    {"catalog", "gossip", "id", "internal/peers", "placement", "raftgroup", "transport"},
 	"internal/survey":                   {"catalog", "gossip", "id", "internal/clusterstatus", "internal/datadir", "internal/health", "internal/names", "internal/peers", "placement", "raftgroup", "transport"},
