@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"math/rand/v2"
+	"fmt"
 	"net"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
@@ -56,23 +58,27 @@ func (p ports) Use(c security.Credentials) error {
 	return p.n.Peers.Gossip().ReplaceKeys(c.Key, c.OtherKeys)
 }
 
-// One trial of a key asks at most keyTrialPeers, chosen at random, and waits keyTrialTimeout for them.
-const keyTrialPeers, keyTrialTimeout = 4, 3 * time.Second
+// A trial of a key asks keyTrialPeers at a time, and waits keyTrialTimeout for each.
+const keyTrialPeers, keyTrialTimeout = 16, 3 * time.Second
 
-// TryKey succeeds if a peer accepts the key, or if no live peer has a key.
-func (p ports) TryKey(ctx context.Context, key []byte) (err error) {
-	peers := slices.DeleteFunc(p.n.Peers.Live(), func(o gossip.Node) bool {
-		return p.n.posture.Key == security.Accepting && o.Security.Key == security.Off
-	})
-	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
-	for _, peer := range peers[:min(len(peers), keyTrialPeers)] {
-		attempt, cancel := context.WithTimeout(ctx, keyTrialTimeout)
-		err = p.n.Transport.Rehearse(attempt, peer.ID, key)
-		if cancel(); err == nil {
-			break
+// TryKey succeeds if every live peer accepts the key. It skips the peers that have no key yet.
+func (p ports) TryKey(ctx context.Context, key []byte) error {
+	trials, ctx := errgroup.WithContext(ctx)
+	trials.SetLimit(keyTrialPeers)
+	for _, peer := range p.n.Peers.Live() {
+		if p.n.posture.Key == security.Accepting && peer.Security.Key == security.Off {
+			continue
 		}
+		trials.Go(func() error {
+			attempt, cancel := context.WithTimeout(ctx, keyTrialTimeout)
+			defer cancel()
+			if err := p.n.Transport.Rehearse(attempt, peer.ID, key); err != nil {
+				return fmt.Errorf("node %s: %w", peer.ID, err)
+			}
+			return nil
+		})
 	}
-	return err
+	return trials.Wait()
 }
 
 // rehearse checks that the peers would accept the credentials that this node does not send yet.

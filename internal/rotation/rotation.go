@@ -24,7 +24,7 @@ const settle = 500 * time.Millisecond
 type Node interface {
 	// Use makes both ports use c.
 	Use(c security.Credentials) error
-	// TryKey returns nil if the node stays connected with key, which it accepts already, as its cluster key.
+	// TryKey returns nil if the node stays connected to all peers with key, which it accepts already, as its cluster key.
 	TryKey(ctx context.Context, key []byte) error
 }
 
@@ -101,7 +101,7 @@ func tryKey(ctx context.Context, n Node, current security.Credentials, key []byt
 		return err
 	}
 	if err := n.TryKey(ctx, key); err != nil {
-		return fmt.Errorf("the cluster key file has a new key that no peer accepts: %w", err)
+		return fmt.Errorf("the cluster key file has a new key that not all live nodes accept yet: %w", err)
 	}
 	return nil
 }

@@ -248,3 +248,31 @@ func TestExpiryCoversTheCA(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedKeyWaitsForEveryLiveNode(t *testing.T) {
+	t.Parallel()
+	c := newSecuredCluster(t)
+	for i := range 3 {
+		cfg := testConfig(t, "")
+		if i > 0 {
+			cfg.PeersToContact = []string{c.nodes[0].Status().GossipAddress}
+		}
+		c.put(fmt.Sprint(i), firstKey)
+		c.must(cfg.LoadCredentials(copycat.CredentialFiles{ClusterKey: fmt.Sprint(c.dir, "/", i)}))
+		c.nodes = append(c.nodes, start(t, cfg))
+	}
+	for _, n := range c.nodes {
+		waitStatus(t, n, "all nodes alive", func(s copycat.Status) bool { return alive(s) == len(c.nodes) })
+	}
+	c.put("0", secondKey)
+	c.put("1", secondKey)
+	for i, n := range c.nodes[:2] {
+		if nodeOf(t, n).ReloadCredentials() == nil {
+			t.Fatalf("node %d has cut off the node that lacks the new key", i)
+		}
+	}
+	c.put("2", secondKey)
+	for _, n := range c.nodes {
+		waitStatus(t, n, "the new key", func(copycat.Status) bool { return nodeOf(t, n).ReloadCredentials() == nil })
+	}
+}
