@@ -32,8 +32,7 @@ type authority struct {
 	cert *x509.Certificate
 	key  crypto.PrivateKey
 
-	// Set by readAuthority.
-	keyFile string
+	// Set by readBundle.
 	bundle  []byte              // ca.crt
 	others  []*x509.Certificate // in the bundle
 	rolling bool                // those are older CAs, and not the issuers of cert
@@ -47,8 +46,17 @@ func newAuthority(now time.Time) (pair, error) {
 	})
 }
 
-// readAuthority returns the first CA in dir's ca.crt.
+// readAuthority returns the first CA in dir's ca.crt, with its key.
 func readAuthority(dir string) (*authority, error) {
+	a, err := readBundle(dir)
+	if err == nil {
+		a.key, _, err = findKey(dir, a.cert)
+	}
+	return a, err
+}
+
+// readBundle is like readAuthority, without the key.
+func readBundle(dir string) (*authority, error) {
 	path := filepath.Join(dir, "ca.crt")
 	certs, err := readCertificates(path)
 	if err != nil {
@@ -59,8 +67,7 @@ func readAuthority(dir string) (*authority, error) {
 	}
 	a := &authority{cert: certs[0], bundle: encodeCertificates(certs...), others: certs[1:]}
 	a.rolling = len(a.others) > 0 && a.cert.CheckSignatureFrom(a.others[0]) != nil
-	a.key, a.keyFile, err = findKey(dir, a.cert)
-	return a, err
+	return a, nil
 }
 
 // findKey returns a CA's key, and its file.

@@ -56,9 +56,13 @@ func Renew(dir string, nodes []Node, now, expiry time.Time) ([]Node, time.Time, 
 }
 
 // AddAuthority creates a CA that signs from now on, and adds it to every ca.crt in dir. It returns the file of
-// its key. While dir has two CAs it creates no third, and only completes the nodes' files.
+// its key. While dir has two CAs it creates no third, and only completes the nodes' files. It does not need
+// the old CA's key.
 func AddAuthority(dir string, now time.Time) (keyFile string, _ error) {
-	ca, err := readAuthority(dir)
+	if _, err := os.Stat(filepath.Join(dir, "tls.crt")); err == nil {
+		return "", fmt.Errorf("%s is a node's directory, and must not hold a CA's key", dir)
+	}
+	ca, err := readBundle(dir)
 	if err != nil {
 		return "", err
 	}
@@ -67,7 +71,10 @@ func AddAuthority(dir string, now time.Time) (keyFile string, _ error) {
 		return "", err
 	}
 	if ca.rolling {
-		return ca.keyFile, distribute(dir, nodes, ca.bundle)
+		if _, keyFile, err = findKey(dir, ca.cert); err != nil {
+			return "", err
+		}
+		return keyFile, distribute(dir, nodes, ca.bundle)
 	}
 	next, err := newAuthority(now)
 	if err != nil {
