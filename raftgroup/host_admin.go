@@ -31,10 +31,13 @@ const (
 // ErrUnknownGroup or ErrNotLeader wrapped beside the context's error, when no
 // leader was found; an *UpgradeError for a read delay. After the context's error the change may still happen.
 func (h *Host) Alter(ctx context.Context, s id.Structure, change OptionsChange, hints ...id.Node) (Options, error) {
-	change, err := h.fitChange(s, change)
-	if err != nil {
-		return Options{}, err
+	if grouplog.SetsReadDelay(change) {
+		return h.alterReadDelay(ctx, s, change, hints)
 	}
+	return h.alter(ctx, s, change, hints)
+}
+
+func (h *Host) alter(ctx context.Context, s id.Structure, change OptionsChange, hints []id.Node) (Options, error) {
 	var resp grouppb.AlterResponse
 	req := &grouppb.AlterRequest{Structure: s[:], Change: change.Encode([16]byte{})}
 	if err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {

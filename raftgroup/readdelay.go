@@ -1,6 +1,8 @@
 package raftgroup
 
 import (
+	"context"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -33,16 +35,20 @@ func (h *Host) CheckCreation(s id.Structure, opt Options) error {
 	return h.requireLevel2(s, nodes)
 }
 
-// fitChange adapts a change to holders below feature level 2, which would not understand it as leaders.
-func (h *Host) fitChange(s id.Structure, change OptionsChange) (OptionsChange, error) {
-	if !grouplog.SetsReadDelay(change) {
-		return change, nil
+// alterReadDelay is Alter for a change of the delay, which a leader below feature level 2 would not understand.
+func (h *Host) alterReadDelay(ctx context.Context, s id.Structure, change OptionsChange, hints []id.Node) (Options, error) {
+	blocked := h.requireLevel2(s, h.env.Directory.Holders(s))
+	switch {
+	case blocked == nil:
+		return h.alter(ctx, s, change, hints)
+	case change.Options.ReadDelay != 0:
+		return Options{}, blocked
 	}
-	err := h.requireLevel2(s, h.env.Directory.Holders(s))
-	if err != nil && change.Options.ReadDelay == 0 {
-		return grouplog.WithoutReadDelay(change), nil // such a group has no delay
+	opt, err := h.alter(ctx, s, grouplog.WithoutReadDelay(change), hints)
+	if opt.ReadDelay != 0 { // there was a delay to turn off
+		return Options{}, blocked
 	}
-	return change, err
+	return opt, err
 }
 
 func (h *Host) requireLevel2(s id.Structure, nodes []id.Node) error {

@@ -369,6 +369,9 @@ func TestReadDelayNeedsNewMembers(t *testing.T) {
 		c.structure = c.Born(rig.Structure(10), 3, raftgroup.Options{ReadDelay: readDelay})
 		l := newPlain(c, a)
 		l()
+		if err := c.tryDelay(a, 0); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+			t.Errorf("turning it off: %v, and the delay is %s", err, c.status(a).Options.ReadDelay)
+		}
 		c.Wait(time.Minute, "quiescence", c.isQuiesced)
 		c.old[b].Store(false)
 		c.Nodes[b].Stop()
