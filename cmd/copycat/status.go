@@ -290,6 +290,9 @@ func printStructure(out io.Writer, g nodestatus.Structure, alive int) {
 		lag = strconv.FormatUint(g.Lag, 10)
 	}
 	_, _ = fmt.Fprintf(out, "  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d\n", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
+	if g.ReadDelay > 0 {
+		_, _ = fmt.Fprintf(out, "  read delay %s\n", g.ReadDelay)
+	}
 	if len(g.OldKeys) > 0 {
 		_, _ = fmt.Fprintf(out, "  encrypted with key %d; old keys %v are still needed on nodes %v\n", g.Key, g.OldKeys, g.OldKeysOn)
 	} else if g.Key != 0 {

@@ -171,6 +171,8 @@ type Structure struct {
 	Key              uint32   `json:"key,omitempty"`   // of an encrypted structure
 	OldKeys          []uint32 `json:"old_keys,omitempty"`
 	OldKeysOn        []string `json:"old_keys_on,omitempty"`
+
+	ReadDelay time.Duration `json:"read_delay_ns,omitempty"`
 }
 
 // Member is one replica of a structure's group.
