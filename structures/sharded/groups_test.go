@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -125,6 +126,26 @@ func TestAlteredAsOne(t *testing.T) {
 	modelrig.Equal(t, slices.ContainsFunc(groups, func(s copycat.BackupStructure) bool {
 		return s.Options.Voters != 5 || s.Options.PreferredDataCenter != "dc2"
 	}), false)
+}
+
+// A read on one server sees what another has written, also while keys move to a shard that inherits the delay.
+func TestGrowsUnderAReadDelay(t *testing.T) {
+	long.Only(t)
+	const delay, keys = 50 * time.Millisecond, 8
+	c := start(t, 2, 2, WithShards(1), WithPlacement(copycat.WithVoters(1)))
+	c.fill(0, keys)
+	modelrig.Is(t, c.Nodes[1].AlterDataStructure(c.ctx, c.id(), copycat.WithReadDelay(delay)), nil)
+	grown := make(chan error, 1)
+	go func() { grown <- c.stores[0].Grow(c.ctx, 2) }()
+	for i := 0; i < keys || len(grown) == 0; i++ {
+		c.put(i%2, testKey(i%keys), fmt.Sprint(i))
+		modelrig.Equal(t, c.get(1-i%2, testKey(i%keys)).Value, fmt.Sprint(i))
+	}
+	modelrig.Is(t, <-grown, nil)
+	modelrig.Equal(t, len(c.list(1, "")), keys)
+	for _, g := range modelrig.Must(copycat.Backup(c.ctx, c.Nodes[1], io.Discard, copycat.BackupOptions{}))(t).Structures {
+		modelrig.Equal(t, g.Options.ReadDelay, delay)
+	}
 }
 
 func TestDeletedAsOne(t *testing.T) {

@@ -293,6 +293,17 @@ func TestSessionsUnderADelayLongerThanTheirTTL(t *testing.T) {
 	})
 }
 
+func TestReadFailsAfterShutdownDespiteItsCache(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		k := c.delayed(readDelay)[0]
+		k.warm()
+		c.Nodes[0].Stop()
+		if err := k.ReadBarrier(c.ctx()); !errors.Is(err, raftgroup.ErrClosed) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestDeletionWaitsForCachedReads(t *testing.T) {
 	for _, lowered := range []bool{false, true} {
 		t.Run(fmt.Sprint("lowered=", lowered), func(t *testing.T) {
@@ -318,6 +329,33 @@ func TestDeletionWaitsForCachedReads(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReadDelayWithEncryptionAndRecovery(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.wan()
+		c.must(c.tryDelay(0, time.Second))
+		ring := c.keyring(1)
+		all := []client{c.subscribeKeyed(0, ring), c.subscribeKeyed(2, ring)}
+		stop := c.checkReads(all)
+		for i := range 12 {
+			if all[i%2].after(0); i == 5 {
+				c.rotate(ring, 2)
+			}
+		}
+		c.awaitOnlyKey(2, 2)
+		all[1].warm()
+		stop()
+
+		c.Nodes[1].Stop()
+		c.Nodes[2].Stop()
+		c.recoverFrom(c.Nodes[0])
+		k := c.subscribeKeyed(0, c.keyring(2))
+		if write := took(func() { k.after(0) }); write < time.Second || k.read().Changes != 13 {
+			t.Errorf("after the recovery a write took %s, with %+v", write, k.State())
+		}
+		k.warm()
+	})
 }
 
 func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
