@@ -70,7 +70,7 @@ func readFile(name string) ([]report.Comparison, error) {
 	if err != nil {
 		return nil, fmt.Errorf("results: %w", err)
 	}
-	defer f.Close() // it was only read
+	defer func() { _ = f.Close() }() // it was only read
 	return report.ReadComparisons(f)
 }
 

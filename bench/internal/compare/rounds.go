@@ -60,18 +60,18 @@ func (r *runner) measure(ctx context.Context, p *preset, systems []string, secon
 				continue
 			}
 			began := time.Now()
-			fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", r.done, r.planned, began.Sub(r.began).Round(time.Second), p.name, k.Name, round+1)
+			_, _ = fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", r.done, r.planned, began.Sub(r.began).Round(time.Second), p.name, k.Name, round+1)
 			program, args := r.commandLine(p, system, c.Flags, k.Flags)
 			result, err := r.once(ctx, program, args, limit)
 			if err != nil {
 				k.Failed = strings.TrimPrefix(fmt.Sprintf("%s; round %d: %v", k.Failed, round+1, err), "; ")
-				fmt.Fprintln(r.stderr, "    FAILED:", err)
+				_, _ = fmt.Fprintln(r.stderr, "    FAILED:", err)
 				continue
 			}
 			result.Run, result.Runs = round+1, rounds
 			result.Command = strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), c.Flags, k.Flags), " ")
 			k.Runs = append(k.Runs, *result)
-			fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", time.Since(began).Seconds(), c.Line(result))
+			_, _ = fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", time.Since(began).Seconds(), c.Line(result))
 		}
 	}
 	c.Sum()
