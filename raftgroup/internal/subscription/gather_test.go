@@ -19,6 +19,7 @@ type wakeCounter struct {
 }
 
 func (w *wakeCounter) Wake()                    { w.wakes.Add(1) }
+func (w *wakeCounter) WakeNow()                 { w.wakes.Add(1) }
 func (w *wakeCounter) QuorumFull() bool         { return false }
 func (w *wakeCounter) Status() *api.GroupStatus { return &api.GroupStatus{} }
 
