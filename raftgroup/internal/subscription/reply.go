@@ -282,7 +282,11 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session api.Session
 	if gaveUp {
 		return nil, s.unknownOutcome(ctx, change)
 	}
-	return r.take(&s.env.Replies)
+	result, err := r.take(&s.env.Replies)
+	if err != nil {
+		err = s.concealCommit(change, err)
+	}
+	return result, err
 }
 
 // unknownOutcome is the error for a caller whose context has ended. Its bytes are its receiver's, and the window may
