@@ -293,6 +293,20 @@ func TestSessionsUnderADelayLongerThanTheirTTL(t *testing.T) {
 	})
 }
 
+func TestUnsubscribeWaitsOutTheLongestDelay(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		all := c.delayed(raftgroup.MaxReadDelay)
+		owner, reader := all[1], all[2]
+		s := owner.session()
+		defer c.checkReads([]client{reader})()
+		time.Sleep(2 * raftgroup.MaxReadDelay)
+		c.must(owner.Unsubscribe(c.ctx()))
+		if slices.Contains(reader.read().Live, s.ID()) {
+			t.Error("a read sees a session after Unsubscribe")
+		}
+	})
+}
+
 func TestReadFailsAfterShutdownDespiteItsCache(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		k := c.delayed(readDelay)[0]

@@ -45,10 +45,7 @@ func (s source) FetchRange(first, end, term uint64) ([]*raftpb.Entry, error) {
 	return s.g.host.fetchRange(s.g, first, end, term)
 }
 
-func (s source) AwaitClosed(ctx context.Context, session uint64) {
-	s.g.awaitClosed(ctx, session)
-	_ = s.g.awaitVisible(ctx, s.g.applied.Load()) // the caller gives up in any case
-}
+func (s source) AwaitClosed(ctx context.Context, session uint64) { s.g.awaitClosed(ctx, session) }
 
 func (s source) Refetch(ref snapshot.Ref, cause error) { s.g.Post(Refetch{Ref: ref, Cause: cause}) }
 

@@ -82,9 +82,10 @@ const closeWait = 5 * time.Second
 // leaving what the session owns to its timeout.
 func (s *Subscription) awaitClosed(ctx context.Context) {
 	if l, g := s.Lease(), s.source(); l != nil && g != nil && s.Level() > grouplog.LevelBase {
-		ctx, cancel := s.env.Tasks.Within(ctx, closeWait)
+		closing, cancel := s.env.Tasks.Within(ctx, closeWait)
 		defer cancel()
-		g.AwaitClosed(ctx, uint64(l.ID()))
+		g.AwaitClosed(closing, uint64(l.ID()))
+		_ = s.awaitVisible(ctx, g.Committed()) // a read delay may exceed closeWait
 	}
 }
 
