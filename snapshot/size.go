@@ -69,6 +69,6 @@ func (s *Store) fileSize(name string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // it was only read
 	return f.Size()
 }

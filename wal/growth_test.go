@@ -106,7 +106,7 @@ func TestFilesFollowTheData(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer f.Close()
+			defer func() { _ = f.Close() }()
 			if size, err := f.Size(); size != want || err != nil {
 				t.Errorf("%s the ballast has %d bytes, want %d: %v", when, size, want, err)
 			}
