@@ -15,12 +15,21 @@ const maxGather = 4 * time.Millisecond
 // as it came, the batch would break into small ones, each with its own syncs and messages and each queued
 // behind the others. So the inbox waits until the released callers have returned.
 type gathering struct {
-	returning atomic.Int32 // callers whose change is committed, and who are still inside ProposeAndWait
+	returning atomic.Int32 // callers whose change is committed and not hidden, and who are still inside ProposeAndWait
 
 	// Guarded by Subscription.mu.
 	waiting bool // the inbox is held back, and the timer runs
 	overdue bool // the timer has fired
 	timer   *time.Timer
+}
+
+// expect counts a caller that is about to return, once. That is from its commit on, or from its answer on if a
+// read delay lies between them. It runs under applyWaiters.mu.
+func (g *gathering) expect(r *reply) {
+	if !r.counted {
+		r.counted = true
+		g.returning.Add(1)
+	}
 }
 
 // Gathers reports whether the step should leave the inbox for later. The subscription then wakes the

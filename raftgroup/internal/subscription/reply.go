@@ -21,6 +21,7 @@ type reply struct {
 	err       error
 	done      chan struct{} // closed, or holds a token if pooled: result and err are there
 	pooled    bool
+	delayed   bool        // by a read delay, after its commit
 	abandoned atomic.Bool // nobody waits any more
 
 	// Guarded by applyWaiters.mu.
@@ -115,8 +116,9 @@ func (w *applyWaiters) committed(r *reply) {
 	case w.applied.Load() >= r.index:
 		r.refuse(api.ErrNoResult)
 	case !r.abandoned.Load():
-		r.counted = true
-		w.gathering.returning.Add(1)
+		if !r.delayed {
+			w.gathering.expect(r)
+		}
 		w.replies = append(w.replies, r)
 		return
 	}
@@ -191,6 +193,7 @@ func (w *applyWaiters) answerRepliesLocked(index uint64, last *grouplog.Delivery
 		default:
 			return n
 		}
+		w.gathering.expect(r)
 	}
 	return len(w.replies)
 }

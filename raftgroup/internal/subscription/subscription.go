@@ -160,6 +160,8 @@ func (s *Subscription) settleAt(f grouplog.Settlement, applied uint64, cause err
 		s.windowBytes.release(f.Cost())
 		if r, waits := f.Waiter.(*reply); waits {
 			r.session, r.number, r.index = f.Session, f.Number, s.owed.Load()
+			gate := s.gate.Load()
+			r.delayed = gate != nil && gate.Delay() > 0
 			s.machine.committed(r)
 		}
 		return
