@@ -29,7 +29,7 @@ func (h *Host) CheckCreation(s id.Structure, opt Options) error {
 		return nil
 	}
 	var nodes []id.Node
-	for _, n := range h.env.LiveNodes() {
+	for _, n := range h.env.Directory.Nodes() { // LiveNodes may be a tick old
 		nodes = append(nodes, n.ID)
 	}
 	return h.requireLevel2(s, nodes)

@@ -25,6 +25,12 @@ type Service struct {
 // Create implements CopyCat.CreateDataStructure for a checked ID.
 func (l *Service) Create(ctx context.Context, s *id.Structure, change raftgroup.OptionsChange) error {
 	opt, err := l.newOptions(*s, change)
+	if errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		var record catalog.Record
+		if record, err = l.existing(ctx, *s, err); err == nil {
+			err = l.Node.Explain(&catalog.ExistsError{Record: record})
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -136,4 +142,16 @@ func (l *Service) newOptions(s id.Structure, change raftgroup.OptionsChange) (ra
 		return opt, fmt.Errorf("structure %s: %w", s, err)
 	}
 	return opt, l.Node.Host.CheckCreation(s, opt)
+}
+
+// existing returns the record of a structure whose creation older nodes prevent, or refusal if there is none.
+// Gossip may name no holder although it exists: they are down, or this node has just started.
+func (l *Service) existing(ctx context.Context, s id.Structure, refusal error) (catalog.Record, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.Node.Config.JoinTimeout)
+	defer cancel()
+	record, err := l.Node.Catalog.Confirm(ctx, s)
+	if errors.Is(err, catalog.ErrUnknown) || errors.Is(err, raftgroup.ErrDeleted) {
+		return record, refusal
+	}
+	return record, l.Node.Explain(err)
 }
