@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -104,39 +105,35 @@ func (s *Session) kind() string {
 	return ""
 }
 
-// seal returns an entry of an encrypted structure as it may leave the node.
-func (ss *sessions) seal(g *Replica, data []byte) ([]byte, error) {
-	key := g.state.Encryption.Active().Key
-	switch kind, _, _ := grouplog.EntryKind(data); kind {
-	case grouplog.KindBatch:
-		b, err := grouplog.DecodeBatch(data)
-		if err != nil {
-			return nil, err
-		}
-		if cipher := ss.cipherOf(b.Session); cipher != nil {
-			return cipher.SealBatch(key, data, &b, g.host.ReadRandom)
-		}
-	case grouplog.KindBase:
-		var m grouppb.Base
-		err := grouplog.DecodeRecord(data, &m)
-		if err != nil {
-			return nil, err
-		}
-		if cipher := ss.cipherOf(m.Session); cipher != nil {
-			m.Data, err = cipher.SealBase(key, m.Data, g.host.ReadRandom)
-			return grouplog.EncodeRecord(kind, &m), err
-		}
-	default:
-		return data, nil
-	}
-	return nil, key.Verify(nil)
+// mayProposeData reports whether the replica and the subscription agree on encryption. A subscription can bring
+// its session to a new replica that has not applied the key yet.
+func (s *Session) mayProposeData(st *grouplog.State) bool {
+	return (s.keys != nil) == (st.Encryption != nil)
 }
 
-func (ss *sessions) cipherOf(session uint64) *grouplog.Cipher {
-	if sub := ss.bySession[session]; sub != nil && sub.keys != nil {
-		return sub.keys.cipher
+// proposeBatch encrypts a batch if the subscription has a keyring, and proposes it. It needs mayProposeData.
+func (s *Session) proposeBatch(g *Replica, data []byte) error {
+	if s.keys != nil {
+		b, err := grouplog.DecodeBatch(data)
+		if err == nil {
+			data, err = s.keys.cipher.SealBatch(g.state.Encryption.Active().Key, data, &b, g.host.ReadRandom)
+		}
+		if err != nil {
+			return fmt.Errorf("group %s: encrypt a batch: %w", g.key, err)
+		}
 	}
-	return nil
+	return g.proposeData(data)
+}
+
+// proposeBase does the same for the base.
+func (s *Session) proposeBase(g *Replica) (err error) {
+	base := s.base
+	if s.keys != nil {
+		if base, err = s.keys.cipher.SealBase(g.state.Encryption.Active().Key, base, g.host.ReadRandom); err != nil {
+			return fmt.Errorf("group %s: encrypt the base: %w", g.key, err)
+		}
+	}
+	return g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: s.prop.Session, Data: base})
 }
 
 // hasKeyWork reports whether a rotation keeps the replica from quiescing.

@@ -209,12 +209,7 @@ func (g *Replica) proposeRecord(kind grouplog.Kind, body wire.ProtoMessage) erro
 }
 
 // proposeData proposes an encoded entry.
-func (g *Replica) proposeData(data []byte) (err error) {
-	if g.state.Encryption != nil {
-		if data, err = g.sessions.seal(g, data); err != nil {
-			return fmt.Errorf("group %s: encrypt: %w", g.key, err)
-		}
-	}
+func (g *Replica) proposeData(data []byte) error {
 	if !g.leader.admitEntry(g, data) {
 		return fmt.Errorf("group %s: propose: %w", g.key, raft.ErrProposalDropped)
 	}

@@ -314,9 +314,9 @@ func (ss *sessions) tickSessions(g *Replica) {
 		ss.openSession(g, sub)
 		sub.expireLostLease(g)
 		sub.voter.tick(g, sub)
-		if sub.baseReady && !g.state.BaseSet && !g.shortage.holdsBackBase(g, sub) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
+		if sub.baseReady && !g.state.BaseSet && sub.mayProposeData(g.state) && !g.shortage.holdsBackBase(g, sub) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
-			if err := g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: sub.prop.Session, Data: sub.base}); err != nil {
+			if err := sub.proposeBase(g); err != nil {
 				sub.basing.dropped()
 				g.noteError(err)
 			}

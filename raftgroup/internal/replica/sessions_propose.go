@@ -34,7 +34,7 @@ func (ss *sessions) propose(g *Replica) {
 	g.disk.synced = false
 	for i, sub := range ss.subs {
 		sub.prop.Horizon = ss.horizon(g)
-		for sub.prop.Unsent() > 0 && g.state.BaseSet && !g.shortage.holdsBack(g, sub) {
+		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.mayProposeData(g.state) && !g.shortage.holdsBack(g, sub) {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
 			if !ok || !ss.hasRoomToForward(g, sub.prop) {
 				break
@@ -50,7 +50,7 @@ func (ss *sessions) propose(g *Replica) {
 			if g.isLeader() && !g.hasRoomToLead() && sub.prop.Sending() {
 				break // one batch at a time
 			}
-			n, err := ss.proposeNext(g, sub.prop, size)
+			n, err := ss.proposeNext(g, sub, size)
 			if err != nil {
 				g.leader.refusedAt = g.now
 				ss.subs = slices.Concat(ss.subs[i+1:], ss.subs[:i+1]) // the others come first next time
@@ -93,19 +93,20 @@ var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // minPooledBatch is the size from which a batch is laid out in such a buffer.
 const minPooledBatch = 16 << 10
 
-// proposeNext proposes the next batch of a proposer, of n proposals.
-func (ss *sessions) proposeNext(g *Replica, p *grouplog.Proposer, maxBytes int) (n int, err error) {
+// proposeNext proposes the next batch of a subscription, of n proposals.
+func (ss *sessions) proposeNext(g *Replica, sub *Session, maxBytes int) (n int, err error) {
+	p := sub.prop
 	if !p.Fills(minPooledBatch) || !g.leadsNow() { // what is forwarded is kept by raft until it is sent
 		data, n := p.Next(nil, maxBytes)
 		if n == 0 {
 			return 0, nil
 		}
-		return n, g.proposeData(data)
+		return n, sub.proposeBatch(g, data)
 	}
 	box := batchBuffers.Get().(*[]byte)
 	data, n := p.Next(*box, maxBytes)
 	if n > 0 {
-		err = g.proposeData(data)
+		err = sub.proposeBatch(g, data)
 		if cap(data) <= 2*maxBatchBytes {
 			*box = data[:0]
 		}
