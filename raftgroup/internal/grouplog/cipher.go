@@ -53,7 +53,7 @@ func (b *Batch) identity() crypt.Batch {
 // SealBatch returns an encrypted copy of a batch entry.
 func (c *Cipher) SealBatch(k crypt.Key, data []byte, b *Batch, random crypt.Random) ([]byte, error) {
 	if c.relay {
-		return adoptSealed(data, b)
+		return adoptSealed(k, data, b)
 	}
 	sealed := append(make([]byte, 0, len(data)+crypt.TrailerBytes), data[:len(data)-len(b.Body)]...)
 	sealed[2] |= flagSealed
@@ -67,12 +67,12 @@ func (c *Cipher) SealRelayed(k crypt.Key, session uint64, change []byte, random 
 }
 
 // adoptSealed turns a batch whose only payload comes from SealRelayed into a sealed batch.
-func adoptSealed(data []byte, b *Batch) ([]byte, error) {
+func adoptSealed(k crypt.Key, data []byte, b *Batch) ([]byte, error) {
 	if b.voids == b.Count {
 		return data, nil
 	}
-	if b.First != 1 || b.Count != 1 || len(b.Body) < crypt.TrailerBytes {
-		return nil, fmt.Errorf("%w: a relay proposes one encrypted change", ErrMalformedEntry)
+	if b.First != 1 || b.Count != 1 || len(b.Body) < crypt.TrailerBytes || crypt.KeyOf(b.Body) != k.ID {
+		return nil, fmt.Errorf("%w: a relay proposes one change under the active key", ErrMalformedEntry)
 	}
 	data = slices.Clone(data)
 	data[2] |= flagSealed
@@ -87,7 +87,10 @@ func (c *Cipher) SealBase(k crypt.Key, base []byte, random crypt.Random) ([]byte
 
 // OpenSnapshot returns the plaintext of the snapshot of a state, with its size.
 func (c *Cipher) OpenSnapshot(at *State, stored io.Reader, size int64) (io.Reader, int64, error) {
-	if decrypts, err := c.decrypts(at); !decrypts {
+	switch decrypts, err := c.decrypts(at); {
+	case c != nil && at.Encryption == nil && size > 0:
+		return nil, 0, &api.KeyError{Err: api.ErrNotEncrypted}
+	case !decrypts:
 		return stored, size, err
 	}
 	plain, err := at.Encryption.Active().NewReader(stored, c.batches.Ring, at.Index)
@@ -112,13 +115,19 @@ func (c *Cursor) applyEncrypted(e *raftpb.Entry) (Delivery, error) {
 // openEntry returns the plaintext of the base or batch that follows a state, or nil if there is none.
 func (c *Cipher) openEntry(at *State, e *raftpb.Entry, buf *[]byte) ([]byte, error) {
 	decrypts, err := c.decrypts(at)
-	if !decrypts || e.GetType() != raftpb.EntryNormal {
+	if err != nil || e.GetType() != raftpb.EntryNormal {
 		return nil, err
 	}
-	key := at.Encryption.Active().Key
 	switch kind, _, _ := EntryKind(e.GetData()); { // State.Apply reports a malformed entry
+	case kind == KindBase && at.Encryption == nil:
+		return nil, &api.KeyError{Err: api.ErrNotEncrypted}
+	case !decrypts:
 	case kind == KindBatch:
+		key := at.Encryption.Active().Key
 		b, err := DecodeBatch(e.GetData())
+		if err == nil && isForged(&b, key.ID) {
+			err = &api.KeyError{Key: key.ID, Err: api.ErrTampered}
+		}
 		if err != nil || b.sealed == nil || !at.fitsKey(&b) {
 			return nil, err
 		}
@@ -129,7 +138,16 @@ func (c *Cipher) openEntry(at *State, e *raftpb.Entry, buf *[]byte) ([]byte, err
 		if err != nil {
 			return nil, err
 		}
-		return key.Open(c.batches.Ring, basePurpose, base.Data)
+		return at.Encryption.Active().Open(c.batches.Ring, basePurpose, base.Data)
 	}
 	return nil, nil
+}
+
+// isForged reports whether no subscriber could have proposed a batch. Only an earlier key is a normal reason not to fit.
+func isForged(b *Batch, active api.KeyID) bool {
+	if b.sealed == nil {
+		return b.voids != b.Count
+	}
+	key := crypt.KeyOf(b.sealed)
+	return key == 0 || key > active
 }

@@ -113,11 +113,47 @@ func TestPlainSessionKeepsKeysOut(t *testing.T) {
 	}
 }
 
+// Without sessions a state is not plain yet, whatever follows it.
+func TestKeyedSubscriberLoadsNoPlaintext(t *testing.T) {
+	l := newKeyedLog(t)
+	if _, _, err := l.Cipher.OpenSnapshot(l.State, bytes.NewReader([]byte("plain")), 5); !errors.Is(err, api.ErrNotEncrypted) {
+		t.Errorf("a snapshot: %v", err)
+	}
+	if _, err := l.Apply(l.entry(EncodeRecord(KindBase, &grouppb.Base{Data: []byte("plain")}))); !errors.Is(err, api.ErrNotEncrypted) {
+		t.Errorf("a base: %v", err)
+	}
+}
+
+func TestRelayProposesOnlyUnderTheActiveKey(t *testing.T) {
+	l := newKeyedLog(t)
+	l.begin()
+	relayed := func(change []byte) ([]byte, error) {
+		data := EncodeBatch(nil, 2, 1, 0, []Item{{Payload: change}})
+		b, err := DecodeBatch(data)
+		l.must(err)
+		return NewCipher(nil, true).SealBatch(l.keys[1], data, &b, nil)
+	}
+	if _, err := relayed(bytes.Repeat([]byte("plain"), 20)); err == nil {
+		t.Error("the relay passes plaintext on")
+	}
+	change, err := l.Cipher.SealRelayed(l.keys[1], 2, []byte("a"), l.random)
+	l.must(err)
+	data, err := relayed(change)
+	l.must(err)
+	l.delivers(data, "a")
+}
+
 func TestOnlyTheActiveKeyCounts(t *testing.T) {
 	l := newKeyedLog(t)
 	l.begin()
-	l.delivers(EncodeBatch(nil, 2, 1, 0, []Item{itemA}), "")
-	l.delivers(l.sealed(2, 1, itemA), "")
+	for _, data := range [][]byte{EncodeBatch(nil, 2, 1, 0, []Item{itemA}), l.sealed(2, 1, itemA)} {
+		if _, err := l.Apply(l.entry(data)); !errors.Is(err, api.ErrTampered) {
+			t.Errorf("a subscriber passes a batch that none could have proposed: %v", err)
+		}
+		if o, err := l.State.Apply(l.entry(data)); err != nil || o.Verdict == VerdictCounts {
+			t.Errorf("a replica counts it: %v", err)
+		}
+	}
 	l.delivers(l.sealed(1, 1, itemA), "a")
 	l.delivers(l.sealed(1, 1, itemA, Item{void: true}, itemBC, Item{}), "bc,") // the first is a duplicate
 	if !l.use(l.keys[2]) || l.use(l.keys[1]) || !l.State.SnapshotDue() {
@@ -136,6 +172,8 @@ func TestCursorStopsAtAlteredBatches(t *testing.T) {
 		"another number":  func(data []byte) { data[20] = 2 },
 		"other lengths":   func(data []byte) { data[36], data[40] = 2, 1 },
 		"another payload": func(data []byte) { data[44] ^= 1 },
+		"a later key":     func(data []byte) { data[len(data)-1] ^= 1 },
+		"key zero":        func(data []byte) { data[len(data)-4] ^= 1 },
 	} {
 		data := slices.Clone(good)
 		alter(data)
