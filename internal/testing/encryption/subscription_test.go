@@ -2,6 +2,8 @@ package encryption
 
 import (
 	"bytes"
+	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
 func subscribeList(t testing.TB, cc copycat.CopyCat, s *copycat.ID) *nodetest.List {
@@ -183,12 +186,21 @@ func TestTamperingEndsTheSubscriber(t *testing.T) {
 	check(t, copycat.CreateFromSnapshot(ctx, cc, inSnapshot, strings.NewReader(state), int64(len(state))))
 	wantChanges(t, must(journals.Subscribe(ctx, cc, inSnapshot))(t), 0)
 
-	for _, original := range []*copycat.ID{inLog, inSnapshot} {
+	defer context.AfterFunc(ctx, cc.Shutdown)()                               // ends a subscriber that has noticed nothing
+	flip := func(data []byte) []byte { data[len(data)-36] ^= 1; return data } // in the ciphertext that ends an export
+	for i, tc := range []struct {
+		original *copycat.ID
+		alter    func(export []byte) []byte // the import computes new checksums
+	}{
+		{inLog, flip},
+		{inSnapshot, flip},
+		{inSnapshot, func(data []byte) []byte { return emptySnapshot(t, data) }},
+	} {
+		original := tc.original
 		x := must(n.Host.Export(ctx, must(n.Catalog.Locate(ctx, *original))(t).Group(), nil, nil))(t)
-		data := must(io.ReadAll(x))(t)
+		data := tc.alter(must(io.ReadAll(x))(t))
 		check(t, x.Close())
-		data[len(data)-36] ^= 1 // in the ciphertext that ends an export. The import computes new checksums
-		altered := copycat.NamedID("altered " + original.String())
+		altered := copycat.NamedID(fmt.Sprint("altered ", i))
 		check(t, backup.Adopt(ctx, backup.Through(n), bytes.NewReader(data), altered))
 		wantKeyError(t, failure(t, cc, altered), copycat.ErrTampered)
 
@@ -204,6 +216,17 @@ func TestTamperingEndsTheSubscriber(t *testing.T) {
 		wantKeyError(t, <-errs, copycat.ErrTampered)
 	}
 	c.wantNoMarker()
+}
+
+// emptySnapshot truncates the snapshot that ends an export to no bytes.
+func emptySnapshot(t testing.TB, export []byte) []byte {
+	var head grouppb.ExportHead
+	end := 4 + int(binary.LittleEndian.Uint32(export))
+	check(t, head.Unmarshal(export[4:end]))
+	log := export[end : len(export)-int(head.SnapshotBytes)]
+	head.SnapshotBytes = 0
+	data := must(head.Marshal())(t)
+	return slices.Concat(binary.LittleEndian.AppendUint32(nil, uint32(len(data))), data, log)
 }
 
 // rewrapping hides the options of SubscribeWith from the node.

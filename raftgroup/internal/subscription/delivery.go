@@ -195,7 +195,8 @@ func (d *deliverer) jump(g Source, start bool) step {
 		s.Report(fmt.Errorf("group %s: load snapshot: %w", g.Key(), err))
 		return stepPause
 	}
-	empty := at.Reader == nil || at.Reader.UserSize() == 0
+	// An encrypted snapshot is never empty. If it was truncated to nothing, the load reports that.
+	empty := at.Reader == nil || at.Reader.UserSize() == 0 && !(s.IsKeyed() && at.State.BaseSet)
 	if at.Reader != nil {
 		s.closeReader(at.Reader) // see rendezvous.newest
 	}
