@@ -1,7 +1,9 @@
 package copycat
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
@@ -63,6 +65,38 @@ func TestDurableResumes(t *testing.T) {
 		c.awaitSnapshot(lead, 6)
 		restart("behind the compacted log", 1)
 		restart("right after a restore", 0)
+	})
+}
+
+func TestDurableResumesEncrypted(t *testing.T) {
+	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
+		ring, err := NewKeyring(1, bytes.Repeat([]byte{1}, 32))
+		c.expect(err, nil)
+		lead := c.leader()
+		node, durable := (lead+1)%3, &durableList{}
+		writer := c.subscribe(lead, &wordList{}, WithKeyring(ring))
+		restart := func(words ...string) {
+			t.Helper()
+			c.Nodes[node].Start()
+			c.subscribe(node, durable, WithKeyring(ring))
+			if durable.expect(t, words...); durable.captures+durable.restores > 0 {
+				t.Fatalf("%d captures and %d restores, want none", durable.captures, durable.restores)
+			}
+		}
+		c.propose(c.subscribe(node, durable, WithKeyring(ring)), "a")
+		c.Nodes[node].Crash(1)
+		c.propose(writer, "b")
+		restart("a", "b")
+
+		c.expect(errors.Join(ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)), nil)
+		c.Wait(time.Minute, "the end of the rotation", func() bool {
+			st, _ := c.Nodes[node].Host.GroupStatus(c.id)
+			return st.Keys.Active == 2 && len(st.Keys.Old) == 0
+		})
+		c.Nodes[node].Crash(1)
+		c.expect(ring.Remove(1), nil)
+		c.propose(writer, "c")
+		restart("a", "b", "c")
 	})
 }
 

@@ -39,8 +39,9 @@ type virtualNode struct {
 }
 
 func (n virtualNode) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
-	cfg := machine.(*subscribeRequest).config
-	cfg.Structure = *id
+	req := machine.(*subscribeRequest)
+	cfg := req.config
+	cfg.Structure, req.arrived = *id, true
 	sub, err := n.host.Subscribe(cfg)
 	if err != nil {
 		return nil, err

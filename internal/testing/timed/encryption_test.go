@@ -91,6 +91,47 @@ func TestRotationOutlivesALostReplica(t *testing.T) {
 	})
 }
 
+func TestRotationWaitsForAFullDisk(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		ring := c.keyring(1)
+		leader, full, _ := c.roles()
+		k := c.subscribeKeyed(leader, ring)
+		k.after(0)
+		c.Wait(time.Minute, "quiescence", c.isQuiesced)
+		disk := c.Nodes[full].FS
+		disk.SetCapacity(disk.Used())
+		c.rotate(ring, 2)
+		time.Sleep(20 * time.Second)
+		k.after(0)
+		if st := c.status(leader).Keys; st.Active != 2 || len(st.Old) != 1 || len(st.Waiting) != 1 || st.Waiting[0] != c.Nodes[full].ID.String() {
+			t.Errorf("with a full disk: %+v", st)
+		}
+		disk.SetCapacity(0)
+		c.awaitOnlyKey(full, 2)
+		if got := c.subscribeKeyed(full, c.keyring(2)).read().Changes; got != 2 {
+			t.Errorf("the new key alone reads %d changes", got)
+		}
+	})
+}
+
+// The rotation ends without a replica that was replaced, whose node then returns with only the new key.
+func TestReplacedReplicaReturnsWithTheNewKey(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		ring := c.keyring(1)
+		c.subscribeKeyed(0, ring).after(0)
+		c.Wait(time.Minute, "quiescence", c.isQuiesced)
+		c.Nodes[2].Stop()
+		c.rotate(ring, 2)
+		c.Nodes[3].Start()
+		c.awaitOnlyKey(3, 2)
+		c.Nodes[2].Start()
+		c.Wait(time.Minute, "a subscription with the new key", func() bool {
+			time.Sleep(time.Second)
+			return c.subscribeKeyed(2, c.keyring(2)).ReadBarrier(c.ctx()) == nil
+		})
+	})
+}
+
 func TestEncryptionSurvivesRecovery(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		ring := c.keyring(1)
