@@ -171,6 +171,8 @@ func TestOptionsSurvive(t *testing.T) {
 		switch f.Kind() {
 		case reflect.Uint32, reflect.Uint64:
 			f.SetUint(uint64(i + 1))
+		case reflect.Int64:
+			f.SetInt(int64(i + 1))
 		case reflect.String:
 			f.SetString("a place")
 		case reflect.Slice:
