@@ -26,7 +26,7 @@ type subscribeRequest struct {
 
 // Capture is called only if a wrapper of CopyCat has hidden the request from the node. Without its keyring,
 // the subscription must then produce no base.
-func (r *subscribeRequest) Capture() (func(io.Writer) error, error) {
+func (r subscribeRequest) Capture() (func(io.Writer) error, error) {
 	if r.config.Keyring != nil {
 		return nil, errKeyringHidden
 	}

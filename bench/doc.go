@@ -20,4 +20,6 @@
 //
 // Only driver imports CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
 // by the same code without entering the library's dependencies. peers/check.sh tests those modules.
+//
+// Two programs stand alone: bare measures synced copies without consensus, and httpkv the example store over HTTP.
 package main

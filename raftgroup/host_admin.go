@@ -43,8 +43,8 @@ func (h *Host) alter(ctx context.Context, s id.Structure, change OptionsChange, 
 	if err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
 		return Options{}, fmt.Errorf("alter structure %s: %w", s, err)
 	}
-	if len(resp.OldNodes)+len(resp.UnknownNodes) > 0 {
-		return Options{}, &UpgradeError{Structure: s, Nodes: resp.OldNodes, Unknown: resp.UnknownNodes}
+	if b := resp.Blockers; b != nil {
+		return Options{}, &UpgradeError{Structure: s, Nodes: b.OldNodes, Unknown: b.UnknownNodes}
 	}
 	return DecodeOptions(resp.Options), nil
 }

@@ -167,7 +167,7 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	change, ready, blocked := prepareAlter(g, ask.Change)
 	switch {
 	case blocked != nil:
-		reply(&grouppb.AlterResponse{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}, nil)
+		reply(&grouppb.AlterResponse{Blockers: &grouppb.LevelBlockers{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}}, nil)
 		return
 	case !ready:
 		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised", g.key, api.ErrBusy))
