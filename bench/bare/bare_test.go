@@ -73,7 +73,7 @@ func TestWaitsForAMajority(t *testing.T) {
 
 func TestScenarioFlags(t *testing.T) {
 	t.Parallel()
-	for _, args := range compare.Arguments(report.Yardstick) {
+	for _, args := range compare.Arguments("bare") {
 		if err := command().Check(args); err != nil {
 			t.Errorf("%v: %v", args, err)
 		}
