@@ -61,8 +61,8 @@ func checkTarget(name string, replace bool) error {
 	return nil
 }
 
-// steadyPiece is how much a steadyWriter leaves in the page cache.
-const steadyPiece = 1 << 20
+// steadyPiece is how much a steadyWriter leaves in the page cache. A commit on the same disk can wait for one piece.
+const steadyPiece = 256 << 10
 
 // steadyWriter writes a file back in small pieces. One large sync at the end would stall a log on the same disk.
 type steadyWriter struct {

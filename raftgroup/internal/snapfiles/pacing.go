@@ -89,9 +89,10 @@ type pacedWriter struct {
 }
 
 // Transfers that share the bandwidth take turns, each for sendTurn or for leastSent bytes. Long turns
-// cost fewer timers and system calls, but a receiver gives up after fetchStall without one.
+// cost fewer timers and system calls, but commits wait behind their bursts, and a receiver gives up
+// after fetchStall without one.
 const (
-	sendTurn  = 5 * time.Millisecond
+	sendTurn  = time.Millisecond
 	leastSent = 32 << 10
 )
 
