@@ -11,7 +11,6 @@ import (
 
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
-	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 

@@ -62,11 +62,11 @@ func TestSnapshotWriteDuration(t *testing.T) {
 }
 
 // Many transfers of whole chunks share a small bandwidth, and none is silent for so long that its
-// receiver gives up. At the usual one a chunk goes out at once.
+// receiver gives up. A write carries what the bandwidth allows in one turn, so that commits wait behind no burst.
 func TestTransfersTakeTurns(t *testing.T) {
 	t.Parallel()
 	const chunk = writePiece + 8
-	for _, c := range []struct{ rate, transfers, writes int }{{256 << 10, 64, 18}, {64 << 20, 2, 2}, {-1, 2, 2}} {
+	for _, c := range []struct{ rate, transfers, writes int }{{256 << 10, 64, 18}, {64 << 20, 2, 8}, {512 << 20, 2, 2}, {-1, 2, 2}} {
 		synctest.Test(t, func(t *testing.T) {
 			h := NewStore(hostenv.New(hostenv.Config{Clock: bubbleClock{}}))
 			h.outbound = newPacer(int64(c.rate))
