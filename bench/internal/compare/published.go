@@ -105,6 +105,7 @@ func headline() []preset {
 func againstFirstRelease() []preset {
 	both := []entrant{ours, plain(firstRelease)}
 	return []preset{
+		{name: "channels, 4,096 outstanding", command: "cluster", flags: outstanding(4096), entrants: both},
 		{name: "pipelined, 4,096 outstanding, one process", flags: outstanding(4096), entrants: both},
 		{name: "blocking, 64 structures, 4,096 callers", command: "cluster", flags: outstanding(4096, "-blocking", "-structures", "64"), entrants: both},
 	}
