@@ -196,7 +196,7 @@ func (d *deliverer) jump(g Source, start bool) step {
 		return stepPause
 	}
 	// An encrypted snapshot is never empty. If it was truncated to nothing, the load reports that.
-	empty := at.Reader == nil || at.Reader.UserSize() == 0 && !(s.IsKeyed() && at.State.BaseSet)
+	empty := at.Reader == nil || at.Reader.UserSize() == 0 && (!s.IsKeyed() || !at.State.BaseSet)
 	if at.Reader != nil {
 		s.closeReader(at.Reader) // see rendezvous.newest
 	}
