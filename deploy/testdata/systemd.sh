@@ -28,7 +28,7 @@ await copycat wait volumes/data1
 
 {{/* The shell's kill stands in for /bin/kill, which not every test machine has. */}}
 {{field "systemd/copycat.service" "ExecReload=/bin/"}}
-await grep -q 'certificates reloaded' log1
+await grep -q 'SIGHUP: the key and certificate files are in use' log1
 
 mkdir volumes/backups
 touch volumes/backups/{copycat-2020010{1..8}T000000Z.backup,copycat-20200109T000000Z.backup.1.partial,notes}
