@@ -75,6 +75,7 @@ var allowed = map[string][]string{
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
 	"copycatprom":         {"internal/observe/exposition"},
+	"archive":             {"internal/vfs"},
 	"hashiraft":           {},
 	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup"},
 
