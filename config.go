@@ -92,6 +92,11 @@ type Config struct {
 	// JoinTimeout is how long NewCopyCat waits for a peer (and, before that, for
 	// Hostname to resolve), and a subscription for the creation of a structure. Default 30 s.
 	JoinTimeout time.Duration
+	// AwaitOtherSite keeps a site that restarts without its link from serving data that the other site has taken
+	// over with Promote. A node with replicas then neither votes nor returns from NewCopyCat until it has reached
+	// a voting node in another data center, or a running node whose catalog has a quorum, or until this time has
+	// passed. Set it on all nodes of a cluster with two sites. Zero, the default, does not wait.
+	AwaitOtherSite time.Duration
 
 	// NodeName is an optional label that Status and node events show beside the NodeID. It need not
 	// be unique, and may change between starts. At most 64 bytes of text.

@@ -86,7 +86,7 @@ var (
 	ErrTooManySessions = raftgroup.ErrTooManySessions
 	// ErrDeleted: the data structure was deleted.
 	ErrDeleted = raftgroup.ErrDeleted
-	// ErrRebuilt: an operator rebuilt the structure from one replica, after its
+	// ErrRebuilt: Promote or copycat recover rebuilt the structure from one replica, after its
 	// quorum was lost. What this subscription has delivered last may not be part
 	// of it any more: subscribe again, and load.
 	ErrRebuilt = raftgroup.ErrRebuilt
@@ -167,6 +167,10 @@ var (
 
 // ErrNotDelivered means that a Call did not reach its handler, so it is safe to repeat.
 var ErrNotDelivered = fault.ErrNotDelivered
+
+// ErrPromotionRefused means that Promote has changed nothing, because that could split the cluster or lose data
+// needlessly. The text says why, and what to do.
+var ErrPromotionRefused = fault.ErrPromotionRefused
 
 // Causes of health conditions.
 var (

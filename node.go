@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
@@ -103,4 +105,78 @@ func listed(structures []StructureStatus) (text string) {
 		}
 	}
 	return text
+}
+
+// PromoteOptions modify Promote.
+type PromoteOptions struct {
+	// DryRun changes nothing. It returns the plan, and the refusal if there would be one.
+	DryRun bool
+	// Force proceeds although a voting node of this site is silent, or a structure has no usable copy here, or a
+	// better copy is unusable. It can lose changes that AwaitStandby has confirmed. Make sure that the silent
+	// nodes are stopped. It does not override a node of the other site that answers.
+	Force bool
+}
+
+// Promotion is what Promote has done, or would do.
+type Promotion struct {
+	// DataCenter is the one that takes over.
+	DataCenter string
+	// Structures has the catalog first, and then the structures by name.
+	Structures []PromotedStructure
+}
+
+// PromotedStructure is one structure in a Promotion.
+type PromotedStructure struct {
+	ID      ID
+	Name    string // if it has one
+	Catalog bool   // it is CopyCat's own catalog
+	Action  PromotionAction
+	// NodeID and NodeName say where its most advanced copy is. They are empty if there is none.
+	NodeID, NodeName string
+	// Age is the time since the newest entry in that copy was written. Later changes are lost by a rebuild. The
+	// copy of an idle structure is old and yet complete.
+	Age time.Duration
+	// Note says for people why a copy is missing or in doubt.
+	Note string
+}
+
+// PromotionAction says what Promote does with a structure.
+type PromotionAction string
+
+// The actions of a promotion.
+const (
+	// PromotionRebuild: it has lost its quorum, and continues from its copy in this site.
+	PromotionRebuild = PromotionAction(nodestatus.ActionRebuild)
+	// PromotionKeep: it has a quorum, and is left alone.
+	PromotionKeep = PromotionAction(nodestatus.ActionKeep)
+	// PromotionNoCopy: it should have a usable copy here and has none. It is unavailable until the other site returns.
+	PromotionNoCopy = PromotionAction(nodestatus.ActionNoCopy)
+	// PromotionNoStandby: it is pinned to the other site, or has one voter there. It is likewise unavailable.
+	PromotionNoStandby = PromotionAction(nodestatus.ActionNoStandby)
+)
+
+// Promote makes this node's data center the primary one, after the other of two is lost. It rebuilds the catalog,
+// and every structure without a quorum, from the most advanced copy here. No node restarts. Changes that had not
+// reached this site are lost. Handles and subscriptions of rebuilt structures end with ErrRebuilt: open them again.
+// Fencing tokens rise, and new leases wait until the old ones have expired.
+//
+// It returns when the structures take writes. They then have one voter for a moment; WaitHealthy waits for the others.
+// After an error, call it again: it continues where it stopped. Concurrent calls in one site cause one promotion.
+//
+// It fails with ErrPromotionRefused, and returns the plan, while a node of the other site answers: use
+// SetPrimaryDataCenter then. It cannot tell a lost site from a partitioned one, which would go on committing
+// and granting locks. Make sure that the other site is stopped, and see Config.AwaitOtherSite.
+func Promote(ctx context.Context, cc CopyCat, opt PromoteOptions) (Promotion, error) {
+	n, err := node.Of(cc)
+	if err != nil {
+		return Promotion{}, err
+	}
+	report, err := n.Promote(ctx, nodestatus.PromoteRequest(opt))
+	p := Promotion{DataCenter: report.DataCenter}
+	for _, s := range report.Structures {
+		p.Structures = append(p.Structures, PromotedStructure{
+			ID: s.ID, Name: s.Name, Catalog: s.Catalog, Action: PromotionAction(s.Action), NodeID: s.NodeID, NodeName: s.NodeName, Age: s.Age, Note: s.Note,
+		})
+	}
+	return p, err
 }

@@ -24,6 +24,8 @@ type follower struct {
 	*env
 	more chan struct{} // cap 1: there is something in outbox
 
+	rebuilt bool // the last subscription has ended with ErrRebuilt; owned by run
+
 	mu        sync.Mutex
 	machine   *Machine
 	followErr error             // why this node does not follow the log at present
@@ -106,10 +108,13 @@ func (f *follower) run(sub Subscription) {
 		if f.cfg.Clock.Now().Sub(began) > maxFollowRetry {
 			retry = followRetry
 		}
-		if !f.pause(f.ctx, retry) {
+		if f.rebuilt { // that is no failure, and creations wait for the new incarnation
+			f.rebuilt = false
+		} else if f.pause(f.ctx, retry) {
+			retry = min(2*retry, maxFollowRetry)
+		} else {
 			return
 		}
-		retry = min(2*retry, maxFollowRetry)
 		f.mu.Lock()
 		f.machine, f.followErr = NewMachine(), nil
 		f.mu.Unlock()
@@ -235,6 +240,7 @@ func (f *follower) onError(err error) {
 	var p *raftgroup.ProposalError
 	if !errors.As(err, &p) {
 		f.log.Warn("catalog subscription", "error", err)
+		f.rebuilt = f.rebuilt || errors.Is(err, raftgroup.ErrRebuilt)
 		return
 	}
 	_, nonce, _ := decodeCommand(p.Proposal)

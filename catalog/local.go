@@ -35,6 +35,14 @@ func (s *Service) LocalIndex() uint64 {
 	return s.follower.machine.Index()
 }
 
+// LocalSnapshot returns this node's copy of the catalog for Machine.Restore, or nil if there is none.
+func (s *Service) LocalSnapshot() ([]byte, error) {
+	if !s.follower.follows() {
+		return nil, nil
+	}
+	return s.follower.snapshot()
+}
+
 // LocalPreference returns the data center that all structures in this node's copy of the catalog prefer,
 // not counting those that prefer none. It is empty if they disagree.
 func (s *Service) LocalPreference() (name string) {

@@ -18,7 +18,7 @@ import (
 
 // How a group is rebuilt from one replica when its quorum is lost for good.
 //
-// An operator does it, on the stopped node's log: one frame that holds the new
+// An operator does it, on a stopped node's log or through Host.Rebuild: one frame that holds the new
 // incarnation, a higher term, and one more entry, KindRebuilt, behind all that
 // the replica has, with everything committed. What that entry means is a pure
 // function of the log like everything else: the replica is the only member from
@@ -80,12 +80,14 @@ type RebuildOrder struct {
 	// Superseded also allows a replica that was set aside because the group had
 	// been rebuilt from another one, of which nothing may be left by now, or that was quarantined.
 	Superseded bool
+	// Prefer, if it is not empty, becomes the group's preferred data center in the same write.
+	Prefer string
 }
 
 // PlanRebuild makes the one update that rebuilds a group from a replica, and
 // tells what it will have been. st is the replica's state in the log store, and
 // lastTerm the term of its last entry. The update is to be submitted to the same
-// log store, while no host uses it.
+// log store, while no replica uses that state.
 func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io.Reader) (wal.Update, Rebuild, error) {
 	meta, genesis, err := wire.DecodeReplica(st.Meta)
 	if err != nil {
@@ -124,6 +126,10 @@ func PlanRebuild(st wal.GroupState, lastTerm uint64, how RebuildOrder, random io
 		for _, data := range entries {
 			add(data)
 		}
+	}
+	if how.Prefer != "" {
+		change := OptionsChange{Options: Options{PreferredDataCenter: how.Prefer}, Fields: []Option{OptionPreferredDataCenter}}
+		add(grouplog.EncodeRecord(grouplog.KindOptions, change.Encode([16]byte{})))
 	}
 	u.HardState = &raftpb.HardState{Term: new(term), Vote: new(uint64(0)), Commit: new(st.LastIndex + uint64(len(u.Entries)))}
 	return u, r, nil

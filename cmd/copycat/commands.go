@@ -76,6 +76,7 @@ func sections() []section {
 			{"drain", asTask(drain), "move leaders and voters off a node or a data center"},
 			{"undrain", asTask(undrain), "end a drain"},
 			{"primary", asTask(primary), "show or move the primary data center"},
+			{"promote", asTask(promote), "take over in this data center after the primary one is lost"},
 		}},
 		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},

@@ -50,12 +50,14 @@ type Owner interface {
 	Survey() (clusterstatus.Survey, error)
 	Primary(context.Context) (string, error)
 	SetPrimary(ctx context.Context, name string) error
+	Promote(context.Context, nodestatus.PromoteRequest) (nodestatus.Promotion, error)
 }
 
 // Answers returns the handlers that need only the node. The root package adds those that answer with its types.
 func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.Primary.Route(n.primary),
+		nodestatus.Promote.Route(n.promote),
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),
 		nodestatus.GetRemoval.Route(n.removal(false)), nodestatus.RemoveNode.Route(n.removal(true)),
@@ -106,6 +108,15 @@ func (n *Node) primary(ctx context.Context, req nodestatus.PrimaryRequest) (answ
 		answer.DataCenter, err = n.Primary(ctx)
 	}
 	return answer, err
+}
+
+// promote puts a refusal into the answer, so that the command can show the plan with it.
+func (n *Node) promote(ctx context.Context, req nodestatus.PromoteRequest) (nodestatus.Promotion, error) {
+	report, err := n.Promote(ctx, req)
+	if report.Refusal != "" {
+		return report, nil
+	}
+	return report, err
 }
 
 // holdings says what the nodes have of a structure, by their own word.

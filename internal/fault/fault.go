@@ -23,6 +23,8 @@ var (
 	ErrNoQuorum        = quorum.ErrLost
 	ErrUnderReplicated = errors.New("under-replicated")
 	ErrNoReplica       = errors.New("no usable replica on this node")
+
+	ErrPromotionRefused = errors.New("promotion refused")
 )
 
 // Config returns an ErrConfig with a formatted cause.

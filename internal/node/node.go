@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/promotion"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
@@ -52,6 +53,7 @@ type Node struct {
 	health     *health.Monitor
 	removal    removal.Service
 	sites      sites.Service
+	promotion  promotion.Service
 	services   rpc.Services
 	offers     inquiry.Registry
 	structures lifecycle.Service
@@ -164,6 +166,7 @@ func (n *Node) start() error {
 	}
 	n.startMonitor()
 	n.serveControl(self)
+	n.promotion.AwaitOtherSite(n.ctx, n.config.AwaitOtherSite)
 	started := n.Self() // with cluster and ports
 	n.log.Info("node started", "cluster", started.ClusterID, "incarnation", started.Incarnation,
 		"address", started.Address, "gossip", started.GossipAddress, "dir", started.DataDir)
@@ -198,6 +201,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.health = health.NewMonitor(n.facts, n.probe, n.log)
 	n.removal = removal.Service{Dir: n.stores.Dir, Host: h, Transport: n.transport, Peers: &n.peers, Log: n.log}
 	n.sites = sites.Service{Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes}
+	n.wirePromotion(self)
 	n.surveyor = survey.Surveyor{
 		Dir: n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
 		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes,

@@ -3,6 +3,9 @@ package node
 import (
 	"context"
 
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/promotion"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -25,4 +28,33 @@ func (n *Node) Primary(ctx context.Context) (string, error) {
 	defer cancel()
 	name, err := n.sites.Primary(ctx)
 	return name, n.Explain(err)
+}
+
+// wirePromotion runs before the node takes any message, so that a node with AwaitOtherSite casts no vote.
+func (n *Node) wirePromotion(self datadir.Identity) {
+	n.promotion = promotion.Service{
+		Dir: n.stores.Dir, Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers, Sites: &n.sites,
+		Nodes: n.expectedNodes, NameOf: n.NameOf, Log: n.log,
+	}
+	if n.config.AwaitOtherSite > 0 && !self.Cluster.IsZero() && len(n.host.Groups()) > 0 {
+		n.promotion.Hold()
+	}
+}
+
+// Promote implements copycat.Promote.
+func (n *Node) Promote(ctx context.Context, req nodestatus.PromoteRequest) (nodestatus.Promotion, error) {
+	if n.Closed() {
+		return nodestatus.Promotion{}, raftgroup.ErrClosed
+	}
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	report, err := n.promotion.Promote(ctx, req)
+	return report, n.Explain(err)
+}
+
+// servePromotion ends the work for another node when this one shuts down.
+func (n *Node) servePromotion(ctx context.Context, request []byte) ([]byte, error) {
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	return n.promotion.Serve(ctx, request)
 }

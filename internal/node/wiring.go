@@ -64,7 +64,7 @@ func (f fetched) Read(b []byte) (int, error) {
 type inbound struct{ n *Node }
 
 func (i inbound) HandleMessages(from id.Node, batch []transport.Message) {
-	if i.n.wired.Load() {
+	if i.n.wired.Load() && !i.n.promotion.Waiting() {
 		for _, m := range batch {
 			i.n.host.HandleMessage(from, raftgroup.Message(m))
 		}
@@ -75,12 +75,16 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 	switch {
 	case !i.n.wired.Load():
 		return nil, raftgroup.ErrClosed
-	case method == rpc.MethodRemoval && transport.ArrivedPlain(ctx):
+	case (method == rpc.MethodRemoval || method == rpc.MethodPromotion) && transport.ArrivedPlain(ctx):
 		return nil, rpc.ErrPlain
 	case method == rpc.MethodRemoval:
 		return i.n.removal.Serve(request)
 	case method == rpc.MethodSites:
 		return i.n.sites.Serve(from, request)
+	case method == rpc.MethodPromotion:
+		return i.n.servePromotion(ctx, request)
+	case method == rpc.MethodIncarnations:
+		return i.n.promotion.ServeIncarnations(ctx)
 	case method == rpc.MethodReport:
 		return i.n.surveyor.Serve(ctx)
 	case method == rpc.MethodSyncTime:
@@ -89,6 +93,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return nil, nil
 	case method == rpc.MethodService:
 		return i.n.services.Serve(ctx, request)
+	case method <= raftgroup.MaxMethod && from != i.n.peers.Self && i.n.promotion.Waiting():
+		return nil, transport.ErrNotReady
 	case method <= raftgroup.MaxMethod:
 		return i.n.host.HandleCall(ctx, from, method, request)
 	}

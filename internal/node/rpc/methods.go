@@ -9,6 +9,10 @@ const (
 	MethodRemoval uint16 = 64
 	// MethodSites carries a message of package sites as JSON in each direction.
 	MethodSites uint16 = 75
+	// MethodPromotion carries a message of package promotion as JSON in each direction. It needs the cluster's credentials.
+	MethodPromotion uint16 = 79
+	// MethodIncarnations has an empty request. Its answer, in JSON, lists the rebuilt groups that the node knows of.
+	MethodIncarnations uint16 = 80
 	// MethodReport has an empty request, and a clusterstatus.Report as its answer.
 	MethodReport uint16 = 87
 	// MethodPing has neither. Any call makes the transport measure the round-trip time.

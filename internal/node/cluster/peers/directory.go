@@ -12,7 +12,7 @@ import (
 
 // Nodes returns the live nodes, with one spelling for each data center.
 func (v *View) Nodes() []raftgroup.Node {
-	nodes := v.Gossip().Nodes()
+	nodes := v.all()
 	newcomers, preference := v.newcomers(nodes), v.Preference()
 	out := make([]raftgroup.Node, 0, len(nodes))
 	for _, n := range nodes {
@@ -40,7 +40,7 @@ func (v *View) Holders(s id.Structure) []id.Node {
 	})
 	var out []id.Node
 	for _, h := range holders {
-		if n, ok := v.Gossip().Node(h.Node); ok && n.Alive && !slices.Contains(out, h.Node) {
+		if n, ok := v.Gossip().Node(h.Node); ok && n.Alive && !v.isMarkedDown(h.Node) && !slices.Contains(out, h.Node) {
 			out = append(out, h.Node)
 		}
 	}

@@ -1,10 +1,12 @@
 // Package peers is a node's view of the other nodes: their addresses, the replicas that they hold, and
-// which of them may get a voter. It reads gossip, and keeps only the cluster's Preference.
+// which of them may get a voter. It reads gossip, and keeps only the cluster's Preference and the nodes
+// that a promotion has found down.
 package peers
 
 import (
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +23,7 @@ type View struct {
 
 	gossip atomic.Pointer[gossip.Gossip]
 	prefer atomic.Pointer[Preference]
+	down   sync.Map // has the id.Node of each node that MarkDown was given
 }
 
 // Attach sets the source of the view. The transport starts first and may already be asking.
@@ -79,7 +82,7 @@ func (v *View) FeatureLevel(node id.Node) (level uint32, known bool) {
 
 // Live are the other nodes that gossip reports alive and that are not leaving.
 func (v *View) Live() []gossip.Node {
-	return slices.DeleteFunc(v.Gossip().Nodes(), func(o gossip.Node) bool { return o.ID == v.Self || !o.Alive || o.Left })
+	return slices.DeleteFunc(v.all(), func(o gossip.Node) bool { return o.ID == v.Self || !o.Alive || o.Left })
 }
 
 // LiveNames maps each live node to its name.

@@ -43,7 +43,7 @@ func (v *View) Picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
 func (v *View) LiveVoters() []placement.Node { return v.live(MayVote) }
 
 func (v *View) live(wanted func(gossip.Node) bool) (live []placement.Node) {
-	known := v.Gossip().Nodes()
+	known := v.all()
 	newcomers := v.newcomers(known)
 	for _, o := range known {
 		if o.Alive && wanted(o) {

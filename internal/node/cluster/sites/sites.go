@@ -232,9 +232,8 @@ func (s *Service) SetPrimary(ctx context.Context, name string) error {
 	if err := s.checkPrimary(name); err != nil {
 		return err
 	}
-	change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: name}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
-	if _, err := s.Host.Alter(ctx, catalog.ID, s.Peers.Respell(change)); err != nil {
-		return fmt.Errorf("%w: %w", catalog.ErrCatalogUnavailable, err)
+	if err := s.Record(ctx, name); err != nil {
+		return err
 	}
 	knows := func(a message) bool { return placement.SameDataCenter(a.Primary, name) }
 	last, done := s.poll(ctx, func(a message) bool { return a.err != nil || !knows(a) || name != "" && (a.Astray > 0 || a.Risk != "") })
@@ -252,6 +251,24 @@ func (s *Service) SetPrimary(ctx context.Context, name string) error {
 		why = fmt.Sprintf("votes in %d structures that are not led there yet, or have no quorum", last.Astray)
 	}
 	return fmt.Errorf("it is recorded and the switch-over continues, but node %s %s: %w", last.from, why, ctx.Err())
+}
+
+// Record commits the name of the primary data center, and waits for nothing else.
+func (s *Service) Record(ctx context.Context, name string) error {
+	change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: name}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
+	if _, err := s.Host.Alter(ctx, catalog.ID, s.Peers.Respell(change)); err != nil {
+		return fmt.Errorf("%w: %w", catalog.ErrCatalogUnavailable, err)
+	}
+	return nil
+}
+
+// Announce waits until every node that answers knows that a data center is the primary one.
+func (s *Service) Announce(ctx context.Context, name string) error {
+	last, done := s.poll(ctx, func(a message) bool { return a.err == nil && !placement.SameDataCenter(a.Primary, name) })
+	if !done {
+		return fmt.Errorf("node %s has %q as the primary: %w", last.from, last.Primary, ctx.Err())
+	}
+	return nil
 }
 
 // checkPrimary refuses a name without live voting nodes, and a cluster whose older leaders would undo the moves.

@@ -34,6 +34,7 @@ type Config struct {
 	Bootstrap            bool
 	BootstrapExpect      int
 	JoinTimeout          time.Duration
+	AwaitOtherSite       time.Duration
 	NodeName             string
 	DataCenter           string
 	Rack                 string
@@ -121,6 +122,7 @@ func (c *Config) Validate() error {
 	check(c.BootstrapExpect == 0 || !c.Bootstrap, "Bootstrap and BootstrapExpect are both set: remove Bootstrap")
 	check(c.BootstrapExpect < 2 || len(c.PeersToContact) > 0, "BootstrapExpect is %d, and PeersToContact is empty: list all the nodes", c.BootstrapExpect)
 	check(c.JoinTimeout > 0, "JoinTimeout %s is not positive", c.JoinTimeout)
+	check(c.AwaitOtherSite >= 0, "AwaitOtherSite %s is negative", c.AwaitOtherSite)
 	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)
 	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
 	check(c.ProposalTimeout >= 0, "ProposalTimeout %s is negative", c.ProposalTimeout)

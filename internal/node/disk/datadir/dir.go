@@ -149,6 +149,24 @@ func (d *Dir) write(f func(*Identity)) error {
 	return nil
 }
 
+// Append adds data to the end of a file in the directory, durably. It creates the file if needed.
+func (d *Dir) Append(name string, data []byte) (err error) {
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	f, err := d.fs.OpenReadWrite(path.Join(d.dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = d.fs.Create(path.Join(d.dir, name))
+	}
+	if err != nil {
+		return err
+	}
+	size, err := f.Size()
+	if err == nil {
+		_, err = f.WriteAt(data, size)
+	}
+	return errors.Join(err, f.Sync(), f.Close(), d.fs.SyncDir(d.dir))
+}
+
 // Close releases the lock.
 func (d *Dir) Close() error { return d.lock.Close() }
 

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+)
+
+// promoteTimeout replaces the default of -timeout, because one step rebuilds all structures.
+const promoteTimeout = 5 * time.Minute
+
+func promote(ctx context.Context, t *task) error {
+	var req nodestatus.PromoteRequest
+	t.flags.BoolVar(&req.DryRun, "dry-run", false, "show each structure's copy and its age, and change nothing")
+	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, and without structures that have no copy here")
+	t.destructive()
+	t.timeout, t.flags.Lookup("timeout").DefValue = promoteTimeout, promoteTimeout.String()
+	if _, err := t.parse(ctx, "", "Makes the data center of the node on DIR the primary one, after the other of two is lost. Structures continue from\n"+
+		"their copies here, and changes that had not arrived are lost. It refuses while the other data center answers.\n"+
+		"Make sure that its nodes are stopped. After an interruption, run it again."); err != nil {
+		return err
+	}
+	if !req.DryRun && !t.yes {
+		plan, err := request(ctx, t, nodestatus.Promote, nodestatus.PromoteRequest{DryRun: true, Force: req.Force})
+		if err != nil {
+			return err
+		}
+		if plan.Refusal != "" {
+			return showPromotion(t, plan, "")
+		}
+		var out printer
+		printPromotion(&out, plan)
+		out.line("\nChanges that had not reached these copies will be lost. If the other data center still runs, stop it first.")
+		if err := t.confirm(ctx, out.String(), plan.DataCenter); err != nil {
+			return err
+		}
+	}
+	report, err := request(ctx, t, nodestatus.Promote, req)
+	if err != nil {
+		return err
+	}
+	if req.DryRun {
+		return showPromotion(t, report, "nothing was changed")
+	}
+	return showPromotion(t, report, fmt.Sprintf("the primary data center is %s", stored(report.DataCenter)))
+}
+
+// showPromotion prints a report, and then the outcome. It returns a refusal as an error.
+func showPromotion(t *task, p nodestatus.Promotion, outcome string) error {
+	var out printer
+	printPromotion(&out, p)
+	if p.Refusal == "" {
+		out.line("\n%s", outcome)
+	}
+	err := emit(t, p, strings.TrimSuffix(out.String(), "\n"))
+	if err == nil && p.Refusal != "" {
+		err = fmt.Errorf("%w: %s", copycat.ErrPromotionRefused, string(p.Refusal))
+	}
+	return err
+}
+
+func printPromotion(out *printer, p nodestatus.Promotion) {
+	out.row("STRUCTURE", "ACTION", "COPY ON", "AGE", "NOTE")
+	unavailable := 0
+	for _, s := range p.Structures {
+		age := "-"
+		if s.Age > 0 {
+			age = s.Age.Round(time.Millisecond).String()
+		}
+		out.row(cmp.Or(s.Name, groupName(s.ID.String())), s.Action, cmp.Or(s.NodeName, s.NodeID, "-"), age, s.Note)
+		if s.Action == nodestatus.ActionNoCopy || s.Action == nodestatus.ActionNoStandby {
+			unavailable++
+		}
+	}
+	if unavailable > 0 {
+		out.line("\n%d of these structures are unavailable without the other data center.", unavailable)
+	}
+}

@@ -1,0 +1,46 @@
+package nodestatus
+
+import (
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// Promote makes the node's data center the primary one, after the loss of the other. It may be repeated.
+var Promote = Operation[PromoteRequest, Promotion]{Path: "/promote"}
+
+// PromoteRequest is copycat.PromoteOptions.
+type PromoteRequest struct {
+	DryRun bool `json:"dry_run"`
+	Force  bool `json:"force"`
+}
+
+// Promotion is copycat.Promotion, with the reason if it was refused.
+type Promotion struct {
+	DataCenter string     `json:"data_center"`
+	Structures []Promoted `json:"structures"`
+	Refusal    Refusal    `json:"refusal,omitempty"`
+}
+
+// Promoted is copycat.PromotedStructure.
+type Promoted struct {
+	ID       id.Structure  `json:"id"`
+	Name     string        `json:"name,omitempty"`
+	Catalog  bool          `json:"catalog,omitempty"`
+	Action   Action        `json:"action"`
+	NodeID   string        `json:"node_id,omitempty"`
+	NodeName string        `json:"node_name,omitempty"`
+	Age      time.Duration `json:"age_ns,omitempty"`
+	Note     string        `json:"note,omitempty"`
+}
+
+// Action is copycat.PromotionAction, which documents the values.
+type Action string
+
+// The actions of a promotion.
+const (
+	ActionRebuild   Action = "rebuild"
+	ActionKeep      Action = "keep"
+	ActionNoCopy    Action = "no copy"
+	ActionNoStandby Action = "no standby"
+)

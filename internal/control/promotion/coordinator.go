@@ -1,0 +1,272 @@
+package promotion
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/placement"
+)
+
+// surveyTime bounds a survey of one node, which first finishes the orders that it has.
+const surveyTime = 30 * time.Second
+
+// Promote implements copycat.Promote. A refusal is both in the report and in the error.
+func (s *Service) Promote(ctx context.Context, req nodestatus.PromoteRequest) (nodestatus.Promotion, error) {
+	here, _ := s.split()
+	a := answer{Report: nodestatus.Promotion{DataCenter: s.Peers.DataCenter}}
+	a.Report.Refusal = nodestatus.Refusal(fmt.Sprintf("no voting node of data center %q answers, and NonVoting nodes cannot take over", s.Peers.DataCenter))
+	for _, o := range here {
+		probing, cancel := context.WithTimeout(ctx, probeTime)
+		able := !o.NonVoting && s.call(probing, o.ID, request{}).err == nil
+		cancel()
+		if able {
+			a = s.call(ctx, o.ID, request{Coordinate: &req})
+			break
+		}
+	}
+	switch {
+	case a.err != nil && ctx.Err() != nil && !errors.Is(a.err, ctx.Err()):
+		return a.Report, fmt.Errorf("the promotion is not complete, repeat it: %w: %w", a.err, ctx.Err())
+	case a.err != nil:
+		return a.Report, fmt.Errorf("the promotion is not complete, repeat it: %w", a.err)
+	case a.Report.Refusal != "" && ctx.Err() != nil: // the nodes had no time to answer
+		return nodestatus.Promotion{}, fmt.Errorf("promote: %w", ctx.Err())
+	case a.Report.Refusal != "":
+		return a.Report, fmt.Errorf("%w: %w", fault.ErrPromotionRefused, a.Report.Refusal)
+	}
+	return a.Report, nil
+}
+
+// split returns the nodes of this site and the others, by ID, without NonVoting nodes that are down.
+func (s *Service) split() (here, there []gossip.Node) {
+	for _, o := range slices.SortedFunc(slices.Values(s.Nodes()), func(a, b gossip.Node) int { return a.ID.Compare(b.ID) }) {
+		switch {
+		case !o.Alive && (o.Left || o.NonVoting):
+		case placement.SameDataCenter(o.DataCenter, s.Peers.DataCenter):
+			here = append(here, o)
+		default:
+			there = append(there, o)
+		}
+	}
+	return here, there
+}
+
+// run is one promotion on its coordinator.
+type run struct {
+	*Service
+	nodestatus.PromoteRequest
+
+	nodes     []gossip.Node // that are surveyed
+	answering []gossip.Node // in other data centers
+	down      []id.Node
+	silent    []string // the voting nodes here that do not answer, with the cause
+	ballot    ballot
+	confirmed map[id.Group]bool // groups whose quorum has answered
+	report    map[id.Structure]nodestatus.Promoted
+}
+
+// coordinate runs a promotion, after any other one on this node has ended.
+func (s *Service) coordinate(ctx context.Context, req nodestatus.PromoteRequest) (nodestatus.Promotion, error) {
+	if !req.DryRun {
+		for !s.coordinating.CompareAndSwap(false, true) {
+			if !sleep(ctx, probePause) {
+				return nodestatus.Promotion{}, fmt.Errorf("another promotion is running: %w", ctx.Err())
+			}
+		}
+		defer s.coordinating.Store(false)
+		defer s.takingOver.Store(false)
+	}
+	r := &run{Service: s, PromoteRequest: req, confirmed: map[id.Group]bool{}, report: map[id.Structure]nodestatus.Promoted{}}
+	refusal, err := r.check(ctx)
+	if err == nil && refusal == "" && !req.DryRun {
+		s.Log.Warn("an operator promotes this data center", "force", req.Force, "down", len(r.down))
+		s.takingOver.Store(len(r.answering) == 0)
+		err = r.complete(ctx)
+	}
+	report := nodestatus.Promotion{DataCenter: s.Peers.DataCenter, Refusal: nodestatus.Refusal(names.Annotate(refusal, s.NameOf))}
+	report.Structures = slices.SortedFunc(maps.Values(r.report), func(a, b nodestatus.Promoted) int {
+		return cmp.Or(compareBool(b.Catalog, a.Catalog), cmp.Compare(a.Name, b.Name), a.ID.CompareTo(&b.ID))
+	})
+	return report, err
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// probe finds the nodes here that answer, and has each of them ping the other site, since gossip lags.
+func (r *run) probe(ctx context.Context) {
+	here, there := r.split()
+	var req request
+	for _, o := range there {
+		req.Probe = append(req.Probe, o.ID)
+	}
+	var reached []id.Node
+	for i, a := range rpc.AskAll(ctx, 2*probeTime, here, func(ctx context.Context, o gossip.Node) answer { return r.call(ctx, o.ID, req) }) {
+		reached = append(reached, a.Reached...)
+		switch o := here[i]; {
+		case a.err == nil:
+			r.nodes = append(r.nodes, o)
+		case !o.NonVoting:
+			r.down, r.silent = append(r.down, o.ID), append(r.silent, fmt.Sprintf("node %s (%v)", o.ID, a.err))
+		}
+	}
+	for _, o := range there {
+		if slices.Contains(reached, o.ID) {
+			r.answering = append(r.answering, o)
+		} else {
+			r.down = append(r.down, o.ID)
+		}
+	}
+	// Of equal copies, a node that may keep the vote comes first.
+	slices.SortStableFunc(r.nodes, func(a, b gossip.Node) int { return compareBool(a.NonVoting || a.Drained, b.NonVoting || b.Drained) })
+}
+
+// check plans without changing anything, and says why the promotion must not begin.
+func (r *run) check(ctx context.Context) (refusal string, _ error) {
+	r.probe(ctx)
+	plan, err := r.look(ctx, true)
+	if err != nil {
+		return "", err
+	}
+	site, primary := r.Peers.DataCenter, ""
+	if plan[0].current != nil {
+		primary = plan[0].current.Options.PreferredDataCenter
+	}
+	r.answering = slices.DeleteFunc(r.answering, func(o gossip.Node) bool { // clients elsewhere are no site
+		return o.NonVoting && (!placement.SameDataCenter(o.DataCenter, primary) || placement.SameDataCenter(primary, site))
+	})
+	isPrimary := placement.SameDataCenter(primary, site)
+	begun := isPrimary && plan[0].current.Group.Incarnation.Recovery > 0
+	switch {
+	case len(r.answering) == 0:
+	case begun:
+		// The old site is back. A group that was not rebuilt yet has its quorum again, and loses nothing.
+		r.nodes = append(r.nodes, r.answering...)
+		clear(r.report)
+		if plan, err = r.look(ctx, true); err != nil {
+			return "", err
+		}
+	case isPrimary:
+		return fmt.Sprintf("data center %q is the primary one already, and node %s in %q answers", site, r.answering[0].ID, r.answering[0].DataCenter), nil
+	default:
+		return fmt.Sprintf("node %s in data center %q answers. To switch over without a loss, use copycat primary -set %q or SetPrimaryDataCenter. "+
+			"If the rest of that data center is lost, stop this node too", r.answering[0].ID, r.answering[0].DataCenter, site), nil
+	}
+	return r.objection(plan, begun), nil
+}
+
+// objection says what is missing in this site.
+func (r *run) objection(plan []verdict, begun bool) string {
+	lacking := slices.DeleteFunc(slices.Clone(plan), func(v verdict) bool { return v.action != nodestatus.ActionNoCopy })
+	rebuilds := slices.ContainsFunc(plan, func(v verdict) bool { return v.action == nodestatus.ActionRebuild })
+	switch {
+	case len(r.silent) > 0 && !r.Force && (rebuilds || len(lacking) > 0):
+		return fmt.Sprintf("a better copy may be on a node of this data center that does not take part: %s. Start or upgrade it, or stop it and use force", strings.Join(r.silent, ", "))
+	case plan[0].current == nil:
+		return fmt.Sprintf("the catalog has no usable copy in this data center (%s). Bring the other one back, or restore a backup", plan[0].note)
+	case len(lacking) > 0 && !r.Force && (!begun || plan[0].action == nodestatus.ActionNoCopy):
+		return fmt.Sprintf("%d structures have no usable copy in this data center, such as %s (%s). Use force to take over with what is here",
+			len(lacking), lacking[0].structure, lacking[0].note)
+	}
+	return ""
+}
+
+// look surveys the nodes and judges every structure, the catalog first. It adds the result to the report.
+// Without a ballot, it also picks one that is higher than any that the nodes have seen.
+func (r *run) look(ctx context.Context, onlyLook bool) ([]verdict, error) {
+	req := request{Survey: &surveyRequest{}}
+	if !onlyLook {
+		req.Ballot, req.Survey.Down, r.down = r.ballot, r.down, nil
+	}
+	nodes := slices.Clone(r.nodes)
+	answers := rpc.AskAll(ctx, surveyTime, nodes, func(ctx context.Context, o gossip.Node) answer { return r.call(ctx, o.ID, req) })
+	copies := map[id.Structure][]operator.Running{}
+	for i, a := range answers {
+		if a.err != nil && !nodes[i].NonVoting {
+			return nil, fmt.Errorf("survey node %s: %w", nodes[i].ID, a.err)
+		}
+		if a.err != nil { // a client may exit at any time
+			r.nodes = slices.DeleteFunc(r.nodes, func(o gossip.Node) bool { return o.ID == nodes[i].ID })
+		}
+		if onlyLook {
+			r.ballot = ballot{Number: max(r.ballot.Number, a.Promised.Number+1), Node: r.Peers.Self}
+		}
+		for _, c := range a.Copies {
+			copies[c.Group.Structure] = append(copies[c.Group.Structure], operator.Running{Copy: c, Node: nodes[i].ID})
+		}
+	}
+	records := catalog.NewMachine()
+	decide := func(s id.Structure) verdict {
+		record, _ := records.Record(s)
+		e := evidence{structure: s, record: record, copies: copies[s], rumored: slices.Collect(maps.Values(r.Peers.Incarnations(s)))}
+		v := judge(e, r.Peers.DataCenter, r.Force)
+		r.note(v)
+		return v
+	}
+	plan := []verdict{decide(catalog.ID)}
+	for i, a := range answers {
+		if m := catalog.NewMachine(); slices.ContainsFunc(plan[0].usable, func(c operator.Running) bool { return c.Node == nodes[i].ID }) {
+			if err := m.Restore(a.Catalog); err != nil {
+				return nil, fmt.Errorf("the catalog on node %s: %w", nodes[i].ID, err)
+			}
+			if m.Index() > records.Index() {
+				records = m
+			}
+		}
+	}
+	for _, record := range records.Living() {
+		if copies[record.Structure] == nil {
+			copies[record.Structure] = []operator.Running{}
+		}
+	}
+	for s := range copies {
+		if s != catalog.ID {
+			plan = append(plan, decide(s))
+		}
+	}
+	return plan, nil
+}
+
+// note puts a verdict into the report. A structure that this run has rebuilt stays listed as that.
+func (r *run) note(v verdict) {
+	if v.action == "" {
+		delete(r.report, v.structure)
+		return
+	}
+	if r.report[v.structure].Action == nodestatus.ActionRebuild && v.action != nodestatus.ActionNoCopy {
+		return
+	}
+	p := nodestatus.Promoted{
+		ID: v.structure, Name: cmp.Or(v.record.Label.Name, r.NameOf(v.structure.String())), Catalog: v.structure == catalog.ID,
+		Action: v.action, Note: names.Annotate(v.note, r.NameOf),
+	}
+	if v.current != nil {
+		p.NodeID = v.usable[0].Node.String()
+		p.NodeName = r.NameOf(p.NodeID)
+		if v.current.Written.Unix() > 0 {
+			p.Age = max(time.Since(v.current.Written), 0)
+		}
+	}
+	r.report[v.structure] = p
+}

@@ -1,0 +1,135 @@
+package promotion
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
+)
+
+// evidence is what a survey knows of one structure.
+type evidence struct {
+	structure id.Structure
+	record    catalog.Record     // zero if the catalog's copy has none
+	copies    []operator.Running // of equal ones, the first is chosen
+	rumored   []id.Incarnation   // that gossip tells of
+}
+
+// verdict is what is to become of one structure. Its action is empty if the structure was deleted.
+type verdict struct {
+	evidence
+	action nodestatus.Action
+	// usable are the fit copies of the newest incarnation, the most advanced first.
+	usable []operator.Running
+	// current is the one that has applied most, and so knows the membership best.
+	current *operator.Running
+	beyond  uint32 // the highest recovery number that is known
+	note    string // with a rebuild or without a copy: why it takes Force
+}
+
+// judge decides about a structure for a site. It depends on its arguments alone.
+func judge(e evidence, site string, force bool) verdict {
+	v := verdict{evidence: e}
+	v.copies = slices.DeleteFunc(slices.Clone(e.copies), func(c operator.Running) bool {
+		return e.record.Ends(c.Group.Incarnation.Birth) || c.Group.Incarnation.Birth < e.record.Incarnation.Birth
+	})
+	v.findUsable()
+	options := e.record.Options
+	if v.current != nil {
+		options = v.current.Options
+	}
+	switch {
+	case v.current == nil && !e.record.Lives() && e.structure != catalog.ID, v.current != nil && v.current.Deleted:
+	case v.current != nil && !v.isOutdated() && v.hasQuorum():
+		v.action = nodestatus.ActionKeep
+	case !options.Placement().Allows(site):
+		v.action, v.note = nodestatus.ActionNoStandby, "it is pinned to another data center"
+	case v.current == nil && options.Voters == 1:
+		v.action, v.note = nodestatus.ActionNoStandby, "it has one voter"
+	case v.current == nil:
+		v.action, v.note = nodestatus.ActionNoCopy, cmp.Or(v.unusable(), "no node here has a copy")
+	case v.doubt() != "" && !force:
+		v.action, v.note = nodestatus.ActionNoCopy, v.doubt()
+	default:
+		v.action, v.note = nodestatus.ActionRebuild, v.doubt()
+	}
+	return v
+}
+
+func (v *verdict) findUsable() {
+	v.usable = slices.DeleteFunc(slices.Clone(v.copies), func(c operator.Running) bool { return c.Unfit != "" })
+	if len(v.usable) == 0 {
+		return
+	}
+	slices.SortStableFunc(v.usable, func(a, b operator.Running) int {
+		switch {
+		case a.Ahead(&b):
+			return -1
+		case b.Ahead(&a):
+			return 1
+		}
+		return 0
+	})
+	newest := v.usable[0].Group
+	v.usable = slices.DeleteFunc(v.usable, func(c operator.Running) bool { return c.Group != newest })
+	v.current = new(slices.MaxFunc(v.usable, func(a, b operator.Running) int { return cmp.Compare(a.Applied, b.Applied) }))
+	known := append(slices.Clone(v.rumored), v.record.Incarnation)
+	for _, c := range v.copies {
+		known = append(known, c.Group.Incarnation)
+	}
+	for _, incarnation := range known {
+		if incarnation.Birth == newest.Incarnation.Birth {
+			v.beyond = max(v.beyond, incarnation.Recovery)
+		}
+	}
+}
+
+// isOutdated reports whether the group was rebuilt from a replica that the survey cannot use.
+func (v *verdict) isOutdated() bool { return v.beyond > v.current.Group.Incarnation.Recovery }
+
+// hasQuorum reports whether the group can go on as it is. A leader counts as a quorum, because the nodes are not
+// surveyed at the same instant, and a voter that it has just added may be missing from the survey. A leader that
+// has lost its quorum steps down, and a later round rebuilds the group.
+func (v *verdict) hasQuorum() bool {
+	majority := func(voters map[id.Replica]id.Node) bool {
+		present := 0
+		for _, c := range v.usable {
+			if voters[c.Replica] == c.Node {
+				present++
+			}
+		}
+		return present > len(voters)/2
+	}
+	return slices.ContainsFunc(v.usable, func(c operator.Running) bool { return c.Leads }) ||
+		majority(v.current.Voters) && (len(v.current.Outgoing) == 0 || majority(v.current.Outgoing))
+}
+
+// doubt says why a rebuild from the best usable copy may lose changes that had reached this site.
+func (v *verdict) doubt() string {
+	if v.isOutdated() {
+		return "it was rebuilt before, and no usable copy of that incarnation is here"
+	}
+	return v.unusable()
+}
+
+// unusable describes an unfit copy that may have more than the best usable one.
+func (v *verdict) unusable() string {
+	for _, c := range v.copies {
+		if c.Unfit != "" && (v.current == nil || c.Ahead(&v.usable[0]) || c.Corrupt && c.Group == v.current.Group && v.current.Voters[c.Replica] == c.Node) {
+			return fmt.Sprintf("the copy on node %s cannot be used: %s", c.Node, c.Unfit)
+		}
+	}
+	return ""
+}
+
+// stale lists the copies that a rebuild has superseded.
+func (v *verdict) stale() []operator.Running {
+	return slices.DeleteFunc(slices.Clone(v.copies), func(c operator.Running) bool {
+		old, now := c.Group.Incarnation, v.current.Group.Incarnation
+		return c.Corrupt || old.Birth != now.Birth || !old.Less(now)
+	})
+}

@@ -1,0 +1,271 @@
+// Package promotion lets one of two data centers take over from the other, and holds back a node that restarts
+// until it knows whether that has happened.
+//
+// The site's voting node with the lowest ID coordinates a promotion. It works in rounds. Each round surveys the
+// nodes' replicas, plans from the survey alone, and gives the nodes their orders. The coordinator stores
+// nothing, so a promotion that was interrupted continues with the first round of the next one.
+//
+// Two coordinators must not rebuild one group from different replicas, because both rebuilds would acknowledge
+// writes. Each therefore surveys under a ballot, as in Paxos. A node takes orders only under the highest ballot
+// that has surveyed it, and never surveys while it carries out orders. So the higher ballot sees all that the
+// lower one has done, and the lower one can do no more.
+package promotion
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+const (
+	// probeTime is how long a node may take to answer. A new connection takes five round trips of up to 300 ms.
+	probeTime  = 2 * time.Second
+	probePause = 100 * time.Millisecond
+	// parallel bounds the groups that are worked on at once. They share the log's syncs.
+	parallel = 64
+)
+
+var errSuperseded = errors.New("another node has begun to coordinate a promotion, or this one has restarted")
+
+// Service is one node's part. It is safe for concurrent use.
+type Service struct {
+	Dir       *datadir.Dir
+	Host      *raftgroup.Host
+	Catalog   *catalog.Service
+	Transport *transport.Transport
+	Peers     *peers.View
+	Sites     *sites.Service
+	// Nodes returns the known nodes, including those that are down and have not been removed.
+	Nodes  func() []gossip.Node
+	NameOf func(ulid string) string
+	Log    *slog.Logger
+
+	coordinating atomic.Bool
+	takingOver   atomic.Bool // this node coordinates a promotion, and has found the other site silent
+	waiting      atomic.Bool // see Hold
+
+	mu       iolock.Mutex // held over a survey, and over orders
+	promised ballot
+}
+
+// ballot orders the coordinators. The zero ballot only looks.
+type ballot struct {
+	Number uint64
+	Node   id.Node `json:",omitzero"`
+}
+
+func (b ballot) less(o ballot) bool {
+	return cmp.Or(cmp.Compare(b.Number, o.Number), b.Node.Compare(o.Node)) < 0
+}
+
+// request has one of its last three fields, or else asks only for a probe.
+type request struct {
+	Ballot ballot
+	Probe  []id.Node // to be pinged
+
+	Coordinate *nodestatus.PromoteRequest
+	Survey     *surveyRequest
+	Orders     *orders
+}
+
+type surveyRequest struct {
+	Down []id.Node // to be treated as down, under a ballot
+}
+
+// orders are what one node has to do in a round.
+type orders struct {
+	Rebuild   []rebuildOrder
+	Supersede []supersedeOrder
+}
+
+type rebuildOrder struct {
+	Group  id.Group
+	Beyond uint32 // see raftgroup.RebuildOrder
+	Case   operator.Case
+}
+
+type supersedeOrder struct {
+	Group id.Group
+	By    id.Incarnation
+}
+
+// answer has the fields that the request calls for.
+type answer struct {
+	Reached  []id.Node
+	Promised ballot
+	Copies   []raftgroup.Copy
+	Catalog  []byte // a snapshot of this node's copy
+	Report   nodestatus.Promotion
+
+	err error
+}
+
+// call sends a request to a node, which may be this one.
+func (s *Service) call(ctx context.Context, to id.Node, req request) (a answer) {
+	if to == s.Peers.Self {
+		return s.answer(ctx, req)
+	}
+	data, err := json.Marshal(req)
+	if err == nil {
+		data, err = s.Transport.Secured().Call(ctx, to, rpc.MethodPromotion, data)
+	}
+	if err == nil && json.Unmarshal(data, &a) != nil {
+		err = fmt.Errorf("%w: its release cannot promote", raftgroup.ErrUpgradeRequired)
+	}
+	a.err = err
+	return a
+}
+
+// Serve answers a call of rpc.MethodPromotion.
+func (s *Service) Serve(ctx context.Context, data []byte) ([]byte, error) {
+	var req request
+	if err := json.Unmarshal(data, &req); err != nil {
+		return nil, err
+	}
+	a := s.answer(ctx, req)
+	if a.err != nil {
+		return nil, a.err
+	}
+	return json.Marshal(a)
+}
+
+func (s *Service) answer(ctx context.Context, req request) (a answer) {
+	switch {
+	case req.Coordinate != nil:
+		a.Report, a.err = s.coordinate(ctx, *req.Coordinate)
+	case req.Survey != nil:
+		a = s.survey(req.Ballot, req.Survey.Down)
+	case req.Orders != nil:
+		a.err = s.obey(ctx, req.Ballot, req.Orders)
+	default:
+		for i, reached := range rpc.AskAll(ctx, probeTime, req.Probe, s.reaches) {
+			if reached {
+				a.Reached = append(a.Reached, req.Probe[i])
+			}
+		}
+	}
+	return a
+}
+
+// reaches pings a node until it answers, its machine refuses the connection, or ctx ends.
+func (s *Service) reaches(ctx context.Context, node id.Node) bool {
+	for {
+		_, err := s.Transport.Call(ctx, node, rpc.MethodPing, nil)
+		if err == nil || errors.Is(err, transport.ErrBusy) || errors.Is(err, transport.ErrBadKey) {
+			return true
+		}
+		if errors.Is(err, transport.ErrRefused) || !sleep(ctx, probePause) {
+			return false
+		}
+	}
+}
+
+func (s *Service) survey(b ballot, down []id.Node) (a answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b != (ballot{}) {
+		if b.less(s.promised) {
+			return answer{err: errSuperseded}
+		}
+		s.promised = b
+	}
+	for _, node := range down {
+		s.Peers.MarkDown(node)
+		s.waiting.Store(false) // the operator has decided that this site goes on alone
+	}
+	a.Promised, a.Copies = s.promised, s.Host.Copies()
+	a.Catalog, _ = s.Catalog.LocalSnapshot() // it fails while the node subscribes again, and the coordinator asks again
+	return a
+}
+
+// obey carries out orders, and records each rebuild as copycat recover does.
+func (s *Service) obey(ctx context.Context, b ballot, o *orders) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b != s.promised || b == (ballot{}) {
+		return errSuperseded
+	}
+	failure := each(ctx, o.Supersede, func(ctx context.Context, o supersedeOrder) error { return s.Host.Supersede(ctx, o.Group, o.By) })
+	type outcome struct {
+		record []byte
+		err    error
+	}
+	var lines []byte
+	for _, done := range rpc.Ask(ctx, rpc.Bounds{Parallel: parallel}, o.Rebuild, func(ctx context.Context, o rebuildOrder) (done outcome) {
+		done.record, done.err = s.rebuild(ctx, o)
+		return done
+	}) {
+		lines, failure = append(lines, done.record...), cmp.Or(failure, done.err)
+	}
+	if len(lines) > 0 {
+		if err := s.Dir.Append(operator.RecordFile, lines); err != nil {
+			s.Log.Warn("the rebuilds are recorded in the groups' logs only", "file", operator.RecordFile, "error", err)
+		}
+	}
+	return failure
+}
+
+// rebuild returns the line for operator.RecordFile.
+func (s *Service) rebuild(ctx context.Context, o rebuildOrder) (line []byte, err error) {
+	how := raftgroup.RebuildOrder{Reason: "promotion of data center " + s.Peers.DataCenter, Beyond: o.Beyond}
+	if o.Group.Structure == catalog.ID {
+		// The new primary is part of the same write. Otherwise leaders would return to the old site unasked.
+		how.Prefer = s.Peers.DataCenter
+		if how.Commit, err = catalog.RecoveryCommand(s.Catalog.LocalIndex(), time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	r, index, err := s.Host.Rebuild(ctx, o.Group, how)
+	if err != nil {
+		return nil, err
+	}
+	line, err = json.Marshal(operator.Record{
+		At: r.At.UTC(), Group: o.Case.Structure, From: r.From.String(), To: r.To.String(), NodeID: r.Node.String(), Index: index, Reason: r.Reason, Case: o.Case,
+	})
+	return append(line, '\n'), err
+}
+
+// Readmit stops treating a node as down once gossip has noticed its loss, or it answers again.
+func (s *Service) Readmit(ctx context.Context) {
+	rpc.AskAll(ctx, probeTime, s.Peers.MarkedDown(), func(ctx context.Context, node id.Node) struct{} {
+		if known, _ := s.Peers.Known(node); !known.Alive || s.reaches(ctx, node) {
+			s.Peers.Unmark(node)
+		}
+		return struct{}{}
+	})
+}
+
+// each calls f for all items, several at once, and returns the first error.
+func each[T any](ctx context.Context, items []T, f func(context.Context, T) error) (first error) {
+	for _, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: parallel}, items, f) {
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+// sleep reports false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
