@@ -129,16 +129,17 @@ func TestNoPromotionBesideALivePrimary(t *testing.T) {
 func TestPromotionBeforeTheFirstCopy(t *testing.T) {
 	twoSites(t, 2, func(t *testing.T, s sites) {
 		s.put(s.open(0, "old"), "k", 1)
-		s.put(s.open(0, "young", kv.WithPlacement(copycat.WithPinnedDataCenters("a"))), "k", 1)
+		young := s.open(0, "young", kv.WithPlacement(copycat.WithPinnedDataCenters("a")))
+		s.put(young, "k", 1)
+		for i := range 500 {
+			s.put(young, noise(i), i)
+		}
 		s.settle()
-		s.FillDisk(2, 0)
-		s.FillDisk(3, 0)
-		time.Sleep(2 * time.Second)
+		restore := s.Degrade("a slow link", memnet.Quality{Rate: 10 << 10}, s.across) // the first snapshot takes half a minute
 		s.ok(s.Node(0).AlterDataStructure(t.Context(), copycat.NamedID("young"), copycat.WithPinnedDataCenters()))
 		time.Sleep(5 * time.Second)
 		heal := s.loseA()
-		s.FreeDisk(2)
-		s.FreeDisk(3)
+		restore()
 		s.expectAction(s.refused(2, copycat.PromoteOptions{}, "young", "force"), "young", copycat.PromotionNoCopy)
 		s.expectAction(s.promote(2, copycat.PromoteOptions{Force: true}), "young", copycat.PromotionNoCopy)
 		s.expect(3, "old", "k", 1)
@@ -149,7 +150,7 @@ func TestPromotionBeforeTheFirstCopy(t *testing.T) {
 		s.startA()
 		time.Sleep(time.Minute)
 		s.expect(2, "young", "k", 1)
-	})
+	}, func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 400 })
 }
 
 // tikv/pd#4752
