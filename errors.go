@@ -49,6 +49,9 @@ var (
 
 // Errors of subscriptions, and of calls about one data structure.
 var (
+	// ErrNoStandby: AwaitStandby was called in a cluster without a standby site, or for a structure that
+	// cannot have a copy there. The text says why.
+	ErrNoStandby = raftgroup.ErrNoStandby
 	// ErrProvider: the snapshot provider failed or panicked.
 	ErrProvider = raftgroup.ErrProvider
 	// ErrProviderSlow: the snapshot provider has not returned for 30 s.

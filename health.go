@@ -172,6 +172,14 @@ const (
 // voters are then moving. The cause is ErrUnderReplicated.
 const ConditionSiteDependency ConditionKind = condition.SiteDependency
 
+// Warnings about the standby site. The node that leads a structure reports them.
+const (
+	// ConditionStandbyBehind names structures of which the standby has lacked a change for 10 s or more.
+	ConditionStandbyBehind ConditionKind = condition.StandbyBehind
+	// ConditionStandbyMissing names structures that should have a copy in the standby, and have had none for as long.
+	ConditionStandbyMissing ConditionKind = condition.StandbyMissing
+)
+
 // Conditions of the replicas on this node.
 const (
 	// ConditionNoQuorum: a replica has known no leader for several election timeouts, so nothing

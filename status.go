@@ -142,6 +142,10 @@ type StructureStatus struct {
 	Key       KeyID
 	OldKeys   []KeyID
 	OldKeysOn []string
+	// StandbyLag is how long the standby site has lacked a committed change. Only the leader knows: elsewhere it is 0.
+	// NoStandby says, for people, why the structure cannot have a copy in the cluster's second data center.
+	StandbyLag time.Duration
+	NoStandby  string
 }
 
 // MemberStatus is one replica of a group, as another one knows it.
@@ -225,7 +229,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if !here {
 		return StructureStatus{}, false
 	}
-	return a.withNames(structureStatus(g, byNodeID(a.nodeStatuses()))), true
+	return a.describe(&g, byNodeID(a.nodeStatuses())), true
 }
 
 func (a *api) nodeStatuses() (all []NodeStatus) {
@@ -241,7 +245,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 func (a *api) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
 	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
-		all = append(all, a.withNames(structureStatus(g, where)))
+		all = append(all, a.describe(&g, where))
 	}
 	return all
 }
@@ -254,7 +258,9 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 	return where
 }
 
-func (a *api) withNames(s StructureStatus) StructureStatus {
+func (a *api) describe(g *raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
+	s, pair := structureStatus(*g, where), a.node.Pair()
+	s.StandbyLag, s.NoStandby = pair.Lag(g, time.Now()), pair.ObstacleFor(g, a.node.Host())
 	label := a.node.Names().Label(s.ID)
 	s.Name, s.Kind, s.Parent, s.Waits = label.Name, label.Kind, label.Parent, names.Annotate(s.Waits, a.node.NameOf)
 	return s

@@ -310,3 +310,20 @@ func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
 	}
 	return n.Primary(ctx)
 }
+
+// AwaitStandby waits until the standby site has stored all that a structure had committed before the call,
+// including its catalog record and, for a sharded store, its shards. Those changes then survive the loss of the
+// primary site. The standby site is the other data center of a cluster with two and a primary one.
+//
+// It takes about one round trip between the sites. While the standby is unreachable, it waits until ctx ends.
+// Structures lag separately, so call it between two writes if the second must not survive without the first.
+//
+// It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there,
+// ErrRebuilt if a promotion or recovery comes first, and ErrUpgradeRequired if a leader runs an older release.
+func AwaitStandby(ctx context.Context, cc CopyCat, id *ID) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	return n.AwaitStandby(ctx, id)
+}

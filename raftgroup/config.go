@@ -38,6 +38,9 @@ type Config struct {
 	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
 	// then give up its replicas without waiting for ReplaceAfter. It must not block.
 	Removed func(id.Node) bool
+	// Sites returns the data center of each voting node, including those that are down, if the cluster has
+	// a primary and a standby site. Otherwise it returns nil. It must not block, and nobody changes the map.
+	Sites func() map[id.Node]string
 	// FeatureLevel returns the feature level that a node advertised last. It must not block.
 	// Nil means that all nodes run this build.
 	FeatureLevel func(id.Node) (level uint32, known bool)

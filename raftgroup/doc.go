@@ -30,7 +30,7 @@
 //   - Backup and restore: host_export.go, host_import.go. Copies outside a group: mirror.go.
 //   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_admin.go, host_time.go.
 //   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,
-//     inspect.go.
+//     host_standby.go, inspect.go.
 //   - Balancing: host_balance.go, host_load.go.
 //   - For simulations: manual.go.
 //

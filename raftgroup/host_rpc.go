@@ -58,6 +58,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveKey(ctx, request)
 	case wire.MethodWritable:
 		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
+	case wire.MethodStandby:
+		body, err = srv.serveStandby(ctx, request)
 	case wire.MethodLoad:
 		body, err = h.balancer.load(ctx)
 	default:

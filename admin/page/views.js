@@ -44,11 +44,27 @@ function showSummary(status, label) {
   show("verdict", html("strong", { class: tone(health) }, capitalized(health)),
     html("p", { class: "muted" }, findings.join(" · ") || "Every voting node answers, and every structure has a leader."));
   showKeys(status.keys);
+  showStandby(status);
   show("totals",
     total("Nodes up", `${needed - down} / ${needed}`, down && "bad"),
     total("Structures", number(totals.structures)),
     total("Degraded", number(totals.degraded), totals.degraded && "warn"),
     total("Unavailable", number(totals.unavailable), totals.unavailable && "bad"));
+}
+
+const lagSeconds = (seconds) => `${seconds.toFixed(1)} s`;
+
+function showStandby({ standby, conditions }) {
+  byId("standby-card").hidden = !standby;
+  if (!standby) return;
+  const { data_center, primary, obstacle, lag_seconds: lag, without, named = [] } = standby;
+  const well = lag !== null && !conditions.some((c) => c.kind.startsWith("standby_"));
+  const row = (name, details, color, text) =>
+    html("li", {}, html("span", {}, name, note(details)), html("span", { class: `badge ${color}` }, text));
+  if (obstacle) return show("standby", row(data_center, capitalized(obstacle), "info", "no standby copies"));
+  show("standby",
+    row(data_center, `For the primary ${primary}`, well ? "good" : "warn", lag === null ? "lag unknown" : `lag ${lagSeconds(lag)}`),
+    without && row("No standby copy", named.slice(0, 5).join("; ") + (without > 5 ? "; …" : ""), "info", count(without, "structure")));
 }
 
 function showKeys({ needed, unknown }) {
@@ -131,7 +147,8 @@ function structureRow(s, label) {
     cell("State", badge(whole.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
     cell("Leader", s.leader ? label(s.leader) : "–"),
     fill(cell("Replicas", members.map((member) => memberTag(member, label))), { class: "members" }, []),
-    cell("Depends on", s.depends_on?.join(", ") ?? "–"),
+    cell("Depends on", s.depends_on?.join(", ") ?? "–", note(s.no_standby && `no standby: ${s.no_standby}`),
+      note(s.standby_lag_seconds >= 1 && `standby ${lagSeconds(s.standby_lag_seconds)} behind`)),
     numberCell("Size", whole.bytes ? bytes(whole.bytes) : "–"),
     numberCell("Commits", s.inferred ? "–" : number(s.commits)),
     numberCell("Lag", s.lag === null ? "–" : number(s.lag)));

@@ -52,6 +52,12 @@ func status(ctx context.Context, t *task) error {
 	err = show(t.out, t.json, withClusterKeys(ctx, t.dir, s), func(out *printer, all statusWithKeys) {
 		printStatus(out, s)
 		printKeys(out, all.Keys)
+		if lines := all.Standby.Lines(); len(lines) > 0 {
+			out.line("")
+			for _, line := range lines {
+				out.line("standby  %s", printable(line))
+			}
+		}
 	})
 	if err != nil || !*check {
 		return err

@@ -25,6 +25,9 @@ func printCluster(out *printer, c clusterstatus.Cluster) {
 	if c.Keys != nil && c.Keys.String() != "" {
 		out.row("keys", c.Keys.String())
 	}
+	for _, line := range c.Standby.Lines() {
+		out.row("standby", line)
+	}
 	printClusterConditions(out, c.Conditions, names)
 	printClusterNodes(out, c.Nodes)
 	printDataCenters(out, c)

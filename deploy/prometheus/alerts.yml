@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: "The p99 of commits on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           description: Compare it with fsync and round-trip times. If both are low, look for overload or elections.
+      - alert: CopyCatStandbyBehind
+        expr: max by (job) (copycat_standby_lag_seconds) > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby site of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
+          description: A promotion would lose the changes of that time. Check the link between the sites, and the standby's nodes.
       - alert: CopyCatSlowApply
         expr: histogram_quantile(0.99, rate(copycat_apply_duration_seconds_bucket[5m])) > 0.5
         for: 10m

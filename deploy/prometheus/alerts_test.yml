@@ -122,3 +122,12 @@ tests:
       - expr: count by (name) (ALERTS{alertname="CopyCatDeadLetters",alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{name="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_standby_lag_seconds{job="bad",instance="a"}', values: '0+60x60'}
+      - {series: 'copycat_standby_lag_seconds{job="bad",instance="b"}', values: '0x60'}
+      - {series: 'copycat_standby_lag_seconds{job="ok",instance="a"}', values: '0.1x60'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="CopyCatStandbyBehind",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]

@@ -113,7 +113,7 @@ func (n *Node) facts() (_ *health.Facts, current bool) {
 	h, f := n.host, n.ownFacts()
 	f.Voters, f.Preference, f.Sites = n.peers.LiveVoters(), n.peers.Preference(), n.sites.Risk()
 	f.Duplicates, f.Groups, f.Obstacles = n.catalog.Duplicates(), slices.Collect(h.Statuses()), h.SubscriptionObstacles()
-	f.Stores = n.names.Stores()
+	f.Stores, f.Pair = n.names.Stores(), n.Pair()
 	f.Conflicts, f.Quarantined, f.Aside, f.Superseded = h.Conflicts(), h.Quarantined(), h.Aside(), h.Kept()
 	f.Leaderless, f.Joining, f.Holders = map[id.Structure]string{}, map[id.Structure]bool{}, map[id.Structure]int{}
 	for _, g := range f.Groups {
@@ -172,7 +172,7 @@ func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Conditio
 // WriteMetrics writes the node's metrics in the Prometheus text format.
 func (n *Node) WriteMetrics(w io.Writer) error {
 	return n.meters.Write(w, metrics.Sources{
-		Host: n.host, Log: n.stores.Log, Transport: n.transport, Gossip: n.peers.Gossip(), Nodes: n.removal.Nodes(),
+		Host: n.host, Log: n.stores.Log, Transport: n.transport, Gossip: n.peers.Gossip(), Nodes: n.removal.Nodes(), Pair: n.Pair(),
 		Conditions: n.health.Conditions(), Expiry: n.certificates.Load().Expiry(), LastBackup: n.stores.Dir.Identity().LastBackup,
 	})
 }

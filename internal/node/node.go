@@ -54,6 +54,7 @@ type Node struct {
 	removal    removal.Service
 	sites      sites.Service
 	promotion  promotion.Service
+	pair       atomic.Pointer[sites.Pair]
 	services   rpc.Services
 	offers     inquiry.Registry
 	structures lifecycle.Service
@@ -180,7 +181,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.stores.Log, Snapshots: n.stores.Snapshots,
 		Network: outbound{n.transport}, Directory: directory{&n.peers, n}, Clock: SystemClock{}, BootClock: n.env.BootClock, Wall: n.env.Wall, Logger: n.log,
 		ObserveCommit: n.meters.Commit.Observe, ObserveApply: n.meters.Apply.Observe,
-		RTT: n.transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Unhosted: n.unhosted,
+		RTT: n.transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Sites: n.pairedSites, Unhosted: n.unhosted,
 		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,
 		ReplaceAfter: n.config.ReplaceAfter, SnapshotBandwidth: n.config.SnapshotBandwidth, DisableBalancing: n.config.DisableBalancing,
 		FeatureLevel: n.peers.FeatureLevel,
@@ -200,11 +201,11 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.names.Attach(c, h)
 	n.health = health.NewMonitor(n.facts, n.probe, n.log)
 	n.removal = removal.Service{Dir: n.stores.Dir, Host: h, Transport: n.transport, Peers: &n.peers, Log: n.log}
-	n.sites = sites.Service{Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes}
+	n.sites = sites.Service{Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes, Paired: &n.pair}
 	n.wirePromotion(self)
 	n.surveyor = survey.Surveyor{
 		Dir: n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
-		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes,
+		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes, Pair: n.Pair,
 	}
 	n.structures = lifecycle.Service{
 		Node: n, Host: h, Catalog: c, Peers: &n.peers, Groups: n.Groups(), Adopt: n.backups().Adopt, Timeout: n.config.JoinTimeout,

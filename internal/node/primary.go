@@ -2,9 +2,12 @@ package node
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/promotion"
+	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -58,3 +61,35 @@ func (n *Node) servePromotion(ctx context.Context, request []byte) ([]byte, erro
 	defer cancel()
 	return n.promotion.Serve(ctx, request)
 }
+
+// AwaitStandby implements copycat.AwaitStandby.
+func (n *Node) AwaitStandby(ctx context.Context, s *id.Structure) error {
+	if err := n.CheckID(s); err != nil {
+		return err
+	}
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	if err := n.sites.AwaitStandby(ctx, *s, n.Groups()); err != nil {
+		return n.Explain(fmt.Errorf("await the standby of structure %s: %w", s, err))
+	}
+	return nil
+}
+
+// KeepPace is sites.Service.KeepPace on a subscription's node. A mock's has no standby.
+func KeepPace(ctx context.Context, subscription handled, s id.Structure) error {
+	if n := subscription.handle().n; n != nil {
+		return n.sites.KeepPace(ctx, s)
+	}
+	return nil
+}
+
+// pairedSites implements raftgroup.Config.Sites.
+func (n *Node) pairedSites() map[id.Node]string {
+	if p := n.pair.Load(); p != nil {
+		return p.Nodes
+	}
+	return nil
+}
+
+// Pair returns what the node knows of the primary and the standby site.
+func (n *Node) Pair() sites.Pair { return n.sites.Pair() }

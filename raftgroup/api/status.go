@@ -65,6 +65,8 @@ type GroupStatus struct {
 	// desired. Empty: it is. On a node that leaves, it is what the leader has said.
 	// See Host.Groups for what it says where no leader is known.
 	Waits string
+	// StandbyBehind is, at the leader, when it committed the oldest entry that one of two sites lacks. Zero: none does.
+	StandbyBehind time.Time
 }
 
 // Missing says what a leader knows of a member that it does not hear of.

@@ -70,7 +70,7 @@ func rowOf(e Entry[string]) inquiry.Row {
 // destination, as the first server will.
 func answerOverlapping(ctx context.Context, s *Store[string], heads []*pb.Head, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
 	if req.Op != inquiry.Get && req.Op != inquiry.List {
-		return "", s.wrap(string(req.Op), errors.New("keys were moving when the backup was taken: until a server has opened the store, it can only be read"))
+		return "", s.wrap(string(req.Op), errors.New("keys were moving when the store was backed up or rebuilt: until a server has opened the store, it can only be read"))
 	}
 	var lost []*pb.Range
 	if initial := s.member.state.Current().Initial; len(shard.Reconcile(heads, initial)) == 0 {

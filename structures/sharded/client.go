@@ -67,6 +67,7 @@ func (c *client) identify(ctx context.Context) error {
 	m, current, at := c.member, c.member.state.Current(), c.node.Location()
 	m.name = cmp.Or(shardset.NameOf(c.node.ID, []string{m.name, current.Name}), m.alias)
 	m.store = identityOf(m.name, at.Cluster.String(), at.Group.Incarnation.Birth)
+	m.rebuilds.note(mapSlot, at.Group.Incarnation)
 	switch {
 	case current.Initial == 0:
 		return errors.New("no server has opened the store since it was created")

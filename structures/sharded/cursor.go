@@ -49,7 +49,7 @@ func (c Cursor) parse(store uint64) (sequences []uint64, err error) {
 // resolve returns the sequence numbers to watch from, after checking that the shards retain what follows.
 func (c Cursor) resolve(ctx context.Context, rt *router) (sequences []uint64, err error) {
 	if c != "" {
-		if sequences, err = c.parse(rt.shardMap.Current().Store); err != nil {
+		if sequences, err = c.parse(rt.host.member.identityIn(rt.shardMap.Current())); err != nil {
 			return nil, err
 		}
 	}

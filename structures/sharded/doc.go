@@ -32,7 +32,8 @@
 //     neither change nor expire now, and requests for them wait.
 //  2. Copy. The destination stages chunks. With the last one it inserts the segment, raises its revision
 //     above the source's, and owns the range.
-//  3. Release. The source drops the segment and redirects requests for the range.
+//  3. Release. The source drops the segment and redirects requests for the range. If the cluster has a standby
+//     site, that must first have the destination's log, unless it is down or stalled.
 //
 // Each command names the range that it applies to and is ignored once the shard is past it. The next step
 // follows from the source's state alone, so any of its owners can resume a move, several may do so at once,
@@ -59,4 +60,7 @@
 // server has compared each source's progress with its destinations' and recorded the new identity, no Open
 // returns and no keys move. A source that is behind drops what its destinations already have. If keys are
 // lost, the map lists the affected ranges, routers refuse their keys, and moves stay stopped.
+//
+// A recovery or promotion rebuilds each group from a copy of its own moment, so it starts the same audit. The
+// server that first meets a rebuilt group records its incarnation in the map. The identity, and so cursors, stay valid.
 package sharded

@@ -27,9 +27,9 @@ var (
 	// ErrUnavailable means that a shard or the shard map did not answer. A write may have happened only if
 	// the error also matches structures.ErrOutcomeUnknown.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrInconsistent means that the store was restored from an incomplete backup, which lacks keys that
-	// were moving. It is permanent, and nothing changed.
-	ErrInconsistent = errors.New("the store was restored from a backup that was taken while keys moved between shards")
+	// ErrInconsistent means that the store lacks keys that were moving: it was restored from an incomplete
+	// backup, or recovered or promoted from copies that were behind. It is permanent, and nothing changed.
+	ErrInconsistent = errors.New("the store has lost keys that were moving between shards, in a restore, recovery or promotion")
 )
 
 // refusal returns the error that a final response stands for, or nil.

@@ -98,6 +98,9 @@ func (h *host) subscribe(ctx context.Context, index uint32, rt *router) (err err
 	}
 	defer closeHandle(r.handle)
 	r.refresh()
+	status, _ := h.cc.DataStructureStatus(r.id)
+	h.member.rebuilds.note(shardSlot(index), status.Incarnation)
+	h.member.rebuilt.Notify()
 	h.publish(index, r)
 	defer h.publish(index, nil)
 	m := mover{index: index, source: r, router: rt, member: h.member, slots: h.moves, limits: moveLimits}
@@ -142,6 +145,9 @@ func (h *host) serve(ctx context.Context, req *pb.Request) *pb.Response {
 		return &pb.Response{Code: pb.Code_MALFORMED}
 	}
 	if r := h.replicas[req.Shard].Load(); r != nil {
+		if h.member.awaitsAudit(req) {
+			return &pb.Response{Code: pb.Code_UNAVAILABLE, Detail: "it was rebuilt, and waits until all shards have been checked"}
+		}
 		return r.serve(ctx, req)
 	}
 	if err := h.failures[req.Shard].Load(); err != nil {

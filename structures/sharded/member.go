@@ -26,18 +26,21 @@ type member struct {
 	self    pb.Server
 	name    string           // of the store
 	alias   string           // see shardset.Alias
-	store   uint64           // see storeIdentity
+	store   uint64           // see identifyStore
 	shards  uint32           // of the store, should this server create it
 	leaving atomic.Int32     // calls of leave that are running or have succeeded
 	ring    *copycat.Keyring // nil unless the store is encrypted
 	stale   bool             // it was opened under copycat.AllowStale
 	wake    base.Wakeup      // the server has something new to report
 
+	rebuilds rebuilds
+	rebuilt  base.Wakeup // the server has met a rebuilt shard
+
 	rotation *rotation // nil unless this is a server of an encrypted store
 }
 
 func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options) (*member, error) {
-	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: base.NewWakeup(), ring: o.keyring}
+	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: base.NewWakeup(), rebuilt: base.NewWakeup(), ring: o.keyring}
 	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.Placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
 	m.rotation = newRotation(cc, name, o.keyring)
 	var err error
@@ -51,7 +54,7 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 	if m.stale = copycat.IsStaleAllowed(ctx); !m.stale {
 		_ = m.handle.Sync(brief, nil) // an old map is safe, but may make the server load shards that it no longer owns
 	}
-	if m.store, err = storeIdentity(ctx, cc, name, m.handle); err == nil && m.shards > 0 && m.state.Current().Initial == 0 {
+	if err = m.identifyStore(ctx, cc); err == nil && m.shards > 0 && m.state.Current().Initial == 0 {
 		err = m.createShards(ctx, cc, o.Placement)
 	}
 	if err == nil {
@@ -107,7 +110,7 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) erro
 			if next.Name != m.alias {
 				next.Name = m.name
 			}
-			if m.unaudited(next) { // the servers in a backup do not return
+			if m.unaudited(next) { // the audit needs all shards, and the servers of a backup or a lost site do not return
 				next.Servers = slices.DeleteFunc(next.Servers, func(s *pb.Server) bool { return !shardmap.Up(s) })
 			}
 			report.Layouts, report.Server.Leaving = layouts(), m.leaving.Load() > 0

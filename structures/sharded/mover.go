@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
+	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 	"github.com/copycat-replication/copycat/structures/internal/shardmap"
@@ -17,6 +18,8 @@ const (
 	stallAfter = 2 * time.Second
 	// movePatience bounds one step, so that a source without a quorum does not keep its slot.
 	movePatience = 30 * time.Second
+	// standbyPatience outlasts the lag at which a standby counts as stalled, so it only ends the wait for a leader.
+	standbyPatience = 3 * movePatience
 	// A segment that is frozen for longer than lateAfter has its expiring keys held for holdTime. In that time the source
 	// releases it, and the waiting puts follow their keys.
 	lateAfter, holdTime = time.Second, 3 * time.Second
@@ -94,6 +97,13 @@ func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
 	if err != nil {
 		return err
 	}
+	if out, _ := m.source.outgoing(); !out.Frozen() { // keys also stay available while the standby catches up
+		if err := m.keepPace(ctx, from.Layout); err != nil {
+			return err
+		}
+	}
+	received := destination.Head.GetReceived()
+	arrived := int(m.index) < len(received) && received[m.index] > from.Point // another owner has sent it
 	limits := m.limits
 	if delay := m.source.handle.ReadDelay(); destination.Upgraded {
 		limits.Late, limits.Hold = lateAfter+delay, holdTime+2*delay
@@ -107,11 +117,27 @@ func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
 			return copycat.ErrNoQuorum
 		}
 		for _, step := range out.Steps(limits) {
+			if arrived && step.Command.Chunk != nil {
+				continue
+			}
+			if step.Command.Release != nil {
+				if err := m.keepPace(ctx, from.Layout); err != nil {
+					return err
+				}
+			}
 			if _, err := m.send(ctx, &pb.Request{Type: pb.Request_COMMAND, Shard: step.Shard, Command: step.Command}); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// keepPace waits until the standby site has the destination's log. Otherwise the source's small release would
+// get there before the destination's large chunks, and a promotion would find the keys in neither shard.
+func (m *mover) keepPace(ctx context.Context, destination uint32) error {
+	ctx, cancel := context.WithTimeout(ctx, standbyPatience)
+	defer cancel()
+	return m.source.handle.KeepPace(ctx, shardset.ShardName(m.member.prefix(), destination))
 }
 
 func (m *mover) send(ctx context.Context, req *pb.Request) (*pb.Response, error) {

@@ -3,6 +3,7 @@ package sharded
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -12,41 +13,47 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 )
 
-// storeIdentity hashes the cluster and the creation of the shard map. Every restore changes one of them.
-func storeIdentity(ctx context.Context, cc copycat.CopyCat, name string, h *base.Handle[bool]) (uint64, error) {
+// identifyStore hashes the cluster and the creation of the shard map. Every restore changes one of them.
+func (m *member) identifyStore(ctx context.Context, cc copycat.CopyCat) error {
 	for ; ctx.Err() == nil; base.Pause(ctx, 10*time.Millisecond) {
-		if err := h.Err(); err != nil {
-			return 0, err
+		if err := m.handle.Err(); err != nil {
+			return err
 		}
-		if h.Subscription().Position().IsZero() { // the subscription has no replica yet
+		if m.handle.Subscription().Position().IsZero() { // the subscription has no replica yet
 			continue
 		}
-		if status, ok := cc.DataStructureStatus(copycat.NamedID(name)); ok {
-			return identityOf(name, identify(cc).ClusterID, status.Incarnation.Birth), nil
+		if status, ok := cc.DataStructureStatus(copycat.NamedID(m.name)); ok {
+			m.store = identityOf(m.name, identify(cc).ClusterID, status.Incarnation.Birth)
+			m.rebuilds.note(mapSlot, status.Incarnation)
+			return nil
 		}
 	}
-	return 0, mapError(ctx.Err())
+	return mapError(ctx.Err())
 }
 
 func identityOf(name, cluster string, birth uint64) uint64 {
 	return uint64(base.Hash(name, []byte(cluster), birth))
 }
 
-// unaudited reports whether the map comes from a backup, and no server has compared the shards since.
-func (m *member) unaudited(current *pb.Map) bool { return current.Store != m.store }
+// unaudited reports whether the store was restored or a group of it rebuilt, and no server has compared the shards since.
+func (m *member) unaudited(current *pb.Map) bool {
+	return current.Store != m.store || m.rebuilds.anyNew(current)
+}
 
-// audit makes a restored map agree with the shards. No keys move until one server's audit is committed,
-// so that one has read all heads in the same state.
+// audit makes the map agree with the shards. No segment starts to move until one server's audit is committed.
 func (m *member) audit(ctx context.Context, rt *router) error {
 	for m.unaudited(m.state.Current()) {
 		err := m.update(ctx, func(next *pb.Map) error {
 			if !m.unaudited(next) {
 				return nil
 			}
+			if begun := m.beginAudit(next); begun {
+				return nil
+			}
 			return m.auditShards(ctx, rt, next)
 		})
 		if err != nil {
-			return fmt.Errorf("check the restored shards: %w", err)
+			return fmt.Errorf("check the restored or rebuilt shards: %w", err)
 		}
 	}
 	return nil
@@ -69,6 +76,13 @@ func (m *member) auditShards(ctx context.Context, rt *router, next *pb.Map) erro
 			next.Shards = append(next.Shards, &pb.Assignment{})
 		}
 		return nil
+	}
+	if shard.Audit(heads, next.Initial) != nil {
+		// A segment may have been in flight, and then the heads are of different moments. Two equal readings are of one.
+		again, err := askHeads(ctx, rt, listed)
+		if err != nil || !slices.EqualFunc(heads, again, shard.SameMoves) {
+			return err
+		}
 	}
 	if steps := shard.Reconcile(heads, next.Initial); len(steps) > 0 {
 		// The heads may be of different moments if another server has finished its audit meanwhile.

@@ -42,7 +42,7 @@ type Store[T any] struct {
 
 // Open makes the node a server of the named store, which it creates if necessary. It waits for no shard to
 // load, and on a restart not for the shard map's quorum either. A node can have one handle on a store at a time.
-// After a restore, the first Open loads and checks all shards. ctx bounds only this call.
+// After a restore, recovery or promotion, the first Open loads and checks all shards. ctx bounds only this call.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Store[T], error) {
 	wrap := func(err error) error { return fmt.Errorf("sharded %q: open: %w", name, err) }
 	o, err := newOptions(opts)
@@ -94,6 +94,7 @@ func (s *Store[T]) run(unregister func()) {
 		}
 	})
 	tasks.Go(func() { s.host.run(s.ctx, s.router) })
+	tasks.Go(func() { s.member.auditRebuilds(s.ctx, s.router) })
 	select {
 	case <-s.ctx.Done():
 	case <-s.member.handle.Done():

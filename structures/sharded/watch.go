@@ -80,7 +80,7 @@ func (w *Watcher[T]) Next(ctx context.Context) (Event[T], error) {
 }
 
 func (w *Watcher[T]) event(e *pb.Event, after []uint64) (out Event[T], err error) {
-	out = Event[T]{Type: EventType(e.Type), Cursor: newCursor(w.s.member.state.Current().Store, after)}
+	out = Event[T]{Type: EventType(e.Type), Cursor: newCursor(w.s.member.identityIn(w.s.member.state.Current()), after)}
 	if out.Type == EventPut {
 		out.Entry, err = w.s.entry(e.Entry)
 	} else {
@@ -94,7 +94,7 @@ func (w *Watcher[T]) event(e *pb.Event, after []uint64) (out Event[T], err error
 func (w *Watcher[T]) Cursor() Cursor {
 	w.tails.mu.Lock()
 	defer w.tails.mu.Unlock()
-	return newCursor(w.s.member.state.Current().Store, w.cursorLocked())
+	return newCursor(w.s.member.identityIn(w.s.member.state.Current()), w.cursorLocked())
 }
 
 // Close ends the watcher. Next then returns structures.ErrClosed.

@@ -20,6 +20,7 @@ type Cluster struct {
 	Cause       *Cause       `json:"cause,omitempty"`
 	Totals      Totals       `json:"totals"`
 	Keys        *Keys        `json:"keys"` // nil from an older release
+	Standby     *Standby     `json:"standby,omitempty"`
 	DataCenters []DataCenter `json:"data_centers"`
 	Links       []Link       `json:"links"`
 	Nodes       []Node       `json:"nodes"`
@@ -126,6 +127,9 @@ type Structure struct {
 	// Keys are those that it needs, a store with its shards. With KeysUnknown it may need others.
 	Keys        []uint32 `json:"keys,omitempty"`
 	KeysUnknown bool     `json:"keys_unknown,omitempty"`
+	// StandbyLag is in seconds, and nil unless the leader has reported it. NoStandby says why the standby site has no copy.
+	StandbyLag *float64 `json:"standby_lag_seconds,omitempty"`
+	NoStandby  string   `json:"no_standby,omitempty"`
 }
 
 // Member is a replica in a group's configuration. It is a learner unless it is Voter or Outgoing.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/placement"
 )
 
@@ -29,7 +30,11 @@ func Merge(s Survey) Cluster {
 	c.DataCenters = dataCenters(c.Nodes, c.Structures)
 	c.Totals, c.Matched = totals(c.Structures), len(c.Structures)
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
+	c.Standby = summarizeStandby(s.Standby, c.Structures)
 	c.Cause = cmp.Or(c.blameCredentials(), downNodes(c.Nodes, c.Totals))
+	if c.Cause != nil && slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy }) {
+		c.Cause.Remedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
+	}
 	return c
 }
 

@@ -54,6 +54,9 @@ type Replica struct {
 	Waits                  string // why the leader cannot reach the desired placement
 	Members                []Member
 	Keys                   []uint32 // that an encrypted structure needs
+	Paired                 bool     // it leads, and measures StandbyLag
+	StandbyLag             time.Duration
+	NoStandby              string
 }
 
 // Members lists the members of a group in the order of their IDs. Every form of a structure's status begins with it.
@@ -105,7 +108,8 @@ type Survey struct {
 	Self      string // the collecting node
 	At        time.Time
 	Catalog   id.Structure
-	Peers     []Peer // including Self
+	Peers     []Peer   // including Self
+	Standby   *Standby // only the sites; nil if there is no standby site
 	// Gossiped describes, from gossip's directory, the structures whose members no report lists.
 	Gossiped []Replica
 }

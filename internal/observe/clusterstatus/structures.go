@@ -79,7 +79,10 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		ID: view.Group.Structure.String(), Catalog: view.Group.Structure == m.Catalog,
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
-	s.Bytes = view.Bytes
+	s.Bytes, s.NoStandby = view.Bytes, view.NoStandby
+	if view.Paired {
+		s.StandbyLag = new(view.StandbyLag.Seconds())
+	}
 	for _, r := range reported {
 		if r.Group == view.Group {
 			s.Bytes = cmp.Or(s.Bytes, r.Bytes) // an older leader reports none

@@ -61,6 +61,8 @@ const (
 	GrowthBlocked          = "growth_blocked"
 	UnknownDataCenter      = "unknown_data_center"
 	SiteDependency         = "site_dependency"
+	StandbyBehind          = "standby_behind"
+	StandbyMissing         = "standby_missing"
 	PartlyAltered          = "partly_altered"
 	NoQuorum               = "no_quorum"
 	ReplicaStopped         = "replica_stopped"
@@ -83,6 +85,9 @@ const (
 
 // CredentialsRemedy replaces the remedy of a condition that follows from a fault of the credentials.
 const CredentialsRemedy = "first correct the keys or certificates, which keep running nodes from connecting; no data is lost"
+
+// PromoteRemedy is the remedy for a lost quorum whose majority is in the other of two sites.
+const PromoteRemedy = `start or reconnect the other site; if it is lost, take over here with copycat promote: see "Two sites", docs/operations/two-sites.md`
 
 var (
 	// credentialFaults has a node's own faults first.

@@ -57,6 +57,7 @@ type Facts struct {
 	Voters             []placement.Node // the live nodes that may vote
 	Preference         peers.Preference
 	Sites              sites.Risk
+	Pair               sites.Pair
 	Probes             map[id.Node]ProbeResult
 	Rehearsals         map[id.Node]ProbeResult // of the credentials that this node does not send yet
 	Relayed            []transport.Relayed
@@ -102,6 +103,7 @@ func (f *Facts) Conditions() []Condition {
 		f.duplicateStructureConditions(),
 		f.placementConditions(),
 		f.siteConditions(),
+		f.standbyConditions(),
 		f.storeConditions(),
 		f.replicaConditions(),
 		f.quarantineConditions(),

@@ -32,6 +32,8 @@ func (f *Facts) replicaConditions() (found []Condition) {
 			c.Remedy = "start or reconnect a majority of the voters; if their disks are lost, see copycat recover -h"
 			if f.blockedFromVoters(g) {
 				c.Remedy = connectRemedy
+			} else if f.dependsOnOtherSite(g) {
+				c.Remedy = condition.PromoteRemedy
 			}
 		case errors.Is(g.SnapshotError, raftgroup.ErrSnapshotLost):
 			c.Kind, c.Cause = condition.SnapshotLost, fmt.Errorf("%w: %w", datadir.ErrUnusable, g.SnapshotError)

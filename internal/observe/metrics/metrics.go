@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/observe/exposition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -35,6 +36,7 @@ type Sources struct {
 	Transport  *transport.Transport
 	Gossip     *gossip.Gossip
 	Nodes      []gossip.Node // including the lost ones that gossip has forgotten
+	Pair       sites.Pair
 	Conditions []health.Condition
 	Expiry     time.Time // of the first certificate
 	LastBackup int64     // Unix seconds
@@ -113,7 +115,8 @@ func subscribed(oldestFirst []raftgroup.GroupStatus) (shown []*raftgroup.GroupSt
 
 // metrics reads all of a node's counters.
 func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
-	var leaders, leaderless, lost, stopped, awaiting, quiet, lag float64
+	var leaders, leaderless, lost, stopped, awaiting, quiet, lag, standbyLag float64
+	now := time.Now()
 	for i := range groups {
 		g := &groups[i]
 		leaders += one(g.IsLeader)
@@ -122,6 +125,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		stopped += one(g.Failed)
 		awaiting += one(g.Role == raftgroup.RoleAwaitingSnapshot)
 		quiet += one(g.Quiet)
+		standbyLag = max(standbyLag, s.Pair.Lag(g, now).Seconds())
 		lag += float64(g.Commit - min(g.Applied, g.Commit))
 	}
 	health, troubles := s.Log.LastHealth(), s.Host.Troubles()
@@ -142,6 +146,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "replicas_awaiting_snapshot", help: "Replicas that cannot start before they have their snapshot again.", value: awaiting},
 		{name: "replicas_set_aside", help: "Replicas whose log is damaged on this node's disk.", value: float64(log.Suspects)},
 		{name: "entries_behind", help: "Log entries that are committed and not applied here, over all replicas.", value: lag},
+		{name: "standby_lag_seconds", help: "How long the standby site has lacked a committed change, at most, among the groups that this node leads.", value: standbyLag, absent: s.Pair.Nodes == nil},
 		{name: "balance_leader_moves_total", help: "Leaderships that this node has transferred for balancing.", value: float64(leaderMoves)},
 		{name: "balance_voter_moves_total", help: "Voters that leaders on this node have moved for balancing.", value: float64(voterMoves)},
 

@@ -36,8 +36,11 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 			r.Labels = append(r.Labels, clusterstatus.Label{Structure: s, Parent: l.Parent, Name: l.Name, Kind: l.Kind})
 		}
 	}
+	pair, now := v.Pair(), time.Now()
 	for g := range v.Host.Statuses() {
 		replica := reportedReplica(g)
+		replica.StandbyLag, replica.NoStandby = pair.Lag(g, now), pair.ObstacleFor(g, v.Host)
+		replica.Paired = g.IsLeader && pair.Nodes != nil && replica.NoStandby == ""
 		replica.Waits = names.Annotate(replica.Waits, v.NameOf)
 		r.Replicas = append(r.Replicas, replica)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -33,6 +34,7 @@ type Surveyor struct {
 	Names     *names.Registry
 	NameOf    func(ulid string) string
 	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
+	Pair      func() sites.Pair
 }
 
 // surveyTimeout is how long a peer may take to report before it counts as unreachable.
@@ -55,6 +57,9 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	})
 	if life.Err() != nil { // the calls failed because of this node
 		return clusterstatus.Survey{}, raftgroup.ErrClosed
+	}
+	if p := v.Pair(); p.Standby != "" {
+		s.Standby = &clusterstatus.Standby{Primary: p.Primary, DataCenter: p.Standby, Obstacle: p.Obstacle}
 	}
 	s.Gossiped = v.unreported(s.Peers)
 	return s, nil

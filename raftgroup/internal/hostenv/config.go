@@ -29,6 +29,7 @@ type Config struct {
 	Logger            *slog.Logger
 	Events            func(api.Event)
 	Removed           func(id.Node) bool
+	Sites             func() map[id.Node]string
 	FeatureLevel      func(id.Node) (level uint32, known bool)
 	Unhosted          func(id.Group)
 	Tasks             api.Tasks
@@ -62,6 +63,9 @@ type Config struct {
 func WithDefaults(c Config) Config {
 	if c.Cluster == nil {
 		c.Cluster = func() id.Cluster { return id.Cluster{} }
+	}
+	if c.Sites == nil {
+		c.Sites = func() map[id.Node]string { return nil }
 	}
 	if c.Wall == nil && c.Clock != nil {
 		c.Wall = c.Clock.Now

@@ -14,6 +14,8 @@ func (v *View) Fate(r id.Replica, lost, willBe bool) string {
 	switch {
 	case !lost && !willBe:
 		return "its node is alive, so it is not replaced"
+	case !slices.Contains(v.Voters, r) && lost && v.isLastCopy(r):
+		return "it stays until its data center has another copy"
 	case !slices.Contains(v.Voters, r):
 		if lost {
 			return "it is being removed"

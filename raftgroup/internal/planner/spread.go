@@ -276,6 +276,7 @@ func (v *View) removeLearners(d *Decision) {
 		_, allowed := v.rank[n.ID]
 		why := ""
 		switch {
+		case v.Lost[r] && v.isLastCopy(r):
 		case v.Lost[r]:
 			why = "it is gone"
 		case v.Unserved[r]:
@@ -292,6 +293,7 @@ func (v *View) removeLearners(d *Decision) {
 		case !settled || v.Silent[r] || v.InUse[n.ID]: // one that raft has just not heard of is idle all the same
 		case kept[n.DataCenter] < per:
 			kept[n.DataCenter]++
+		case v.isLastCopy(r):
 		default:
 			d.Surplus = append(d.Surplus, r)
 			if v.Unneeded[r] {

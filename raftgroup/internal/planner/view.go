@@ -27,10 +27,12 @@ type View struct {
 	Members           map[id.Replica]id.Node
 	Options           grouplog.Options
 	Nodes             []Node              // by gossip's word; the order is that of their IDs
+	Sites             map[id.Node]string  // of the voting nodes, also those that are down; nil unless the group should have a copy in two sites
 	Avoided           map[id.Node]bool    // asked to hold a replica, and did not get one
 	GivenUp           map[id.Node]int     // asked again and again, avoided now or not: how often they were; others have 0
 	Refusals          map[id.Node]string  // what nodes that were asked to hold a replica said last
 	Stopped           map[id.Replica]bool // their node says that they have stopped, or they hang
+	Absent            map[id.Replica]bool // their node says that it does not have them
 	Lost              map[id.Replica]bool // gone for good, as far as anybody can tell
 	Removed           map[id.Replica]bool // an operator has removed their node: once lost, they count as having left
 	Active            map[id.Replica]bool // heard of lately, this one included: raft forgets once in an election time-out
@@ -387,6 +389,7 @@ func (v *View) replace(d *Decision) bool {
 	}
 	if !v.waitsForWrite(d, what, next) {
 		d.replaceVoter(old, l, what)
+		d.Change[1] = v.dismiss(old)
 	}
 	return true
 }

@@ -212,7 +212,7 @@ func (b *Rebalancer) stuckJoint(g *pass) bool {
 func (b *Rebalancer) view(g *pass) *planner.View {
 	st := g.State
 	v := &planner.View{
-		Structure: st.Group.Structure, Self: g.Self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: g.Nodes,
+		Structure: st.Group.Structure, Self: g.Self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: g.Nodes, Sites: g.Sites,
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
 		Move:              b.wantedMove(g),
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
@@ -249,6 +249,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		}
 		mark(&v.Removed, !m.goneSince.IsZero() && g.Config.Removed != nil && g.Config.Removed(st.Members[r]))
 		mark(&v.Stopped, m.stopped)
+		mark(&v.Absent, m.absent)
 		mark(&v.Silent, !v.Active[r] && long(m.silentSince, SilenceTime))
 		mark(&v.Behind, !learner && long(m.since, SilenceTime))
 		mark(&v.Unreachable, !learner && unheard)

@@ -30,6 +30,7 @@ type View struct {
 
 	Nodes   []api.Node         // that gossip sees
 	Centers map[id.Node]string // data centers of the nodes that stay; only Tick needs them
+	Sites   map[id.Node]string // see planner.View.Sites
 
 	TransferredAt   time.Time // when the last leadership transfer began
 	Transferring    bool

@@ -94,6 +94,8 @@ func surveyLevel(env *hostenv.Env, st *grouplog.State, want grouplog.Level) (*gr
 	raise, blocked := &grouppb.FeatureLevel{Level: uint32(want)}, &api.UpgradeError{Structure: st.Group.Structure}
 	for _, node := range hostenv.NodesOf(st.Members) {
 		switch level, known := env.LevelOf(node); {
+		case !known && isAwayLearner(env, st, node):
+			raise.Nodes = append(raise.Nodes, node[:])
 		case !known:
 			blocked.Unknown = append(blocked.Unknown, node.String())
 		case level < want:
@@ -108,6 +110,13 @@ func surveyLevel(env *hostenv.Env, st *grouplog.State, want grouplog.Level) (*gr
 		}
 	}
 	return raise, blocked
+}
+
+// isAwayLearner reports whether a node holds a learner that only stays as its site's last copy. Without it the
+// raise would go ahead, so it must not block one. If its build is too old, it stops at the raise and is replaced.
+func isAwayLearner(env *hostenv.Env, st *grouplog.State, node id.Node) bool {
+	r, _ := st.ReplicaOn(node)
+	return env.Sites()[node] != "" && slices.Contains(st.Conf.GetLearners(), uint64(r)) && !isLive(node, env.LiveNodes())
 }
 
 // admitEntry decides whether a proposal goes to Raft, and stamps it if this replica leads.

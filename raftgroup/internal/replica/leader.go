@@ -72,6 +72,7 @@ type leaderDuties struct {
 	routes           routes
 	backlogs         backlogs
 	pauses           pauses
+	standby          *standbyLag // nil unless the group should have a copy in two sites
 }
 
 // isIdle reports whether the replica neither leads nor has a membership change to follow up.

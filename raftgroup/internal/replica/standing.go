@@ -194,6 +194,8 @@ func (ask Standing) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 			g.leader.refuseReplica(g, ask.Request.Replica, "its node leaves", func(_ wire.ProtoMessage, err error) {
 				reply(nil, fmt.Errorf("group %s: %w: it is being given up: %w", g.key, api.ErrBusy, err))
 			})
+		case standing == grouppb.StandingResponse_REMOVED && !ask.Request.Release && g.leader.needsRemovedCopy(g, ask.From):
+			reply(nil, fmt.Errorf("group %s: %w: its successor in the standby site is catching up", g.key, api.ErrBusy))
 		case standing == grouppb.StandingResponse_REMOVED:
 			g.reads.confirmChange(g, func(err error) { reply(resp, err) })
 		default:

@@ -55,7 +55,7 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 		}
 		st.LeaderNode = g.state.Members[st.Leader]
 		if st.IsLeader {
-			st.Match = g.rn.matches()
+			st.Match, st.StandbyBehind = g.rn.matches(), g.leader.standby.behindSince()
 		}
 	}
 	was := g.status.Swap(st)

@@ -107,6 +107,7 @@ func (g *Replica) step(events []event, ticks int) {
 	}
 	g.sendHints()
 	g.relay.flushRelayed(g)
+	g.leader.measureStandby(g, ticks > 0)
 	if ticks > 0 {
 		g.heartbeats.tick()
 		g.quietness.tickQuiet(g)

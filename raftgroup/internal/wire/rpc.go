@@ -30,6 +30,8 @@ const (
 	MethodHealth   uint16 = 26 // a node asks a leader whether all voters are there, and how far
 	MethodWritable uint16 = 27 // and the voters' nodes whether their logs take entries
 
+	MethodStandby uint16 = 29 // how much of the log both sites have
+
 	MethodLoad uint16 = 31 // a node asks for the counts that balancing needs
 
 	LastMethod uint16 = 31

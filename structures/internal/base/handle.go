@@ -214,3 +214,11 @@ func (h *Handle[R]) Wrap(op string, err error) error {
 	}
 	return fmt.Errorf("%s %q: %s: %w", h.format.Kind, h.name, op, err)
 }
+
+// KeepPace waits until the standby site has all that a structure has committed, unless that site is down or stalled.
+func (h *Handle[R]) KeepPace(ctx context.Context, name string) error {
+	if sub, ok := h.sub.(*copycat.Subscription); ok {
+		return node.KeepPace(ctx, sub, *copycat.NamedID(name))
+	}
+	return nil
+}

@@ -44,3 +44,9 @@ func Covers(ranges []*pb.Range, point uint64) bool {
 		return source == r.Source && next == r.Destination && r.Start <= point && point < r.End
 	})
 }
+
+// SameMoves reports whether no step of a move lies between two heads of a shard.
+func SameMoves(a, b *pb.Head) bool {
+	return a.GetProgress().GetLayout() == b.GetProgress().GetLayout() && a.GetProgress().GetPoint() == b.GetProgress().GetPoint() &&
+		a.GetFrozenEnd() == b.GetFrozenEnd() && slices.Equal(a.GetReceived(), b.GetReceived()) && slices.Equal(a.GetStaging(), b.GetStaging())
+}

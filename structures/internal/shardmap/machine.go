@@ -31,7 +31,7 @@ func (m *Machine) Current() *pb.Map {
 	return &pb.Map{}
 }
 
-// Clone returns a copy that shares only the read-only Inconsistent.
+// Clone returns a copy that shares only the read-only Inconsistent and Rebuilt.
 func Clone(m *pb.Map) *pb.Map {
 	c := *m
 	c.Shards, c.Servers = nil, nil
@@ -121,7 +121,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 // Digest implements base.Machine.
 func (m *Machine) Digest() base.Digest {
 	shared := *m.Current()
-	shared.Name = ""
+	shared.Name, shared.Rebuilt = "", nil
 	return base.Hash("", base.Encode(&shared))
 }
 

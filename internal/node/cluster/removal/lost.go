@@ -69,7 +69,7 @@ func stillLost(known []gossip.Node, self datadir.Identity, now time.Time, isMemb
 
 func (s *Service) isMember(node id.Node) bool {
 	for g := range s.Host.Statuses() {
-		if slices.Contains(slices.Collect(maps.Values(g.Voters)), node) {
+		if slices.Contains(slices.AppendSeq(slices.Collect(maps.Values(g.Voters)), maps.Values(g.Learners)), node) {
 			return true
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
@@ -42,6 +43,8 @@ type Service struct {
 	Peers     *peers.View
 	// Nodes returns the known nodes, including those that are down and have not been removed.
 	Nodes func() []gossip.Node
+	// Paired is where the service keeps its Pair. The engine starts earlier, and reads it there.
+	Paired *atomic.Pointer[Pair]
 
 	askedAt time.Time // owned by Refresh
 
@@ -68,8 +71,9 @@ type message struct {
 	err  error
 }
 
-// Refresh updates the node's peers.Preference. Calls must not overlap.
+// Refresh updates the node's peers.Preference and its Pair. Calls must not overlap.
 func (s *Service) Refresh(ctx context.Context) {
+	defer s.refreshPair()
 	if s.readCatalog() || time.Since(s.askedAt) < askInterval {
 		return
 	}
@@ -139,6 +143,7 @@ func (s *Service) Serve(from id.Node, request []byte) ([]byte, error) {
 func (s *Service) answer(from id.Node, m message) message {
 	s.readCatalog()
 	a := message{statement: s.learn(m.statement), from: s.Peers.Self}
+	s.refreshPair()
 	if !m.Survey {
 		return a
 	}

@@ -1,0 +1,91 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const (
+	// maxStandbyLag is the lag from which a warning is raised.
+	maxStandbyLag = 10 * time.Second
+	// maxNamedBehind bounds the structures that such a warning names.
+	maxNamedBehind = 5
+)
+
+// standbyConditions has at most one condition of each kind, because a partition affects all structures alike.
+func (f *Facts) standbyConditions() (found []Condition) {
+	var behind, missing []*raftgroup.GroupStatus
+	for _, g := range f.Groups {
+		switch {
+		case f.Pair.Lag(g, f.Now) < maxStandbyLag:
+		case f.hasCopyInBothSites(g):
+			behind = append(behind, g)
+		default:
+			missing = append(missing, g)
+		}
+	}
+	if len(behind) > 0 {
+		found = append(found, Condition{
+			Kind: condition.StandbyBehind, Severity: condition.Warning,
+			Cause:  fmt.Errorf("%w: the standby site is behind in %s", fault.ErrUnderReplicated, f.describeLagging(behind)),
+			Remedy: "check the link between the sites, and the standby's nodes and disks; a promotion now would lose the changes of that time",
+		})
+	}
+	if len(missing) > 0 {
+		found = append(found, Condition{
+			Kind: condition.StandbyMissing, Severity: condition.Warning,
+			Cause:  fmt.Errorf("%w: the standby site has no copy of %s", fault.ErrUnderReplicated, f.describeLagging(missing)),
+			Remedy: "start, reconnect or undrain the standby's nodes, and check their disk space; if the site is permanently gone, see copycat remove-node -h",
+		})
+	}
+	return found
+}
+
+func (f *Facts) hasCopyInBothSites(g *raftgroup.GroupStatus) bool {
+	nodes := slices.AppendSeq(slices.Collect(maps.Values(g.Voters)), maps.Values(g.Learners))
+	return slices.ContainsFunc(nodes, f.isInOtherSite)
+}
+
+func (f *Facts) isInOtherSite(node id.Node) bool {
+	return f.Pair.Nodes[node] != "" && f.Pair.Nodes[node] != f.Pair.Nodes[f.Self]
+}
+
+// describeLagging names the groups with the largest lags.
+func (f *Facts) describeLagging(groups []*raftgroup.GroupStatus) string {
+	slices.SortFunc(groups, func(a, b *raftgroup.GroupStatus) int {
+		return cmp.Or(a.StandbyBehind.Compare(b.StandbyBehind), slices.Compare(a.Group.Structure[:], b.Group.Structure[:]))
+	})
+	var names []string
+	for _, g := range groups[:min(len(groups), maxNamedBehind)] {
+		if s := g.Group.Structure; s == catalog.ID {
+			names = append(names, "the catalog")
+		} else {
+			names = append(names, s.String())
+		}
+	}
+	if more := len(groups) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	return fmt.Sprintf("%s, for up to %s", strings.Join(names, ", "), f.Pair.Lag(groups[0], f.Now).Round(time.Second))
+}
+
+// dependsOnOtherSite reports whether this node is in one of two sites, and its site has no majority of a group's voters.
+func (f *Facts) dependsOnOtherSite(g *raftgroup.GroupStatus) bool {
+	there := 0
+	for _, node := range g.Voters {
+		if f.isInOtherSite(node) {
+			there++
+		}
+	}
+	return f.Pair.Nodes[f.Self] != "" && 2*there > len(g.Voters)
+}
