@@ -256,7 +256,7 @@ func (c *callClient) handle(f frame) error {
 		return fmt.Errorf("%w: frame of type %d, %d bytes, where responses are due", ErrMalformed, f.kind, len(f.body))
 	case f.kind == framePong:
 		if rtt, ok := c.live.pong(time.Now(), number); ok {
-			c.peer.measured(rtt, purposeCalls)
+			c.peer.measured(rtt, c.conn, purposeCalls)
 		}
 		return nil
 	}

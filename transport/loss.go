@@ -54,7 +54,7 @@ func (c *conn) sample() (tcpSample, bool) {
 		return raw.sample()
 	case packetCounter:
 		packets, retransmits := raw.Packets()
-		return tcpSample{packets: packets, retransmits: retransmits}, true
+		return tcpSample{minRTT: raw.RoundTrip(), packets: packets, retransmits: retransmits}, true
 	}
 	return sampleTCP(c.raw)
 }
@@ -63,4 +63,5 @@ func (c *conn) sample() (tcpSample, bool) {
 type packetCounter interface {
 	net.Conn
 	Packets() (sent, retransmitted uint32)
+	RoundTrip() time.Duration
 }

@@ -304,8 +304,8 @@ func (p *peer) hearsHeartbeats() bool { return p.urgent.hasWriter.Load() }
 // measured takes a round-trip time into the smoothed one. Those of connections for
 // other things than urgent messages hold what stands before the ping too: they are
 // second best.
-func (p *peer) measured(rtt time.Duration, on purpose) {
-	p.distance.add(rtt)
+func (p *peer) measured(rtt time.Duration, c *conn, on purpose) {
+	p.distance.add(rtt, c)
 	if on != purposeUrgent && p.hearsHeartbeats() {
 		return
 	}

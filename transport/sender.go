@@ -316,7 +316,7 @@ func (s *sender) readPongs() {
 			return
 		}
 		if rtt, ok := s.live.pong(now, binary.LittleEndian.Uint64(f.body)); ok {
-			s.out.peer.measured(rtt, s.out.purpose)
+			s.out.peer.measured(rtt, s.conn, s.out.purpose)
 			s.out.wakeWriter() // it waits for another time now
 		}
 	}

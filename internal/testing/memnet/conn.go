@@ -23,6 +23,7 @@ type pipe struct {
 	latency  time.Duration
 	held     bool // the link is cut: what was written waits
 	quality  Quality
+	dice     *dice
 	small    bool // see vnet.SmallSegment
 	lastAt   time.Time
 	ended    bool // the writer has closed

@@ -3,6 +3,7 @@ package memnet
 
 import (
 	"io"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,7 @@ type Network struct {
 	nextPort  int
 	changed   chan struct{} // closed and replaced when links change
 
+	seed uint64
 	sent atomic.Int64
 }
 
@@ -36,6 +38,7 @@ type linkState struct {
 	cut     bool
 	latency time.Duration
 	quality Quality
+	dice    *dice
 }
 
 const (
@@ -45,8 +48,12 @@ const (
 )
 
 // New returns a network without hosts. All links are up, and fast.
-func New() *Network {
+func New() *Network { return NewSeeded(rand.Uint64()) }
+
+// NewSeeded is New for a network in which the seed decides which packets of each link are lost.
+func NewSeeded(seed uint64) *Network {
 	return &Network{
+		seed:      seed,
 		links:     make(map[link]*linkState),
 		listeners: make(map[string]*listener),
 		conns:     make(map[*conn]struct{}),
@@ -201,7 +208,7 @@ func (n *Network) stateLocked(from, to string) linkState {
 func (n *Network) linkLocked(from, to string) *linkState {
 	l := n.links[link{from, to}]
 	if l == nil {
-		l = &linkState{}
+		l = &linkState{dice: newDice(n.seed, link{from, to})}
 		n.links[link{from, to}] = l
 	}
 	return l

@@ -2,7 +2,10 @@ package memnet
 
 import (
 	"math/rand/v2"
+	"sync"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
@@ -34,7 +37,31 @@ func (n *Network) SetQuality(from, to string, q Quality) {
 
 func (q Quality) loses(size int) bool { return q.MaxPayload > 0 && size > q.MaxPayload }
 
-func (q Quality) drops() bool { return q.Loss > 0 && rand.Float64() < q.Loss }
+// dice decide which packets one direction of a link loses.
+type dice struct {
+	mu     sync.Mutex
+	random *rand.Rand
+}
+
+func newDice(seed uint64, l link) *dice {
+	return &dice{random: rand.New(rand.NewPCG(seed, xxhash.Sum64String(l.from+" "+l.to)))}
+}
+
+func (d *dice) drops(q Quality) bool {
+	if q.Loss <= 0 {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.random.Float64() < q.Loss
+}
+
+// RoundTrip returns what the kernel measures on an idle socket.
+func (c *conn) RoundTrip() time.Duration {
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	return 2 * c.out.latency
+}
 
 // Packets returns what the kernel counts of a socket.
 func (c *conn) Packets() (sent, retransmitted uint32) {
@@ -57,7 +84,7 @@ func (p *pipe) queueLocked(now time.Time, b []byte) {
 			p.lastAt = p.lastAt.Add(time.Duration(len(data)) * time.Second / time.Duration(p.quality.Rate))
 		}
 		p.packets++
-		for timeout := minRetransmitTimeout; p.quality.drops(); timeout *= 2 {
+		for timeout := minRetransmitTimeout; p.dice.drops(p.quality); timeout *= 2 {
 			p.packets, p.retransmits = p.packets+1, p.retransmits+1
 			if again := now.Add(p.latency + 2*timeout - minRetransmitTimeout); again.After(p.lastAt) {
 				p.lastAt = again
