@@ -45,7 +45,7 @@ func StartCluster(t testing.TB, nodes int, change ...func(*copycat.Config)) *Clu
 		cfg := copycat.DefaultConfig()
 		cfg.CopyCatPort, cfg.GossipPort, cfg.Profile = 0, 0, copycat.Local
 		cfg.CopyCatDataDir, cfg.DataCenter = filepath.Join(dir, name), name
-		cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", name)
+		cfg.Logger = nodeLogger(t, name)
 		if i > 0 {
 			cfg.PeersToContact = []string{c.Nodes[0].Status().GossipAddress}
 		}
@@ -77,4 +77,14 @@ func (c *Cluster) Start(node int) copycat.CopyCat {
 	c.Nodes[node] = n
 	c.host(node).AdvanceLogTime(c.advanced)
 	return n
+}
+
+// nodeLogger writes to the test's output. The key "node" names the node that logs, and "peer" another one.
+func nodeLogger(t testing.TB, name string) *slog.Logger {
+	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+		if a.Key == "node" && a.Value.String() == name {
+			return a
+		}
+		return virtual.RenamePeer(groups, a)
+	}})).With("node", name)
 }

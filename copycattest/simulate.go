@@ -22,16 +22,18 @@ type Simulation struct {
 // the production code, but open no socket and no file. Time is virtual: it advances when all goroutines wait, so
 // time.Sleep and timeouts take only the CPU time of the work that happens meanwhile.
 //
-// Each node has a data center of its own ("dc1" and so on), and each change may alter its configuration. When test is
-// called, the nodes know one another. Afterwards they are shut down, with the handles that are still open. The
-// test's own goroutines must end by then, or with t.Context. A failed test prints the faults with their times.
+// The nodes are named "node 0" and so on, and each has a data center of its own ("dc1" and so on). Each change may alter
+// a node's configuration. When test is called, the nodes know one another. Afterwards they are shut down, with the
+// handles that are still open. The test's own goroutines must end by then, or with t.Context. A failed test prints its
+// failure, then the faults with their times, then the nodes' logs. Call t.Run and t.Parallel outside Simulate.
 //
 // Virtual time cannot advance while a goroutine waits for a sync.Mutex, for real I/O, or for a channel from outside
 // the bubble, or while it computes. After 8 s of such a wait, or 30 s of computing, Simulate fails the test and names
 // the goroutine. It also fails a test that waits in one call of CopyCat for two virtual hours while nodes are down or cut off.
 func Simulate(t *testing.T, nodes int, test func(t *testing.T, c *Simulation), change ...func(*copycat.Config)) {
 	t.Helper()
-	configure := func(_ int, cfg *copycat.Config) {
+	configure := func(i int, cfg *copycat.Config) {
+		cfg.NodeName = virtual.DefaultName(i)
 		for _, f := range change {
 			f(cfg)
 		}
@@ -134,12 +136,17 @@ func (s *Simulation) SlowDisk(node int, d time.Duration) {
 // Meanwhile workload runs on every running node, in a goroutine of its own, and again after each restart. Its context
 // ends when the node goes down or the faults are over. It may be nil.
 //
+// Structures that change get a snapshot every few seconds, unless the test has set Config.SnapshotEntries. Restarts
+// therefore load snapshots, and digests are compared. The test fails if a state machine panics or copies diverge.
+//
 // InjectFaults returns when it has undone its faults and every workload has returned.
 func (s *Simulation) InjectFaults(seed uint64, d time.Duration, workload func(ctx context.Context, node int, cc copycat.CopyCat)) {
 	s.t.Helper()
 	if d < time.Second {
 		s.t.Fatalf("copycattest: InjectFaults needs at least a second, not %v", d)
 	}
+	defer s.watchCopies()()
+	defer s.takeSnapshots(min(d/4, snapshotInterval))()
 	if workload != nil {
 		defer s.c.Deploy(func(ctx context.Context, p *virtual.Process) { workload(ctx, p.Index, p.Node) })()
 	}

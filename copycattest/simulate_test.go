@@ -190,6 +190,8 @@ var mistakes = map[string]struct {
 			c.Node(1)
 		})
 	}, []string{"no node 1 among 1", "fault schedule", "seed 7", "crash node 0"}},
+	"panic":      {underFaults(&faulty{panics: true}), []string{"a state machine on node ", "has failed", "out of order"}},
+	"divergence": {underFaults(&faulty{diverges: true}), []string{"copies have diverged", `("node `}},
 	"real cluster": {func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { copycattest.StartCluster(t, 1) })
 	}, []string{"StartCluster uses real sockets", "Simulate"}},
@@ -222,6 +224,7 @@ func TestMistakesAreNamed(t *testing.T) {
 					t.Errorf("no %q in:\n%s", want, out)
 				}
 			}
+			checkLayout(t, string(out))
 		})
 	}
 }

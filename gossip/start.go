@@ -80,7 +80,7 @@ func newGossip(config Config) *Gossip {
 	g := &Gossip{
 		env: env{
 			config: config, timing: config.Profile.timing(), name: config.Node.String(), since: time.Now(),
-			log: config.Logger.With("node", config.Node.String()), instance: rand.Uint64() | 1,
+			log: config.Logger, instance: rand.Uint64() | 1,
 		},
 		done: make(chan struct{}), staying: make(chan struct{}, 1),
 	}

@@ -43,6 +43,7 @@ func (o *subscriptionOwner) NoteSlowConsumer() { o.host.subscribers.slowConsumer
 
 func (o *subscriptionOwner) NoteBroken(err error) {
 	h := o.host
+	h.env.Logger.Error("a state machine has failed, which ends its subscription", "structure", o.session.Config().Structure.String(), "error", err)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.subscribers.broken[o.session.Config().Structure] = err

@@ -93,3 +93,11 @@ func storedStructure(snaps *snapshot.Store, local uint64) (id.Structure, bool) {
 	s := r.Head().Structure
 	return s, r.Close() == nil
 }
+
+// RequestSnapshots requests a snapshot of each group that this host leads and that has changed since its last one.
+// It does not wait. It is for tests.
+func (h *Host) RequestSnapshots() {
+	for _, g := range h.registry.replicas() {
+		g.Post(replica.WantSnapshot{})
+	}
+}

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
+	"io"
 	"net"
 	"time"
 
@@ -21,6 +23,7 @@ type Environment struct {
 	Control   net.Listener     // nil: a socket in the data directory
 	BootClock raftgroup.Clock  // nil: the operating system's
 	Wall      func() time.Time // the time of day; nil: time.Now
+	Entropy   io.Reader        // for a new node's ID; nil: crypto/rand
 
 	LevelsBehind uint32 // the node advertises a feature level that much lower, as an earlier release does
 }
@@ -36,6 +39,9 @@ func environmentOf(ctx context.Context) Environment {
 	env, _ := ctx.Value(environmentKey{}).(Environment)
 	if env.FS == nil {
 		env.FS = vfs.OS{}
+	}
+	if env.Entropy == nil {
+		env.Entropy = rand.Reader
 	}
 	if env.Lookup == nil {
 		env.Lookup = net.DefaultResolver.LookupHost

@@ -138,7 +138,7 @@ func (n *Node) start() error {
 	if err != nil {
 		return err
 	}
-	if err := n.stores.Lock(); err != nil {
+	if err := n.stores.Lock(n.env.Entropy); err != nil {
 		return err
 	}
 	self := n.stores.Dir.Identity()

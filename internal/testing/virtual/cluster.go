@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -39,8 +38,13 @@ type Options struct {
 	Nodes int
 	// Configure may change a node's configuration, once. Node i starts in data center "dc<i+1>".
 	Configure func(i int, cfg *copycat.Config)
-	// Log takes the nodes' logs and the faults. It must be safe for concurrent use. Default: the test's output.
+	// Log takes the nodes' logs and the faults. It must be safe for concurrent use. By default a failed or verbose
+	// test prints them at its end.
 	Log io.Writer
+	// Seed, unless it is zero, decides the random part of the node IDs, and which packets are lost.
+	Seed uint64
+	// Found, if set, starts the machines for the first time.
+	Found func(context.Context, *Cluster) error
 	// Tick is the watchdog's unit of real time. Default: a second.
 	Tick time.Duration
 }
@@ -52,17 +56,21 @@ type Cluster struct {
 
 	t      *testing.T
 	log    io.Writer
+	seed   uint64
 	began  time.Time
 	pulse  atomic.Int64 // the virtual time in nanoseconds, for the watchdog
 	silent atomic.Bool  // the test has ended, and must not be logged to
 	tasks  sync.WaitGroup
 
+	adding   sync.Mutex // held by Add
 	mu       sync.Mutex // never held across a wait
 	machines []*machine
 	cuts     map[*cut]bool
 	program  *program
 	schedule []string
-	changed  time.Time // of the schedule
+	changed  time.Time         // of the schedule
+	nodeIDs  map[string]string // the name of each node that has run
+	onError  func(node string, err error)
 }
 
 type machine struct {
@@ -89,13 +97,11 @@ func (c *Cluster) found(opt Options) {
 	for range opt.Nodes {
 		c.Add(opt.Configure)
 	}
-	var starts errgroup.Group
-	for i := range opt.Nodes {
-		if starts.Go(func() error { return c.StartContext(ctx, i) }); c.Config(i).BootstrapExpect == 0 && starts.Wait() != nil {
-			break
-		}
+	found := opt.Found
+	if found == nil {
+		found = startInOrder
 	}
-	if err := starts.Wait(); err != nil {
+	if err := found(ctx, c); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, p := range c.Running() {
@@ -105,7 +111,21 @@ func (c *Cluster) found(opt Options) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.schedule = nil
+	if opt.Found == nil {
+		c.schedule = nil
+	}
+}
+
+// startInOrder starts one machine after the other, or all at once under BootstrapExpect.
+func startInOrder(ctx context.Context, c *Cluster) error {
+	var starts errgroup.Group
+	for i := range c.Len() {
+		starts.Go(func() error { return c.StartContext(ctx, i) })
+		if c.Config(i).BootstrapExpect == 0 && starts.Wait() != nil {
+			break
+		}
+	}
+	return starts.Wait()
 }
 
 // AwaitPeers waits until a node sees so many nodes, and is healthy.
@@ -128,10 +148,12 @@ func AwaitPeers(ctx context.Context, n copycat.CopyCat, nodes int) error {
 
 // Add adds a machine with an empty disk, and returns its index. It does not start it. configure may be nil.
 func (c *Cluster) Add(configure func(i int, cfg *copycat.Config)) int {
+	c.adding.Lock()
+	defer c.adding.Unlock()
 	i, cfg := c.Len(), copycat.DefaultConfig()
 	cfg.Hostname, cfg.CopyCatDataDir, cfg.DataCenter = Host(i), "/copycat", fmt.Sprint("dc", i+1)
 	m := &machine{index: i, config: cfg, disk: c.newDisk()}
-	cfg.Logger = slog.New(slog.NewTextHandler(nodeLog{c, m}, nil)).With("node", cfg.DataCenter)
+	cfg.Logger = slog.New(slog.NewTextHandler(nodeLog{c, m}, &slog.HandlerOptions{ReplaceAttr: shorten}))
 	if configure != nil {
 		configure(i, cfg)
 	}
@@ -187,44 +209,6 @@ func (c *Cluster) Operator(ctx context.Context, i int) (_ context.Context, targe
 		}
 		return c.Net.Host(host).Dial(ctx, address)
 	}), net.JoinHostPort(Host(i), controlPort)
-}
-
-// Note adds a line to the log, and to the schedule that a failed test prints.
-func (c *Cluster) Note(format string, args ...any) {
-	line := fmt.Sprintf("%9.3fs  %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
-	c.mu.Lock()
-	c.schedule, c.changed = append(c.schedule, line), time.Now()
-	c.mu.Unlock()
-	c.write([]byte(line))
-}
-
-func (c *Cluster) describeSchedule() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.schedule) == 0 {
-		return "no faults were injected"
-	}
-	return "fault schedule, in virtual time:\n" + strings.Join(c.schedule, "")
-}
-
-func (c *Cluster) write(line []byte) {
-	if !c.silent.Load() {
-		_, _ = c.log.Write(line) // a lost line fails no test
-	}
-}
-
-// nodeLog drops what a crashed process logs while it is taken down.
-type nodeLog struct {
-	c *Cluster
-	m *machine
-}
-
-// Write implements io.Writer.
-func (l nodeLog) Write(line []byte) (int, error) {
-	if p := l.c.Process(l.m.index); p == nil || !p.unwinding.Load() {
-		l.c.write(line)
-	}
-	return len(line), nil
 }
 
 // Sleep waits for d, and reports false if ctx has ended.

@@ -124,6 +124,13 @@ func (c *Cluster) take(i int) bool {
 	return true
 }
 
+// Reserve keeps the injected faults away from a machine that has not started yet.
+func (c *Cluster) Reserve(i int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.machines[i].busy = true
+}
+
 func (c *Cluster) release(i int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +158,11 @@ func outage(end func(*Cluster, int)) func(context.Context, *Cluster, Strike) {
 
 func split(ctx context.Context, c *Cluster, s Strike) {
 	side := slices.Sorted(slices.Values(s.Rand.Perm(c.Len())[:c.Len()/2]))
-	until(ctx, c.CutWhere(fmt.Sprint("the links between nodes ", side, " and the others"), func(from, to int) bool {
+	var named []string
+	for _, i := range side {
+		named = append(named, DefaultName(i))
+	}
+	until(ctx, c.CutWhere("the links between "+strings.Join(named, ", ")+" and the others", func(from, to int) bool {
 		return slices.Contains(side, from) != slices.Contains(side, to)
 	}))
 }

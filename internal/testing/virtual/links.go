@@ -61,4 +61,4 @@ func (c *Cluster) applyCutsLocked() {
 }
 
 func linksOf(i int) string { return fmt.Sprint("all links of node ", i) }
-func link(a, b int) string { return fmt.Sprintf("the link between nodes %d and %d", a, b) }
+func link(a, b int) string { return fmt.Sprintf("the link between node %d and node %d", a, b) }

@@ -3,7 +3,10 @@ package virtual
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
+	"log/slog"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"sync"
@@ -93,6 +96,14 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 		Lookup: lookUp, LevelsBehind: m.behind.Load(),
 	}
 	c.mu.Unlock()
+	if c.seed != 0 {
+		env.Entropy = rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, c.seed, " ", p.Name)))
+	}
+	handlers := []slog.Handler{errorWatch{c, p}}
+	if cfg.Logger != nil {
+		handlers = append(handlers, cfg.Logger.Handler())
+	}
+	cfg.Logger = slog.New(slog.NewMultiHandler(handlers...))
 
 	var err error
 	if env.Control, err = p.host.Listen(":" + controlPort); err != nil {
@@ -108,7 +119,7 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m.process = p
+	m.process, c.nodeIDs[p.inner.Peers().Self.String()] = p, m.name()
 	c.launchLocked(p)
 	return nil
 }

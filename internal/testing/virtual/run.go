@@ -3,6 +3,8 @@ package virtual
 import (
 	"cmp"
 	"context"
+	"io"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -28,7 +30,16 @@ func run(t *testing.T, opt Options, test func(*testing.T, *Cluster)) {
 	if InBubble() {
 		t.Fatal("a simulation makes its own testing/synctest bubble, and cannot run inside another one: call it directly from the test")
 	}
-	w := &watchdog{c: &Cluster{cuts: map[*cut]bool{}}}
+	w := &watchdog{c: &Cluster{cuts: map[*cut]bool{}, nodeIDs: map[string]string{}, seed: opt.Seed}}
+	if opt.Log == nil { // the logs follow the failure and the schedule, which they would otherwise bury
+		tail := new(logTail)
+		opt.Log = tail
+		defer func() {
+			if t.Failed() || testing.Verbose() {
+				_, _ = io.WriteString(t.Output(), w.c.annotate(tail.String())) // a lost line fails no test
+			}
+		}()
+	}
 	var passed atomic.Bool
 	ended := make(chan struct{})
 	// A frozen bubble cannot be ended. It gets a goroutine of its own, so that the test can go on without it.
@@ -67,7 +78,7 @@ func (w *watchdog) leftovers() []goroutine {
 
 func (c *Cluster) begin(t *testing.T, opt Options, leftovers func() []goroutine) {
 	c.mu.Lock()
-	c.t, c.Net, c.began, c.log = t, memnet.New(), time.Now(), cmp.Or(opt.Log, t.Output())
+	c.t, c.Net, c.began, c.log = t, memnet.NewSeeded(cmp.Or(opt.Seed, rand.Uint64())), time.Now(), opt.Log
 	c.mu.Unlock()
 	beating, stopBeating := context.WithCancel(context.Background())
 	go func() {

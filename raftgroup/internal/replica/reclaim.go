@@ -255,3 +255,13 @@ func neededByReaders(g *Replica, index, first uint64) uint64 {
 	}
 	return index
 }
+
+// WantSnapshot makes a leader request a snapshot before one is due, if there are new commits.
+type WantSnapshot struct{}
+
+func (WantSnapshot) handle(g *Replica) {
+	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {
+		g.leader.snapshotWanted = true
+		g.leader.requestSnapshot(g, g.host.LiveNodes())
+	}
+}

@@ -116,6 +116,7 @@ func (s *Session) voteDigests(g *Replica) {
 		return
 	}
 	if diverged := v.follow(s.prop.Session, g.state); diverged != nil {
+		g.log.Error("copies have diverged", "error", divergenceOf(g.state))
 		s.Report(diverged)
 	}
 	votes := v.pending(digests, s.prop.Session, g.state)

@@ -4,9 +4,9 @@ package stores
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"path"
@@ -38,11 +38,11 @@ type Stores struct {
 }
 
 // Lock takes the directory and reads the node's identity, or creates one.
-func (s *Stores) Lock() (err error) {
+func (s *Stores) Lock(entropy io.Reader) (err error) {
 	s.Files = vfs.NewGuard(s.FS)
-	s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), rand.Reader)
+	s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), entropy)
 	if errors.Is(err, vfs.ErrNoSpace) && wal.RemoveBallast(s.Files, path.Join(s.Path, "wal")) == nil {
-		s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), rand.Reader)
+		s.Dir, err = datadir.Open(s.Files, s.Path, time.Now(), entropy)
 	}
 	return err
 }
