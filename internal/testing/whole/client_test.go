@@ -60,7 +60,7 @@ func (c *client) node() copycat.CopyCat {
 	if c.ring == nil {
 		return c.p.Node
 	}
-	cc, err := copycat.Encrypted(c.p.Node, c.ring)
+	cc, err := copycat.Encrypted(c.p.Node, c.ringOf(c.p.Index))
 	if err != nil {
 		c.fail("keyring", "%v", err)
 	}
@@ -158,6 +158,12 @@ func (c *client) note(err error) {
 	c.handle.last.Store(&err)
 	if is(err, copycat.ErrClosed, copycat.ErrDeleted, copycat.ErrStorageFailed, copycat.ErrLeaving) {
 		c.handle.stopped.Store(true)
+	}
+	if is(err, copycat.ErrKeyMissing) {
+		c.handle.stopped.Store(true)
+		if !c.mayLackKey(c.p.Index) {
+			c.violated("missing key", "%v", err)
+		}
 	}
 	if is(err, copycat.ErrDiverged, copycat.ErrHistoryConflict, copycat.ErrRebuilt, copycat.ErrTampered, copycat.ErrStateMachine,
 		sharded.ErrInconsistent, sharded.ErrBadCursor, kv.ErrCompacted) {

@@ -8,6 +8,8 @@
 //   - health: WaitHealthy returns on every node, and key rotations complete;
 //   - cleanup: no session, deleted replica, open file or goroutine remains.
 //
+// The seed also decides the node IDs and the lost packets, but not the order of goroutines.
+//
 // Heavy faults hide bugs, because a lost session clears everything. So some seeds only reset connections, some inject
 // one fault at a time, and some do only planned maintenance, during which any error or slow call fails the test.
 //

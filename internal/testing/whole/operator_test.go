@@ -27,6 +27,7 @@ var operations = map[string]operation{
 	"add-node":    addNode,
 	"recreate":    recreate,
 	"backup":      backUpAndRestore,
+	"jobs":        runJob,
 }
 
 func (w *world) operate(ctx context.Context, name string, op operation) {
@@ -116,21 +117,6 @@ func moveLeader(_ context.Context, c *client, _ int) {
 	})
 }
 
-func secret(key copycat.KeyID) []byte { return bytes.Repeat([]byte{byte(key)}, 32) }
-
-func rotateKey(_ context.Context, c *client, round int) {
-	if key := copycat.KeyID(round + 1); c.ring != nil {
-		c.logf("rotate to key %d", key)
-		err := c.ring.Add(key, secret(key))
-		if err == nil {
-			err = c.ring.Use(key)
-		}
-		if err != nil {
-			c.fail("keyring", "%v", err)
-		}
-	}
-}
-
 func addShard(_ context.Context, c *client, round int) {
 	for _, s := range c.stores.all() {
 		if s.p == c.p {
@@ -211,7 +197,7 @@ func backUpAndRestore(_ context.Context, c *client, round int) {
 func (w *world) nodeChanges() []virtual.Fault {
 	return []virtual.Fault{
 		{Name: "wipe", Inject: func(ctx context.Context, c *virtual.Cluster, s virtual.Strike) {
-			if len(c.Running()) == c.Len() && w.redundant() && !w.wiped.Swap(true) { // every group survives one loss
+			if w.serversRun() && w.redundant() && !w.wiped.Swap(true) { // every group survives one loss
 				c.Wipe(s.Node)
 				<-ctx.Done()
 				w.join(s.Node)
@@ -225,6 +211,7 @@ func (w *world) nodeChanges() []virtual.Fault {
 			}
 		}},
 		{Name: "leave", Inject: w.leave},
+		{Name: "rotate-while-down", Inject: w.rotateWhileDown},
 	}
 }
 

@@ -43,12 +43,13 @@ var workloads = []workload{
 // features change how all workloads run. The operator's features are in operations.
 var features = []string{
 	"encryption", "cluster-key", "read-delay", "wan", "non-voter", "bootstrap-expect",
-	"reopen",         // handles are closed and opened again, also amid calls
-	"hasty",          // some calls have deadlines of milliseconds
-	"require-quorum", // some calls fail early without a quorum
-	"allow-stale",    // some handles open the stored copy
-	"commands",       // the CLI's data commands run beside the programs
-	"settle",         // the test waits until everything is cleaned up
+	"founding-faults", // under BootstrapExpect, nodes start late, are cut off, and give up or lose their disks
+	"reopen",          // handles are closed and opened again, also amid calls
+	"hasty",           // some calls have deadlines of milliseconds
+	"require-quorum",  // some calls fail early without a quorum
+	"allow-stale",     // some handles open the stored copy
+	"commands",        // the CLI's data commands run beside the programs
+	"settle",          // the test waits until everything is cleaned up
 }
 
 // mode says how much goes wrong.
@@ -94,15 +95,21 @@ func newPlan(seed uint64) *plan {
 		p.force(true, "reset")
 		p.gap = 4 * second
 	case maintenance:
-		p.force(false, "hasty", "recreate")
+		p.force(false, "hasty", "recreate", "jobs")
 		p.choose(0.6, []string{"rolling-restart", "leave"})
 		p.voters, p.gap = max(p.voters, 4), 15*second
 	default:
-		names = []string{"wipe", "leave"}
+		names = []string{"wipe", "leave", "rotate-while-down"}
 		for _, f := range slices.Concat(virtual.Faults, virtual.Degradations) {
 			names = append(names, f.Name)
 		}
 		p.choose(0.22, names)
+	}
+	if p.on["founding-faults"] {
+		p.force(true, "bootstrap-expect")
+	}
+	if p.on["rotate-while-down"] {
+		p.force(true, "encryption")
 	}
 	if p.on["clock-step"] { // an epoch assumes that the clocks are not behind those of an earlier one
 		p.force(false, "recreate")
@@ -149,7 +156,6 @@ func dataCenter(node int) string { return fmt.Sprint("dc", node%dataCenters) }
 
 func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), dataCenter(node)
-	cfg.Logger = cfg.Logger.With("name", cfg.NodeName)
 	cfg.NonVoting = p.on["non-voter"] && node == p.voters
 	cfg.ReplaceAfter = virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), 10, 40, 200, 0)

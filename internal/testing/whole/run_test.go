@@ -28,6 +28,8 @@ type world struct {
 	log     *logBuffer
 	began   time.Time
 	ring    *copycat.Keyring // nil: no encryption
+	keys    keyholders
+	jobs    set[int] // the machines of short-lived clients
 	serial  atomic.Int64
 	calm    atomic.Bool // the faults are over
 	ending  atomic.Bool // so are the workloads
@@ -43,7 +45,7 @@ func run(t *testing.T, p *plan) {
 	t.Log(p)
 	log := new(logBuffer)
 	defer log.keepIfFailed(t, p.seed)
-	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log, Seed: p.seed, Found: p.founding()}, func(t *testing.T, c *virtual.Cluster) {
 		w := &world{plan: p, t: t, c: c, log: log, began: c.Began(), restored: map[string]func() func(*client, string){}}
 		w.run()
 	})
