@@ -45,9 +45,9 @@ func Only(t testing.TB) {
 	}
 }
 
-// Size returns full if all long tests are enabled, and quick otherwise.
+// Size returns full in CI and if all long tests are enabled, and quick otherwise.
 func Size[N ~int | ~int64 | ~uint64](quick, full N) N {
-	if enabled() {
+	if enabled() || os.Getenv(Variable) == CI {
 		return full
 	}
 	return quick

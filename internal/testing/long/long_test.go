@@ -26,8 +26,8 @@ func TestSelection(t *testing.T) {
 	}{
 		{long: "false"},
 		{variable: "0", long: "false"},
-		{variable: CI, long: "false"},
 		{variable: "1", long: "false", runs: true, full: true},
+		{variable: CI, long: "false", full: true},
 		{long: "true", runs: true, full: true},
 		{long: "false", run: "TestSelection", runs: true},
 	} {
