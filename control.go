@@ -25,6 +25,7 @@ func (a *api) control(n *node.Node, answers nodestatus.Answers) nodestatus.Answe
 		nodestatus.GetStatus.Route(a.serveStatus), nodestatus.GetHealth.Route(a.serveHealth), nodestatus.Leave.Route(a.serveLeave),
 		nodestatus.Backup.Route(a.serveBackup), nodestatus.Restore.Route(a.serveRestore),
 		nodestatus.RecordBackup.Route(func(_ context.Context, began time.Time) (struct{}, error) { return struct{}{}, n.RecordBackup(began) }),
+		nodestatus.EndArchive.Route(func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, n.Archiving().End(ctx) }),
 		nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop), nodestatus.Create.Route(a.serveCreate),
 	)
 }
@@ -121,6 +122,9 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 		Storage: nodestatus.Text(s.Storage), WrongCluster: nodestatus.Text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
 	}
 	out.Conditions = health.Wire(conditions)
+	if s.Archive != nil {
+		out.Archive = &nodestatus.Archive{Lag: s.Archive.Lag.Seconds(), Archiver: s.Archive.Archiver}
+	}
 	nodes := byNodeID(s.Nodes)
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{

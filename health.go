@@ -236,6 +236,11 @@ const (
 	// ConditionPartlyAltered: the map and the shards of a sharded store differ in their options, as after an
 	// interrupted AlterDataStructure. Repeat that call.
 	ConditionPartlyAltered ConditionKind = condition.PartlyAltered
+	// ConditionArchiveLagging: the cluster has had an archiver, and the archive is no longer current. It ends
+	// when the archive catches up, or with archive.End.
+	ConditionArchiveLagging ConditionKind = condition.ArchiveLagging
+	// ConditionArchiveFailed: the archiver cannot write or delete objects, has found one missing, or cannot read a structure.
+	ConditionArchiveFailed ConditionKind = condition.ArchiveFailed
 	// ConditionReadDelayTooShort: linearizable reads on this node need round trips despite WithReadDelay.
 	// The cause is ErrReadDelayTooShort, and names a delay that would do.
 	ConditionReadDelayTooShort ConditionKind = condition.ReadDelayTooShort

@@ -47,6 +47,16 @@ type Status struct {
 	// Superseded are replicas that this node keeps for an operator, of groups
 	// that were rebuilt from another replica (copycat recover): not used any more.
 	Superseded []SupersededStatus
+	// Archive is nil unless the cluster has had an archiver, and archiving has not been ended since.
+	Archive *ArchiveStatus
+}
+
+// ArchiveStatus is what a node knows of the cluster's continuous backup. See package archive.
+type ArchiveStatus struct {
+	// Lag is how long ago the archive last held everything.
+	Lag time.Duration
+	// Archiver is the ID of the node that writes it, or empty if none does.
+	Archiver string
 }
 
 // SupersededStatus is a replica of an earlier incarnation of a structure, or of the
@@ -207,6 +217,9 @@ func (a *api) status(conditions []health.Condition) Status {
 	}
 	if s.Leaving {
 		s.LeaveWaits = a.node.Host().Unsettled()
+	}
+	if archive := a.node.Archiving().Status(); archive.Expected {
+		s.Archive = &ArchiveStatus{Lag: archive.Lag, Archiver: archive.Archiver}
 	}
 	s.Conditions = publicConditions(conditions)
 	s.Nodes = a.nodeStatuses()

@@ -16,19 +16,28 @@ const page = 1000
 // catalog's quorum, and waits for it until ctx ends (ErrCatalogUnavailable).
 // Its cost is one command, and memory for all records.
 func (s *Service) List(ctx context.Context) ([]Record, error) {
-	now, err := s.client.command(ctx, barrierCommand{})
-	if err != nil {
-		return nil, fmt.Errorf("list: %w", err)
-	}
-	var out []Record
-	for after := []byte(nil); ; {
-		records, last, err := s.client.list(ctx, now.Index, after)
+	records, _, err := s.ListAsOf(ctx, 0)
+	return records, err
+}
+
+// ListAsOf is List as of a catalog index or a later one, which costs no command. If index is zero, it commits one
+// as List does, and returns that command's index.
+func (s *Service) ListAsOf(ctx context.Context, index uint64) (out []Record, asOf uint64, _ error) {
+	if index == 0 {
+		now, err := s.client.command(ctx, barrierCommand{})
 		if err != nil {
-			return nil, fmt.Errorf("list: %w", err)
+			return nil, 0, fmt.Errorf("list: %w", err)
+		}
+		index = now.Index
+	}
+	for after := []byte(nil); ; {
+		records, last, err := s.client.list(ctx, index, after)
+		if err != nil {
+			return nil, 0, fmt.Errorf("list: %w", err)
 		}
 		out = append(out, records...)
 		if len(last) == 0 {
-			return out, nil
+			return out, index, nil
 		}
 		after = last
 	}

@@ -95,6 +95,9 @@ func printStatus(out *printer, s nodestatus.Status) {
 	if s.WrongCluster != "" {
 		out.line("peers    %s", s.WrongCluster)
 	}
+	if s.Archive != nil {
+		out.line("archive  %.0fs behind, written by %s", s.Archive.Lag, cmp.Or(printable(s.Archive.Archiver), "no node"))
+	}
 	if s.Leaving {
 		out.line("leaving  %d replicas are still here", len(s.Structures))
 		if s.LeaveWaits != "" {

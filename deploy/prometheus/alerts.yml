@@ -93,6 +93,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had no good backup for more than 26 hours."
           description: Read the log of the backup job, and run copycat backup.
+      # A node that is cut off from the archiver sees a lag too, so the lowest one counts.
+      - alert: CopyCatArchiveLagging
+        expr: min by (job) (copycat_archive_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.job }} is more than a minute behind."
+          description: Run copycat status, and check the archiver's store.
       - alert: CopyCatDeadLetters
         expr: max by (job, name) (copycat_structure_queue_dead_letters) > 0
         for: 5m

@@ -116,6 +116,15 @@ tests:
         exp_samples: [{labels: '{job="bad"}', value: 1}, {labels: '{job="never"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'copycat_archive_lag_seconds{job="bad",instance="a"}', values: '1+60x20'}
+      - {series: 'copycat_archive_lag_seconds{job="ok",instance="a"}', values: '1x20'}
+      - {series: 'copycat_archive_lag_seconds{job="ok",instance="b"}', values: '1+60x20'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="CopyCatArchiveLagging",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'copycat_structure_queue_dead_letters{job="j",name="bad"}', values: '1x60'}
       - {series: 'copycat_structure_queue_dead_letters{job="j",name="ok"}', values: '0x60'}
     promql_expr_test:

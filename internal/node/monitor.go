@@ -41,6 +41,7 @@ func (n *Node) startMonitor() {
 		n.sites.Refresh(n.ctx)
 		n.repeat(nil, func() { n.sites.Refresh(n.ctx) })
 	})
+	n.running.Go(func() { n.repeat(nil, n.archiving.Tick) })
 	n.running.Go(func() { n.names.Run(n.ctx) })
 	known := n.peers.LiveNames()
 	n.running.Go(func() { n.watchNodes(known) })
@@ -83,6 +84,7 @@ func (n *Node) ownFacts() *health.Facts {
 		ReloadFault: n.credentials.Fault(), Expected: n.expectedNodes(),
 		Relayed: n.transport.Relayed(), Degraded: n.transport.Degraded(), UDPFaults: g.UDPFaults(),
 	}
+	f.Archive = n.archiving.Status()
 	if skew, excessive := h.ClockSkew(); excessive {
 		f.Skew = skew
 	}
@@ -174,6 +176,7 @@ func (n *Node) WriteMetrics(w io.Writer) error {
 	return n.meters.Write(w, metrics.Sources{
 		Host: n.host, Log: n.stores.Log, Transport: n.transport, Gossip: n.peers.Gossip(), Nodes: n.removal.Nodes(), Pair: n.Pair(),
 		Conditions: n.health.Conditions(), Expiry: n.certificates.Load().Expiry(), LastBackup: n.stores.Dir.Identity().LastBackup,
+		Archive: n.archiving.Status(),
 	})
 }
 

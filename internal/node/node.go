@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/promotion"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
@@ -55,6 +56,7 @@ type Node struct {
 	sites      sites.Service
 	promotion  promotion.Service
 	pair       atomic.Pointer[sites.Pair]
+	archiving  *archiving.Service
 	services   rpc.Services
 	offers     inquiry.Registry
 	structures lifecycle.Service
@@ -203,6 +205,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.removal = removal.Service{Dir: n.stores.Dir, Host: h, Transport: n.transport, Peers: &n.peers, Log: n.log}
 	n.sites = sites.Service{Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes, Paired: &n.pair}
 	n.wirePromotion(self)
+	n.archiving = archiving.New(archiving.Config{Dir: n.stores.Dir, Host: h, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes, Wall: n.env.Wall, Log: n.log})
 	n.surveyor = survey.Surveyor{
 		Dir: n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
 		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes, Pair: n.Pair,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
@@ -42,6 +43,9 @@ func (n *Node) Structures() *lifecycle.Service { return &n.structures }
 
 // Groups reads the groups of the cluster through this node.
 func (n *Node) Groups() shardset.Cluster { return shardset.Cluster{Host: n.host, Catalog: n.catalog} }
+
+// Archiving returns the node's part in continuous archiving.
+func (n *Node) Archiving() *archiving.Service { return n.archiving }
 
 // Contents lists the handles whose structures the metrics describe.
 func (n *Node) Contents() *metrics.Contents { return &n.meters.Contents }

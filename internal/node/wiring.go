@@ -85,6 +85,8 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return i.n.servePromotion(ctx, request)
 	case method == rpc.MethodIncarnations:
 		return i.n.promotion.ServeIncarnations(ctx)
+	case method >= rpc.MethodArchivePoll && method <= rpc.MethodArchiveEnd:
+		return i.n.archiving.Serve(ctx, from, method, request)
 	case method == rpc.MethodReport:
 		return i.n.surveyor.Serve(ctx)
 	case method == rpc.MethodSyncTime:

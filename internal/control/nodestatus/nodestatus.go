@@ -43,6 +43,14 @@ type Status struct {
 	Structures   []Structure           `json:"structures"`
 	SetAside     []Kept                `json:"set_aside,omitempty"`  // replicas whose log is damaged
 	Superseded   []Kept                `json:"superseded,omitempty"` // replicas of groups that were rebuilt elsewhere
+
+	Archive *Archive `json:"archive,omitempty"`
+}
+
+// Archive is the state of the cluster's continuous backup.
+type Archive struct {
+	Lag      float64 `json:"lag_seconds"`
+	Archiver string  `json:"archiver,omitempty"` // the node that writes it
 }
 
 // Kept is a replica that is on the node's disk and not used.

@@ -52,6 +52,8 @@ var (
 	Create = Operation[Creation, struct{}]{Path: "/create"}
 	// Drop deletes a structure. It refuses a shard whose store exists.
 	Drop = Operation[DropRequest, struct{}]{Path: "/drop"}
+	// EndArchive tells all nodes that archiving has ended.
+	EndArchive = Operation[struct{}, struct{}]{Path: "/archive/end"}
 	// MoveLeader returns when the node leads the structure.
 	MoveLeader = Operation[LeaderMove, struct{}]{Path: "/move-leader"}
 	// Drain drains nodes or undoes that, and says what still depends on them. It may be repeated.

@@ -13,6 +13,12 @@ const (
 	MethodPromotion uint16 = 79
 	// MethodIncarnations has an empty request. Its answer, in JSON, lists the rebuilt groups that the node knows of.
 	MethodIncarnations uint16 = 80
+	// MethodArchivePoll carries a poll of package archiving and its answer as JSON.
+	MethodArchivePoll uint16 = 84
+	// MethodArchiveTail asks for a raftgroup.LogRun. Package archiving has the encoding.
+	MethodArchiveTail uint16 = 85
+	// MethodArchiveEnd says that archiving has ended. Its request is empty, and its answer is empty or a refusal as text.
+	MethodArchiveEnd uint16 = 86
 	// MethodReport has an empty request, and a clusterstatus.Report as its answer.
 	MethodReport uint16 = 87
 	// MethodPing has neither. Any call makes the transport measure the round-trip time.

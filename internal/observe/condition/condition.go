@@ -64,6 +64,8 @@ const (
 	StandbyBehind          = "standby_behind"
 	StandbyMissing         = "standby_missing"
 	PartlyAltered          = "partly_altered"
+	ArchiveLagging         = "archive_lagging"
+	ArchiveFailed          = "archive_failed"
 	NoQuorum               = "no_quorum"
 	ReplicaStopped         = "replica_stopped"
 	AwaitingSnapshot       = "awaiting_snapshot"

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
@@ -66,6 +67,8 @@ type Facts struct {
 	GossipConflicts    []gossip.Conflict
 	TransportConflicts []transport.Conflict
 
+	Archive archiving.Status
+
 	NoCatalog  bool                        // no live node has a replica of it
 	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
 
@@ -105,6 +108,7 @@ func (f *Facts) Conditions() []Condition {
 		f.siteConditions(),
 		f.standbyConditions(),
 		f.storeConditions(),
+		f.archiveConditions(),
 		f.replicaConditions(),
 		f.quarantineConditions(),
 		f.subscriptionConditions(),

@@ -31,6 +31,9 @@ var gracePeriods = map[condition.Kind]time.Duration{
 	condition.ReadDelayTooShort:  2 * time.Second,
 	condition.VoterDown:          10 * time.Second,
 
+	condition.ArchiveLagging: 5 * time.Second,
+	condition.ArchiveFailed:  5 * time.Second,
+
 	condition.CredentialsRejected: 3 * time.Second,
 	condition.RotationBlocked:     2 * time.Second,
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/observe/exposition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
@@ -40,6 +41,7 @@ type Sources struct {
 	Conditions []health.Condition
 	Expiry     time.Time // of the first certificate
 	LastBackup int64     // Unix seconds
+	Archive    archiving.Status
 }
 
 // Write writes all metrics in the Prometheus text format.
@@ -185,7 +187,8 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "log_fsync_duration_seconds", help: "Time to write and sync one batch of the log.", histogram: &m.Fsync},
 		{name: "apply_duration_seconds", help: "Time of one call of a state machine's Apply.", histogram: &m.Apply},
 
-		{name: "backup_last_success_timestamp_seconds", help: "When the last good backup through this node began, in Unix time. 0: there was none.", value: float64(s.LastBackup)},
+		{name: "backup_last_success_timestamp_seconds", help: "When the last good backup through this node began, or the archive was last current, in Unix time. 0: there was none.", value: float64(max(s.LastBackup, s.Archive.Covered))},
+		{name: "archive_lag_seconds", help: "How long ago the archive last held everything. Absent if the cluster has no archive.", value: s.Archive.Lag.Seconds(), absent: !s.Archive.Expected},
 		{name: "certificate_expiry_timestamp_seconds", help: "When the first certificate in this node's chain expires, including the CA, in Unix time. No connection can be made with it afterwards.", value: float64(s.Expiry.Unix()), absent: s.Expiry.IsZero()},
 	}
 }

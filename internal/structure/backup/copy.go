@@ -224,7 +224,7 @@ func (b *copier) failed(r catalog.Record, err error) error {
 
 func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, error) {
 	complete := false
-	labeled, err := withLabel(x, r.Label)
+	labeled, err := WithLabel(x, r.Label)
 	if err != nil {
 		return nil, err
 	}

@@ -21,8 +21,8 @@ const (
 	labelHead   = 3
 )
 
-// withLabel adds a label to an export.
-func withLabel(export io.Reader, l catalog.Label) (io.Reader, error) {
+// WithLabel adds a label to an export.
+func WithLabel(export io.Reader, l catalog.Label) (io.Reader, error) {
 	if l.Name == "" {
 		return export, nil
 	}

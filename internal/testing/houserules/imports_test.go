@@ -62,7 +62,7 @@ var allowed = map[string][]string{
 	"internal/node/config":        {"gossip", "internal/fault", "internal/node/creds/pki", "internal/node/disk/datadir", "internal/vfs", "security"},
 	"internal/node/creds":         {"internal/fault", "internal/node/config/...", "internal/node/disk/datadir", "internal/vfs", "security"},
 	"internal/control/nodestatus": {"catalog", "internal/fault", "internal/observe/clusterstatus", "internal/observe/condition", "raftgroup", "raftgroup/api"},
-	"internal/node/cluster":       {"catalog", "gossip", "internal/control/nodestatus", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "placement", "raftgroup", "transport"},
+	"internal/node/cluster":       {"catalog", "gossip", "internal/control/nodestatus", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "placement", "raftgroup", "transport", "wal"},
 	"internal/observe":            {"catalog", "gossip", "internal/fault", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/creds/certs", "internal/node/disk/datadir", "internal/node/rpc", "placement", "raftgroup", "raftgroup/api", "security", "transport", "wal"},
 	"internal/structure":          {"catalog", "internal/control/nodestatus", "internal/crypt", "internal/fault/...", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/vfs", "raftgroup", "raftgroup/api", "snapshot", "wal"},
 	"internal/control":            {"catalog", "gossip", "internal/control/nodestatus", "internal/crypt", "internal/fault", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/shardset", "internal/vfs", "placement", "raftgroup", "raftgroup/api", "snapshot", "transport", "wal"},
@@ -75,7 +75,7 @@ var allowed = map[string][]string{
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
 	"copycatprom":         {"internal/observe/exposition"},
-	"archive":             {"internal/vfs"},
+	"archive":             {"catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/structure/...", "internal/vfs", "pb/grouppb", "raftgroup", "wal"},
 	"hashiraft":           {},
 	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup"},
 

@@ -38,6 +38,7 @@ var workloads = []workload{
 	{name: "counter", begin: counterWorkload},
 	{name: "names", begin: namesWorkload},
 	{name: "store", begin: storeWorkload},
+	{name: "archive", begin: archiveWorkload},
 }
 
 // features change how all workloads run. The operator's features are in operations.

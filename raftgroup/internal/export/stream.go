@@ -70,21 +70,29 @@ func copyExactly(w io.Writer, r io.Reader, n int64) error {
 
 // WriteLog writes the entries from first to last.
 func WriteLog(w io.Writer, log grouplog.EntryReader, first, last uint64) error {
-	var data []byte
 	for first <= last {
 		entries, err := log.ReadEntries(first, last+1, batchBytes)
 		if err != nil {
 			return err
 		}
-		for _, e := range entries {
-			if data, err = (proto.MarshalOptions{}).MarshalAppend(data[:0], e); err != nil {
-				return err
-			}
-			if err := WriteRecord(w, data); err != nil {
-				return err
-			}
+		if err := WriteEntries(w, entries); err != nil {
+			return err
 		}
 		first += uint64(len(entries))
+	}
+	return nil
+}
+
+// WriteEntries writes each entry as a record.
+func WriteEntries(w io.Writer, entries []*raftpb.Entry) (err error) {
+	var data []byte
+	for _, e := range entries {
+		if data, err = (proto.MarshalOptions{}).MarshalAppend(data[:0], e); err != nil {
+			return err
+		}
+		if err := WriteRecord(w, data); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -28,12 +28,8 @@ type Export struct {
 // OpenExport opens everything that was committed before the call. It needs the group's quorum. ctx bounds
 // only this call.
 func (g *Replica) OpenExport(ctx context.Context) (_ *Export, err error) {
-	point, err := source{g}.ReadIndex(ctx)
-	if err != nil {
+	if err := g.awaitCommitted(ctx); err != nil {
 		return nil, err
-	}
-	if g.host.poll(ctx, g.host.TickInterval, func() bool { return g.cursor.applied.Load() >= point.Index }) != nil {
-		return nil, fmt.Errorf("group %s: %w: the replica has not reached entry %d", g.key, api.ErrBusy, point.Index)
 	}
 	pinned := g.Snapshot().Index
 	g.Post(pinLog{pinned})
@@ -111,9 +107,12 @@ func (r unpinLog) handle(g *Replica) {
 	}
 }
 
-// neededByExports lowers a compaction index to what exports still read. mayKeepLog bounds that, so a
+// neededByExports lowers a compaction index to what exports and an archiver still read. mayKeepLog bounds that, so a
 // stalled backup fails before it fills the disk.
 func (s *groupStorage) neededByExports(index uint64, mayKeep func(from uint64) bool) uint64 {
+	if from := s.unarchived.Load(); from != 0 && from <= index && mayKeep(from-1) {
+		index = from - 1
+	}
 	for _, pinned := range s.pins {
 		if pinned < index && mayKeep(pinned) {
 			index = pinned

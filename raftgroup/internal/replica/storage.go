@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -41,6 +42,8 @@ type groupStorage struct {
 
 	// pins are the indexes after which exports read the log. Owned by the group's step.
 	pins []uint64
+	// unarchived is the first index that an archiver still needs, or zero.
+	unarchived atomic.Uint64
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

@@ -46,6 +46,8 @@ type Identity struct {
 	Removed []string `json:"removed,omitempty"`
 	// LastBackup is when the last good backup through this node began, in Unix seconds.
 	LastBackup int64 `json:"last_backup,omitempty"`
+	// Archived is about when the cluster's archive was last current, in Unix seconds. Zero: there is no archive.
+	Archived int64 `json:"archived,omitempty"`
 	// Lost are the voting nodes that are down.
 	Lost []Lost `json:"lost,omitempty"`
 	// Established is the protection that the node has required on its own. See security.Mode.Resolve.

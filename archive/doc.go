@@ -1,0 +1,16 @@
+// Package archive backs a cluster up continuously, and restores it as it was at any second.
+//
+// [Run] copies each structure's committed changes to a [Store], about once a second. It needs no subscriber and
+// no keys. Call it on any number of nodes: one works, and another continues if that one fails.
+//
+// [Open] reads one moment of the archive as an ordinary backup, for [copycat.Restore], [copycat.RestoreStructure]
+// and [copycat.VerifyBackup]. The backup holds nothing that was proposed after the requested time, and everything
+// that was acknowledged three intervals before it. If the archive cannot prove that, Open fails and names the
+// nearest moments for which it can. [Describe] lists what can be restored.
+//
+// Each cluster writes a timeline of its own, and so does a cluster after a restore or a promotion. So several
+// can use one store without harming each other. Do not give the store an expiry rule: the archiver deletes what
+// is no longer needed, and the objects of an idle structure are needed however old they are.
+//
+// docs/operations/backup.md is the manual, and docs/design/archive.md the design.
+package archive

@@ -1,0 +1,182 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strconv"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
+)
+
+// Options configures [Run]. The zero value works. Give all nodes the same.
+type Options struct {
+	// Keep is how long each moment stays restorable. Zero means a week.
+	Keep time.Duration
+	// Interval is the time between two copies of the changes, from 10 ms to an hour. Zero means a second. A restore
+	// holds everything that was acknowledged three intervals before its time, or three seconds if that is longer.
+	Interval time.Duration
+}
+
+const (
+	defaultKeep, defaultInterval = 7 * 24 * time.Hour, time.Second
+	minInterval, maxInterval     = 10 * time.Millisecond, time.Hour
+
+	// The pause after a failure doubles between these bounds.
+	minBackoff, maxBackoff = 500 * time.Millisecond, 4 * time.Second
+	// farewell bounds the last round, after the context has ended.
+	farewell = 2 * time.Second
+	// maxFailure bounds the text of a failure that the nodes are told.
+	maxFailure = 1000
+
+	// idObject has random content, by which archivers tell whether they see the same store.
+	idObject = "id"
+)
+
+// Run archives the cluster of cc to a store, until ctx ends. It then writes a last round if it can, and returns ctx's
+// error. So end ctx before [copycat.CopyCat.Shutdown], after which the error is [copycat.ErrClosed].
+//
+// Call it on several nodes with the same store. One of them works, and the others make no requests until it fails.
+//
+// Run keeps retrying while the store or the cluster fails, and all nodes report that as
+// [copycat.ConditionArchiveFailed] and [copycat.ConditionArchiveLagging]. Writes to the cluster never wait for it.
+// Only at its first contact with the store does it give up: with [ErrUnconditional], [copycat.ErrNewerFormat], or an
+// error of the store that matches [io/fs.ErrPermission] or [copycat.ErrConfig].
+func Run(ctx context.Context, cc copycat.CopyCat, store Store, opt Options) error {
+	opt.Keep, opt.Interval = cmp.Or(opt.Keep, defaultKeep), cmp.Or(opt.Interval, defaultInterval)
+	switch {
+	case store == nil:
+		return fault.Config("the archive's store is nil")
+	case opt.Keep < 0:
+		return fault.Config("the archive's Keep is %s, which is negative", opt.Keep)
+	case opt.Interval < minInterval || opt.Interval > maxInterval:
+		return fault.Config("the archive's Interval is %s, outside %s to %s", opt.Interval, minInterval, maxInterval)
+	}
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if n.Closed() {
+		return fmt.Errorf("archive: %w", copycat.ErrClosed)
+	}
+	running, cancel := n.Within(ctx)
+	a := &archiver{Options: opt, node: n, client: &client{store: store}, candidate: n.Archiving().NewCandidate(opt.Interval)}
+	defer a.candidate.Close()
+	defer cancel()
+	if err := a.run(running); err != nil {
+		return fmt.Errorf("archive: %w", err)
+	}
+	return cmp.Or(ctx.Err(), fmt.Errorf("archive: %w", copycat.ErrClosed))
+}
+
+// End tells all nodes that archiving has ended on purpose, so that they stop reporting its lag and release the log
+// that they keep for it. It does not touch the store. The error names each node on which [Run] still runs, or that
+// could not be reached; call it again then.
+func End(ctx context.Context, cc copycat.CopyCat) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	return n.Explain(n.Archiving().End(ctx))
+}
+
+// archiver is one call of Run.
+type archiver struct {
+	Options
+	node      *node.Node
+	client    *client
+	candidate *archiving.Candidate
+	listing   listing
+	checked   bool   // the store has passed the first contact
+	failure   string // why the last attempt has ended, until a round succeeds
+}
+
+// errOutdone means that another archiver does the work.
+var errOutdone = errors.New("another archiver works")
+
+// run competes for the work until ctx ends.
+func (a *archiver) run(ctx context.Context) error {
+	for backoff := minBackoff; ctx.Err() == nil; {
+		if working, _ := a.candidate.Heard(); working && a.checked {
+			a.failure = ""
+			sleep(ctx, minBackoff)
+			continue
+		}
+		err := a.identify(ctx)
+		if !a.checked && isRefusal(err) {
+			return err
+		}
+		if err == nil {
+			w := newWriter(ctx, a)
+			err = w.run(ctx)
+			if w.wrote {
+				backoff = minBackoff
+			}
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, errOutdone), errors.Is(err, errTaken):
+			a.failure = ""
+		default:
+			a.fail(err)
+		}
+		a.candidate.Resign(ctx, a.failure)
+		sleep(ctx, backoff)
+		backoff = min(2*backoff, maxBackoff)
+	}
+	return nil
+}
+
+func (a *archiver) fail(err error) {
+	if a.failure == "" {
+		a.node.Archiving().Log.Warn("archiving has failed, and will be tried again", "error", err)
+	}
+	a.failure = failureText(err)
+}
+
+func failureText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return usertext.Shorten(err.Error(), maxFailure)
+}
+
+// identify reads or creates the store's ID. The first time, it also makes sure that the store refuses a name that is taken.
+func (a *archiver) identify(ctx context.Context) error {
+	object, err := a.client.read(ctx, idObject)
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = a.client.put(ctx, idObject, []byte(rand.Text()))
+		if err != nil && !errors.Is(err, errTaken) {
+			return err
+		}
+		object, err = a.client.read(ctx, idObject)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", idObject, err)
+	}
+	if _, _, err := unseal(idObject, object); unlessDamage(err) != nil { // a corrupt ID is as good as any
+		return err
+	}
+	if !a.checked {
+		switch err := a.client.create(ctx, idObject, object); {
+		case err == nil:
+			return ErrUnconditional
+		case !errors.Is(err, fs.ErrExist):
+			return fmt.Errorf("write %s: %w", idObject, err)
+		}
+	}
+	a.checked = true
+	a.candidate.SetArchive(strconv.FormatUint(xxhash.Sum64(object), 16))
+	return nil
+}

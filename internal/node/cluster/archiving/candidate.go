@@ -1,0 +1,272 @@
+package archiving
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+)
+
+const (
+	// pollTimeout, plus a round trip, is how long a round waits for a node. probeTimeout is for those that have missed it.
+	pollTimeout, probeTimeout = 700 * time.Millisecond, 3 * time.Second
+	// takeoverAfter, plus an interval, is how long the working archiver may send no poll before another asks for the work.
+	takeoverAfter = 3 * time.Second
+	// stuckAfter, plus an interval, is how long it may send none before it lets the other have it.
+	stuckAfter = 8 * time.Second
+)
+
+// rank is how strong a candidate's claim to the work is. The election only saves duplicate work: the store's
+// conditional writes keep two writers apart.
+type rank int
+
+const (
+	waiting     rank = iota
+	claiming         // it polls, and has not written a round yet
+	established      // it has written one
+)
+
+type standing struct {
+	Rank rank
+	Name string // starts with the node's ID
+}
+
+func (s standing) beats(other standing) bool {
+	return s.Rank > other.Rank || s.Rank == other.Rank && s.Rank != waiting && s.Name < other.Name
+}
+
+// Candidate is one archiver in this process. One goroutine calls its methods.
+type Candidate struct {
+	s        *Service
+	name     string
+	interval time.Duration
+	nodes    map[id.Node]*polled
+	survey   Survey // the last one
+	probes   sync.WaitGroup
+
+	// Guarded by the service's mutex.
+	archive string
+	rank    rank
+	active  time.Time
+}
+
+// polled is what a node's answers add up to.
+type polled struct {
+	token   uint64
+	reports map[id.Group]Report
+	// A node that has missed a poll is only probed, beside the rounds, until it answers again.
+	silent, probing atomic.Bool
+}
+
+// Holding is a replica and its node.
+type Holding struct {
+	Node id.Node
+	Report
+}
+
+// Survey is the outcome of a poll.
+type Survey struct {
+	Nodes    []id.Node // that have answered
+	Replicas map[id.Group][]Holding
+	// Clocks are the times of day that those nodes had when the poll began, in order.
+	Clocks   []time.Time
+	Outdone  bool // another candidate has a better claim
+	Repeated bool // Nodes and Replicas are those of the previous poll
+}
+
+// EndsAt reports whether a group had committed nothing after an index when the poll began. That is certain if a
+// majority of its voters have logs that end there, because each commit needs one of them.
+func (v Survey) EndsAt(g id.Group, index uint64) bool {
+	voters := 0
+	for _, h := range v.Replicas[g] {
+		if h.Quorum > 0 && h.Applied == index {
+			voters++
+			if voters >= h.Quorum {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// NewCandidate registers an archiver. The caller must close it.
+func (s *Service) NewCandidate(interval time.Duration) *Candidate {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.serial++
+	c := &Candidate{s: s, name: fmt.Sprintf("%s/%x", s.Peers.Self, s.serial), interval: interval, nodes: map[id.Node]*polled{}}
+	s.candidates[c] = true
+	return c
+}
+
+// Close waits for the probes, which end with the context of Poll.
+func (c *Candidate) Close() {
+	c.probes.Wait()
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	delete(c.s.candidates, c)
+}
+
+// SetArchive sets the ID of the archive. Only candidates with the same one compete.
+func (c *Candidate) SetArchive(archive string) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.archive = archive
+}
+
+func (c *Candidate) standingLocked() standing {
+	if time.Since(c.active) > stuckAfter+c.interval {
+		return standing{waiting, c.name}
+	}
+	return standing{c.rank, c.name}
+}
+
+// Heard reports whether another archiver has polled this node recently, and returns what the last one has passed on.
+func (c *Candidate) Heard() (working bool, _ Resume) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	a := c.s.archives[c.archive]
+	if a == nil {
+		return false, Resume{}
+	}
+	return a.worker != "" && a.worker != c.name && time.Since(a.worked) < takeoverAfter+a.interval, a.resume
+}
+
+// begin takes a rank, and returns the poll that announces it, with the nodes to send it to.
+func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
+	var nodes []id.Node
+	for _, n := range c.s.Peers.Gossip().Nodes() {
+		if n.Alive && n.ID != c.s.Peers.Self {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	nodes = append(nodes, c.s.Peers.Self)
+	slices.SortFunc(nodes, id.Node.Compare)
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.rank, c.active = r, time.Now()
+	return poll{Progress: p, Archive: c.archive, From: standing{r, c.name}, Interval: c.interval}, nodes
+}
+
+// Resign tells the nodes that this candidate does not work. failure says why, or is empty.
+func (c *Candidate) Resign(ctx context.Context, failure string) {
+	p, nodes := c.begin(waiting, Progress{Failure: failure})
+	clear(c.nodes)
+	c.survey = Survey{}
+	rpc.AskAll(ctx, pollTimeout, nodes, func(ctx context.Context, node id.Node) *answer { return c.ask(ctx, node, p) })
+}
+
+// ask returns nil if the node does not answer, or runs a build without this RPC.
+func (c *Candidate) ask(ctx context.Context, node id.Node, p poll) *answer {
+	if node == c.s.Peers.Self {
+		return new(c.s.answer(node, p))
+	}
+	a := new(answer)
+	data, err := call(ctx, c.s, node, rpc.MethodArchivePoll, p)
+	if err != nil || json.Unmarshal(data, a) != nil {
+		return nil
+	}
+	return a
+}
+
+// Poll claims the work, and surveys the replicas of all nodes. wrote says whether the candidate has written a round
+// since it last resigned. needed returns the first index of a group's log that must be kept, or zero.
+func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, needed func(id.Group) uint64) Survey {
+	r, began := claiming, time.Now()
+	if wrote {
+		r = established
+	}
+	p, nodes := c.begin(r, progress)
+	maps.DeleteFunc(c.nodes, func(node id.Node, _ *polled) bool { return !slices.Contains(nodes, node) })
+	var asked []id.Node
+	for _, node := range nodes {
+		if c.nodes[node] == nil {
+			c.nodes[node] = new(polled)
+		}
+		if n := c.nodes[node]; n.silent.Load() {
+			c.probe(ctx, node, n, p)
+		} else {
+			asked = append(asked, node)
+		}
+	}
+	answers := rpc.AskAll(ctx, 0, asked, func(ctx context.Context, node id.Node) *answer {
+		rtt, _ := c.s.Transport.RTT(node)
+		ctx, cancel := context.WithTimeout(ctx, pollTimeout+rtt)
+		defer cancel()
+		request := c.nodes[node].request(p, needed)
+		sent := time.Since(began)
+		a := c.ask(ctx, node, request)
+		if a != nil {
+			a.Wall -= int64(sent+time.Since(began)) / 2
+		}
+		return a
+	})
+	v := Survey{Replicas: c.survey.Replicas, Repeated: true}
+	for i, a := range answers {
+		n := c.nodes[asked[i]]
+		if a == nil {
+			n.silent.Store(true)
+			continue
+		}
+		n.add(a)
+		v.Nodes, v.Clocks = append(v.Nodes, asked[i]), append(v.Clocks, time.Unix(0, a.Wall))
+		v.Outdone = v.Outdone || a.Rival.beats(p.From)
+		v.Repeated = v.Repeated && !a.Full && len(a.Reports)+len(a.Gone) == 0
+	}
+	slices.SortFunc(v.Clocks, time.Time.Compare)
+	v.Repeated = v.Repeated && slices.Equal(v.Nodes, c.survey.Nodes)
+	if !v.Repeated {
+		v.Replicas = make(map[id.Group][]Holding, len(v.Replicas))
+		for _, node := range v.Nodes {
+			for g, r := range c.nodes[node].reports {
+				v.Replicas[g] = append(v.Replicas[g], Holding{node, r})
+			}
+		}
+	}
+	c.survey = v
+	return v
+}
+
+func (c *Candidate) probe(ctx context.Context, node id.Node, n *polled, p poll) {
+	if n.probing.Load() {
+		return
+	}
+	n.probing.Store(true)
+	c.probes.Go(func() {
+		defer n.probing.Store(false)
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		n.silent.Store(c.ask(ctx, node, p) == nil)
+	})
+}
+
+// request asks for a survey, and moves the pins that the node has reported elsewhere.
+func (n *polled) request(p poll, needed func(id.Group) uint64) poll {
+	p.Survey, p.Token = true, n.token
+	for g, r := range n.reports {
+		if from := needed(g); from != r.Pin && p.From.Rank == established {
+			p.Pins = append(p.Pins, pin{g, from})
+		}
+	}
+	return p
+}
+
+func (n *polled) add(a *answer) {
+	n.token = a.Token
+	if a.Full || n.reports == nil {
+		n.reports = make(map[id.Group]Report, len(a.Reports))
+	}
+	for _, r := range a.Reports {
+		n.reports[r.Group] = r
+	}
+	for _, g := range a.Gone {
+		delete(n.reports, g)
+	}
+}

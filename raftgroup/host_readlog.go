@@ -1,0 +1,47 @@
+package raftgroup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+)
+
+// LogRun is a run of a group's committed entries, which continues an [Export].
+type LogRun struct {
+	// Index is the end of the committed log. Commits, Options, Bytes, Keys and ReadDelay are as of that index.
+	Index, Commits uint64
+	Options        []byte      // an encoded grouppb.Options
+	Bytes          int64       // the approximate size of an export
+	Keys           []api.KeyID // that replicas may still need, oldest first
+	// Hidden, unless it is zero, is how long the read delay still hides Index. Entries is then empty.
+	ReadDelay, Hidden time.Duration
+	// Entries has the format of an export's log, and ends with the entry Last.
+	Entries []byte
+	Last    uint64
+}
+
+// ReadLog reads about maxBytes of the entries after an index from this node's replica, and at least one if there is any.
+// If until is zero, it asks the group's quorum for the end of the log and describes it. Otherwise it reads no further
+// than until, which must be committed, and sets only Entries and Last. The error matches wal.ErrCompacted if the
+// entries are gone.
+func (h *Host) ReadLog(ctx context.Context, group id.Group, after, until uint64, maxBytes int) (LogRun, error) {
+	g := h.registry.replica(group)
+	if g == nil {
+		return LogRun{}, fmt.Errorf("group %s: %w", group, ErrUnknownGroup)
+	}
+	t, err := g.ReadLog(ctx, after, until, maxBytes)
+	return LogRun(t), err
+}
+
+// KeepLog has this node's replica keep its log from an index on, within the bounds that apply to a lagging member.
+// Zero ends that. It returns the last index of the replica's log, committed or not, and does not wake the group.
+func (h *Host) KeepLog(group id.Group, from uint64) (last uint64, _ error) {
+	g := h.registry.replica(group)
+	if g == nil {
+		return 0, ErrUnknownGroup
+	}
+	return g.KeepLog(from)
+}
