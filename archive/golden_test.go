@@ -66,7 +66,7 @@ func TestGoldenArchive(t *testing.T) {
 		c, end := &counter{name: "orders", proposed: g.Proposed, acked: g.Acked}, d.Ranges[0].To
 		r.expect(goldenKeyring(r), c, end)
 		r.expect(goldenKeyring(r), c, end.Add(-5*second))
-		if info := r.verify(end.Add(-1100 * time.Millisecond)); len(info.Structures) != 2 || info.Bytes < 100<<10 {
+		if info := r.verify(end.Add(-2 * second)); len(info.Structures) != 2 || info.Bytes < 100<<10 {
 			t.Errorf("before the deletion: %+v", info)
 		}
 	})

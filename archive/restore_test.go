@@ -125,7 +125,7 @@ func TestGrowingStore(t *testing.T) {
 				r.SetLatency(0, 2, 30*time.Millisecond)
 				options := []sharded.Option{sharded.WithShards(2)}
 				if encrypted {
-					ring, err := copycat.NewKeyring(1, make([]byte, 32))
+					ring, err := copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
 					r.must(err)
 					options = append(options, sharded.WithKeyring(ring))
 				}

@@ -137,14 +137,13 @@ func TestOutage(t *testing.T) {
 	for _, outage := range []time.Duration{40 * second, 11 * time.Minute} {
 		t.Run(outage.String(), func(t *testing.T) {
 			simulate(t, 2, func(t *testing.T, r *rig) {
-				c := r.counter(r.Node(0), "orders")
+				c, bulk := r.counter(r.Node(0), "orders"), r.register("bulk")
 				r.archiveOn(0, r.store, archive.Options{})
-				r.count(c, 3*second)
+				r.count(c, 4*second)
 				r.failRequests(errDown)
 				down := time.Now()
-				c.padding = 200 << 10
+				r.churn(bulk, 4<<20, 100<<10)
 				r.count(c, 15*second)
-				c.padding = 0
 				time.Sleep(outage - 15*second)
 				if cause := r.warning(1, copycat.ConditionArchiveFailed); !strings.Contains(cause, errDown.Error()) {
 					t.Errorf("the other node reports %q", cause)
@@ -160,7 +159,7 @@ func TestOutage(t *testing.T) {
 				for _, e := range r.verify(up.Add(6 * second)).Structures {
 					stored += int(e.Bytes)
 				}
-				if kept := stored > 8<<20; kept != (outage < time.Minute) {
+				if kept := stored > 4<<20; kept != (outage < time.Minute) {
 					t.Errorf("the first moment after the outage has %d bytes", stored)
 				}
 				_, err := archive.Open(t.Context(), r.store, archive.Point{Time: down.Add(20 * second)})
