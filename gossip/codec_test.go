@@ -199,7 +199,7 @@ func FuzzMessage(f *testing.F) {
 			}
 		}
 		g := newGossip(testConfig(0))
-		defer g.cancel()
+		g.cancel() // it has no network to answer on
 		if err := g.say(func(i *identity) { i.cluster = from.cluster }); err != nil {
 			t.Fatal(err)
 		}

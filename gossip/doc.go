@@ -15,7 +15,7 @@
 //   - loop.go: the one goroutine that takes in what the callbacks brought, under
 //     one lock (tracker.mu) that is never held over a call into memberlist.
 //   - remind.go: what the broadcasts missed.
-//   - send.go: requests and pages, over streams, by goroutines of their own.
+//   - send.go: requests and pages, over streams, each on its own goroutine.
 //   - scout.go, contact.go, contacts.go, twoclusters.go: finding a cluster, and finding back to it.
 //   - probe.go: a scout for a process that is not a node.
 //   - move.go: going on at another address, after a restart or without one.

@@ -15,7 +15,7 @@ import (
 // to a minute later. So when the layers above meet such a node, gossip does a push/pull at once.
 
 const (
-	// lookupRounds is how many push/pulls one lookup takes at most. The pause doubles after each, from one tick.
+	// lookupRounds is how many rounds of push/pulls one lookup takes at most. The pause doubles after each, from one tick.
 	lookupRounds = 6
 	// maxLookups bounds the nodes that are being looked up, or recently were in vain.
 	maxLookups = 256
@@ -26,6 +26,7 @@ type lookups struct {
 	mu      sync.Mutex
 	wanted  map[id.Node]lookup
 	running bool
+	asking  map[id.Node]bool // members with which a push/pull is in flight
 }
 
 type lookup struct {
@@ -69,7 +70,7 @@ func (g *Gossip) LookUp(node id.Node, incarnation uint64) {
 		return
 	}
 	if l.wanted == nil {
-		l.wanted = make(map[id.Node]lookup)
+		l.wanted, l.asking = make(map[id.Node]lookup), make(map[id.Node]bool)
 	}
 	l.wanted[node] = lookup{incarnation: incarnation, due: now}
 	if !l.running && g.enter() {
@@ -84,16 +85,16 @@ func (g *Gossip) isCurrent(node id.Node, incarnation uint64) bool {
 	return known && (n.Alive || n.Left) && n.Incarnation >= incarnation
 }
 
-// runLookups does at most one push/pull per tick.
+// runLookups does at most one round per tick.
 func (g *Gossip) runLookups() {
 	defer g.owned.Done()
 	for {
-		due, suspect, pending := g.nextLookup(time.Now())
+		round, suspect, pending := g.nextLookup(time.Now())
 		if !pending {
 			return
 		}
-		if due {
-			g.askAbout(suspect)
+		if round < lookupRounds {
+			g.askAbout(suspect, round)
 		}
 		if g.pause(g.ctx, g.timing.tick) != nil {
 			return
@@ -101,10 +102,10 @@ func (g *Gossip) runLookups() {
 	}
 }
 
-// nextLookup counts a round for all lookups that are due. Every second round goes to the wanted node itself, if
-// it is a member: only that node can refute its death.
-func (g *Gossip) nextLookup(now time.Time) (due bool, suspect id.Node, pending bool) {
-	l := &g.lookups
+// nextLookup counts a round for all lookups that are due, and returns the lowest one, or lookupRounds if none is due.
+// Every second round goes to the wanted node itself, if it is a member: only that node can refute its death.
+func (g *Gossip) nextLookup(now time.Time) (round int, suspect id.Node, pending bool) {
+	l, round := &g.lookups, lookupRounds
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for node, w := range l.wanted {
@@ -118,30 +119,58 @@ func (g *Gossip) nextLookup(now time.Time) (due bool, suspect id.Node, pending b
 			if w.rounds%2 == 0 {
 				suspect = node
 			}
-			w.due = now.Add(g.timing.tick << w.rounds)
+			round, w.due = min(round, w.rounds), now.Add(g.timing.tick<<w.rounds)
 			if w.rounds++; w.rounds == lookupRounds {
 				w.due = now.Add(g.timing.keep)
 			}
-			l.wanted[node], due, pending = w, true, true
+			l.wanted[node], pending = w, true
 		}
 	}
 	l.running = pending
-	return due, suspect, pending
+	return round, suspect, pending
 }
 
-// askAbout does a push/pull with the given member, or with a live one if there is no such member.
-func (g *Gossip) askAbout(node id.Node) {
-	n, known := g.Node(node)
-	address, err := netip.ParseAddrPort(n.Address)
-	if !known || err != nil {
-		live := g.tracker.liveMembers()
-		if len(live) == 0 {
-			return
-		}
-		node = slices.Collect(maps.Keys(live))[g.contacts.pick(len(live))]
-		address = live[node].address
+// askAbout starts push/pulls with the suspect if that is a member, and with two live members. Many of those may be
+// killed jobs that still count as alive. So one is the next of the oldest voting nodes, which outlast jobs and
+// are their usual contacts. The other is random, because the oldest nodes may be the dead ones.
+func (g *Gossip) askAbout(suspect id.Node, round int) {
+	if n, known := g.Node(suspect); known {
+		g.startPushPull(n)
 	}
-	g.pushPull(node, address)
+	var voting, others []Node
+	for _, n := range g.Nodes() { // by ID, which begins with the time of its creation
+		switch {
+		case !n.Alive || n.ID == g.config.Node:
+		case n.NonVoting:
+			others = append(others, n)
+		default:
+			voting = append(voting, n)
+		}
+	}
+	if len(voting) > 0 {
+		g.startPushPull(voting[round%len(voting)])
+	}
+	if live := slices.Concat(voting, others); len(live) > 0 {
+		g.startPushPull(live[g.contacts.pick(len(live))])
+	}
+}
+
+// startPushPull runs pushPull in the background, unless one with that member is in flight.
+func (g *Gossip) startPushPull(n Node) {
+	l := &g.lookups
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	address, err := netip.ParseAddrPort(n.Address)
+	if err != nil || l.asking[n.ID] {
+		return
+	}
+	l.asking[n.ID] = true
+	g.owned.Go(func() { // runLookups keeps Close waiting meanwhile
+		g.pushPull(n.ID, address)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.asking, n.ID)
+	})
 }
 
 // pushPull exchanges the whole state with a node. The scout comes first because a join that hangs holds up

@@ -18,6 +18,7 @@ const (
 func (t *tracker) run() {
 	tick := time.NewTicker(t.timing.tick)
 	defer tick.Stop()
+	defer t.sending.Wait()
 	for {
 		select {
 		case <-t.ctx.Done():
@@ -224,7 +225,7 @@ func (t *tracker) apply(u *update) outcome {
 	return out
 }
 
-// takeWant has a sender answer, unless an answer to the same node is under way.
+// takeWant starts an answer, unless one to the same node is in flight. The peer repeats a request that is dropped.
 func (t *tracker) takeWant(from id.Node, since []version) {
 	t.supersede(since)
 	t.mu.Lock()
@@ -233,10 +234,15 @@ func (t *tracker) takeWant(from id.Node, since []version) {
 		t.mu.Unlock()
 		return
 	}
+	if len(t.answering) >= maxAnswering {
+		t.mu.Unlock()
+		t.counters.dropped.Add(1)
+		return
+	}
 	t.answering[from] = true
 	j := job{node: from, to: m.target(from), since: since, answer: true}
 	t.mu.Unlock()
-	t.enqueue(j)
+	t.start(j)
 }
 
 // ask sends the requests that are due.
@@ -245,7 +251,7 @@ func (t *tracker) ask() {
 		return
 	}
 	t.mu.Lock()
-	requests := t.directory.wants(t.elapsed(time.Now()), int64(t.timing.retry), int64(t.timing.settle), min(maxWantsOut, maxJobs-len(t.jobs)))
+	requests := t.directory.wants(t.elapsed(time.Now()), int64(t.timing.retry), int64(t.timing.settle), min(maxWantsOut, maxAsking-len(t.directory.asking)))
 	jobs := make([]job, 0, len(requests))
 	for _, w := range requests {
 		if m := t.members[w.from]; m != nil {
@@ -255,7 +261,7 @@ func (t *tracker) ask() {
 	}
 	t.mu.Unlock()
 	for _, j := range jobs {
-		t.enqueue(j)
+		t.start(j)
 	}
 }
 

@@ -5,9 +5,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// Each job has its own goroutine, because a dead peer holds one until the dial times out. A peer has at most
+// one job of each kind.
 const (
-	senders = 3  // so that a peer that hangs does not hold up the others
-	maxJobs = 64 // requests and answers that wait for a sender
+	maxAsking    = 512
+	maxAnswering = 64 // each holds a page
 )
 
 // job is a request to send, or an answer to make and send.
@@ -24,14 +26,19 @@ func (m *member) target(node id.Node) *memberlist.Node {
 	return &memberlist.Node{Name: node.String(), Addr: m.address.Addr().AsSlice(), Port: m.address.Port()}
 }
 
-// enqueue drops a job if the queue is full; what is lost is asked for again.
-func (t *tracker) enqueue(j job) {
-	select {
-	case t.jobs <- j:
-	default:
-		t.counters.dropped.Add(1)
-		t.finish(j)
+// start runs a job in the background. Only the loop's goroutine calls it. After Close it does nothing.
+func (t *tracker) start(j job) {
+	if t.ctx.Err() != nil {
+		return
 	}
+	t.sending.Go(func() {
+		defer t.finish(j)
+		if j.answer {
+			t.sendAnswer(j)
+		} else {
+			t.sendTo(j.to, encodeWant(sender{t.cluster(), t.config.Node}, j.since)) // what is lost is asked for again
+		}
+	})
 }
 
 // finish makes room for the next job of that kind, for the same node.
@@ -42,23 +49,6 @@ func (t *tracker) finish(j job) {
 		delete(t.answering, j.node)
 	} else {
 		delete(t.directory.asking, j.node)
-	}
-}
-
-// send works off the jobs, until Close.
-func (t *tracker) send() {
-	for {
-		select {
-		case <-t.ctx.Done():
-			return
-		case j := <-t.jobs:
-			if j.answer {
-				t.sendAnswer(j)
-			} else {
-				t.sendTo(j.to, encodeWant(sender{t.cluster(), t.config.Node}, j.since)) // what is lost is asked for again
-			}
-			t.finish(j)
-		}
 	}
 }
 

@@ -59,9 +59,6 @@ func Start(config Config) (*Gossip, error) {
 	g.owned.Go(g.leaveFormer)
 	g.owned.Go(g.watchUDP)
 	g.owned.Go(g.syncOverTCP)
-	for range senders {
-		g.owned.Go(g.tracker.send)
-	}
 	return g, nil
 }
 

@@ -16,7 +16,8 @@ type tracker struct {
 	udp   *udpWatch
 	queue *memberlist.TransmitLimitedQueue
 	inbox *inbox
-	jobs  chan job
+
+	sending sync.WaitGroup // the jobs; the loop waits for them when it ends
 
 	reminded   time.Time // when peers were last reminded; of the loop's goroutine
 	superseded time.Time // when the own list last superseded a foreign version; likewise
@@ -28,14 +29,14 @@ type tracker struct {
 	members   map[id.Node]*member // self is not in it
 	changed   chan struct{}
 	changes   uint64
-	answering map[id.Node]bool // askers whose answer is queued or being sent
+	answering map[id.Node]bool // askers whose answer is being sent
 	left      bool
 	closed    bool
 }
 
 func newTracker(e *env, udp *udpWatch) *tracker {
 	return &tracker{
-		env: e, udp: udp, inbox: newInbox(), jobs: make(chan job, maxJobs),
+		env: e, udp: udp, inbox: newInbox(),
 		queue: &memberlist.TransmitLimitedQueue{
 			RetransmitMult: e.config.Profile.memberlist().RetransmitMult,
 			NumNodes:       func() int { return 1 + int(e.contacts.alive.Load()) },
