@@ -2,19 +2,14 @@ package hostenv
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
-
-// maxAsked bounds the nodes that are asked in a round.
-const maxAsked = 16
 
 // CallError is the error of a call to which no answer has come, for whatever reason.
 type CallError struct{ error }
@@ -36,39 +31,6 @@ func (e *Env) AskWithin(ctx context.Context, timeout time.Duration, node id.Node
 		return CallError{err}
 	}
 	return wire.DecodeAnswer(node, data, response)
-}
-
-// AskAround asks nodes one after the other, and first whom they take for the leader, until one
-// answers that leads. except is not asked. Who has lately let such a question time out is asked last:
-// each attempt of a caller with little time would end with that one.
-func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, method uint16, req, resp wire.ProtoMessage) (leader id.Node, _ error) {
-	var tried []id.Node
-	errs := []error{&wire.RemoteError{Kind: api.ErrUnknownGroup, Text: "no leader reached"}}
-	nodes = e.stalledLast(nodes, &e.stalledCalls)
-	for len(nodes) > 0 && len(tried) < maxAsked && ctx.Err() == nil {
-		node := nodes[0]
-		nodes = nodes[1:]
-		if node.IsZero() || node == except || slices.Contains(tried, node) {
-			continue
-		}
-		tried = append(tried, node)
-		err := e.Ask(ctx, node, method, req, resp)
-		if err == nil || errors.Is(err, api.ErrInvalidOptions) {
-			return node, err
-		}
-		errs = append(errs, err)
-		if errors.Is(err, context.DeadlineExceeded) {
-			e.stalledCalls.Store(node, e.Clock.Now())
-		}
-		if nl, ok := errors.AsType[*wire.NotLeader](err); ok {
-			nodes = append([]id.Node{nl.Leader}, nodes...)
-		}
-		if errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrBusy) && (method == wire.MethodJoin || method == wire.MethodReady) { // the leader says so
-			break
-		}
-		// A group that is gone may have a successor of the same name elsewhere.
-	}
-	return id.Node{}, errors.Join(errs...)
 }
 
 // AskLeader asks the leader of a structure's group, on another node: the one that is known,

@@ -33,6 +33,14 @@ func (e *Env) LiveNodes() []api.Node {
 	return nodes
 }
 
+// DegradedNodes returns the nodes whose link with this one is degraded, if the directory knows.
+func (c *Config) DegradedNodes() []id.Node {
+	if links, ok := c.Directory.(interface{ Degraded() []id.Node }); ok {
+		return links.Degraded()
+	}
+	return nil
+}
+
 // Sources orders who may have a snapshot: those in this node's data center
 // first, since the WAN is what a snapshot should cross least, then the nearest, and last
 // those from which nothing came lately.
@@ -56,6 +64,25 @@ func (e *Env) Sources(s id.Structure, holder id.Node, members []id.Node) []id.No
 	}
 	all = append(near, e.nearestFirst(far)...)
 	return e.stalledLast(all, &e.stalled)
+}
+
+// ProbedSources is Sources for a caller that may wait briefly. The nearest holders may all be killed jobs that gossip
+// still lists, and each would cost a dial timeout. So if the list begins with NonVoting nodes, these are probed
+// together. The first that answers comes first, and the rest of them last.
+func (e *Env) ProbedSources(s id.Structure, holder id.Node, members []id.Node) []id.Node {
+	all, live := e.Sources(s, holder, members), e.LiveNodes()
+	clients := slices.IndexFunc(all, func(node id.Node) bool {
+		return !slices.ContainsFunc(live, func(n api.Node) bool { return n.ID == node && n.NonVoting })
+	})
+	if clients <= 0 {
+		return all
+	}
+	first := e.firstToAnswer(all[:clients])
+	rest := slices.Concat(all[clients:], all[:clients])
+	if i := slices.Index(rest, first); i >= 0 {
+		return slices.Insert(slices.Delete(rest, i, i+1), 0, first)
+	}
+	return rest
 }
 
 // stalledLast puts those nodes behind the others, in place, for which stalled has a recent time.

@@ -40,7 +40,7 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		st.env.Logger.Error("snapshot damaged: set aside, fetching it again", "group", dir.Key.String(), "snapshot", ref.Index, "error", err)
 		errs = append(errs, dir.Files.change(func() error { return st.env.Snapshots.SetAside(dir.LocalID, ref) }))
 	}
-	for _, node := range st.env.Sources(dir.Key.Structure, holder, members) {
+	for _, node := range st.env.ProbedSources(dir.Key.Structure, holder, members) {
 		began := st.env.Clock.Now()
 		n, err := st.fetchFrom(dir, ref, node)
 		received += n

@@ -1,0 +1,68 @@
+package hostenv
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+var follower, leader = id.Node{100}, id.Node{101}
+
+// election is a network with two live nodes, of which one leads from some time on. All others are dead.
+type election struct {
+	api.Network
+	ends   time.Time
+	commit time.Duration
+}
+
+func (election) Now() time.Time { return time.Now() }
+
+func (e election) Call(ctx context.Context, to id.Node, _ uint16, _ []byte) ([]byte, error) {
+	var answer grouppb.Answer
+	switch {
+	case to != follower && to != leader:
+		<-ctx.Done()
+		return nil, ctx.Err()
+	case time.Now().Before(e.ends):
+		answer = wire.AnswerFor(&wire.NotLeader{})
+	case to == follower:
+		answer = wire.AnswerFor(&wire.NotLeader{Leader: leader})
+	default:
+		time.Sleep(e.commit)
+	}
+	return grouplog.Marshal(&answer), nil
+}
+
+func TestDeadNodesDelayNoQuestionToTheLeader(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		nodes                   []id.Node
+		election, commit, limit time.Duration
+		err                     error
+	}{
+		"dead ones first":    {nodes: []id.Node{{1}, {2}, {3}, follower}, limit: 500 * time.Millisecond},
+		"during an election": {nodes: []id.Node{follower, leader, {1}, {2}}, election: 1200 * time.Millisecond, limit: 1500 * time.Millisecond},
+		"slow leader":        {nodes: []id.Node{leader, follower, {1}}, commit: 3 * time.Second, limit: 3 * time.Second},
+		"no leader":          {nodes: []id.Node{follower, {1}, {2}, {3}}, election: time.Hour, limit: 5500 * time.Millisecond, err: api.ErrNotLeader},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			network := election{ends: began.Add(c.election), commit: c.commit}
+			e := New(Config{Network: network, Clock: network})
+			defer e.Wait()
+			defer e.Stop()
+			got, err := e.AskAround(t.Context(), c.nodes, id.Node{}, wire.MethodJoin, &grouppb.JoinRequest{}, &grouppb.JoinResponse{})
+			if took := time.Since(began); !errors.Is(err, c.err) || err == nil && got != leader || took > c.limit {
+				t.Errorf("%s: node %s after %v: %v", name, got, took, err)
+			}
+		})
+	}
+}
