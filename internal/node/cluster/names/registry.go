@@ -6,6 +6,7 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -19,9 +20,10 @@ import (
 )
 
 const (
-	// The pause between two comparisons with the catalog doubles while the node's replicas stay the same.
+	// The label of a new replica may be recorded a little later, so it is read after pauses that double from
+	// minPause to maxPause. All labels are compared with the catalog every maxPause.
 	minPause, maxPause = time.Second, 30 * time.Second
-	// pausePerReplica lengthens maxPause where a round has many labels to read.
+	// pausePerReplica lengthens that round where it has many labels to read.
 	pausePerReplica = 30 * time.Millisecond
 	// syncTimeout bounds one comparison, and flushTimeout the last one, which delays Shutdown.
 	syncTimeout, flushTimeout = 10 * time.Second, 500 * time.Millisecond
@@ -68,7 +70,7 @@ func (r *Registry) Attach(c Catalog, h Host) {
 	defer r.mu.Unlock()
 	r.catalog, r.host, r.added = c, h, make(chan struct{}, 1)
 	r.own, r.fresh = make(map[id.Structure]ownLabel), make(map[id.Structure]bool)
-	r.stores = make(map[id.Structure]id.Structure)
+	r.cached, r.stores = make(map[id.Structure]catalog.Label), make(map[id.Structure]id.Structure)
 }
 
 // Add has a label recorded in the background, once its structure exists. The error is catalog.ErrInvalid.
@@ -140,23 +142,21 @@ func (r *Registry) Run(ctx context.Context) {
 	tick := time.NewTicker(minPause)
 	defer tick.Stop()
 	var due time.Time
-	for pause, replicas := minPause, 0; ; {
+	recent := newcomers{seen: make(map[id.Group]bool), rereads: make(map[id.Structure]reread)}
+	for {
 		select {
 		case <-r.added:
-			pause, due = minPause, time.Now().Add(minPause)
-			r.syncFresh(ctx)
+			for _, s := range r.syncFresh(ctx) {
+				recent.add(s, time.Now())
+			}
 		case now := <-tick.C:
-			count := 0
-			for range r.host.Statuses() {
-				count++
-			}
-			if count != replicas {
-				pause, replicas, due = minPause, count, now
-			}
+			some := recent.due(r.host.Statuses(), now)
 			if !now.Before(due) {
-				r.syncAll(ctx)
-				pause, due = min(2*pause, max(maxPause, time.Duration(count)*pausePerReplica)), now.Add(pause)
+				some = r.inUse()
+				due = now.Add(max(maxPause, time.Duration(len(some))*pausePerReplica))
+				recent.prune(r.host.Statuses())
 			}
+			r.refresh(ctx, some)
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 			r.syncFresh(last)
@@ -166,12 +166,14 @@ func (r *Registry) Run(ctx context.Context) {
 	}
 }
 
-func (r *Registry) syncFresh(ctx context.Context) {
+// syncFresh records the labels that were just added, and returns their structures.
+func (r *Registry) syncFresh(ctx context.Context) []id.Structure {
 	r.mu.Lock()
 	fresh := r.fresh
 	r.fresh = make(map[id.Structure]bool)
 	r.mu.Unlock()
-	labels, err := r.sync(ctx, slices.Collect(maps.Keys(fresh)))
+	structures := slices.Collect(maps.Keys(fresh))
+	labels, err := r.sync(ctx, structures)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for s := range fresh {
@@ -180,42 +182,64 @@ func (r *Registry) syncFresh(ctx context.Context) {
 			r.fresh[s] = true
 		}
 	}
+	return structures
 }
 
-func (r *Registry) syncAll(ctx context.Context) {
+// inUse returns the structures that are replicated or labeled here, and forgets all others.
+func (r *Registry) inUse() []id.Structure {
 	all := r.hosted()
-	r.mu.RLock()
-	own := slices.Collect(maps.Values(r.own))
-	r.mu.RUnlock()
-	for _, l := range own {
-		g, _ := r.host.GroupStatus(l.Structure)
-		ended := l.Birth != 0 && (l.Birth < g.Group.Incarnation.Birth || l.Birth == g.Group.Incarnation.Birth && g.Deleted)
-		if ended || g.Subscriptions == 0 && time.Since(l.at) > keepUnused {
-			r.drop(l)
-		} else {
-			all[l.Structure] = catalog.Label{}
-		}
-	}
-	if labels, _ := r.sync(ctx, slices.Collect(maps.Keys(all))); labels != nil { // the next round tries again
-		r.mu.Lock()
-		r.cached = labels
-		maps.DeleteFunc(r.stores, func(s, _ id.Structure) bool { return r.own[s].Parent.IsZero() })
-		for s, l := range labels {
-			if !l.Parent.IsZero() {
-				r.stores[s] = l.Parent
-			}
-		}
-		r.mu.Unlock()
-	}
-}
-
-// drop forgets a label, unless it has been added again.
-func (r *Registry) drop(l ownLabel) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.own[l.Structure] == l {
-		delete(r.own, l.Structure)
-		delete(r.fresh, l.Structure)
+	for s := range r.own {
+		all[s] = catalog.Label{}
+	}
+	unused := func(s id.Structure) bool { _, used := all[s]; return !used }
+	maps.DeleteFunc(r.cached, func(s id.Structure, _ catalog.Label) bool { return unused(s) })
+	maps.DeleteFunc(r.stores, func(s, _ id.Structure) bool { return unused(s) })
+	return slices.Collect(maps.Keys(all))
+}
+
+// refresh compares the labels of some structures with the catalog, and caches them.
+func (r *Registry) refresh(ctx context.Context, structures []id.Structure) {
+	if len(structures) == 0 {
+		return
+	}
+	for _, s := range structures {
+		r.dropEnded(s)
+	}
+	labels, _ := r.sync(ctx, structures)
+	if labels == nil {
+		return // a later round tries again
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range structures {
+		delete(r.cached, s)
+		delete(r.stores, s)
+		if l, exists := labels[s]; exists {
+			r.cached[s] = l
+		}
+		if store := cmp.Or(labels[s].Parent, r.own[s].Parent); !store.IsZero() {
+			r.stores[s] = store
+		}
+	}
+}
+
+// dropEnded forgets an own label whose incarnation has ended or is no longer used, unless it has been added again.
+func (r *Registry) dropEnded(s id.Structure) {
+	r.mu.RLock()
+	l, isOwn := r.own[s]
+	r.mu.RUnlock()
+	if !isOwn {
+		return
+	}
+	g, _ := r.host.GroupStatus(s)
+	ended := l.Birth != 0 && (l.Birth < g.Group.Incarnation.Birth || l.Birth == g.Group.Incarnation.Birth && g.Deleted)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if (ended || g.Subscriptions == 0 && time.Since(l.at) > keepUnused) && r.own[s] == l {
+		delete(r.own, s)
+		delete(r.fresh, s)
 	}
 }
 
