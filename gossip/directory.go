@@ -34,8 +34,7 @@ type directory struct {
 	live   int // replicas in the index
 	// rebuilt counts those in the index whose incarnation has a recovery number.
 	rebuilt map[id.Structure]int
-	// asking are the nodes to which a request is queued or being sent. They get no second one: a node that
-	// takes no streams would hold all senders.
+	// asking are the nodes to which a request is being sent. They get no second one.
 	asking map[id.Node]bool
 }
 
@@ -66,19 +65,49 @@ func (d *directory) publish(replicas []Replica) (from, to uint64, whole bool, er
 			wish[r.Group] = r
 		}
 	}
-	if len(wish) > d.limits.replicas/2 {
-		return 0, 0, false, fmt.Errorf("%w: %d replicas on one node, at most %d", ErrTooMany, len(wish), d.limits.replicas/2)
+	return d.record(diff(d.own.current, wish))
+}
+
+// amend is publish for some groups only, each named once.
+func (d *directory) amend(hosted []Replica, gone []id.Group) (from, to uint64, whole bool, err error) {
+	entries := d.own.current.entries
+	var changes []change
+	for _, r := range hosted {
+		if e, ok := entries[r.Group]; !ok || e.removed || e.id != r.ID || e.role != r.Role {
+			changes = append(changes, change{r.Group, entry{id: r.ID, role: r.Role}})
+		}
 	}
+	for _, group := range gone {
+		if e, ok := entries[group]; ok && !e.removed {
+			changes = append(changes, change{group, entry{id: e.id, role: e.role, removed: true}})
+		}
+	}
+	return d.record(changes)
+}
+
+// record numbers changes of the own list and applies them. Its results are those of publish.
+func (d *directory) record(changes []change) (from, to uint64, whole bool, err error) {
 	l := d.own.current
-	changes := diff(l, wish)
+	live := l.live
+	for _, c := range changes {
+		if e, ok := l.entries[c.group]; c.removed {
+			live--
+		} else if !ok || e.removed {
+			live++
+		}
+	}
+	if live > d.limits.replicas/2 {
+		return 0, 0, false, fmt.Errorf("%w: %d replicas on one node, at most %d", ErrTooMany, live, d.limits.replicas/2)
+	}
 	from = l.head
 	if len(changes) == 0 && from > 0 {
 		return from, from, false, nil
 	}
-	if tombstones := len(l.entries) + len(changes) - len(wish); tombstones > max(minTombstones, len(wish)) {
+	if tombstones := len(l.entries) + len(changes) - live; tombstones > max(minTombstones, live) {
+		changes, from, whole = l.liveAfter(changes), 0, true
 		l = d.restartOwn()
-		changes, from, whole = diff(l, wish), 0, true
 	}
+	slices.SortFunc(changes, func(a, b change) int { return compareGroups(a.group, b.group) })
 	for i := range changes {
 		changes[i].sequence = from + uint64(i) + 1
 		d.set(d.own, l, changes[i])
@@ -96,7 +125,7 @@ func (d *directory) restartOwn() *list {
 	return d.own.current
 }
 
-// diff returns what leads from l to wish, by group, without sequences.
+// diff returns what leads from l to wish, without sequences.
 func diff(l *list, wish map[id.Group]Replica) []change {
 	var changes []change
 	for group, r := range wish {
@@ -109,7 +138,6 @@ func diff(l *list, wish map[id.Group]Replica) []change {
 			changes = append(changes, change{group, entry{id: e.id, role: e.role, removed: true}})
 		}
 	}
-	slices.SortFunc(changes, func(a, b change) int { return compareGroups(a.group, b.group) })
 	return changes
 }
 
@@ -207,6 +235,7 @@ func (d *directory) set(h *hosted, l *list, c change) {
 	switch was := known && !old.removed; {
 	case !was && !c.removed:
 		d.live++
+		l.live++
 		d.index[c.group.Structure] = append(d.index[c.group.Structure], ref{h, l, c.group.Incarnation})
 		if c.group.Incarnation.Recovery > 0 {
 			d.rebuilt[c.group.Structure]++
@@ -223,6 +252,7 @@ func (d *directory) unref(l *list, group id.Group) {
 		return
 	}
 	d.live--
+	l.live--
 	if group.Incarnation.Recovery > 0 {
 		if d.rebuilt[group.Structure]--; d.rebuilt[group.Structure] == 0 {
 			delete(d.rebuilt, group.Structure)

@@ -73,8 +73,8 @@ func pull(t interface{ Fatalf(string, ...any) }, to, from *directory, now int64,
 	}
 }
 
-// live counts the entries that are not removed.
-func (l *list) live() (n int) {
+// countLive counts the entries that are not removed.
+func (l *list) countLive() (n int) {
 	for _, e := range l.entries {
 		if !e.removed {
 			n++
@@ -88,7 +88,7 @@ func checkIndex(t interface{ Fatalf(string, ...any) }, d *directory) {
 	for _, h := range d.nodes {
 		for _, l := range []*list{h.current, h.previous} {
 			if l != nil {
-				live += l.live()
+				live += l.countLive()
 			}
 		}
 	}

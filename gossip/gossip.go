@@ -257,12 +257,22 @@ func (m *member) node(node id.Node) Node {
 // caller's. More than 131,072 replicas are too many: then the list stays as it
 // was, which is logged and counted in Stats.Refused.
 func (g *Gossip) Publish(replicas []Replica) {
+	g.publish(func(d *directory) (uint64, uint64, bool, error) { return d.publish(replicas) })
+}
+
+// PublishChanges is Publish for the groups whose replica is new, changed or gone, each named once.
+// The rest of the list stays as it is.
+func (g *Gossip) PublishChanges(hosted []Replica, gone []id.Group) {
+	g.publish(func(d *directory) (uint64, uint64, bool, error) { return d.amend(hosted, gone) })
+}
+
+func (g *Gossip) publish(change func(*directory) (from, to uint64, whole bool, err error)) {
 	g.tracker.mu.Lock()
 	if g.tracker.closed || g.tracker.left {
 		g.tracker.mu.Unlock()
 		return
 	}
-	from, to, whole, err := g.tracker.directory.publish(replicas)
+	from, to, whole, err := change(g.tracker.directory)
 	if err != nil {
 		g.tracker.mu.Unlock()
 		g.counters.refused.Add(1)

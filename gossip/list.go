@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
@@ -56,6 +57,7 @@ type update struct {
 type list struct {
 	epoch
 	entries map[id.Group]entry
+	live    int      // entries that are not removed
 	cover   coverage // which sequences entries reflects
 	head    uint64   // newest sequence heard of
 }
@@ -63,6 +65,20 @@ type list struct {
 func newList(e epoch) *list { return &list{epoch: e, entries: make(map[id.Group]entry)} }
 
 func (l *list) complete() bool { return l.cover.prefix >= l.head }
+
+// liveAfter returns the entries that are not removed once changes are applied. It leaves the list as it is.
+func (l *list) liveAfter(changes []change) (live []change) {
+	entries := maps.Clone(l.entries)
+	for _, c := range changes {
+		entries[c.group] = c.entry
+	}
+	for group, e := range entries {
+		if !e.removed {
+			live = append(live, change{group, e})
+		}
+	}
+	return live
+}
 
 // collect returns what the list has beyond since, at most about limit bytes of
 // it on the wire and at least one change. It serves nothing beyond the first

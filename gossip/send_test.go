@@ -34,5 +34,5 @@ func (w *town) hasListOf(n, other int) bool {
 	g := w.nodes[n]
 	g.tracker.mu.RLock()
 	defer g.tracker.mu.RUnlock()
-	return g.tracker.directory.nodes[w.nodes[other].config.Node].current.live() == len(w.lists[other])
+	return g.tracker.directory.nodes[w.nodes[other].config.Node].current.countLive() == len(w.lists[other])
 }

@@ -349,7 +349,7 @@ func (w *town) knows(g *Gossip, heads map[id.Node]version, replicas int) bool {
 			return false
 		}
 		if runs {
-			live += h.current.live()
+			live += h.current.countLive()
 		}
 	}
 	return live == replicas && len(g.tracker.directory.nodes) >= len(heads)

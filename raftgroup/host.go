@@ -105,9 +105,9 @@ func (h *Host) Tick() {
 	h.env.ForgetNodes()
 	h.mu.Lock()
 	h.registry.unpublishedTicks++
-	publish := h.registry.publishDue && h.registry.unpublishedTicks > int64(len(h.registry.replicasLocked())/publishShare)
-	if publish {
-		h.registry.publishDue, h.registry.unpublishedTicks = false, 0
+	var changed map[id.Group]bool
+	if len(h.registry.unpublished) > 0 && h.registry.unpublishedTicks > int64(len(h.registry.listed)/publishShare) {
+		changed, h.registry.unpublished, h.registry.unpublishedTicks = h.registry.unpublished, nil, 0
 	}
 	h.mu.Unlock()
 	pinger{h}.tickSilence(pinger{h}.tickWatch())
@@ -121,8 +121,8 @@ func (h *Host) Tick() {
 	}
 	h.rt.Tick()
 	h.balancer.tick()
-	if publish {
-		h.env.Directory.Publish(h.registry.hosted())
+	if changed != nil {
+		h.registry.publish(changed)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
@@ -20,7 +21,7 @@ func (reg *registry) NotCurrent(g *replica.Replica) {
 		delete(reg.current, g.Key().Structure)
 		delete(h.subscribers.broken, g.Key().Structure)
 	}
-	reg.publishDue = true
+	lazymap.Put(&reg.unpublished, g.Key(), true)
 }
 
 // hasEnded reports whether a replica here knows that its structure was deleted.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -26,8 +27,8 @@ type registry struct {
 	byToken          map[Token]*replica.Replica        // the same by their births: of several, the newest
 	superseded       []id.Group                        // of replicas that were superseded: not used any more
 	quarantined      []Quarantine                      // replicas that contradict their groups: likewise
-	publishDue       bool                              // hosted replicas are to be published
-	unpublishedTicks int64                             // ticks since they were
+	unpublished      map[id.Group]bool                 // groups whose replicas have changed since they were published
+	unpublishedTicks int64                             // ticks since then
 	listed           map[*replica.Replica]bool         // those of ordered that were not dropped
 }
 
@@ -73,7 +74,7 @@ func (reg *registry) Register(g *replica.Replica) {
 		reg.current[g.Key().Structure] = reg.groups[g.Key()]
 	}
 	h.subscribers.takeWaitingLocked(g.Key().Structure, func(s *replica.Session) bool { return g.Post(replica.Attach{Session: s}) })
-	reg.publishDue = true
+	lazymap.Put(&reg.unpublished, g.Key(), true)
 }
 
 // Drop takes a group off the host's lists.
@@ -101,7 +102,7 @@ func (reg *registry) Drop(g *replica.Replica) {
 			reg.current[g.Key().Structure] = other
 		}
 	}
-	reg.publishDue = true
+	lazymap.Put(&reg.unpublished, g.Key(), true)
 }
 
 // duplicateLocked finds another started replica of a group, the one that was made
@@ -160,16 +161,49 @@ func replicaFor(members map[id.Replica]id.Node, node id.Node) (id.Replica, bool)
 	return 0, false
 }
 
-// publishShare is how many replicas are published in a tick, on average: the
-// list is always told whole, and while thousands are made it changes all the time.
+// publishShare is how many replicas are published in a tick, on average: a
+// directory may take only the whole list, and while thousands are made it changes all the time.
 // With ten thousand it is told once a second then, and at once in quieter times.
 const publishShare = 1000
 
 // HostedChanged has the directory told with the next tick.
-func (reg *registry) HostedChanged() {
+func (reg *registry) HostedChanged(key id.Group) {
 	reg.host.mu.Lock()
-	reg.publishDue = true
+	lazymap.Put(&reg.unpublished, key, true)
 	reg.host.mu.Unlock()
+}
+
+// changePublisher is an optional interface of a Directory, which spares it the whole list.
+type changePublisher interface {
+	PublishChanges(hosted []Hosted, gone []id.Group)
+}
+
+// publish tells the directory that the replicas of some groups have changed.
+func (reg *registry) publish(changed map[id.Group]bool) {
+	dir, ok := reg.host.env.Directory.(changePublisher)
+	if !ok {
+		reg.host.env.Directory.Publish(reg.hosted())
+		return
+	}
+	var hosted []Hosted
+	var gone []id.Group
+	for key := range changed {
+		if h, ok := asHosted(key, reg.replica(key)); ok {
+			hosted = append(hosted, h)
+		} else {
+			gone = append(gone, key)
+		}
+	}
+	dir.PublishChanges(hosted, gone)
+}
+
+// asHosted describes a replica to the directory, unless it is nil, stopped or deleted.
+func asHosted(key id.Group, g *replica.Replica) (Hosted, bool) {
+	if g == nil {
+		return Hosted{}, false
+	}
+	st := g.SharedStatus()
+	return Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader}, !st.Failed && !st.Deleted
 }
 
 // hosted lists the started replicas, oldest first.
@@ -185,11 +219,9 @@ func (reg *registry) hosted() []Hosted {
 	out := make([]Hosted, 0, len(keys))
 	for _, g := range groups {
 		key, started := keys[g]
-		st := g.SharedStatus()
-		if !started || st.Failed || st.Deleted {
-			continue
+		if h, ok := asHosted(key, g); started && ok {
+			out = append(out, h)
 		}
-		out = append(out, Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader})
 	}
 	return out
 }

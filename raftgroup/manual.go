@@ -81,7 +81,7 @@ func (h *Host) Replicas() (all []*Group) {
 func (h *Host) Silent() bool {
 	awake := h.rt.Active()
 	h.mu.Lock()
-	changed := h.registry.publishDue
+	changed := len(h.registry.unpublished) > 0
 	h.mu.Unlock()
 	return awake == 0 && !changed && h.rt.Watch.AllWoken()
 }

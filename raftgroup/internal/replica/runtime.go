@@ -62,8 +62,8 @@ type Registry interface {
 	Has(g *Replica) bool
 	// NotCurrent stops giving new subscriptions to a replica whose structure was deleted.
 	NotCurrent(g *Replica)
-	// HostedChanged has the list of replicas published again.
-	HostedChanged()
+	// HostedChanged has a group's replica published again.
+	HostedChanged(key id.Group)
 
 	// MarkOffline records that a replica is about to be removed, or restarted. Drop follows.
 	MarkOffline(g *Replica, restart bool)

@@ -65,11 +65,11 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 			sub.port.LeaderChanged()
 		}
 	}
-	if !g.retired && (shownConf != b.shownConf || !isSameLeadership(was, st)) {
+	if !g.retired && (shownConf != b.shownConf || was.Deleted != st.Deleted || !isSameLeadership(was, st)) {
 		g.host.Pairs.Replace(was, st)
 	}
 	if was.Voter != st.Voter || was.IsLeader != st.IsLeader || was.Failed != st.Failed || was.Deleted != st.Deleted {
-		g.host.registry.HostedChanged() // not before: it is the status that is told
+		g.host.registry.HostedChanged(g.key) // not before: it is the status that is told
 	}
 }
 

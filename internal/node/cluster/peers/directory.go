@@ -70,7 +70,14 @@ const (
 )
 
 // Publish advertises this node's replicas.
-func (v *View) Publish(replicas []raftgroup.Hosted) {
+func (v *View) Publish(replicas []raftgroup.Hosted) { v.Gossip().Publish(advertised(replicas)) }
+
+// PublishChanges advertises the replicas that are new, changed or gone.
+func (v *View) PublishChanges(hosted []raftgroup.Hosted, gone []id.Group) {
+	v.Gossip().PublishChanges(advertised(hosted), gone)
+}
+
+func advertised(replicas []raftgroup.Hosted) []gossip.Replica {
 	out := make([]gossip.Replica, 0, len(replicas))
 	for _, r := range replicas {
 		role := RoleLearner
@@ -82,5 +89,5 @@ func (v *View) Publish(replicas []raftgroup.Hosted) {
 		}
 		out = append(out, gossip.Replica{Group: r.Group, ID: r.Replica, Role: role})
 	}
-	v.Gossip().Publish(out)
+	return out
 }
