@@ -326,7 +326,9 @@ func (st *sweepState) forget(groups iter.Seq[*raftgroup.GroupStatus]) {
 	}
 	here, hosted := make(map[id.Group]bool), make(map[id.Structure]bool)
 	for g := range groups {
-		here[g.Group], hosted[g.Group.Structure] = true, true
+		if _, refused := st.refused[g.Group]; refused || st.ended[g.Group] != nil || st.unconfirmed[g.Group.Structure] {
+			here[g.Group], hosted[g.Group.Structure] = true, true
+		}
 	}
 	maps.DeleteFunc(st.ended, func(g id.Group, _ *endedGroup) bool { return !here[g] })
 	maps.DeleteFunc(st.refused, func(g id.Group, _ time.Time) bool { return !here[g] })

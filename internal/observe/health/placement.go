@@ -15,13 +15,17 @@ import (
 )
 
 func (f *Facts) placementConditions() []Condition {
-	groups := slices.Clone(f.Groups)
-	if i := slices.IndexFunc(groups, func(g *raftgroup.GroupStatus) bool { return g.Group.Structure == catalog.ID }); i >= 0 {
-		g := *groups[i] // its leader keeps it small on purpose
-		g.Options.Voters = uint32(f.Preference.Placement(catalog.ID, g.Options).SafestVoters(catalog.ID, f.Voters))
-		groups[i] = &g
-	}
-	return misplaced(slices.Values(groups), f.Voters)
+	return misplaced(func(yield func(*raftgroup.GroupStatus) bool) {
+		for _, g := range f.Groups {
+			if g.Group.Structure == catalog.ID { // its leader keeps it small on purpose
+				g = new(*g)
+				g.Options.Voters = uint32(f.Preference.Placement(catalog.ID, g.Options).SafestVoters(catalog.ID, f.Voters))
+			}
+			if !yield(g) {
+				return
+			}
+		}
+	}, f.Voters)
 }
 
 // misplaced returns at most one condition of each kind, however many groups it affects.
@@ -75,12 +79,17 @@ func couldGrow(g *raftgroup.GroupStatus, nodes []placement.Node) bool {
 }
 
 // unknownDataCenters returns the names in the options that match none of known.
-func unknownDataCenters(opt raftgroup.Options, known []string) []string {
-	named := slices.Clone(opt.PinnedDataCenters)
+func unknownDataCenters(opt raftgroup.Options, known []string) (unknown []string) {
+	named := opt.PinnedDataCenters
 	if len(named) == 0 && opt.PreferredDataCenter != "" { // with pins, it is one of them
 		named = []string{opt.PreferredDataCenter}
 	}
-	return slices.DeleteFunc(named, func(name string) bool { return len(peers.Spellings(name, known)) > 0 })
+	for _, name := range named {
+		if !slices.ContainsFunc(known, func(k string) bool { return placement.SameDataCenter(name, k) }) {
+			unknown = append(unknown, name)
+		}
+	}
+	return unknown
 }
 
 func (f *Facts) catalogConditions() []Condition {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -46,7 +47,7 @@ type Sources struct {
 
 // Write writes all metrics in the Prometheus text format.
 func (m *Meters) Write(w io.Writer, s Sources) error {
-	groups, nodes := s.Host.Groups(), s.Nodes
+	groups, nodes := s.Host.Statuses(), s.Nodes
 	shown := subscribed(groups)
 	var families []exposition.Family
 	for _, one := range slices.Concat(m.metrics(s, groups), voterMetrics(groups, nodes), m.dataCenters.metrics(nodes, s.Transport), conditionMetrics(s.Conditions), m.Contents.metrics()) {
@@ -105,22 +106,27 @@ func conditionMetrics(conditions []health.Condition) []metric {
 
 // subscribed picks one replica of each structure that has a subscription here: the newest. An older one may
 // have a consumer that still reads.
-func subscribed(oldestFirst []raftgroup.GroupStatus) (shown []*raftgroup.GroupStatus) {
-	seen := map[id.Structure]bool{catalog.ID: true}
-	for i := range slices.Backward(oldestFirst) {
-		if g := &oldestFirst[i]; g.Subscriptions > 0 && !g.Deleted && !seen[g.Group.Structure] {
-			seen[g.Group.Structure], shown = true, append(shown, g)
+func subscribed(oldestFirst iter.Seq[*raftgroup.GroupStatus]) (shown []*raftgroup.GroupStatus) {
+	for g := range oldestFirst {
+		if g.Subscriptions > 0 && !g.Deleted {
+			shown = append(shown, g)
 		}
 	}
-	return shown
+	slices.Reverse(shown)
+	seen := map[id.Structure]bool{catalog.ID: true}
+	return slices.DeleteFunc(shown, func(g *raftgroup.GroupStatus) bool {
+		older := seen[g.Group.Structure]
+		seen[g.Group.Structure] = true
+		return older
+	})
 }
 
 // metrics reads all of a node's counters.
-func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
-	var leaders, leaderless, lost, stopped, awaiting, quiet, lag, standbyLag float64
+func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []metric {
+	var replicas, leaders, leaderless, lost, stopped, awaiting, quiet, lag, standbyLag float64
 	now := time.Now()
-	for i := range groups {
-		g := &groups[i]
+	for g := range groups {
+		replicas++
 		leaders += one(g.IsLeader)
 		leaderless += one(g.LeaderNode == id.Node{})
 		lost += one(g.QuorumLost)
@@ -139,7 +145,7 @@ func (m *Meters) metrics(s Sources, groups []raftgroup.GroupStatus) []metric {
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
 		{name: "gossip_health", help: "0 is well; more: this node is slow to answer others.", value: float64(nodes.Health)},
 
-		{name: "replicas", help: "Replicas on this node, the catalog's included.", value: float64(len(groups))},
+		{name: "replicas", help: "Replicas on this node, the catalog's included.", value: replicas},
 		{name: "replicas_leading", help: "Replicas that lead their group.", value: leaders},
 		{name: "replicas_quiet", help: "Replicas that rest, since there is nothing to do.", value: quiet},
 		{name: "replicas_without_leader", help: "Replicas that know no leader now: nothing is committed there.", value: leaderless},
@@ -201,15 +207,14 @@ func one(is bool) float64 {
 }
 
 // voterMetrics counts each group at its leader, so that a sum over the nodes counts it once.
-func voterMetrics(groups []raftgroup.GroupStatus, nodes []gossip.Node) []metric {
+func voterMetrics(groups iter.Seq[*raftgroup.GroupStatus], nodes []gossip.Node) []metric {
 	alive := make(map[id.Node]bool, len(nodes))
 	for _, node := range nodes {
 		alive[node.ID] = node.Alive
 	}
 	var voting, degraded float64
 	bySize := make(map[string]float64)
-	for i := range groups {
-		g := &groups[i]
+	for g := range groups {
 		if voting += one(g.Voter); !g.IsLeader || g.Deleted {
 			continue
 		}

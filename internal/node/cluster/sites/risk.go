@@ -1,10 +1,12 @@
 package sites
 
 import (
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -73,19 +75,21 @@ func (t Topology) Assess(groups iter.Seq[*raftgroup.GroupStatus]) (risk Risk) {
 	if len(sitesOf(whole)) < 2 {
 		return risk
 	}
-	outlooks := make(map[string]outlook)
-	for g := range groups {
+	type verdict struct {
+		sites     []string
+		avoidable bool
+	}
+	outlooks, verdicts := make(map[string]outlook), make(map[string]verdict)
+	judge := func(g *raftgroup.GroupStatus, opt placement.Options) verdict {
 		s := g.Group.Structure
-		opt := t.Preference.Placement(s, g.Options)
 		voters := slices.Collect(maps.Values(g.Voters))
 		if outgoing := slices.Collect(maps.Values(g.Outgoing)); len(outgoing) > 0 && opt.Exposure(outgoing, up) > opt.Exposure(voters, up) {
 			voters = outgoing // a joint configuration needs both majorities
 		}
 		exposure := opt.Exposure(voters, up)
 		unknown := func(n id.Node) bool { _, known := alive[n]; return !known }
-		if exposure == placement.NotExposed || g.Deleted || g.QuorumLost || slices.ContainsFunc(voters, unknown) ||
-			len(voters) < peers.FirstVoters && !t.canGrow(opt) {
-			continue
+		if exposure == placement.NotExposed || slices.ContainsFunc(voters, unknown) || len(voters) < peers.FirstVoters && !t.canGrow(opt) {
+			return verdict{}
 		}
 		if opt.Voters = max(opt.Voters, len(voters)); s == catalog.ID {
 			opt.Voters = peers.FirstVoters // it has more only where that is as safe
@@ -97,19 +101,56 @@ func (t Topology) Assess(groups iter.Seq[*raftgroup.GroupStatus]) (risk Risk) {
 			outlooks[key] = best
 		}
 		if exposure <= min(best.live, best.whole) {
-			continue
+			return verdict{}
 		}
 		// Voters move only while all are alive, and a drained one only if another node can take its place.
 		movable := !slices.ContainsFunc(voters, func(n id.Node) bool { return !alive[n] }) && t.allowed(opt) >= len(voters)
-		risk.Avoidable = risk.Avoidable || best.live < exposure && movable
-		if risk.Stops == nil {
-			risk.Stops = make(map[string][]id.Structure)
+		return verdict{placement.Indispensable(voters, up), best.live < exposure && movable}
+	}
+	var key []byte
+	for g := range groups {
+		if g.Deleted || g.QuorumLost {
+			continue
 		}
-		for _, site := range placement.Indispensable(voters, up) {
+		s := g.Group.Structure
+		opt := t.Preference.Placement(s, g.Options)
+		key = appendLayout(key[:0], g, opt)
+		v, known := verdicts[string(key)]
+		if !known {
+			v = judge(g, opt)
+			verdicts[string(key)] = v
+		}
+		risk.Avoidable = risk.Avoidable || v.avoidable
+		for _, site := range v.sites {
+			if risk.Stops == nil {
+				risk.Stops = make(map[string][]id.Structure)
+			}
 			risk.Stops[site] = append(risk.Stops[site], s)
 		}
 	}
 	return risk
+}
+
+// appendLayout appends everything that a group's risk depends on. Most groups share their layout with many others.
+func appendLayout(key []byte, g *raftgroup.GroupStatus, opt placement.Options) []byte {
+	key = strconv.AppendBool(key, g.Group.Structure == catalog.ID)
+	for _, n := range [...]int{opt.Voters, opt.DataCenters, opt.LearnersPerDataCenter, len(g.Voters), len(g.Outgoing)} {
+		key = binary.AppendVarint(key, int64(n))
+	}
+	for _, members := range [...]map[id.Replica]id.Node{g.Voters, g.Outgoing} {
+		nodes := make([]id.Node, 0, 9) // on the stack
+		for _, n := range members {
+			nodes = append(nodes, n)
+		}
+		slices.SortFunc(nodes, id.Node.Compare)
+		for _, n := range nodes {
+			key = append(key, n[:]...)
+		}
+	}
+	for _, pin := range opt.PinnedDataCenters {
+		key = strconv.AppendQuote(key, pin)
+	}
+	return strconv.AppendQuote(key, opt.PreferredDataCenter)
 }
 
 // canGrow reports whether a group wants three voters or more, and has the nodes for three.
