@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -21,6 +22,7 @@ func (b *balancer) collectLoads(nodes []Node) ([]balance.Node, error) {
 		return nil, err
 	}
 	loads, errs := make([]balance.Node, len(nodes)), make([]error, len(nodes))
+	degraded := env.DegradedNodes()
 	healthCheck{b.host}.forEach(env.Ctx, len(nodes), func(i int) {
 		n, load := nodes[i], own
 		if n.ID != env.Node {
@@ -29,7 +31,7 @@ func (b *balancer) collectLoads(nodes []Node) ([]balance.Node, error) {
 		}
 		loads[i] = balance.Node{
 			Node:    placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Newcomer: n.Newcomer},
-			Leaders: int(load.Leaders), Voters: int(load.Voters), Subscribed: int(load.Subscribed), Disabled: load.Disabled,
+			Leaders: int(load.Leaders), Voters: int(load.Voters), Subscribed: int(load.Subscribed), Disabled: load.Disabled || slices.Contains(degraded, n.ID),
 		}
 	})
 	return loads, errors.Join(append(errs, env.Ctx.Err())...)

@@ -20,15 +20,16 @@ type pinger struct{ host *Host }
 func (pg pinger) tickWatch() []liveness.Ping {
 	h := pg.host
 	w := h.rt.Watch
-	changed := w.NodesChanged(h.env.Directory, h.env.Removed, h.env.Clock.Now())
+	change, changed := w.NodesChanged(h.env.Directory, h.env.Removed, h.env.DegradedNodes(), h.env.Clock.Now())
 	if changed {
 		h.env.ForgetNodes() // it may have been listed just before the change
+		w.Spread(change, h.env.Node, h.registry.replicas())
+	}
+	for _, g := range w.NextReviews() {
+		g.Post(replica.Review{})
 	}
 	if w.IsEmpty() {
 		return nil
-	}
-	if changed {
-		w.WakeLeaders(h.registry.replicas())
 	}
 	for _, node := range w.WithoutLimit() {
 		w.SetLimit(node, pg.silenceLimit(node))

@@ -12,11 +12,13 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/observe/metrics"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
 )
 
 // monitorInterval is how often a node probes its peers and logs changes of its conditions.
@@ -27,13 +29,14 @@ func (n *Node) startMonitor() {
 	n.probeNow = make(chan struct{}, 1)
 	n.probeNow <- struct{}{}
 	n.health.LogChanges()
-	pace := health.Pace{Monitor: n.health, Replicas: func() int { return len(n.host.Replicas()) }}
+	pace := health.Pace{Monitor: n.health, Replicas: n.countReplicas}
 	n.running.Go(func() { n.repeat(nil, func() { pace.LogChanges(n.ownFacts(), n.host.News()) }) })
 	n.running.Go(func() { n.repeat(n.probeNow, func() { n.health.Probe(n.ctx, n.peers.Live()) }) }) // apart, because a probe can take seconds
 	if n.posture.SendsPlain() {
 		n.running.Go(func() { n.repeat(nil, n.rehearse) })
 	}
 	n.running.Go(func() { n.repeat(nil, n.watchDisk) })
+	n.running.Go(func() { n.repeat(nil, n.reportLinks) })
 	n.running.Go(func() { n.repeat(nil, n.removal.Readmit) })
 	n.running.Go(func() { n.repeat(nil, n.removal.TrackLost) })
 	n.running.Go(func() { n.repeat(nil, func() { n.promotion.Readmit(n.ctx) }) })
@@ -45,6 +48,13 @@ func (n *Node) startMonitor() {
 	n.running.Go(func() { n.names.Run(n.ctx) })
 	known := n.peers.LiveNames()
 	n.running.Go(func() { n.watchNodes(known) })
+}
+
+func (n *Node) countReplicas() (count int) {
+	for range n.host.Statuses() {
+		count++
+	}
+	return count
 }
 
 // repeat calls f every monitorInterval, and when woken, until Shutdown.
@@ -110,11 +120,25 @@ func (n *Node) watchDisk() {
 	n.health.Disk.Compare(n.ctx, n.peers.Live, n.transport.Call)
 }
 
+// reportLinks records the degraded links, and tells their other ends. The next round repeats a call that fails.
+func (n *Node) reportLinks() {
+	const timeout = 3 * time.Second
+	degraded := n.transport.Degraded()
+	for _, d := range degraded {
+		n.peers.Links.Report(d.Peer)
+	}
+	rpc.AskAll(n.ctx, timeout, degraded, func(ctx context.Context, d transport.Degraded) error {
+		_, err := n.transport.Call(ctx, d.Peer, rpc.MethodDegraded, nil)
+		return err
+	})
+}
+
 // facts observes the node for its health monitor.
 func (n *Node) facts() (_ *health.Facts, current bool) {
 	h, f := n.host, n.ownFacts()
 	f.Voters, f.Preference, f.Sites = n.peers.LiveVoters(), n.peers.Preference(), n.sites.Risk()
-	f.Duplicates, f.Groups, f.Obstacles = n.catalog.Duplicates(), slices.Collect(h.Statuses()), h.SubscriptionObstacles()
+	n.observed = slices.AppendSeq(slices.Delete(n.observed, 0, len(n.observed)), h.Statuses())
+	f.Duplicates, f.Groups, f.Obstacles = n.catalog.Duplicates(), n.observed, h.SubscriptionObstacles()
 	f.Stores, f.Pair = n.names.Stores(), n.Pair()
 	f.Conflicts, f.Quarantined, f.Aside, f.Superseded = h.Conflicts(), h.Quarantined(), h.Aside(), h.Kept()
 	f.Leaderless, f.Joining, f.Holders = map[id.Structure]string{}, map[id.Structure]bool{}, map[id.Structure]int{}

@@ -75,7 +75,8 @@ type Node struct {
 	promises       Promises
 	evict          atomic.Pointer[func()] // see OnExit
 	meters         metrics.Meters
-	recent         clusterstatus.History // events, for the status page
+	observed       []*raftgroup.GroupStatus // reused by facts, whose calls the health monitor serializes
+	recent         clusterstatus.History    // events, for the status page
 	surveyor       survey.Surveyor
 	socket         atomic.Pointer[nodestatus.Server] // for the command copycat; nil: there is none
 	restartCheck   atomic.Pointer[func() error]

@@ -91,6 +91,9 @@ func (i inbound) HandleCall(ctx context.Context, from id.Node, method uint16, re
 		return i.n.surveyor.Serve(ctx)
 	case method == rpc.MethodSyncTime:
 		return i.n.health.Disk.Serve(), nil
+	case method == rpc.MethodDegraded:
+		i.n.peers.Links.Report(from)
+		return nil, nil
 	case method == rpc.MethodPing:
 		return nil, nil
 	case method == rpc.MethodService:
@@ -138,6 +141,8 @@ type directory struct {
 func (d directory) Silent(peer id.Node) bool { return d.n.wired.Load() && d.n.health.Silent(peer) }
 
 func (d directory) Delays(peer id.Node) bool { return d.n.transport.Delays(peer) }
+
+func (d directory) Degraded() []id.Node { return d.Links.Degraded() }
 
 // distances implements catalog.Distances.
 type distances struct{ n *Node }

@@ -26,6 +26,8 @@ const (
 	// MethodSyncTime has an empty request. Its answer is the typical duration of a sync in nanoseconds, as a
 	// uvarint, or empty if there has been none. Older builds refuse it.
 	MethodSyncTime uint16 = 89
+	// MethodDegraded has neither. It says that the caller's link to this node is degraded. Older builds refuse it.
+	MethodDegraded uint16 = 91
 	// MethodService carries a service name, preceded by its length as a uvarint, and the request.
 	MethodService uint16 = 95
 )

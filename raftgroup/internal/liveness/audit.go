@@ -46,7 +46,7 @@ func (p *Pairs) Replace(was, now *api.GroupStatus) {
 
 func (p *Pairs) countLocked(st *api.GroupStatus, sign int) {
 	switch {
-	case st == nil:
+	case st == nil || st.Deleted: // a deleted group's leader outlasts its followers, which must not start an audit
 	case st.IsLeader:
 		for _, members := range [...]map[id.Replica]id.Node{st.Voters, st.Learners} {
 			for r, node := range members {

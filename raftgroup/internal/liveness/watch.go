@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,15 +36,17 @@ type Watch[T comparable] struct {
 	peers     []*watchedPeer[T] // ordered by node: a replay must not depend on map order
 	wakeQueue []PendingWake[T]  // in line to be woken
 	queued    map[T]bool
+	reviews   []T // leaders in line to review their placement
 
 	ticks     int64
 	lastSeen  []api.Node   // the nodes, as of the last look
 	version   uint64       // how often they were others than before
-	changedAt time.Time    // when they were last
+	changedAt time.Time    // when a change last mattered to placement
 	quiet     atomic.Int64 // groups that rest; written under mu
 
-	down     map[DownNode]bool // that leaders have quiesced without, since the last change
-	returned bool              // one of them has been heard
+	degraded []id.Node        // as of the last look
+	down     map[DownNode]int // how many leaders have quiesced without each
+	returned []id.Node        // those of them that have been heard since the last look
 }
 
 // watchedPeer is a node that quiet groups of this one rely on.
@@ -65,6 +66,7 @@ type watchedPeer[T comparable] struct {
 type quietGroup[T comparable] struct {
 	g       T
 	relies  []ReliedNode
+	down    []DownNode
 	suspect bool // it is about to be woken
 	Quiesced
 }
@@ -89,6 +91,8 @@ type Quiesced struct {
 	Term  uint64
 	Led   bool   // by another node, the only one that it relies on
 	Nodes uint64 // the change of the nodes that a leader here had looked at
+	// Sessions are the nodes that have a session but no member, for a leader.
+	Sessions []id.Node
 }
 
 // DownNode is the node of a member that a leader quiesces without.
@@ -105,7 +109,7 @@ type PendingWake[T comparable] struct {
 
 // NewWatch returns an empty watch. Groups for which subscribed is true are woken first.
 func NewWatch[T comparable](subscribed func(T) bool) *Watch[T] {
-	return &Watch[T]{subscribed: subscribed, queued: make(map[T]bool), groups: make(map[T]*quietGroup[T]), down: make(map[DownNode]bool)}
+	return &Watch[T]{subscribed: subscribed, queued: make(map[T]bool), groups: make(map[T]*quietGroup[T]), down: make(map[DownNode]int)}
 }
 
 // IsEmpty reports, without taking the lock, whether no group is quiesced.
@@ -133,14 +137,14 @@ func (w *Watch[T]) Add(g T, relies []ReliedNode, down []DownNode, by Quiesced) b
 	if !by.Led && by.Nodes != w.version {
 		return false
 	}
-	r := &quietGroup[T]{g: g, relies: relies, Quiesced: by}
+	r := &quietGroup[T]{g: g, relies: relies, down: down, Quiesced: by}
 	for i := range relies {
 		p := w.peer(relies[i].Node, true)
 		relies[i].at = len(p.groups)
 		p.groups, p.listed = append(p.groups, dependent[T]{r, i}), 0
 	}
 	for _, d := range down {
-		w.down[d] = true
+		w.down[d]++
 	}
 	w.groups[g] = r
 	w.quiet.Add(1)
@@ -165,6 +169,12 @@ func (w *Watch[T]) Wake(g T) (suspect id.Node) {
 	}
 	delete(w.groups, g)
 	w.quiet.Add(-1)
+	for _, d := range r.down {
+		w.down[d]--
+		if w.down[d] == 0 {
+			delete(w.down, d)
+		}
+	}
 	for _, on := range r.relies {
 		p := w.peer(on.Node, false)
 		last := len(p.groups) - 1
@@ -244,11 +254,13 @@ func (w *Watch[T]) Heard(node id.Node, incarnation uint64) {
 	p.incarnation = incarnation
 }
 
-// Contacted notes that a node has connected or pinged. If it was down, leaders wake before gossip reports it.
+// Contacted notes that a node has connected or pinged. If it was down, its leaders wake before gossip reports it.
 func (w *Watch[T]) Contacted(node id.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.returned = w.returned || w.down[DownNode{node, false}] || w.down[DownNode{node, true}]
+	if w.down[DownNode{node, false}]+w.down[DownNode{node, true}] > 0 && !slices.Contains(w.returned, node) {
+		w.returned = append(w.returned, node)
+	}
 }
 
 // WithoutLimit lists the nodes of which is to be decided how long they may be
@@ -294,37 +306,6 @@ func (w *Watch[T]) Next() (pings []Ping, wakes []PendingWake[T]) {
 	return pings, wakes
 }
 
-// NodesChanged counts a tick, and tells now and then whether the nodes are others than
-// before, or run other processes: pings show those too, but what a leader goes by, and may
-// have gone by before, is gossip's word, which may be late. It looks also while nothing
-// rests, so that a group which has looked at the nodes before it fell quiet misses no later
-// change. The return or removal of a node that was down is a change too. removed may be nil.
-func (w *Watch[T]) NodesChanged(dir api.Directory, removed func(id.Node) bool, now time.Time) bool {
-	w.mu.Lock()
-	w.ticks++
-	if w.ticks%nodesInterval != 1 && !w.returned {
-		w.mu.Unlock()
-		return false
-	}
-	down := slices.Collect(maps.Keys(w.down))
-	w.mu.Unlock()
-	nodes := dir.Nodes()
-	outdated := slices.ContainsFunc(down, func(d DownNode) bool {
-		return removed != nil && removed(d.Node) != d.Removed || slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == d.Node })
-	})
-	slices.SortFunc(nodes, func(a, b api.Node) int { return a.ID.Compare(b.ID) })
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	changed := outdated || w.returned || w.lastSeen != nil && !slices.Equal(w.lastSeen, nodes)
-	w.lastSeen = nodes
-	if changed {
-		w.version++
-		w.changedAt, w.returned = now, false
-		clear(w.down) // all leaders wake
-	}
-	return changed
-}
-
 // WakeLeaders puts all quiet groups that are led here in line.
 func (w *Watch[T]) WakeLeaders(ordered []T) {
 	w.mu.Lock()
@@ -342,7 +323,7 @@ func (w *Watch[T]) WakeLeaders(ordered []T) {
 func (w *Watch[T]) AllWoken() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.wakeQueue) == 0
+	return len(w.wakeQueue)+len(w.reviews) == 0
 }
 
 // Tick numbers the ticks.

@@ -41,7 +41,7 @@ func (v *View) allowsMove() bool {
 	allowed := func(n id.Node) bool { _, ok := v.rank[n]; return ok }
 	unhealthy := func(r id.Replica) bool { return !allowed(v.Members[r]) || v.Lost[r] || v.Silent[r] || v.Behind[r] }
 	return !slices.ContainsFunc(v.Voters, unhealthy) && allowed(v.Move.To) && !v.takesNone(v.Move.To) &&
-		v.where[v.Move.From].DataCenter == v.where[v.Move.To].DataCenter
+		!slices.Contains(v.Degraded, v.Move.To) && v.where[v.Move.From].DataCenter == v.where[v.Move.To].DataCenter
 }
 
 // moveVoter gets a learner on the target, and swaps it for Voters[i] once it has caught up.

@@ -141,7 +141,8 @@ func (v *View) improveSpread(d *Decision) bool {
 	switch {
 	case !v.isSafe(next, false):
 	case old == v.Self && len(v.Voters) > 1:
-		d.Transfer, d.Why = v.successor(v.good), what
+		d.Transfer, d.Why = v.successor(slices.DeleteFunc(slices.Clone(v.good), v.isDegraded)), what
+	case old == v.Self && v.isDegraded(l): // the only voter leads
 	case !v.waitsForWrite(d, what, next):
 		d.replaceVoter(old, l, what)
 	}

@@ -52,6 +52,7 @@ type View struct {
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
 	NoSpareLong       bool                // there has been nobody for a leaving voter's place for long enough
 	HasWritten        map[id.Replica]bool // since a Decision named it as Sole
+	Degraded          []id.Node           // their links work badly: they get the lead only if the leader must go and nobody else can take it
 	Move              Move                // requested for balancing; zero: none
 
 	Voters []id.Replica // derived by Decide, like what follows
@@ -295,8 +296,11 @@ func (v *View) waitsForWrite(d *Decision, why string, next []id.Replica) bool {
 }
 
 // successor picks who should lead instead of this replica: one of those voters,
-// which has what has been committed.
+// which has what has been committed. It waits for a healthy voter rather than pick a degraded one.
 func (v *View) successor(of []id.Replica) id.Replica {
+	if slices.ContainsFunc(of, func(r id.Replica) bool { return r != v.Self && v.isFitToLead(r) }) {
+		of = slices.DeleteFunc(slices.Clone(of), v.isDegraded)
+	}
 	for _, node := range placement.Leaders(v.Structure, v.nodesOf(of), v.usable, v.Options.Placement()) {
 		for _, r := range of {
 			if r != v.Self && v.Members[r] == node && v.CaughtUp[r] {
@@ -305,6 +309,13 @@ func (v *View) successor(of []id.Replica) id.Replica {
 		}
 	}
 	return 0
+}
+
+func (v *View) isDegraded(r id.Replica) bool { return slices.Contains(v.Degraded, v.Members[r]) }
+
+// isFitToLead reports whether placement may move the lead to a voter.
+func (v *View) isFitToLead(r id.Replica) bool {
+	return !v.Silent[r] && !v.Behind[r] && !v.isDegraded(r)
 }
 
 // handOverLead hands the lead over before this replica has to go: to a voter that
@@ -335,7 +346,7 @@ func (v *View) leadAsWished(d *Decision) {
 		return
 	}
 	there := slices.DeleteFunc(slices.Clone(v.good), func(r id.Replica) bool {
-		return !v.isPreferred(v.Members[r]) || v.Silent[r] || v.Behind[r]
+		return !v.isPreferred(v.Members[r]) || !v.isFitToLead(r)
 	})
 	if len(there) == 0 {
 		return

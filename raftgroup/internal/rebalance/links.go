@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -25,20 +26,36 @@ func (g *pass) isDelayed(r id.Replica) bool {
 	return ok && links.Delays(g.State.Members[r])
 }
 
-// shouldYield reports whether each commit needs a degraded link, while the other voters are a majority.
-func (l *linkTracker) shouldYield(g *pass) bool {
+// degradedNodes returns the nodes that placement must not make the leader. It returns none if each commit needs a
+// degraded link anyway, because the fault is then more likely the leader's own.
+func (g *pass) degradedNodes() []id.Node {
+	nodes := g.Config.DegradedNodes()
+	if len(nodes) > 0 && g.needsLinks(func(r id.Replica) bool { return slices.Contains(nodes, g.State.Members[r]) }) {
+		return nil
+	}
+	return nodes
+}
+
+// needsLinks reports whether each commit needs a poor link, while the other voters are a majority.
+func (g *pass) needsLinks(poor func(id.Replica) bool) bool {
 	voters, others, prompt := 0, 0, 1
 	for _, pr := range g.Progress {
 		if pr.IsLearner {
 			continue
 		}
 		if voters++; pr.Replica != g.Self && pr.Active {
-			if others++; !g.isDelayed(pr.Replica) {
+			if others++; !poor(pr.Replica) {
 				prompt++
 			}
 		}
 	}
-	if majority := voters/2 + 1; prompt >= majority || others < majority {
+	majority := voters/2 + 1
+	return prompt < majority && others >= majority
+}
+
+// shouldYield reports whether the leader should hand over because of its links.
+func (l *linkTracker) shouldYield(g *pass) bool {
+	if !g.needsLinks(g.isDelayed) {
 		return false
 	}
 	if l.since.IsZero() || g.Now.Sub(l.since) >= yieldPause {

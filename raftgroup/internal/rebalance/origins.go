@@ -125,11 +125,12 @@ func (p *originTracker) tick(g *pass, b *Rebalancer, centers map[id.Node]string)
 // successor picks the voter to lead: of those in the data center that are live and have
 // the log, the one from whose node most proposals come; 0: there is none.
 func (p *originTracker) successor(g *pass, b *Rebalancer, center string, centers map[id.Node]string) (best id.Replica) {
+	degraded := g.degradedNodes()
 	for _, pr := range g.Progress {
 		r := pr.Replica
 		node := g.State.Members[r]
 		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained }) // it would hand the lead back
-		if drained || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) || b.lag.isSlow(g, r) {
+		if drained || slices.Contains(degraded, node) || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) || b.lag.isSlow(g, r) {
 			continue
 		}
 		if best == 0 || p.weights[node] > p.weights[g.State.Members[best]] {

@@ -215,6 +215,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		Structure: st.Group.Structure, Self: g.Self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: g.Nodes, Sites: g.Sites,
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
 		Move:              b.wantedMove(g),
+		Degraded:          g.degradedNodes(),
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
@@ -288,7 +289,7 @@ func (b *Rebalancer) trackIdle(g *pass, surplus []id.Replica) {
 }
 
 // CanRest reports whether time alone brings up nothing before a missing member is given up.
-// A change of the nodes wakes the group. What the status shows is as of the last look:
+// A change of the nodes wakes the group, or has this asked again. What the status shows is as of the last look:
 // nobody looks again while the group rests.
 func (b *Rebalancer) CanRest(v View) bool {
 	g := &pass{View: v}

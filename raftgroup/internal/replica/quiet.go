@@ -125,7 +125,7 @@ func (down downNodes) allHeard(rn *raftNode, members map[id.Replica]id.Node, sel
 }
 
 // canRest reports whether the leader has no duty before until, which is zero if time alone brings up none.
-// A change of the nodes wakes the group (see liveness.Watch.NodesChanged).
+// A change of the nodes wakes the group or has this asked again (see liveness.Watch.Spread).
 func (d *leaderDuties) canRest(g *Replica, nodes []api.Node, down downNodes) (until time.Time, ok bool) {
 	st := g.state
 	for _, node := range st.Members {
@@ -242,6 +242,9 @@ func (q *quietness) fallQuiet(g *Replica, agreed bool) {
 		relies = append(relies, liveness.ReliedNode{Node: node, Replica: id.Replica(g.lead)})
 	}
 	by := liveness.Quiesced{Key: &g.key, Self: g.self, Term: g.rn.term(), Led: !g.isLeader(), Nodes: offer.nodes}
+	if g.isLeader() {
+		by.Sessions = slices.DeleteFunc(subscriberNodes(g.state), func(n id.Node) bool { _, member := g.state.ReplicaOn(n); return member })
+	}
 	q.offer, q.idleSince = nil, time.Time{}
 	if q.quiet || !g.host.Watch.Add(g, relies, offer.down, by) {
 		return

@@ -117,6 +117,19 @@ type Wake struct{ Suspect id.Node }
 
 func (r Wake) handle(g *Replica) { g.quietness.wakeUp(g, r.Suspect) }
 
+// Review wakes a quiesced leader only if a change of the nodes gives it work. Otherwise it sends nothing.
+type Review struct{}
+
+func (Review) handle(g *Replica) {
+	if !g.quietness.quiet || !g.isLeader() {
+		return
+	}
+	g.leader.measureStandby(g, true) // the sites may have changed
+	if _, ok := g.leader.canRest(g, g.host.LiveNodes(), g.leader.downNodes(g)); !ok {
+		g.quietness.wakeUp(g, id.Node{})
+	}
+}
+
 // AuditRefused says that a node does not see the quiesced group as this replica did in a term.
 type AuditRefused struct {
 	By   id.Node

@@ -20,6 +20,7 @@ type View struct {
 	Self         id.Node
 	DataCenter   string // of Self
 	ReplaceAfter time.Duration
+	Links        Links
 
 	gossip atomic.Pointer[gossip.Gossip]
 	prefer atomic.Pointer[Preference]

@@ -1,0 +1,3 @@
+// Package scale tests, in virtual time, that the cost of an event follows neither the number of idle structures nor
+// the number of dead or lossy peers. Its tests count the allocations of the process, so none runs in parallel.
+package scale
