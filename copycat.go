@@ -245,6 +245,8 @@ type CopyCat interface {
 	// was quarantined as corrupt, or is to get one for a subscription, could do without one of
 	// its nodes, this one for instance: its leader has heard enough voters, within the last
 	// seconds, and they hold what was committed before the call; so does the replica here.
+	// A voting node also waits for the structures that lack a voter which it is to take over,
+	// so the call on a replacement is the gate for replacing the next machine.
 	// A voter counts only if its node has told this one that its disk takes writes.
 	// Call it before Shutdown in a rolling restart, and after the start, when the program
 	// has subscribed: for that only the command copycat wait waits. Structures with fewer than

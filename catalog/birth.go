@@ -169,7 +169,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 	defer s.forgetToken(token)
 	genesis.Token = token
 
-	silent, late := s.prepareAll(ctx, genesis)
+	silent := s.prepareAll(ctx, genesis)
 	if len(silent) > 0 {
 		// Who the members are is part of what was prepared, so leaving one out
 		// takes a new token. This one was never proposed by anyone, and only
@@ -194,7 +194,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 	b.reached = max(b.reached, res.Index)
 	switch res.Outcome {
 	case Created:
-		s.startAll(ctx, genesis, res.Record.Incarnation, late)
+		s.startAll(ctx, genesis, res.Record.Incarnation)
 		return res.Record, true, nil
 	case Exists:
 		// Having lost, the token is abandoned by the very command that lost,
@@ -246,7 +246,7 @@ func (b *birth) chooseMembers(pick Picker) (members map[id.Replica]id.Node, defe
 	nodes := picked(pick, b.silent)
 	members = b.firstMembers(nodes)
 	if len(members) != 1 {
-		return members, false
+		return b.deferFarthest(members)
 	}
 	if len(b.silent) > 0 && !b.insisted {
 		if all := b.firstMembers(picked(pick, nil)); len(all) > 1 {
@@ -316,61 +316,21 @@ func (e *env) atOnce(n int, f func(i int)) {
 	_ = e.tasks.Await(context.Background(), done) // only a context's error there is
 }
 
-// latePrepare is a request to prepare a replica that the creation does not wait for.
-type latePrepare struct {
-	node id.Node // zero: there is none
-	done chan struct{}
-}
-
-// prepareAll prepares a replica on every member's node, and returns those that
+// prepareAll prepares a replica on the node of every member that is not deferred, and returns those that
 // did not. Each is asked once under a token: an answer then means that no copy
 // of the request is still on its way, to make the replica again when it has
 // long been started and moved elsewhere.
-//
-// It does not wait for the farthest of three nodes across a WAN, because the other two are a majority. If
-// that one fails later, the group's leader replaces it like any other missing replica.
-func (cr *creator) prepareAll(ctx context.Context, genesis raftgroup.Genesis) (failed map[id.Node]error, late latePrepare) {
-	members := preparedMembers(genesis)
-	var lateErr error // set before late.done is closed
-	if r := cr.farthest(members); r != 0 {
-		late = latePrepare{node: members[r], done: make(chan struct{})}
-		delete(members, r)
-		if !cr.spawn(func() { defer close(late.done); lateErr = cr.prepareOn(cr.ctx, late.node, genesis) }) {
-			return map[id.Node]error{late.node: ErrClosed}, late
-		}
-	}
+func (cr *creator) prepareAll(ctx context.Context, genesis raftgroup.Genesis) (failed map[id.Node]error) {
 	var mu sync.Mutex
 	failed = make(map[id.Node]error)
-	cr.each(members, func(node id.Node) {
+	cr.each(preparedMembers(genesis), func(node id.Node) {
 		if err := cr.prepareOn(ctx, node, genesis); err != nil {
 			mu.Lock()
 			failed[node] = err
 			mu.Unlock()
 		}
 	})
-	select {
-	case <-late.done:
-		if lateErr != nil {
-			failed[late.node] = lateErr
-		}
-	default:
-	}
-	return failed, late
-}
-
-// farthest returns the member that is across the longest WAN link, unless it is needed for a majority or is to lead.
-func (cr *creator) farthest(members map[id.Replica]id.Node) id.Replica {
-	if len(members) != 3 {
-		return 0
-	}
-	r := id.Replica(3)
-	if cr.cfg.distance(members[2]) > cr.cfg.distance(members[3]) {
-		r = 2
-	}
-	if cr.cfg.distance(members[r]) <= cr.cfg.distance(members[1]) {
-		return 0
-	}
-	return r
+	return failed
 }
 
 func (cr *creator) prepareOn(ctx context.Context, node id.Node, genesis raftgroup.Genesis) error {
@@ -399,16 +359,13 @@ func (cr *creator) prepareWithin(ctx context.Context, genesis raftgroup.Genesis)
 // startAll starts every member's replica, in the background, and waits for a
 // majority. A node that is not reached within the patience asks the catalog
 // itself.
-func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation, late latePrepare) {
+func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
 	var mu sync.Mutex // guards left and need
 	members := preparedMembers(genesis)
 	left, need := len(members), len(genesis.Members)/2+1
 	enough := make(chan struct{})
 	for _, r := range slices.Sorted(maps.Keys(members)) {
 		if !cr.spawn(func() {
-			if genesis.Members[r] == late.node {
-				_ = cr.tasks.Await(cr.ctx, late.done) // after Close, startOn fails
-			}
 			ok := cr.startOn(genesis.Members[r], genesis, born)
 			mu.Lock()
 			defer mu.Unlock()

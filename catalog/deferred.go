@@ -1,18 +1,15 @@
 package catalog
 
 import (
-	"cmp"
-	"context"
 	"crypto/sha256"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// Deferral lets a structure start with three voters while only two nodes answer.
+// Deferral lets a structure start with three voters while only two nodes answer, or are near.
 // See "Deferred voters" in the package comment.
 type Deferral interface {
 	// Voters lists, best first, the nodes that may get a deferred voter, including those that are down.
@@ -22,12 +19,34 @@ type Deferral interface {
 	Claim(births []uint64) ([]uint64, error)
 }
 
-const (
-	// deferredReplica is the first member that can be deferred.
-	deferredReplica id.Replica = 3
-	// maxUnhosted bounds the groups that wait for the next sweep. Raft repeats what is dropped.
-	maxUnhosted = 256
-)
+// deferredReplica is the first member that can be deferred.
+const deferredReplica id.Replica = 3
+
+// oldNodes is what a Deferral may know beside: which nodes run the first release, which creates no deferred voter.
+type oldNodes interface{ CannotDefer(id.Node) bool }
+
+// geneses is what an Engine may know beside. See raftgroup.Host.Genesis.
+type geneses interface {
+	Genesis(id.Group) (raftgroup.Genesis, bool)
+}
+
+// deferFarthest makes the member across the longest WAN link the deferred one, unless it is needed for a majority
+// or is to lead. The creation then waits only for the two nearer nodes.
+func (b *birth) deferFarthest(members map[id.Replica]id.Node) (_ map[id.Replica]id.Node, deferred bool) {
+	cfg := b.s.cfg
+	if len(members) != 3 || cfg.Deferral == nil {
+		return members, false
+	}
+	near, far := members[2], members[deferredReplica]
+	if cfg.distance(near) > cfg.distance(far) {
+		near, far = far, near
+	}
+	old, ok := cfg.Deferral.(oldNodes)
+	if cfg.distance(far) <= cfg.distance(members[1]) || ok && old.CannotDefer(far) {
+		return members, false
+	}
+	return map[id.Replica]id.Node{1: members[1], 2: near, deferredReplica: far}, true
+}
 
 // deferredMembers returns three first members if exactly two nodes answer and a third is known, else nil.
 func (b *birth) deferredMembers(nodes []id.Node) map[id.Replica]id.Node {
@@ -69,98 +88,17 @@ func preparedMembers(g raftgroup.Genesis) map[id.Replica]id.Node {
 	return members
 }
 
-func (r Record) genesis() raftgroup.Genesis {
-	return raftgroup.Genesis{
-		Group: id.Group{Structure: r.Structure}, Members: r.Members, Options: r.Options, Token: r.Token,
-		Succession: r.succession(r.Incarnation.Birth),
-	}
+// defersTo reports whether a genesis has a deferred voter on a node.
+func defersTo(g raftgroup.Genesis, node id.Node) bool {
+	return g.Members[deferredReplica] == node && isSealed(g)
 }
 
-// defersTo reports whether a node has a deferred voter that is still a member, as far as the record says.
-func (r Record) defersTo(node id.Node) bool {
-	return r.Members[deferredReplica] == node && (r.Hint == nil || r.Hint[deferredReplica] == node) && isSealed(r.genesis())
-}
-
-// unhostedGroups are groups that have addressed a replica which this node does not have.
-type unhostedGroups struct {
-	mu     sync.Mutex
-	groups map[id.Group]bool
-}
-
-func (u *unhostedGroups) add(g id.Group) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.groups == nil {
-		u.groups = make(map[id.Group]bool)
+// deferredGenesis returns the genesis of a group that has a deferred voter on a node, and zero for any other group.
+// The record is from a catalog at index. It settles nothing if that is behind, or if the options may have changed.
+func (r Record) deferredGenesis(g id.Group, index uint64, node id.Node) (_ raftgroup.Genesis, settled bool) {
+	if !r.Lives() || r.Group() != g || r.Members[deferredReplica] != node || r.Hint != nil && r.Hint[deferredReplica] != node {
+		return raftgroup.Genesis{}, index >= g.Incarnation.Birth
 	}
-	if len(u.groups) < maxUnhosted {
-		u.groups[g] = true
-	}
-}
-
-// take empties the set and returns its groups, oldest first.
-func (u *unhostedGroups) take() []id.Group {
-	u.mu.Lock()
-	groups := u.groups
-	u.groups = nil
-	u.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(groups), func(a, b id.Group) int { return cmp.Compare(a.Incarnation.Birth, b.Incarnation.Birth) })
-}
-
-// Unhosted notes that a message arrived for a group without a replica here, so that the next
-// sweep checks for a deferred voter. It does not block; see raftgroup.Config.Unhosted.
-func (s *Service) Unhosted(g id.Group) {
-	if s.cfg.Deferral != nil && g.Structure != ID && g.Incarnation.Recovery == 0 {
-		s.sweeper.unhosted.add(g)
-	}
-}
-
-// startDeferred creates this node's deferred voters of the groups that have addressed them. If that fails
-// after the claim, the group's leader replaces the voter like any other missing replica.
-func (sw *sweeper) startDeferred() {
-	records := sw.findDeferred(sw.unhosted.take())
-	if len(records) == 0 {
-		return
-	}
-	claimed, err := sw.cfg.Deferral.Claim(slices.Sorted(maps.Keys(records)))
-	if err != nil {
-		sw.log.Warn("deferred voters not created", "structures", len(records), "error", err)
-		return
-	}
-	ctx, cancel := sw.tasks.Within(sw.ctx, sw.cfg.CallTimeout)
-	defer cancel()
-	sw.atOnce(len(claimed), func(i int) { sw.startClaimed(ctx, records[claimed[i]]) })
-}
-
-// findDeferred returns, by birth, the records of those groups that wait for a deferred voter here.
-func (sw *sweeper) findDeferred(groups []id.Group) map[uint64]Record {
-	if len(groups) == 0 {
-		return nil
-	}
-	quarantined := sw.cfg.Engine.SetAside()
-	groups = slices.DeleteFunc(groups, func(g id.Group) bool { return sw.cfg.Engine.Holds(g.Structure) || slices.Contains(quarantined, g) })
-	ctx, cancel := sw.tasks.Within(sw.ctx, sw.cfg.CallTimeout)
-	defer cancel()
-	records := make([]Record, len(groups))
-	sw.atOnce(len(groups), func(i int) {
-		records[i], _, _ = sw.client.lookup(ctx, groups[i].Structure) // on failure, the group's next message retries
-	})
-	found := make(map[uint64]Record)
-	for i, rec := range records {
-		if rec.Group() == groups[i] && rec.defersTo(sw.cfg.Node) {
-			found[rec.Incarnation.Birth] = rec
-		}
-	}
-	return found
-}
-
-func (sw *sweeper) startClaimed(ctx context.Context, rec Record) {
-	sw.log.Info("starting a deferred voter", "structure", rec.Structure.String())
-	err := sw.creator.prepareWithin(ctx, rec.genesis())
-	if err == nil {
-		err = sw.cfg.Engine.StartPrepared(ctx, rec.Token, rec.Incarnation)
-	}
-	if err != nil {
-		sw.log.Warn("deferred voter not started", "structure", rec.Structure.String(), "error", err)
-	}
+	genesis := raftgroup.Genesis{Group: g, Members: r.Members, Options: r.Options, Token: r.Token, Succession: r.succession(r.Incarnation.Birth)}
+	return genesis, r.Hint == nil || isSealed(genesis)
 }

@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"testing"
@@ -32,6 +33,13 @@ func (d *memoryDeferral) Claim(births []uint64) (claimed []uint64, _ error) {
 
 func deferringWorld(t *testing.T, seed uint64) *world {
 	w := newWorld(t, 3, seed)
+	w.allowDeferral()
+	w.found(3)
+	return w
+}
+
+// allowDeferral wires the nodes for deferred voters, before they start.
+func (w *world) allowDeferral() {
 	w.deferrals = make(map[id.Node]catalog.Deferral)
 	for _, n := range w.all() {
 		w.deferrals[n] = &memoryDeferral{nodes: w.all()}
@@ -41,9 +49,8 @@ func deferringWorld(t *testing.T, seed uint64) *world {
 		tune(cfg)
 		i := slices.Index(w.all(), cfg.Node)
 		cfg.Unhosted = func(g id.Group) { w.on(i).svc.Unhosted(g) }
+		cfg.StartDeferred = func(ctx context.Context, g raftgroup.Genesis) error { return w.on(i).svc.StartDeferred(ctx, g) }
 	}
-	w.found(3)
-	return w
 }
 
 // createOnAll creates a structure whose third voter is on the third node.

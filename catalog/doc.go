@@ -18,8 +18,8 @@
 // the log to a Machine and answers for it. A node without a replica asks
 // holders, which gossip names. Every command may be committed twice without
 // harm, so whatever is lost is asked again, until the caller's context ends.
-// Its state belongs to four parts: the follower (follow.go), the client (ask.go), the
-// creator (birth.go) and the sweeper (sweep.go).
+// Its state belongs to five parts: the follower (follow.go), the client (ask.go), the
+// creator (birth.go), the deferred voters (deferred_start.go) and the sweeper (sweep.go).
 //
 // # A birth
 //
@@ -27,7 +27,7 @@
 //  2. Prepare a replica on each picked node, under a new token: durable, but
 //     it neither votes nor elects. A node that does not answer is left out;
 //     the members are part of what was prepared, so that takes a new token.
-//     Across a WAN, the farthest of three is not waited for.
+//     Across a WAN, the farthest of three is deferred.
 //  3. Commit Create(token). The ID is free: the record names the token.
 //  4. Start the prepared replicas with the record's incarnation. Or, if another
 //     token was first: remove them.
@@ -47,12 +47,14 @@
 //
 // # Deferred voters
 //
-// There is one exception. If only two nodes answer and [Deferral] knows a third, the
-// structure starts with three voters, of which the creator prepares two. The third
-// node creates its replica from the record when the group first addresses it. That
-// needs no leader, so the structure runs on any two of the three. It is safe because
-// it happens at most once: the token shows that the creator never prepares this
-// replica, and the node durably claims it first, next to its identity.
+// There is one exception. The creator does not prepare the third voter if its node is the
+// farthest across a WAN, or if only two nodes answer and [Deferral] knows a third. That node
+// creates its replica from the group's genesis as soon as the group concerns it: when a message
+// arrives, when the leader asks whether it has the replica, and before it would join with another
+// one. It takes the genesis from the record or from a member. That needs no leader, so the
+// structure runs on any two of the three. It is safe because it happens at most once: the token
+// shows that the creator never prepares this replica, and the node durably claims it first, next
+// to its identity.
 //
 // # A death
 //

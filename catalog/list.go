@@ -30,6 +30,16 @@ func (s *Service) ListAsOf(ctx context.Context, index uint64) (out []Record, asO
 		}
 		index = now.Index
 	}
+	return s.listFrom(ctx, index)
+}
+
+// ListStale is List from any copy of the catalog, which may be behind. It commits nothing, and needs no quorum.
+func (s *Service) ListStale(ctx context.Context) ([]Record, error) {
+	records, _, err := s.listFrom(ctx, 0)
+	return records, err
+}
+
+func (s *Service) listFrom(ctx context.Context, index uint64) (out []Record, asOf uint64, _ error) {
 	for after := []byte(nil); ; {
 		records, last, err := s.client.list(ctx, index, after)
 		if err != nil {

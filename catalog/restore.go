@@ -91,7 +91,7 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 		return fmt.Errorf("%w: %w", raftgroup.ErrOutcomeUnknown, err) // the sweeper starts or removes the replica
 	}
 	if res.Outcome == Created {
-		s.creator.startAll(ctx, genesis, res.Record.Incarnation, latePrepare{})
+		s.creator.startAll(ctx, genesis, res.Record.Incarnation)
 		s.cfg.Engine.PassOver(structure, res.Record.Ends)
 		return nil
 	}

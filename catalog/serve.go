@@ -27,6 +27,7 @@ const (
 	// methodSetLabels is methodCommand2 for a labelCommand, which an older holder would strip of its labels.
 	methodSetLabels uint16 = 39
 	methodLabels    uint16 = 40 // tell labels
+	methodGenesis   uint16 = 41 // tell what the replica of a group here has started from
 	MaxMethod       uint16 = 63
 )
 
@@ -110,6 +111,8 @@ func (s *Service) serve(ctx context.Context, from id.Node, method uint16, reques
 		return decoded(request, func(m *catalogpb.ListRequest) (protoMessage, error) { return s.follower.listHere(m) })
 	case methodLabels:
 		return decoded(request, func(m *catalogpb.LabelsRequest) (protoMessage, error) { return s.follower.labelsHere(m) })
+	case methodGenesis:
+		return decoded(request, s.serveGenesis)
 	case methodLookup:
 		return decoded(request, s.serveLookup)
 	}

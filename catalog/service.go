@@ -24,7 +24,7 @@ type Config struct {
 	Tasks     raftgroup.Tasks // runs what waits; nil: goroutines
 	Random    io.Reader       // default crypto/rand; only this service reads it
 	Logger    *slog.Logger    // nil: discard
-	Deferral  Deferral        // nil: with two nodes answering, a structure starts with one voter
+	Deferral  Deferral        // nil: no voter is deferred, so with two nodes answering a structure starts with one
 	Distances Distances       // nil: no node is across a WAN
 
 	// CallTimeout bounds one attempt at one node: a call, and the commit that
@@ -85,6 +85,7 @@ type Service struct {
 	follower follower
 	client   client
 	creator  creator
+	deferred deferredVoters
 	sweeper  sweeper
 
 	served chan struct{} // one for each request of another node
@@ -139,6 +140,7 @@ func assemble(cfg Config) *Service {
 	s.follower = follower{env: &s.env, more: make(chan struct{}, 1), machine: NewMachine(), waiting: make(map[Nonce]*waiter)}
 	s.client = client{env: &s.env, follower: &s.follower, slots: semaphore{free: cfg.MaxRequests}}
 	s.creator = creator{env: &s.env, client: &s.client, births: semaphore{free: maxBirths}}
+	s.deferred = deferredVoters{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator, queued: make(map[id.Group]*voterCheck)}
 	s.sweeper = sweeper{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator}
 	if s.tasks == nil {
 		s.tasks = raftgroup.GoTasks{WaitGroup: &s.wg}
@@ -164,17 +166,25 @@ func (s *Service) Close() error {
 // this node. Doing it again on a node that holds a replica changes nothing.
 // It is for the node that starts a cluster, and for no other: a second founding
 // in a cluster would be a second catalog.
-func (s *Service) FoundCatalog() error {
-	if err := s.cfg.Engine.Found(foundingGenesis(s.cfg.Node)); err != nil {
+func (s *Service) FoundCatalog() error { return s.FoundCatalogWith([]id.Node{s.cfg.Node}) }
+
+// FoundCatalogWith is FoundCatalog for a catalog that starts with several voters. Each of them calls it with the
+// same list, and never again once its replica may have voted.
+func (s *Service) FoundCatalogWith(voters []id.Node) error {
+	if err := s.cfg.Engine.Found(foundingGenesis(voters...)); err != nil {
 		return fmt.Errorf("found the catalog: %w", err)
 	}
 	return nil
 }
 
-func foundingGenesis(node id.Node) raftgroup.Genesis {
+func foundingGenesis(voters ...id.Node) raftgroup.Genesis {
+	members := make(map[id.Replica]id.Node)
+	for i, node := range voters {
+		members[id.Replica(i+1)] = node
+	}
 	return raftgroup.Genesis{
 		Group:   id.Group{Structure: ID, Incarnation: Incarnation},
-		Members: map[id.Replica]id.Node{1: node},
+		Members: members,
 		// Births are few and small: a snapshot every few thousand keeps the log short.
 		Options: raftgroup.Options{Voters: 5, SnapshotEntries: 4096, SnapshotBytes: 4 << 20},
 	}

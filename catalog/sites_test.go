@@ -46,6 +46,7 @@ func runSites(t *testing.T, layout string, test func(*testing.T, *sites)) {
 			cfg.Distant = func(to id.Node) bool { return s.rtt(cfg.Node, to) > 0 }
 			cfg.FeatureLevel = func(id.Node) (uint32, bool) { return raftgroup.FeatureLevel, true }
 		}
+		s.allowDeferral()
 		s.found(3)
 		time.Sleep(15 * time.Second)
 		test(t, s)
@@ -194,7 +195,7 @@ func TestSpreadReturnsWithEachSite(t *testing.T) {
 	}
 }
 
-// The creator does not wait for the farthest node, so a structure may start without that replica.
+// The creator does not wait for the farthest node, whose voter is deferred.
 func TestCreationWhileFarSiteIsSilent(t *testing.T) {
 	runSites(t, "abc", func(t *testing.T, s *sites) {
 		s.c.Net.SetDelay(func(from, to id.Node) time.Duration {

@@ -40,7 +40,6 @@ type sweeper struct {
 	follower   *follower
 	client     *client
 	creator    *creator
-	unhosted   unhostedGroups
 	duplicates duplicateGroups
 }
 
@@ -52,7 +51,6 @@ func (sw *sweeper) sweepLoop() {
 	often := max(sw.cfg.Patience/sweepsPerPatience, time.Millisecond)
 	for wait := max(often/firstSweepShare, time.Millisecond); sw.pause(sw.ctx, wait); {
 		sw.yieldToRebuilt()
-		sw.startDeferred()
 		err := sw.sweepPrepared(seen)
 		if err == nil {
 			err = sw.sweepGroups(groups)

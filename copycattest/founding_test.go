@@ -124,7 +124,7 @@ func TestMoreVotersThanExpected(t *testing.T) {
 	})
 }
 
-// Each node's starts are cut short at random moments, until it is in a cluster.
+// Each node's starts are cut short at random moments after it has listened for members, until it is in a cluster.
 func TestInterruptedFoundingMakesOneCluster(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(6) {
@@ -135,7 +135,7 @@ func TestInterruptedFoundingMakesOneCluster(t *testing.T) {
 					go func() {
 						r, err := virtual.Rand(seed, fmt.Sprint(i)), context.DeadlineExceeded
 						for try := 0; try < 100 && errors.Is(err, context.DeadlineExceeded); try++ {
-							err = startApart(c, 0, virtual.Between(r, 0, 2*time.Second), i)[0]
+							err = startApart(c, 0, virtual.Between(r, 5*time.Second, time.Duration(7+2*try)*time.Second), i)[0]
 						}
 						results <- err
 					}()

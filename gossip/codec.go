@@ -129,6 +129,7 @@ func encodeHello(h hello) []byte {
 	m := &gossippb.Hello{
 		Cluster: clusterBytes(h.cluster), Node: h.node[:], Incarnation: h.incarnation, Vector: versionsToWire(h.vector),
 		Instance: h.instance, FoundsAlone: h.alone, NonVoting: h.nonVoting, Expect: uint32(h.expect),
+		Phase: uint32(h.phase), Charter: h.charter.String(), CallsFrom: h.from, Listed: h.listed, Missing: uint32(h.missing),
 	}
 	if !h.founder.IsZero() {
 		m.Founder = h.founder[:]
@@ -145,7 +146,8 @@ func decodeHello(b []byte) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	s := stance{alone: m.FoundsAlone, nonVoting: m.NonVoting, expect: int(m.Expect)}
+	s := stance{alone: m.FoundsAlone, nonVoting: m.NonVoting, expect: int(m.Expect), phase: phase(m.Phase), charter: parseCharter(m.Charter)}
+	s.call = call{from: m.CallsFrom, listed: m.Listed, missing: int(m.Missing)}
 	if len(m.Founder) > 0 {
 		if s.founder, err = id.NodeFromBytes(m.Founder); err != nil {
 			return hello{}, fmt.Errorf("%w: hello: %w", ErrMalformed, err)

@@ -198,6 +198,7 @@ func (g *Gossip) contactAll(ctx context.Context, peers []string, first bool) (id
 // lookUpSome is lookUp, but for others each time of a name that stands for very many.
 func (g *Gossip) lookUpSome(ctx context.Context, peer string) ([]netip.AddrPort, error) {
 	addresses, err := lookUp(ctx, peer)
+	g.contacts.resolvedTo(peer, slices.Clone(addresses))
 	for len(addresses) > maxPerName {
 		i := g.contacts.pick(len(addresses))
 		addresses = slices.Delete(addresses, i, i+1)
@@ -244,10 +245,12 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 	case address == g.address():
 		g.contacts.disown(address)
 		return id.Cluster{}, nil
-	case g.contacts.isLive(address):
+	case g.contacts.answers(address):
 		return id.Cluster{}, nil
 	}
-	found, err := g.scout(ctx, address.String())
+	says := g.stance()
+	says.call = g.callTo(peer)
+	found, err := g.scoutWith(ctx, address.String(), g.says.Load().meta, g.helloWith(says))
 	if err != nil {
 		return id.Cluster{}, err
 	}
@@ -279,6 +282,7 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		g.contacts.disown(address)
 		return id.Cluster{}, err
 	}
+	g.contacts.doubt(address.String(), false)
 	return g.joinThrough(ctx, found.cluster, address)
 }
 

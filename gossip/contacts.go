@@ -45,14 +45,16 @@ type contacts struct {
 
 	mu       sync.Mutex
 	random   *rand.Rand
-	live     map[string]int       // where live members are (member.places), and how many
-	lost     map[string]time.Time // where members were that are lost, and since when; remembered ones since Start
-	moving   map[string]bool      // addresses to which other nodes have moved
-	next     int                  // where the next round of contacts begins
-	foreign  error                // ErrWrongCluster of a given peer, the latest found; nil: none is known
-	stranger string               // that peer
-	quarrels map[string]quarrel   // refusals that were logged
-	cleared  time.Time            // when they were last forgotten
+	live     map[string]int              // where live members are (member.places), and how many
+	lost     map[string]time.Time        // where members were that are lost, and since when; remembered ones since Start
+	moving   map[string]bool             // addresses to which other nodes have moved
+	doubted  map[string]bool             // addresses of live members that do not answer
+	resolved map[string][]netip.AddrPort // the names among peers, as last resolved
+	next     int                         // where the next round of contacts begins
+	foreign  error                       // ErrWrongCluster of a given peer, the latest found; nil: none is known
+	stranger string                      // that peer
+	quarrels map[string]quarrel          // refusals that were logged
+	cleared  time.Time                   // when they were last forgotten
 }
 
 func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.Time) {
@@ -63,6 +65,7 @@ func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.
 	c.live = make(map[string]int)
 	c.lost = make(map[string]time.Time)
 	c.moving = make(map[string]bool)
+	c.doubted, c.resolved = make(map[string]bool), make(map[string][]netip.AddrPort)
 	c.quarrels = make(map[string]quarrel)
 	for _, address := range remembered {
 		if len(c.lost) < maxRemembered && checkAddress(address) == nil {
@@ -136,6 +139,7 @@ func (c *contacts) moved(before, after member, now time.Time) {
 			}
 		}
 		delete(c.lost, place)
+		delete(c.doubted, place)
 	}
 	for _, place := range after.places() {
 		switch {
@@ -290,11 +294,15 @@ func (c *contacts) candidates(limit int) []string {
 	return picked
 }
 
-// isLive reports whether a live member is at an address.
-func (c *contacts) isLive(address netip.AddrPort) bool {
+// answers reports whether a live member is at an address, and is not in doubt.
+func (c *contacts) answers(address netip.AddrPort) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.live[address.String()] > 0
+	return c.answersLocked(address)
+}
+
+func (c *contacts) answersLocked(address netip.AddrPort) bool {
+	return c.live[address.String()] > 0 && !c.doubted[address.String()]
 }
 
 // disown forgets a remembered address that another cluster has now, or this node. A

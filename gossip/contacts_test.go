@@ -79,7 +79,7 @@ func TestContactsComeToEveryone(t *testing.T) {
 	}
 	// Who is alive is not contacted.
 	c.moved(member{}, member{address: testAddress(3), alive: true}, time.Unix(99, 0))
-	if !c.isLive(testAddress(3)) || c.isLive(testAddress(5)) {
+	if !c.answers(testAddress(3)) || c.answers(testAddress(5)) {
 		t.Fatal("the wrong members are alive")
 	}
 }

@@ -43,7 +43,10 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 // LocalState is called without memberlist's lock.
 func (d delegate) LocalState(bool) []byte { return d.g.hello() }
 
-func (d delegate) MergeRemoteState(b []byte, _ bool) { d.g.tracker.inbox.putMessage(b) }
+func (d delegate) MergeRemoteState(b []byte, _ bool) {
+	d.g.heard(b)
+	d.g.tracker.inbox.putMessage(b)
+}
 
 // NotifyAlive lets only live nodes of our own cluster in.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {

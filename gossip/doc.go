@@ -17,6 +17,7 @@
 //   - remind.go: what the broadcasts missed.
 //   - send.go: requests and pages, over streams, each on its own goroutine.
 //   - scout.go, contact.go, contacts.go, twoclusters.go: finding a cluster, and finding back to it.
+//   - founding.go, poll.go, calls.go, charter.go: founding a cluster together.
 //   - probe.go: a scout for a process that is not a node.
 //   - move.go: going on at another address, after a restart or without one.
 //   - duplicate.go, supersede.go, conflicts.go: two processes with one ID, and what is reported of conflicts.
@@ -64,13 +65,22 @@
 //
 // # Founding
 //
-// Nodes with Founding.Expect poll their peers, and join as soon as one is in a cluster. They found one only if every
-// address answers that it has none, and exactly the expected number of them vote. A majority would not do: three
+// Nodes with Founding.Expect poll their peers (poll.go), and join as soon as one is in a cluster. They found one only
+// if every peer answers that it has none, and exactly the expected number of them vote. A majority would not do: three
 // wiped nodes of five would found a second cluster while the two members are down.
 //
-// Each voter then promises itself, durably, to the one with the lowest ID, which founds the cluster when it sees all
-// promises. A promise holds even if a name stops resolving to the founder, which may have used it. It is void once
-// the founder has chosen another one, or its address answers with another ID.
+// A cluster may also live on in members that the peer list does not name. So each voter first listens for a few
+// seconds, and a member that misses several nodes calls them more often than that (calls.go). A call from a member that
+// lists the node as a peer leads to a join. A call to a merely remembered address only blocks the founding.
+//
+// The voter with the lowest ID then proposes a charter (charter.go): the cluster's ID and the first voters of its
+// catalog. Each voter stores it durably, and the cluster is founded once all of them hold it. If the founder is
+// replaced meanwhile, the others finish its charter, so it does not matter whether it had founded the cluster.
+//
+// Released builds know no charters. With one among the voters, each promises itself, durably, to the one with the
+// lowest ID, which founds the cluster alone when it sees all promises. A promise holds even if a name stops resolving
+// to the founder, which may have used it. It is void once the founder has chosen another one, or its address answers
+// with another ID.
 //
 // # The directory
 //

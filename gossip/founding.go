@@ -1,14 +1,14 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -26,34 +26,51 @@ type Founding struct {
 	Store func(promise string) error
 }
 
-// stance is what a node without a cluster tells those that contact it. Released builds send the zero value.
+// stance is what a node tells others about founding. Builds before BootstrapExpect send the zero value.
 type stance struct {
 	alone, nonVoting bool
 	expect           int
 	founder          id.Node // whom it has promised itself to
+	phase            phase
+	charter          charter // that it holds
+	call                     // only of a member
 }
 
-// promise binds a node to one founder, so that it counts for no other.
+// phase says whether a node is ready to found a cluster.
+type phase uint32
+
+const (
+	phaseReleased  phase = iota // a build that neither listens nor knows charters
+	phaseListening              // see objection
+	phaseReady
+)
+
+// promise is what a node has durably agreed to: a charter, or one founder if a released build takes part.
 type promise struct {
 	founder id.Node
 	address string // where the founder answered
+	charter charter
 }
 
-func (p promise) String() string { return p.founder.String() + "@" + p.address }
+func (p promise) String() string { return cmp.Or(p.charter.String(), p.founder.String()+"@"+p.address) }
 
 // parsePromise returns the zero promise for a text that is none.
 func parsePromise(text string) promise {
 	node, address, _ := strings.Cut(text, "@")
 	founder, _ := id.ParseNode(node)
-	return promise{founder, address}
+	return promise{founder, address, parseCharter(text)}
 }
 
 func (g *Gossip) stance() stance {
 	if !g.cluster().IsZero() {
 		return stance{}
 	}
-	f := g.config.Founding
-	return stance{alone: f.Alone, nonVoting: g.config.NonVoting, expect: f.Expect, founder: g.promise().founder}
+	f, p := g.config.Founding, g.promise()
+	s := stance{alone: f.Alone, nonVoting: g.config.NonVoting, expect: f.Expect, founder: p.founder, phase: phaseReady, charter: p.charter}
+	if time.Now().Before(g.objection.Load().until) {
+		s.phase = phaseListening
+	}
+	return s
 }
 
 func (g *Gossip) promise() promise {
@@ -67,8 +84,8 @@ func (g *Gossip) promise() promise {
 const remindWaiting = 30 * time.Second
 
 // AwaitFounding waits until a peer is a member of a cluster, which the caller then joins, or until this node is to
-// found one, which it reports. Without Founding.Expect it waits only while a peer announces Founding.Alone, and returns
-// ErrNoCluster otherwise. More voting nodes than expected are ErrConfig.
+// found one, which it reports. Without Founding.Expect it waits only while a peer announces Founding.Alone, or for as
+// long as peers with Founding.Expect need, and returns ErrNoCluster otherwise. More voting nodes than expected are ErrConfig.
 func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
 	if !g.enter() {
 		return false, fmt.Errorf("founding: %w", ErrClosed)
@@ -79,9 +96,14 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
 	defer context.AfterFunc(g.ctx, cancel)()
 	var logged string
 	var loggedAt time.Time
-	for {
-		b := ballot{self: g.config.Node, stance: g.stance(), promise: g.promise()}
+	for began := time.Now(); ; {
+		fresh, err := id.NewCluster(time.Now(), rand.Reader)
+		if err != nil {
+			return false, fmt.Errorf("make cluster ID: %w", err)
+		}
+		b := ballot{self: g.config.Node, promise: g.promise(), fresh: fresh, patient: time.Since(began) < 3*g.timing.listen}
 		g.poll(ctx, &b)
+		b.stance = g.stance() // after the poll, during which a member may have called
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
@@ -89,6 +111,12 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
 			return false, nil
 		}
 		next, waiting, err := b.decide()
+		if waiting == listening {
+			if g.answerCall(ctx) {
+				return false, nil
+			}
+			waiting = g.objection.Load().String()
+		}
 		switch {
 		case errors.Is(err, ErrConfig):
 			_ = g.pause(ctx, 4*g.timing.pause) // the others must see this node too, to report the same
@@ -116,62 +144,16 @@ type ballot struct {
 	self id.Node
 	stance
 	promise promise
+	fresh   id.Cluster // for a charter that this node proposes
+	patient bool       // a node that takes no part still waits for those that do
 
 	member  bool            // a peer is in a cluster
 	answers map[string]peer // by address, or by the name that stands for only one
 	silent  []string        // with the causes
 }
 
-// poll asks every address of every configured peer. It stops at the first member of a cluster.
-func (g *Gossip) poll(ctx context.Context, b *ballot) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	b.answers = make(map[string]peer)
-	var mu sync.Mutex // guards b
-	note := func(name string, p peer, err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		switch {
-		case err != nil:
-			b.silent = append(b.silent, fmt.Sprintf("%s (%v)", name, err))
-		case !p.cluster.IsZero():
-			b.member = true
-			cancel()
-		default:
-			b.answers[name] = p
-		}
-	}
-	ask := func(name string, address netip.AddrPort) {
-		if address == g.address() { // behind NAT it may not reach itself
-			note(name, peer{node: b.self, stance: b.stance}, nil)
-			return
-		}
-		ctx, cancel := context.WithTimeoutCause(ctx, g.timing.contact, fmt.Errorf("no answer within %v", g.timing.contact))
-		defer cancel()
-		p, err := g.scout(ctx, address.String())
-		note(name, p, err)
-	}
-	var work sync.WaitGroup
-	for _, name := range g.config.Peers {
-		work.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-			defer cancel()
-			addresses, err := lookUp(ctx, name)
-			switch {
-			case err != nil:
-				note(name, peer{}, err)
-			case len(addresses) == 1:
-				ask(name, addresses[0])
-			default:
-				for _, address := range addresses {
-					work.Go(func() { ask(address.String(), address) })
-				}
-			}
-		})
-	}
-	work.Wait()
-	slices.Sort(b.silent)
-}
+// listening is what decide waits for if only this node's own objection is left.
+const listening = "calls"
 
 // decide returns the promise that this node should hold, and what it waits for. If that is nothing and the promise
 // is unchanged, this node founds the cluster.
@@ -179,7 +161,7 @@ func (b *ballot) decide() (next promise, waiting string, _ error) {
 	names := slices.Sorted(maps.Keys(b.answers))
 	if b.expect == 0 {
 		for _, name := range names {
-			if b.answers[name].alone {
+			if p := b.answers[name]; p.alone || p.expect > 0 && b.patient {
 				return b.promise, name + " to found it", nil
 			}
 		}
@@ -209,29 +191,52 @@ func (b *ballot) decide() (next promise, waiting string, _ error) {
 		return b.promise, fmt.Sprintf("%d more voting nodes among the peers", b.expect-len(voters)), nil
 	case !takesPart:
 		return b.promise, "the voting nodes to found it", nil
+	case b.phase == phaseListening:
+		return b.promise, listening, nil
 	}
-	return b.elect(voters)
+	listeners := b.pending(voters, " to rule out an earlier cluster", func(s stance) bool { return s.phase == phaseListening })
+	released := b.pending(voters, " to be upgraded", func(s stance) bool { return s.phase == phaseReleased })
+	switch {
+	case listeners != "":
+		return b.promise, listeners, nil
+	case released != "" || b.isBound():
+		return b.elect(voters)
+	}
+	return b.sign(voters)
 }
 
-// elect makes the voter with the lowest ID the founder.
+func (b *ballot) stanceOf(node id.Node, voters map[id.Node]string) stance {
+	if node == b.self {
+		return b.stance
+	}
+	return b.answers[voters[node]].stance
+}
+
+// pending lists the other voters that this node waits for, each followed by what.
+func (b *ballot) pending(voters map[id.Node]string, what string, waits func(stance) bool) string {
+	var names []string
+	for node, name := range voters {
+		if node != b.self && waits(b.answers[name].stance) {
+			names = append(names, name+what)
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, "; ")
+}
+
+// elect makes the voter with the lowest ID the founder. It is the protocol of released builds.
 func (b *ballot) elect(voters map[id.Node]string) (next promise, waiting string, _ error) {
 	founder := slices.MinFunc(slices.Collect(maps.Keys(voters)), id.Node.Compare)
 	switch {
 	case founder != b.promise.founder && b.isBound():
-		return b.promise, fmt.Sprintf("node %s at %s, which may have founded it", b.promise.founder, b.promise.address), nil
+		return b.promise, fmt.Sprintf("node %s at %s, which may have founded it: if it is permanently gone, empty this node's data directory",
+			b.promise.founder, b.promise.address), nil
 	case founder != b.promise.founder:
-		return promise{founder, voters[founder]}, "", nil
+		return promise{founder: founder, address: voters[founder]}, "", nil
 	case founder != b.self:
 		return b.promise, voters[founder] + " to found it", nil
 	}
-	var missing []string
-	for node, name := range voters {
-		if node != b.self && b.answers[name].founder != b.self {
-			missing = append(missing, name+" to agree")
-		}
-	}
-	slices.Sort(missing)
-	return b.promise, strings.Join(missing, "; "), nil
+	return b.promise, b.pending(voters, " to agree", func(s stance) bool { return s.founder != b.self }), nil
 }
 
 // isBound reports whether the promised founder may have used the promise, or still may.

@@ -24,14 +24,14 @@ func TestBallot(t *testing.T) {
 		err     error
 	}{
 		"the lowest ID gets the promise": {
-			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0)}}, next: promise{a, "a"}},
+			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
 		"the list names only the others": {
-			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{a, "a"}},
+			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
 		"the founder needs every promise": {
-			ballot: ballot{self: a, promise: promise{a, "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 0)}},
-			next:   promise{a, "a"}, waiting: "c to agree"},
+			ballot: ballot{self: a, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 0)}},
+			next:   promise{founder: a, address: "a"}, waiting: "c to agree"},
 		"the founder has every promise": {
-			ballot: ballot{self: a, promise: promise{a, "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{a, "a"}},
+			ballot: ballot{self: a, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{founder: a, address: "a"}},
 		"a silent peer may be a member": {
 			ballot: ballot{self: a, silent: []string{"d"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0)}}, waiting: "d"},
 		"one node under two names counts once": {
@@ -45,12 +45,12 @@ func TestBallot(t *testing.T) {
 		"too many voters": {
 			ballot: ballot{self: a, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0), "d": fresh(4, 0)}}, err: ErrConfig},
 		"a founder that has left the list still binds": {
-			ballot: ballot{self: b, promise: promise{a, "a"}, answers: answers{"b": fresh(2, 1), "c": fresh(3, 1), "d": fresh(4, 0)}},
-			next:   promise{a, "a"}, waiting: "may have founded"},
+			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"b": fresh(2, 1), "c": fresh(3, 1), "d": fresh(4, 0)}},
+			next:   promise{founder: a, address: "a"}, waiting: "may have founded"},
 		"a wiped founder does not": {
-			ballot: ballot{self: c, promise: promise{a, "a"}, answers: answers{"a": fresh(4, 0), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{b, "b"}},
+			ballot: ballot{self: c, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(4, 0), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{founder: b, address: "b"}},
 		"nor does one that has chosen another": {
-			ballot: ballot{self: d, promise: promise{b, "b"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 1), "d": fresh(4, 2)}}, next: promise{a, "a"}},
+			ballot: ballot{self: d, promise: promise{founder: b, address: "b"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 1), "d": fresh(4, 2)}}, next: promise{founder: a, address: "a"}},
 	} {
 		tc.expect = 3
 		next, waiting, err := tc.decide()

@@ -44,7 +44,8 @@ type Gossip struct {
 
 	rekeying sync.Mutex // orders changes of keys
 
-	promised atomic.Pointer[promise] // nil: that of the configuration
+	promised  atomic.Pointer[promise]   // nil: that of the configuration
+	objection atomic.Pointer[objection] // the latest; never nil
 
 	saying     sync.Mutex             // orders changes of says, and is held over nothing else
 	advertised atomic.Pointer[[]byte] // the metadata that memberlist has taken for this node
@@ -188,11 +189,13 @@ func (g *Gossip) enter() bool {
 }
 
 // hello is this node's part of a push/pull.
-func (g *Gossip) hello() []byte {
+func (g *Gossip) hello() []byte { return g.helloWith(g.stance()) }
+
+func (g *Gossip) helloWith(s stance) []byte {
 	g.tracker.mu.RLock()
 	vector := g.tracker.directory.vector()
 	g.tracker.mu.RUnlock()
-	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, g.stance()})
+	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, s})
 }
 
 // Addr returns the host and the port at which others reach this node's gossip:

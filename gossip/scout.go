@@ -54,10 +54,14 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 
 // scoutAs is scout. An anonymous one claims no cluster, so no member takes its address for this node's.
 func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (peer, error) {
-	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
 	if anonymous {
-		d.meta, d.hello = []byte{formatVersion}, nil
+		return g.scoutWith(ctx, address, []byte{formatVersion}, nil)
 	}
+	return g.scoutWith(ctx, address, g.says.Load().meta, g.hello())
+}
+
+func (g *Gossip) scoutWith(ctx context.Context, address string, meta, hello []byte) (peer, error) {
+	d := &scoutDelegate{name: g.name, meta: meta, hello: hello}
 	dials := &dialOnly{lent: lent{NodeAwareTransport: g.network, at: net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
 	h, seen, err := d.exchange(g.scoutConfig(), dials, address, g.log)
 	if err != nil {

@@ -54,6 +54,7 @@ func Start(config Config) (*Gossip, error) {
 	g.list.Store(list)
 	g.owned.Go(g.tracker.run)
 	g.owned.Go(g.contactLoop)
+	g.owned.Go(g.callLoop)
 	g.owned.Go(g.rememberLoop)
 	g.owned.Go(g.followName)
 	g.owned.Go(g.leaveFormer)
@@ -82,6 +83,7 @@ func newGossip(config Config) *Gossip {
 		done: make(chan struct{}), staying: make(chan struct{}, 1),
 	}
 	g.udp.env = &g.env
+	g.listenAnew()
 	g.tracker = newTracker(&g.env, &g.udp)
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,

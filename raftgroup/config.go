@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"time"
@@ -47,6 +48,10 @@ type Config struct {
 	// Unhosted, if not nil, hears of each message for a group that has no started replica here.
 	// It must not block.
 	Unhosted func(id.Group)
+	// StartDeferred, if not nil, creates this node's replica of a group if it is a first voter that was never
+	// created. The host calls it before it denies having a replica, and before it gets another one. Of the genesis,
+	// only Group may be set. It blocks, and fails if it cannot tell yet.
+	StartDeferred func(context.Context, Genesis) error
 	// Tasks runs joins, and what else waits. Nil: goroutines.
 	Tasks Tasks
 

@@ -181,18 +181,39 @@ func (h *Host) PreparedUnder(token Token) (PreparedReplica, bool) {
 	return p, ok
 }
 
-// Found makes the first replica of a group that this node alone decides about:
-// the catalog of a new cluster. Doing it again changes nothing.
+// Found makes this node's replica of a group whose first members have agreed on it without
+// a catalog: the catalog of a new cluster. Doing it again changes nothing.
 func (h *Host) Found(genesis Genesis) error {
 	self, ok := replicaFor(genesis.Members, h.env.Node)
-	if !ok || len(genesis.Members) != 1 {
-		return fmt.Errorf("group %s: %w: a founded group has this node as its only member", genesis.Group, ErrMalformedEntry)
+	if !ok {
+		return fmt.Errorf("group %s: %w: this node is none of its first members", genesis.Group, ErrMalformedEntry)
 	}
 	if _, ok := h.registry.currentOf(genesis.Group.Structure); ok {
 		return nil
 	}
 	_, err := h.rt.Create(grouppb.Replica{Replica: uint64(self), Phase: grouppb.Replica_STARTED, Genesis: wire.EncodeGenesis(genesis)}, nil, nil)
 	return err
+}
+
+// Genesis returns what this node's replica of a group has started from. Its map is shared, and must not be changed.
+func (h *Host) Genesis(key id.Group) (_ Genesis, here bool) {
+	g := h.registry.replica(key)
+	if g == nil {
+		return Genesis{}, false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return *g.Genesis(), true
+}
+
+// startDeferred creates this node's deferred voter of a group, if it has one. See Config.StartDeferred.
+func (h *Host) startDeferred(ctx context.Context, genesis Genesis) error {
+	if h.env.StartDeferred == nil || h.registry.replica(genesis.Group) != nil {
+		return nil
+	}
+	ctx, cancel := h.env.Tasks.Within(ctx, h.env.CallTimeout/2) // a leader may wait for the answer
+	defer cancel()
+	return h.env.StartDeferred(ctx, genesis)
 }
 
 // isPrepared reports whether a replica waits here for its birth to be decided,

@@ -57,7 +57,21 @@ func (e *UnhealthyError) Unwrap() error { return e.Err }
 //
 // It ends with nil, or with an *UnhealthyError when ctx ends or the host closes.
 func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
-	all := healthCheck{h}.healthTargets()
+	return h.awaitHealthy(ctx, healthCheck{h}.healthTargets(), program)
+}
+
+// AwaitOthersHealthy is AwaitHealthy for groups that this node need not have a replica of.
+func (h *Host) AwaitOthersHealthy(ctx context.Context, groups []id.Group) error {
+	all := make([]*healthTarget, len(groups))
+	for i, key := range groups {
+		all[i] = &healthTarget{key: key, status: GroupStatus{Group: key, Role: RoleStarting}, lacks: toTakeOver, foreign: true}
+	}
+	return h.awaitHealthy(ctx, all, false)
+}
+
+const toTakeOver = "this node may have to take over a voter"
+
+func (h *Host) awaitHealthy(ctx context.Context, all []*healthTarget, program bool) error {
 	waiting := false
 	for pause, again := firstHealthPause, false; ; pause = min(2*pause, lastHealthPause) {
 		began := h.env.Clock.Now()
@@ -105,6 +119,7 @@ type healthTarget struct {
 	voters    []id.Node   // as its replica here has them; without one, all holders
 	turn      int         // of the holders of a group whose replica here was set aside
 	obsolete  bool        // that one is of an earlier life of its structure
+	foreign   bool        // it is waited for even without a replica here
 }
 
 // healthCheck asks leaders about the groups of a host's replicas, for AwaitHealthy.
@@ -320,6 +335,9 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 		why := healthCheck{h}.whyOffline(t.key, aside)
 		if why == "" && h.subscribers.awaits(t.key.Structure) { // the replica was removed while its node was away
 			return id.Node{}, noReplicaYet
+		}
+		if why == "" && t.foreign {
+			why = toTakeOver
 		}
 		if g = h.registry.replica(t.key); g == nil {
 			return t.askHolder(h, why)

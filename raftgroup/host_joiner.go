@@ -134,6 +134,11 @@ func (n *joiner) makeReplica(h *Host) (*replica.Replica, error) {
 		}
 		return nil, err
 	}
+	if slices.Contains(n.grant.members, h.env.Node) { // a second replica here would keep a deferred voter out
+		if err := h.startDeferred(h.env.Ctx, n.grant.genesis); err != nil {
+			return nil, err
+		}
+	}
 	if g, err := h.joins.useFirstReplica(n); g != nil || err != nil {
 		return g, err
 	}

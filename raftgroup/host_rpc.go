@@ -42,7 +42,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 			return replica.Ask(ctx, g, replica.Standing{Request: req, From: from})
 		})
 	case wire.MethodHosting:
-		body, err = srv.serveHosting(request)
+		body, err = srv.serveHosting(ctx, request)
 	case wire.MethodEntries:
 		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:
@@ -142,11 +142,12 @@ func (h *Host) HandleStream(ctx context.Context, to id.Node, request []byte, w i
 type rpcServer struct{ host *Host }
 
 // serveHosting says whether this node has a replica. That it has not is for
-// good: a member was durable here before the group added it, nobody makes a
+// good: a deferred voter is created first, any other
+// member was durable here before the group added it, nobody makes a
 // replica of an ID that was used, and one that was set aside stays so until an
 // operator says otherwise. Were it wrong, the group would have removed a
 // replica without need, which harms nothing: it hears of it when it asks.
-func (srv rpcServer) serveHosting(request []byte) (wire.ProtoMessage, error) {
+func (srv rpcServer) serveHosting(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
 	h := srv.host
 	var req grouppb.ReplicaRequest
 	if err := wire.Decode(request, &req); err != nil {
@@ -156,11 +157,12 @@ func (srv rpcServer) serveHosting(request []byte) (wire.ProtoMessage, error) {
 	if err != nil {
 		return nil, err
 	}
+	undecided := h.startDeferred(ctx, Genesis{Group: key}) != nil
 	g, r := h.registry.replica(key), id.Replica(req.Replica)
 	here := g != nil && g.ID() == r
 	resp := &grouppb.HostingResponse{Hosting: grouppb.HostingResponse_HELD}
 	switch {
-	case here && g.HasStopped(), h.offline.isRestarting(key, r):
+	case here && g.HasStopped(), h.offline.isRestarting(key, r), undecided && !here:
 		resp.Hosting = grouppb.HostingResponse_STOPPED
 	case !here && !h.registry.isPrepared(key.Structure, r):
 		resp.Hosting = grouppb.HostingResponse_ABSENT

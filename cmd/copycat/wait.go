@@ -31,6 +31,7 @@ func wait(ctx context.Context, t *task) error {
 		"would go on without one of its nodes. Call it before you stop the node, and after you have started it again:\n"+
 		"then it also waits until the program has subscribed again,\n"+
 		"and has its data. It also waits for a node that does not run yet.\n"+
+		"On a node that replaces a lost one, it waits for the structures that the node is to take over.\n"+
 		"A structure with a single voter counts as healthy, and yet it stops while the node of that voter restarts."); err != nil {
 		return err
 	}

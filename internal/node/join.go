@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -20,7 +21,7 @@ func (n *Node) enterCluster(self datadir.Identity) (err error) {
 	case !self.Cluster.IsZero():
 		n.peers.Gossip().Found(self.Cluster)
 	case len(n.config.PeersToContact) == 0:
-		err = n.foundCluster()
+		err = n.foundCluster(id.Cluster{})
 	case n.config.BootstrapExpect > 0:
 		err = n.foundOrJoin()
 	default:
@@ -29,72 +30,26 @@ func (n *Node) enterCluster(self datadir.Identity) (err error) {
 	if err != nil {
 		return err
 	}
-	n.ready.Store(true)
-	n.dropDeleted()
-	if !n.stores.Dir.Identity().Founding {
-		return nil
-	}
-	if err := n.foundCatalog(); err != nil || !self.Cluster.IsZero() {
+	first, err := n.keepPromise()
+	if err != nil {
 		return err
 	}
-	n.awaitFounders()
-	return nil
-}
-
-// founding tells gossip this node's part in founding a cluster.
-func (n *Node) founding(self datadir.Identity) gossip.Founding {
-	return gossip.Founding{
-		Alone: n.config.Bootstrap, Expect: n.config.BootstrapExpect, Promise: self.Promise,
-		Store: func(promise string) error {
-			return n.stores.Dir.Change(func(i *datadir.Identity) { i.Promise = promise })
-		},
+	n.ready.Store(true)
+	restarted, alone := !self.Cluster.IsZero(), n.stores.Dir.Identity().Founding
+	if restarted {
+		n.dropDeleted()
 	}
-}
-
-// foundOrJoin waits, without a time limit, until a peer has a cluster or this node is to found it.
-func (n *Node) foundOrJoin() error {
-	for {
-		found, err := n.peers.Gossip().AwaitFounding(n.ctx)
-		switch {
-		case errors.Is(err, gossip.ErrConfig):
-			return fault.Config("BootstrapExpect: %w", err)
-		case err != nil:
-			return err
-		case found:
-			n.log.Warn("all expected nodes have empty data directories, so this is a new cluster", "nodes", n.config.BootstrapExpect)
-			return n.foundCluster()
-		}
-		if cluster, err := n.askPeers(); err == nil {
-			return n.adopt(cluster)
-		} else if !errors.Is(err, gossip.ErrNoCluster) {
-			return err
-		}
+	if alone {
+		err = n.foundCatalog()
 	}
-}
-
-// awaitFounders gives the other expected nodes the time to join, so that the first structures have all their voters.
-func (n *Node) awaitFounders() {
-	ctx, cancel := context.WithTimeout(n.ctx, n.config.JoinTimeout)
-	defer cancel()
-	for ctx.Err() == nil {
-		changed, voters := n.peers.Gossip().Changed(), 1
-		for _, peer := range n.peers.Live() {
-			if !peer.NonVoting {
-				voters++
-			}
-		}
-		if voters >= n.config.BootstrapExpect {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+	if err != nil || restarted || !alone && len(first) == 0 {
+		return err
 	}
+	return n.awaitFounders(first)
 }
 
 func (n *Node) adopt(cluster id.Cluster) error {
-	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster, i.Promise = cluster, "" })
+	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster = cluster })
 }
 
 // joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.
@@ -116,7 +71,7 @@ func (n *Node) joinCluster() error {
 		return err
 	case n.config.Bootstrap:
 		n.log.Warn("no peer answered: starting a cluster, as Bootstrap says", "peers", n.config.PeersToContact)
-		return n.foundCluster()
+		return n.foundCluster(id.Cluster{})
 	}
 	if errors.Is(err, gossip.ErrPeerLooking) {
 		err = fmt.Errorf("%w (to start a cluster, set BootstrapExpect on all nodes)", err)
@@ -136,7 +91,8 @@ func (n *Node) askPeers() (id.Cluster, error) {
 
 // foundCluster makes a cluster of this node. That it did so is durable before
 // anything follows from it: a crash in between is made good at the next start.
-func (n *Node) foundCluster() error {
+// chartered is the ID from the charter, or zero if this node is the catalog's only first voter.
+func (n *Node) foundCluster(chartered id.Cluster) error {
 	if err := n.ctx.Err(); err != nil { // the peers have not had their time to answer
 		return err
 	}
@@ -150,7 +106,8 @@ func (n *Node) foundCluster() error {
 	if err != nil {
 		return fmt.Errorf("make cluster ID: %w", err)
 	}
-	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster, i.Founding, i.Promise = cluster, true, "" }); err != nil {
+	cluster = cmp.Or(chartered, cluster)
+	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster, i.Founding = cluster, chartered.IsZero() }); err != nil {
 		return err
 	}
 	n.log.Info("starting a new cluster", "cluster", cluster.String())

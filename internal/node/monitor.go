@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/node/cluster/takeover"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
@@ -179,12 +180,16 @@ func (n *Node) WaitHealthy(ctx context.Context, program bool) ([]health.Conditio
 		if err := n.host.AwaitHealthy(ctx, program); err != nil {
 			return err
 		}
+		tookOver, err := takeover.Gate{Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers}.Await(ctx)
+		if err != nil {
+			return err
+		}
 		peer, risk, waited := n.sites.AwaitSpread(ctx)
 		switch {
 		case risk != "":
 			elsewhere = append(elsewhere, health.SiteDependency(peer, names.AnnotateError(errors.New(risk), n.NameOf).Error()))
 			return &raftgroup.UnhealthyError{Err: context.Cause(ctx)}
-		case waited: // replicas may have moved here
+		case waited || tookOver: // replicas may have moved here
 			return n.host.AwaitHealthy(ctx, program)
 		}
 		return nil

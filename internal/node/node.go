@@ -184,7 +184,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 		Node:    self.Node, Incarnation: self.Incarnation, RaisedIncarnation: n.tenure.raised.Load, Log: n.stores.Log, Snapshots: n.stores.Snapshots,
 		Network: outbound{n.transport}, Directory: directory{&n.peers, n}, Clock: SystemClock{}, BootClock: n.env.BootClock, Wall: n.env.Wall, Logger: n.log,
 		ObserveCommit: n.meters.Commit.Observe, ObserveApply: n.meters.Apply.Observe,
-		RTT: n.transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Sites: n.pairedSites, Unhosted: n.unhosted,
+		RTT: n.transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Sites: n.pairedSites, Unhosted: n.unhosted, StartDeferred: n.startDeferred,
 		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,
 		ReplaceAfter: n.config.ReplaceAfter, SnapshotBandwidth: n.config.SnapshotBandwidth, DisableBalancing: n.config.DisableBalancing,
 		FeatureLevel: n.peers.FeatureLevel,

@@ -177,6 +177,12 @@ func (d deferral) Voters(opt raftgroup.Options) (nodes []id.Node) {
 	return nodes
 }
 
+// CannotDefer reports whether a node runs the first release.
+func (d deferral) CannotDefer(other id.Node) bool {
+	level, known := d.n.peers.FeatureLevel(other)
+	return known && level == 0
+}
+
 func (d deferral) Claim(births []uint64) (claimed []uint64, err error) {
 	if !slices.ContainsFunc(births, d.n.stores.Dir.Identity().Claims.IsOpen) {
 		return nil, nil
@@ -196,6 +202,14 @@ func (n *Node) isRemoved(other id.Node) bool { return removal.IsRemoved(n.stores
 // expectedNodes implements sites.Service.Nodes.
 func (n *Node) expectedNodes() []gossip.Node {
 	return slices.DeleteFunc(n.removal.Nodes(), func(o gossip.Node) bool { return !o.Alive && n.isRemoved(o.ID) })
+}
+
+// startDeferred implements raftgroup.Config.StartDeferred.
+func (n *Node) startDeferred(ctx context.Context, genesis raftgroup.Genesis) error {
+	if !n.wired.Load() {
+		return raftgroup.ErrClosed
+	}
+	return n.catalog.StartDeferred(ctx, genesis)
 }
 
 // unhosted implements raftgroup.Config.Unhosted.

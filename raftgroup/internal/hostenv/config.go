@@ -2,6 +2,7 @@ package hostenv
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"io"
 	"log/slog"
@@ -32,6 +33,7 @@ type Config struct {
 	Sites             func() map[id.Node]string
 	FeatureLevel      func(id.Node) (level uint32, known bool)
 	Unhosted          func(id.Group)
+	StartDeferred     func(context.Context, api.Genesis) error
 	Tasks             api.Tasks
 
 	Workers                     int

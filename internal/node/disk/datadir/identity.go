@@ -32,7 +32,7 @@ type Identity struct {
 	CopyCatPort int      `json:"copycat_port"`
 	GossipPort  int      `json:"gossip_port"`
 	Peers       []string `json:"peers"` // gossip addresses that were alive
-	// Promise names the node with which this one has agreed to found a cluster. See gossip.Founding.
+	// Promise is the charter or founder that this node has agreed to, until it has entered the cluster. See gossip.Founding.
 	Promise string `json:"promise,omitempty"`
 	// Addresses are this node's own gossip addresses, the latest first.
 	Addresses []string `json:"addresses,omitempty"`

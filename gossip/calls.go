@@ -1,0 +1,160 @@
+package gossip
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// Wiped nodes cannot tell from their peers' answers that their cluster lives on in members which they do not list.
+// So members call the nodes that they miss, and founders listen for such calls first.
+
+// call is what a member says when it contacts a node that it misses. Released builds send the zero value.
+type call struct {
+	from    string // the member's gossip address
+	listed  bool   // the node is one of the member's configured peers
+	missing int    // how many voting nodes the member misses
+}
+
+// objection keeps a node from founding a cluster for a while.
+type objection struct {
+	call
+	member  id.Node // zero: nobody has called, and the node only listens
+	cluster id.Cluster
+	until   time.Time
+}
+
+func (g *Gossip) listenAnew() { g.objection.Store(&objection{until: time.Now().Add(g.timing.listen)}) }
+
+// heard takes the hello of a node that has contacted this one.
+func (g *Gossip) heard(message []byte) {
+	expect := g.config.Founding.Expect
+	if expect == 0 || !g.cluster().IsZero() {
+		return
+	}
+	kind, body, err := open(message)
+	if err != nil || kind != kindHello {
+		return
+	}
+	h, err := decodeHello(body)
+	last := g.objection.Load()
+	switch {
+	case err != nil || h.cluster.IsZero():
+	case !h.listed && h.missing > 0 && h.missing < expect: // another cluster once had a node at this address
+	case !h.listed && last.listed && time.Now().Before(last.until): // that call says more
+	default:
+		g.objection.Store(&objection{h.call, h.node, h.cluster, time.Now().Add(2 * g.timing.rejoin).Add(g.timing.listen)})
+	}
+}
+
+// answerCall reports whether a member has called that lists this node as a peer, and makes it a contact for Join.
+// A member that merely remembers the address may be of another cluster, so it only delays the founding.
+func (g *Gossip) answerCall(ctx context.Context) (member bool) {
+	o := g.objection.Load()
+	address, err := netip.ParseAddrPort(o.from)
+	if !o.listed || err != nil || time.Now().After(o.until) {
+		return false
+	}
+	p, err := g.ask(ctx, address)
+	if err != nil {
+		return false
+	}
+	if p.cluster.IsZero() { // it has been wiped too
+		g.listenAnew()
+		return false
+	}
+	g.contacts.mu.Lock()
+	defer g.contacts.mu.Unlock()
+	g.contacts.lost[o.from] = time.Now()
+	return true
+}
+
+// String says what the node waits for.
+func (o *objection) String() string {
+	if o.member.IsZero() {
+		return "a few seconds, in case members of an earlier cluster call"
+	}
+	who := fmt.Sprintf("node %s of cluster %s", o.member, o.cluster)
+	if address, err := netip.ParseAddrPort(o.from); err == nil {
+		who += " at " + address.String()
+	}
+	return who + ", which calls here: add it to the peers to join that cluster, or stop it to found a new one"
+}
+
+// callLoop contacts the missing nodes at short intervals while they are enough to found a cluster of their own.
+// The members of a large cluster share that work.
+func (g *Gossip) callLoop() {
+	enough := 2
+	if g.config.Founding.Expect == 1 {
+		enough = 1
+	}
+	for g.pause(g.ctx, g.timing.pause*time.Duration(max(1, g.contacts.alive.Load()/4))) == nil {
+		given, lost := g.contacts.missingPeers(g.address()), g.contacts.missingSince(time.Now().Add(-g.timing.keep))
+		if g.cluster().IsZero() || g.tracker.hasLeft() || len(given) < enough && countAddresses(lost) < enough {
+			continue
+		}
+		lost = slices.DeleteFunc(lost, func(place string) bool { return slices.Contains(given, place) })
+		ctx, cancel := context.WithTimeout(g.ctx, g.timing.listen*2/5)                      // two rounds fit into the founders' wait
+		_, _ = g.contactAll(ctx, append(given, lost[:min(len(lost), perRejoin)]...), false) // contactLoop reports errors
+		cancel()
+	}
+}
+
+// callTo returns what this node says when it contacts a peer.
+func (g *Gossip) callTo(peer string) call {
+	missing := countAddresses(g.contacts.missingSince(time.Time{}))
+	return call{from: g.address().String(), listed: slices.Contains(g.config.Peers, peer), missing: missing}
+}
+
+// countAddresses counts the places that are not names. Each node has one.
+func countAddresses(places []string) (n int) {
+	for _, place := range places {
+		if _, err := netip.ParseAddrPort(place); err == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// doubt notes whether a voting member has just failed to answer. Gossip takes much longer to declare it dead.
+func (c *contacts) doubt(address string, silent bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.doubted, address)
+	if silent && c.live[address] > 0 {
+		c.doubted[address] = true
+	}
+}
+
+// resolvedTo notes the addresses of a name, if it is a configured peer.
+func (c *contacts) resolvedTo(peer string, addresses []netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.peers, peer) {
+		c.resolved[peer] = addresses
+	}
+}
+
+// missingPeers returns the configured peers that lead neither to this node nor to a member that answers.
+func (c *contacts) missingPeers(self netip.AddrPort) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	present := func(a netip.AddrPort) bool { return a == self || c.answersLocked(a) }
+	return slices.DeleteFunc(slices.Clone(c.peers), func(peer string) bool {
+		address, err := netip.ParseAddrPort(peer)
+		return err == nil && present(address) || slices.ContainsFunc(c.resolved[peer], present)
+	})
+}
+
+// missingSince returns the places of the members that do not answer, and of those lost after a time, the latest first.
+func (c *contacts) missingSince(t time.Time) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	lost := slices.DeleteFunc(c.lostLocked(), func(place string) bool { return c.lost[place].Before(t) })
+	return append(slices.Sorted(maps.Keys(c.doubted)), lost...)
+}
