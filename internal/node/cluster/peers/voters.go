@@ -32,11 +32,23 @@ func (v *View) Picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
 		picked := placement.CandidatesFor(creator, s, v.LiveVoters(), where, without)
 		picked = append(picked, placement.Candidates(s, v.live(func(o gossip.Node) bool { return o.Drained && !o.Left }), where, without)...)
 		several := slices.ContainsFunc(picked, func(o id.Node) bool { return o != picked[0] })
-		if !several && opt.Voters >= FirstVoters && len(v.PossibleVoters(opt)) >= FirstVoters {
+		if !several && opt.Voters >= FirstVoters && v.countExpected(opt) >= FirstVoters {
 			return nil
 		}
 		return picked
 	}
+}
+
+// countExpected counts the possible voters, but not those that are down outside the primary data center. After a
+// promotion they may never return, and a site of one node could not add a shard to its stores.
+func (v *View) countExpected(opt raftgroup.Options) (expected int) {
+	primary := v.Preference().Primary
+	for _, o := range v.PossibleVoters(opt) {
+		if primary == "" || !opt.Placement().Allows(primary) || placement.SameDataCenter(o.DataCenter, primary) || o.Alive && !v.isMarkedDown(o.ID) {
+			expected++
+		}
+	}
+	return expected
 }
 
 // LiveVoters are the live nodes that may be given a voter.
