@@ -78,7 +78,7 @@ func (c *client) pause(lo, hi time.Duration) bool {
 
 // violated fails the test, unless the process has crashed: what it sees then does not count.
 func (c *client) violated(kind, format string, args ...any) {
-	if !c.p.Crashed() {
+	if !c.void() {
 		c.fail(kind, "%s: %s", c.name, fmt.Sprintf(format, args...))
 	}
 }
@@ -142,7 +142,7 @@ func wait[T any](c *client, what string, f func(context.Context) (T, error)) (T,
 	defer overdue.Stop()
 	began := time.Now()
 	result, err := f(ctx)
-	if c.p.Crashed() {
+	if c.void() {
 		return result, errCrashed
 	}
 	c.logf("%s %s (%v of %v): %v", c.name, what, time.Since(began).Round(ms), limit.Round(ms), err)

@@ -13,6 +13,8 @@
 // Heavy faults hide bugs, because a lost session clears everything. So some seeds only reset connections, some inject
 // one fault at a time, and some do only planned maintenance, during which any error or slow call fails the test.
 //
+// TestPromotion runs the same workloads in two sites, through the loss of one, a promotion and a fail-back.
+//
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every
 // choice is derived from the seed and its name, so the other choices of a seed stay as they are.
 package whole

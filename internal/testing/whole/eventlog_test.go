@@ -67,7 +67,11 @@ func commitOffset(c *client, l *intLog) {
 
 // checkEvent returns the offset that must follow.
 func checkEvent(c *client, e eventlog.Event[int64], want uint64) uint64 {
-	if e.Offset != want {
+	const epoch = 1 << 40 // offsets after a promotion start at the log time
+	if c.on["two-sites"] && want < epoch && e.Offset > epoch {
+		agree(c, "end of the promoted log", want)
+		agree(c, "start of the new epoch", e.Offset)
+	} else if e.Offset != want {
 		c.violated("gap in the log", "offset %d, want %d", e.Offset, want)
 	}
 	c.wrote(e.Value, fmt.Sprint("log offset ", e.Offset), nil)

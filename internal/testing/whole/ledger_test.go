@@ -39,7 +39,7 @@ func (t *table[K, V]) set(key K, value V) {
 func (c *client) record(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.p.Crashed() {
+	if !c.void() {
 		f()
 	}
 }

@@ -156,7 +156,7 @@ const dataCenters = 3
 func dataCenter(node int) string { return fmt.Sprint("dc", node%dataCenters) }
 
 func (p *plan) configure(node int, cfg *copycat.Config) {
-	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), dataCenter(node)
+	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
 	cfg.NonVoting = p.on["non-voter"] && node == p.voters
 	cfg.ReplaceAfter = virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), 10, 40, 200, 0)
@@ -173,7 +173,7 @@ func (p *plan) configure(node int, cfg *copycat.Config) {
 
 // latency is 15 to 50 ms between data centers.
 func (p *plan) latency(a, b int) time.Duration {
-	if dataCenter(a) == dataCenter(b) {
+	if p.dataCenter(a) == p.dataCenter(b) {
 		return 300 * time.Microsecond
 	}
 	return virtual.Between(p.rand(fmt.Sprint("latency ", (a+b)%dataCenters)), 15*ms, 50*ms)

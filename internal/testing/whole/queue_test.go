@@ -158,7 +158,9 @@ func (j *jobs) ending(c *client, d *queue.Delivery[int64], v verdict) func(conte
 	case nack:
 		return d.Nack
 	}
-	c.record(func() { j.released.set(d.Value, j.released[d.Value]+1) })
+	c.mu.Lock() // also if the client is void: the release may yet survive
+	defer c.mu.Unlock()
+	j.released.set(d.Value, j.released[d.Value]+1)
 	return d.Release
 }
 
@@ -171,7 +173,7 @@ func (j *jobs) ended(c *client, d *queue.Delivery[int64], number int, v verdict,
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil || unknown(err) || c.p.Crashed() {
+	if err == nil || unknown(err) || c.void() {
 		j.maybeAck.set(d.Value, true)
 	}
 	if err == nil {

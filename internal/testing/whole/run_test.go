@@ -34,6 +34,7 @@ type world struct {
 	calm    atomic.Bool // the faults are over
 	ending  atomic.Bool // so are the workloads
 	wiped   atomic.Bool
+	doomed  atomic.Bool // the primary site is about to be lost
 	loops   set[*client]
 	stores  set[server]
 	reports sync.Map // the kinds of violations so far
@@ -67,20 +68,20 @@ func (w *world) run() {
 			programs[load.name], audits[load.name] = load.begin(w)
 		}
 	}
-	endPrograms := w.c.Deploy(func(ctx context.Context, p *virtual.Process) {
-		var running sync.WaitGroup
-		for name, program := range programs {
-			running.Go(func() { program(w.client(ctx, p, name)) })
-		}
-		running.Wait()
-	})
+	if w.on["two-sites"] {
+		w.makePrimary(0)
+	}
+	running := w.deploy(programs)
 	time.Sleep(virtual.Between(w.rand("warm-up"), second, 8*second))
 	w.disturb()
+	if w.on["two-sites"] {
+		running = w.failOver(running, programs)
+	}
 	w.awaitProgress()
 	w.awaitHealth()
 	w.awaitRotation()
 	w.ending.Store(true)
-	endPrograms()
+	running.end()
 	for name, audit := range audits {
 		if audit != nil && !w.t.Failed() {
 			audit(w.anyClient(w.rand("audit "+name), name+"-audit"))
