@@ -4,6 +4,8 @@
 // cluster, and RELEASE.json, what that release reported to be in it. From 2634e33e on,
 // RELEASE-structures.* is a second pair with every ready-made structure, and a backup of it.
 // From 1ee76937 on, RELEASE-level2.* has lock sets, leases, dead letters, a read delay and encryption.
+// From 81b5c418 on, RELEASE-level3.* has PutOnce keys, committed offsets and kept-alive leases, on a node
+// that was founded by BootstrapExpect.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //

@@ -14,24 +14,33 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-const level2Fixture = "testdata/1ee76937-level2"
+// forEachLevel2Fixture runs a test on the features of level 2 of each release that has them.
+func forEachLevel2Fixture(t *testing.T, test func(t *testing.T, fixture string)) {
+	t.Parallel()
+	for _, release := range []string{"1ee76937", "81b5c418"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, "testdata/"+release+"-level2")
+		})
+	}
+}
 
 func TestReleasedLevel2OpensWhole(t *testing.T) {
-	t.Parallel()
-	useLevel2(t, unpack(t, level2Fixture), specimen.Held())
+	forEachLevel2Fixture(t, func(t *testing.T, fixture string) { useLevel2(t, fixture, unpack(t, fixture), specimen.Held()) })
 }
 
 func TestReleasedLevel2BackupRestoresWhole(t *testing.T) {
-	t.Parallel()
-	useLevel2(t, restoreFixture(t, level2Fixture), nil) // a restore ends all sessions
+	forEachLevel2Fixture(t, func(t *testing.T, fixture string) {
+		useLevel2(t, fixture, restoreFixture(t, fixture), nil) // a restore ends all sessions
+	})
 }
 
 // useLevel2 compares a directory with what the release reported and writes to every structure. After a restart
 // it compares again, and uses up the dead letters and leases. held are the holds of the release's process.
-func useLevel2(t *testing.T, dir string, held []specimen.Claim) {
+func useLevel2(t *testing.T, fixture, dir string, held []specimen.Claim) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	want := reported[specimen.Level2Contents](t, level2Fixture)
+	want := reported[specimen.Level2Contents](t, fixture)
 	var labels []string
 	for i := range 17 {
 		labels = append(labels, fmt.Sprintf("%03d", i))

@@ -33,10 +33,15 @@ var (
 	}
 	thirdRelease = &variant{
 		commit: "1ee76937112767b585f19497f36fff1be12b1d15", pkg: "internal/testing/procrig",
-		added: []string{"specimen_level2_test.go", "../compat/specimen/level2.go"},
-		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child(specimenService(),", New: "Child(specimenService(), level2Service(),"}},
+		added: []string{"specimen_level2_test.go", "specimen_rollback_test.go", "../compat/specimen/level2.go"},
+		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child(specimenService(),", New: `Child(specimenService(), level2Service(), storeService(), NewService("restore", restoreLevel2),`}},
 	}
-	releases = []*variant{firstRelease, secondRelease, thirdRelease}
+	fourthRelease = &variant{
+		commit: "81b5c41892c1bb3371fcdd08b83b7eaed52d863d", pkg: "internal/testing/procrig",
+		added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
+		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
+	}
+	releases = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease}
 )
 
 // forEachRelease runs a subtest with each release's binary.

@@ -22,13 +22,14 @@ import (
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("2634e33e", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, secondRelease), false) })
-	t.Run("1ee76937", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), true) })
+	t.Run("2634e33e", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, secondRelease), 1) })
+	t.Run("1ee76937", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
+	t.Run("81b5c418", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
 }
 
-func upgradeAndRollBack(t *testing.T, old string, level2 bool) {
+func upgradeAndRollBack(t *testing.T, old string, level int) {
 	t.Parallel()
-	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()}), level2: level2}
+	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()}), level2: level >= 2, level3: level >= 3}
 	nodes := u.rig.Nodes
 	for _, n := range nodes {
 		n.Binary = old
@@ -66,6 +67,7 @@ type upgrade struct {
 	rig    *Rig
 	labels []string // written so far
 	level2 bool     // it also uses a specimen.Level2
+	level3 bool     // and a specimen.Level3
 }
 
 func (u *upgrade) call(n *Node, action string, labels ...string) specimenAnswer {
@@ -96,7 +98,7 @@ func (u *upgrade) callLevel2(n *Node, action string, labels ...string) level2Ans
 func (u *upgrade) rotate() {
 	u.t.Helper()
 	for i, n := range u.rig.Nodes {
-		if u.callLevel2(n, "rotate"); i > 0 || !u.level2 {
+		if u.callLevel2(n, "rotate"); i > 0 || !u.level2 || u.level3 { // a release of level 3 answers
 			continue
 		}
 		u.rig.Wait(2*time.Minute, "the rotation", func() (bool, string) {
@@ -140,6 +142,9 @@ func (u *upgrade) useFromEachNode() {
 		if u.level2 {
 			u.useLevel2(writer, label)
 		}
+		if u.level3 {
+			u.useLevel3(writer)
+		}
 	}
 }
 
@@ -161,6 +166,25 @@ func (u *upgrade) useLevel2(writer *Node, label string) {
 		}
 	}
 	u.callLevel2(writer, "release")
+}
+
+// useLevel3 has a node write the last label, and all nodes read the same.
+func (u *upgrade) useLevel3(writer *Node) {
+	u.t.Helper()
+	call := func(n *Node, action string) specimen.Level3Contents {
+		a, err := Call[level3Answer](n.Process(), "level 3", specimenRequest{action, u.labels})
+		if err = errors.Join(err, a.Contents.Check(u.labels)); err != nil || a.Err != "" {
+			u.rig.dump()
+			u.t.Fatalf("node %d: level 3: %s: %v %s", n.Number, action, err, a.Err)
+		}
+		return a.Contents
+	}
+	want := call(writer, "write")
+	for _, reader := range u.rig.Others(writer) {
+		if diff := cmp.Diff(want, call(reader, "read")); diff != "" {
+			u.t.Fatalf("(-node %d +node %d):\n%s", writer.Number, reader.Number, diff)
+		}
+	}
 }
 
 // backUp has a node of either version write a backup, which this build must restore.

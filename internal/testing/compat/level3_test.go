@@ -1,0 +1,53 @@
+package compat
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
+	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+)
+
+const level3Fixture = "testdata/81b5c418-level3"
+
+func TestReleasedLevel3OpensWhole(t *testing.T) {
+	t.Parallel()
+	useLevel3(t, unpack(t, level3Fixture))
+}
+
+func TestReleasedLevel3BackupRestoresWhole(t *testing.T) {
+	t.Parallel()
+	useLevel3(t, restoreFixture(t, level3Fixture))
+}
+
+// useLevel3 compares a directory with what the release reported, and writes to every structure. After a restart
+// it does both again.
+func useLevel3(t *testing.T, dir string) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	want := reported[specimen.Level3Contents](t, level3Fixture)
+	var labels []string
+	for i := range 17 {
+		labels = append(labels, fmt.Sprintf("%03d", i))
+	}
+	must(t, want.Check(labels))
+
+	run := func(label string) {
+		cc := startNode(t, dir)
+		defer cc.Shutdown()
+		set := modelrig.Must(specimen.OpenLevel3(ctx, cc))(t)
+		if diff := cmp.Diff(want, modelrig.Must(set.Read(ctx, labels))(t)); diff != "" {
+			t.Fatalf("(-stored +read):\n%s", diff)
+		}
+		must(t, set.Write(ctx, label))
+		labels = append(labels, label)
+		want = modelrig.Must(set.Read(ctx, labels))(t)
+		must(t, want.Check(labels))
+	}
+	run("after the upgrade")
+	run("after the upgrade and a restart")
+}
