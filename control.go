@@ -130,6 +130,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
+			Level: new(o.FeatureLevel),
 		})
 	}
 	for _, g := range s.Structures {

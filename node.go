@@ -180,3 +180,33 @@ func Promote(ctx context.Context, cc CopyCat, opt PromoteOptions) (Promotion, er
 	}
 	return p, err
 }
+
+// FinalizeUpgrade ends the possibility of going back to an earlier release, permanently. CopyCat then raises
+// structures to this build's feature level wherever that improves them. Otherwise an upgrade becomes final a week
+// after the last node was upgraded. A new cluster is final from its start.
+//
+// The call returns when all live nodes have stored the decision, and also ends a hold. It needs no quorum. If a node
+// is older, or is down and was last seen with an older or unknown version, the error is ErrUpgradeRequired and names it.
+func FinalizeUpgrade(ctx context.Context, cc CopyCat) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if err := n.FinalizeUpgrade(ctx); err != nil {
+		return fmt.Errorf("finalize the upgrade: %w", err)
+	}
+	return nil
+}
+
+// HoldUpgrade keeps the open upgrade, or else the next one, from becoming final by itself. With false it ends
+// the hold, and the week starts again. It returns when all live upgraded nodes have stored the change.
+func HoldUpgrade(ctx context.Context, cc CopyCat, hold bool) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if err := n.HoldUpgrade(ctx, hold); err != nil {
+		return fmt.Errorf("change the hold on the upgrade: %w", err)
+	}
+	return nil
+}

@@ -47,6 +47,8 @@ type Status struct {
 	// Superseded are replicas that this node keeps for an operator, of groups
 	// that were rebuilt from another replica (copycat recover): not used any more.
 	Superseded []SupersededStatus
+	// Upgrade says whether the last upgrade is final.
+	Upgrade UpgradeStatus
 	// Archive is nil unless the cluster has had an archiver, and archiving has not been ended since.
 	Archive *ArchiveStatus
 }
@@ -57,6 +59,19 @@ type ArchiveStatus struct {
 	Lag time.Duration
 	// Archiver is the ID of the node that writes it, or empty if none does.
 	Archiver string
+}
+
+// UpgradeStatus is the state of the cluster's upgrade, as one node knows it. See [FinalizeUpgrade].
+type UpgradeStatus struct {
+	// Open says that FinalLevel is below this build's feature level.
+	Open bool
+	// FinalLevel is the feature level up to which CopyCat raises structures by itself. The cluster can go back to a
+	// release of that level, unless the program has raised a structure above it.
+	FinalLevel uint32
+	// Held: see [HoldUpgrade].
+	Held bool
+	// FinalizesAt is when the upgrade becomes final by itself. It is zero during a hold, and while a node is older.
+	FinalizesAt time.Time
 }
 
 // SupersededStatus is a replica of an earlier incarnation of a structure, or of the
@@ -90,6 +105,7 @@ type NodeStatus struct {
 	NonVoting      bool      // see Config.NonVoting
 	Drained        bool      // by copycat drain
 	Since          time.Time // when Alive changed last
+	FeatureLevel   uint32    // that its release supports
 }
 
 // StructureStatus is this node's replica of one data structure.
@@ -156,6 +172,8 @@ type StructureStatus struct {
 	// NoStandby says, for people, why the structure cannot have a copy in the cluster's second data center.
 	StandbyLag time.Duration
 	NoStandby  string
+	// FeatureLevel is the level that a release needs to run this structure.
+	FeatureLevel uint32
 }
 
 // MemberStatus is one replica of a group, as another one knows it.
@@ -221,6 +239,8 @@ func (a *api) status(conditions []health.Condition) Status {
 	if archive := a.node.Archiving().Status(); archive.Expected {
 		s.Archive = &ArchiveStatus{Lag: archive.Lag, Archiver: archive.Archiver}
 	}
+	u := a.node.Upgrade()
+	s.Upgrade = UpgradeStatus{Open: u.Final < u.Level, FinalLevel: u.Final, Held: u.Held, FinalizesAt: u.Due}
 	s.Conditions = publicConditions(conditions)
 	s.Nodes = a.nodeStatuses()
 	s.Structures = a.structureStatuses(a.node.Host().Groups())
@@ -250,6 +270,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
 			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
+			FeatureLevel: max(o.Version, 1) - 1,
 		})
 	}
 	return all
@@ -285,7 +306,7 @@ func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) Struc
 		ReplicaID: uint64(g.Replica), Role: string(g.Role), Interactive: g.Subscriptions > 0, Quiet: g.Quiet, Deleted: g.Deleted,
 		Voters: nodeNames(g.Voters), Learners: nodeNames(g.Learners), Joint: g.Joint, Members: memberStatuses(g, where), Options: publicOptions(g.Options),
 		Term: g.Term, Commit: g.Commit, Applied: g.Applied, Commits: g.Commits, Lag: g.Commit - min(g.Applied, g.Commit),
-		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions,
+		Snapshot: g.Snapshot.Commits, Sessions: g.Sessions, FeatureLevel: g.FeatureLevel,
 		QuorumLost: g.QuorumLost, LastError: g.LastError, Waits: g.Waits,
 	}
 	if k := g.Keys; k != nil {

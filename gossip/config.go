@@ -51,6 +51,8 @@ type Config struct {
 	NonVoting bool
 	// Drained is the first value of SetDrained.
 	Drained bool
+	// Upgrade is the first value of SetUpgrade.
+	Upgrade string
 	// Name is an optional label for people: at most 64 bytes, and 253 together with AdvertiseHost.
 	Name string
 

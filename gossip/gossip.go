@@ -252,6 +252,7 @@ func (m *member) node(node id.Node) Node {
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
 		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
 		NonVoting: m.identity.nonVoting, Drained: m.identity.drained, Name: m.identity.name, Security: m.identity.security,
+		Upgrade: m.identity.upgrade,
 	}
 }
 
@@ -349,16 +350,21 @@ func (g *Gossip) Stats() Stats {
 // while it goes on to take part in everything; false takes that back. It waits
 // for at most a second until a packet takes the word.
 func (g *Gossip) SetLeaving(leaving bool) {
-	g.restate(func(i *identity) { i.leaving = leaving || g.tracker.hasLeft() })
+	g.restate(time.Second, func(i *identity) { i.leaving = leaving || g.tracker.hasLeft() })
 }
 
 // SetDrained has a voting node say that it should neither lead nor vote for now (Node.Drained), or take that
 // back. Older nodes see it as NonVoting. It waits like SetLeaving.
 func (g *Gossip) SetDrained(drained bool) {
-	g.restate(func(i *identity) { i.drained = drained && !i.nonVoting })
+	g.restate(time.Second, func(i *identity) { i.drained = drained && !i.nonVoting })
 }
 
-func (g *Gossip) restate(change func(*identity)) {
+// SetUpgrade publishes up to 16 bytes as Node.Upgrade, which gossip does not read. It does not wait for a packet.
+func (g *Gossip) SetUpgrade(statement string) {
+	g.restate(time.Nanosecond, func(i *identity) { i.upgrade = statement })
+}
+
+func (g *Gossip) restate(wait time.Duration, change func(*identity)) {
 	if !g.enter() {
 		return
 	}
@@ -370,7 +376,7 @@ func (g *Gossip) restate(change func(*identity)) {
 	g.tracker.mu.Lock()
 	g.tracker.notifyLocked() // self has changed
 	g.tracker.mu.Unlock()
-	g.advertise(time.Second)
+	g.advertise(wait)
 }
 
 // Leave tells the others that this node leaves in order, and returns when a

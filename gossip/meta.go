@@ -10,10 +10,11 @@ import (
 )
 
 // Bounds of the texts in the metadata. With the other fields at their longest
-// they fill 477 of memberlist's 512 bytes, which panics beyond that.
+// they fill 496 of memberlist's 512 bytes, which panics beyond that.
 const (
 	maxHost     = 253 // the longest DNS name; the node's name shares this space
 	maxLocation = 64  // data center, rack, name
+	maxUpgrade  = 16
 )
 
 // identity is what a node's memberlist metadata says.
@@ -31,6 +32,7 @@ type identity struct {
 	drained       bool // never with nonVoting
 	name          string
 	security      security.Posture
+	upgrade       string
 }
 
 func (m identity) encode() ([]byte, error) {
@@ -39,6 +41,7 @@ func (m identity) encode() ([]byte, error) {
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
 		NonVoting: m.nonVoting || m.drained, Drained: m.drained, Name: m.name,
 		KeyStage: uint32(m.security.Key), TlsStage: uint32(m.security.TLS),
+		Upgrade: []byte(m.upgrade[:min(len(m.upgrade), maxUpgrade)]),
 	}
 	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
@@ -70,6 +73,7 @@ func decodeIdentity(b []byte) (identity, error) {
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
 		nonVoting: w.NonVoting && !w.Drained, drained: w.Drained, name: w.Name,
 		security: security.Posture{Key: decodeStage(w.KeyStage), TLS: decodeStage(w.TlsStage)},
+		upgrade:  string(w.Upgrade),
 	}, nil
 }
 

@@ -22,6 +22,7 @@ type Node struct {
 	Drained     bool             // see Gossip.SetDrained
 	Name        string           // see Config.Name
 	Security    security.Posture // see Config.Security
+	Upgrade     string           // see Gossip.SetUpgrade
 	// Alive is gossip's opinion: a hint, wrong for a while after a crash, a
 	// partition, or on a loaded machine.
 	Alive bool

@@ -45,6 +45,7 @@ function showSummary(status, label) {
     html("p", { class: "muted" }, findings.join(" · ") || "Every voting node answers, and every structure has a leader."));
   showKeys(status.keys);
   showStandby(status);
+  showUpgrade(status.upgrade);
   show("totals",
     total("Nodes up", `${needed - down} / ${needed}`, down && "bad"),
     total("Structures", number(totals.structures)),
@@ -74,6 +75,11 @@ function showKeys({ needed, unknown }) {
       html("span", {}, `Key ${key}`, note(examples.join(", ") + (structures > examples.length ? ", …" : ""))),
       html("button", { class: "badge info", name: "key", value: key }, `${count(structures, "structure")} ›`))),
     unknown && html("li", {}, html("span", {}, "Other keys", note(capitalized(unknown))), html("span", { class: "badge warn" }, "unknown")));
+}
+
+function showUpgrade(upgrade) {
+  show("upgrade", upgrade && html("li", {},
+    html("span", {}, upgrade.rollback, note(upgrade.next)), badge(upgrade.held ? "held" : upgrade.open ? "open" : "final")));
 }
 
 const conditionCount = (conditions) => conditions.reduce((sum, c) => sum + 1 + (c.more ?? 0), 0);
@@ -166,6 +172,7 @@ function nodeRow(node, status, label) {
   return html("tr", {},
     html("td", { class: "name" }, html("strong", {}, label(node.id)), note(html("code", {}, node.id))),
     cell("State", badge(node.state), node.leaving && badge("leaving"), node.drained && badge("drained"), node.non_voting && badge("non-voting"), note(node.reason)),
+    cell("Version", node.feature_level === undefined ? "–" : `level ${node.feature_level}`, note(node.version)),
     cell("Location", node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
     cell("Address", html("code", {}, node.address || "–")),
     numberCell("Round trip", node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),

@@ -45,7 +45,7 @@ func sections() []section {
 		}},
 		{"while the node runs", true, []command{
 			{"status", status, "show nodes, leaders, lag and health conditions; also takes a URL"},
-			{"ls", listStructures, "list the structures with name, kind, size, leader and health"},
+			{"ls", listStructures, "list the structures with name, kind, size, level, leader and health"},
 			{"wait", wait, "return when a node can be stopped without stopping a structure"},
 			{"backup", backUp, "write a backup of the whole cluster to a file"},
 			{"forget", forget, "delete a structure of which no replica is left"},
@@ -77,6 +77,7 @@ func sections() []section {
 			{"undrain", asTask(undrain), "end a drain"},
 			{"primary", asTask(primary), "show or move the primary data center"},
 			{"promote", asTask(promote), "take over in this data center after the primary one is lost"},
+			{"upgrade", asTask(upgrade), "show the versions and the way back; finalize or hold an upgrade"},
 		}},
 		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},

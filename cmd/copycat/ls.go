@@ -18,6 +18,7 @@ type listed struct {
 	Name       string                       `json:"name"`
 	Kind       string                       `json:"kind"`
 	Bytes      int64                        `json:"bytes"`
+	Level      *uint32                      `json:"feature_level,omitempty"`
 	Leader     string                       `json:"leader"`
 	LeaderName string                       `json:"leader_name"`
 	Health     clusterstatus.StructureState `json:"health"`
@@ -30,7 +31,7 @@ type listed struct {
 func listStructures(ctx context.Context, t *task) error {
 	t.flags.BoolVar(&t.json, "json", false, "print JSON")
 	withIDs := t.flags.Bool("ids", false, "also show the IDs")
-	if err := t.parseDir("[FLAGS] DIR", "Lists the cluster's structures with name, kind, size, leader, health and keys, and shards under their store.\n"+
+	if err := t.parseDir("[FLAGS] DIR", "Lists the cluster's structures with name, kind, size, leader, health, feature level and keys, and shards under their store.\n"+
 		"The size is that of one replica's snapshot and the log after it. It needs no quorum."); err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 		}
 		out.row(cells...)
 	}
-	row("ID", "KEYS", "NAME", "KIND", "SIZE", "LEADER", "HEALTH")
+	row("ID", "KEYS", "NAME", "KIND", "SIZE", "LEADER", "HEALTH", "LEVEL")
 	for _, s := range all {
 		for _, l := range append([]listed{s}, s.Shards...) {
 			name, size := nameOrID(l.ID, l.Name), "-"
@@ -65,7 +66,7 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 			if l.Bytes > 0 {
 				size = humanize.IBytes(uint64(l.Bytes))
 			}
-			row(l.ID, keysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, cmp.Or(l.LeaderName, l.Leader, "-"), l.Health)
+			row(l.ID, keysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, cmp.Or(l.LeaderName, l.Leader, "-"), l.Health, levelText(l.Level))
 		}
 	}
 	printKeys(out, *needed)
@@ -76,7 +77,7 @@ func listing(c clusterstatus.Cluster) []listed {
 	all, names := []listed{}, clusterstatus.UniqueNames(c.Nodes)
 	for _, s := range c.Structures {
 		l := listed{ID: s.ID, Name: s.Name, Kind: s.Kind, Bytes: s.Whole().Bytes, Leader: s.Leader, LeaderName: names[s.Leader], Health: s.Whole().State}
-		l.Keys, l.Unknown = s.Keys, s.KeysUnknown
+		l.Keys, l.Unknown, l.Level = s.Keys, s.KeysUnknown, s.Level
 		if last := len(all) - 1; last >= 0 && all[last].ID == s.Parent {
 			all[last].Shards = append(all[last].Shards, l)
 		} else if !s.Catalog {

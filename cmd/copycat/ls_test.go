@@ -43,7 +43,7 @@ func TestNames(t *testing.T) {
 	store, err := sharded.Open[string](t.Context(), cc, "users", sharded.WithShards(2))
 	noError(t, err, cc.CreateDataStructure(t.Context(), copycat.NamedID(own)), copycat.RecordName(cc, own))
 
-	const listing = `(?m)^orders +kv +[\d.]+ KiB +node-dc\d +available\n"own\\x1b\[2J\\tname" +- .*\nusers +sharded .*\n  users/shard/0 +shard .*\n  users/shard/1 +shard `
+	const listing = `(?m)^orders +kv +[\d.]+ KiB +node-dc\d +available +\d\n"own\\x1b\[2J\\tname" +- .*\nusers +sharded .*\n  users/shard/0 +shard .*\n  users/shard/1 +shard `
 	awaitOutput(t, 0, listing, "ls", dir)
 	var all []listed
 	noError(t, json.Unmarshal([]byte(awaitOutput(t, 0, `"orders"`, "ls", "-json", dir)), &all))

@@ -58,6 +58,10 @@ func status(ctx context.Context, t *task) error {
 				out.line("standby  %s", printable(line))
 			}
 		}
+		if all.Upgrade != nil {
+			out.line("")
+			printUpgrade(out, all.Upgrade)
+		}
 	})
 	if err != nil || !*check {
 		return err
@@ -108,13 +112,13 @@ func printStatus(out *printer, s nodestatus.Status) {
 		out.line("\n%s", strings.TrimSuffix(describeConditions(s.Conditions), "\n"))
 	}
 	out.line("")
-	out.row("DATA CENTER", "NODE", "RACK", "ALIVE", "ADDRESS")
+	out.row("DATA CENTER", "NODE", "RACK", "ALIVE", "LEVEL", "ADDRESS")
 	nodes := slices.Clone(s.Nodes)
 	slices.SortStableFunc(nodes, func(a, b nodestatus.Node) int {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
-		out.row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), n.Address+quotedName(n)+remark(n))
+		out.row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), levelText(n.Level), n.Address+quotedName(n)+remark(n))
 	}
 	printPlaces(out, s)
 	if len(s.SetAside)+len(s.Superseded) > 0 {

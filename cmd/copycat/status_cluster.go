@@ -28,6 +28,7 @@ func printCluster(out *printer, c clusterstatus.Cluster) {
 	for _, line := range c.Standby.Lines() {
 		out.row("standby", line)
 	}
+	printUpgrade(out, c.Upgrade)
 	printClusterConditions(out, c.Conditions, names)
 	printClusterNodes(out, c.Nodes)
 	printDataCenters(out, c)
@@ -62,7 +63,7 @@ func printClusterConditions(out *printer, conditions []clusterstatus.Condition, 
 }
 
 func printClusterNodes(out *printer, nodes []clusterstatus.Node) {
-	out.heading("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "STATE")
+	out.heading("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
 		state := string(n.State)
 		if n.Leaving {
@@ -74,7 +75,7 @@ func printClusterNodes(out *printer, nodes []clusterstatus.Node) {
 		if n.Reason != "" {
 			state += ": " + n.Reason
 		}
-		out.row(known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), known(n.Address), n.Replicas, n.Leaders, state)
+		out.row(known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), known(n.Address), n.Replicas, n.Leaders, levelText(n.Level), cmp.Or(n.Version, "-"), state)
 	}
 }
 

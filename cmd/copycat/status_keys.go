@@ -9,23 +9,24 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
 
-// statusWithKeys is a node's status with the keys and the standby of its whole cluster, which its own replicas do not show.
+// statusWithKeys is a node's status with the keys, the standby and the upgrade of its whole cluster, which its own replicas do not show.
 type statusWithKeys struct {
 	nodestatus.Status
 	Keys    clusterstatus.Keys     `json:"cluster_keys"`
 	Standby *clusterstatus.Standby `json:"standby,omitempty"`
+	Upgrade *clusterstatus.Upgrade `json:"upgrade,omitempty"`
 }
 
 func withClusterKeys(ctx context.Context, dir string, s nodestatus.Status) statusWithKeys {
 	c, err := nodestatus.GetCluster.Call(ctx, dir, struct{}{})
 	if err == nil && c.Keys != nil {
-		return statusWithKeys{s, *c.Keys, c.Standby}
+		return statusWithKeys{s, *c.Keys, c.Standby, c.Upgrade}
 	}
 	keys := clusterstatus.Keys{Needed: []clusterstatus.KeyUse{}, Unknown: "this node's release does not collect them"}
 	if err != nil {
 		keys.Unknown = "the node did not survey its cluster: " + err.Error()
 	}
-	return statusWithKeys{s, keys, nil}
+	return statusWithKeys{s, keys, nil, nil}
 }
 
 // printKeys adds a line about the cluster's keys, unless it needs none.

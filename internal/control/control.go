@@ -2,9 +2,11 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
@@ -13,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
+	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -51,6 +54,9 @@ type Owner interface {
 	Primary(context.Context) (string, error)
 	SetPrimary(ctx context.Context, name string) error
 	Promote(context.Context, nodestatus.PromoteRequest) (nodestatus.Promotion, error)
+	Upgrade() upgrade.State
+	FinalizeUpgrade(context.Context) error
+	HoldUpgrade(ctx context.Context, hold bool) error
 }
 
 // Answers returns the handlers that need only the node. The root package adds those that answer with its types.
@@ -58,6 +64,7 @@ func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote),
+		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),
 		nodestatus.GetRemoval.Route(n.removal(false)), nodestatus.RemoveNode.Route(n.removal(true)),
@@ -117,6 +124,15 @@ func (n *Node) promote(ctx context.Context, req nodestatus.PromoteRequest) (node
 		return report, nil
 	}
 	return report, err
+}
+
+func (n *Node) changeUpgrade(ctx context.Context, req nodestatus.UpgradeChange) (struct{}, error) {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(req.Patience, time.Minute))
+	defer cancel()
+	if req.Finalize {
+		return struct{}{}, n.FinalizeUpgrade(ctx)
+	}
+	return struct{}{}, n.HoldUpgrade(ctx, req.Hold)
 }
 
 // holdings says what the nodes have of a structure, by their own word.

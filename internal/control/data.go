@@ -42,7 +42,7 @@ func dataRoutes(n *Node) []nodestatus.Route {
 // locate falls back on gossip while the catalog has no quorum.
 func (d *data) locate(ctx context.Context, s id.Structure) (nodestatus.Location, error) {
 	n := d.node
-	at := nodestatus.Location{Cluster: n.Dir.Identity().Cluster, Group: id.Group{Structure: s}, Level: raftgroup.FeatureLevel}
+	at := nodestatus.Location{Cluster: n.Dir.Identity().Cluster, Group: id.Group{Structure: s}, Level: min(raftgroup.FeatureLevel, n.Upgrade().Final)}
 	if err := n.CheckID(&s); err != nil {
 		return at, err
 	}

@@ -107,9 +107,14 @@ func (n *Node) foundCluster(chartered id.Cluster) error {
 		return fmt.Errorf("make cluster ID: %w", err)
 	}
 	cluster = cmp.Or(chartered, cluster)
-	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster, i.Founding = cluster, chartered.IsZero() }); err != nil {
+	err = n.stores.Dir.Change(func(i *datadir.Identity) {
+		i.Cluster, i.Founding = cluster, chartered.IsZero()
+		n.upgrade.Found(i)
+	})
+	if err != nil {
 		return err
 	}
+	n.upgrade.Announce()
 	n.log.Info("starting a new cluster", "cluster", cluster.String())
 	n.peers.Gossip().Found(cluster)
 	return nil

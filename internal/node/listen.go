@@ -50,6 +50,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			Name: n.config.NodeName, DataCenter: n.config.DataCenter, Rack: n.config.Rack, Capacity: n.config.Capacity, NonVoting: n.config.NonVoting, Drained: self.Drained, Version: protocolVersion - n.env.LevelsBehind,
 			Peers: n.config.PeersToContact, Remembered: self.Peers, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture, Profile: n.config.Profile, Logger: n.log,
 			Founding: n.founding(self), Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
+			Upgrade: n.firstStatement,
 		})
 		if err == nil {
 			n.peers.Attach(g)

@@ -46,6 +46,7 @@ func (n *Node) startMonitor() {
 		n.repeat(nil, func() { n.sites.Refresh(n.ctx) })
 	})
 	n.running.Go(func() { n.repeat(nil, n.archiving.Tick) })
+	n.running.Go(func() { n.repeat(nil, n.upgrade.Step) })
 	n.running.Go(func() { n.names.Run(n.ctx) })
 	known := n.peers.LiveNames()
 	n.running.Go(func() { n.watchNodes(known) })

@@ -22,6 +22,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
+	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/creds/certs"
 	"github.com/copycat-replication/copycat/internal/node/creds/rotation"
@@ -57,6 +58,7 @@ type Node struct {
 	promotion  promotion.Service
 	pair       atomic.Pointer[sites.Pair]
 	archiving  *archiving.Service
+	upgrade    upgrade.Service
 	services   rpc.Services
 	offers     inquiry.Registry
 	structures lifecycle.Service
@@ -68,6 +70,7 @@ type Node struct {
 	posture        security.Posture
 	certificates   atomic.Pointer[certs.Own] // of Config.TLS
 	configWarnings []nodeconfig.Warning
+	firstStatement string      // of the upgrade, for gossip
 	misspelled     error       // near misses among the environment variables
 	wired          atomic.Bool // the fields above are set; the transport starts before that
 	ready          atomic.Bool // the node belongs to a cluster and answers
@@ -151,6 +154,9 @@ func (n *Node) start() error {
 		return err
 	}
 	n.watchStores()
+	if err := n.prepareUpgrade(); err != nil {
+		return err
+	}
 	if err := n.openCredentials(self); err != nil {
 		return err
 	}
@@ -192,7 +198,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", datadir.ErrUnusable, n.config.CopyCatDataDir, err)
 	}
-	n.host = h
+	n.host, n.upgrade.Host = h, h
 	c, err := catalog.New(catalog.Config{
 		Node: self.Node, Engine: catalog.ForHost(h), Network: outbound{n.transport}, Directory: &n.peers,
 		Clock: SystemClock{}, Logger: n.log, Deferral: deferral{n}, Distances: distances{n},
@@ -210,6 +216,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.surveyor = survey.Surveyor{
 		Dir: n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
 		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes, Pair: n.Pair,
+		Upgrade: n.Upgrade,
 	}
 	n.structures = lifecycle.Service{
 		Node: n, Host: h, Catalog: c, Peers: &n.peers, Groups: n.Groups(), Adopt: n.backups().Adopt, Timeout: n.config.JoinTimeout,

@@ -45,6 +45,7 @@ type GroupStatus struct {
 	Commits       uint64                 // N
 	Snapshot      snapshot.Ref
 	Bytes         int64 // of the newest snapshot and the log after it
+	FeatureLevel  uint32
 	Sessions      int
 	EndedSessions int // that are remembered
 	Subscriptions int

@@ -37,6 +37,9 @@ func (l *Log[T]) changeConsumer(ctx context.Context, op string, code eventlogpb.
 	version := base.V1
 	if code == eventlogpb.Command_COMMIT_OFFSET {
 		version = base.V3
+		if err := l.handle.RequireFor(ctx, version, "Log.CommitOffset"); err != nil {
+			return l.handle.Wrap(op, err)
+		}
 	}
 	r, err := l.handle.ProposeAs(ctx, version, &eventlogpb.Command{Op: code, Consumer: &eventlogpb.Consumer{Name: []byte(name), Offset: offset}})
 	return l.handle.Wrap(op, cmp.Or(err, r.err))

@@ -271,10 +271,11 @@ func (r *renewer) renew(leases []*kept, upgraded bool) {
 	}
 }
 
-// raise brings the map to feature level 3 if that locks out no running node. Renewals do not wait for it,
+// raise brings the map to feature level 3 once the upgrade to it is final. Renewals do not wait for it,
 // because a member that is down can delay the answer.
 func (r *renewer) raise() {
-	upgraded := r.store.handle.Upgraded(base.V3) && r.store.handle.Require(context.Background(), base.V3) == nil
+	h := r.store.handle
+	upgraded := h.Upgraded(base.V3) && h.RequireFor(context.Background(), base.V3, "Lease.KeepAlive (automatic)") == nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.raising, r.upgraded = false, upgraded; upgraded && len(r.leases) > 0 {

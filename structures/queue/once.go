@@ -36,6 +36,9 @@ func (q *Queue[T]) PutOnce(ctx context.Context, key string, value T) (id uint64,
 	if err = cmp.Or(base.CheckKey("key", key), err); err != nil {
 		return 0, q.handle.Wrap("put once", err)
 	}
+	if err := q.handle.RequireFor(ctx, base.V3, "Queue.PutOnce"); err != nil {
+		return 0, q.handle.Wrap("put once", err)
+	}
 	sum := sha256.Sum256([]byte(key))
 	hash := keyHash(sum[:])
 	cmd.Op, cmd.Key, cmd.Nanos = queuepb.Command_PUT_ONCE, hash[:], int64(q.window)

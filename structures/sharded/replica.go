@@ -108,11 +108,11 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	return resp, err
 }
 
-// upgrade raises the shard to version 3 if that locks out no running node. A member that is down can delay the answer.
+// upgrade raises the shard to version 3 once the upgrade to it is final. A member that is down can delay the answer.
 func (r *replica) upgrade(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	return r.handle.Upgraded(base.V3) && r.handle.Require(ctx, base.V3) == nil
+	return r.handle.Upgraded(base.V3) && r.handle.RequireFor(ctx, base.V3, "a move of expiring keys (automatic)") == nil
 }
 
 // wait fails only for want of a quorum. The caller answers whether or not the state has become ready.

@@ -111,6 +111,8 @@ type Node struct {
 	NonVoting  bool      `json:"non_voting,omitempty"`
 	Drained    bool      `json:"drained,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
+	// Level is its feature level, or nil if the answer is from an earlier release.
+	Level *uint32 `json:"feature_level,omitempty"`
 	// Silent: it answers on neither port, although gossip has not declared it dead yet.
 	Silent bool `json:"silent,omitempty"`
 }

@@ -60,6 +60,8 @@ var (
 	Drain = Operation[DrainRequest, []Drained]{Path: "/drain"}
 	// Primary returns the primary data center, after changing it if the request says so.
 	Primary = Operation[PrimaryRequest, PrimaryAnswer]{Path: "/primary"}
+	// ChangeUpgrade finalizes the upgrade, or begins or ends a hold.
+	ChangeUpgrade = Operation[UpgradeChange, struct{}]{Path: "/upgrade"}
 )
 
 // The streams.
@@ -92,7 +94,7 @@ type Location struct {
 	Cluster id.Cluster `json:"cluster"`
 	Group   id.Group   `json:"group"`
 	Nodes   []id.Node  `json:"nodes"` // hints
-	Level   uint32     `json:"level"` // the feature level that all live nodes support
+	Level   uint32     `json:"level"` // the feature level that is final, and that all live nodes support
 }
 
 // TailWait is short enough for a client to notice a dead node.
@@ -201,6 +203,13 @@ type PrimaryRequest struct {
 // PrimaryAnswer has the primary data center, if there is one.
 type PrimaryAnswer struct {
 	DataCenter string `json:"data_center"`
+}
+
+// UpgradeChange ends a hold unless Finalize or Hold is set.
+type UpgradeChange struct {
+	Finalize bool          `json:"finalize,omitempty"`
+	Hold     bool          `json:"hold,omitempty"`
+	Patience time.Duration `json:"patience_ns,omitempty"` // after which the answer says what is missing
 }
 
 // DrainRequest selects a data center, a node, or else the node that gets it.

@@ -19,8 +19,9 @@ type Cluster struct {
 	Health      Health       `json:"health"`
 	Cause       *Cause       `json:"cause,omitempty"`
 	Totals      Totals       `json:"totals"`
-	Keys        *Keys        `json:"keys"` // nil from an older release
 	Standby     *Standby     `json:"standby,omitempty"`
+	Keys        *Keys        `json:"keys"`              // nil from an older release
+	Upgrade     *Upgrade     `json:"upgrade,omitempty"` // nil from an older release
 	DataCenters []DataCenter `json:"data_centers"`
 	Links       []Link       `json:"links"`
 	Nodes       []Node       `json:"nodes"`
@@ -89,7 +90,9 @@ type Node struct {
 	Drained    bool      `json:"drained,omitempty"`
 	Replicas   int       `json:"replicas"`
 	Leaders    int       `json:"leaders"`
-	Millis     float64   `json:"rtt_ms,omitempty"` // from Cluster.SeenFrom
+	Millis     float64   `json:"rtt_ms,omitempty"`        // from Cluster.SeenFrom
+	Level      *uint32   `json:"feature_level,omitempty"` // the last known one
+	Version    string    `json:"version,omitempty"`       // of the module, if the node has reported it
 
 	down bool // it does not answer on its gossip port either
 }
@@ -122,6 +125,7 @@ type Structure struct {
 	Quiesced bool           `json:"quiesced,omitempty"`
 	Inferred bool           `json:"inferred,omitempty"` // no replica reported: Members is a hint, Commits unknown
 	Waits    string         `json:"waits,omitempty"`
+	Level    *uint32        `json:"feature_level,omitempty"` // nil if no replica has reported it
 	// DependsOn lists the data centers whose loss would cost the quorum.
 	DependsOn []string `json:"depends_on,omitempty"`
 	// Keys are those that it needs, a store with its shards. With KeysUnknown it may need others.

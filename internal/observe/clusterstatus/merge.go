@@ -31,6 +31,7 @@ func Merge(s Survey) Cluster {
 	c.Totals, c.Matched = totals(c.Structures), len(c.Structures)
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
 	c.Standby = summarizeStandby(s.Standby, c.Structures)
+	c.Upgrade = describeUpgrade(s.Upgrade, &c)
 	c.Cause = cmp.Or(c.blameCredentials(), downNodes(c.Nodes, c.Totals))
 	if c.Cause != nil && slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy }) {
 		c.Cause.Remedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
@@ -48,6 +49,7 @@ func newMerger(s Survey) *merger {
 		switch {
 		case p.Err == nil:
 			n.State, m.reports = Up, append(m.reports, p.Report)
+			n.Version = p.Report.Version
 		case errors.Is(p.Err, ErrOlderVersion):
 			n.State, n.Reason = OlderVersion, p.Err.Error()
 		default:

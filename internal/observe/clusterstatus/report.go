@@ -37,7 +37,8 @@ type Report struct {
 	Cataloged    []id.Structure
 	CatalogIndex uint64
 	Labels       []Label
-	HasKeys      bool // the node's release sets Replica.Keys
+	HasKeys      bool   // the node's release sets Replica.Keys
+	Version      string // of the module; empty from an earlier release
 }
 
 // Replica is one replica's view of its group.
@@ -57,6 +58,8 @@ type Replica struct {
 	Paired                 bool     // it leads, and measures StandbyLag
 	StandbyLag             time.Duration
 	NoStandby              string
+	Level                  uint32 // the feature level, if HasLevel
+	HasLevel               bool
 }
 
 // Members lists the members of a group in the order of their IDs. Every form of a structure's status begins with it.
@@ -112,6 +115,7 @@ type Survey struct {
 	Standby   *Standby // only the sites; nil if there is no standby site
 	// Gossiped describes, from gossip's directory, the structures whose members no report lists.
 	Gossiped []Replica
+	Upgrade  *UpgradeFacts
 }
 
 // Peer is a node as gossip describes it, with its report or the reason why there is none.

@@ -87,6 +87,9 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		if r.Group == view.Group {
 			s.Bytes = cmp.Or(s.Bytes, r.Bytes) // an older leader reports none
 		}
+		if r.Group == view.Group && r.HasLevel && (s.Level == nil || *s.Level < r.Level) {
+			s.Level = new(r.Level)
+		}
 	}
 	var lag uint64
 	for i := range s.Members {

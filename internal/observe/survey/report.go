@@ -29,7 +29,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 		conditions[i].Cause = withoutProgramText(c.Cause, v.NameOf)
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, health.Wire(conditions)), Events: v.Events.Events()}
-	r.HasKeys = true
+	r.HasKeys, r.Version = true, moduleVersion()
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
 	for s, l := range v.Names.Known() {
 		if l.Name != "" {
@@ -61,6 +61,7 @@ func reportedReplica(g *raftgroup.GroupStatus) clusterstatus.Replica {
 		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Bytes: g.Bytes, Waits: g.Waits,
 		Leads: g.IsLeader, Prepared: g.Role == raftgroup.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
 		Stalled: g.Failed || g.DiskFull || g.Role == raftgroup.RoleAwaitingSnapshot, Members: clusterstatus.Members(g),
+		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0,
 	}
 	if g.Keys != nil {
 		for _, key := range append(slices.Clone(g.Keys.Old), g.Keys.Active) {

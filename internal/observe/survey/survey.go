@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
+	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -35,6 +36,7 @@ type Surveyor struct {
 	NameOf    func(ulid string) string
 	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
 	Pair      func() sites.Pair
+	Upgrade   func() upgrade.State
 }
 
 // surveyTimeout is how long a peer may take to report before it counts as unreachable.
@@ -53,6 +55,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 		return clusterstatus.Peer{Report: report, Err: err, Node: clusterstatus.Node{
 			ID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport,
 			Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Millis: clusterstatus.Millis(rtt),
+			Level: levelOf(o),
 		}}
 	})
 	if life.Err() != nil { // the calls failed because of this node
@@ -61,6 +64,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	if p := v.Pair(); p.Standby != "" {
 		s.Standby = &clusterstatus.Standby{Primary: p.Primary, DataCenter: p.Standby, Obstacle: p.Obstacle}
 	}
+	s.Upgrade = describeUpgrade(v.Upgrade())
 	s.Gossiped = v.unreported(s.Peers)
 	return s, nil
 }

@@ -50,7 +50,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/rebalance":    {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
 	"raftgroup/internal/sched":        {"../lazymap", "raftgroup/api"},
 	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "pb/grouppb", "raftgroup/api", "snapshot"},
-	"raftgroup/internal/subscription": {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
+	"raftgroup/internal/subscription": {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/wire":         {"../grouplog", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":      {"internal/crypt/...", "pb/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},
 	"raftgroup":                       {"pb/grouppb", "placement", "raftgroup/...", "snapshot", "wal"},
@@ -70,7 +70,7 @@ var allowed = map[string][]string{
 
 	// The public API, and what is built on it. The structures do not import one another, except that a sharded store is made of maps.
 	".":                   {"catalog", "gossip", "internal/control/nodestatus", "internal/fault/...", "internal/node/...", "internal/observe/clusterstatus", "internal/observe/condition", "internal/observe/health", "internal/structure/...", "internal/vfs", "raftgroup", "raftgroup/api", "security", "wal"},
-	"structures/internal": {"catalog", "internal/control/inquiry", "internal/control/mirror", "internal/node", "internal/observe/metrics", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures"},
+	"structures/internal": {"catalog", "internal/control/inquiry", "internal/control/mirror", "internal/fault/cause", "internal/node", "internal/observe/metrics", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures"},
 	"structures":          {"internal/control/inquiry", "internal/structure/kvpb", "structures/internal/..."},
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},

@@ -3,7 +3,6 @@ package procrig
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -151,9 +150,7 @@ func (u *upgrade) useFromEachNode() {
 func (u *upgrade) useLevel2(writer *Node, label string) {
 	u.t.Helper()
 	u.callLevel2(writer, "write", label)
-	if slices.ContainsFunc(u.rig.Nodes, func(n *Node) bool { return n.Binary != "" }) { // else it would end the rollback
-		u.callLevel2(writer, "keep alive")
-	}
+	u.callLevel2(writer, "keep alive")
 	u.callLevel2(writer, "hold")
 	want := u.callLevel2(writer, "read")
 	if err := want.Contents.Check(u.labels); err != nil {

@@ -45,6 +45,8 @@ type Options struct {
 	Seed uint64
 	// Found, if set, starts the machines for the first time.
 	Found func(context.Context, *Cluster) error
+	// LevelsBehind makes the first nodes advertise an earlier release's feature level, until SetLevel.
+	LevelsBehind uint32
 	// Tick is the watchdog's unit of real time. Default: a second.
 	Tick time.Duration
 }
@@ -95,7 +97,7 @@ func (c *Cluster) found(opt Options) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), startPatience)
 	defer cancel()
 	for range opt.Nodes {
-		c.Add(opt.Configure)
+		c.machine(c.Add(opt.Configure)).behind.Store(opt.LevelsBehind)
 	}
 	found := opt.Found
 	if found == nil {

@@ -24,6 +24,7 @@ var operations = map[string]operation{
 	"move-leader": moveLeader,
 	"rotate":      rotateKey,
 	"add-shard":   addShard,
+	"upgrade":     steerUpgrade,
 	"add-node":    addNode,
 	"recreate":    recreate,
 	"backup":      backUpAndRestore,

@@ -23,6 +23,8 @@ const recovery = 2 * time.Minute
 type world struct {
 	*plan
 	ledger
+	finalization finalization
+
 	t       *testing.T
 	c       *virtual.Cluster
 	log     *logBuffer
@@ -46,7 +48,7 @@ func run(t *testing.T, p *plan) {
 	t.Log(p)
 	log := new(logBuffer)
 	defer log.keepIfFailed(t, p.seed)
-	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log, Seed: p.seed, Found: p.founding()}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log, Seed: p.seed, Found: p.founding(), LevelsBehind: p.levelsBehind()}, func(t *testing.T, c *virtual.Cluster) {
 		w := &world{plan: p, t: t, c: c, log: log, began: c.Began(), restored: map[string]func() func(*client, string){}}
 		w.run()
 	})
@@ -56,6 +58,7 @@ func (w *world) run() {
 	for i := range w.c.Len() {
 		w.connect(i)
 	}
+	w.upgradeNodes()
 	if w.on["encryption"] {
 		var err error
 		if w.ring, err = copycat.NewKeyring(1, secret(1)); err != nil {
@@ -80,6 +83,7 @@ func (w *world) run() {
 	w.awaitProgress()
 	w.awaitHealth()
 	w.awaitRotation()
+	w.checkUpgrade()
 	w.ending.Store(true)
 	running.end()
 	for name, audit := range audits {

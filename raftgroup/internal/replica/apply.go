@@ -64,6 +64,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 			g.timing.leases.Opened()
 		}
 	case grouplog.KindFeatureLevel, grouplog.KindEpoch, grouplog.KindKey:
+		g.statusDirty = true
 		g.schedule() // subscriptions may be waiting for it
 	case grouplog.KindSessionClose, grouplog.KindSessionExpire:
 		if o.OK {

@@ -90,7 +90,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 		st.LeaseTTL = leaseTTL(g)
 	}
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
-	st.Bytes = g.state.StoredBytes()
+	st.Bytes, st.FeatureLevel = g.state.StoredBytes(), uint32(g.state.Level)
 	st.SnapshotError = g.snaps.fetchError()
 	st.Divergence, st.Keys = divergenceOf(g.state), g.state.KeyStatus()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/fault/cause"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -54,6 +55,9 @@ func (s *Subscription) RequireLevel(ctx context.Context, want grouplog.Level) er
 	if want > grouplog.MaxLevel {
 		return &api.UpgradeError{Structure: s.cfg.Structure, Nodes: []string{s.env.Node.String()}}
 	}
+	if s.groupLevel.Load() >= uint32(want) {
+		return nil
+	}
 	for pause := firstLevelRetry; s.groupLevel.Load() < uint32(want); pause = min(2*pause, lastLevelRetry) {
 		if isClosed(s.proposalsEnded) {
 			return fmt.Errorf("structure %s: raise the feature level: %w", s.cfg.Structure, s.why())
@@ -66,6 +70,10 @@ func (s *Subscription) RequireLevel(ctx context.Context, want grouplog.Level) er
 		if s.env.Sleep(ctx, pause) != nil {
 			return fmt.Errorf("structure %s: raise the feature level: %w", s.cfg.Structure, s.explainLeaderless(ctx.Err()))
 		}
+	}
+	if logged := s.loggedLevel.Swap(uint32(want)); logged != uint32(want) { // concurrent callers share one line
+		s.env.Logger.Info("the structure's feature level was raised: releases below it cannot run the structure",
+			"structure", s.cfg.Structure.String(), "feature_level", uint32(want), "cause", cause.Of(ctx))
 	}
 	return nil
 }

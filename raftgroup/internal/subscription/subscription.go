@@ -32,6 +32,7 @@ type Subscription struct {
 
 	quorum         quorumWatch
 	groupLevel     atomic.Uint32 // the feature level that the group is known to have
+	loggedLevel    atomic.Uint32 // the highest one whose raise this subscription has logged
 	unwatchKeyring func()        // nil without a keyring
 	ended          chan struct{} // closed: channels are closed, goroutines gone
 }

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
+	"github.com/copycat-replication/copycat/internal/fault/cause"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/observe/metrics"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
@@ -22,6 +24,7 @@ type Handle[R any] struct {
 	name     string
 	ended    chan struct{} // closed when supervise returns
 	offering offering
+	required atomic.Uint32     // a feature level that the structure is known to have
 	contents *metrics.Contents // that list it, or nil
 }
 
@@ -129,15 +132,27 @@ func (h *Handle[R]) ProposeAs(ctx context.Context, version byte, command Message
 
 // Require raises the structure's feature level to that of a format version.
 func (h *Handle[R]) Require(ctx context.Context, version byte) error {
-	if err := h.sub.RequireFeatureLevel(ctx, uint32(version)); err != nil {
+	return h.RequireFor(ctx, version, "a call or an option of the structure")
+}
+
+// RequireFor is Require with the name of the feature, for the log.
+func (h *Handle[R]) RequireFor(ctx context.Context, version byte, feature string) error {
+	if h.required.Load() >= uint32(version) {
+		return nil
+	}
+	if err := h.sub.RequireFeatureLevel(cause.With(ctx, feature), uint32(version)); err != nil {
 		return cmp.Or(h.Err(), err)
 	}
+	h.required.Store(uint32(version))
 	return nil
 }
 
-// Upgraded reports whether a format version would lock out no running node. Behaviour that the caller
-// has not asked for must wait for that.
+// Upgraded reports whether a format version would neither lock out a running node nor end the rollback of an open
+// upgrade. Behaviour that the caller has not asked for must wait for that.
 func (h *Handle[R]) Upgraded(version byte) bool {
+	if sub, own := h.sub.(*copycat.Subscription); own && !node.PassesGate(sub, copycat.NamedID(h.name), uint32(version)) {
+		return false
+	}
 	return h.sub.AvailableFeatureLevel() >= uint32(version)
 }
 

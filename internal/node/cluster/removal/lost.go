@@ -27,7 +27,7 @@ func withLost(nodes []gossip.Node, lost []datadir.Lost) []gossip.Node {
 	for _, l := range lost {
 		node, err := id.ParseNode(l.NodeID)
 		if err == nil && !slices.ContainsFunc(nodes, func(o gossip.Node) bool { return o.ID == node }) {
-			nodes = append(nodes, gossip.Node{ID: node, Name: l.Name, DataCenter: l.DataCenter, Rack: l.Rack, Transport: l.Address})
+			nodes = append(nodes, gossip.Node{ID: node, Name: l.Name, DataCenter: l.DataCenter, Rack: l.Rack, Transport: l.Address, Version: l.Version})
 		}
 	}
 	return nodes
@@ -62,7 +62,7 @@ func stillLost(known []gossip.Node, self datadir.Identity, now time.Time, isMemb
 		if forgotten := i >= len(known); forgotten && slices.ContainsFunc(known, neighbor) && !isMember(o.ID) {
 			continue
 		}
-		lost = append(lost, datadir.Lost{NodeID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport})
+		lost = append(lost, datadir.Lost{NodeID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport, Version: o.Version})
 	}
 	return lost[:min(len(lost), maxLost)]
 }

@@ -9,6 +9,7 @@ type Lost struct {
 	DataCenter string `json:"data_center"`
 	Rack       string `json:"rack,omitempty"`
 	Address    string `json:"address,omitempty"`
+	Version    uint32 `json:"version,omitempty"` // as in gossip; 0: unknown
 }
 
 // LostNode returns a node's entry in Lost, or the zero value.

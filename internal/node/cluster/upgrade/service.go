@@ -1,0 +1,169 @@
+package upgrade
+
+import (
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// Service is one node's part. It is safe for concurrent use.
+type Service struct {
+	Level uint32 // of this build
+	Dir   *datadir.Dir
+	Peers *peers.View
+	Host  *raftgroup.Host // set after Prepare
+	// Nodes returns the known nodes, including those that are down and have not been removed.
+	Nodes func() []gossip.Node
+	Wall  func() time.Time
+	Log   *slog.Logger
+
+	restored bool // this process is the first on a restored directory
+	census   atomic.Pointer[census]
+	changing iolock.Mutex // held while the record is changed, stored and published
+}
+
+// Prepare stores the record with which the node starts, and returns what gossip is to publish. It must precede
+// the first write of Identity.Required, which tells the directories of earlier releases apart.
+func (s *Service) Prepare() (string, error) {
+	self := s.Dir.Identity()
+	r := initial(self, s.Level)
+	s.restored = !self.Cluster.IsZero() && self.Incarnation == 1
+	s.census.Store(&census{alone: true})
+	if r.Waiting {
+		s.Log.Info("the upgrade stays open until it is finalized: see copycat upgrade", "level", s.Level, "final_level", r.Final)
+	}
+	if r == self.Upgrade {
+		return publish(r, watching), nil
+	}
+	return publish(r, watching), s.Dir.Change(func(i *datadir.Identity) { i.Upgrade = r })
+}
+
+// Found makes a new cluster final at this build's level. The caller is changing the identity.
+func (s *Service) Found(i *datadir.Identity) {
+	i.Upgrade = datadir.Upgrade{Level: s.Level, Final: s.Level, Cause: uint8(Founded)}
+}
+
+// Announce publishes the stored record of a node that is about to found its cluster.
+func (s *Service) Announce() {
+	s.Peers.Gossip().SetUpgrade(publish(s.Dir.Identity().Upgrade, watching))
+}
+
+// FinalLevel returns the level up to which structures may be raised automatically. It does not block.
+func (s *Service) FinalLevel() uint32 {
+	r := s.Dir.Identity().Upgrade
+	if r.Final < s.Level { // a node that has just joined has not stored the cluster's yet
+		r = merge(r, s.Peers.Gossip().Nodes())
+	}
+	return r.Final
+}
+
+// Step adopts the other nodes' news and runs the clock.
+func (s *Service) Step() {
+	if _, err := s.change(func(r datadir.Upgrade) datadir.Upgrade { return r }); err != nil {
+		s.Log.Debug("the state of the upgrade was not stored", "error", err) // the next step tries again, and a condition reports the disk
+	}
+}
+
+// change is Step with a change by the operator. The record is durable before it is published.
+func (s *Service) change(edit func(datadir.Upgrade) datadir.Upgrade) (datadir.Upgrade, error) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	g, before := s.Peers.Gossip(), s.Dir.Identity().Upgrade
+	r, st := edit(merge(before, g.Nodes())), watching
+	if r.Final < s.Level {
+		c, highest := s.survey()
+		s.census.Store(&c)
+		if s.restored {
+			r = raise(r, highest, Restored)
+		}
+		r, st = advance(r, c, s.Wall())
+	}
+	if r.Final >= s.Level {
+		r.Waiting, st = false, watching
+	}
+	if r != before {
+		if err := s.Dir.Change(func(i *datadir.Identity) { i.Upgrade = r }); err != nil {
+			return before, err
+		}
+		s.logChange(before, r)
+	}
+	if self, _ := g.Node(s.Peers.Self); self.Upgrade != publish(r, st) {
+		g.SetUpgrade(publish(r, st))
+	}
+	return r, nil
+}
+
+// survey takes the census, and finds the highest level of this node's structures.
+func (s *Service) survey() (c census, highest uint32) {
+	voters := make(map[id.Node]bool)
+	for g := range s.Host.Statuses() {
+		highest = max(highest, g.FeatureLevel)
+		for _, voter := range g.Voters {
+			voters[voter] = true
+		}
+	}
+	for voter := range voters {
+		if seen, _ := s.Peers.Known(voter); s.isExcused(seen) || removal.IsRemoved(s.Dir, voter) {
+			delete(voters, voter)
+		}
+	}
+	c = takeCensus(s.Level, slices.DeleteFunc(s.Nodes(), s.isExcused), voters)
+	own, here := s.Host.Group(catalog.ID)
+	c.alone = len(c.peers) == 0 && (!here || len(own.Status().Voters) == 0)
+	return c, highest
+}
+
+func (s *Service) isExcused(o gossip.Node) bool { return o.ID == s.Peers.Self || o.Left && !o.Alive }
+
+func (s *Service) logChange(before, r datadir.Upgrade) {
+	switch {
+	case r.Final > before.Final && Cause(r.Cause) != Founded:
+		s.Log.Info("the upgrade is final: the cluster cannot go back to a release below this feature level", "final_level", r.Final, "cause", Cause(r.Cause).String())
+	case isHeld(r) != isHeld(before):
+		s.Log.Info("an operator has changed the hold on the upgrade", "held", isHeld(r))
+	case r.Final >= s.Level:
+	case r.Waiting && !before.Waiting:
+		s.Log.Info("an older node is in the cluster, so the upgrade's week will begin again")
+	case r.Since != before.Since && !r.Waiting && !isHeld(r):
+		s.Log.Info("all known nodes are upgraded, and the upgrade will become final by itself", "at", weekEnd(r))
+	}
+}
+
+// State is the upgrade as one node sees it.
+type State struct {
+	Level, Final uint32
+	Cause        Cause
+	Held         bool
+	// Older, Unknown and Doubters keep the week from running. A doubter knows of an older or unknown node.
+	Older, Unknown, Doubters []id.Node
+	// Due is the end of the week, or zero if it does not run. After it, the upgrade waits for Dissenters.
+	Due        time.Time
+	Dissenters []id.Node
+}
+
+// State does not block. Its lists are those of the last Step.
+func (s *Service) State() State {
+	r, c := merge(s.Dir.Identity().Upgrade, s.Peers.Gossip().Nodes()), s.census.Load()
+	st := State{Level: s.Level, Final: r.Final, Cause: Cause(r.Cause), Held: isHeld(r)}
+	if r.Final >= s.Level {
+		return st
+	}
+	st.Older, st.Unknown, st.Doubters = c.older, c.unknown, c.doubters()
+	if c.isClear() && len(st.Doubters) == 0 && !st.Held && !r.Waiting {
+		st.Due = weekEnd(r)
+		if !s.Wall().Before(st.Due) {
+			st.Dissenters = c.dissenters(r)
+		}
+	}
+	return st
+}

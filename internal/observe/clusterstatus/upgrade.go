@@ -1,0 +1,102 @@
+package clusterstatus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// UpgradeFacts is the collecting node's upgrade.State, with nodes by their IDs.
+type UpgradeFacts struct {
+	Level, Final                         uint32
+	Cause                                string
+	Held                                 bool
+	Due                                  time.Time
+	Older, Unknown, Doubters, Dissenters []string
+}
+
+// Upgrade says to which release the cluster can go back, and what has ended or will end that.
+type Upgrade struct {
+	Open       bool   `json:"open"` // the final level is below that of Cluster.SeenFrom
+	FinalLevel uint32 `json:"final_level"`
+	// RollbackLevel is the lowest feature level that a release needs to run the cluster.
+	RollbackLevel uint32    `json:"rollback_level"`
+	Held          bool      `json:"held"`
+	FinalizesAt   time.Time `json:"finalizes_at,omitzero"`
+	WaitsFor      []string  `json:"waits_for,omitempty"` // the nodes that keep the upgrade from becoming final
+	// Rollback and Next say all that in sentences.
+	Rollback string `json:"rollback"`
+	Next     string `json:"next"`
+}
+
+// maxUpgradeNames bounds the names in a sentence.
+const maxUpgradeNames = 5
+
+func someOf(names []string) string {
+	if more := len(names) - maxUpgradeNames; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxUpgradeNames], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
+
+func describeUpgrade(f *UpgradeFacts, c *Cluster) *Upgrade {
+	if f == nil {
+		return nil
+	}
+	u := &Upgrade{Open: f.Final < f.Level, FinalLevel: f.Final, RollbackLevel: f.Final, Held: f.Held, FinalizesAt: f.Due}
+	var raised, silent []string
+	for _, s := range c.Structures {
+		switch name := cmp.Or(s.Name, s.ID); {
+		case s.Level == nil && s.State == NoQuorum:
+			silent = append(silent, name)
+		case s.Level != nil && *s.Level > f.Final:
+			u.RollbackLevel, raised = max(u.RollbackLevel, *s.Level), append(raised, name)
+		}
+	}
+	slices.Sort(raised)
+	switch {
+	case len(raised) > 0:
+		u.Rollback = fmt.Sprintf("The cluster needs a release of feature level %d, because the program has used a newer feature in %s.", u.RollbackLevel, someOf(raised))
+	case !u.Open:
+		u.Rollback = fmt.Sprintf("The cluster can run any release of feature level %d. It cannot go back further, because %s.", f.Final, f.Cause)
+	default:
+		u.Rollback = fmt.Sprintf("The cluster can go back to a release of feature level %d, until the upgrade is final or the program uses a newer feature.", f.Final)
+	}
+	if u.Open && len(silent) > 0 {
+		u.Rollback += " The level of " + someOf(silent) + " is unknown, and may prevent a rollback."
+	}
+	u.WaitsFor, u.Next = f.next(UniqueNames(c.Nodes))
+	return u
+}
+
+// next says what will make the upgrade final, and which nodes that waits for.
+func (f *UpgradeFacts) next(names NodeNames) (nodes []string, text string) {
+	switch {
+	case f.Final >= f.Level && f.Held:
+		return nil, "No upgrade is open. The hold will keep the next one open."
+	case f.Final >= f.Level:
+		return nil, "No upgrade is open."
+	case len(f.Older)+len(f.Unknown) > 0:
+		nodes, text = slices.Concat(f.Older, f.Unknown), "The upgrade waits for these nodes to run the new release, or to be removed: %s."
+	case len(f.Doubters) > 0:
+		nodes, text = f.Doubters, "The upgrade waits, because these nodes know of a node that may be older: %s."
+	case len(f.Dissenters) > 0:
+		nodes, text = f.Dissenters, "The week is over. The upgrade becomes final when these nodes confirm that: %s."
+	case f.Held:
+		return nil, "The upgrade is held. End that with copycat upgrade -finalize or -resume."
+	case f.Due.IsZero():
+		return nil, "The upgrade waits until this node has heard from the others."
+	default:
+		return nil, "The upgrade becomes final at " + f.Due.UTC().Format("2006-01-02 15:04Z") + ", or by copycat upgrade -finalize. To keep it open, use -hold."
+	}
+	labels := make([]string, len(nodes))
+	for i, node := range nodes {
+		labels[i] = names.Of(node)
+	}
+	if f.Held {
+		text += " It is also held."
+	}
+	return nodes, fmt.Sprintf(text, someOf(labels))
+}
