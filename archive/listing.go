@@ -125,6 +125,7 @@ func (l *listing) refresh(ctx context.Context, a *archiver, v archiving.Survey) 
 	defer cancel()
 	records, asOf, err := a.node.Catalog().ListAsOf(listing, index)
 	if err != nil {
+		l.offset = nil // the next attempt depends on nothing
 		return err
 	}
 	if index == 0 {

@@ -118,19 +118,16 @@ func names(timelines []*timeline) (names []string) {
 	return names
 }
 
-// liveFor is how long after its last round a timeline may still be in use.
-const liveFor = 2 * heartbeat
-
 // choose returns the only timeline that can be meant. Whether that covers the time is left to the caller.
 func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error) {
 	if len(all) == 1 {
 		return all[0], nil
 	}
-	last := map[*timeline]instant{}
+	last, live := map[*timeline]instant{}, map[*timeline]instant{}
 	best := all[0] // of those that have begun by then, the one that lasts longest
 	for _, t := range all {
 		var err error
-		if last[t], err = t.last(ctx); err != nil {
+		if last[t], live[t], err = t.end(ctx); err != nil {
 			return nil, err
 		}
 		if t.first() <= at && last[t] >= last[best] {
@@ -141,10 +138,10 @@ func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error)
 	// outlast the cluster that it was restored from, and must not pass for that cluster's latest state.
 	rivals := slices.DeleteFunc(slices.Clone(all), func(t *timeline) bool {
 		overlaps := t.first() <= at && last[t] >= best.first()
-		inUse := last[t]+span(liveFor) >= min(at, last[best]) || at == latest && t.first() < best.first()
+		inUse := live[t] >= min(at, last[best]) || at == latest && t.first() < best.first()
 		return !overlaps || !inUse
 	})
-	if len(rivals) > 1 && (at == latest || at <= last[best]+span(liveFor)) {
+	if len(rivals) > 1 && (at == latest || at <= live[best]) {
 		return nil, &AmbiguousError{names(rivals)}
 	}
 	return best, nil

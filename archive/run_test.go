@@ -155,17 +155,13 @@ func TestOutage(t *testing.T) {
 				up := time.Now()
 				r.count(c, 10*second)
 
-				stored := 0
-				for _, e := range r.verify(up.Add(6 * second)).Structures {
-					stored += int(e.Bytes)
-				}
-				if kept := stored > 4<<20; kept != (outage < time.Minute) {
-					t.Errorf("the first moment after the outage has %d bytes", stored)
-				}
 				_, err := archive.Open(t.Context(), r.store, archive.Point{Time: down.Add(20 * second)})
 				e := as[*archive.NotCoveredError](t, err)
 				if e.Before.Before(down) || e.After.Before(up) || len(r.timeline().Gaps) == 0 {
 					t.Errorf("down from %v to %v: %v", down, up, err)
+				}
+				if size := r.verify(e.After).Bytes; size > 4<<20 != (outage < time.Minute) {
+					t.Errorf("the first moment after the outage has %d bytes", size)
 				}
 				r.expect(r.Node(0), c, e.Before)
 				r.expect(r.Node(0), c, e.After)
@@ -342,5 +338,23 @@ func TestWrongClockOfArchiver(t *testing.T) {
 		r.archiveOn(0, r.store, archive.Options{})
 		r.count(c, 6*second)
 		r.expect(r.Node(1), c, time.Now().Add(-second))
+	})
+}
+
+// The archiver holds no replica, and reads large changes over the network.
+func TestArchiverWithoutReplicas(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	client := func(i int, cfg *copycat.Config) { cfg.NonVoting = i == 1 }
+	simulateWith(t, virtual.Options{Nodes: 2, Configure: client}, func(t *testing.T, r *rig) {
+		c := r.counter(r.Node(0), "orders")
+		stop := r.archiveOn(1, r.store, archive.Options{})
+		c.padding = 500 << 10
+		r.count(c, 4*second)
+		stop()
+		if commits := r.verify(time.Time{}).Structures[0].Commits; commits < uint64(len(c.acked)) {
+			t.Errorf("the last round has %d of %d commits", commits, len(c.acked))
+		}
+		r.expect(r.Node(0), c, time.Now())
 	})
 }

@@ -56,7 +56,9 @@ type round struct {
 	stamp
 	Previous uint64 // the checksum of the round before
 	// Quiet is the last poll that found nothing changed since the round before, or else that round's Began.
-	Quiet   instant
+	Quiet instant
+	// Final says that the writer has stopped in order after this round.
+	Final   bool           `json:",omitempty"`
 	Changes []structure    `json:",omitempty"`
 	Deleted []id.Structure `json:",omitempty"`
 

@@ -132,18 +132,22 @@ func (t *timeline) lastRound(ctx context.Context, from uint64) (uint64, error) {
 	return from, err
 }
 
-// last returns when the last round ended, or the last checkpoint if that round is damaged.
-func (t *timeline) last(ctx context.Context) (instant, error) {
+// end returns when the last round ended, or the last checkpoint if that round is damaged. live is until when the
+// timeline may have been in use, as far as that round tells.
+func (t *timeline) end(ctx context.Context) (last, live instant, _ error) {
 	m := t.marks[len(t.marks)-1]
 	seq, err := t.lastRound(ctx, m.seq)
-	if err != nil || seq == m.seq {
-		return m.time, err
+	if err != nil {
+		return 0, 0, err
 	}
 	r, err := t.round(ctx, seq)
-	if err != nil {
-		return m.time, unlessDamage(err)
+	switch {
+	case err != nil:
+		return m.time, m.time + span(heartbeat), unlessDamage(err)
+	case r.Final:
+		return r.Ended, r.Ended + r.Slack, nil
 	}
-	return r.Ended, nil
+	return r.Ended, r.Ended + r.Slack + span(heartbeat), nil
 }
 
 func damageOf(err error) *DamageError {

@@ -85,8 +85,11 @@ func TestDrillsHaveTheirOwnTimelines(t *testing.T) {
 		archiveUntil(t, drill, store, archive.Options{Keep: time.Millisecond})()
 	}
 	stop()
-	_, err = archive.Open(t.Context(), store, archive.Point{})
-	if e := as[*archive.AmbiguousError](t, err); len(e.Timelines) != 3 {
+	if all, err = archive.Describe(t.Context(), store); err != nil || len(all) != 3 {
+		t.Fatalf("%d timelines, %v", len(all), err)
+	}
+	_, err = archive.Open(t.Context(), store, archive.Point{Time: all[2].Ranges[0].To})
+	if e := as[*archive.AmbiguousError](t, err); !slices.Contains(e.Timelines, name) || !slices.Contains(e.Timelines, all[2].Name) {
 		t.Error(err)
 	}
 	if _, err := verify(t.Context(), store, archive.Point{Time: all[0].Ranges[0].From}); err != nil {

@@ -107,6 +107,7 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	if err != nil {
 		return err
 	}
+	r.Final = last
 	// A structure could come and go unseen in a long pause between two polls, unless the catalog has stood still.
 	quiet := len(r.Changes)+len(r.Deleted) == 0 && (r.Began <= w.through+r.Slack || w.commits == w.listing.commits)
 	if quiet {

@@ -23,10 +23,10 @@ type LogRun struct {
 	Last    uint64
 }
 
-// ReadLog reads about maxBytes of the entries after an index from this node's replica, and at least one if there is any.
-// If until is zero, it asks the group's quorum for the end of the log and describes it. Otherwise it reads no further
-// than until, which must be committed, and sets only Entries and Last. The error matches wal.ErrCompacted if the
-// entries are gone.
+// ReadLog reads about maxBytes of the entries after an index from this node's replica. If until is zero, it asks the
+// group's quorum for the end of the log, describes that, and may read no entry. Otherwise it reads at least one, no
+// further than until, which must be committed, and sets only Entries and Last. The error matches wal.ErrCompacted if
+// the entries are gone.
 func (h *Host) ReadLog(ctx context.Context, group id.Group, after, until uint64, maxBytes int) (LogRun, error) {
 	g := h.registry.replica(group)
 	if g == nil {

@@ -15,6 +15,9 @@ import (
 // maxHiddenWait is how long ReadLog waits for a read delay. The caller comes back for entries that are hidden for longer.
 const maxHiddenWait = 500 * time.Millisecond
 
+// recordOverhead is about what an export adds to the data of an entry.
+const recordOverhead = 24
+
 // LogRun is raftgroup.LogRun, which documents the fields.
 type LogRun struct {
 	Index, Commits    uint64
@@ -28,7 +31,8 @@ type LogRun struct {
 
 // ReadLog implements raftgroup.Host.ReadLog. It runs outside the step.
 func (g *Replica) ReadLog(ctx context.Context, after, until uint64, maxBytes int) (t LogRun, err error) {
-	if until == 0 {
+	describes := until == 0
+	if describes {
 		if err := g.awaitCommitted(ctx); err != nil {
 			return LogRun{}, err
 		}
@@ -54,8 +58,15 @@ func (g *Replica) ReadLog(ctx context.Context, after, until uint64, maxBytes int
 	if err != nil {
 		return LogRun{}, err
 	}
-	var records bytes.Buffer
-	err = export.WriteEntries(&records, entries)
+	size := 0
+	for _, e := range entries {
+		size += len(e.GetData()) + recordOverhead
+	}
+	if describes && len(entries) == 1 && size > maxBytes { // the caller allows more time for the next call
+		return t, nil
+	}
+	records := bytes.NewBuffer(make([]byte, 0, size))
+	err = export.WriteEntries(records, entries)
 	t.Entries, t.Last = records.Bytes(), after+uint64(len(entries))
 	return t, err
 }
