@@ -34,7 +34,7 @@ func archiveWorkload(w *world) (program, audit func(*client)) {
 			m.checks[name] = begin()
 		}
 		if floor == 0 || !virtual.Sleep(c.ctx, 3*second+ms) {
-			c.pause(second, second)
+			c.pause(500*ms, second)
 			return
 		}
 		m.at = time.Now()
