@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
+	"github.com/copycat-replication/copycat/internal/sys/errno"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -35,6 +37,8 @@ type badgerCold struct {
 	db   *badger.DB
 	dir  string
 	gate *compactionGate
+	// readOnly is why the store takes no writes and runs no compactions; nil: the gate works.
+	readOnly error
 
 	shareFailed atomic.Bool
 }
@@ -45,11 +49,11 @@ type badgerCold struct {
 // where opening it would end the process is an error.
 func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
-	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger})
+	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger}, checkLinkedBadger)
 }
 
-// openBehind opens the store that a gate is for.
-func openBehind(gate *compactionGate) (ColdStore, error) {
+// openBehind opens the store that a gate is for, read-only if selfTest fails.
+func openBehind(gate *compactionGate, selfTest func(dir string) error) (ColdStore, error) {
 	dir := gate.dir
 	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
@@ -58,10 +62,18 @@ func openBehind(gate *compactionGate) (ColdStore, error) {
 	if vfs.IsLocked(dir) {
 		return nil, fmt.Errorf("badger in %s is open still: %w", dir, syscall.EAGAIN)
 	}
-	c := &badgerCold{dir: dir, gate: gate}
+	c, opts := &badgerCold{dir: dir, gate: gate}, badgerOptions(dir).WithLogger(badgerLogger{gate.logger, gate})
+	switch err := selfTest(dir); {
+	case errno.InText(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // the caller tries again
+		return nil, fmt.Errorf("badger in %s: self-test: %w", dir, err)
+	case err != nil:
+		c.readOnly = fmt.Errorf("badger has not passed its self-test, so the cold store is read-only: %w", err)
+		opts = opts.WithNumCompactors(0)
+		gate.logger.Error("wal: old entries stay in the segments", "dir", dir, "error", c.readOnly)
+	}
 	err := contained("open", func() (err error) {
 		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
-			c.db, err = badger.Open(badgerOptions(dir).WithLogger(badgerLogger{gate.logger, gate}))
+			c.db, err = badger.Open(fitToMemory(opts, debug.SetMemoryLimit(-1)))
 		}
 		return err
 	})
@@ -108,6 +120,9 @@ func coldKey(k ColdKey, piece uint16) []byte {
 // Put stores each record in pieces; the first one starts with the length of
 // the whole, so that a missing piece is seen.
 func (c *badgerCold) Put(records []ColdRecord) (err error) {
+	if c.readOnly != nil {
+		return c.readOnly
+	}
 	defer contain("write", &err)()
 	txn := c.db.NewTransaction(true)
 	defer func() { txn.Discard() }()
@@ -219,6 +234,9 @@ func (c *badgerCold) Delete(from, to ColdKey) error {
 // deleteSome is Delete for the first keys, up to limit of them; n is how many there were. Of the last
 // record, pieces may be left.
 func (c *badgerCold) deleteSome(from, to ColdKey, limit int) (last ColdKey, n int, err error) {
+	if c.readOnly != nil {
+		return last, 0, c.readOnly
+	}
 	defer contain("delete", &err)()
 	start, end := coldKey(from, 0), string(coldKey(to, 0))
 	var prefix []byte

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// beforeTable is in what a compaction logs just before it makes a table's file. TestCompactionWithoutDescriptors
-	// fails with a Badger that words it otherwise.
+	// beforeTable is in what a compaction logs just before it makes a table's file.
+	// checkGate finds out whether the linked Badger does.
 	beforeTable = "LOG Compact. Added"
 	// gatePause is after how long a compaction that waits looks again: room comes without a word.
 	gatePause = 100 * time.Millisecond
@@ -36,7 +36,7 @@ type compactionGate struct {
 // pass returns when a table can be made, if a line of the log says that one is next. None is made of no
 // keys: that compaction only gives room back.
 func (g *compactionGate) pass(format string, args []any) {
-	if !strings.Contains(format, beforeTable) || len(args) > 1 && args[1] == uint64(0) {
+	if announcedKeys(format, args) == 0 {
 		return
 	}
 	err := g.roomForTable()
@@ -47,6 +47,15 @@ func (g *compactionGate) pass(format string, args []any) {
 	for ; err != nil; err = g.roomForTable() {
 		time.Sleep(gatePause)
 	}
+}
+
+// announcedKeys returns the number of keys in the table that a line of the log announces, or 0 for any other line.
+func announcedKeys(format string, args []any) uint64 {
+	if !strings.Contains(format, beforeTable) || len(args) < 2 {
+		return 0
+	}
+	keys, _ := args[1].(uint64)
+	return keys
 }
 
 // displaced returns an error if the store is known not to be in its directory.

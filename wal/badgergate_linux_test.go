@@ -84,7 +84,7 @@ func compactWithoutDescriptors(t *testing.T, f func(*badgerCold)) *badgerCold {
 	warned, told := context.WithTimeout(t.Context(), time.Minute)
 	defer told()
 	disk := lateDisk{until: make(chan struct{})}
-	store, err := openBehind(&compactionGate{fs: disk, dir: compactionDue(t), logger: slog.New(onWarning{slog.DiscardHandler, told})})
+	store, err := openBehind(&compactionGate{fs: disk, dir: compactionDue(t), logger: slog.New(onWarning{slog.DiscardHandler, told})}, checkLinkedBadger)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -159,6 +159,9 @@ func (c *coldTier) openLocked() error {
 	c.store, c.own = s, true
 	if own, ok := s.(*badgerCold); ok {
 		c.badger.Store(own)
+		if own.readOnly != nil {
+			_ = c.fail(own.readOnly) // Faults reports it before the first write
+		}
 	}
 	return nil
 }

@@ -165,6 +165,8 @@
 // not get, are errors, as far as they meet in our goroutines; what it reads in its own while
 // it opens is verified before. In what its compactions read, rot in a block's structure
 // (not in an entry) still ends the process, or loses the records behind it. They wait while they could not make a file (compactionGate).
+// With a Badger in which that does not work (checkGate), the store is read-only. A disk that another
+// program fills between our last check and Badger's write ends the process, and the next Open finds everything.
 //
 // A record that has rotten in a segment must not keep that one, and all behind it,
 // from being freed: a lost record moves in its place, which has its term and a wrong
