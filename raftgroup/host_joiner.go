@@ -123,6 +123,9 @@ func (n *joiner) joinOnce(h *Host) error {
 // After an error it goes on from where it was, with the same joiner.
 func (n *joiner) makeReplica(h *Host) (*replica.Replica, error) {
 	if err := h.env.Log.Health(); err != nil {
+		if errors.Is(err, wal.ErrDiskFull) && n.localID != 0 {
+			n.discardJoiner(h) // what was fetched for it may be what fills the disk
+		}
 		return nil, fmt.Errorf("structure %s: new replica: %w", n.structure, err)
 	}
 	if g, err := h.offline.currentOrOffline(n.structure); g != nil || err != nil {
@@ -248,7 +251,7 @@ func (n *joiner) seed(h *Host) error {
 	}
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
-	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, p.members)
+	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, p.members, nil)
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {
 		n.grant = nil // perhaps nobody has this one any more: ask for the newest

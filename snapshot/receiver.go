@@ -27,6 +27,7 @@ type Receiver struct {
 	stream *stream
 	buf    []byte // the part of the next piece that is here
 	unsure bool   // a write has failed: the file may not have what the stream has checked
+	full   bool   // the last write found no space
 	err    error  // for good
 }
 
@@ -174,6 +175,7 @@ func (r *Receiver) Offset() int64 { return r.off }
 // vfs.ErrNoSpace and may be tried again from Offset.
 func (r *Receiver) Write(p []byte) (int, error) {
 	n, err := r.write(p)
+	r.full = errors.Is(err, vfs.ErrNoSpace)
 	return n, inGroup(r.group, "receive", err)
 }
 
@@ -298,9 +300,9 @@ func (r *Receiver) commit() error {
 // at the start. If it is not, what was there at the start may be the fault (of
 // a peer that served the beginning of another file), and goes. So does all if only the
 // checksum of the whole does not fit, since nobody can tell which part is wrong. Of a file
-// of a newer version nothing is kept.
+// of a newer version nothing is kept, nor after a Write that found the disk full.
 func (r *Receiver) Close() error {
-	remove := errors.Is(r.err, ErrNewerFormat) || errors.Is(r.err, ErrMismatch) && (r.stream.good <= r.start || r.stream.room() == 0)
+	remove := r.full || errors.Is(r.err, ErrNewerFormat) || errors.Is(r.err, ErrMismatch) && (r.stream.good <= r.start || r.stream.room() == 0)
 	return inGroup(r.group, "close", r.end(remove))
 }
 

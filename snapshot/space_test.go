@@ -51,7 +51,7 @@ func TestReserve(t *testing.T) {
 	refused("write a small one", write(reserve/8))
 
 	// With room it is received. When others take the room meanwhile it stops short of
-	// the reserve; and if there is none for the rest, what has come goes.
+	// the reserve, and what has come goes.
 	free(reserve + reserve/4 + large.Size + memfs.PageSize)
 	rc, err := s.Receive(2, large)
 	must(t, err)
@@ -64,9 +64,9 @@ func TestReserve(t *testing.T) {
 		t.Fatal(rc.Offset(), err)
 	}
 	must(t, rc.Close())
-	wantSuffixes(t, s, 2, ".part")
+	wantSuffixes(t, s, 2)
 	_, err = s.Receive(2, large)
-	refused("receive the rest", err)
+	refused("receive it again", err)
 
 	free(reserve/2 + small.Size + 2*memfs.PageSize)
 	rc, err = s.Receive(2, small)

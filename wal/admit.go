@@ -56,6 +56,8 @@ func (x *index) refusal(u *Update, low bool) error {
 	x.mu.RUnlock()
 	switch {
 	case u.Remove:
+	case u.UseReserve && refusalOf(u) == (refusal{}):
+		return nil // it depends on nothing that was refused, and that must still come again
 	case waiting && first != refusalOf(u):
 		x.count.refused.Add(1)
 		return groupError(ErrDiskFull, u.Group, "an earlier update was refused and has not come again")

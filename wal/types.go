@@ -88,6 +88,7 @@ type Update struct {
 	// fields are ignored.
 	Remove bool
 	// UseReserve lets the entries be written although free space is below the reserve. The caller bounds them.
+	// An update without entries and hard state then also overtakes the group's updates that were refused.
 	UseReserve bool
 }
 

@@ -39,6 +39,7 @@ type pendingAppend struct {
 	ref       snapshot.Ref
 	size      int64 // of the entries, and of what is kept for them
 	idleSteps int   // in which raft had something to say behind it, and nothing to write
+	overtakes bool  // it is written although the replica is stalled: see compactAhead
 }
 
 const (
@@ -123,14 +124,19 @@ func (w *appender) write(g *Replica, a *pendingAppend) {
 // if an earlier one was not.
 func (w *appender) submitAppends(g *Replica) {
 	for !g.health.isStalled() && int(w.unanswered) < len(w.appends) {
-		a := w.appends[w.unanswered]
 		if g.health.isDiskFull() { // never in a released replica, whose RecordCommit runs outside a step
-			g.health.fund(a, g.now, g.snaps.held.Index, g.host)
+			g.health.fund(w.appends[w.unanswered], g.now, g.snaps.held.Index, g.host)
 		}
-		w.unanswered++
-		g.host.Files.NoteAppend()
-		g.host.Log.Submit(a.updates[:], w.onLogAnswer)
+		w.submitNext(g)
 	}
+}
+
+// submitNext gives the log store the first append that it does not have.
+func (w *appender) submitNext(g *Replica) {
+	a := w.appends[w.unanswered]
+	w.unanswered++
+	g.host.Files.NoteAppend()
+	g.host.Log.Submit(a.updates[:], w.onLogAnswer)
 }
 
 // appendSucceeded is the answer to almost every append.
@@ -156,7 +162,7 @@ func (w *appender) onAppended(g *Replica, err error) {
 		w.onAppendFailed(g, err)
 		return
 	}
-	if g.health.isStalled() {
+	if g.health.isStalled() && !w.isOvertaking() {
 		return // it will be handed in again, behind the one that failed: writing twice changes nothing
 	}
 	room, a := w.appends, w.appends[0]

@@ -61,8 +61,11 @@ type reclaimRequest struct {
 }
 
 func (r *reclaimer) step(g *Replica, ticked bool) {
-	if g.host.ReclaimBytes < 0 || !g.health.mayWrite() || g.catchingUp || g.state.Deleted {
+	if g.host.ReclaimBytes < 0 || g.health.hasFailed() || g.catchingUp || g.state.Deleted {
 		return
+	}
+	if g.health.isStalled() && g.disk.nextCompaction() >= 0 {
+		return // a stalled replica trims too, but one compaction at a time: see compactAhead
 	}
 	if ticked && r.commits != g.state.Commits {
 		r.commits, r.committedAt = g.state.Commits, g.now
@@ -70,7 +73,7 @@ func (r *reclaimer) step(g *Replica, ticked bool) {
 	if g.store.trim != trimDone && (!g.now.Before(r.trimAt) || g.store.trim == trimDue && ticked && g.now.Sub(r.committedAt) >= settleTime) {
 		r.trim(g)
 	}
-	if ticked || r.commits == g.state.Commits { // in a busy group, only with ticks
+	if g.health.mayWrite() && (ticked || r.commits == g.state.Commits) { // in a busy group, only with ticks
 		r.requestSnapshot(g)
 	}
 }
@@ -162,16 +165,18 @@ func (s *Session) turn(st *grouplog.State, self id.Node) time.Duration {
 // onRequest lets a subscription here use the disk's reserve for a requested snapshot, if that frees space.
 func (r *reclaimer) onRequest(g *Replica, producer uint64) {
 	if s := g.sessions.bySession[producer]; s != nil {
-		if size, index, sized := s.port.StateSize(); sized && index > 0 {
-			g.allowReserve(size, size/8+slack(&g.host.Config, g.state))
+		size, index, sized := s.port.StateSize()
+		margin := size/8 + slack(&g.host.Config, g.state)
+		if sized && index > 0 && !g.host.Snapshots.HasRoom(uint64(size+margin)) && g.host.Snapshots.Fits(size) {
+			g.allowReserve(size, margin)
 		}
 	}
 }
 
-// allowReserve lets a snapshot of a size, or up to margin more, use the disk's reserve if it needs that and frees space.
+// allowReserve lets a snapshot of a size, or up to margin more, use the disk's reserve if it frees space.
 func (g *Replica) allowReserve(size, margin int64) {
-	if files := g.host.Snapshots; !files.HasRoom(uint64(size+margin)) && files.Fits(size) && g.storesMoreThan(size) {
-		files.AllowReserve(g.localID, size+margin)
+	if g.storesMoreThan(size) {
+		g.host.Snapshots.AllowReserve(g.localID, size+margin)
 	}
 }
 

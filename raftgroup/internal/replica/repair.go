@@ -337,7 +337,7 @@ func (h *Runtime) resumeReplica(g *Replica, behind wire.ToldSnapshot) error {
 		st := g.Status()
 		g.files.Pin(behind.Ref)
 		defer g.files.Unpin(behind.Ref) // once it starts again, nothing is removed for g any more
-		if _, err := h.fetch(g, behind.Ref, st.LeaderNode, hostenv.NodesOf(st.Voters)); err != nil {
+		if _, err := h.fetch(g, behind.Ref, st.LeaderNode, hostenv.NodesOf(st.Voters), nil); err != nil {
 			return err
 		}
 	}

@@ -32,10 +32,42 @@ func (g *Replica) followShortage(ticked bool) {
 		g.sendDiskNotices()
 	}
 	h.assess(g.state, g.host.LiveNodes, h.isDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
-	if g.disk.unanswered == 0 && h.resume(g.disk.appends, g.now, g.snaps.held.Index, g.host) {
+	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.resume(g.disk.appends, g.now, g.snaps.held.Index, g.host) {
 		g.statusDirty = true
 		g.disk.submitAppends(g)
 	}
+	if ticked && h.isStalled() {
+		g.snaps.fetchWanted(g)
+		g.disk.compactAhead(g)
+	}
+}
+
+// compactAhead writes a stalled replica's next compaction ahead of the appends that were refused. Behind them, it
+// would wait for the space that only it can free. It covers applied entries, which are durable, so it depends on
+// none of those appends. The hard state and the responses keep their place.
+func (w *appender) compactAhead(g *Replica) {
+	i, s := w.nextCompaction(), g.health.shortage
+	if w.unanswered > 0 || i < 0 || w.appends[i].install != nil || g.now.Before(s.retryAt) {
+		return
+	}
+	s.retryAt = g.now.Add(noticeInterval)
+	if a := w.appends[i]; !a.overtakes {
+		u := &a.updates[0]
+		ahead := &pendingAppend{adopt: a.adopt, ref: a.ref, overtakes: true}
+		ahead.updates[0] = wal.Update{Group: u.Group, Meta: u.Meta, Compact: u.Compact, UseReserve: true}
+		a.adopt, u.Meta, u.Compact = nil, nil, nil
+		w.appends = slices.Insert(w.appends, 0, ahead)
+	}
+	w.submitNext(g)
+}
+
+// isOvertaking reports whether a compaction has been moved ahead and is not durable yet. The stall lasts until it is:
+// if it failed, the log store would still take the appends behind it, and they could not be written again in order.
+func (w *appender) isOvertaking() bool { return len(w.appends) > 0 && w.appends[0].overtakes }
+
+// nextCompaction returns the position of the first append that compacts the log or names a snapshot, or -1.
+func (w *appender) nextCompaction() int {
+	return slices.IndexFunc(w.appends, func(a *pendingAppend) bool { return a.updates[0].Compact != nil || a.updates[0].Meta != nil })
 }
 
 // sendDiskNotices tells the other members whether this node's disk is full.

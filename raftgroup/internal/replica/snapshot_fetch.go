@@ -18,12 +18,15 @@ func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, do
 	var members []id.Node
 	if g.state != nil {
 		members = hostenv.NodesOf(g.state.Members)
-		g.allowReserve(ref.Size, 0)
+		g.allowReserve(ref.Size, 0) // also with enough space now: the disk may fill during the transfer
 	}
-	h.Jobs.Transfers.Add(func() {
-		s, err := h.fetch(g, ref, holder, members)
-		g.Post(snapshotFetched{done, s, err})
-	})
+	var job func()
+	job = func() {
+		if s, err := h.fetch(g, ref, holder, members, job); !errors.Is(err, snapfiles.ErrPostponed) {
+			g.Post(snapshotFetched{done, s, err})
+		}
+	}
+	h.Jobs.Transfers.Add(job)
 }
 
 // loadPoint opens what a delivery starts from: the newest snapshot held, with
@@ -71,8 +74,8 @@ func (h *Runtime) retainSnapshots(g *Replica) {
 }
 
 // fetch gets a snapshot file for a replica. If the disk is full, the replica frees space for the next attempt.
-func (h *Runtime) fetch(g *Replica, ref snapshot.Ref, holder id.Node, members []id.Node) (*grouplog.State, error) {
-	s, _, err := h.Files.Fetch(g.Dir(), ref, holder, members)
+func (h *Runtime) fetch(g *Replica, ref snapshot.Ref, holder id.Node, members []id.Node, job func()) (*grouplog.State, error) {
+	s, _, err := h.Files.Fetch(g.Dir(), ref, holder, members, job)
 	g.makeRoomAfter(err)
 	return s, err
 }

@@ -17,6 +17,12 @@ import (
 // tried. There is no limit on a whole transfer: one that moves is not given up.
 const fetchStall = 15 * time.Second
 
+// slowBytes is how much a transfer must bring per fetchStall while there is another holder to try.
+const slowBytes = 1 << 20
+
+// errSlow says that a transfer was left for another holder.
+var errSlow = errors.New("transfer is slow")
+
 // errStalled says that a transfer stood still for too long.
 var errStalled = errors.New("transfer stands still")
 
@@ -26,7 +32,11 @@ var ErrNothingCame = errors.New("nothing came")
 // Fetch gets a snapshot's file from one holder after the other. What came in
 // vain stays for the next try; received tells how many bytes that is. What is left of
 // older ones makes room first: they may not come again.
-func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.Node) (_ *grouplog.State, received int64, _ error) {
+//
+// A slow holder is left for the next one, and is awaited only if all others fail. job is the caller, if that is
+// a job of the transfer workers: after ErrPostponed it is queued again.
+func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.Node, job func()) (_ *grouplog.State, received int64, _ error) {
+	defer st.slots.wake(st.env.Jobs.Transfers)
 	cleared := dir.Files.clear(st.env.Snapshots, dir.LocalID)
 	s, err := st.SnapshotState(dir, ref)
 	if err == nil && ref == dir.Files.Names()[0] {
@@ -40,9 +50,17 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		st.env.Logger.Error("snapshot damaged: set aside, fetching it again", "group", dir.Key.String(), "snapshot", ref.Index, "error", err)
 		errs = append(errs, dir.Files.change(func() error { return st.env.Snapshots.SetAside(dir.LocalID, ref) }))
 	}
-	for _, node := range st.env.ProbedSources(dir.Key.Structure, holder, members) {
-		began := st.env.Clock.Now()
-		n, err := st.fetchFrom(dir, ref, node)
+	sources := st.env.ProbedSources(dir.Key.Structure, holder, members)
+	for i, holders := 0, len(sources); i < len(sources); i++ {
+		node, began := sources[i], st.env.Clock.Now()
+		if job != nil && !st.slots.take(node, job) {
+			return nil, received, ErrPostponed
+		}
+		n, err := st.fetchFrom(dir, ref, node, i < holders-1)
+		if job != nil {
+			st.slots.release(node)
+			st.slots.wake(st.env.Jobs.Transfers)
+		}
 		received += n
 		if err == nil {
 			s, err := st.SnapshotState(dir, ref)
@@ -51,8 +69,11 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		if st.env.Ctx.Err() != nil || errors.Is(err, errReplicaRemoved) {
 			return nil, received, err
 		}
-		if now := st.env.Clock.Now(); errors.Is(err, errStalled) || n == 0 && now.Sub(began) >= st.env.CallTimeout {
+		if now := st.env.Clock.Now(); errors.Is(err, errStalled) || errors.Is(err, errSlow) || n == 0 && now.Sub(began) >= st.env.CallTimeout {
 			st.env.NoteStalled(node, now)
+		}
+		if errors.Is(err, errSlow) {
+			sources = append(sources, node)
 		}
 		errs = append(errs, fmt.Errorf("from node %s: %w", node, err))
 	}
@@ -63,12 +84,13 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 }
 
 // fetchFrom gets a snapshot's file from one node. received is how many bytes that brought.
-func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node) (received int64, err error) {
+// With impatient, a slow transfer ends with errSlow.
+func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node, impatient bool) (received int64, err error) {
 	var r *snapshot.Receiver
 	if err := dir.Files.change(func() (err error) { r, err = st.env.Snapshots.Receive(dir.LocalID, ref); return err }); err != nil {
 		return 0, err
 	}
-	received, err = st.receiveFrom(dir, r, ref, node)
+	received, err = st.receiveFrom(dir, r, ref, node, impatient)
 	if err != nil {
 		return received, errors.Join(withNewerFormat(err), r.Close()) // the part that came stays, for the next try
 	}
@@ -77,7 +99,7 @@ func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node) (received in
 
 // receiveFrom copies what another node streams, from where the file here ends. It gives up
 // when nothing has come for fetchStall.
-func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node) (received int64, err error) {
+func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node, impatient bool) (received int64, err error) {
 	key := dir.Key
 	req := grouppb.FetchRequest{
 		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery,
@@ -107,7 +129,11 @@ func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, no
 		}
 		return nil
 	}
-	received, err = io.Copy(r, &pacedReader{ctx, st, &movingReader{in, stall, moved}})
+	var from io.Reader = &movingReader{in, stall, moved}
+	if impatient {
+		from = &impatientReader{from: from, now: st.env.Clock.Now}
+	}
+	received, err = io.Copy(r, &pacedReader{ctx, st, from})
 	if err != nil {
 		err = errors.Join(err, context.Cause(ctx))
 	}
@@ -130,6 +156,27 @@ func (m *movingReader) Read(p []byte) (int, error) {
 		if merr := m.moved(); merr != nil {
 			return n, merr
 		}
+	}
+	return n, err
+}
+
+// impatientReader fails when it has waited for fetchStall, in sum, and has got less than slowBytes.
+type impatientReader struct {
+	from   io.Reader
+	now    func() time.Time
+	waited time.Duration
+	bytes  int
+}
+
+func (r *impatientReader) Read(p []byte) (int, error) {
+	if r.waited >= fetchStall {
+		return 0, fmt.Errorf("%w: %d bytes in %s", errSlow, r.bytes, r.waited)
+	}
+	began := r.now()
+	n, err := r.from.Read(p)
+	r.waited, r.bytes = r.waited+r.now().Sub(began), r.bytes+n
+	if r.bytes >= slowBytes {
+		r.waited, r.bytes = 0, 0
 	}
 	return n, err
 }

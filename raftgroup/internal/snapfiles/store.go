@@ -20,6 +20,7 @@ type Store struct {
 	inbound, outbound pacer
 	snapshotWrites    writePacer
 	makes             makes
+	slots             sourceSlots
 }
 
 // NewStore returns the store of a host.
