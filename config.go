@@ -150,6 +150,7 @@ type Config struct {
 	// for the disk, a peer or a subscriber, and the log's caches. Under overload, proposing blocks
 	// and leaders resend instead. It does not cover the program's own state; docs/operations/memory.md
 	// has the details. At least 256 MiB. Default 1 GiB, or 16 times WindowBytes if that is more.
+	// A node that starts with a memory limit (GOMEMLIMIT) lowers the budget to half of that limit.
 	MemoryBytes int64
 	// ProposalTimeout gives up proposals that are not committed after that
 	// long: they are voided, so that it becomes known that they never will be,

@@ -2,6 +2,7 @@ package hosttest_test
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,6 +26,8 @@ type slowLine struct {
 	loses       int                // one of so many messages; 0: none
 	meanwhile   func(*rig.Cluster) // is called when a member begins to catch up
 	disk        int                // what its log takes in a second; 0: no bound
+	groups      int                // that catch up; 0: four
+	tune        func(*raftgroup.Config)
 
 	mu       sync.Mutex
 	free     time.Time // when all that waits is through
@@ -137,7 +140,8 @@ func (l *pacedLog) Submit(updates []wal.Update, done func(error)) {
 // catchUp has a member of several groups come back behind a slow line, and tells how long it
 // takes to get the bytes that it lacks.
 func (l *slowLine) catchUp(t *testing.T, lacks int) time.Duration {
-	const groups, size = 4, 128 << 10
+	const size = 128 << 10
+	groups := cmp.Or(l.groups, 4)
 	c := rig.New(t, 3, 1)
 	c.Net.KeepOrder()
 	behind := c.Nodes[2]
@@ -146,6 +150,9 @@ func (l *slowLine) catchUp(t *testing.T, lacks int) time.Duration {
 		cfg.Network = slowLineNet{cfg.Network, l}
 		if l.disk > 0 && cfg.Node == behind.ID {
 			cfg.Log, cfg.MaxUnwritten = &pacedLog{LogStore: cfg.Log, rate: l.disk}, 8<<20
+		}
+		if l.tune != nil {
+			l.tune(cfg)
 		}
 	}
 	c.StartAll()

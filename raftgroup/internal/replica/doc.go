@@ -20,6 +20,7 @@
 //   - logView and historyGuard (history.go, conflict.go): conflicting logs. quarantine.go acts for them.
 //   - commitHints (commithint.go) and heartbeatFilter (send.go): fewer messages and round trips.
 //   - raftClock (raftclock.go): election timeouts.
+//   - sendReads (leader_catchup.go): how much of the log Raft may read for followers at once.
 //
 // The others coordinate several parts, and take the replica as an argument where they do:
 //

@@ -27,7 +27,7 @@ import (
 type backlogs map[uint64]backlog
 
 // backlog is what waits for one follower: the entries from next to last. What was refused there
-// waits until raft begins anew: see onNoRoom.
+// waits until the follower has written the entries before it, or raft begins anew: see onNoRoom.
 type backlog struct {
 	next, last uint64
 	refused    bool
@@ -42,15 +42,24 @@ type backlog struct {
 func (b backlogs) follow(m *raftpb.Message) bool {
 	x, waits := b[m.GetTo()]
 	switch {
-	case !waits, x.refused && len(m.GetEntries()) == 0:
+	case !waits:
 		return false
 	case x.last != m.GetIndex():
 		delete(b, m.GetTo())
+		return false
+	case x.refused && len(m.GetEntries()) == 0:
 		return false
 	}
 	x.last += uint64(len(m.GetEntries()))
 	b[m.GetTo()] = x
 	return true
+}
+
+// onAck releases refused entries once the follower has written all before them, which has freed its memory.
+func (b backlogs) onAck(from, index uint64) {
+	if x := b[from]; x.refused && index+1 >= x.next {
+		b[from] = backlog{next: index + 1, last: x.last}
+	}
 }
 
 // sendBacklogs is sendBacklog for all followers.

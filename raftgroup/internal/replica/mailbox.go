@@ -103,15 +103,15 @@ func (m *mailbox) markDue() (wake bool) {
 	return m.claimLocked()
 }
 
-// beginStep takes all that waits.
-func (m *mailbox) beginStep(unwritten *writeBudget) (events []event, ticks int, awaitsTurn bool) {
+// beginStep takes all that waits. The bytes still count against the write budget, until the caller subtracts them.
+func (m *mailbox) beginStep() (events []event, bytes, ticks int, awaitsTurn bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	events, ticks, awaitsTurn = m.events, int(m.ticks), m.deferred && !m.hasTurn
 	m.events, m.spare = m.spare[:0], nil
 	m.ticks, m.due, m.hinted, m.hasTurn = 0, false, false, false
-	m.countLocked(-m.bytes, unwritten)
-	return events, ticks, awaitsTurn
+	bytes, m.bytes = m.bytes, 0
+	return events, bytes, ticks, awaitsTurn
 }
 
 // endStep takes what a step has left for the fields of the same names. wake is as for put.

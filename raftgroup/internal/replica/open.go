@@ -136,7 +136,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 		ID:                        uint64(g.self),
 		ElectionTick:              g.host.ElectionTicks,
 		HeartbeatTick:             g.host.HeartbeatTicks,
-		Storage:                   g.store,
+		Storage:                   rationedStorage{g.store},
 		Applied:                   g.state.Index,
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,

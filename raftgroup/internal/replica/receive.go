@@ -192,10 +192,11 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 			g.heartbeats.noteAck(m.GetFrom(), m.GetIndex())
 		}
 	}
-	if err := g.rn.Step(m); err != nil && !errors.Is(err, raft.ErrProposalDropped) {
+	if err := g.stepRationed(m); err != nil && !errors.Is(err, raft.ErrProposalDropped) {
 		g.log.Debug("message refused", "type", m.GetType().String(), "from", m.GetFrom(), "error", err)
 	}
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
+		g.leader.backlogs.onAck(m.GetFrom(), m.GetIndex())
 		g.leader.sendBacklog(g, m.GetFrom())
 	}
 	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {

@@ -38,7 +38,7 @@ func leaderAndFollower() (leader, follower *Replica) {
 	replica := func(role raft.StateType) *Replica {
 		now := time.Unix(1e9, 0)
 		return &Replica{
-			host: bareRuntime(hostenv.Config{}), rn: &raftNode{}, role: role, lead: 2, now: now,
+			host: bareRuntime(hostenv.Config{}), rn: &raftNode{}, store: &groupStorage{}, role: role, lead: 2, now: now,
 			activeState: &activeState{}, leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
 		}
 	}

@@ -16,11 +16,12 @@ import (
 // run is the step: it takes what is in the mailbox, works it off and lets
 // raft's effects out. The host calls it from one worker at a time.
 func (g *Replica) run(now time.Time) {
-	events, ticks, awaitsTurn := g.mailbox.beginStep(g.host.unwritten)
+	events, bytes, ticks, awaitsTurn := g.mailbox.beginStep()
 	g.now = now
 	g.restoreActiveState()
 	g.awaitsTurn = awaitsTurn
 	g.contain(func() { g.step(events, ticks) })
+	g.host.unwritten.Add(-int64(bytes)) // not sooner: the entries among them count again only once they are appends
 
 	worked := g.lead != raft.None && g.relay.isIdle() && (len(events) > 0 || ticks == 0)
 	skipTicks := g.slow.ticksToSkip(g)
@@ -138,13 +139,14 @@ func (g *Replica) handle(e *event) {
 // applied: then the groups that wait for a worker have their turn, and another step goes on.
 func (g *Replica) drainReady() {
 	g.catchingUp = false
-	for before := g.tail.bytes; g.health.mayWrite() && g.rn.HasReady(); {
+	for before := g.tail.bytes; g.health.mayWrite() && g.nextReady(); {
 		if g.tail.bytes-before >= maxCommittedBytes {
 			g.catchingUp = true
 			g.schedule()
 			g.host.Network.Flush() // what the worker's steps before this one have sent has waited long enough
 			return
 		}
+		g.store.sends.reset()
 		rd := g.rn.Ready()
 		if record := g.guard.extend(&g.store.history, &rd); record != nil {
 			g.record.History = record

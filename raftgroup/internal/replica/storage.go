@@ -27,6 +27,7 @@ type groupStorage struct {
 	repaired *repairedEntries
 	trim     trimState // owned by the step
 	released uint64    // see releaseCache; owned by the step
+	sends    sendReads
 
 	// What raft starts from: the hard state, and the membership as of the applied
 	// index. Nil when it has asked for them.

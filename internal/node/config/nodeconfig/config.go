@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -187,9 +188,14 @@ type MemoryShares struct {
 	Unwritten                           int64 // the engine admits up to four times as much
 }
 
-// MemoryShares divides the memory budget.
+// leastMemoryBudget applies however low the process's memory limit is.
+const leastMemoryBudget = 16 << 20
+
+// MemoryShares divides the memory budget. The budget is at most half of the process's limit (GOMEMLIMIT), since
+// the other half is needed for the program's state, the node's fixed costs and garbage.
 func (c *Config) MemoryShares() MemoryShares {
 	total := cmp.Or(c.MemoryBytes, max(defaultMemoryBytes, 16*min(c.WindowBytes, math.MaxInt64/16)))
+	total = min(total, max(debug.SetMemoryLimit(-1)/2, leastMemoryBudget)) // a negative argument only reads the limit
 	return MemoryShares{
 		Pending: total / 8, Unsent: total / 8, Undelivered: total / 8,
 		Cache: min(total/16, 32<<20), Unwritten: total / 16,

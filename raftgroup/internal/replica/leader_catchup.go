@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// When a lagging follower answers, Raft reads that follower's whole window from the log, up to
+// maxInflightBytes, before any of it can be offered to the network. A node that leads many groups would hold
+// many windows at once. A smaller window would no longer fill a long link.
+//
+// So the window stays, and the reads are rationed. Between two Readys, Raft gets maxSendReadBytes from the log.
+// Further reads return no entries, which Raft treats like the end of the log. After the step has sent what
+// was read, continueCatchUp asks the network for queue capacity, and only then prompts Raft for the next append.
+
+// maxSendReadBytes is how much Raft may read for followers between two Readys, plus one append.
+const maxSendReadBytes = 1 << 20
+
+// sendReads rations the reads with which Raft fills appends. Owned by the step.
+type sendReads struct {
+	bytes    int32 // read since the last Ready
+	closed   bool  // the message that Raft is stepping may read nothing
+	withheld bool  // a read was refused, and some follower may still wait for its entries
+}
+
+// reset must precede each Ready. A Ready reads committed entries once, and that read must not be refused.
+func (r *sendReads) reset() { r.bytes, r.closed = 0, false }
+
+func (r *sendReads) isSpent() bool { return r.closed || r.bytes >= maxSendReadBytes }
+
+// rationedStorage is the log as Raft sees it.
+type rationedStorage struct{ *groupStorage }
+
+// Entries recognizes a read for an append by its size limit.
+func (s rationedStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	if maxSize != maxMessageBytes {
+		return s.groupStorage.Entries(lo, hi, maxSize)
+	}
+	if s.sends.isSpent() {
+		s.sends.withheld = true
+		return nil, nil
+	}
+	entries, err := s.groupStorage.Entries(lo, hi, maxSize)
+	for _, e := range entries {
+		s.sends.bytes += int32(len(e.GetData()) + entryOverhead)
+	}
+	return entries, err
+}
+
+// stepRationed gives Raft a message from another replica. An answer from a follower reads nothing if the
+// entries would probably find the queue full, and would have to be read again.
+func (g *Replica) stepRationed(m *raftpb.Message) error {
+	_, waits := g.leader.backlogs[m.GetFrom()]
+	acknowledges := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
+	g.store.sends.closed = acknowledges && (waits || g.store.sends.withheld) || waits && m.GetType() == raftpb.MsgHeartbeatResp
+	err := g.rn.Step(m)
+	g.store.sends.closed = false
+	return err
+}
+
+// continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.
+// The prompt is a heartbeat response without a context, which confirms no read. It also marks the follower
+// as active, so only followers that already are get one. The others go on with their next real answer.
+func (g *Replica) continueCatchUp() {
+	sends := &g.store.sends
+	if !sends.withheld {
+		return
+	}
+	sends.withheld = false
+	if !g.leadsNow() {
+		return
+	}
+	var due []uint64
+	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if r == uint64(g.self) || pr.State != tracker.StateReplicate || pr.Next > g.lastIndex {
+			return
+		}
+		sends.withheld = true
+		if _, waits := g.leader.backlogs[r]; !waits && pr.RecentActive && !pr.IsPaused() {
+			due = append(due, r)
+		}
+	})
+	for _, r := range due {
+		node, known := g.nodeOf(id.Replica(r))
+		if !known || sends.isSpent() || !g.host.Network.HasRoom(node, g.key, maxMessageBytes, true) {
+			continue
+		}
+		prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(r), To: new(uint64(g.self)), Term: new(g.ledTerm)}
+		if err := g.rn.Step(prompt); err != nil {
+			g.log.Debug("catch-up waits for the follower's next answer", "follower", r, "error", err)
+		}
+	}
+}
+
+// nextReady reports whether Raft has a Ready. If it has none, lagging followers get their turn first.
+func (g *Replica) nextReady() bool {
+	if g.rn.HasReady() {
+		return true
+	}
+	g.continueCatchUp()
+	return g.store.sends.withheld && g.rn.HasReady()
+}
