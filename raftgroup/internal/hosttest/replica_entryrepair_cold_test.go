@@ -95,6 +95,9 @@ func TestRepairAmidATransfer(t *testing.T) {
 		r.victim.Stop()
 		transfers := 0
 		net.onFetch(func(ctx context.Context, to id.Node, req grouppb.FetchRequest) (io.ReadCloser, error) {
+			if to == r.leader.ID { // only the last holder is awaited when it is slow
+				return nil, errors.New("the test says that it is busy")
+			}
 			transfers++
 			in, err := net.open(ctx, t, to, req)
 			if err != nil {
