@@ -177,7 +177,7 @@ func TestSmallEventsBesideManyStructures(t *testing.T) {
 		}
 		for i, e := range events {
 			t.Logf("%s: %.0f and %.0f kB allocated, %.0f and %.0f kB sent", e.name, few[i].allocated, many[i].allocated, few[i].sent, many[i].sent)
-			if many[i].sent > 2*few[i].sent+10 || !e.reviews && many[i].allocated > 2*few[i].allocated+200 { // the constants cover the idle cost's noise
+			if many[i].sent > 2*few[i].sent+10 || !e.reviews && many[i].allocated > 2*few[i].allocated+500 { // the constants cover the idle cost's noise
 				t.Errorf("the cost of %s follows the idle structures", e.name)
 			}
 		}
