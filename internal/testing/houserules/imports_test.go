@@ -76,6 +76,7 @@ var allowed = map[string][]string{
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
 	"copycatprom":         {"internal/observe/exposition"},
 	"archive":             {"catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/structure/...", "internal/vfs", "pb/grouppb", "raftgroup", "wal"},
+	"archive/s3":          {"archive"},
 	"hashiraft":           {},
 	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup"},
 
