@@ -34,6 +34,14 @@ func published() []scenario {
 			}},
 		},
 		{
+			name: "archive", seconds: 6, warmup: 2,
+			about: "A map with a continuous archive in a directory against one without, on three nodes in one process. A lag of 3 s counts as a warning.",
+			cases: []preset{{
+				name: "puts, 256 callers on all nodes", flags: outstanding(256, "-proposers", "all", "-blocking"),
+				entrants: []entrant{variant(copycat, "archived", "-call", "put", "-archive"), variant(copycat, "put", "-call", "put")},
+			}},
+		},
+		{
 			name: "footprint", cases: footprint(), seconds: 3, warmup: 3,
 			about: "Memory and disk of three nodes in one process.",
 		},

@@ -38,6 +38,7 @@ func Command() *cli.Command {
 			f.BoolVar(&s.down, "down", false, "shut one node down before the warm-up; for -measure idle")
 			cli.Choice(f, &s.beside, "beside", "`what` goes on in one more structure beside those that are measured: stuck (one of its consumers does not\nread), snapshot (one is made and sent, which takes 48 s for 1 GB), snapshots (again and again,\nfor which it is sent 50 MB a second) or both (stuck, and snapshot in another one); empty: nothing", "", besideStuck, besideSnapshot, besideSnapshots, besideBoth)
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
+			f.BoolVar(&s.archive, "archive", false, "keep a continuous archive in a directory; only with all nodes in one process")
 			f.BoolVar(&s.encrypt, "encrypt", false, "encrypt the structures with a keyring")
 			f.DurationVar(&s.readDelay, "read-delay", 0, "read delay of the structures, as a `duration`; only with a process for each node")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
@@ -54,7 +55,7 @@ type settings struct {
 	snapshotEntries, snapshotBytes uint64
 	logLevel                       string
 	api                            string // apiChannels or apiMachine
-	encrypt                        bool
+	encrypt, archive               bool
 	detached, down                 bool
 	handles                        string // "", allKinds or a kind's name
 	beside                         string // "", or what goes on there: besideStuck and its like
@@ -79,6 +80,9 @@ func (s *settings) String() string {
 	}
 	if s.encrypt {
 		parts = append(parts, "encrypted")
+	}
+	if s.archive {
+		parts = append(parts, "archived")
 	}
 	if s.readDelay > 0 {
 		parts = append(parts, "read delay "+s.readDelay.String())

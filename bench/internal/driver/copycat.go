@@ -46,6 +46,8 @@ type cluster struct {
 
 	neighbours []*neighbour
 	handles    []handle // kept, so that their memory counts
+
+	stopArchive func() // nil without -archive
 }
 
 // subscriber is one node's subscription to one structure.
@@ -75,6 +77,9 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 		return nil, err
 	}
 	l.NodesReady()
+	if s.archive {
+		c.stopArchive = c.startArchive(dir)
+	}
 	if s.call != "" {
 		return c.startCalls(ctx, s.call)
 	}
@@ -384,6 +389,9 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 // Close shuts all nodes down, and waits until nothing is delivered any more.
 func (c *cluster) Close() error {
 	close(c.done)
+	if c.stopArchive != nil {
+		c.stopArchive()
+	}
 	var closing sync.WaitGroup
 	for _, node := range c.nodes {
 		closing.Go(node.Shutdown)

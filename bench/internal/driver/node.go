@@ -33,7 +33,7 @@ func (m member) Term(structure int) uint64 {
 
 // join is a remote.Join.
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (_ load.System, err error) {
-	if s.call != "" {
+	if s.call != "" || s.archive {
 		return nil, calls.ErrOneProcess
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
