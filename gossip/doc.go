@@ -1,4 +1,6 @@
-// Package gossip says who is alive and who hosts what: membership through
+// Package gossip is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+//
+// It says who is alive and who hosts what: membership through
 // memberlist (SWIM), and the directory, which tells for every data structure
 // the nodes that hold replicas of it.
 //

@@ -1,4 +1,6 @@
-// Package id holds the names of things: nodes, clusters, data structures,
+// Package id is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+//
+// It holds the names of things: nodes, clusters, data structures,
 // raft groups and replicas. Every other package may import it; it imports
 // none of them.
 //

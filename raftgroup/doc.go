@@ -1,4 +1,6 @@
-// Package raftgroup is CopyCat's engine: a [Host] runs many Raft groups on one node, over one log
+// Package raftgroup is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+//
+// It has the [Host], which runs many Raft groups on one node, over one log
 // store and one network. A [Subscription] proposes to a group and receives its commits.
 //
 // # Who owns which state

@@ -1,4 +1,6 @@
-// Package security has the types that the layers share to switch the cluster key and TLS on, and to rotate
+// Package security is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+//
+// It has the types that the layers share to switch the cluster key and TLS on, and to rotate
 // them, while a cluster runs. It does no I/O. docs/operations/security.md has the procedures.
 //
 // A [Mode] is what the operator sets. A node derives a [Posture] from it, which has one [Stage] for the key

@@ -1,4 +1,6 @@
-// Package snapshot keeps the snapshot files of a node: one directory, a
+// Package snapshot is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+//
+// It keeps the snapshot files of a node: one directory, a
 // subdirectory for each raft group.
 //
 // # What is promised

@@ -17,3 +17,22 @@ func TestOnlyReplicaUsesRawNode(t *testing.T) {
 		}
 	}
 }
+
+// TestEnginePackagesPointToTheRoot checks that each public package is either in the README's list for applications,
+// or says in its first sentence that it is not for them.
+func TestEnginePackagesPointToTheRoot(t *testing.T) {
+	t.Parallel()
+	readme, docs := readFile(t, "README.md"), map[string]string{}
+	for _, s := range sources(t, "examples", "bench", "cmd", "deploy") {
+		if !strings.Contains(s.pkg, "internal") && s.pkg != "." {
+			docs[s.pkg] += s.file.Doc.Text()
+		}
+	}
+	for pkg, doc := range docs {
+		first, _, _ := strings.Cut(doc, "\n")
+		listed := strings.Contains(readme, "`"+pkg+"`") || strings.HasPrefix(pkg, "structures/")
+		if engine := strings.HasSuffix(first, "engine; applications use ["+module+"] instead."); engine == listed {
+			t.Errorf("%s: listed in the README: %t; its documentation begins with %q", pkg, listed, first)
+		}
+	}
+}
