@@ -65,13 +65,25 @@ func KeyPair(cert, key []byte) (tls.Certificate, error) {
 		case other == "OPENSSH PRIVATE KEY":
 			return pair, errors.New("the private key is in OpenSSH's format, not a TLS key")
 		case strings.HasSuffix(other, "PRIVATE KEY"):
-			return pair, err
+			return pair, cmp.Or(misordered(cert, key), err)
 		}
 	}
 	if other == "" && bytes.Contains(key, []byte("-----BEGIN")) {
 		return pair, errors.New("the PEM block of the private key is cut off or malformed")
 	}
 	return pair, errors.New("the key file holds no PEM private key" + instead(key, other))
+}
+
+// misordered returns an error if the key belongs to a certificate other than the first of a chain.
+func misordered(chain, key []byte) error {
+	certs, _ := ParseCertificates(chain) // without any, the caller's error stands
+	for i := 1; i < len(certs); i++ {
+		if _, err := tls.X509KeyPair(encodeCertificates(certs[i]), key); err == nil {
+			return fmt.Errorf("the chain is in the wrong order: the private key belongs to certificate %d of %d; "+
+				"put that one first, and its issuers after it", i+1, len(certs))
+		}
+	}
+	return nil
 }
 
 // instead continues an error about a file that lacks a PEM block. other is the type of one that it has.
