@@ -78,7 +78,7 @@ function drawSite(site, rtt, label) {
     svg("text", { class: "site-name", x: 12, y: 23 }, shortened(site.name || "Unknown location", "bold 14px", 140)),
     rtt !== undefined && svg("text", { class: "detail", x: SITE_WIDTH - 12, y: 23 }, millis(rtt)),
     site.nodes.map((node, i) => svg("g", { class: `node ${tone(node.state)}` },
-      svg("title", {}, `${label(node.id)}: ${node.state}`), draw(node, i, label(node.id)))));
+      svg("title", {}, `${label(node.id)}: ${node.state}`), draw(node, i, label(node.id).replace(` in ${site.name}`, "")))));
 }
 
 function drawNodeRow(node, i, name) {

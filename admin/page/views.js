@@ -12,10 +12,11 @@ function render(status, query) {
   show("nodes", status.nodes.map((node) => nodeRow(node, status, label)));
 }
 
-// nodeLabels returns a function that names a node. The end of the ID is added where the name is not unique.
+// nodeLabels returns a function that names a node, by its host and data center if it has no name.
+// The end of the ID is added where that is not unique.
 function nodeLabels(nodes) {
   const labels = new Map();
-  for (const [name, same] of groupBy(nodes, (node) => node.name)) {
+  for (const [name, same] of groupBy(nodes, (node) => node.name || node.address && `${node.address.replace(/:11983$/, "")} in ${node.data_center}`)) {
     for (const { id } of same) labels.set(id, name && same.length === 1 ? name : `${name}…${id.slice(-6)}`);
   }
   return (id, formerName) => labels.get(id) ?? formerName ?? `…${id.slice(-6)}`;
@@ -31,6 +32,7 @@ function showSummary(status, label) {
   const { totals, nodes, health } = status;
   const needed = nodes.filter((node) => node.state !== "offline").length;
   const down = nodes.filter((node) => node.state === "unreachable").length;
+  const lastBackup = Math.max(0, ...nodes.map((node) => Date.parse(node.last_backup) || 0));
   const findings = [
     down && `${count(down, "node")} unreachable`,
     totals.unavailable && `${count(totals.unavailable, "structure")} unavailable`,
@@ -50,7 +52,20 @@ function showSummary(status, label) {
     total("Nodes up", `${needed - down} / ${needed}`, down && "bad"),
     total("Structures", number(totals.structures)),
     total("Degraded", number(totals.degraded), totals.degraded && "warn"),
-    total("Unavailable", number(totals.unavailable), totals.unavailable && "bad"));
+    total("Unavailable", number(totals.unavailable), totals.unavailable && "bad"),
+    total("Last backup", lastBackup ? `${span(Date.parse(status.at) - lastBackup)} ago` : "none"));
+}
+
+// span rounds a number of milliseconds down to one unit.
+function span(ms) {
+  const [unit, length] = [["d", 864e5], ["h", 36e5], ["min", 6e4]].find(([, length]) => ms >= length) ?? ["s", 1e3];
+  return `${number(Math.floor(Math.max(ms, 0) / length))} ${unit}`;
+}
+
+function certificate({ certificate_expiry: expiry }, now) {
+  if (!expiry) return "–";
+  const left = Date.parse(expiry) - Date.parse(now);
+  return html("span", { title: clock(expiry), class: left < 21 * 864e5 ? `badge ${left > 0 ? "warn" : "bad"}` : "" }, left > 0 ? `in ${span(left)}` : "expired");
 }
 
 const lagSeconds = (seconds) => `${seconds.toFixed(1)} s`;
@@ -176,6 +191,8 @@ function nodeRow(node, status, label) {
     cell("Location", node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
     cell("Address", html("code", {}, node.address || "–")),
     numberCell("Round trip", node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),
+    numberCell("Free disk", node.free_bytes ? bytes(node.free_bytes) : "–"),
+    numberCell("Certificate expires", certificate(node, status.at)),
     numberCell("Leaders", number(node.leaders)),
     numberCell("Replicas", html("button", { class: "badge info", name: "node", value: node.id, title: "List this node's structures" }, `${number(node.replicas)} ›`)));
 }

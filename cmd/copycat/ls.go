@@ -25,6 +25,8 @@ type listed struct {
 	Keys       []uint32                     `json:"keys,omitempty"`
 	Unknown    bool                         `json:"keys_unknown,omitempty"`
 	Shards     []listed                     `json:"shards,omitempty"`
+
+	leaderLabel string
 }
 
 // listStructures lists the structures of a cluster.
@@ -66,7 +68,7 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 			if l.Bytes > 0 {
 				size = humanize.IBytes(uint64(l.Bytes))
 			}
-			row(l.ID, keysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, cmp.Or(l.LeaderName, l.Leader, "-"), l.Health, levelText(l.Level))
+			row(l.ID, keysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, l.leaderLabel, l.Health, levelText(l.Level))
 		}
 	}
 	printKeys(out, *needed)
@@ -75,8 +77,16 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 // listing returns the structures by name, without the catalog. A store's size and health include its shards.
 func listing(c clusterstatus.Cluster) []listed {
 	all, names := []listed{}, clusterstatus.UniqueNames(c.Nodes)
+	given := map[string]bool{} // JSON has only the names that operators have given
+	for _, n := range c.Nodes {
+		given[n.Name] = true
+	}
 	for _, s := range c.Structures {
-		l := listed{ID: s.ID, Name: s.Name, Kind: s.Kind, Bytes: s.Whole().Bytes, Leader: s.Leader, LeaderName: names[s.Leader], Health: s.Whole().State}
+		l := listed{ID: s.ID, Name: s.Name, Kind: s.Kind, Bytes: s.Whole().Bytes, Leader: s.Leader, Health: s.Whole().State}
+		l.leaderLabel = names.Of(s.Leader)
+		if given[names[s.Leader]] {
+			l.LeaderName = names[s.Leader]
+		}
 		l.Keys, l.Unknown, l.Level = s.Keys, s.KeysUnknown, s.Level
 		if last := len(all) - 1; last >= 0 && all[last].ID == s.Parent {
 			all[last].Shards = append(all[last].Shards, l)

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -75,7 +77,7 @@ func status(ctx context.Context, t *task) error {
 
 // verdict returns an error with the first cause and exitUnhealthy, or nil.
 func verdict(c clusterstatus.Cluster) error {
-	why := fmt.Sprintf("%d structures are unavailable and %d degraded; the status page has the details", c.Totals.Unavailable, c.Totals.Degraded)
+	why := fmt.Sprintf("%s unavailable and %d degraded; the status page has the details", english.Plural(c.Totals.Unavailable, "structure is", "structures are"), c.Totals.Degraded)
 	switch {
 	case c.Health == clusterstatus.Healthy:
 		return nil
@@ -83,7 +85,7 @@ func verdict(c clusterstatus.Cluster) error {
 		why = c.Cause.Text + " " + c.Cause.Remedy
 	case len(c.Conditions) > 0:
 		first := c.Conditions[0]
-		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, first.Node, first.Cause, first.Remedy)
+		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause, first.Remedy)
 	}
 	return exitError{errors.New("the cluster is not healthy: " + printable(string(c.Health)+": "+why)), exitUnhealthy}
 }
@@ -130,13 +132,18 @@ func printStatus(out *printer, s nodestatus.Status) {
 	for _, k := range s.Superseded {
 		out.line("  superseded   %s@%s", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
 	}
-	alive := 0
+	alive, hosts := 0, map[string]string{}
 	for _, n := range s.Nodes {
+		hosts[n.NodeID] = clusterstatus.NodeLabel(n.Name, n.Address, "") // the data center stands beside it
 		if n.Alive {
 			alive++
 		}
 	}
 	for _, g := range shardsUnderStores(s.Structures) {
+		g.LeaderName, g.Members = cmp.Or(g.LeaderName, hosts[g.Leader]), slices.Clone(g.Members)
+		for i, m := range g.Members {
+			g.Members[i].NodeName = cmp.Or(m.NodeName, hosts[m.NodeID])
+		}
 		printStructure(out, g, alive)
 	}
 }
@@ -204,7 +211,7 @@ func printPlaces(out *printer, s nodestatus.Status) {
 			p.add(m)
 		}
 	}
-	out.line("\n%d structures have a replica here. This node leads %d: it knows the lag only of those.", len(s.Structures), led)
+	out.line("\n%s a replica here. This node leads %d: it knows the lag only of those.", english.Plural(len(s.Structures), "structure has", "structures have"), led)
 	if unled > 0 {
 		out.line("%d of them have NO LEADER: changes to them wait.", unled)
 	}

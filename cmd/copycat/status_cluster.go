@@ -30,6 +30,7 @@ func printCluster(out *printer, c clusterstatus.Cluster) {
 	}
 	printUpgrade(out, c.Upgrade)
 	printClusterConditions(out, c.Conditions, names)
+	out.line("")
 	printClusterNodes(out, c.Nodes)
 	printDataCenters(out, c)
 	printClusterStructures(out, c, names)
@@ -63,7 +64,7 @@ func printClusterConditions(out *printer, conditions []clusterstatus.Condition, 
 }
 
 func printClusterNodes(out *printer, nodes []clusterstatus.Node) {
-	out.heading("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
+	out.row("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
 		state := string(n.State)
 		if n.Leaving {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
@@ -49,6 +51,8 @@ func wait(ctx context.Context, t *task) error {
 			return context.Cause(ctx)
 		case errors.Is(err, fs.ErrPermission), errors.Is(err, errCredentials): // waiting does not help
 			return err
+		case errors.Is(err, nodestatus.ErrNotRunning):
+			now = "waiting for a node to start on " + printable(t.dir)
 		case err != nil:
 			now = err.Error()
 		}
@@ -84,7 +88,7 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 		}
 	}
 	if lone > 0 {
-		fmt.Fprintf(out, "%d structures have their only voter here: they stop while this node is down\n", lone)
+		_, _ = fmt.Fprintf(out, "%s while this node is down\n", english.Plural(lone, "structure has its only voter here: it stops", "structures have their only voter here: they stop"))
 	}
 }
 
@@ -94,7 +98,7 @@ func missing(h nodestatus.Health) string {
 	if len(h.Left) == 0 && text != "" {
 		return strings.TrimSuffix(text, "\n")
 	}
-	text += fmt.Sprintf("%d structures are not healthy", len(h.Left))
+	text += english.Plural(len(h.Left), "structure is not healthy", "structures are not healthy")
 	for i, l := range h.Left {
 		if i == maxLacks {
 			return text + "\n  …"

@@ -61,7 +61,7 @@ func TestWait(t *testing.T) {
 	}
 	alone := config(t, "oslo")
 	lone := start(t, alone)
-	if code, printed := wait(alone.CopyCatDataDir); code != 0 || !strings.HasSuffix(printed, "healthy\n1 structures have their only voter here: they stop while this node is down\n") {
+	if code, printed := wait(alone.CopyCatDataDir); code != 0 || !strings.HasSuffix(printed, "healthy\n1 structure has its only voter here: it stops while this node is down\n") {
 		t.Errorf("a node that is alone: %d: %s", code, printed)
 	}
 	lone.Shutdown()

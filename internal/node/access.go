@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -59,7 +60,7 @@ func (n *Node) Explain(err error) error {
 	return err
 }
 
-// NameOf returns the name of the structure or node with an ID, or "".
+// NameOf returns the name of the structure, or the label of the node, with an ID, or "".
 func (n *Node) NameOf(ulid string) string {
 	if s, err := id.ParseStructure(ulid); err == nil {
 		if name := n.names.Label(s).Name; name != "" {
@@ -68,7 +69,8 @@ func (n *Node) NameOf(ulid string) string {
 	}
 	other, _ := id.ParseNode(ulid) // the zero ID is unknown
 	if known, ok := n.peers.Known(other); ok {
-		return known.Name
+		return clusterstatus.NodeLabel(known.Name, known.Transport, known.DataCenter)
 	}
-	return n.stores.Dir.Identity().LostNode(other).Name
+	lost := n.stores.Dir.Identity().LostNode(other)
+	return clusterstatus.NodeLabel(lost.Name, lost.Address, lost.DataCenter)
 }

@@ -222,6 +222,7 @@ func (n *Node) watchStores() {
 	n.running.Go(func() {
 		n.repeat(nil, func() {
 			if n.stores.Check() && n.ready.Load() {
+				n.measureDisk()
 				audited = n.host.AuditSnapshots(audited, auditBatch)
 			}
 		})

@@ -78,6 +78,7 @@ type Node struct {
 	promises       Promises
 	evict          atomic.Pointer[func()] // see OnExit
 	meters         metrics.Meters
+	freeBytes      atomic.Pointer[uint64]   // see measureDisk
 	observed       []*raftgroup.GroupStatus // reused by facts, whose calls the health monitor serializes
 	recent         clusterstatus.History    // events, for the status page
 	surveyor       survey.Surveyor
@@ -214,7 +215,8 @@ func (n *Node) startEngine(self datadir.Identity) error {
 	n.wirePromotion(self)
 	n.archiving = archiving.New(archiving.Config{Dir: n.stores.Dir, Host: h, Transport: n.transport, Peers: &n.peers, Nodes: n.expectedNodes, Wall: n.env.Wall, Log: n.log})
 	n.surveyor = survey.Surveyor{
-		Dir: n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
+		Vitals: n.vitals,
+		Dir:    n.stores.Dir, Host: h, Catalog: c, Transport: n.transport, Peers: &n.peers, Health: n.health, Events: &n.recent,
 		Names: &n.names, NameOf: n.NameOf, Nodes: n.removal.Nodes, Pair: n.Pair,
 		Upgrade: n.Upgrade,
 	}

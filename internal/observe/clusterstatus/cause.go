@@ -66,22 +66,33 @@ func (c *Cluster) blameCredentials() *Cause {
 	}
 }
 
-// NodeNames has the names that belong to only one node, by its ID.
+// NodeLabel is what people read for a node: its name, or else its host and data center, or "" if neither is known.
+func NodeLabel(name, address, dataCenter string) string {
+	host := strings.TrimSuffix(address, ":11983") // any other port may be all that tells two nodes apart
+	if name != "" || host == "" || dataCenter == "" {
+		return cmp.Or(name, host)
+	}
+	return host + " in " + dataCenter
+}
+
+// NodeNames has the labels that belong to only one node, by its ID.
 type NodeNames map[string]string
 
-// UniqueNames leaves out the names that several nodes have.
+// UniqueNames leaves out the labels that several nodes have.
 func UniqueNames(nodes []Node) NodeNames {
 	names, uses := make(NodeNames), make(map[string]int)
 	for _, n := range nodes {
-		uses[n.Name]++
+		uses[NodeLabel(n.Name, n.Address, n.DataCenter)]++
 	}
 	for _, n := range nodes {
-		if uses[n.Name] == 1 {
-			names[n.ID] = n.Name
+		if label := NodeLabel(n.Name, n.Address, n.DataCenter); uses[label] == 1 {
+			names[n.ID] = label
+		} else if n.Name == "" && label != "" { // a new node has taken a lost one's address
+			names[n.ID] = label + " (" + n.ID + ")"
 		}
 	}
 	return names
 }
 
-// Of returns a node's name if that is unique, and otherwise its ID, or "-" for no node.
+// Of returns a node's label if that is unique, and otherwise its ID, or "-" for no node.
 func (n NodeNames) Of(nodeID string) string { return cmp.Or(n[nodeID], nodeID, "-") }

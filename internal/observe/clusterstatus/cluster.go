@@ -93,8 +93,17 @@ type Node struct {
 	Millis     float64   `json:"rtt_ms,omitempty"`        // from Cluster.SeenFrom
 	Level      *uint32   `json:"feature_level,omitempty"` // the last known one
 	Version    string    `json:"version,omitempty"`       // of the module, if the node has reported it
+	Vitals
 
 	down bool // it does not answer on its gossip port either
+}
+
+// Vitals are what an operator watches on each node. A node that is down or older reports none.
+type Vitals struct {
+	FreeBytes         *uint64   `json:"free_bytes,omitempty"` // on the disk of its data directory
+	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
+	// LastBackup is when the last good backup through this node began, or when the archive was last current.
+	LastBackup time.Time `json:"last_backup,omitzero"`
 }
 
 // StructureState says whether a structure can commit.

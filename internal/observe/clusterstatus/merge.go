@@ -48,6 +48,7 @@ func newMerger(s Survey) *merger {
 		n.DataCenter = spelling[key]
 		switch {
 		case p.Err == nil:
+			n.Vitals = p.Report.Vitals
 			n.State, m.reports = Up, append(m.reports, p.Report)
 			n.Version = p.Report.Version
 		case errors.Is(p.Err, ErrOlderVersion):

@@ -39,6 +39,7 @@ type Report struct {
 	Labels       []Label
 	HasKeys      bool   // the node's release sets Replica.Keys
 	Version      string // of the module; empty from an earlier release
+	Vitals       Vitals
 }
 
 // Replica is one replica's view of its group.

@@ -30,6 +30,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, health.Wire(conditions)), Events: v.Events.Events()}
 	r.HasKeys, r.Version = true, moduleVersion()
+	r.Vitals = v.Vitals()
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
 	for s, l := range v.Names.Known() {
 		if l.Name != "" {

@@ -33,6 +33,7 @@ type Surveyor struct {
 	Health    *health.Monitor
 	Events    *clusterstatus.History
 	Names     *names.Registry
+	Vitals    func() clusterstatus.Vitals
 	NameOf    func(ulid string) string
 	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
 	Pair      func() sites.Pair
