@@ -31,7 +31,7 @@ func Example() {
 	check(err)
 	_, err = m.Put(ctx, "a", 10, kv.WithTTL(time.Minute))
 	check(err)
-	e, err := m.Get(ctx, "a") // linearizable, from local memory
+	e, err := m.Get(ctx, "a") // linearizable: one round trip to the leader, then a local read
 	check(err)
 	fmt.Println(e.Value, e.Revision)
 
