@@ -11,6 +11,7 @@ x-node: &node
     COPYCAT_PEERS: a,b,c
     COPYCAT_BOOTSTRAP_EXPECT: "3"
     COPYCAT_CLUSTER_KEY_FILE: /etc/copycat/cluster.key
+    COPYCAT_ARCHIVE: /var/lib/copycat-archive
     COPYCAT_HTTP: 0.0.0.0:8080
   # After copycat leave the exit code is 0, and a restarted node would rejoin.
   restart: on-failure
@@ -39,21 +40,22 @@ services:
   a:
     <<: *node
     command: [serve, -name, a, -host, a, -tls-dir, /etc/copycat/certs/a]
-    volumes: [a:/var/lib/copycat, secrets:/etc/copycat:ro]
+    volumes: [a:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8081:8080"]
   b:
     <<: *node
     command: [serve, -name, b, -host, b, -tls-dir, /etc/copycat/certs/b]
-    volumes: [b:/var/lib/copycat, secrets:/etc/copycat:ro]
+    volumes: [b:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8082:8080"]
   c:
     <<: *node
     command: [serve, -name, c, -host, c, -tls-dir, /etc/copycat/certs/c]
-    volumes: [c:/var/lib/copycat, secrets:/etc/copycat:ro]
+    volumes: [c:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8083:8080"]
 
 volumes:
   secrets:
+  archive:
   a:
   b:
   c:

@@ -145,5 +145,5 @@ func storeFlags(flags *flag.FlagSet, names *[]string, allowIncomplete *bool) {
 		*names = append(*names, name)
 		return nil
 	})
-	flags.BoolVar(allowIncomplete, "allow-incomplete", false, "accept a sharded store that lacks keys or shards; -structure then selects single Raft groups")
+	flags.BoolVar(allowIncomplete, "allow-incomplete", false, "accept a sharded store that lacks keys or shards, and structures that an archive has only in an older state; -structure then selects single Raft groups")
 }

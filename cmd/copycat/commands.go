@@ -19,7 +19,7 @@ type commandFunc func(context.Context, *task) error
 // start runs the command. One that talks to a running node can also reach a remote one.
 func (c command) start(ctx context.Context, t *task) error {
 	for _, s := range sections() {
-		if s.remote && s.index(c.name) >= 0 || c.name == "restore" {
+		if s.remote && s.index(c.name) >= 0 || c.name == "restore" || c.name == "archive" {
 			return c.run(withRemote(ctx, t.flags), t)
 		}
 	}
@@ -46,6 +46,7 @@ func sections() []section {
 		{"while the node runs", true, []command{
 			{"status", status, "show nodes, leaders, lag and health conditions; also takes a URL"},
 			{"ls", listStructures, "list the structures with name, kind, size, level, leader and health"},
+			{"nodes", listNodes, "list the nodes with data center, address, version and state"},
 			{"wait", wait, "return when a node can be stopped without stopping a structure"},
 			{"backup", backUp, "write a backup of the whole cluster to a file"},
 			{"forget", forget, "delete a structure of which no replica is left"},
@@ -84,7 +85,8 @@ func sections() []section {
 			{"purge", purge, "remove quarantined and superseded replicas"},
 		}},
 		{"at any time", false, []command{
-			{"restore", restoreBackup, "verify a backup, or restore it into an empty DIR or a running cluster"},
+			{"archive", describeArchive, "show which moments a continuous archive can restore"},
+			{"restore", restoreBackup, "verify a backup or an archive, or restore it into an empty DIR or a running cluster"},
 			{"inspect", inspect, "show what DIR holds, and what of it is corrupt; this changes nothing"},
 			{"completion", completion, "print the completion script for bash, zsh or fish"},
 			{"version", version, "print the version of this build"},
@@ -122,6 +124,6 @@ func usage() string {
 		}
 	}
 	return text + "\ncopycat help COMMAND says more, and lists the flags.\n" +
-		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect found corruption;\n" +
+		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect or archive found corruption;\n" +
 		"  4 status -check found the cluster unhealthy\n"
 }

@@ -15,7 +15,9 @@ func TestReferenceMatchesHelp(t *testing.T) {
 	noError(t, err)
 	data, err := os.ReadFile("../../docs/reference/cli-data.md")
 	noError(t, err)
-	page = append(data, page...)
+	backup, err := os.ReadFile("../../docs/reference/cli-backup.md")
+	noError(t, err)
+	page = slices.Concat(data, backup, page)
 	help := func(args ...string) string {
 		var out strings.Builder
 		if code := run(t.Context(), append(args, "-h"), strings.NewReader(""), &out, &out); code != 0 {

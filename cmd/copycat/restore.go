@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -22,6 +21,8 @@ func restoreBackup(ctx context.Context, t *task) error {
 	var opt copycat.RestoreOptions
 	var as *copycat.ID
 	t.flags.Func("structure", "restore only this `name` or ID; may be repeated", appendStructure(&opt.Structures, &opt.Names))
+	var source restoreSource
+	source.defineFlags(t.flags)
 	storeFlags(t.flags, &opt.Names, &opt.AllowIncomplete)
 	t.flags.Func("as", "restore one structure into the cluster that runs on DIR, under this `name` or ID, or new for a fresh ID", func(text string) (err error) {
 		as, err = parseRestoreTarget(text, &opt.Names)
@@ -29,7 +30,7 @@ func restoreBackup(ctx context.Context, t *task) error {
 	})
 	verify := t.flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
 	explain(t.flags, "[FLAGS] FILE DIR", "Restores a backup into the missing or empty directory DIR, as the first node of a new cluster.\n"+
-		"If FILE is -, the backup comes from standard input.")
+		"If FILE is -, the backup comes from standard input. FILE may also be an archive: a directory or s3://BUCKET/PREFIX.")
 	operands, err := parseOperands(t.flags, t.args, func() []string {
 		if *verify {
 			return []string{"FILE"}
@@ -45,14 +46,12 @@ func restoreBackup(ctx context.Context, t *task) error {
 	if as == nil && !*verify && nodestatus.IsAddress(operands[1]) {
 		return usageError(t.flags, "without -as, DIR must be a directory, not a network address")
 	}
-	if operands[0] != "-" {
-		file, err := os.Open(operands[0])
-		if err != nil {
-			return err
-		}
-		defer func() { _ = file.Close() }() // it was only read
-		t.in = file
+	in, err := source.open(ctx, t, operands[0], opt)
+	if err != nil {
+		return err
 	}
+	defer func() { _ = in.Close() }() // it was only read
+	t.in = in
 	bar := newProgressBar(t.flags.Output())
 	opt.Progress = bar.show
 	var info copycat.BackupInfo
@@ -82,7 +81,7 @@ func restoreBackup(ctx context.Context, t *task) error {
 		err = summarizeBackup(t.out, verb, info)
 	}
 	if err == nil {
-		_, err = t.out.Write(details)
+		_, err = io.WriteString(t.out, source.chosen+string(details))
 	}
 	return err
 }

@@ -8,17 +8,23 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 type serveOptions struct {
 	config *copycat.Config
 	http   string // empty: no HTTP server
 	stay   bool
+	store  archive.Store // nil: no archive
+	keep   time.Duration
 }
 
 // serve runs a node without subscriptions.
@@ -55,6 +61,7 @@ func serve(ctx context.Context, t *task) (err error) {
 		return err
 	}
 	defer cc.Shutdown()
+	defer o.startArchiver(cc)()
 	checkRestarts(cc, t.args)
 	web.attach(cc)
 	defer web.detach()
@@ -89,6 +96,18 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 			return err
 		}},
 		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
+		{Name: "archive", Usage: "archive the cluster continuously to this `location`, a directory or s3://BUCKET/PREFIX; the same on every node", Parse: func(text string) (err error) {
+			if text = strings.TrimSpace(text); text != "" {
+				o.store, err = openStore(text)
+			}
+			return err
+		}},
+		{Name: "archive-keep", Usage: "keep every moment of this `time` restorable, such as 36h or 30d", Default: "168h", Parse: func(text string) error {
+			if o.keep, _ = usertext.Span(text); o.keep == 0 {
+				return fmt.Errorf("%s is not a positive duration such as 36h or 30d", usertext.Quote(text))
+			}
+			return nil
+		}},
 	})
 	apply := o.config.RegisterFlags(flags)
 	explain(flags, "[FLAGS]", "Runs a node that stores replicas and votes, without application code, until SIGTERM, Ctrl-C or copycat leave.\n"+
@@ -98,6 +117,9 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 	}
 	if err := errors.Join(own.Apply(os.LookupEnv), apply()); err != nil {
 		return nil, usageError(flags, err.Error())
+	}
+	if o.keep != 0 && o.store == nil {
+		return nil, usageError(flags, "-archive-keep needs -archive")
 	}
 	return o, nil
 }

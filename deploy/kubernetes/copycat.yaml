@@ -68,6 +68,8 @@ spec:
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
             - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
             - {name: COPYCAT_REPLACE_AFTER, value: 10m} # longer than a pod needs to move
+          envFrom: # COPYCAT_ARCHIVE and the AWS_ variables turn the continuous archive on
+            - secretRef: {name: copycat-archive, optional: true}
           ports:
             - {name: raft, containerPort: 11983}
             - {name: gossip-tcp, containerPort: 12983}

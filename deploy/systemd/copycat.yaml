@@ -12,3 +12,7 @@ tls-dir: /etc/copycat/tls
 cluster-key-file: /etc/copycat/cluster.key
 # The status page, metrics and probes have no login.
 http: 127.0.0.1:8080
+# A continuous archive, the same on all nodes. Put the AWS_ variables into /etc/copycat/archive.env.
+# For a shared directory, also add it to ReadWritePaths= in the unit.
+#archive: s3://bucket/copycat
+#archive-keep: 168h

@@ -17,5 +17,6 @@ up() {
 	await {{compose "c" "healthcheck"}}
 }
 up
+await copycat restore -verify volumes/archive
 stop "${pids[@]}"
 up

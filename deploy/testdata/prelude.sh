@@ -1,7 +1,7 @@
 set -eux -o pipefail
 
 # Private /etc, /run, /usr/local/bin and /var/lib. Names resolve only through /etc/hosts.
-mkdir -p etc/copycat lib/copycat lib/copycat-backups volumes
+mkdir -p etc/copycat lib/copycat lib/copycat-backups lib/copycat-archive volumes
 echo 'hosts: files' >etc/nsswitch.conf
 touch etc/hosts
 mount -n -t tmpfs none /run

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/archive/s3"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node/config/setting"
+)
+
+// openStore returns the store at s3://BUCKET/PREFIX, or in a directory. Its errors do not quote a URL, which may hold a secret.
+func openStore(location string) (archive.Store, error) {
+	scheme, path, isURL := strings.Cut(location, "://")
+	switch {
+	case !isURL && !strings.HasPrefix(strings.ToLower(location), "s3:"):
+		return archive.Dir(setting.ExpandHome(location)), nil
+	case scheme == "file" && strings.HasPrefix(path, "/"):
+		return archive.Dir(path), nil
+	case !isURL || strings.EqualFold(scheme, "s3"):
+		return s3.Open(location)
+	}
+	return nil, fmt.Errorf("%w: an archive is a directory or s3://BUCKET/PREFIX; add ?endpoint=URL for a compatible server", copycat.ErrConfig)
+}
+
+// describeArchive lists what an archive can restore, or tells a cluster that archiving has ended.
+func describeArchive(ctx context.Context, t *task) error {
+	end := t.flags.Bool("end", false, "tell the cluster that runs on DIR that it is no longer archived, which ends its warnings")
+	t.flags.BoolVar(&t.json, "json", false, "print JSON")
+	explain(t.flags, "[FLAGS] ARCHIVE | -end DIR", "Shows which moments the archive in a directory or at s3://BUCKET/PREFIX can restore, with its gaps, size and needed keys.")
+	operands, err := parseOperands(t.flags, t.args, func() []string {
+		if *end {
+			return []string{"DIR"}
+		}
+		return []string{"ARCHIVE"}
+	})
+	if err != nil {
+		return err
+	}
+	if *end {
+		t.dir, t.timeout = operands[0], time.Minute
+		if _, err := request(ctx, t, nodestatus.EndArchive, struct{}{}); err != nil {
+			return printableError{err}
+		}
+		return emit(t, struct{}{}, "archiving has ended; the archive's objects stay")
+	}
+	store, err := openStore(operands[0])
+	if err != nil {
+		return usageError(t.flags, err.Error())
+	}
+	timelines, err := archive.Describe(ctx, store)
+	if err != nil {
+		return printableError{fmt.Errorf("%s: %w", store, err)}
+	}
+	var damage error
+	views := make([]timelineView, len(timelines))
+	for i, timeline := range timelines {
+		views[i], damage = viewTimeline(timeline), cmp.Or(damage, timeline.Damage)
+	}
+	err = show(t.out, t.json, views, func(out *printer, views []timelineView) { printTimelines(out, store, views) })
+	if err == nil && damage != nil {
+		return exitError{printableError{damage}, exitCorrupt}
+	}
+	return err
+}
+
+// timelineView is the output of copycat archive for one timeline.
+type timelineView struct {
+	Name       string      `json:"timeline"`
+	ClusterID  string      `json:"cluster_id"`
+	Ranges     []rangeView `json:"ranges"`
+	Gaps       []rangeView `json:"gaps"`
+	Structures []string    `json:"structures"`
+	Objects    int         `json:"objects"`
+	Bytes      int64       `json:"bytes"`
+	Keys       []keyView   `json:"keys"`
+	Corruption string      `json:"corruption,omitempty"`
+}
+
+type rangeView struct {
+	From    time.Time `json:"from"`
+	To      time.Time `json:"to"`
+	Partial bool      `json:"partial,omitempty"`
+}
+
+type keyView struct {
+	ID    copycat.KeyID `json:"id"`
+	Until time.Time     `json:"until,omitzero"`
+}
+
+func viewTimeline(t archive.Timeline) timelineView {
+	v := timelineView{
+		Name: t.Name, ClusterID: t.ClusterID, Objects: t.Objects, Bytes: t.Bytes, Corruption: nodestatus.Text(t.Damage),
+		Ranges: []rangeView{}, Gaps: []rangeView{}, Structures: []string{}, Keys: []keyView{},
+	}
+	for _, r := range t.Ranges {
+		v.Ranges = append(v.Ranges, rangeView{From: r.From, To: r.To})
+	}
+	for _, g := range t.Gaps {
+		v.Gaps = append(v.Gaps, rangeView{g.From, g.To, g.Partial})
+	}
+	for _, s := range t.Structures {
+		v.Structures = append(v.Structures, cmp.Or(s.Name, s.ID.String()))
+	}
+	for _, k := range t.Keys {
+		v.Keys = append(v.Keys, keyView(k))
+	}
+	return v
+}
+
+// moment prints a time that -at reads back exactly.
+func moment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+
+func printTimelines(out *printer, store archive.Store, timelines []timelineView) {
+	const mostNames = 10
+	for i, t := range timelines {
+		if i > 0 {
+			out.line("")
+		}
+		out.row("timeline", t.Name)
+		out.row("cluster", t.ClusterID)
+		for _, r := range t.Ranges {
+			out.row("restorable", moment(r.From)+" to "+moment(r.To))
+		}
+		for _, g := range t.Gaps {
+			text := moment(g.From) + " to " + moment(g.To)
+			if g.Partial {
+				text += " (some structures are behind; the others restore)"
+			}
+			out.row("gap", text)
+		}
+		names := strings.Join(t.Structures[:min(len(t.Structures), mostNames)], ", ")
+		if more := len(t.Structures) - mostNames; more > 0 {
+			names += fmt.Sprintf(" and %d more", more)
+		}
+		out.row("structures", cmp.Or(names, "none"))
+		out.row("size", fmt.Sprintf("about %s in %d objects", humanize.IBytes(uint64(t.Bytes)), t.Objects))
+		for _, k := range t.Keys {
+			if k.Until.IsZero() {
+				out.row("needs", fmt.Sprintf("key %d, which is in use", k.ID))
+			} else {
+				out.row("needs", fmt.Sprintf("key %d for the moments up to %s", k.ID, moment(k.Until)))
+			}
+		}
+		if t.Corruption != "" {
+			out.row("corrupt", t.Corruption)
+		}
+	}
+	if len(timelines) > 1 {
+		out.line("\nRetention covers only a timeline that is being written. To delete another, remove the folder of its name from %s.", printable(fmt.Sprint(store)))
+	}
+}
+
+// archiveRetry is the pause after an error that ends archive.Run.
+const archiveRetry = 10 * time.Second
+
+// startArchiver archives until stop is called. A store that is set up wrongly must not stop a node that votes, and an
+// operator can repair it meanwhile, so errors are logged.
+func (o *serveOptions) startArchiver(cc copycat.CopyCat) (stop func()) {
+	if o.store == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			err := archive.Run(ctx, cc, o.store, archive.Options{Keep: o.keep})
+			if ctx.Err() != nil || errors.Is(err, copycat.ErrClosed) {
+				return
+			}
+			o.config.Logger.Error("cannot archive; trying again", "archive", fmt.Sprint(o.store), "error", err)
+			select {
+			case <-time.After(archiveRetry):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}

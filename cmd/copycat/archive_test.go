@@ -1,0 +1,95 @@
+package main
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+func TestArchiveInDirectory(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	undoABadWrite(t, filepath.Join(t.TempDir(), "archive"))
+}
+
+// TestArchiveInS3 needs the server that .ci/s3 starts.
+func TestArchiveInS3(t *testing.T) {
+	bucket := os.Getenv("COPYCAT_TEST_S3")
+	if bucket == "" {
+		t.Skip("run .ci/s3, which starts a server")
+	}
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	expect(t, 1, "no such S3 bucket", "archive", "s3://no-such-bucket/app")
+	undoABadWrite(t, bucket+"/"+rand.Text())
+}
+
+// awaitArchived returns an archived moment that is later than the call.
+func awaitArchived(t *testing.T, location string) (at time.Time) {
+	t.Helper()
+	began := time.Now()
+	pollUntil(t, "the archive is current", func() bool {
+		var out strings.Builder
+		var timelines []timelineView
+		if run(t.Context(), []string{"archive", "-json", location}, nil, &out, io.Discard) != 0 {
+			return false
+		}
+		noError(t, json.Unmarshal([]byte(out.String()), &timelines))
+		for _, r := range timelines[0].Ranges {
+			at = r.To
+		}
+		return at.After(began)
+	})
+	return at
+}
+
+func undoABadWrite(t *testing.T, location string) {
+	c := serveCluster(t, "a")
+	c.nodes["a"].stop(t, syscall.SIGTERM)
+	p, dir := c.serve(t, "a", "-archive", location, "-archive-keep", "2d"), c.dir("a")
+	expect(t, 0, "", "create", dir, "map", "orders")
+	expect(t, 0, "", "put", dir, "orders", "alice", "good")
+	acknowledged := time.Now()
+	var good time.Time
+	for good.Sub(acknowledged) < 3*time.Second { // an idle cluster would write its next round in a minute
+		expect(t, 0, "", "put", dir, "orders", "bob", rand.Text())
+		good = awaitArchived(t, location)
+	}
+	expect(t, 0, "", "put", dir, "orders", "alice", "bad")
+
+	expect(t, 0, "the moment is", "restore", "-at", moment(good), "-structure", "orders", "-as", "orders-before", location, dir)
+	expect(t, 0, "good", "get", dir, "orders-before", "alice")
+	expect(t, 1, time.Now().UTC().Format("2006-"), "restore", "-at", "1h", "-verify", location)
+	expect(t, 1, "still", "archive", "-end", dir)
+	p.stop(t, syscall.SIGTERM) // which archives the last changes
+
+	expect(t, 0, "restorable", "archive", location)
+	expect(t, 0, "restored 2 structures", "restore", "-at", "latest", location, c.dir("restored"))
+	spawn(t, c.root, "serve", "-dir", c.dir("restored"), "-host", "127.0.0.1", "-port", "0", "-gossip-port", "0")
+	expect(t, 0, "healthy", "wait", c.dir("restored"))
+	expect(t, 0, "bad", "get", c.dir("restored"), "orders", "alice")
+}
+
+func TestArchiveArguments(t *testing.T) {
+	t.Parallel()
+	empty := t.TempDir()
+	file := filepath.Join(empty, "file")
+	noError(t, os.WriteFile(file, nil, 0o600))
+	expect(t, 2, "only one moment", "restore", "-at", "10m", "-verify", file)
+	expect(t, 2, "not a time", "restore", "-at", "01/03/2026", "-verify", empty)
+	expect(t, 2, "a directory or s3://", "archive", "gs://bucket/app")
+	expect(t, 2, "s3://BUCKET/PREFIX", "archive", "s3:/bucket/app")
+	expect(t, 1, empty, "archive", filepath.Join(empty, "missing"))
+	expect(t, 2, "needs -archive", "serve", "-dir", empty, "-archive-keep", "1h")
+	expect(t, 2, "positive duration", "serve", "-dir", empty, "-archive", empty, "-archive-keep", "7")
+	if out := expect(t, 2, "credentials", "serve", "-dir", empty, "-archive", "s3://id:hunter2@bucket"); strings.Contains(out, "hunter2") {
+		t.Errorf("the secret is printed: %s", out)
+	}
+}

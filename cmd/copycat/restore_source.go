@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
+)
+
+// restoreSource is what restore reads: a backup file, standard input, or a moment of an archive.
+type restoreSource struct {
+	point   archive.Point
+	hasTime bool
+	chosen  string // says which moment of an archive was opened
+}
+
+func (s *restoreSource) defineFlags(flags *flag.FlagSet) {
+	flags.Func("at", "restore an archive as of this `time`: latest (the default), a span before now such as 10m, or 2026-03-01T09:30:00Z", func(text string) (err error) {
+		s.point.Time, err = usertext.Moment(text, time.Now())
+		s.hasTime = true
+		return err
+	})
+	flags.StringVar(&s.point.Timeline, "timeline", "", "the archive's timeline with this `name`, if several cover the time")
+}
+
+func (s *restoreSource) open(ctx context.Context, t *task, location string, opt copycat.RestoreOptions) (io.ReadCloser, error) {
+	info, err := os.Stat(location)
+	isFile := location == "-" || err == nil && !info.IsDir()
+	switch wantsArchive := s.hasTime || s.point.Timeline != ""; {
+	case isFile && wantsArchive:
+		return nil, usageError(t.flags, "-at and -timeline need an archive; a backup file has only one moment")
+	case location == "-":
+		return io.NopCloser(t.in), nil
+	case isFile, err != nil && !wantsArchive && !strings.Contains(location, "://"):
+		return os.Open(location)
+	}
+	store, err := openStore(location)
+	if err != nil {
+		return nil, usageError(t.flags, err.Error())
+	}
+	s.point.Structures, s.point.AllowIncomplete = opt.Structures, opt.AllowIncomplete
+	r, err := archive.Open(ctx, store, s.point)
+	if _, ok := errors.AsType[*archive.AmbiguousError](err); ok {
+		err = fmt.Errorf("%w; choose one with -timeline", err)
+	} else if errors.Is(err, copycat.ErrBackupIncomplete) && !opt.AllowIncomplete {
+		err = fmt.Errorf("%w; -allow-incomplete accepts that", err)
+	}
+	if err != nil {
+		return nil, printableError{fmt.Errorf("%s: %w", store, err)}
+	}
+	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", moment(r.Time), printable(r.Timeline))
+	for _, stale := range r.Stale {
+		name := printable(cmp.Or(stale.Name, stale.ID.String()))
+		if stale.Archived.IsZero() {
+			s.chosen += fmt.Sprintf("%s is left out: it had not been archived yet\n", name)
+		} else {
+			s.chosen += fmt.Sprintf("%s is older: it is complete only up to %s\n", name, moment(stale.Archived))
+		}
+	}
+	return r, nil
+}
