@@ -116,8 +116,8 @@ func viewTimeline(t archive.Timeline) timelineView {
 	return v
 }
 
-// moment prints a time that -at reads back exactly.
-func moment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+// exactTime prints a time that -at reads back exactly.
+func exactTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 func printTimelines(out *printer, store archive.Store, timelines []timelineView) {
 	const mostNames = 10
@@ -128,10 +128,10 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 		out.row("timeline", t.Name)
 		out.row("cluster", t.ClusterID)
 		for _, r := range t.Ranges {
-			out.row("restorable", moment(r.From)+" to "+moment(r.To))
+			out.row("restorable", exactTime(r.From)+" to "+exactTime(r.To))
 		}
 		for _, g := range t.Gaps {
-			text := moment(g.From) + " to " + moment(g.To)
+			text := exactTime(g.From) + " to " + exactTime(g.To)
 			if g.Partial {
 				text += " (some structures are behind; the others restore)"
 			}
@@ -147,7 +147,7 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 			if k.Until.IsZero() {
 				out.row("needs", fmt.Sprintf("key %d, which is in use", k.ID))
 			} else {
-				out.row("needs", fmt.Sprintf("key %d for the moments up to %s", k.ID, moment(k.Until)))
+				out.row("needs", fmt.Sprintf("key %d for the moments up to %s", k.ID, exactTime(k.Until)))
 			}
 		}
 		if t.Corruption != "" {

@@ -64,7 +64,7 @@ func undoABadWrite(t *testing.T, location string) {
 	}
 	expect(t, 0, "", "put", dir, "orders", "alice", "bad")
 
-	expect(t, 0, "the moment is", "restore", "-at", moment(good), "-structure", "orders", "-as", "orders-before", location, dir)
+	expect(t, 0, "the moment is", "restore", "-at", exactTime(good), "-structure", "orders", "-as", "orders-before", location, dir)
 	expect(t, 0, "good", "get", dir, "orders-before", "alice")
 	expect(t, 1, time.Now().UTC().Format("2006-"), "restore", "-at", "1h", "-verify", location)
 	expect(t, 1, "still", "archive", "-end", dir)

@@ -57,13 +57,13 @@ func (s *restoreSource) open(ctx context.Context, t *task, location string, opt 
 	if err != nil {
 		return nil, printableError{fmt.Errorf("%s: %w", store, err)}
 	}
-	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", moment(r.Time), printable(r.Timeline))
+	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", exactTime(r.Time), printable(r.Timeline))
 	for _, stale := range r.Stale {
 		name := printable(cmp.Or(stale.Name, stale.ID.String()))
 		if stale.Archived.IsZero() {
 			s.chosen += fmt.Sprintf("%s is left out: it had not been archived yet\n", name)
 		} else {
-			s.chosen += fmt.Sprintf("%s is older: it is complete only up to %s\n", name, moment(stale.Archived))
+			s.chosen += fmt.Sprintf("%s is older: it is complete only up to %s\n", name, exactTime(stale.Archived))
 		}
 	}
 	return r, nil
