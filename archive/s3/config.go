@@ -41,7 +41,7 @@ type Config struct {
 // path-style and ca-file set those fields of [Config]. It sends no request. Its error is [copycat.ErrConfig].
 func Open(location string) (archive.Store, error) {
 	u, err := url.Parse(location)
-	if err != nil || u.Scheme != "s3" || u.Fragment != "" {
+	if err != nil || u.Scheme != "s3" || u.Host == "" || u.Fragment != "" {
 		return nil, fmt.Errorf("%w: write the location as s3://BUCKET/PREFIX", copycat.ErrConfig)
 	}
 	if u.User != nil {

@@ -83,7 +83,7 @@ func TestBadLocations(t *testing.T) {
 	isolate(t)
 	for location, text := range map[string]string{
 		"bucket/app":                                  "s3://BUCKET/PREFIX",
-		"s3:///app":                                   "Bucket name",
+		"s3://b/app":                                  "Bucket name",
 		"s3://id:secret+key@bucket":                   "must not hold credentials",
 		"s3://id:" + secret + "@bucket":               "s3://BUCKET/PREFIX",
 		"s3://bucket/a//b":                            "prefix",

@@ -31,10 +31,11 @@ func TestArchiveInS3(t *testing.T) {
 	undoABadWrite(t, bucket+"/"+rand.Text())
 }
 
-// awaitArchived returns an archived moment that is later than the call.
-func awaitArchived(t *testing.T, location string) (at time.Time) {
+// awaitArchived returns an archived moment that is later than the call. It writes, because an idle cluster archives once a minute.
+func awaitArchived(t *testing.T, dir, location string) (at time.Time) {
 	t.Helper()
 	began := time.Now()
+	expect(t, 0, "", "put", dir, "orders", "bob", rand.Text())
 	pollUntil(t, "the archive is current", func() bool {
 		var out strings.Builder
 		var timelines []timelineView
@@ -58,9 +59,8 @@ func undoABadWrite(t *testing.T, location string) {
 	expect(t, 0, "", "put", dir, "orders", "alice", "good")
 	acknowledged := time.Now()
 	var good time.Time
-	for good.Sub(acknowledged) < 3*time.Second { // an idle cluster would write its next round in a minute
-		expect(t, 0, "", "put", dir, "orders", "bob", rand.Text())
-		good = awaitArchived(t, location)
+	for good.Sub(acknowledged) < 3*time.Second {
+		good = awaitArchived(t, dir, location)
 	}
 	expect(t, 0, "", "put", dir, "orders", "alice", "bad")
 
@@ -68,13 +68,15 @@ func undoABadWrite(t *testing.T, location string) {
 	expect(t, 0, "good", "get", dir, "orders-before", "alice")
 	expect(t, 1, time.Now().UTC().Format("2006-"), "restore", "-at", "1h", "-verify", location)
 	expect(t, 1, "still", "archive", "-end", dir)
+	awaitArchived(t, dir, location)
+	expect(t, 0, "", "put", dir, "orders", "alice", "last")
 	p.stop(t, syscall.SIGTERM) // which archives the last changes
 
 	expect(t, 0, "restorable", "archive", location)
 	expect(t, 0, "restored 2 structures", "restore", "-at", "latest", location, c.dir("restored"))
 	spawn(t, c.root, "serve", "-dir", c.dir("restored"), "-host", "127.0.0.1", "-port", "0", "-gossip-port", "0")
 	expect(t, 0, "healthy", "wait", c.dir("restored"))
-	expect(t, 0, "bad", "get", c.dir("restored"), "orders", "alice")
+	expect(t, 0, "last", "get", c.dir("restored"), "orders", "alice")
 }
 
 func TestArchiveArguments(t *testing.T) {
