@@ -62,3 +62,27 @@ func TestCounterUnderRandomFaults(t *testing.T) {
 		}
 	})
 }
+
+func TestOrderSurvivesTheLossOfThePrimarySite(t *testing.T) {
+	sites := map[string]string{"dc1": "oslo", "dc2": "oslo", "dc3": "rome", "dc4": "rome"}
+	copycattest.Simulate(t, 4, func(t *testing.T, c *copycattest.Simulation) {
+		ctx := t.Context()
+		check(t, copycat.SetPrimaryDataCenter(ctx, c.Node(0), "oslo"))
+		orders, err := kv.Open[int](ctx, c.Node(0), "orders")
+		check(t, err)
+		_, err = orders.Put(ctx, "tea", 2)
+		check(t, err)
+		check(t, copycat.AwaitStandby(ctx, c.Node(0), copycat.NamedID("orders")))
+
+		c.Crash(0)
+		c.Crash(1)
+		_, err = copycat.Promote(ctx, c.Node(2), copycat.PromoteOptions{})
+		check(t, err)
+
+		orders, err = kv.Open[int](ctx, c.Node(3), "orders")
+		check(t, err)
+		if e, err := orders.Get(ctx, "tea"); err != nil || e.Value != 2 {
+			t.Errorf("the order is %v: %v", e.Value, err)
+		}
+	}, func(cfg *copycat.Config) { cfg.DataCenter = sites[cfg.DataCenter] })
+}

@@ -62,11 +62,11 @@ func (srv rpcServer) serveLives(request []byte) (wire.ProtoMessage, error) {
 }
 
 // Supersede sets this node's replica of a group aside, since an operator has
-// rebuilt the group from another one: durable first, then it stops for good. It
+// rebuilt the group from another one, or a promoted site has created it again: durable first, then it stops for good. It
 // is kept for the operator, log, snapshots and all, and not used any more.
 // Its subscriptions end with ErrRebuilt. Doing it again changes nothing.
 func (h *Host) Supersede(ctx context.Context, key id.Group, by id.Incarnation) error {
-	if !key.Incarnation.Less(by) || key.Incarnation.Birth != by.Birth {
+	if !key.Incarnation.Less(by) {
 		return fmt.Errorf("group %s: %w: %s is no later life of it", key, wire.ErrRefused, by)
 	}
 	g := h.registry.replica(key)
@@ -99,4 +99,16 @@ func (h *Host) Kept() []id.Group {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.registry.superseded)
+}
+
+// ForgetKept takes a replica off the lists of Kept and Quarantined, after the caller has removed it from the log store.
+func (h *Host) ForgetKept(key id.Group, r id.Replica, quarantined bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	reg := &h.registry
+	if quarantined {
+		reg.quarantined = slices.DeleteFunc(reg.quarantined, func(q Quarantine) bool { return q.Group == key && q.Replica == r })
+	} else {
+		reg.superseded = slices.DeleteFunc(reg.superseded, func(g id.Group) bool { return g == key })
+	}
 }

@@ -19,7 +19,7 @@ type commandFunc func(context.Context, *task) error
 // start runs the command. One that talks to a running node can also reach a remote one.
 func (c command) start(ctx context.Context, t *task) error {
 	for _, s := range sections() {
-		if s.remote && s.index(c.name) >= 0 || c.name == "restore" || c.name == "archive" {
+		if s.remote && s.index(c.name) >= 0 || c.name == "restore" || c.name == "archive" || c.name == "purge" {
 			return c.run(withRemote(ctx, t.flags), t)
 		}
 	}
@@ -82,12 +82,12 @@ func sections() []section {
 		}},
 		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},
-			{"purge", purge, "remove quarantined and superseded replicas"},
 		}},
 		{"at any time", false, []command{
 			{"archive", describeArchive, "show which moments a continuous archive can restore"},
 			{"restore", restoreBackup, "verify a backup or an archive, or restore it into an empty DIR or a running cluster"},
 			{"inspect", inspect, "show what DIR holds, and what of it is corrupt; this changes nothing"},
+			{"purge", purge, "remove quarantined and superseded replicas"},
 			{"completion", completion, "print the completion script for bash, zsh or fish"},
 			{"version", version, "print the version of this build"},
 		}},

@@ -9,12 +9,17 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // unknownName stands for the structure of a replica of which not even that is left.
 const unknownName = "unknown"
+
+// purgeTimeout bounds a request to a running node, which reads the logs of all its unused replicas.
+const purgeTimeout = 10 * time.Minute
 
 // purge removes replicas that a node keeps and does not use any more.
 func purge(ctx context.Context, t *task) error {
@@ -25,10 +30,20 @@ func purge(ctx context.Context, t *task) error {
 	force := t.flags.Bool("force", false, "also a quarantined replica whose structure has no other replica in DIR")
 	if err := t.parseDir("-structure NAME|ID|catalog|unknown|all [FLAGS] DIR", "Removes replicas that the node on DIR keeps for you, and does not use: quarantined ones, whose log is corrupt\n"+
 		"or contradicts their group, and superseded ones, whose structure was recovered from another replica.\n"+
-		"The node must be stopped. It shows them, and asks before it removes them."); err != nil {
+		"The node may run, except with -used. It shows them, and asks before it removes them."); err != nil {
 		return err
 	}
-	chosen, node, err := chooseLeftovers(*which, t.dir, *force, *used, t.out)
+	t.timeout = purgeTimeout
+	running := !*used && (nodestatus.IsAddress(t.dir) || errors.Is(operator.CheckStopped(t.dir), vfs.ErrLocked))
+	name, err := purgeTarget(ctx, t.dir, *which, running)
+	if err != nil {
+		return err
+	}
+	kept, err := listLeftovers(ctx, t, name, running, *used)
+	if err != nil {
+		return err
+	}
+	chosen, err := chooseLeftovers(kept.Leftovers, name, t.dir, *force, t.out)
 	if err != nil {
 		return err
 	}
@@ -36,24 +51,42 @@ func purge(ctx context.Context, t *task) error {
 		_, _ = fmt.Fprintln(t.out, "nothing to remove")
 		return nil
 	}
-	if err := operator.CheckStopped(t.dir); err != nil {
-		return err
+	if !running {
+		if err := operator.CheckStopped(t.dir); err != nil {
+			return err
+		}
 	}
-	if err := t.prompt(t.out, fmt.Sprintf("\nThis cannot be undone. To remove these %d replicas, type the ID of the node (%s): ", len(chosen), node), node); err != nil {
+	if err := t.prompt(t.out, fmt.Sprintf("\nThis cannot be undone. To remove these %d replicas, type the ID of the node (%s): ", len(chosen), kept.NodeID), kept.NodeID); err != nil {
 		return err
 	}
 	if err := stillWanted(ctx); err != nil {
 		return err
 	}
-	err = operator.Purge(t.dir, chosen, *reason, time.Now(), func(r operator.PurgeRecord) {
+	removed := func(r operator.PurgeRecord) {
 		g := r.What.Group
 		_, _ = fmt.Fprintf(t.out, "removed %s@%s, replica %d, log number %d\n", leftoverName(g), g.Incarnation, g.Replica, g.Local)
-	})
+	}
+	if running {
+		err = purgeRunning(ctx, t, operator.PurgeRequest{NodeID: kept.NodeID, Reason: *reason}, chosen, removed)
+	} else {
+		err = operator.Purge(t.dir, chosen, *reason, time.Now(), removed)
+	}
 	if err != nil {
 		return err
 	}
 	_, _ = fmt.Fprintf(t.out, "recorded in %s\n", operator.PurgeFile)
 	return nil
+}
+
+func purgeRunning(ctx context.Context, t *task, req operator.PurgeRequest, chosen []operator.Leftover, removed func(operator.PurgeRecord)) error {
+	for _, l := range chosen {
+		req.Locals = append(req.Locals, l.Group.Local)
+	}
+	records, err := request(ctx, t, operator.PurgeLeftovers, req)
+	for _, r := range records {
+		removed(r)
+	}
+	return err
 }
 
 // resolveStored reads a name or an ID with the help of a data directory.
@@ -69,29 +102,44 @@ func resolveStored(dir, text string) (id.Structure, error) {
 	return s.ID, err
 }
 
-// chooseLeftovers picks what to remove, and shows it.
-func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen []operator.Leftover, node string, err error) {
-	switch which {
-	case "":
-		return nil, "", errors.New("which structure? -structure ID, -structure catalog, -structure unknown, or -structure all")
-	case "all", "catalog", unknownName:
-	default:
-		s, err := resolveStored(dir, which)
-		if err != nil {
-			return nil, "", err
-		}
-		which = s.String()
+// purgeTarget reads -structure. It returns an ID, or one of the words that the flag takes.
+func purgeTarget(ctx context.Context, dir, which string, running bool) (string, error) {
+	switch {
+	case which == "":
+		return "", errors.New("which structure? -structure ID, -structure catalog, -structure unknown, or -structure all")
+	case which == "all", which == "catalog", which == unknownName:
+		return which, nil
+	case running:
+		s, err := resolveStructure(ctx, dir, which)
+		return s.ID.String(), err
 	}
-	inUse := ""
-	if used {
-		if inUse = which; which == "all" || which == "catalog" || which == unknownName {
-			return nil, "", errors.New("-used is about one structure: -structure ID")
+	s, err := resolveStored(dir, which)
+	return s.String(), err
+}
+
+// listLeftovers asks the running node, or reads its directory. used adds the structure's active replica.
+func listLeftovers(ctx context.Context, t *task, which string, running, used bool) (operator.Kept, error) {
+	if running {
+		kept, err := request(ctx, t, operator.GetLeftovers, struct{}{})
+		if errors.Is(err, errors.ErrUnsupported) {
+			err = fmt.Errorf("%w: stop it first", err)
 		}
+		return kept, err
 	}
-	all, report, err := operator.Leftovers(dir, inUse)
+	if !used {
+		which = ""
+	} else if which == "all" || which == "catalog" || which == unknownName {
+		return operator.Kept{}, errors.New("-used is about one structure: -structure ID")
+	}
+	all, report, err := operator.Leftovers(t.dir, which)
 	if err != nil {
-		return nil, "", err
+		return operator.Kept{}, err
 	}
+	return operator.Kept{NodeID: report.Identity.NodeID, Leftovers: all}, nil
+}
+
+// chooseLeftovers picks what to remove, and shows it.
+func chooseLeftovers(all []operator.Leftover, which, dir string, force bool, out io.Writer) (chosen []operator.Leftover, _ error) {
 	found := false
 	for _, l := range all {
 		if which != "all" && which != leftoverName(l.Group) {
@@ -106,9 +154,9 @@ func chooseLeftovers(which, dir string, force, used bool, out io.Writer) (chosen
 		chosen = append(chosen, l)
 	}
 	if !found && which != "all" {
-		return nil, "", fmt.Errorf("%s holds no replica of %s that is superseded or quarantined", dir, which)
+		return nil, fmt.Errorf("%s holds no replica of %s that is superseded or quarantined", dir, which)
 	}
-	return chosen, report.Identity.NodeID, nil
+	return chosen, nil
 }
 
 func printLeftover(out *printer, l operator.Leftover) {

@@ -35,8 +35,8 @@ func purgeLisbon(tr *transcript, cfg *copycat.Config, s *copycat.ID, node string
 	if st := lisbon.Status(); !warns(st, copycat.ConditionReplicaSuperseded) {
 		t.Errorf("no warning about the superseded replicas: %v", st.Conditions)
 	}
-	if code, printed := tr.say("", "purge", "-structure", "all", "-yes", dir); code != 1 || !strings.Contains(printed, "lock") {
-		t.Errorf("purged under a running node: %d\n%s", code, printed)
+	if code, printed := tr.say("no\n", "purge", "-structure", "all", dir); code != 1 || !strings.Contains(printed, "not confirmed") {
+		t.Errorf("purged under a running node, without its ID: %d\n%s", code, printed)
 	}
 	lisbon.Shutdown()
 	tr.remark("lisbon has been stopped")

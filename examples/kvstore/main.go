@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/cli"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
@@ -71,13 +72,19 @@ func runServer(ctx context.Context, o *options) error {
 	front.Attach(server)
 	fmt.Printf(local.Listening, url, cc.Status().GossipAddress)
 
-	store, err := sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))
-	if err != nil {
-		return errors.Join(err, web.Close())
+	for {
+		store, err := sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))
+		if errors.Is(err, copycat.ErrRebuilt) {
+			continue
+		} else if err != nil {
+			return errors.Join(err, web.Close())
+		}
+		if err = server.Run(store); !errors.Is(err, copycat.ErrRebuilt) {
+			grace, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+			defer cancel()
+			return errors.Join(err, web.Shutdown(grace), store.Close(grace))
+		}
+		o.node.Logger.Warn("a promotion or a recovery has rebuilt the store: opening it again")
+		_ = store.Close(ctx) // if ctx has ended, so does Open
 	}
-	err = server.Run(store)
-
-	grace, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	return errors.Join(err, web.Shutdown(grace), store.Close(grace))
 }

@@ -23,8 +23,17 @@ import (
 const period = 10 * time.Second
 
 // schedule calls job at least once for each period, until ctx ends. It calls it again only if a worker fails.
-// The node's Shutdown closes the handles.
 func schedule(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Context, due time.Time) error) error {
+	for {
+		// A promotion or a recovery ends the handles. Open them again.
+		if err := openAndRun(ctx, cc, job); !errors.Is(err, copycat.ErrRebuilt) {
+			return err
+		}
+	}
+}
+
+// openAndRun leaves its handles to the node's Shutdown.
+func openAndRun(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Context, due time.Time) error) error {
 	runs, err := queue.Open[time.Time](ctx, cc, "runs")
 	if err != nil {
 		return err

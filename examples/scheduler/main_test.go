@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/structures/election"
 )
@@ -65,6 +66,36 @@ func TestEveryRunHappensOnceThroughAPartitionAndACrash(t *testing.T) {
 		for due := first; due.Before(time.Now()); due = due.Add(period) {
 			if n := runs[due.Unix()]; n != 1 {
 				t.Errorf("the job of %v ran %d times", due, n)
+			}
+		}
+	})
+}
+
+func TestJobsContinueAfterAPromotion(t *testing.T) {
+	copycattest.Simulate(t, 2, func(t *testing.T, c *copycattest.Simulation) {
+		if err := copycat.SetPrimaryDataCenter(t.Context(), c.Node(0), "dc1"); err != nil {
+			t.Fatal(err)
+		}
+		ran := make(chan time.Time, 100)
+		for node := range 2 {
+			go func() {
+				_ = schedule(t.Context(), c.Node(node), func(_ context.Context, due time.Time) error { ran <- due; return nil })
+			}()
+		}
+		time.Sleep(2 * period)
+		c.Crash(0)
+		lost := time.Now()
+		if _, err := copycat.Promote(t.Context(), c.Node(1), copycat.PromoteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		for timeout := time.After(2 * time.Minute); ; {
+			select {
+			case due := <-ran:
+				if due.After(lost) {
+					return
+				}
+			case <-timeout:
+				t.Fatal("no job has run since the promotion")
 			}
 		}
 	})

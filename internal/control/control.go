@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
@@ -38,6 +39,7 @@ type Node struct {
 	Removal   *removal.Service
 	Services  *rpc.Services
 	Offers    *inquiry.Registry
+	Purger    operator.Purger
 
 	MaxProposalBytes int
 }
@@ -63,7 +65,7 @@ type Owner interface {
 func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.Primary.Route(n.primary),
-		nodestatus.Promote.Route(n.promote),
+		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -87,6 +88,7 @@ func (n *Node) serveControl(self datadir.Identity) {
 	answers := n.owner.Control(n, control.Answers(&control.Node{
 		Owner: n, Log: n.log, Dir: n.stores.Dir, Transport: n.transport, Peers: &n.peers, Host: n.host, Catalog: n.catalog,
 		Groups: n.Groups(), Names: &n.names, Removal: &n.removal, Services: &n.services, Offers: &n.offers, MaxProposalBytes: n.config.MaxProposalBytes,
+		Purger: operator.Purger{Dir: n.stores.Dir, Log: n.stores.Log, Snapshots: n.stores.Snapshots, Host: n.host, NameOf: n.NameOf},
 	}))
 	if n.env.Control != nil {
 		n.socket.Store(nodestatus.ServeOn(n.env.Control, n.log, answers))

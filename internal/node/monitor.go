@@ -40,7 +40,7 @@ func (n *Node) startMonitor() {
 	n.running.Go(func() { n.repeat(nil, n.reportLinks) })
 	n.running.Go(func() { n.repeat(nil, n.removal.Readmit) })
 	n.running.Go(func() { n.repeat(nil, n.removal.TrackLost) })
-	n.running.Go(func() { n.repeat(nil, func() { n.promotion.Readmit(n.ctx) }) })
+	n.running.Go(func() { n.repeat(nil, func() { n.promotion.Tend(n.ctx) }) })
 	n.running.Go(func() {
 		n.sites.Refresh(n.ctx)
 		n.repeat(nil, func() { n.sites.Refresh(n.ctx) })

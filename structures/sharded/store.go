@@ -123,6 +123,17 @@ func (s *Store[T]) Close(ctx context.Context) error {
 	}
 }
 
+// Wait blocks until the store stops or ctx ends, and returns the cause. After copycat.ErrRebuilt, which follows a
+// promotion or a recovery, close the store and open it again: until then the node serves no shards.
+func (s *Store[T]) Wait(ctx context.Context) error {
+	select {
+	case <-s.ctx.Done():
+		return context.Cause(s.ctx)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // Leave waits until other servers serve all of this one's shards, and then closes the store. If the handover
 // fails, the node remains a server. The last live server gets copycat.ErrNoOtherNode. To move the node's Raft
 // replicas too, call its Leave afterwards.

@@ -253,13 +253,7 @@ func (in *inspection) groups() error {
 	}
 	for _, s := range in.log.Suspects() {
 		known[s.Group] = true
-		st := wal.GroupState{Group: s.Group, HardState: s.HardState, Meta: s.Meta}
-		g := in.group(st)
-		g.SetAside = s.Why
-		if s.File != "" {
-			g.SetAside += fmt.Sprintf(" (%s at %d)", s.File, s.Offset)
-		}
-		in.r.Groups = append(in.r.Groups, g)
+		in.r.Groups = append(in.r.Groups, in.suspect(s))
 	}
 	folders, err := in.snaps.Groups()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -271,6 +265,15 @@ func (in *inspection) groups() error {
 		}
 	}
 	return nil
+}
+
+func (in *inspection) suspect(s wal.Suspect) Group {
+	g := in.group(wal.GroupState{Group: s.Group, HardState: s.HardState, Meta: s.Meta})
+	g.SetAside = s.Why
+	if s.File != "" {
+		g.SetAside += fmt.Sprintf(" (%s at %d)", s.File, s.Offset)
+	}
+	return g
 }
 
 func (in *inspection) group(st wal.GroupState) Group {

@@ -40,8 +40,17 @@ func Leftovers(dir, used string) ([]Leftover, Report, error) {
 	if r.Identity == nil {
 		return nil, Report{}, fmt.Errorf("%s: %w: no identity: %v", dir, ErrKept, r.Damage)
 	}
-	var out []Leftover
-	for _, g := range r.Groups {
+	return leftovers(r.Groups, used), r, nil
+}
+
+func leftovers(groups []Group, used string) (out []Leftover) {
+	active := map[string][]Group{}
+	for _, g := range groups {
+		if g.Structure != "" && !g.isLeftover() && g.Phase == raftgroup.PhaseStarted {
+			active[g.Structure] = append(active[g.Structure], g)
+		}
+	}
+	for _, g := range groups {
 		inUse := !g.isLeftover() && g.Phase == raftgroup.PhaseStarted && used != "" && g.Structure == used
 		if !g.isLeftover() && !inUse {
 			continue
@@ -50,14 +59,14 @@ func Leftovers(dir, used string) ([]Leftover, Report, error) {
 		for _, s := range g.Snapshots {
 			l.Bytes += max(s.Bytes, 0)
 		}
-		for _, o := range r.Groups {
-			if o.Structure == g.Structure && o.Local != g.Local && g.Structure != "" && !o.isLeftover() && o.Phase == raftgroup.PhaseStarted {
+		for _, o := range active[g.Structure] {
+			if o.Local != g.Local {
 				l.Others = append(l.Others, fmt.Sprintf("replica %d of %s, %d changes", o.Replica, o.Incarnation, o.Changes))
 			}
 		}
 		out = append(out, l)
 	}
-	return out, r, nil
+	return out
 }
 
 func (g *Group) isLeftover() bool {
@@ -113,19 +122,28 @@ func Purge(dir string, some []Leftover, reason string, now time.Time, done func(
 	}
 	defer func() { err = errors.Join(err, snaps.Close()) }()
 	for _, o := range some {
-		if err := purgeOne(node.log, o); err != nil {
-			return fmt.Errorf("log number %d: %w", o.Group.Local, err)
-		}
 		rec := PurgeRecord{At: now.UTC(), NodeID: identity.NodeID, Reason: reason, What: o}
-		if err := node.tell(rec); err != nil {
-			return fmt.Errorf("the log of replica %d of %s was removed, and %s does not record it: %w", o.Group.Replica, o.Group.Structure, PurgeFile, err)
-		}
-		if err := snaps.RemoveGroup(o.Group.Local); err != nil {
-			return fmt.Errorf("snapshots of log number %d are left, until the node's next start: %w", o.Group.Local, err)
+		if err := rec.carryOut(node.log, snaps, func() error { return node.tell(rec) }); err != nil {
+			return err
 		}
 		done(rec)
 	}
 	return node.sync()
+}
+
+// carryOut removes the replica's log, calls record, and removes its snapshots.
+func (r *PurgeRecord) carryOut(l *wal.Log, snaps *snapshot.Store, record func() error) error {
+	g := r.What.Group
+	if err := purgeOne(l, r.What); err != nil {
+		return fmt.Errorf("log number %d: %w", g.Local, err)
+	}
+	if err := record(); err != nil {
+		return fmt.Errorf("the log of replica %d of %s was removed, and %s does not record it: %w", g.Replica, g.Structure, PurgeFile, err)
+	}
+	if err := snaps.RemoveGroup(g.Local); err != nil {
+		return fmt.Errorf("snapshots of log number %d are left, until the node's next start: %w", g.Local, err)
+	}
+	return nil
 }
 
 // purgeOne removes a replica from the log, if that still keeps it as it was shown.

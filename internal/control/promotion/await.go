@@ -20,7 +20,7 @@ const (
 
 // incarnations is what a node tells one that has restarted.
 type incarnations struct {
-	Held       []id.Group // the rebuilt groups of which it has a replica
+	Held       []id.Group // its replicas that may supersede others
 	Known      []id.Group // those that gossip or its catalog tells of
 	Quorum     bool       // it has started, and its catalog has a quorum
 	TakingOver bool       // more groups are about to be rebuilt
@@ -61,7 +61,7 @@ func (s *Service) compare(ctx context.Context) bool {
 	}
 	outdates := func(later id.Group) bool {
 		old := own[later.Structure].Incarnation
-		return old.Birth == later.Incarnation.Birth && old.Less(later.Incarnation)
+		return old.Birth != 0 && old.Less(later.Incarnation)
 	}
 	live := s.Peers.Live()
 	informed, known := false, s.rumored()
@@ -105,8 +105,9 @@ func (s *Service) rumored() (groups []id.Group) {
 // ServeIncarnations answers a call of rpc.MethodIncarnations.
 func (s *Service) ServeIncarnations(ctx context.Context) ([]byte, error) {
 	a := incarnations{TakingOver: s.takingOver.Load(), Known: s.rumored()}
+	promoted := s.Peers.Rebuilt()[catalog.ID].Recovery > 0 // then a structure may also have been created again
 	for g := range s.Host.Statuses() {
-		if g.Group.Incarnation.Recovery > 0 && !g.Failed {
+		if (promoted || g.Group.Incarnation.Recovery > 0) && !g.Failed {
 			a.Held = append(a.Held, g.Group)
 		}
 	}

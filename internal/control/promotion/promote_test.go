@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
+	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
 func TestStandbyTakesOver(t *testing.T) {
@@ -308,6 +309,33 @@ func TestPromotionWithAFullDisk(t *testing.T) {
 		s.FreeDisk(3)
 		s.promote(2, copycat.PromoteOptions{})
 		s.expect(3, "m", "k", 1)
+	})
+}
+
+func TestShardedStoreIsOpenedAgain(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		open := func(node int) *sharded.Store[int] {
+			store, err := sharded.Open[int](s.within(time.Minute), s.Node(node), "s", sharded.WithShards(2))
+			s.ok(err)
+			return store
+		}
+		stores := []*sharded.Store[int]{open(0), open(2)}
+		for i := range 10 {
+			_, err := stores[0].Put(s.within(time.Minute), fmt.Sprint(i), i)
+			s.ok(err)
+		}
+		s.settle()
+		s.loseA()
+		s.promote(3, copycat.PromoteOptions{})
+		if err := stores[1].Wait(s.within(time.Second)); !errors.Is(err, copycat.ErrRebuilt) {
+			t.Fatalf("Wait returns %v", err)
+		}
+		s.ok(stores[1].Close(t.Context()))
+		began := time.Now()
+		page, err := open(2).List(s.within(time.Minute), sharded.Query{Limit: 100})
+		if t.Log("listed after", time.Since(began)); len(page.Entries) != 10 {
+			t.Errorf("%d keys: %v", len(page.Entries), err)
+		}
 	})
 }
 

@@ -4,12 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -68,7 +71,7 @@ func TestEarlyFailBackKeepsNewWrites(t *testing.T) {
 			s.put(stale, fmt.Sprint("split", i), 1)
 		}
 		heal()
-		s.eventually("a sees b", 2*time.Minute, func() bool { return len(s.Node(0).Status().Nodes) == 4 })
+		s.eventually("a sees b", 2*time.Minute, func() bool { return len(s.Node(0).Status().Nodes) > 2 })
 		s.ok(copycat.SetPrimaryDataCenter(s.within(5*time.Minute), s.Node(0), "a"))
 		for node := range 4 {
 			s.expectPrimary(node, "a")
@@ -88,6 +91,71 @@ func (s sites) statusOf(node int) nodestatus.Status {
 		s.t.Error(err)
 	}
 	return status
+}
+
+func TestStructureThatBothSitesHaveCreated(t *testing.T) {
+	for name, await := range map[string]time.Duration{"at once": 0, "awaiting": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 2, func(t *testing.T, s sites) {
+				s.settle()
+				s.cut()
+				s.put(s.open(0, "both"), "k", 1)
+				s.put(s.open(0, "only a"), "k", 1)
+				s.loseA()
+				s.promote(2, copycat.PromoteOptions{})
+				s.put(s.open(2, "both"), "k", 2)
+				s.Heal()
+				s.startAll(0, 1)
+				if await == 0 {
+					s.eventually("a gives way", time.Minute, func() bool { return len(s.Node(0).Status().Superseded) == 2 })
+				}
+				s.expect(0, "both", "k", 2)
+				s.expect(1, "both", "k", 2)
+				s.expect(0, "only a", "k", 1)
+				s.ok(copycat.SetPrimaryDataCenter(s.within(5*time.Minute), s.Node(2), "a"))
+				s.expect(3, "only a", "k", 1)
+			}, func(_ int, cfg *copycat.Config) { cfg.AwaitOtherSite = await })
+		})
+	}
+}
+
+func TestPurgeOnARunningNode(t *testing.T) {
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		m := s.open(0, "m")
+		s.put(m, "k", 1)
+		s.settle()
+		s.cut()
+		s.put(m, "k", 2)
+		s.loseA()
+		s.promote(1, copycat.PromoteOptions{})
+		s.Heal()
+		s.startA()
+		s.eventually("a gives way", time.Minute, func() bool { return len(s.Node(0).Status().Superseded) == 2 })
+		s.expect(0, "m", "k", 1)
+
+		ctx, node := s.Operator(t.Context(), 0)
+		kept, err := operator.GetLeftovers.Call(ctx, node, struct{}{})
+		if s.ok(err); len(kept.Leftovers) != 2 || len(kept.Leftovers[1].Others) != 1 || kept.Leftovers[1].Group.Changes == 0 {
+			t.Fatalf("the node keeps %+v", kept)
+		}
+		locals := []uint64{kept.Leftovers[0].Group.Local, kept.Leftovers[1].Group.Local}
+		for _, bad := range []operator.PurgeRequest{{NodeID: "other", Locals: locals}, {NodeID: kept.NodeID, Locals: []uint64{locals[0], locals[1] + 1}}} {
+			if _, err := operator.PurgeLeftovers.Call(ctx, node, bad); err == nil || len(s.Node(0).Status().Superseded) != 2 {
+				t.Fatalf("%+v is not refused: %v", bad, err)
+			}
+		}
+		_, err = operator.PurgeLeftovers.Call(ctx, node, operator.PurgeRequest{NodeID: kept.NodeID, Locals: locals, Reason: "seen"})
+		s.ok(err)
+		for range 2 { // before and after a power cut
+			record, _ := vfs.ReadFile(s.Disk(0), "/copycat/"+operator.PurgeFile, 1<<20)
+			if left := s.Node(0).Status().Superseded; len(left) > 0 || strings.Count(string(record), `"reason":"seen"`) != 2 {
+				t.Fatalf("%v is left, and the record is %s", left, record)
+			}
+			s.expect(0, "m", "k", 1)
+			s.Crash(0)
+			s.startA()
+		}
+	})
 }
 
 func awaitOtherSite(_ int, cfg *copycat.Config) { cfg.AwaitOtherSite = 90 * time.Second }

@@ -76,7 +76,7 @@ func (b ballot) less(o ballot) bool {
 	return cmp.Or(cmp.Compare(b.Number, o.Number), b.Node.Compare(o.Node)) < 0
 }
 
-// request has one of its last three fields, or else asks only for a probe.
+// request has one of its last four fields, or else asks only for a probe.
 type request struct {
 	Ballot ballot
 	Probe  []id.Node // to be pinged
@@ -84,6 +84,7 @@ type request struct {
 	Coordinate *nodestatus.PromoteRequest
 	Survey     *surveyRequest
 	Orders     *orders
+	Duplicate  *supersedeOrder
 }
 
 type surveyRequest struct {
@@ -155,6 +156,8 @@ func (s *Service) answer(ctx context.Context, req request) (a answer) {
 		a = s.survey(req.Ballot, req.Survey.Down)
 	case req.Orders != nil:
 		a.err = s.obey(ctx, req.Ballot, req.Orders)
+	case req.Duplicate != nil:
+		a.err = s.Host.Supersede(ctx, req.Duplicate.Group, req.Duplicate.By)
 	default:
 		for i, reached := range rpc.AskAll(ctx, probeTime, req.Probe, s.reaches) {
 			if reached {
@@ -241,16 +244,6 @@ func (s *Service) rebuild(ctx context.Context, o rebuildOrder) (line []byte, err
 		At: r.At.UTC(), Group: o.Case.Structure, From: r.From.String(), To: r.To.String(), NodeID: r.Node.String(), Index: index, Reason: r.Reason, Case: o.Case,
 	})
 	return append(line, '\n'), err
-}
-
-// Readmit stops treating a node as down once gossip has noticed its loss, or it answers again.
-func (s *Service) Readmit(ctx context.Context) {
-	rpc.AskAll(ctx, probeTime, s.Peers.MarkedDown(), func(ctx context.Context, node id.Node) struct{} {
-		if known, _ := s.Peers.Known(node); !known.Alive || s.reaches(ctx, node) {
-			s.Peers.Unmark(node)
-		}
-		return struct{}{}
-	})
 }
 
 // each calls f for all items, several at once, and returns the first error.

@@ -62,5 +62,5 @@ func purgeRemedy(s id.Structure) string {
 	case catalog.ID:
 		name = "catalog"
 	}
-	return "look at the kept replica with copycat inspect; to remove it, stop the node and run copycat purge -structure " + name
+	return "look at the kept replica with copycat inspect; to remove it, run copycat purge -structure " + name
 }

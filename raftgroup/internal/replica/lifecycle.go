@@ -62,6 +62,7 @@ func (r Supersede) serve(g *Replica, reply func(struct{}, error)) {
 			g.sessions.evict(g, fmt.Errorf("%w as %s", api.ErrRebuilt, r.By))
 			g.host.registry.KeepSuperseded(g.key)
 			g.unlist()
+			g.host.registry.JoinIfAwaited(g.key.Structure, id.Node{}) // a program may have subscribed again already
 		}
 		reply(struct{}{}, err)
 	})

@@ -37,7 +37,7 @@ func (s *Server) batch(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	case r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil:
 		return invalid(`a batch takes no If-Match or If-None-Match; give its ops a "revision"`)
 	}
-	batch := s.store.Batch()
+	batch := s.store.Load().Batch()
 	for i, op := range request.Ops {
 		if err := op.addTo(batch, s.limits); err != nil {
 			return fmt.Errorf("ops[%d]: %w", i, err)

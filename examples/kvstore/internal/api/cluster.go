@@ -18,7 +18,7 @@ var ErrLeft = errors.New("left the cluster")
 const LeaveTimeout = 10 * time.Minute
 
 func (s *Server) status(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
-	found, err := s.store.Status(ctx)
+	found, err := s.store.Load().Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s *Server) grow(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	if err != nil {
 		return err
 	}
-	switch err := s.store.Grow(ctx, count); {
+	switch err := s.store.Load().Grow(ctx, count); {
 	case err == nil:
 		return s.status(r.Context(), w, r)
 	case errorOf(err).Status == http.StatusServiceUnavailable:
@@ -82,7 +82,7 @@ func (s *Server) leave(_ context.Context, w http.ResponseWriter, _ *http.Request
 	}
 	ctx, cancel := context.WithTimeout(s.running, LeaveTimeout)
 	defer cancel()
-	if err := s.store.Leave(ctx); err != nil {
+	if err := s.store.Load().Leave(ctx); err != nil {
 		return err
 	}
 	if err := s.cc.Leave(ctx); err != nil {

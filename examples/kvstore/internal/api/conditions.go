@@ -92,7 +92,7 @@ func (s *Server) attempts(ctx context.Context, r *http.Request) (attempts [][]sh
 		}
 		return attempts, nil
 	case none.given: // a read decides, because a key never returns to an ETag that a client has seen
-		e, _, err := s.store.Get(ctx, keyOf(r), copycat.Linearizable)
+		e, _, err := s.store.Load().Get(ctx, keyOf(r), copycat.Linearizable)
 		if !errors.Is(err, sharded.ErrNotFound) && (err != nil || none.matches(e.Revision)) {
 			return nil, err
 		}

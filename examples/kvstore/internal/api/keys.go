@@ -19,7 +19,7 @@ func (s *Server) get(ctx context.Context, w http.ResponseWriter, r *http.Request
 		return err
 	}
 	cached, _ := parseCondition(r, "If-None-Match") // a full response is always correct
-	e, replica, err := s.store.Get(ctx, keyOf(r), level)
+	e, replica, err := s.store.Load().Get(ctx, keyOf(r), level)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (s *Server) put(ctx context.Context, w http.ResponseWriter, r *http.Request
 		return err
 	}
 	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
-		return s.store.Put(ctx, keyOf(r), value, append(conditions, opts...)...)
+		return s.store.Load().Put(ctx, keyOf(r), value, append(conditions, opts...)...)
 	})
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (s *Server) delete(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		return err
 	}
 	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
-		return s.store.Delete(ctx, keyOf(r), append(conditions, opts...)...)
+		return s.store.Load().Delete(ctx, keyOf(r), append(conditions, opts...)...)
 	})
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (s *Server) list(ctx context.Context, w http.ResponseWriter, r *http.Reques
 		}
 		q.After = string(text[len(cursorMark):])
 	}
-	found, err := s.store.List(ctx, q)
+	found, err := s.store.Load().List(ctx, q)
 	if err != nil {
 		return err
 	}

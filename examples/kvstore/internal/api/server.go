@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -37,7 +38,7 @@ type Server struct {
 	limits Limits
 	admin  http.Handler
 
-	store  *sharded.Store[[]byte] // set before opened closes
+	store  atomic.Pointer[sharded.Store[[]byte]] // set before opened closes
 	opened chan struct{}
 
 	running context.Context
@@ -51,10 +52,15 @@ func NewServer(ctx context.Context, cc copycat.CopyCat, limits Limits) *Server {
 	return s
 }
 
-// Run serves the store until NewServer's context ends or the server leaves. It returns the cause.
+// Run serves the store until NewServer's context ends, the server leaves, or the store is rebuilt. It returns the
+// cause. After copycat.ErrRebuilt, call it again with a new handle.
 func (s *Server) Run(store *sharded.Store[[]byte]) error {
-	s.store = store
-	close(s.opened)
+	if s.store.Swap(store) == nil {
+		close(s.opened)
+	}
+	if err := store.Wait(s.running); errors.Is(err, copycat.ErrRebuilt) {
+		return err
+	}
 	<-s.running.Done()
 	return context.Cause(s.running)
 }

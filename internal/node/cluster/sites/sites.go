@@ -237,13 +237,24 @@ func (s *Service) SetPrimary(ctx context.Context, name string) error {
 	if err := s.checkPrimary(name); err != nil {
 		return err
 	}
+	own, held := s.Host.GroupStatus(catalog.ID)
 	if err := s.Record(ctx, name); err != nil {
 		return err
 	}
+	// A site that has just returned after a promotion may have committed the name in its superseded catalog.
+	superseded := func() bool { return held && own.Group.Incarnation.Less(s.learn(statement{}).Catalog) }
 	knows := func(a message) bool { return placement.SameDataCenter(a.Primary, name) }
-	last, done := s.poll(ctx, func(a message) bool { return a.err != nil || !knows(a) || name != "" && (a.Astray > 0 || a.Risk != "") })
+	last, done := s.poll(ctx, func(a message) bool {
+		if superseded() {
+			now, _ := s.Host.GroupStatus(catalog.ID)
+			return now.Group == own.Group
+		}
+		return a.err != nil || !knows(a) || name != "" && (a.Astray > 0 || a.Risk != "")
+	})
 	var why string
 	switch {
+	case done && superseded():
+		return s.SetPrimary(ctx, name)
 	case done:
 		return nil
 	case last.err != nil:

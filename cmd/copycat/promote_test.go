@@ -1,0 +1,35 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+)
+
+func TestPromoteAndPurge(t *testing.T) {
+	t.Parallel()
+	simulate(t, "oslo rome", func(c console) {
+		rome := c.on(1)
+		c.expect(0, "is oslo", "primary", "-set", "oslo")
+		c.expect(0, "", "create", "map", "or\x1bders")
+		c.expect(0, "", "put", "or\x1bders", "tea", "2")
+		time.Sleep(5 * time.Second)
+		rome.expect(1, `copycat primary -set "rome"`, "promote", "-yes")
+		c.Crash(0)
+		rome.expect(0, `or\x1bders  rebuild`, "promote", "-dry-run")
+		rome.expect(0, `"action":"rebuild"`, "promote", "-dry-run", "-json")
+		rome.expect(1, "not confirmed", "promote")
+		rome.expect(0, "is oslo", "primary")
+		rome.input = "rome\n"
+		rome.expect(0, "the primary data center is rome", "promote")
+		rome.expect(0, "2", "get", "or\x1bders", "tea")
+
+		c.Restart(0)
+		await(c.T, c.Node(0), "superseded replicas", func(s copycat.Status) bool { return len(s.Superseded) == 2 })
+		c.expect(0, "removed catalog", "purge", "-structure", "catalog", "-yes")
+		c.expect(0, "recorded in purges.jsonl", "purge", "-structure", "or\x1bders", "-yes")
+		c.expect(0, "nothing to remove", "purge", "-structure", "all")
+		c.expect(0, "2", "get", "or\x1bders", "tea")
+	})
+}
