@@ -85,8 +85,7 @@ func (h *Host) Rebuild(ctx context.Context, key id.Group, how RebuildOrder) (r R
 		index = st.LastIndex + 1
 		return u, err
 	})
-	// A late notice that the old incarnation has removed this replica must not erase the new one.
-	h.offline.endOffline(g)
+	h.offline.endOffline(g) // also if the old incarnation has removed the replica meanwhile
 	if err != nil {
 		return r, 0, fmt.Errorf("rebuild group %s: %w", key, err)
 	}

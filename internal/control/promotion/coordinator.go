@@ -186,8 +186,8 @@ func (r *run) objection(plan []verdict, begun bool) string {
 	case plan[0].current == nil:
 		return fmt.Sprintf("the catalog has no usable copy in this data center (%s). Bring the other one back, or restore a backup", plan[0].note)
 	case len(lacking) > 0 && !r.Force && (!begun || plan[0].action == nodestatus.ActionNoCopy):
-		return fmt.Sprintf("%d structures have no usable copy in this data center, such as %s (%s). Use force to take over with what is here",
-			len(lacking), lacking[0].structure, lacking[0].note)
+		return fmt.Sprintf("this data center lacks a usable copy of %d of %d structures, such as %q (%s). Use force to take over with what is here",
+			len(lacking), len(r.report), cmp.Or(r.report[lacking[0].structure].Name, lacking[0].structure.String()), lacking[0].note)
 	}
 	return ""
 }

@@ -336,7 +336,27 @@ func TestShardedStoreIsOpenedAgain(t *testing.T) {
 		if t.Log("listed after", time.Since(began)); len(page.Entries) != 10 {
 			t.Errorf("%d keys: %v", len(page.Entries), err)
 		}
+		var backup bytes.Buffer
+		_, err = copycat.Backup(s.within(time.Minute), s.Node(3), &backup, copycat.BackupOptions{})
+		s.ok(err)
+		_, err = copycat.VerifyBackup(t.Context(), &backup, copycat.RestoreOptions{})
+		s.ok(err)
 	})
+}
+
+// By then the primary site has replaced its voters in the standby, and gossip has given that up.
+func TestPromotionAfterALongPartition(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		heal := s.cut()
+		time.Sleep(2 * time.Minute)
+		heal()
+		s.eventually("b sees a", 2*time.Minute, func() bool { return s.leaderSite(2, "m") == "a" || s.leaderSite(3, "m") == "a" })
+		s.loseA()
+		s.promote(2, copycat.PromoteOptions{})
+		s.expect(3, "m", "k", 1)
+	}, func(_ int, cfg *copycat.Config) { cfg.ReplaceAfter = 10 * time.Second })
 }
 
 func TestShutdownEndsAPromotion(t *testing.T) {
