@@ -120,7 +120,7 @@ func (f *Facts) clockConditions() []Condition {
 		return []Condition{{
 			Kind: condition.ClockSkew, Severity: condition.Warning,
 			Cause:  fmt.Errorf("%w: this node's clock has stepped %s ahead of the time that has elapsed", fault.ErrClockSkew, f.ClockStep.Round(time.Second)),
-			Remedy: "check the time server; the step counts towards log time after 15 minutes, and can then expire data",
+			Remedy: "check the time server; the step counts towards log time after 15 minutes or when all running nodes have made it, and can then expire data",
 		}}
 	}
 	if f.Skew == 0 {

@@ -46,11 +46,11 @@ func (c *cluster) stepped(nodes ...int) {
 }
 
 func TestBriefStepOfMostClocksExpiresNothing(t *testing.T) {
-	for _, who := range []string{"followers", "leader and follower", "all"} {
+	for _, who := range []string{"followers", "leader and follower"} {
 		t.Run(who, func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {
 				leader, a, b := c.roles()
-				wrong := map[string][]int{"followers": {a, b}, "leader and follower": {leader, a}, "all": {a, leader, b}}[who]
+				wrong := map[string][]int{"followers": {a, b}, "leader and follower": {leader, a}}[who]
 				k := c.subscribe(b, 0)
 				k.after(time.Hour)
 				c.setClocks(badStep, wrong...)
@@ -75,9 +75,9 @@ func TestEachStepCountsOnceItHasLasted(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		k := c.subscribe(0, 0)
 		k.after(time.Hour)
-		c.setClocks(time.Minute, 0, 1, 2)
+		c.setClocks(time.Minute, 0, 1)
 		time.Sleep(probation - time.Minute)
-		c.setClocks(badStep, 0, 1, 2)
+		c.setClocks(badStep, 0, 1)
 		k.logIsAhead(0)
 		time.Sleep(time.Minute)
 		k.logIsAhead(time.Minute)
@@ -86,7 +86,20 @@ func TestEachStepCountsOnceItHasLasted(t *testing.T) {
 			t.Errorf("the idle group has not fired its timer: %+v", s)
 		}
 		k.logIsAhead(badStep)
+		c.setClocks(badStep, 2)
 		c.stepped()
+	})
+}
+
+func TestStepOfAllClocksCountsAtOnce(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		k := c.subscribe(0, 0)
+		c.setClocks(time.Hour, 0, 1)
+		k.logIsAhead(0)
+		c.setClocks(time.Hour, 2)
+		c.stepped()
+		k.logIsAhead(time.Hour)
+		k.timerTakes(5 * time.Second)
 	})
 }
 
@@ -118,7 +131,7 @@ func TestClockThatStartedBehindIsCorrectedAtOnce(t *testing.T) {
 	})
 }
 
-func TestSoleNodeHoldsBackItsStep(t *testing.T) {
+func TestSoleNodeFollowsItsStep(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.Nodes[1].Crash(1)
 		c.Nodes[2].Crash(1)
@@ -126,10 +139,10 @@ func TestSoleNodeHoldsBackItsStep(t *testing.T) {
 		k := c.subscribe(0, 0)
 		k.logIsAhead(0)
 		c.setClocks(badStep, 0)
-		c.stepped(0)
-		k.logIsAhead(0)
+		c.stepped()
+		k.logIsAhead(badStep)
 		c.Nodes[0].Host.AdvanceLogTime(time.Hour)
-		k.logIsAhead(time.Hour)
+		k.logIsAhead(badStep + time.Hour)
 	})
 }
 

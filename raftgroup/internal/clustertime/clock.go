@@ -37,10 +37,13 @@ type Clock struct {
 	startedAt time.Time // zero: nothing has needed it yet
 	probedAt  time.Time
 	hasPeers  bool      // at the last probe
+	peers     []id.Node // of the last probe
 	consult   []id.Node // to be probed at the next tick
 	readings  []reading
 	steps     steps
-	left      reading // cluster time, on the boot clock, when the local clock last stepped back from it
+	left      reading   // cluster time, on the boot clock, when the local clock last stepped back from it
+	stepped   reading   // the local clock just after its last step forward
+	heldAt    time.Time // when a step was last held back
 	advance   time.Duration
 	reported  reading // the middle values when Tick last reported a step
 }
@@ -76,7 +79,7 @@ func (c *Clock) Now(logged int64, soleVoter bool) (_ int64, verified bool) {
 	if len(c.readings) == 0 {
 		return lower, settled && soleVoter
 	}
-	verified = settled || upper-lower <= int64(Tolerance)
+	verified = (settled || upper-lower <= int64(Tolerance)) && !c.isDecidingLocked(now, lower)
 	if lower < logged-int64(Tolerance) && upper-logged < logged-lower {
 		return upper, verified
 	}
@@ -107,11 +110,48 @@ func (c *Clock) ownLocked(now time.Time) int64 {
 	if own == wall {
 		return own
 	}
-	// A step towards the other clocks, or back to the time that the logs have, is a correction.
-	if behind := time.Duration(max(own, peersTime(c.readings, now, own), c.formerLocked(boot)) - own); behind > Tolerance {
+	c.heldAt = now
+	if c.steps.held[len(c.steps.held)-1].at.Equal(boot) {
+		c.stepped = reading{at: now, lo: wall}
+	}
+	// A step towards the other clocks, back to the time that the logs have, or that all running nodes have made, is a correction.
+	if behind := time.Duration(max(own, peersTime(c.readings, now, own), c.formerLocked(boot), c.commonLocked(now, wall)) - own); behind > Tolerance {
 		c.steps.release(behind)
 	}
 	return wall - int64(c.steps.total())
+}
+
+// commonLocked returns the time of day that the clocks of all running nodes have reached, with the steps that they hold
+// back. A node that was down before the step does not count, unless most are: then this node may be cut off.
+func (c *Clock) commonLocked(now time.Time, wall int64) int64 {
+	common, running := wall, 0
+	for _, r := range c.readings {
+		live := slices.Contains(c.peers, r.node)
+		if live {
+			running++
+		}
+		if live || r.at.After(c.stepped.at) {
+			common = min(common, r.unheld().nearest(now, wall))
+		}
+	}
+	if running < len(c.peers) || 2*(running+1) <= len(c.readings)+1 {
+		return math.MinInt64
+	}
+	return common
+}
+
+// isDecidingLocked reports whether cluster time may be about to follow a step that the local clock has just made.
+// A TTL that began now would be cut short by that. One peer that has not stepped ends the wait.
+func (c *Clock) isDecidingLocked(now time.Time, clusterTime int64) bool {
+	elapsed := now.Sub(c.stepped.at)
+	if c.stepped.at.IsZero() || elapsed >= settleTime {
+		return false
+	}
+	stepped := c.stepped.lo + int64(elapsed-Tolerance)
+	return clusterTime-int64(c.advance) < stepped && !slices.ContainsFunc(c.readings, func(r reading) bool {
+		asked := r.at.Add(-time.Duration(r.hi - r.lo))
+		return !asked.Before(c.stepped.at) && r.unheld().nearest(now, stepped) < stepped
+	})
 }
 
 // formerLocked returns what cluster time would be without a recent step back of the local clock.
@@ -143,7 +183,7 @@ func (c *Clock) Latest() int64 {
 	defer c.mu.Unlock()
 	now, unheld := c.env.Clock.Now(), slices.Clone(c.readings)
 	for i, r := range unheld {
-		unheld[i].lo, unheld[i].hi = r.lo+r.held, r.hi+r.held
+		unheld[i] = r.unheld()
 	}
 	own := c.ownLocked(now)
 	lower, _ := middle(unheld, now, own+int64(c.steps.total()))
@@ -193,7 +233,8 @@ func (c *Clock) Tick() (stepped bool) {
 	if stepped = moved(c.reported.lo, lower) || moved(c.reported.hi, upper); stepped {
 		c.reported = reading{at: now, lo: lower, hi: upper}
 	}
-	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0 || !c.hasPeers
+	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0 || !c.hasPeers ||
+		!c.heldAt.IsZero() && now.Sub(c.heldAt) < settleTime // so that the last clock's step is noticed at once
 	c.mu.Unlock()
 	if due {
 		c.probe(now)
@@ -214,7 +255,7 @@ func (c *Clock) probe(now time.Time) {
 			peers = append(peers, node)
 		}
 	}
-	c.probedAt, c.consult, c.hasPeers = now, nil, len(peers) > 0
+	c.probedAt, c.consult, c.peers, c.hasPeers = now, nil, peers, len(peers) > 0
 	c.readings = slices.DeleteFunc(c.readings, func(r reading) bool { return now.Sub(r.at) > maxAge })
 	request := grouppb.ClockProbe{Incarnation: c.env.Incarnation, Sent: int64(now.Sub(c.startedAt))}
 	c.mu.Unlock()

@@ -5,7 +5,8 @@
 // therefore outvoted at once, without a message. Probing starts when a structure first needs it.
 //
 // A bad time server steps many clocks at once. So each host holds back a forward step of its own clock, in its
-// vote and in its answers, until the step has lasted for [Probation].
+// vote and in its answers, until the step has lasted for [Probation]. A step that every running node has made
+// counts at once: held back, a correct one would cut short every TTL that began in the meantime.
 //
 // Log time is cluster time, unless the log is ahead of it. Then a [Holdover] keeps it running.
 package clustertime

@@ -26,6 +26,12 @@ func (r reading) nearest(now time.Time, own int64) int64 {
 	return min(max(own, r.lo+elapsed), r.hi+elapsed)
 }
 
+// unheld returns r with the steps that the peer holds back.
+func (r reading) unheld() reading {
+	r.lo, r.hi, r.held = r.lo+r.held, r.hi+r.held, 0
+	return r
+}
+
 // narrowed intersects r with an older reading, unless they contradict each other. A delayed reply then
 // costs no precision.
 func (r reading) narrowed(old reading) reading {
