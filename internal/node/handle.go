@@ -70,6 +70,14 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 	return 0
 }
 
+// LogTime is raftgroup.Host.LogTime on a subscription's node. A mock's has only the time of day.
+func LogTime(ctx context.Context, subscription handled, s *id.Structure) (now time.Time, hasLeader bool) {
+	if n := subscription.handle().n; n != nil {
+		return n.host.LogTime(ctx, *s)
+	}
+	return time.Now(), false
+}
+
 // Logger returns the logger of a subscription's node, or one that discards for a mock.
 func Logger(subscription handled) *slog.Logger {
 	if n := subscription.handle().n; n != nil {

@@ -57,7 +57,7 @@ type renewer struct {
 
 // keep renews a lease until ctx ends or it has to stop, and returns why.
 func (r *renewer) keep(ctx context.Context, lease kvstate.Lease) error {
-	k := r.join(lease)
+	k := r.join(lease, time.Now().Add(r.firstWait(ctx, lease)))
 	if k == nil {
 		return structures.ErrClosed
 	}
@@ -81,12 +81,25 @@ func (r *renewer) keep(ctx context.Context, lease kvstate.Lease) error {
 	}
 }
 
-// join returns nil after close.
-func (r *renewer) join(lease kvstate.Lease) *kept {
-	// Until the first renewal, only the time of day tells how much is left. It may be far from log time,
-	// so that renewal gets a tenth of the TTL at least.
-	ttl := time.Duration(lease.TTL)
-	left := min(max(time.Until(time.Unix(0, lease.Expires)), ttl/5), ttl) - ttl/10 + r.store.handle.ReadDelay()
+// grace is the time in which a renewal gets through after an outage. A read delay hides the last renewal and the next one.
+func (r *renewer) grace() time.Duration { return renewalGrace + 2*r.store.handle.ReadDelay() }
+
+// firstWait returns how long the first renewal may take. Until then only the local copy tells how much is left, and
+// it may not show that the previous keeper has returned its grace. So that grace counts only on a node that knows
+// a leader, and only for a tenth of the TTL: enough to take over from a keeper that has died.
+func (r *renewer) firstWait(ctx context.Context, lease kvstate.Lease) time.Duration {
+	now, hasLeader := r.store.handle.LogTime(ctx)
+	ttl, grace := time.Duration(lease.TTL), r.grace()
+	assured := time.Unix(0, lease.Assured(grace+grace/8)).Sub(now)
+	likely := assured
+	if hasLeader {
+		likely = time.Unix(0, lease.Expires).Sub(now)
+	}
+	return max(min(assured, ttl)-ttl/10, min(likely/2, likely, ttl/10)) + r.store.handle.ReadDelay()
+}
+
+// join returns nil after close. A lease that is not kept yet is trusted until a time.
+func (r *renewer) join(lease kvstate.Lease, until time.Time) *kept {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -97,7 +110,7 @@ func (r *renewer) join(lease kvstate.Lease) *kept {
 		if r.leases == nil {
 			r.leases, r.fresh, r.returned = map[uint64]*kept{}, map[uint64]*kept{}, map[uint64]struct{}{}
 		}
-		k = &kept{id: lease.ID, ttl: ttl, until: time.Now().Add(left), ended: make(chan struct{})}
+		k = &kept{id: lease.ID, ttl: time.Duration(lease.TTL), until: until, ended: make(chan struct{})}
 		r.leases[k.id], r.fresh[k.id] = k, k
 		delete(r.returned, k.id)
 		r.wakeLocked()
@@ -228,8 +241,7 @@ func (r *renewer) scheduleLocked(k *kept, due time.Time) {
 
 // renew commits one renewal. Below feature level 3 that is of one lease.
 func (r *renewer) renew(leases []*kept, upgraded bool) {
-	h, sent := r.store.handle, time.Now()
-	grace := renewalGrace + 2*h.ReadDelay() // the delay hides the last renewal and the next one
+	h, sent, grace := r.store.handle, time.Now(), r.grace()
 	ids := make([]uint64, len(leases))
 	for i, k := range leases {
 		ids[i] = k.id

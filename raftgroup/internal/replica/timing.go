@@ -159,3 +159,17 @@ func withLogTime(g *Replica, reply func(subscription.ReadPoint, error)) func(uin
 		reply(point, err)
 	}
 }
+
+// LogTime asks for this replica's estimate of the present log time. Unlike timing.now, it trusts a clock that no
+// other node has confirmed.
+type LogTime struct{}
+
+func (LogTime) serve(g *Replica, reply func(time.Time, error)) {
+	if !g.isRunning() {
+		reply(time.Time{}, api.ErrGroupFailed)
+		return
+	}
+	floor := timingOf(g).holdover.Now(g.now, g.state.Clock)
+	now, _ := g.host.Time.Now(g.state.Clock, false)
+	reply(time.Unix(0, max(now, floor)), nil)
+}

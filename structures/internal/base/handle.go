@@ -222,6 +222,14 @@ func (h *Handle[R]) ReadDelay() time.Duration {
 	return 0
 }
 
+// LogTime estimates the present log time without a round trip, and reports whether this node knows a leader.
+func (h *Handle[R]) LogTime(ctx context.Context) (now time.Time, hasLeader bool) {
+	if sub, ok := h.sub.(*copycat.Subscription); ok {
+		return node.LogTime(ctx, sub, copycat.NamedID(h.name))
+	}
+	return time.Now(), false
+}
+
 // Wrap adds the structure and the operation to err. It returns nil for nil.
 func (h *Handle[R]) Wrap(op string, err error) error {
 	if err == nil {

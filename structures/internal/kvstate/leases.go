@@ -30,6 +30,18 @@ func (l Lease) digest() base.Digest {
 	return d
 }
 
+// Assured returns the log time until which the lease lasts even if its keeper has returned it since. extra is
+// what the last KEEP has asked for.
+func (l Lease) Assured(extra time.Duration) int64 {
+	if l.Keeper == 0 {
+		return l.Expires
+	}
+	return max(l.Floor, l.Expires-l.keptMargin()-int64(extra))
+}
+
+// keptMargin is what a KEEP adds to the TTL.
+func (l Lease) keptMargin() int64 { return l.TTL / 5 * 2 }
+
 // Leases holds a map's leases.
 type Leases struct {
 	byID, byDeadline *btree.BTreeG[Lease]
@@ -118,7 +130,7 @@ func (m *Machine) keepLeases(c copycat.Commit, op *kvpb.LeaseChange) Outcome {
 			if l.Keeper != c.Session {
 				l.Keeper, l.Floor = c.Session, l.Expires
 			}
-			l.Expires = max(l.Expires, full+l.TTL/5*2+op.Ttl)
+			l.Expires = max(l.Expires, full+l.keptMargin()+op.Ttl)
 		case l.Keeper == c.Session:
 			l.Keeper, l.Expires = 0, max(l.Floor, min(l.Expires, full))
 		}
