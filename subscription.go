@@ -164,7 +164,8 @@ func IsQuorumRequired(ctx context.Context) bool { return quorum.IsRequired(ctx) 
 // that the node had applied, and after a crash perhaps fewer. Read it with LocalRead. Writes and other reads wait
 // as usual, and the copy catches up by itself.
 //
-// If the node has no copy, or one that is quarantined or has diverged, the call waits for a current one.
+// If the node has no copy, or one that was never current here, is quarantined or has diverged, the call waits for a
+// current one.
 func AllowStale(ctx context.Context) context.Context { return quorum.AllowStale(ctx) }
 
 // IsStaleAllowed reports whether ctx is derived from AllowStale, for code that wraps SubscribeWith.

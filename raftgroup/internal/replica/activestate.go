@@ -27,6 +27,7 @@ type activeState struct {
 	commitHint      wire.CommitHint // the leader's newest
 	guard           historyGuard
 	reclaim         reclaimer
+	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns
 	campaignTicks   uint8 // ticks for which this replica, of a group just born, asks to lead
 	awaitsTurn      bool  // in this step: see turns.go

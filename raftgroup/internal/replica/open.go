@@ -222,7 +222,7 @@ func (h *Runtime) Create(meta grouppb.Replica, local *uint64, seed *wire.ToldSna
 		}
 		local = &n
 	}
-	meta.Version, meta.Created = wire.FirstVersion, h.Wall().UnixNano()
+	meta.Version, meta.Created, meta.NeverCurrent = wire.FirstVersion, h.Wall().UnixNano(), true
 	u := wal.Update{Group: *local}
 	if seed != nil {
 		meta.Snapshot = grouplog.EncodeRef(seed.Ref)

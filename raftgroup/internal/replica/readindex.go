@@ -216,8 +216,9 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 
 // localAnswer is the answer to a localRead.
 type localAnswer struct {
-	point subscription.ReadPoint // if this replica leads
-	at    logPosition            // for the leader to check, if it does not
+	point        subscription.ReadPoint // if this replica leads
+	at           logPosition            // for the leader to check, if it does not
+	neverCurrent bool                   // see firstCatchUp
 }
 
 // localRead is a ReadIndex request of a subscription on this node.
@@ -225,6 +226,6 @@ type localRead struct{}
 
 func (localRead) serve(g *Replica, reply func(localAnswer, error)) {
 	g.reads.readStep(g, withLogTime(g, func(point subscription.ReadPoint, err error) {
-		reply(localAnswer{point, g.logView().committed()}, err)
+		reply(localAnswer{point, g.logView().committed(), g.record.NeverCurrent}, err)
 	}))
 }

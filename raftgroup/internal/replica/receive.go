@@ -148,6 +148,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		g.snaps.onSnapshotOffer(g, m, from)
 		return
 	case raftpb.MsgApp:
+		g.firstCatchUp.onAppend(m.GetCommit(), g.now)
 		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}

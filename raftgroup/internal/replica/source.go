@@ -84,6 +84,9 @@ func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 	question.Term, question.History = nl.Term, local.at.encode()
 	var resp grouppb.ReadResponse
 	err = h.Ask(within, nl.Leader, wire.MethodRead, question, &resp)
+	if err == nil && local.neverCurrent {
+		g.Post(currentAt(resp.Index))
+	}
 	return subscription.ReadPoint{Index: resp.Index, Time: resp.Time}, err
 }
 

@@ -100,6 +100,7 @@ func (g *Replica) step(events []event, ticks int) {
 	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)
 	g.drainReady()
+	g.firstCatchUp.step(g)
 	if !g.awaitsTurn {
 		g.notices.flush(g)
 	}
