@@ -69,11 +69,14 @@ func dial(ctx context.Context, dir string) (net.Conn, error) {
 	if remote, ok := ctx.Value(remoteKey{}).(Dialer); ok && IsAddress(dir) {
 		return remote(ctx, dir)
 	}
-	path, err := find(dir)
+	elsewhere, err := find(dir)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+	conn, err := dialSocket(ctx, dir)
+	if err != nil && elsewhere != "" {
+		conn, err = new(net.Dialer).DialContext(ctx, "unix", elsewhere)
+	}
 	switch {
 	case errno.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist): // its process was killed
 		return nil, fmt.Errorf("%w: %s", ErrNotRunning, dir)
@@ -91,6 +94,7 @@ func forbidden(dir string) error {
 	return fmt.Errorf("%s: %w: use the user that the node runs as", dir, fs.ErrPermission)
 }
 
+// find fails if a directory has no socket. It returns the path in status.addr, if there is one.
 func find(dir string) (string, error) {
 	written, err := os.ReadFile(filepath.Join(dir, addressName))
 	switch {
@@ -99,8 +103,7 @@ func find(dir string) (string, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return "", forbidden(dir)
 	}
-	path := filepath.Join(dir, socketName)
-	if _, err := os.Stat(path); err != nil {
+	if _, err := os.Stat(filepath.Join(dir, socketName)); err != nil {
 		if _, err := os.Stat(dir); err != nil {
 			return "", fmt.Errorf("%w: %w", ErrNotRunning, err)
 		}
@@ -109,18 +112,5 @@ func find(dir string) (string, error) {
 		}
 		return "", fmt.Errorf("%w: %s", ErrNotRunning, dir)
 	}
-	if len(path) > maxSocketPath { // dialing has the same limit
-		abs, err := filepath.Abs(path)
-		if err != nil {
-			return "", err
-		}
-		wd, err := os.Getwd()
-		if err != nil {
-			return "", err
-		}
-		if rel, err := filepath.Rel(wd, abs); err == nil && len(rel) < len(path) {
-			return rel, nil
-		}
-	}
-	return path, nil
+	return "", nil
 }

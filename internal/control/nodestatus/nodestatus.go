@@ -5,8 +5,8 @@
 // operations.go lists the requests. Over mutual TLS, ServeConn serves the same protocol.
 //
 // The socket is DIR/status.sock. Where that path is too long for a socket's name (some
-// 100 bytes, by the operating system), it is in the directory for temporary files, and
-// DIR/status.addr holds its path. Fields are only added; Version grows when one changes its meaning.
+// 100 bytes, by the operating system), DIR/status.addr holds a shorter one: on Linux an alias in /proc, and elsewhere
+// that of a socket in the directory for temporary files. Fields are only added; Version grows when one changes its meaning.
 package nodestatus
 
 import (

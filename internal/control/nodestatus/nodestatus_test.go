@@ -30,7 +30,10 @@ func TestServe(t *testing.T) {
 			t.Errorf("%s: nobody there: %v", name, err)
 		}
 		unique := filepath.Base(t.TempDir()) + name
-		path, extra, err := place(dir, unique)
+		path, extra, opened, err := place(dir, unique)
+		if opened != nil {
+			t.Cleanup(func() { _ = opened.Close() })
+		}
 		if err != nil || (extra == "") != (len(filepath.Join(dir, socketName)) <= maxSocketPath) {
 			t.Fatalf("%s: %s, %q, %v", name, path, extra, err)
 		}

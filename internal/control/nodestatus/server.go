@@ -26,7 +26,8 @@ const (
 type Server struct {
 	http   *http.Server
 	served chan struct{}
-	extra  string // DIR/status.addr, if it was written
+	extra  string   // DIR/status.addr, if it was written
+	dir    *os.File // keeps the socket's short path valid; nil if it needs none
 }
 
 // Answers are the routes that a node serves. All may be called at the same time.
@@ -34,12 +35,17 @@ type Answers []Route
 
 // Serve opens the socket of a data directory. The caller holds the directory's
 // lock: what an earlier process left is removed. name makes the socket's name
-// where the directory's path is too long. log takes what net/http complains of.
-func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error) {
-	path, extra, err := place(dir, name)
+// where it cannot be in the directory. log takes what net/http complains of.
+func Serve(dir, name string, log *slog.Logger, answers Answers) (_ *Server, err error) {
+	path, extra, opened, err := place(dir, name)
 	if err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil && opened != nil {
+			_ = opened.Close()
+		}
+	}()
 	for _, old := range []string{path, filepath.Join(dir, addressName)} {
 		if err := os.Remove(old); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("remove what an earlier process left: %w", err)
@@ -58,7 +64,7 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (*Server, error)
 		}
 	}
 	s := ServeOn(l, log, answers)
-	s.extra = extra
+	s.extra, s.dir = extra, opened
 	return s, nil
 }
 
@@ -83,17 +89,20 @@ func ServeOn(l net.Listener, log *slog.Logger, answers Answers) *Server {
 	return s
 }
 
-// place says where the socket of a directory is, and where its path has to be
-// written down, if it is elsewhere.
-func place(dir, name string) (path, extra string, err error) {
+// place returns the path on which to listen. If that is not the plain path in the directory, it has to be
+// written to the file extra, and it may depend on an open file.
+func place(dir, name string) (path, extra string, opened *os.File, err error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
-		return "", "", err
+		return "", "", nil, err
 	}
 	if path = filepath.Join(abs, socketName); len(path) <= maxSocketPath {
-		return path, "", nil
+		return path, "", nil, nil
 	}
-	return filepath.Join(os.TempDir(), "copycat-"+name+".sock"), filepath.Join(abs, addressName), nil
+	if path, opened = shortPath(abs); opened == nil {
+		path = filepath.Join(os.TempDir(), "copycat-"+name+".sock")
+	}
+	return path, filepath.Join(abs, addressName), opened, nil
 }
 
 // Close ends the server, waits for what it is answering, and removes the socket.
@@ -105,6 +114,9 @@ func (s *Server) Close() error {
 		err = errors.Join(err, s.http.Close())
 	}
 	<-s.served
+	if s.dir != nil {
+		err = errors.Join(err, s.dir.Close())
+	}
 	if s.extra != "" {
 		err = errors.Join(err, os.Remove(s.extra))
 	}
