@@ -1,7 +1,6 @@
 package copycat
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/structure/backup"
-	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -26,7 +24,7 @@ func (a *api) control(n *node.Node, answers nodestatus.Answers) nodestatus.Answe
 		nodestatus.Backup.Route(a.serveBackup), nodestatus.Restore.Route(a.serveRestore),
 		nodestatus.RecordBackup.Route(func(_ context.Context, began time.Time) (struct{}, error) { return struct{}{}, n.RecordBackup(began) }),
 		nodestatus.EndArchive.Route(func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, n.Archiving().End(ctx) }),
-		nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop), nodestatus.Create.Route(a.serveCreate),
+		nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop),
 	)
 }
 
@@ -45,15 +43,6 @@ func optional[T any](value *T, option func(T) AllocationOption) []AllocationOpti
 		return nil
 	}
 	return []AllocationOption{option(*value)}
-}
-
-// serveCreate answers copycat create.
-func (a *api) serveCreate(ctx context.Context, req nodestatus.Creation) (struct{}, error) {
-	err := a.structures.CreateFromSnapshot(ctx, NamedID(req.Name), bytes.NewReader(req.Snapshot), int64(len(req.Snapshot)), raftgroup.OptionsChange{}, nil)
-	if err == nil {
-		err = a.node.Names().Add(shardset.Label(req.Name, req.Kind))
-	}
-	return struct{}{}, err
 }
 
 // serveDrop answers copycat drop.

@@ -20,11 +20,13 @@ type Config struct {
 	// RaisedIncarnation, if set, replaces Incarnation once it returns a greater value: peers
 	// have seen that of another process of this node. It must not block.
 	RaisedIncarnation func() uint64
-	Log               LogStore
-	Snapshots         *snapshot.Store
-	Network           Network
-	Directory         Directory
-	Clock             Clock // its differences are what counts: it must not jump
+	// NameOf, if set, returns the name that a subscription's errors show for a structure, or "". It must not block.
+	NameOf    func(id.Structure) string
+	Log       LogStore
+	Snapshots *snapshot.Store
+	Network   Network
+	Directory Directory
+	Clock     Clock // its differences are what counts: it must not jump
 	// BootClock is like Clock, but also advances while the machine is suspended. The owners of sessions
 	// count their TTLs on it. Default Clock.
 	BootClock Clock

@@ -21,7 +21,7 @@ type UpgradeError = api.UpgradeError
 func (s *Subscription) AwaitLevel(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().AwaitLevel(ctx)
+	return s.named(s.inner().AwaitLevel(ctx))
 }
 
 // RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
@@ -31,7 +31,7 @@ func (s *Subscription) AwaitLevel(ctx context.Context) error {
 func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().RequireLevel(ctx, grouplog.Level(level))
+	return s.named(s.inner().RequireLevel(ctx, grouplog.Level(level)))
 }
 
 // AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of

@@ -21,7 +21,7 @@ func (h *Host) AwaitStored(ctx context.Context, sub *Subscription) (bool, error)
 		err = sub.inner().AwaitIndex(ctx, index)
 	}
 	if err != nil {
-		return false, fmt.Errorf("structure %s: load the stored copy: %w", structure, err)
+		return false, sub.named(fmt.Errorf("structure %s: load the stored copy: %w", structure, err))
 	}
 	return index > 0, nil
 }

@@ -51,6 +51,24 @@ func (h *Host) Tail(ctx context.Context, group id.Group, after, maxBytes uint64,
 	}
 }
 
+// StoreSnapshot gives the replica here a result of Replay.WriteDueSnapshot, which the group then adopts.
+func (h *Host) StoreSnapshot(ctx context.Context, group id.Group, index uint64, content io.Reader) error {
+	g := h.registry.replica(group)
+	if g == nil {
+		return fmt.Errorf("group %s: %w", group, ErrUnknownGroup)
+	}
+	return g.StoreSnapshot(ctx, index, content)
+}
+
+// ProbeDisk returns once a small write of a structure's replica here has become durable.
+func (h *Host) ProbeDisk(ctx context.Context, s id.Structure) error {
+	g, err := h.registry.groupOrWhy(s)
+	if err != nil {
+		return err
+	}
+	return g.ProbeDisk(ctx)
+}
+
 // ReplayMachine is a state machine that takes all calls of the log.
 type ReplayMachine interface {
 	api.StateMachine
@@ -83,10 +101,20 @@ func (r *Replay) Apply(entry []byte) ([]any, error) { return r.inner.Apply(entry
 // Seal encrypts a change for a relay, which must propose it as the first change of that session.
 // See SubscriptionConfig.Relay.
 func (r *Replay) Seal(session SessionID, change []byte, random io.Reader) ([]byte, error) {
-	return r.inner.Seal(uint64(session), change, func(p []byte) error {
+	return r.inner.Seal(uint64(session), change, filler(random))
+}
+
+func filler(random io.Reader) func([]byte) error {
+	return func(p []byte) error {
 		_, err := io.ReadFull(random, p)
 		return err
-	})
+	}
+}
+
+// WriteDueSnapshot writes a snapshot at Position for Host.StoreSnapshot, if one is due and the structure has no
+// subscriber that could produce it. It reports whether that is so.
+func (r *Replay) WriteDueSnapshot(to io.Writer, random io.Reader) (bool, error) {
+	return r.inner.WriteDueSnapshot(to, filler(random))
 }
 
 // Position covers the last entry.

@@ -35,7 +35,7 @@ func (s *Subscription) Session(ctx context.Context) (*Session, error) {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
 	l, err := s.inner().Session(ctx)
-	return (*Session)(l), err
+	return (*Session)(l), s.named(err)
 }
 
 // CheckSessionTTL returns ErrInvalidOptions if ttl is out of range.

@@ -13,6 +13,8 @@ type Subscription subscription.Subscription
 
 func (s *Subscription) inner() *subscription.Subscription { return (*subscription.Subscription)(s) }
 
+func (s *Subscription) named(err error) error { return s.inner().Named(err) }
+
 // Propose is the channel to send proposals on. A proposal's bytes belong to
 // the subscription from then on. It blocks while the window is full. Closing
 // it unsubscribes.
@@ -32,7 +34,10 @@ func (s *Subscription) Errors() <-chan error { return s.inner().Errors() }
 // Consume is the SnapshotConsumer: to be called once for each nil on the
 // commit channel, by the goroutine that read it. It returns the bytes to load,
 // which belong to the caller.
-func (s *Subscription) Consume() ([]byte, error) { return s.inner().Consume() }
+func (s *Subscription) Consume() ([]byte, error) {
+	data, err := s.inner().Consume()
+	return data, s.named(err)
+}
 
 // Send proposes a change, which belongs to the subscription from then on, and
 // returns when the window has room for it. If it is not committed, Errors says so. An error
@@ -43,7 +48,7 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Proposals().Send(ctx, change)
+	return s.named(s.inner().Proposals().Send(ctx, change))
 }
 
 // ProposeAndWait proposes a change, and waits until the state machine here has applied it.
@@ -61,7 +66,8 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, 
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Proposals().ProposeInSession(ctx, session, change)
+	result, err := s.inner().Proposals().ProposeInSession(ctx, session, change)
+	return result, s.named(err)
 }
 
 // CloseSession ends a session of any node, unless it has a TTL. See copycat.Subscription.CloseSession.
@@ -71,7 +77,7 @@ func (s *Subscription) CloseSession(ctx context.Context, session SessionID) erro
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Reads().CloseSession(ctx, session)
+	return s.named(s.inner().Reads().CloseSession(ctx, session))
 }
 
 // ReadBarrier returns when the state machine has applied all that was committed
@@ -83,7 +89,7 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Reads().ReadBarrier(ctx)
+	return s.named(s.inner().Reads().ReadBarrier(ctx))
 }
 
 // Unsubscribe refuses what is proposed from now on, and waits until what was proposed is
@@ -92,14 +98,14 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Unsubscribe(ctx)
+	return s.named(s.inner().Unsubscribe(ctx))
 }
 
 // Done is closed when no more changes will be delivered.
 func (s *Subscription) Done() <-chan struct{} { return s.inner().Done() }
 
 // Err returns nil until Done is closed, and then the cause.
-func (s *Subscription) Err() error { return s.inner().Err() }
+func (s *Subscription) Err() error { return s.named(s.inner().Err()) }
 
 // QuorumContext returns a context that also ends when this node has no quorum for the structure, if ctx is
 // marked by copycat.RequireQuorum. All methods that wait use it. See copycat.Subscription.QuorumContext.
@@ -111,4 +117,4 @@ func (s *Subscription) QuorumContext(ctx context.Context) (context.Context, cont
 func UseDiskReserve(ctx context.Context) context.Context { return subscription.UseDiskReserve(ctx) }
 
 // DiskFull returns wal.ErrDiskFull, wrapped, while this node's disk is full. Otherwise it costs an atomic load.
-func (s *Subscription) DiskFull() error { return s.inner().Proposals().DiskFull() }
+func (s *Subscription) DiskFull() error { return s.named(s.inner().Proposals().DiskFull()) }

@@ -44,7 +44,7 @@ func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Reads().ReadFresh(ctx, bound)
+	return s.named(s.inner().Reads().ReadFresh(ctx, bound))
 }
 
 // ReadAtLeast returns when the state machine has applied the entry of p. It needs no quorum.
@@ -54,7 +54,7 @@ func (s *Subscription) ReadAtLeast(ctx context.Context, p Position) error {
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Reads().ReadAtLeast(ctx, p)
+	return s.named(s.inner().Reads().ReadAtLeast(ctx, p))
 }
 
 // ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
@@ -65,5 +65,6 @@ func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	return s.inner().Reads().ReadTime(ctx)
+	now, err := s.inner().Reads().ReadTime(ctx)
+	return now, s.named(err)
 }

@@ -7,67 +7,70 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"syscall"
 	"time"
 )
 
+// exitSignals returns the signals that ask for an orderly exit.
+func exitSignals() []os.Signal {
+	signals := []os.Signal{os.Interrupt, syscall.SIGQUIT, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signals
+}
+
 // runChild runs a command as a lockedWork, and passes on signals and its exit code.
-func (t *task) runChild(lost, expired context.Context, token uint64, command []string) error {
+func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal, token uint64, command []string) error {
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), fmt.Sprint("COPYCAT_LOCK_TOKEN=", token))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = t.in, t.out, t.flags.Output(), time.Second
 	if checked, ok := t.out.(*checkedOutput); ok {
 		cmd.Stdout = checked.Writer // a file is inherited, so that a terminal stays one
 	}
-	terminal := false
-	if tty, err := os.Open("/dev/tty"); err == nil {
-		terminal = true
-		_ = tty.Close()
-	}
-	send := superviseChild(cmd, !terminal) // another process group could not read the terminal
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, os.Interrupt, syscall.SIGQUIT, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
-		signal.Notify(signals, syscall.SIGHUP)
-	}
-	defer signal.Stop(signals)
-	runtime.LockOSThread() // the child dies with the thread that has started it
-	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
+	c, err := startChild(cmd)
+	if err != nil {
 		return err
 	}
 	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+	go func() { exited <- c.wait() }()
 	for terminate, kill := lost.Done(), expired.Done(); ; {
 		select {
 		case s := <-signals:
-			if !terminal || s != os.Interrupt && s != syscall.SIGQUIT { // a terminal sends those to the child too
-				send(s.(syscall.Signal))
-			}
+			c.signal(s.(syscall.Signal))
 		case <-terminate:
 			terminate = nil
-			send(syscall.SIGTERM)
+			c.signal(syscall.SIGTERM)
 		case <-kill:
 			kill = nil
-			send(syscall.SIGKILL)
+			c.signal(syscall.SIGKILL)
 		case err := <-exited:
-			if lost.Err() != nil {
-				send(syscall.SIGKILL) // the rest of its group
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+				return exitError{err, shellCode(exit.Sys().(syscall.WaitStatus))}
 			}
-			return childError(err)
+			return err
 		}
 	}
 }
 
-// childError has the exit code that a shell would report.
-func childError(err error) error {
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	if !ok {
-		return err
+// shellCode returns the exit code that a shell would report.
+func shellCode(status syscall.WaitStatus) int {
+	if status.Signaled() {
+		return signalCode(status.Signal())
 	}
-	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return exitError{err, 128 + int(status.Signal())}
-	}
-	return exitError{err, exit.ExitCode()}
+	return status.ExitStatus()
 }
+
+func signalCode(s syscall.Signal) int { return 128 + int(s) }
+
+// hasTerminal reports whether this process has a controlling terminal.
+func hasTerminal() bool {
+	tty, err := os.Open("/dev/tty")
+	if err == nil {
+		_ = tty.Close()
+	}
+	return err == nil
+}
+
+// isKeyboardSignal reports whether a terminal can send s to its whole foreground process group.
+func isKeyboardSignal(s syscall.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }

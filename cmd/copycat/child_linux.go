@@ -1,18 +1,46 @@
 package main
 
 import (
+	"os"
 	"os/exec"
+	"strconv"
 	"syscall"
 )
 
-// superviseChild has cmd die with this process. send signals it, and with group its descendants too.
-func superviseChild(cmd *exec.Cmd, group bool) (send func(syscall.Signal)) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: group}
-	return func(s syscall.Signal) { // it fails if they have exited
-		if group {
-			_ = syscall.Kill(-cmd.Process.Pid, s)
-		} else {
-			_ = cmd.Process.Signal(s)
-		}
+// child is a running command with all its descendants, under a supervisor process.
+type child struct {
+	supervisor *exec.Cmd
+	orders     *os.File // each byte is a signal to pass on
+}
+
+// startChild changes cmd to run under a supervisor, and starts it.
+func startChild(cmd *exec.Cmd) (child, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return child{}, err
 	}
+	defer func() { _ = r.Close() }() // the supervisor has its own copy
+	// The duplicate is inherited under its own number. ExtraFiles would replace a descriptor 3 that is meant for the command.
+	fd, err := syscall.Dup(int(r.Fd()))
+	if err == nil {
+		cmd.Args = append([]string{"lock-supervisor", superviseWord, strconv.Itoa(fd), cmd.Path}, cmd.Args...)
+		cmd.Path = "/proc/self/exe"
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !hasTerminal()}
+		err = cmd.Start()
+		_ = syscall.Close(fd)
+	}
+	if err != nil {
+		_ = w.Close()
+	}
+	return child{cmd, w}, err
+}
+
+// wait returns when the command and all its descendants have ended.
+func (c child) wait() error {
+	defer func() { _ = c.orders.Close() }()
+	return c.supervisor.Wait()
+}
+
+func (c child) signal(s syscall.Signal) {
+	_, _ = c.orders.Write([]byte{byte(s)}) // it fails if they have all ended
 }

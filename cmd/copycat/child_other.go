@@ -7,7 +7,17 @@ import (
 	"syscall"
 )
 
-// superviseChild returns a function that signals cmd.
-func superviseChild(cmd *exec.Cmd, _ bool) (send func(syscall.Signal)) {
-	return func(s syscall.Signal) { _ = cmd.Process.Signal(s) } // it fails if cmd has exited
+// child is a running command. Only Linux can find its descendants.
+type child struct{ cmd *exec.Cmd }
+
+func startChild(cmd *exec.Cmd) (child, error) { return child{cmd}, cmd.Start() }
+
+func (c child) wait() error { return c.cmd.Wait() }
+
+func (c child) signal(s syscall.Signal) {
+	if !isKeyboardSignal(s) || !hasTerminal() {
+		_ = c.cmd.Process.Signal(s) // it fails if the command has exited
+	}
 }
+
+func superviseIfAsked() {}

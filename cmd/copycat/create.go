@@ -12,7 +12,7 @@ import (
 var creatable = map[string]string{"map": kindMap, kindMap: kindMap, kindQueue: kindQueue}
 
 func createStructure(ctx context.Context, t *task) error {
-	operands, err := t.parseFixed("[FLAGS] DIR KIND NAME", "Creates an empty map or queue. KIND is map or queue. It starts with one voter, and copycat wait returns when it has all.", "DIR", "KIND", "NAME")
+	operands, err := t.parseFixed("[FLAGS] DIR KIND NAME", "Creates an empty map or queue. KIND is map or queue.", "DIR", "KIND", "NAME")
 	if err != nil {
 		return err
 	}

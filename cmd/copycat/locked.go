@@ -5,15 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/lock"
@@ -21,6 +25,9 @@ import (
 
 // The exit codes of copycat lock are high, to differ from those of most commands.
 const exitLocked, exitLost = 124, 125
+
+// restartPoll is the pause between two requests for a session to a node that has just restarted.
+const restartPoll = 250 * time.Millisecond
 
 type lockRequest struct {
 	key, label string
@@ -58,9 +65,31 @@ func runLocked(ctx context.Context, t *task) error {
 		return err
 	}
 	t.structure = names.Parse(operands[0])
-	return t.holdLock(ctx, r, func(lost, expired context.Context, token uint64) error {
-		return t.runChild(lost, expired, token, command)
+	return t.runUnderLock(ctx, r, command)
+}
+
+// runUnderLock catches the exit signals from before the wait until after the release. One that comes before
+// the command has started ends the wait, and later ones go to the command.
+func (t *task) runUnderLock(ctx context.Context, r lockRequest, command []string) error {
+	signals := make(chan os.Signal, 4)
+	signal.Notify(signals, exitSignals()...)
+	defer signal.Stop(signals)
+	defer t.closeCopy(ctx)
+	waiting, stop := signal.NotifyContext(ctx, exitSignals()...)
+	started := false
+	err := t.holdLock(waiting, r, func(lost, expired context.Context, token uint64) error {
+		if len(signals) > 0 {
+			return nil
+		}
+		started = true
+		return t.runChild(lost, expired, signals, token, command)
 	})
+	stop() // after this, a signal that has ended the wait is in the channel too
+	if started || len(signals) == 0 {
+		return err
+	}
+	s := (<-signals).(syscall.Signal)
+	return exitError{fmt.Errorf("the command has not run: %v", s), signalCode(s)}
 }
 
 // openLock creates a missing lock, or a lock set for a key.
@@ -74,22 +103,23 @@ func (t *task) openLock(ctx context.Context, key string) (*mirror.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	var creating error
-	if !exists && t.structure.Name != "" {
+	if exists || t.structure.Name == "" {
+		err = t.loadCopy(ctx, node, kind)
+	}
+	if t.structure.Name != "" && (!exists || errors.Is(err, fault.ErrNoBase)) { // another command may be creating it
 		creator := *node
-		creator.Create = kind
-		if creating = t.loadCopy(ctx, &creator, kind); creating == nil {
+		creator.Create, creator.MayExist = kind, true
+		if err = t.loadCopy(ctx, &creator, kind); err == nil {
 			return &creator, nil
 		}
+		if t.loadCopy(ctx, node, kind) == nil { // an older node ignores MayExist
+			return node, nil
+		}
 	}
-	err = t.loadCopy(ctx, node, kind) // also if another command has just created it
 	if errors.Is(err, copycat.ErrKeyMissing) {
 		err = fmt.Errorf("this command cannot hold an encrypted lock: %w", err)
 	}
-	if err != nil {
-		return nil, cmp.Or(creating, err)
-	}
-	return node, nil
+	return node, err
 }
 
 // holdLock calls work under the lock, and then releases it. ctx bounds only the wait.
@@ -98,7 +128,21 @@ func (t *task) holdLock(ctx context.Context, r lockRequest, work lockedWork) err
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	lease, err := node.Lease(ctx, r.ttl)
+	for ; errors.Is(err, nodestatus.Restarted); lease, err = node.Lease(ctx, r.ttl) {
+		if r.wait >= 0 && time.Since(began) >= r.wait {
+			return exitError{fmt.Errorf("%w: %w", lock.ErrLocked, err), exitLocked}
+		}
+		select {
+		case <-time.After(restartPoll):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	if r.wait > 0 {
+		r.wait = max(r.wait-time.Since(began), 0)
+	}
 	if err != nil {
 		return err
 	}

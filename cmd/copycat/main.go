@@ -17,6 +17,7 @@ import (
 )
 
 func main() {
+	superviseIfAsked()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends what does not look at the context, such as a prompt
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)

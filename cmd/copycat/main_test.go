@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +13,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	superviseIfAsked()
+	caught := make(chan os.Signal, 1) // the first use of package signal must not be in virtual time
+	signal.Notify(caught, os.Interrupt)
+	signal.Stop(caught)
 	if os.Getenv(asCommand) != "" {
 		runAsCommand()
 	}

@@ -96,7 +96,7 @@ func (t *task) loadCopy(ctx context.Context, node *mirror.Node, kind string) err
 	return err
 }
 
-// closeCopy ends the copy, which has nothing to settle.
+// closeCopy ends the copy. It has nothing to settle, but it may store a snapshot.
 func (t *task) closeCopy(ctx context.Context) {
 	if t.copy != nil {
 		_ = t.copy.Close(context.WithoutCancel(ctx))

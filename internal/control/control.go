@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -52,6 +53,7 @@ type Owner interface {
 	CheckID(*id.Structure) error
 	Explain(error) error
 	StorageHealth() error
+	Structures() *lifecycle.Service
 	Survey() (clusterstatus.Survey, error)
 	Primary(context.Context) (string, error)
 	SetPrimary(ctx context.Context, name string) error

@@ -22,6 +22,8 @@ const (
 	tailBytes    = 4 << 20
 	// closePatience bounds the wait for the end of a proposal's session, which goes on in the background.
 	closePatience = 5 * time.Second
+	// diskPatience is how long a disk may take for a small write before a command turns to another node.
+	diskPatience = time.Second
 )
 
 // data passes a structure's log to package mirror, and its changes back. A node need not link the
@@ -36,7 +38,10 @@ func dataRoutes(n *Node) []nodestatus.Route {
 	d := &data{node: n}
 	n.OnExit(d.leases.evict)
 	d.proposeOn = newStep(n, "/propose", d.proposeHere)
-	return []nodestatus.Route{nodestatus.Locate.Route(d.locate), nodestatus.Export.Route(d.export), nodestatus.Tail.Route(bounded(n, d.tail)), nodestatus.Propose.Route(d.propose)}
+	return []nodestatus.Route{
+		nodestatus.Locate.Route(d.locate), nodestatus.Export.Route(d.export), nodestatus.Tail.Route(bounded(n, d.tail)), nodestatus.Propose.Route(d.propose),
+		nodestatus.Create.Route(d.create), snapshotRoute(n),
+	}
 }
 
 // locate falls back on gossip while the catalog has no quorum.
@@ -129,22 +134,47 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// propose tries the nodes with a replica, the leader's first, until one takes the change.
+// holders returns the nodes that may have a replica: this one if ownFirst is set, and then the leader's first.
+func (n *Node) holders(at nodestatus.Location, ownFirst bool) (nodes []id.Node) {
+	if ownFirst {
+		nodes = append(nodes, n.Peers.Self)
+	}
+	for _, node := range slices.Concat(n.Peers.Holders(at.Group.Structure), at.Nodes) {
+		if !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// probeDisk fails if this node has no replica of a structure, or its disk does not answer promptly.
+func (n *Node) probeDisk(ctx context.Context, s id.Structure) error {
+	ctx, cancel := context.WithTimeout(ctx, diskPatience)
+	defer cancel()
+	return n.Host.ProbeDisk(ctx, s)
+}
+
+// propose tries the nodes with a replica until one takes the change. Those with a slow disk come last.
 func (d *data) propose(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
 	refusal := nodestatus.Refusal("no node has a replica")
-	holders := slices.Concat(d.node.Peers.Holders(p.Group.Structure), p.Nodes)
+	holders := d.node.holders(p.Location, p.Lease != nil) // so that a lease depends on one node, if possible
 	if p.In != nil {
 		holders = []id.Node{p.In.Node}
-	} else if p.Lease != nil { // so that it depends on one node, if possible
-		holders = slices.Insert(holders, 0, d.node.Peers.Self)
 	}
-	for _, holder := range holders {
-		done, err := d.proposeOn(ctx, holder, p)
+	for i, choices := 0, len(holders); i < len(holders); i++ {
+		p.Probe = choices > 1 && i < choices
+		done, err := d.proposeOn(ctx, holders[i], p)
 		switch {
 		case errors.Is(err, fault.ErrNotDelivered):
-			refusal = nodestatus.Refusal(err.Error())
+			if refusal != nodestatus.Restarted {
+				refusal = nodestatus.Refusal(err.Error())
+			}
 		case done.Refusal == "" || ctx.Err() != nil:
 			return done, err
+		case done.Refusal == slowDisk:
+			holders = append(holders, holders[i])
+		case done.Refusal == nodestatus.Restarted:
+			refusal = done.Refusal
 		case done.Refusal != noReplica:
 			return done, nil
 		}
@@ -152,7 +182,10 @@ func (d *data) propose(ctx context.Context, p nodestatus.Proposal) (nodestatus.P
 	return nodestatus.Proposed{Refusal: refusal}, nil
 }
 
-const noReplica nodestatus.Refusal = "this node has no usable replica"
+const (
+	noReplica nodestatus.Refusal = "this node has no usable replica"
+	slowDisk  nodestatus.Refusal = "this node's disk does not answer"
+)
 
 // proposeHere subscribes to the replica that is here, and never asks for one.
 func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
@@ -165,6 +198,9 @@ func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestat
 	}
 	if p.In != nil {
 		return d.leases.commitOnce(ctx, p)
+	}
+	if p.Probe && n.probeDisk(ctx, p.Group.Structure) != nil {
+		return nodestatus.Proposed{Refusal: slowDisk}, nil
 	}
 	if p.Encrypted && p.Change != nil {
 		return nodestatus.Proposed{Refusal: "an encrypted change needs a session"}, nil
@@ -213,26 +249,3 @@ func commit(ctx context.Context, sub *raftgroup.Subscription, session raftgroup.
 	}
 	return nodestatus.Proposed{Refusal: nodestatus.Refusal(fmt.Sprint(err))}, nil
 }
-
-// blind is a state machine without state, whose result is the index of a change.
-type blind struct{}
-
-// Apply implements raftgroup.StateMachine. A subscription calls ApplyCommit instead.
-func (blind) Apply(uint64, [][]byte) []any { return nil }
-
-// ApplyCommit implements copycat.CommitApplier.
-func (blind) ApplyCommit(c raftgroup.Commit, _ [][]byte) []any { return []any{c.Position.Index()} }
-
-// Capture refuses, so that the leader asks a real subscriber.
-func (blind) Capture() (func(io.Writer) error, error) {
-	return nil, errors.New("the session of a copycat command makes no snapshots")
-}
-
-// Restore implements raftgroup.StateMachine.
-func (blind) Restore(io.Reader) error { return nil }
-
-// OnSession makes Unsubscribe wait until the end of the session has committed.
-func (blind) OnSession(raftgroup.Commit, raftgroup.SessionChange) {}
-
-// OnEpoch makes a restored structure begin its epoch before the change.
-func (blind) OnEpoch(raftgroup.Commit) {}

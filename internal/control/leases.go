@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // holdTime is how long a session waits for its encrypted change.
@@ -49,6 +51,9 @@ func (d *data) openLease(ctx context.Context, p nodestatus.Proposal, sub *raftgr
 	session, err := sub.Session(ctx)
 	if err != nil {
 		d.unsubscribe(sub)
+		if errors.Is(err, api.ErrBusy) {
+			return nodestatus.Proposed{Refusal: nodestatus.Restarted}
+		}
 		return nodestatus.Proposed{Refusal: nodestatus.Refusal(err.Error())}
 	}
 	ls, key := &d.leases, heldSession{p.Group, session.ID()}

@@ -68,7 +68,8 @@ func (s *subscribers) findHere(_ context.Context, group id.Group) (found inquiry
 	}
 	found.ReadDelay = g.Options.ReadDelay
 	offer := n.Offers.Offer(group.Structure)
-	if offer == nil || g.QuorumLost || g.Failed || g.DiskFull || g.Deleted || g.Keys != nil && offer.Ring == nil {
+	if offer == nil || g.QuorumLost || g.Failed || g.DiskFull || g.Deleted || g.Keys != nil && offer.Ring == nil ||
+		n.Host.Troubles().LogWait > diskPatience {
 		return found, nil
 	}
 	if offer.Ring != nil {
@@ -95,6 +96,10 @@ func (s *subscribers) ask(ctx context.Context, e inquiry.Envelope) (inquiry.Repl
 func (s *subscribers) askHere(ctx context.Context, e inquiry.Envelope) (inquiry.Reply, error) {
 	h := s.node.Host
 	if g, here := h.Group(e.Group.Structure); !here || g.Key() != e.Group {
+		return inquiry.Reply{}, nil
+	}
+	// A subscriber whose disk hangs would propose a write, and never learn its outcome.
+	if e.Writes && s.node.probeDisk(ctx, e.Group.Structure) != nil {
 		return inquiry.Reply{}, nil
 	}
 	return s.node.Offers.Serve(ctx, e, func(ctx context.Context) map[uint64]id.Node {

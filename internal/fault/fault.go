@@ -27,6 +27,9 @@ var (
 	ErrPromotionRefused = errors.New("promotion refused")
 )
 
+// ErrNoBase means that a structure exists, but no subscriber has given it an initial state.
+var ErrNoBase = errors.New("no program has opened the structure yet")
+
 // Config returns an ErrConfig with a formatted cause.
 func Config(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))

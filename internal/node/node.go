@@ -194,6 +194,7 @@ func (n *Node) startEngine(self datadir.Identity) error {
 		RTT: n.transport.RTT, Distant: n.distant, Events: func(e raftgroup.Event) { n.tell(e, "") }, Removed: n.isRemoved, Sites: n.pairedSites, Unhosted: n.unhosted, StartDeferred: n.startDeferred,
 		MaxPending: memory.Pending, MaxUnwritten: memory.Unwritten, MaxUndelivered: memory.Undelivered,
 		ReplaceAfter: n.config.ReplaceAfter, SnapshotBandwidth: n.config.SnapshotBandwidth, DisableBalancing: n.config.DisableBalancing,
+		NameOf:       n.names.OfOwnKind,
 		FeatureLevel: n.peers.FeatureLevel,
 	})
 	if err != nil {

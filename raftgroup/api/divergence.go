@@ -27,11 +27,12 @@ type DivergenceError struct {
 	Own       bool     // the subscription that gets this error is outvoted or tied
 	// SnapshotDisputed means that the adopted snapshot came from one of the copies that disagree.
 	SnapshotDisputed bool
+	Name             string // of the structure, if RecordName has given it one
 }
 
 // Error lists the nodes.
 func (e *DivergenceError) Error() string {
-	text := fmt.Sprintf("structure %s: %v at entry %d", e.Structure, ErrDiverged, e.Index)
+	text := fmt.Sprintf("structure %s: %v at entry %d", withName(e.Structure, e.Name), ErrDiverged, e.Index)
 	list := func(title string, nodes []string) {
 		if len(nodes) > 0 {
 			text += "; " + title + ": " + strings.Join(nodes, ", ")

@@ -48,11 +48,19 @@ type ProposalError struct {
 	Structure id.Structure
 	Proposal  []byte // the bytes as they were proposed; they belong to who receives the error
 	Err       error
+	Name      string // of the structure, if RecordName has given it one
 }
 
 // Error says what happened, to how many bytes, and of which structure.
 func (e *ProposalError) Error() string {
-	return fmt.Sprintf("structure %s: proposal of %d bytes: %v", e.Structure, len(e.Proposal), e.Err)
+	return fmt.Sprintf("structure %s: proposal of %d bytes: %v", withName(e.Structure, e.Name), len(e.Proposal), e.Err)
+}
+
+func withName(s id.Structure, name string) string {
+	if name == "" {
+		return s.String()
+	}
+	return fmt.Sprintf("%s (%q)", s, name)
 }
 
 // Unwrap makes errors.Is see the cause.

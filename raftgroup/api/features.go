@@ -17,11 +17,12 @@ type UpgradeError struct {
 	Nodes []string
 	// Unknown has the IDs of the nodes whose version is not known, because they are down.
 	Unknown []string
+	Name    string // of the structure, if RecordName has given it one
 }
 
 // Error names the nodes.
 func (e *UpgradeError) Error() string {
-	text := fmt.Sprintf("structure %s: %v", e.Structure, ErrUpgradeRequired)
+	text := fmt.Sprintf("structure %s: %v", withName(e.Structure, e.Name), ErrUpgradeRequired)
 	if len(e.Nodes) > 0 {
 		text += fmt.Sprintf(": upgrade nodes %v", e.Nodes)
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// sessionTTL is how soon the shard map marks a silent server as down.
+	// sessionTTL is how long a server may be silent. The shard map marks it as down when the session expires, 1.4 s later or more.
 	sessionTTL = 3 * time.Second
 	// mapPatience is how long Open waits for a current shard map before it settles for the stored one.
 	mapPatience = 3 * time.Second

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/crypt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -19,6 +21,8 @@ const (
 	delaysPerStep = 5
 	// followWait is how long a subscriber waits for news before it answers with only a cursor.
 	followWait = 5 * time.Second
+	// foundFor is how long a result of Find is trusted. A write to a node that has stopped since has an unknown outcome.
+	foundFor = 250 * time.Millisecond
 )
 
 // Client sends the requests for one incarnation of a structure through a node. It is not safe for concurrent use.
@@ -28,8 +32,8 @@ type Client struct {
 	Ring    *api.Keyring
 	Timeout time.Duration // of one request, beside the read delay
 
-	found  Found
-	unused bool // found has not been asked yet
+	found Found
+	fresh time.Time // until when found may be asked without another Find
 }
 
 // Find looks for a subscriber whose key the client has, and returns the structure's kind. That is empty if there
@@ -45,7 +49,7 @@ func (c *Client) Find(ctx context.Context) (kind string, err error) {
 	if c.Ring == nil && found.Key != nil || c.Ring != nil && (keyErr != nil || key.Verify(c.Ring) != nil) {
 		found = Found{ReadDelay: found.ReadDelay} // a copy says what is wrong with the keyring
 	}
-	c.found, c.unused = found, true
+	c.found, c.fresh = found, time.Now().Add(foundFor)
 	return found.Kind, nil
 }
 
@@ -54,20 +58,23 @@ func (c *Client) StepTimeout() time.Duration { return c.Timeout + delaysPerStep*
 
 // Answer is an Answerer. With ErrUnanswered it has yielded nothing.
 func (c *Client) Answer(ctx context.Context, req Request, yield func(Row) error) (cursor string, _ error) {
+	var asked []id.Node
 	for range maxAttempts {
-		if !c.unused {
+		if !time.Now().Before(c.fresh) {
 			if _, err := c.Find(ctx); err != nil {
 				return "", err
 			}
 		}
-		if c.unused = false; c.found.Node.IsZero() {
+		c.fresh = time.Time{}
+		if c.found.Node.IsZero() || slices.Contains(asked, c.found.Node) {
 			break
 		}
+		asked = append(asked, c.found.Node)
 		a, err := c.exchange(ctx, req)
 		switch {
 		case err != nil && req.Writes():
 			return "", fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, err)
-		case err != nil && (ctx.Err() != nil || !req.waits() && errors.Is(err, context.DeadlineExceeded)):
+		case err != nil && ctx.Err() != nil:
 			return "", err
 		case err != nil, a.Unanswered:
 			continue
@@ -95,7 +102,7 @@ func (c *Client) exchange(ctx context.Context, req Request) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// The subscriber gives up before the node that relays its answer, so that the error names the cause.
-	e := Envelope{Group: c.At.Group, Node: c.found.Node, Key: c.found.Key, Within: timeout * 8 / 10, Wait: followWait + 2*c.found.ReadDelay}
+	e := Envelope{Group: c.At.Group, Node: c.found.Node, Key: c.found.Key, Within: timeout * 8 / 10, Wait: followWait + 2*c.found.ReadDelay, Writes: req.Writes()}
 	key, _ := crypt.DecodeKey(e.Key) // Find has checked it
 	var err error
 	if e.Body, err = encode(req); err == nil && c.Ring != nil {

@@ -138,6 +138,7 @@ type Envelope struct {
 	Key    []byte        `json:"key,omitempty"`
 	Within time.Duration `json:"within_ns"`
 	Wait   time.Duration `json:"wait_ns"` // for the first row, when following
+	Writes bool          `json:"writes,omitempty"`
 	Body   []byte        `json:"body"`
 }
 

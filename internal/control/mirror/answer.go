@@ -35,7 +35,7 @@ func (n *Node) create(ctx context.Context, m raftgroup.ReplayMachine) error {
 		err = write(&snapshot)
 	}
 	if err == nil {
-		_, err = call(ctx, n, nodestatus.Create, nodestatus.Creation{Name: n.Name, Kind: n.Create, Snapshot: snapshot.Bytes()})
+		_, err = call(ctx, n, nodestatus.Create, nodestatus.Creation{Name: n.Name, Kind: n.Create, Snapshot: snapshot.Bytes(), MayExist: n.MayExist})
 	}
 	return err
 }

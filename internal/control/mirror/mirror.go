@@ -31,14 +31,15 @@ const followDelay = 250 * time.Millisecond
 // It supports no other use of that interface.
 type Node struct {
 	copycat.CopyCat
-	Dir     string           // or host:port
-	Name    string           // to open
-	ID      id.Structure     // that Name stands for
-	Timeout time.Duration    // of each request, but not of a transfer
-	Freeing bool             // the changes add no data, and may use the disk reserve
-	Raise   bool             // Open may raise the structure to the feature level that its kind needs
-	Create  string           // the kind as which Open creates the structure, which must not exist; empty: it must
-	Keyring *copycat.Keyring // for the caller to pass to Open
+	Dir      string           // or host:port
+	Name     string           // to open
+	ID       id.Structure     // that Name stands for
+	Timeout  time.Duration    // of each request, but not of a transfer
+	Freeing  bool             // the changes add no data, and may use the disk reserve
+	Raise    bool             // Open may raise the structure to the feature level that its kind needs
+	Create   string           // the kind as which Open creates the structure, which must not exist; empty: it must
+	MayExist bool             // Create accepts a structure that exists
+	Keyring  *copycat.Keyring // for the caller to pass to Open
 
 	main   *Subscription // of Name
 	answer inquiry.Answerer
@@ -98,6 +99,8 @@ type Subscription struct {
 
 	mu     iolock.Mutex // held across requests, so that no entry passes before its proposer looks for it
 	replay *raftgroup.Replay
+	wrote  bool // it has added to the log
+	torn   bool // after an error, the machine may not have the state of replay
 }
 
 // ErrLost wraps the error that has ended a Subscription.
@@ -135,6 +138,7 @@ func (s *Subscription) loadLocked(ctx context.Context) error {
 	}
 	defer func() { _ = export.Close() }() // it was only read
 	replay, err := raftgroup.NewEncryptedReplay(export, s.at.Cluster, s.at.Group, s.machine, s.ring)
+	s.torn = err != nil
 	if err == nil {
 		s.replay = replay
 	}
@@ -158,6 +162,7 @@ func (s *Subscription) catchUpLocked(ctx context.Context, index uint64) (results
 		for _, entry := range tail.Entries {
 			applied, err := s.replay.Apply(entry)
 			if err != nil {
+				s.torn = true
 				return nil, now, err
 			}
 			if s.replay.Position().Index() == index {
@@ -222,6 +227,7 @@ func (s *Subscription) commitLocked(ctx context.Context, change []byte) ([]any, 
 	case done.Refusal != "":
 		return nil, done.Refusal
 	}
+	s.wrote = true
 	results, _, err := s.catchUpLocked(ctx, done.Index)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", copycat.ErrNoResult, err)
@@ -290,9 +296,12 @@ func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) er
 // Errors has at most one, which is ErrLost. It closes after Unsubscribe.
 func (s *Subscription) Errors() <-chan error { return s.errs }
 
-// Unsubscribe stops following.
-func (s *Subscription) Unsubscribe(context.Context) error {
+// Unsubscribe stops following, and stores a snapshot if one is due.
+func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	s.stop()
+	if ctx.Err() == nil {
+		_ = s.compact(ctx) // the next command tries again
+	}
 	return nil
 }
 

@@ -46,6 +46,8 @@ var (
 	// Propose commits one change in a session of its own, on a node that has a replica. After an error the
 	// outcome is unknown.
 	Propose = Operation[Proposal, Proposed]{Path: "/propose"}
+	// StoreSnapshot passes a part of a snapshot to a node with a replica, and returns that node.
+	StoreSnapshot = Operation[SnapshotPart, id.Node]{Path: "/store-snapshot"}
 	// Alter changes a structure's options.
 	Alter = Operation[Alteration, struct{}]{Path: "/alter"}
 	// Create creates a ready-made structure from its empty state.
@@ -132,7 +134,23 @@ type Proposal struct {
 
 	Lease   *Lease `json:"lease,omitempty"`
 	Require uint32 `json:"require,omitempty"` // a feature level to raise the structure to
+
+	// Probe has a node refuse the proposal unless its disk answers, so that another node can take it.
+	Probe bool `json:"probe,omitempty"`
 }
+
+// SnapshotPart is the next part of a snapshot that a command has produced from its copy.
+type SnapshotPart struct {
+	Location
+	Index  uint64  `json:"index"`
+	Upload string  `json:"upload"`        // random, and the same in all parts
+	Node   id.Node `json:"node,omitzero"` // that has taken the first part; zero in that part
+	Data   []byte  `json:"data"`
+	Last   bool    `json:"last"`
+}
+
+// Restarted refuses a Lease while the sessions that the node held for commands before its restart run out their TTLs.
+const Restarted Refusal = "the node has restarted, and an earlier command may still hold the lock"
 
 // MaxLeaseTTL also bounds how long a node that stops waits for a command.
 const MaxLeaseTTL = time.Minute
@@ -181,6 +199,8 @@ type Creation struct {
 	Name     string `json:"name"`
 	Kind     string `json:"kind"`
 	Snapshot []byte `json:"snapshot"`
+	// MayExist accepts a structure that exists. It gets the snapshot only if it has no state yet.
+	MayExist bool `json:"may_exist,omitempty"`
 }
 
 // DropRequest names the structure to delete.

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/crypt"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
@@ -28,6 +30,7 @@ type Replay struct {
 	cluster id.Cluster
 	machine Machine
 	cursor  grouplog.Cursor
+	ring    *api.Keyring
 }
 
 // NewReplay reads an export into m. It holds the export's log in memory until the snapshot has arrived.
@@ -58,14 +61,14 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine, ri
 			return nil, err
 		}
 	}
-	r := &Replay{cluster: cluster, machine: m, cursor: grouplog.Cursor{State: s, ConsumerHolds: true, Cipher: cipher}}
+	r := &Replay{cluster: cluster, machine: m, ring: ring, cursor: grouplog.Cursor{State: s, ConsumerHolds: true, Cipher: cipher}}
 	for _, e := range entries {
 		if _, err := r.Apply(e); err != nil {
 			return nil, err
 		}
 	}
 	if !s.BaseSet {
-		return nil, errors.New("no program has opened the structure yet")
+		return nil, fault.ErrNoBase
 	}
 	return r, nil
 }
@@ -122,4 +125,47 @@ func (r *Replay) Apply(entry []byte) (results []any, _ error) {
 		return nil, nil
 	}
 	return m.ApplyCommit(commit(position.CallLast, d.Proposer()), d.Payloads), nil
+}
+
+// reclaimBytes is how many dead bytes in the last snapshot and the log are worth a new snapshot.
+const reclaimBytes = 1 << 20
+
+// needsSnapshot reports whether a snapshot is due that no subscriber will produce. A copy that began with a
+// disputed snapshot must not replace it.
+func (r *Replay) needsSnapshot() bool {
+	s := r.State()
+	if s.IsSnapshotDisputed() || slices.ContainsFunc(s.Sessions.Sorted(), func(s *grouplog.Session) bool { return !s.IsProxy() }) {
+		return false
+	}
+	size := int64(-1)
+	if sizer, ok := r.machine.(api.StateSizer); ok {
+		size = sizer.StateSize()
+	}
+	if size < 0 {
+		size = s.Announced.Ref.Size
+	}
+	return s.SnapshotDue() || s.IsReplayCostly(size) || s.StoredBytes()-size >= max(reclaimBytes, size/2)
+}
+
+// WriteDueSnapshot implements raftgroup.Replay.WriteDueSnapshot, which has the contract.
+func (r *Replay) WriteDueSnapshot(to io.Writer, random crypt.Random) (bool, error) {
+	if !r.needsSnapshot() {
+		return false, nil
+	}
+	write, err := r.machine.Capture()
+	if err != nil {
+		return false, err
+	}
+	s := r.State()
+	if s.Encryption == nil {
+		return true, write(to)
+	}
+	sealed, err := s.Encryption.Active().NewWriter(to, r.ring, s.Index, random)
+	if err == nil {
+		err = write(sealed)
+	}
+	if err == nil {
+		err = sealed.Close()
+	}
+	return true, err
 }

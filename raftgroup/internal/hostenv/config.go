@@ -19,6 +19,7 @@ type Config struct {
 	Node              id.Node
 	Incarnation       uint64
 	RaisedIncarnation func() uint64
+	NameOf            func(id.Structure) string
 	Log               api.LogStore
 	Snapshots         *snapshot.Store
 	Network           api.Network

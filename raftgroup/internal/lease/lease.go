@@ -165,7 +165,8 @@ func (l *Lease) Err() error {
 // End ends the lease, unless it has ended.
 func (l *Lease) End(cause error) {
 	if l.ctx.Err() == nil {
-		l.cancel(fmt.Errorf("structure %s: session %d: %w", l.key.group.Structure, l.key.session, cause))
+		s := l.key.group.Structure
+		l.cancel(l.env.Named(s, fmt.Errorf("structure %s: session %d: %w", s, l.key.session, cause)))
 		l.mu.Lock()
 		l.settleLocked()
 		l.mu.Unlock()

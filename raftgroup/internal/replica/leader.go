@@ -293,7 +293,7 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	}
 	lag := func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(session, g.state.Index) }
 	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {
-		return g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)
+		return s.IsProxy() || g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)
 	})
 	return chooseMaker(trusted, nodes, g.host.Node, turn, lag, unwell)
 }

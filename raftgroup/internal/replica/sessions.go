@@ -126,6 +126,12 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) || !ss.checkKeys(g, sub) {
 		return // see requestLevel
 	}
+	if hasEarlierOwners(g) || g.state.Index < g.rn.startCommit {
+		if sub.outlivesNode() && hasEarlierOwners(g) { // the command can turn to another node
+			ss.evictOne(g, sub, api.ErrBusy)
+		}
+		return
+	}
 	if sub.refused && len(g.state.Sessions.Live) >= int(g.state.Options.MaxSessions) {
 		return // to ask again would only fill the log
 	}
@@ -133,6 +139,9 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 		if err := g.host.ReadRandom(sub.nonce[:]); err != nil {
 			sub.Report(fmt.Errorf("group %s: open session: %w", g.key, err))
 			return
+		}
+		if sub.IsProxy() {
+			grouplog.MarkProxy(&sub.nonce)
 		}
 		ss.byNonce[sub.nonce], sub.firstAsked = sub, g.host.BootClock.Now()
 	}
@@ -403,6 +412,7 @@ func (ss *sessions) detach(g *Replica, sub *Session) {
 	delete(ss.bySession, sub.prop.Session)
 	sub.port.Closing()
 	switch {
+	case sub.outlivesNode() && sub.prop.Session != 0: // Unsubscribe has closed it, or else it runs out its TTL
 	case g.host.Ctx.Err() != nil:
 		ss.expireAtShutdown(g, sub)
 	case sub.prop.Session != 0:

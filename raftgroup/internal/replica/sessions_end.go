@@ -39,7 +39,7 @@ func (ss *sessions) closeOrphanSessions(g *Replica) {
 	var found []uint64
 	if here := g.state.Sessions.OfNode(g.host.Node); len(here) > len(ss.bySession) && !g.state.Deleted {
 		for _, s := range here {
-			if s.Incarnation >= g.host.CurrentIncarnation() && ss.bySession[s.ID] == nil && ss.byNonce[s.Nonce] == nil && !g.ending.isClosing(s.ID) {
+			if s.Incarnation >= g.host.CurrentIncarnation() && !s.OutlivesNode() && ss.bySession[s.ID] == nil && ss.byNonce[s.Nonce] == nil && !g.ending.isClosing(s.ID) {
 				found = append(found, s.ID)
 			}
 		}

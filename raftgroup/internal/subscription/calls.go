@@ -17,6 +17,7 @@ type extensions struct {
 	timers   api.TimerHandler
 	epochs   api.EpochObserver
 	sizer    api.StateSizer
+	proxy    bool // see grouplog.Session.IsProxy
 	borrows  bool // the machine neither keeps nor changes the bytes of changes
 }
 
@@ -27,6 +28,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.epochs, _ = user.(api.EpochObserver)
 	x.sizer, _ = user.(api.StateSizer)
 	_, x.borrows = user.(interface{ BorrowsChanges() })
+	_, x.proxy = user.(interface{ ActsForAnotherProcess() })
 	return x
 }
 

@@ -22,6 +22,7 @@ const (
 // oldest go when nobody reads.
 type errorQueue struct {
 	made     sync.Once // the channels, with the first use: most subscriptions have no error until they end
+	link     *link     // if not nil, errors get the name of its structure
 	announce func()    // if not nil, it is called before the first error or the end
 
 	out  chan error
@@ -152,6 +153,9 @@ func (q *errorQueue) run() {
 		case !ok:
 			<-q.more
 			continue
+		}
+		if l := q.link; l != nil {
+			e.err = l.env.Named(l.cfg.Structure, e.err)
 		}
 		lenient := q.lenient
 		if e.read != nil { // it holds its place in the window

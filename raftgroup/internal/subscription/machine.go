@@ -197,6 +197,9 @@ func (m *machine) fail(err error, stack []byte) {
 // capture takes hold of the state and has it written beside what goes on. One that
 // fails harms nothing: the leader asks the next subscription after a while.
 func (m *machine) capture(r *rendezvous) {
+	if m.proxy {
+		return // an older leader has asked
+	}
 	if m.broken != nil || !m.writing.CompareAndSwap(false, true) {
 		return // the one before is being written still
 	}

@@ -52,6 +52,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		env: env, owner: owner, cfg: withDefaults(cfg), errs: newErrorQueue(),
 		stop: make(chan struct{}), proposalsEnded: make(chan struct{}), commitsClosed: make(chan struct{}),
 	}
+	l.errs.link = l
 	s.proposals = Proposals{
 		link: l, delivery: &s.delivery, pumpDone: make(chan struct{}),
 		windowBytes: byteSemaphore{limit: l.cfg.Window, pool: env.Proposals},
@@ -80,6 +81,9 @@ func (s *Subscription) addMachine() {
 	m.slot = sessionSlot{link: l, progress: &m.progress}
 	s.machine, s.delivery.machine, s.proposals.progress = m, &m.machine, &m.progress
 	s.cfg.Provider = m.provide
+	if m.proxy {
+		s.obstacles.failedMake.Store(NeverMakes)
+	}
 	if user, ok := s.cfg.Machine.(lateReader); ok {
 		s.errs.announce = user.ErrorsPending
 	}
@@ -106,6 +110,12 @@ func (s *Subscription) Reads() *Reads {
 	}
 	return &s.machine.reads
 }
+
+// IsProxy reports whether the subscription acts for another process. See grouplog.Session.IsProxy.
+func (s *Subscription) IsProxy() bool { return s.machine != nil && s.machine.proxy }
+
+// Named adds the structure's name to an error for the user.
+func (s *Subscription) Named(err error) error { return s.env.Named(s.cfg.Structure, err) }
 
 // RequireMachine returns errors.ErrUnsupported for a subscription with channels.
 func (s *Subscription) RequireMachine() error {

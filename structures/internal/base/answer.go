@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
@@ -45,14 +46,24 @@ func (h *Handle[R]) Offer(f inquiry.Answerer, ring *copycat.Keyring) {
 	}
 }
 
-// yielding makes f leave a request to another copy if this one has stopped or is cut off.
+// currentWithin is how long a copy may take to become current, beside the read delay, before it leaves a request to another.
+const currentWithin = 2 * time.Second
+
+// yielding makes f leave a request to another copy if this one has stopped, lags or is cut off. It finds that
+// out before a write is proposed, because afterwards the write cannot be repeated.
 func (h *Handle[R]) yielding(f inquiry.Answerer) inquiry.Answerer {
 	return func(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
+		checking, cancel := context.WithTimeout(ctx, currentWithin+2*h.ReadDelay())
+		defer cancel()
+		if h.Sync(checking, nil) != nil {
+			return "", inquiry.ErrUnanswered
+		}
 		if !req.Writes() { // a write would end with an unknown outcome
 			ctx = copycat.RequireQuorum(ctx)
 		}
 		cursor, err := f(ctx, req, yield)
-		failed := h.Err() != nil || errors.Is(err, structures.ErrClosed) || errors.Is(err, copycat.ErrClosed) || errors.Is(err, copycat.ErrNoQuorum)
+		failed := h.Err() != nil || errors.Is(err, structures.ErrClosed) || errors.Is(err, copycat.ErrClosed) || errors.Is(err, copycat.ErrNoQuorum) ||
+			!req.Writes() && cursor == "" && errors.Is(err, context.DeadlineExceeded)
 		if err != nil && failed && !errors.Is(err, structures.ErrOutcomeUnknown) {
 			return "", inquiry.ErrUnanswered
 		}

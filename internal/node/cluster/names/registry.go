@@ -45,7 +45,7 @@ type Host interface {
 	Statuses() iter.Seq[*raftgroup.GroupStatus]
 }
 
-// Registry is safe for concurrent use. Before Attach, only Label may be called.
+// Registry is safe for concurrent use. Before Attach, only Label and OfOwnKind may be called.
 type Registry struct {
 	catalog Catalog
 	host    Host
@@ -103,6 +103,15 @@ func (r *Registry) Label(s id.Structure) catalog.Label {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.cached[s].Or(r.own[s].Label)
+}
+
+// OfOwnKind returns the name of a program's own structure. It is empty for a ready-made one, whose handle
+// names it in errors.
+func (r *Registry) OfOwnKind(s id.Structure) string {
+	if l := r.Label(s); l.Kind == "" {
+		return l.Name
+	}
+	return ""
 }
 
 // Stores maps each shard that is used or replicated here to its sharded store. It does not block.
