@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -94,6 +95,7 @@ func TestCreatedStructureIsLikeAnOpenedOne(t *testing.T) {
 }
 
 func TestCommandsCompactWhatNoProgramHasOpen(t *testing.T) {
+	long.Only(t)
 	for name, ring := range map[string]*copycat.Keyring{"plain": nil, "encrypted": modelrig.Must(copycat.ParseKeyring("1 " + strings.Repeat("11", 32)))(t)} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 4, func(s shell) {

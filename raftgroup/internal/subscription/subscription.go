@@ -83,6 +83,7 @@ func (s *Subscription) addMachine() {
 	s.cfg.Provider = m.provide
 	if m.proxy {
 		s.obstacles.failedMake.Store(NeverMakes)
+		s.delivery.providerAsked.Store(true) // it holds no state that a snapshot would have to replace
 	}
 	if user, ok := s.cfg.Machine.(lateReader); ok {
 		s.errs.announce = user.ErrorsPending

@@ -46,16 +46,16 @@ func (h *Handle[R]) Offer(f inquiry.Answerer, ring *copycat.Keyring) {
 	}
 }
 
-// currentWithin is how long a copy may take to become current, beside the read delay, before it leaves a request to another.
+// currentWithin is how long a copy may take to become current before it leaves a request to another.
 const currentWithin = 2 * time.Second
 
 // yielding makes f leave a request to another copy if this one has stopped, lags or is cut off. It finds that
 // out before a write is proposed, because afterwards the write cannot be repeated.
 func (h *Handle[R]) yielding(f inquiry.Answerer) inquiry.Answerer {
 	return func(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
-		checking, cancel := context.WithTimeout(ctx, currentWithin+2*h.ReadDelay())
+		checking, cancel := context.WithTimeout(ctx, currentWithin)
 		defer cancel()
-		if h.Sync(checking, nil) != nil {
+		if h.ReadDelay() == 0 && h.Sync(checking, nil) != nil { // the check would cost a second delay
 			return "", inquiry.ErrUnanswered
 		}
 		if !req.Writes() { // a write would end with an unknown outcome
