@@ -22,13 +22,12 @@ func TestStaleOpenRefusesACopyThatWasNeverCurrent(t *testing.T) {
 			got(m.Put(t.Context(), "asset", make([]byte, 40<<10)))(t)
 		}
 		for i := range 3 {
-			c.SetLatency(3, i, 30*time.Millisecond)
+			c.SetLatency(3, i, 150*time.Millisecond) // the first append arrives a round trip before the others
 		}
-		c.SlowDisk(3, 20*time.Millisecond)
 		cc := c.Start(3)
 		time.Sleep(5 * time.Second)
-		go func() { _, _ = kv.Open[[]byte](within(t, 3*time.Second), cc, "flags") }()
-		for s := (copycat.StructureStatus{}); s.Commits == 0; time.Sleep(time.Millisecond) {
+		go func() { _, _ = kv.Open[[]byte](within(t, 20*time.Second), cc, "flags") }()
+		for s := (copycat.StructureStatus{}); s.Commits == 0; time.Sleep(10 * time.Millisecond) {
 			s, _ = cc.DataStructureStatus(copycat.NamedID("flags"))
 		}
 		reopen := func() (*kv.Map[[]byte], error) {

@@ -80,7 +80,7 @@ func TestWhatIsWrittenAfterAllClocksSteppedLastsItsTTL(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				if down {
 					c.Shutdown(2)
-					time.Sleep(5 * time.Second)
+					time.Sleep(15 * time.Second) // until gossip has noticed
 				}
 				for i := range 3 {
 					c.StepClock(i, time.Hour)
