@@ -5,6 +5,7 @@
 //	go run ./bench cluster    # the same with a process for each node
 //	go run ./bench failover   # the pause after the leader's process is killed
 //	go run ./bench wan        # three data centers on an emulated network
+//	go run ./bench standby    # two sites: the cost of the second, and its promotion
 //	go run ./bench compare    # those, beside peers or releases, in alternating rounds
 //	go run ./bench report     # tables and plots from the results that compare saved
 //	go run ./bench all        # everything that docs/performance.md shows
@@ -18,7 +19,7 @@
 //   - scenario starts such processes for cluster, failover and wan. Package wan emulates the network.
 //   - compare has the named scenarios, builds the systems, and runs the rounds.
 //
-// Only driver imports CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
+// Only driver and standby import CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
 // by the same code without entering the library's dependencies. peers/check.sh tests those modules.
 //
 // Two programs stand alone: bare measures synced copies without consensus, and httpkv the example store over HTTP.
