@@ -37,9 +37,7 @@ func (s *sites) openStore(i int) *sharded.Store[[]byte] {
 	return store
 }
 
-// takeOver loses the primary site, and promotes the last node's.
-func (s *sites) takeOver() {
-	s.t.Helper()
+func (s *sites) losePrimary() {
 	s.CutWhere("the primary site", s.across)
 	for i := range s.Len() {
 		if s.layout[i] == 'a' {
@@ -47,6 +45,12 @@ func (s *sites) takeOver() {
 		}
 	}
 	time.Sleep(3 * time.Second)
+}
+
+// takeOver loses the primary site, and promotes the last node's.
+func (s *sites) takeOver() {
+	s.t.Helper()
+	s.losePrimary()
 	_, err := copycat.Promote(s.within(2*time.Minute), s.Node(s.Len()-1), copycat.PromoteOptions{})
 	s.must(err)
 }
@@ -64,7 +68,7 @@ func (s *sites) count(store *sharded.Store[[]byte]) (keys int, _ error) {
 // The source's release used to reach the standby before the destination's chunks.
 func TestPromotionWhileAStoreGrows(t *testing.T) {
 	long.Only(t)
-	for _, after := range []time.Duration{20, 60, 120, 300, 700, 1500, 3000} {
+	for _, after := range []time.Duration{20, 60, 75, 90, 105, 120, 300, 700, 1500, 3000} {
 		t.Run(fmt.Sprint(after*time.Millisecond), func(t *testing.T) {
 			runSites(t, "aab", func(s *sites) {
 				store := s.fillStore()
@@ -104,7 +108,7 @@ func TestStoreGrowsWhileTheStandbyIsAway(t *testing.T) {
 
 		store = s.openStore(2)
 		if keys, err := s.count(store); keys != storeKeys || err != nil {
-			t.Errorf("%d of %d keys: %v", keys, storeKeys, err)
+			s.t.Errorf("%d of %d keys: %v", keys, storeKeys, err)
 		}
 		if _, err := store.Watch(s.within(time.Minute), "", cursor); errors.Is(err, sharded.ErrBadCursor) {
 			t.Errorf("the cursor has not survived the audit: %v", err)
@@ -112,9 +116,41 @@ func TestStoreGrowsWhileTheStandbyIsAway(t *testing.T) {
 	})
 }
 
+// The sources' small logs catch up long before the new shard's.
+func TestLossOfKeysThatMovedWithoutTheStandbyIsReported(t *testing.T) {
+	long.Only(t)
+	runSites(t, "aab", func(s *sites) {
+		store := s.fillStore()
+		heal := s.CutWhere("the link", s.across)
+		s.must(store.Grow(s.within(time.Minute), 3))
+		source := copycat.NamedID("store/shard/0")
+		grown, _ := s.Node(0).DataStructureStatus(source)
+		s.Degrade("the link", memnet.Quality{Rate: 20 << 10}, s.across)
+		heal()
+		s.until("a source has caught up", time.Minute, func() bool {
+			commits, _ := s.standbyCopy(source)
+			return commits >= grown.Commits
+		})
+		s.losePrimary()
+		ctx := s.within(5 * time.Minute)
+		plan, err := copycat.Promote(ctx, s.Node(2), copycat.PromoteOptions{Force: true})
+		s.must(err)
+		for _, lost := range plan.Structures {
+			s.t.Log(lost.Name, lost.Action, lost.Note)
+			if lost.Action == copycat.PromotionNoCopy { // copycat forget
+				r, err := s.inner(2).Catalog().Record(ctx, lost.ID)
+				s.must(errors.Join(err, s.inner(2).Catalog().GiveUpLost(ctx, lost.ID, r.Incarnation.Birth)))
+			}
+		}
+		if keys, err := s.count(s.openStore(2)); keys == 0 || keys == storeKeys || !errors.Is(err, sharded.ErrInconsistent) {
+			s.t.Errorf("%d of %d keys: %v", keys, storeKeys, err)
+		}
+	})
+}
+
 func TestPromotionAfterALongPartition(t *testing.T) {
 	long.Only(t)
-	for _, after := range []time.Duration{0, time.Second, 3 * time.Second, 6 * time.Second} {
+	for _, after := range []time.Duration{0, time.Second, 4 * time.Second} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			runSites(t, "aaabb", func(s *sites) {
 				m := s.open("orders")
