@@ -53,12 +53,19 @@ func (srv rpcServer) serveLives(request []byte) (wire.ProtoMessage, error) {
 			held(g)
 		}
 	}
-	if g, ok := h.registry.currentOf(s); ok {
+	if g, ok := h.registry.currentOf(s); ok && !h.isEmptyAndAlone(g) {
 		if held(g); !g.Status().Failed {
 			resp.Birth, resp.Recovery = resp.HeldBirth, resp.HeldRecovery
 		}
 	}
 	return resp, nil
+}
+
+// isEmptyAndAlone reports whether a replica has lost its quorum before it got any entry. Nothing can be rebuilt
+// from it, so it must not keep an operator from forgetting the structure.
+func (h *Host) isEmptyAndAlone(g *replica.Replica) bool {
+	last, err := h.env.Log.LastIndex(g.LocalID())
+	return err == nil && last == 0 && g.Status().QuorumLost
 }
 
 // Supersede sets this node's replica of a group aside, since an operator has
