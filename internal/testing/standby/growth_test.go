@@ -135,7 +135,7 @@ func TestLossOfKeysThatMovedWithoutTheStandbyIsReported(t *testing.T) {
 		ctx := s.within(5 * time.Minute)
 		plan, err := copycat.Promote(ctx, s.Node(2), copycat.PromoteOptions{Force: true})
 		s.must(err)
-		time.Sleep(15 * time.Second)
+		time.Sleep(time.Minute) // the empty replica reports no_quorum
 		for _, lost := range plan.Structures {
 			if lost.Action == copycat.PromotionNoCopy { // copycat forget
 				r, err := s.inner(2).Catalog().Record(ctx, lost.ID)
