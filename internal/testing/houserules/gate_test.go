@@ -24,6 +24,7 @@ var ungated = map[string]string{
 	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate",
 
 	"structures/internal/base.RequireFor": "its callers name the version",
+	"structures/internal/base.open":       "it refuses newer versions",
 	"structures/internal/base.Upgraded":   "it is the gate",
 
 	"..RequireFeatureLevel":           "the program calls it",
@@ -38,6 +39,7 @@ var ungated = map[string]string{
 	"raftgroup.FeatureLevel":                         "it only reports",
 	"raftgroup/internal/grouplog.stateVersion":       "it is the newest version that the decoder reads",
 	"raftgroup/internal/grouplog.applyLevel":         "it refuses newer levels",
+	"raftgroup/internal/replica.campaignFirst":       "it raises nothing",
 	"raftgroup/internal/replica.beginEpoch":          "it raises to level 2, which has no gate",
 }
 
