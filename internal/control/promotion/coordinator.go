@@ -26,7 +26,7 @@ const surveyTime = 30 * time.Second
 
 // Promote implements copycat.Promote. A refusal is both in the report and in the error.
 func (s *Service) Promote(ctx context.Context, req nodestatus.PromoteRequest) (nodestatus.Promotion, error) {
-	here, _ := s.split()
+	here, _ := s.split(s.Nodes())
 	a := answer{Report: nodestatus.Promotion{DataCenter: s.Peers.DataCenter}}
 	a.Report.Refusal = nodestatus.Refusal(fmt.Sprintf("no voting node of data center %q answers, and NonVoting nodes cannot take over", s.Peers.DataCenter))
 	for _, o := range here {
@@ -52,8 +52,8 @@ func (s *Service) Promote(ctx context.Context, req nodestatus.PromoteRequest) (n
 }
 
 // split returns the nodes of this site and the others, by ID, without NonVoting nodes that are down.
-func (s *Service) split() (here, there []gossip.Node) {
-	for _, o := range slices.SortedFunc(slices.Values(s.Nodes()), func(a, b gossip.Node) int { return a.ID.Compare(b.ID) }) {
+func (s *Service) split(known []gossip.Node) (here, there []gossip.Node) {
+	for _, o := range slices.SortedFunc(slices.Values(known), func(a, b gossip.Node) int { return a.ID.Compare(b.ID) }) {
 		switch {
 		case !o.Alive && (o.Left || o.NonVoting):
 		case placement.SameDataCenter(o.DataCenter, s.Peers.DataCenter):
@@ -116,20 +116,24 @@ func compareBool(a, b bool) int {
 
 // probe finds the nodes here that answer, and has each of them ping the other site, since gossip lags.
 func (r *run) probe(ctx context.Context) {
-	here, there := r.split()
+	known := r.Nodes()
+	here, there := r.split(known)
 	var req request
 	for _, o := range there {
 		req.Probe = append(req.Probe, o.ID)
 	}
-	var reached []id.Node
+	var reached, neighbors []id.Node
 	for i, a := range rpc.AskAll(ctx, 2*probeTime, here, func(ctx context.Context, o gossip.Node) answer { return r.call(ctx, o.ID, req) }) {
-		reached = append(reached, a.Reached...)
+		reached, neighbors = append(reached, a.Reached...), append(neighbors, a.Neighbors...)
 		switch o := here[i]; {
 		case a.err == nil:
 			r.nodes = append(r.nodes, o)
 		case !o.NonVoting:
 			r.down, r.silent = append(r.down, o.ID), append(r.silent, fmt.Sprintf("node %s (%v)", o.ID, a.err))
 		}
+	}
+	for _, node := range r.unseen(neighbors, known) {
+		r.down, r.silent = append(r.down, node), append(r.silent, fmt.Sprintf("node %s (it is down or cut off)", node))
 	}
 	for _, o := range there {
 		if slices.Contains(reached, o.ID) {
@@ -198,6 +202,7 @@ func (r *run) look(ctx context.Context, onlyLook bool) ([]verdict, error) {
 	req := request{Survey: &surveyRequest{}}
 	if !onlyLook {
 		req.Ballot, req.Survey.Down, r.down = r.ballot, r.down, nil
+		req.Survey.Alone = len(r.answering) == 0
 	}
 	nodes := slices.Clone(r.nodes)
 	answers := rpc.AskAll(ctx, surveyTime, nodes, func(ctx context.Context, o gossip.Node) answer { return r.call(ctx, o.ID, req) })

@@ -224,3 +224,38 @@ func TestAwaitOtherSiteEnds(t *testing.T) {
 		restart("without the other site", 90*time.Second, 100*time.Second, 0, 1, 2)
 	}, awaitOtherSite)
 }
+
+// The standby site restarts before it has stored any node as lost, so gossip knows only the nodes that run.
+func TestPromotionAfterBothSitesLosePower(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.loseA()
+		s.Crash(2)
+		s.Crash(3)
+		var starts sync.WaitGroup
+		defer starts.Wait()
+		began := time.Now()
+		starts.Go(func() { s.Restart(2) })
+		time.Sleep(15 * time.Second)
+		promote := func() nodestatus.Promotion {
+			ctx, node := s.Operator(s.within(30*time.Second), 2)
+			p, err := nodestatus.Promote.Call(ctx, node, nodestatus.PromoteRequest{})
+			s.ok(err)
+			return p
+		}
+		if p := promote(); !strings.Contains(string(p.Refusal), "does not take part") {
+			t.Fatalf("node 3 is not missed: %+v", p)
+		}
+		starts.Go(func() { s.Restart(3) })
+		time.Sleep(15 * time.Second)
+		if p := promote(); p.Refusal != "" {
+			t.Fatalf("refused: %+v", p)
+		}
+		starts.Wait()
+		if took := time.Since(began); took >= 90*time.Second {
+			t.Errorf("the promotion has not ended the wait: the starts took %v", took)
+		}
+		s.expect(3, "m", "k", 1)
+	}, awaitOtherSite)
+}

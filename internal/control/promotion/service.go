@@ -88,7 +88,9 @@ type request struct {
 }
 
 type surveyRequest struct {
-	Down []id.Node // to be treated as down, under a ballot
+	// Both are set only under a ballot.
+	Down  []id.Node // to be treated as down
+	Alone bool      // no node of the other site answers; after a restart, this site may know none of them
 }
 
 // orders are what one node has to do in a round.
@@ -110,11 +112,12 @@ type supersedeOrder struct {
 
 // answer has the fields that the request calls for.
 type answer struct {
-	Reached  []id.Node
-	Promised ballot
-	Copies   []raftgroup.Copy
-	Catalog  []byte // a snapshot of this node's copy
-	Report   nodestatus.Promotion
+	Reached   []id.Node
+	Neighbors []id.Node // as stored
+	Promised  ballot
+	Copies    []raftgroup.Copy
+	Catalog   []byte // a snapshot of this node's copy
+	Report    nodestatus.Promotion
 
 	err error
 }
@@ -153,12 +156,13 @@ func (s *Service) answer(ctx context.Context, req request) (a answer) {
 	case req.Coordinate != nil:
 		a.Report, a.err = s.coordinate(ctx, *req.Coordinate)
 	case req.Survey != nil:
-		a = s.survey(req.Ballot, req.Survey.Down)
+		a = s.survey(req.Ballot, req.Survey)
 	case req.Orders != nil:
 		a.err = s.obey(ctx, req.Ballot, req.Orders)
 	case req.Duplicate != nil:
 		a.err = s.Host.Supersede(ctx, req.Duplicate.Group, req.Duplicate.By)
 	default:
+		a.Neighbors = s.neighbors()
 		for i, reached := range rpc.AskAll(ctx, probeTime, req.Probe, s.reaches) {
 			if reached {
 				a.Reached = append(a.Reached, req.Probe[i])
@@ -181,7 +185,7 @@ func (s *Service) reaches(ctx context.Context, node id.Node) bool {
 	}
 }
 
-func (s *Service) survey(b ballot, down []id.Node) (a answer) {
+func (s *Service) survey(b ballot, req *surveyRequest) (a answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b != (ballot{}) {
@@ -190,8 +194,10 @@ func (s *Service) survey(b ballot, down []id.Node) (a answer) {
 		}
 		s.promised = b
 	}
-	for _, node := range down {
+	for _, node := range req.Down {
 		s.Peers.MarkDown(node)
+	}
+	if req.Alone || len(req.Down) > 0 {
 		s.waiting.Store(false) // the operator has decided that this site goes on alone
 	}
 	a.Promised, a.Copies = s.promised, s.Host.Copies()

@@ -50,6 +50,8 @@ type Identity struct {
 	Archived int64 `json:"archived,omitempty"`
 	// Lost are the voting nodes that are down.
 	Lost []Lost `json:"lost,omitempty"`
+	// Neighbors are the voting nodes of this data center, in a cluster with a standby site. A promotion needs them all.
+	Neighbors []string `json:"neighbors,omitempty"`
 	// Upgrade is missing in the files of releases that finalize no upgrades, which also drop it.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
 	// Established is the protection that the node has required on its own. See security.Mode.Resolve.
