@@ -15,11 +15,13 @@ import (
 func TestDirConforms(t *testing.T) {
 	t.Parallel()
 	memstore.Conformance(t, func(t *testing.T) memstore.Subject { return archive.Dir(filepath.Join(t.TempDir(), "new", "archive")) })
+	memstore.ByteOrder(t, archive.Dir(t.TempDir()))
 }
 
 func TestMemoryStoreConforms(t *testing.T) {
 	t.Parallel()
 	memstore.Conformance(t, func(*testing.T) memstore.Subject { return &memstore.Store{PageSize: 2} })
+	memstore.ByteOrder(t, &memstore.Store{PageSize: 2})
 }
 
 func TestDirRefusesBadNamesAndObjects(t *testing.T) {

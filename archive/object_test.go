@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/id"
 )
 
 // Content and Object let the fuzz test get past the checksum.
@@ -17,6 +18,24 @@ func Content(name string, object []byte) []byte {
 func Object(name string, content []byte) []byte {
 	object, _, _ := seal(name, content)
 	return object
+}
+
+// A server that lists folder by folder must return the timelines in byte order too.
+func TestTimelinesSortLikeTheirObjects(t *testing.T) {
+	t.Parallel()
+	var all []string
+	for _, catalog := range []id.Incarnation{{Birth: 1}, {Birth: 12}, {Birth: 1, Recovery: 1}, {Birth: 1, Recovery: 1<<16 | 0xabcd}} {
+		name := timelineName(id.Cluster{1}, catalog)
+		if !isTimelineName(name) {
+			t.Errorf("%s is not recognized", name)
+		}
+		for _, other := range all {
+			if name == other || (name < other) != (name+"/" < other+"/") {
+				t.Errorf("%s and %s do not sort like their objects", name, other)
+			}
+		}
+		all = append(all, name)
+	}
 }
 
 func TestUnsealRefuses(t *testing.T) {

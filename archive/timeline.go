@@ -36,14 +36,16 @@ type timeline struct {
 	marks []mark // oldest first
 }
 
+// timelineName writes the incarnation with underscores. Some servers list folder by folder, which differs from byte
+// order if one name continues another with a character that sorts before the slash, as "1.1" continues "1".
 func timelineName(cluster id.Cluster, catalog id.Incarnation) string {
-	return cluster.String() + "-" + catalog.String()
+	return cluster.String() + "-" + strings.NewReplacer(".", "_", "-", "_").Replace(catalog.String())
 }
 
 func isTimelineName(name string) bool {
 	cluster, catalog, _ := strings.Cut(name, "-")
 	_, clusterErr := id.ParseCluster(cluster)
-	_, catalogErr := id.ParseIncarnation(catalog)
+	_, catalogErr := id.ParseIncarnation(strings.Replace(strings.Replace(catalog, "_", ".", 1), "_", "-", 1))
 	return clusterErr == nil && catalogErr == nil
 }
 

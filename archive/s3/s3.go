@@ -110,6 +110,9 @@ func (s *store) List(ctx context.Context, prefix, after string) (names []string,
 		if object.Err != nil {
 			return nil, s.explain("list", prefix, object.Err)
 		}
+		if !strings.HasPrefix(object.Key, options.Prefix) { // SeaweedFS ignores the prefix if StartAfter lies beyond it
+			continue
+		}
 		// Consoles create empty objects that stand for folders.
 		if name := strings.TrimPrefix(object.Key, s.prefix); name > after && !strings.HasSuffix(name, "/") {
 			names = append(names, name)

@@ -88,17 +88,33 @@ func checkRace(t *testing.T, s Subject) {
 	}
 }
 
+// checkListing lists as an archive does: whole folders, none of which is the start of a name that sorts before its slash.
 func checkListing(t *testing.T, s Subject) {
+	checkLists(t, s,
+		[]string{"A-1/checkpoint/01-5", "A-1/data/01-X-0", "A-1/data/01-X-1", "A-1/data/01-X-10", "A-1/round/01", "A-1/round/02", "A-12/round/01", "A-1_1/round/01", "B-1/round/01", "id"},
+		[]string{"", "A-1/", "A-1/data/", "A-1/round/", "none/"},
+		[]string{"", "A-1/~", "A-12/~", "A-1_1/~", "B-1/~", "A-1/data/01~", "A-1/round/01~", "z"})
+}
+
+// ByteOrder checks the listing of any names and prefixes in an empty store. An archive does not need that, and a
+// server that lists folder by folder, as SeaweedFS does, fails it.
+func ByteOrder(t *testing.T, s Subject) {
+	// "-" and "." sort before "/", and "0" after it.
+	checkLists(t, s,
+		[]string{"a-b", "a.b/1", "a/1", "a/10/x", "a/2", "a0", "b/c/d/1", "b/c/d/2", "c"},
+		[]string{"", "a", "a/", "a/1", "b/c", "b/c/d/2", "none/"},
+		[]string{"", "a/10/w", "b", "z"})
+}
+
+func checkLists(t *testing.T, s Subject, all, prefixes, afters []string) {
 	if names := listAll(t, s, "", ""); len(names) > 0 {
 		t.Fatalf("an empty store lists %q", names)
 	}
-	// "-" and "." sort before "/", and "0" after it.
-	all := []string{"a-b", "a.b/1", "a/1", "a/10/x", "a/2", "a0", "b/c/d/1", "b/c/d/2", "c"}
 	for _, name := range slices.Backward(all) {
 		must(t, s.Create(t.Context(), name, nil))
 	}
-	for _, prefix := range []string{"", "a", "a/", "a/1", "b/c", "b/c/d/2", "none/"} {
-		for _, after := range append([]string{"", "a/10/w", "b", "z"}, all...) {
+	for _, prefix := range prefixes {
+		for _, after := range slices.Concat(afters, all) {
 			want := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.HasPrefix(name, prefix) || name <= after })
 			if got := listAll(t, s, prefix, after); !slices.Equal(got, want) {
 				t.Errorf("prefix %q after %q: %q, want %q", prefix, after, got, want)
