@@ -43,6 +43,20 @@ func TestRunRefuses(t *testing.T) {
 	})
 }
 
+func TestLastRoundHasNewStructure(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, r *rig) {
+		stop := r.archiveOn(0, r.store, archive.Options{Interval: time.Minute})
+		time.Sleep(3 * second)
+		r.count(r.counter(r.Node(0), "orders"), second)
+		stop()
+		if got := r.verify(time.Time{}).Structures; len(got) != 1 {
+			t.Errorf("the last round has %v", got)
+		}
+	})
+}
+
 // archiver returns the index of the node that works.
 func (r *rig) archiver() int {
 	r.t.Helper()

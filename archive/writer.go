@@ -46,7 +46,7 @@ type writer struct {
 
 func newWriter(ctx context.Context, a *archiver) *writer {
 	w := &writer{archiver: a, tracks: map[id.Structure]*track{}, stores: map[id.Structure]*shardedStore{}, bases: newUploader()}
-	w.ctx, w.cancel = context.WithCancel(ctx)
+	w.ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx)) // the last round still needs bases
 	return w
 }
 
