@@ -14,7 +14,9 @@ import (
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/archive/s3"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 // openStore returns the store at s3://BUCKET/PREFIX, or in a directory. Its errors do not quote a URL, which may hold a secret.
@@ -163,7 +165,7 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 const archiveRetry = 10 * time.Second
 
 // startArchiver archives until stop is called. A store that is set up wrongly must not stop a node that votes, and an
-// operator can repair it meanwhile, so errors are logged.
+// operator can repair it meanwhile, so errors are logged, and the nodes warn.
 func (o *serveOptions) startArchiver(cc copycat.CopyCat) (stop func()) {
 	if o.store == nil {
 		return func() {}
@@ -178,6 +180,11 @@ func (o *serveOptions) startArchiver(cc copycat.CopyCat) (stop func()) {
 				return
 			}
 			o.config.Logger.Error("cannot archive; trying again", "archive", fmt.Sprint(o.store), "error", err)
+			if n, ofErr := node.Of(cc); ofErr == nil {
+				c := n.Archiving().NewCandidate(time.Second)
+				c.Resign(ctx, usertext.Shorten(err.Error(), 1000))
+				c.Close()
+			}
 			select {
 			case <-time.After(archiveRetry):
 			case <-ctx.Done():

@@ -4,6 +4,8 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -77,6 +79,23 @@ func undoABadWrite(t *testing.T, location string) {
 	spawn(t, c.root, "serve", "-dir", c.dir("restored"), "-host", "127.0.0.1", "-port", "0", "-gossip-port", "0")
 	expect(t, 0, "healthy", "wait", c.dir("restored"))
 	expect(t, 0, "last", "get", c.dir("restored"), "orders", "alice")
+}
+
+func TestArchiveRefusalIsInStatus(t *testing.T) {
+	long.Only(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer server.Close()
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+	c := serveCluster(t, "a")
+	c.nodes["a"].stop(t, syscall.SIGTERM)
+	c.serve(t, "a", "-archive", "s3://bucket/app?region=here&endpoint="+server.URL)
+	pollUntil(t, "the status names the refusal", func() bool {
+		var out strings.Builder
+		run(t.Context(), []string{"status", c.dir("a")}, nil, &out, io.Discard)
+		return strings.Contains(out.String(), "archive_failed") && strings.Contains(out.String(), "credentials are missing or refused")
+	})
 }
 
 func TestArchiveArguments(t *testing.T) {

@@ -53,6 +53,8 @@ func (s *restoreSource) open(ctx context.Context, t *task, location string, opt 
 		err = fmt.Errorf("%w; choose one with -timeline", err)
 	} else if errors.Is(err, copycat.ErrBackupIncomplete) && !opt.AllowIncomplete {
 		err = fmt.Errorf("%w; -allow-incomplete accepts that", err)
+	} else if e, ok := errors.AsType[*archive.NotCoveredError](err); ok && e.After.IsZero() && e.Time.Sub(e.Before) < time.Minute {
+		err = fmt.Errorf("%w; an idle cluster is archived once a minute, so use that moment or try again later", err)
 	}
 	if err != nil {
 		return nil, printableError{fmt.Errorf("%s: %w", store, err)}
