@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -80,7 +79,7 @@ func Describe(ctx context.Context, store Store) ([]Timeline, error) {
 
 func (t *timeline) describe(ctx context.Context) (Timeline, error) {
 	d := Timeline{Name: t.name, Objects: len(t.marks)}
-	d.ClusterID, _, _ = strings.Cut(t.name, "-")
+	d.ClusterID = clusterOf(t.name)
 	s, _, damage := t.stateAt(ctx, latest)
 	oldest, oldestErr := t.checkpoint(ctx, t.marks[0])
 	if err := cmp.Or(unlessDamage(damage), unlessDamage(oldestErr)); err != nil {

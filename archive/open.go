@@ -139,12 +139,19 @@ func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error)
 	rivals := slices.DeleteFunc(slices.Clone(all), func(t *timeline) bool {
 		overlaps := t.first() <= at && last[t] >= best.first()
 		inUse := live[t] >= min(at, last[best]) || at == latest && t.first() < best.first()
-		return !overlaps || !inUse
+		// An idle cluster writes once a minute. Until its next round is due, it may still run beside a newer cluster.
+		undecided := at == latest && live[t] >= last[best] && clusterOf(t.name) != clusterOf(best.name)
+		return !undecided && (!overlaps || !inUse)
 	})
 	if len(rivals) > 1 && (at == latest || at <= live[best]) {
 		return nil, &AmbiguousError{names(rivals)}
 	}
 	return best, nil
+}
+
+func clusterOf(timeline string) string {
+	cluster, _, _ := strings.Cut(timeline, "-")
+	return cluster
 }
 
 // locate finds the moment, and returns the structures to read.

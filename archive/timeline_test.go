@@ -83,6 +83,8 @@ func TestDrillsHaveTheirOwnTimelines(t *testing.T) {
 			t.Errorf("drill %d has restored %q", i, got)
 		}
 		archiveUntil(t, drill, store, archive.Options{Keep: time.Millisecond})()
+		_, err = archive.Open(t.Context(), store, archive.Point{}) // production is idle, and has written nothing since
+		as[*archive.AmbiguousError](t, err)
 	}
 	stop()
 	if all, err = archive.Describe(t.Context(), store); err != nil || len(all) != 3 {

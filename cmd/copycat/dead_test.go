@@ -64,7 +64,11 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 	cfgs[3].PeersToContact = []string{nodes[0].Status().GossipAddress}
 	rome := start(t, cfgs[3])
 	await(t, rome, "three others", func(s copycat.Status) bool { return len(s.Nodes) == 4 })
-	lost := []string{nodes[1].Status().NodeID, nodes[2].Status().NodeID}
+	var lost []string
+	for _, n := range nodes[1:] {
+		s := n.Status()
+		lost = append(lost, s.NodeID+` ("`+s.CopyCatAddress+" in "+s.DataCenter+`")`)
+	}
 	slices.Sort(lost)
 	nodes[1].Shutdown()
 	nodes[2].Shutdown()

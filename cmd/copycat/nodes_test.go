@@ -24,9 +24,9 @@ func TestUnnamedNodesAreShownByHost(t *testing.T) {
 	var nodes []clusterstatus.Node
 	pollUntil(t, "the node reports its free space", func() bool {
 		noError(t, json.Unmarshal([]byte(expect(t, 0, "", "nodes", "-json", dir)), &nodes))
-		return nodes[0].FreeBytes != nil
+		return nodes[0].FreeBytes > 0
 	})
-	if n := nodes[0]; n.Name != "" || *n.FreeBytes == 0 || n.LastBackup.Before(began) || !n.CertificateExpiry.IsZero() {
+	if n := nodes[0]; n.Name != "" || n.LastBackup.Before(began) || !n.CertificateExpiry.IsZero() {
 		t.Errorf("%+v", n)
 	}
 	if out := expect(t, 1, "waiting for a node to start", "wait", "-timeout", "100ms", dir+"/missing"); strings.Contains(out, "no such file") {

@@ -56,7 +56,7 @@ var (
 	number  = regexp.MustCompile(`\b\d+\b`)
 	spaces  = regexp.MustCompile(`(\S)  +`)
 	role    = regexp.MustCompile(`(leader|follower|learner), replica`)
-	leads   = regexp.MustCompile(`leader ID in (berlin|lisbon|paris)`)
+	leads   = regexp.MustCompile(`leader ID \("ADDRESS"\) in (berlin|lisbon|paris)`)
 	peers   = regexp.MustCompile(`peers +ADDRESS( ADDRESS)*`)
 	lag     = regexp.MustCompile(`lag (-|N)`)
 	waits   = regexp.MustCompile(`(?m)^  waits: .*\n`) // the leader's alone

@@ -78,7 +78,7 @@ type Node struct {
 	promises       Promises
 	evict          atomic.Pointer[func()] // see OnExit
 	meters         metrics.Meters
-	freeBytes      atomic.Pointer[uint64]   // see measureDisk
+	freeBytes      atomic.Uint64            // see measureDisk
 	observed       []*raftgroup.GroupStatus // reused by facts, whose calls the health monitor serializes
 	recent         clusterstatus.History    // events, for the status page
 	surveyor       survey.Surveyor

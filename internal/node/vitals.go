@@ -9,9 +9,9 @@ import (
 // measureDisk notes the free space for vitals, which must not wait for a disk that hangs.
 func (n *Node) measureDisk() {
 	if free, err := n.stores.FS.Free(n.stores.Path); err == nil {
-		n.freeBytes.Store(new(max(free, 1))) // a report's encoding drops a zero
+		n.freeBytes.Store(max(free, 1))
 	} else {
-		n.freeBytes.Store(nil)
+		n.freeBytes.Store(0)
 	}
 }
 

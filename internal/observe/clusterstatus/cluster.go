@@ -100,7 +100,7 @@ type Node struct {
 
 // Vitals are what an operator watches on each node. A node that is down or older reports none.
 type Vitals struct {
-	FreeBytes         *uint64   `json:"free_bytes,omitempty"` // on the disk of its data directory
+	FreeBytes         uint64    `json:"free_bytes,omitempty"` // on the disk of its data directory; at least 1 if it is known
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
 	// LastBackup is when the last good backup through this node began, or when the archive was last current.
 	LastBackup time.Time `json:"last_backup,omitzero"`

@@ -49,7 +49,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/readdelay":    {},
 	"raftgroup/internal/rebalance":    {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
 	"raftgroup/internal/sched":        {"../lazymap", "raftgroup/api"},
-	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "pb/grouppb", "raftgroup/api", "snapshot"},
+	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "../sched", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/subscription": {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/wire":         {"../grouplog", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":      {"internal/crypt/...", "pb/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},

@@ -20,5 +20,6 @@
 // fork.go rewrites a history for a restore, and epoch.go keeps its numbers from repeating.
 // share.go lets the cursors of one replica share their session tables.
 // readdelay.go has the read delay that is in force, and share.go the tables that cursors share.
+// proxy.go marks the sessions that a node holds for the copycat command.
 // keys.go has the keys of an encrypted structure, and cipher.go encrypts and decrypts its entries.
 package grouplog
