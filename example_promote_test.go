@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -29,6 +30,9 @@ func ExamplePromote() {
 	})
 	check(err)
 	defer rome.Shutdown()
+	for len(oslo.Status().Nodes) < 2 || len(rome.Status().Nodes) < 2 { // the nodes hear of each other by gossip
+		time.Sleep(10 * time.Millisecond)
+	}
 	check(copycat.SetPrimaryDataCenter(ctx, rome, "oslo"))
 
 	orders, err := kv.Open[int](ctx, rome, "orders")

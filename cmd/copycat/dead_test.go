@@ -47,11 +47,11 @@ func TestStatusOfADeadVoter(t *testing.T) {
 			}
 		}
 	}
-	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag \d+ +DEAD, declared lost in [1-9]\d? s: no node can take its place\n`))
-	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag - +DEAD; the leader's status says when it is replaced\n`))
+	dead(regexp.MustCompile(`paris +replica \d+ +\w+ \("[\d.:]+"\) +voter +lag \d+ +DEAD, declared lost in [1-9]\d? s: no node can take its place\n`))
+	dead(regexp.MustCompile(`paris +replica \d+ +\w+ \("[\d.:]+"\) +voter +lag - +DEAD; the leader's status says when it is replaced\n`))
 	cfgs[3].PeersToContact = []string{nodes[0].Status().GossipAddress}
 	start(t, cfgs[3])
-	dead(regexp.MustCompile(`paris +replica \d+ +\w+ +voter +lag \d+ +DEAD, replaced in [1-9]\d? s\n`))
+	dead(regexp.MustCompile(`paris +replica \d+ +\w+ \("[\d.:]+"\) +voter +lag \d+ +DEAD, replaced in [1-9]\d? s\n`))
 }
 
 // TestStatusOfALeaveWithoutAMajority has a node leave after the two others with voters

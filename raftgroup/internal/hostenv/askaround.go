@@ -34,7 +34,7 @@ func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, me
 	errs := []error{&wire.RemoteError{Kind: api.ErrUnknownGroup, Text: "no leader reached"}}
 	nodes = e.stalledLast(nodes, &e.stalledCalls)
 	var followers []id.Node
-	for hedged := false; ctx.Err() == nil; {
+	for hedged := false; ctx.Err() == nil && !r.abandoned; {
 		for len(nodes) > 0 && (hedged || len(r.pending) == 0) {
 			r.askOnce(ctx, nodes[0])
 			nodes = nodes[1:]
@@ -95,12 +95,13 @@ func (e *Env) firstToAnswer(nodes []id.Node) id.Node {
 
 // round holds concurrent calls with one request. Its methods are for one goroutine.
 type round struct {
-	env     *Env
-	method  uint16
-	request []byte
-	asked   []id.Node // begins with two that must not be asked
-	pending []*call
-	wake    atomic.Pointer[context.CancelFunc] // ends the wait in next
+	env       *Env
+	method    uint16
+	request   []byte
+	asked     []id.Node // begins with two that must not be asked
+	pending   []*call
+	abandoned bool                               // the host can no longer wait, because its process has ended
+	wake      atomic.Pointer[context.CancelFunc] // ends the wait in next
 }
 
 // call is one RPC of a round. Its task owns data and err until done is set.
@@ -155,6 +156,7 @@ func (r *round) next(ctx context.Context) *call {
 	isDone := func(c *call) bool { return c.done.Load() }
 	if !slices.ContainsFunc(r.pending, isDone) {
 		_ = e.Tasks.Await(wait, nil) // ends with the time, or with wake
+		r.abandoned = wait.Err() == nil
 	}
 	i := slices.IndexFunc(r.pending, isDone)
 	if i < 0 {

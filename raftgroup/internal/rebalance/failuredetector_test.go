@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 
@@ -58,6 +59,32 @@ func TestRestEndsTheWaits(t *testing.T) {
 	b.betterSince = v.Now.Add(-time.Second)
 	if !b.CanRest(v) || !b.betterSince.IsZero() || refuser.cooldowns == maxCooldowns {
 		t.Errorf("a better place since %v, %d cool-downs, waits %q", b.betterSince, refuser.cooldowns, b.waits)
+	}
+}
+
+// A leader that quiesced between gossip's verdict and its next look had no alarm, and never replaced the voter.
+func TestNoRestBeforeTheGracePeriodHasBegun(t *testing.T) {
+	t.Parallel()
+	members := map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}
+	v := View{
+		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{})), Log: slog.New(slog.DiscardHandler),
+		State: grouplog.NewState(id.Group{}, members, grouplog.Options{}.WithDefaults()),
+	}
+	for r := id.Replica(1); r <= 3; r++ {
+		v.Nodes = append(v.Nodes, api.Node{ID: members[r], Capacity: 1})
+		v.Progress = append(v.Progress, Progress{Replica: r, State: tracker.StateReplicate, Active: r != 3, HasLog: true, Current: true})
+	}
+	b := new(Rebalancer)
+	b.Tick(v)
+	v.Now = v.Now.Add(2 * SilenceTime)
+	b.Tick(v)
+	v.Nodes = v.Nodes[:2]
+	if b.CanRest(v) {
+		t.Errorf("the leader may quiesce with %+v", b.Missing())
+	}
+	b.Tick(v)
+	if !b.CanRest(v) || b.Missing()[3].GiveUp.IsZero() {
+		t.Errorf("after its next look, the leader misses %+v", b.Missing())
 	}
 }
 

@@ -298,6 +298,12 @@ func (b *Rebalancer) CanRest(v View) bool {
 		if plan.Removed[r] && !m.Lost {
 			return false // since the last look
 		}
+		// Gossip may have reported the node's failure since the last look. The grace period has not begun then, so no
+		// alarm would wake the leader to replace the member.
+		live := slices.ContainsFunc(v.Nodes, func(n api.Node) bool { return n.ID == v.State.Members[r] })
+		if !live && !m.Lost && m.GiveUp.IsZero() {
+			return false
+		}
 		lazymap.Put(&plan.Lost, r, m.Lost)
 	}
 	d := plan.Decide()
