@@ -23,7 +23,7 @@ var (
 )
 
 func manySeeds(few int) (from, to uint64) {
-	few = long.Size(max(few/4, 1), few)
+	few = long.Seeds(max(few/4, 1), few)
 	if *seeds > 0 {
 		few = *seeds
 	}

@@ -45,9 +45,17 @@ func Only(t testing.TB) {
 	}
 }
 
-// Size returns full in CI and if all long tests are enabled, and quick otherwise.
+// Seeds is Size for a number of random runs, of which CI makes all.
+func Seeds[N ~int | ~int64 | ~uint64](quick, full N) N {
+	if os.Getenv(Variable) == CI {
+		return full
+	}
+	return Size(quick, full)
+}
+
+// Size returns full if all long tests are enabled, and quick otherwise.
 func Size[N ~int | ~int64 | ~uint64](quick, full N) N {
-	if enabled() || os.Getenv(Variable) == CI {
+	if enabled() {
 		return full
 	}
 	return quick

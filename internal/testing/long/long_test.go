@@ -27,7 +27,7 @@ func TestSelection(t *testing.T) {
 		{long: "false"},
 		{variable: "0", long: "false"},
 		{variable: "1", long: "false", runs: true, full: true},
-		{variable: CI, long: "false", full: true},
+		{variable: CI, long: "false"},
 		{long: "true", runs: true, full: true},
 		{long: "false", run: "TestSelection", runs: true},
 	} {
@@ -39,6 +39,9 @@ func TestSelection(t *testing.T) {
 			Only(t)
 			ran = true
 		})
+		if all := Seeds(1, 2) == 2; all != (c.full || c.variable == CI) {
+			t.Errorf("%+v: all seeds: %t", c, all)
+		}
 		if full := Size(1, 2) == 2; ran != c.runs || full != c.full {
 			t.Errorf("%+v: ran %t, full size %t", c, ran, full)
 		}

@@ -8,6 +8,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-func defaultSeeds() uint64 { return long.Size[uint64](2, 20) }
+func defaultSeeds() uint64 { return long.Seeds[uint64](2, 20) }
 
 func skipRaced(*testing.T) {}

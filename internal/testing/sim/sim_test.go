@@ -86,7 +86,7 @@ func TestRegisters(t *testing.T) {
 func TestReplay(t *testing.T) {
 	long.Only(t)
 	skipRaced(t)
-	for seed := uint64(1); seed <= long.Size[uint64](1, 3); seed++ {
+	for seed := uint64(1); seed <= long.Seeds[uint64](1, 3); seed++ {
 		a, err := Run(Plan{Seed: seed}, Options{})
 		if err != nil {
 			t.Fatal(err)

@@ -148,7 +148,7 @@ func (m *model) expectEven() {
 }
 
 func forSeeds(t *testing.T, test func(*testing.T, uint64, *rand.Rand)) {
-	for seed := range long.Size[uint64](12, 120) {
+	for seed := range long.Seeds[uint64](12, 120) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { test(t, seed, rand.New(rand.NewPCG(seed, 2))) })
 	}
 }
