@@ -125,9 +125,13 @@ func (c *Config) endpoint() (*url.URL, error) {
 
 func (c *Config) transport() (*http.Transport, error) {
 	t, err := minio.DefaultTransport(true)
+	if err != nil {
+		return nil, err
+	}
+	t.IdleConnTimeout = idleTimeout
 	file := cmp.Or(c.CAFile, os.Getenv("AWS_CA_BUNDLE"))
-	if err != nil || file == "" {
-		return t, err
+	if file == "" {
+		return t, nil
 	}
 	pem, err := os.ReadFile(file)
 	if err != nil {

@@ -48,7 +48,9 @@ const (
 	attempts = 3
 	// requestTimeout ends a transfer that has stalled. It lets 16 MiB pass at 56 kB/s.
 	requestTimeout = 5 * time.Minute
-	pageSize       = 1000
+	// idleTimeout ends the goroutines of a store that is no longer used, since it has no Close.
+	idleTimeout = 10 * time.Second
+	pageSize    = 1000
 )
 
 type store struct {

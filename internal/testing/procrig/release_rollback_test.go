@@ -151,7 +151,8 @@ func (u *upgrade) stallMove(nodes []*Node) int {
 	r.Wait(time.Minute, "the loss of the quorum", func() (bool, string) {
 		st, err := nodestatus.Ask(u.t.Context(), nodes[1].Dir)
 		for _, s := range st.Structures {
-			if !s.QuorumLost && s.Parent != "" && strings.Contains(s.Name, "sessions") && !s.Quiet {
+			runs := len(s.Members) > 0 // a replica that has lost a race to create the shard has none
+			if runs && !s.QuorumLost && s.Parent != "" && strings.Contains(s.Name, "sessions") && !s.Quiet {
 				return false, s.Name
 			}
 		}

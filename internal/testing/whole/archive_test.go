@@ -122,8 +122,8 @@ func restoreMoment(c *client, store archive.Store, m *moment, prefix string) {
 		if _, uncovered := errors.AsType[*archive.NotCoveredError](err); name != "archive" && (uncovered || is(err, copycat.ErrUnknownStructure)) {
 			continue // it was created late
 		}
-		if err == nil {
-			_, err = copycat.RestoreStructure(c.ctx, c.p.Node, in, copycat.NamedID(as), copycat.RestoreOptions{Structures: selected, Names: []string{as}})
+		if err == nil { // through the first node, since this one may not vote
+			_, err = copycat.RestoreStructure(c.ctx, c.c.Node(0), in, copycat.NamedID(as), copycat.RestoreOptions{Structures: selected, Names: []string{as}})
 			err = errors.Join(err, in.Close())
 		}
 		if err != nil {

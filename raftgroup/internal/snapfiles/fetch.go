@@ -33,8 +33,9 @@ var ErrNothingCame = errors.New("nothing came")
 // vain stays for the next try; received tells how many bytes that is. What is left of
 // older ones makes room first: they may not come again.
 //
-// A slow holder is left for the next one, and is awaited only if all others fail. job is the caller, if that is
-// a job of the transfer workers: after ErrPostponed it is queued again.
+// job is the caller, if that is a job of the transfer workers: after ErrPostponed it is queued again. A job leaves a
+// slow holder for the next one, and awaits it only if all others fail. A new replica holds no worker, so it stays:
+// the snapshot may be replaced meanwhile, and only an open transfer could still finish.
 func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.Node, job func()) (_ *grouplog.State, received int64, _ error) {
 	defer st.slots.wake(st.env.Jobs.Transfers)
 	cleared := dir.Files.clear(st.env.Snapshots, dir.LocalID)
@@ -56,7 +57,7 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		if job != nil && !st.slots.take(node, job) {
 			return nil, received, ErrPostponed
 		}
-		n, err := st.fetchFrom(dir, ref, node, i < holders-1)
+		n, err := st.fetchFrom(dir, ref, node, job != nil && i < holders-1)
 		if job != nil {
 			st.slots.release(node)
 			st.slots.wake(st.env.Jobs.Transfers)
