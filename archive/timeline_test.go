@@ -84,7 +84,9 @@ func TestDrillsHaveTheirOwnTimelines(t *testing.T) {
 		}
 		archiveUntil(t, drill, store, archive.Options{Keep: time.Millisecond})()
 		_, err = archive.Open(t.Context(), store, archive.Point{}) // production is idle, and has written nothing since
-		as[*archive.AmbiguousError](t, err)
+		if e := as[*archive.AmbiguousError](t, err); !slices.Contains(e.Timelines, name) {
+			t.Error(err)
+		}
 	}
 	stop()
 	if all, err = archive.Describe(t.Context(), store); err != nil || len(all) != 3 {

@@ -45,7 +45,7 @@ func moveColdOnAFillingDisk(t *testing.T, volume string, leave int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer other.Close()
+	defer func() { _ = other.Close() }() // the disk is full on purpose
 	var taken int64
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
 		free, _ := vfs.OS{}.Free(volume)

@@ -74,7 +74,7 @@ func TestLogWithoutGate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer store.Close()
+	defer func() { _ = store.Close() }() // the test has its result by then
 	if n := store.(*badgerCold).db.Opts().NumCompactors; n != 0 {
 		t.Errorf("%d compactors run", n)
 	}

@@ -60,13 +60,13 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case *node:
 		err = serve(ctx)
 	case o.structures < busy || o.runs < 1:
-		fmt.Fprintf(stderr, "-structures must be at least %d, and -runs at least 1\n", busy)
+		_, _ = fmt.Fprintf(stderr, "-structures must be at least %d, and -runs at least 1\n", busy)
 		return 2
 	default:
 		err = o.measure(ctx, stdout)
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
+		_, _ = fmt.Fprintln(stderr, err)
 		return 1
 	}
 	return 0
@@ -83,7 +83,7 @@ func (o options) measure(ctx context.Context, stdout io.Writer) (err error) {
 	defer wan.YieldToRelay()()
 	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 	defer func() { err = errors.Join(err, table.Flush()) }()
-	fmt.Fprintln(table, "run\tnetwork\tstructures\tput, one site\tput, two sites\tlost\tpromoted\twritable")
+	_, _ = fmt.Fprintln(table, "run\tnetwork\tstructures\tput, one site\tput, two sites\tlost\tpromoted\twritable")
 	for run := 1; run <= o.runs; run++ {
 		one, err := o.runCluster(ctx, Layout{Nodes: perSite, Structures: busy})
 		if err != nil {
@@ -93,7 +93,7 @@ func (o options) measure(ctx context.Context, stdout io.Writer) (err error) {
 		if err != nil {
 			return fmt.Errorf("run %d, two sites: %w", run, err)
 		}
-		fmt.Fprintf(table, "%d\t%s\t%d\t%.2f ms\t%.2f ms\t%d ms\t%.2f s\t%.2f s\n", run, two.mode, o.structures,
+		_, _ = fmt.Fprintf(table, "%d\t%s\t%d\t%.2f ms\t%.2f ms\t%d ms\t%.2f s\t%.2f s\n", run, two.mode, o.structures,
 			one.put.Seconds()*1000, two.put.Seconds()*1000, two.lost.Milliseconds(), two.Promoted.Seconds(), two.Writable.Seconds())
 	}
 	return nil
@@ -137,7 +137,7 @@ func (o options) runCluster(ctx context.Context, l Layout) (r result, err error)
 		}
 	}
 	r.mode = net.Mode()
-	fmt.Fprintf(o.stderr, "%d nodes run, and create %d structures\n", l.Nodes, l.Structures)
+	_, _ = fmt.Fprintf(o.stderr, "%d nodes run, and create %d structures\n", l.Nodes, l.Structures)
 	if err := errors.Join(nodes[0].Call("Node.Prepare", l, nil), cli.Pause(ctx, 2*settle.Seconds())); err != nil {
 		return r, fmt.Errorf("prepare: %w", err)
 	}
