@@ -28,7 +28,7 @@ start_oslo
 superseded() { copycat status a1 | grep superseded; }
 await superseded
 await {{doc $page "wait a1"}}
-{{doc $page "primary -set oslo b1"}}
+{{doc $page "primary -set oslo a1"}}
 {{doc $page "copycat inspect"}} | grep superseded
 {{doc $page "copycat purge"}} | grep 'removed catalog'
 test "$(copycat get a2 orders tea) $(copycat get a2 orders milk)" = "2 1"
