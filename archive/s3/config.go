@@ -84,7 +84,7 @@ func New(c Config) (archive.Store, error) {
 	s := &store{bucket: c.Bucket, keys: newProvider(c)}
 	if prefix := strings.Trim(c.Prefix, "/"); prefix != "" {
 		if !fs.ValidPath(prefix) || prefix == "." {
-			return nil, fmt.Errorf("%w: the prefix has an empty part, or . or ..", copycat.ErrConfig)
+			return nil, fmt.Errorf("%w: a part of the prefix is empty, or only one or two dots", copycat.ErrConfig)
 		}
 		s.prefix = prefix + "/"
 	}
