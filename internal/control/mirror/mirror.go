@@ -296,9 +296,10 @@ func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) er
 // Errors has at most one, which is ErrLost. It closes after Unsubscribe.
 func (s *Subscription) Errors() <-chan error { return s.errs }
 
-// Unsubscribe stops following, and stores a snapshot if one is due.
+// Unsubscribe stores a snapshot if one is due, and stops following. The snapshot comes first, because
+// the handle stops its machine once Errors has closed, and a stopped machine refuses a capture.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
-	s.stop()
+	defer s.stop()
 	if ctx.Err() == nil {
 		_ = s.compact(ctx) // the next command tries again
 	}
