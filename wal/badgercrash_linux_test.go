@@ -71,6 +71,9 @@ func TestRestartAfterSIGBUS(t *testing.T) {
 			t.Parallel()
 			volume := t.TempDir()
 			if err := syscall.Mount("tmpfs", volume, "tmpfs", 0, "size=256m"); err != nil {
+				if os.Getenv("CI") != "" {
+					t.Fatalf("a small file system cannot be mounted here: %v", err)
+				}
 				t.Skipf("a small file system cannot be mounted here: %v", err)
 			}
 			t.Cleanup(func() { _ = syscall.Unmount(volume, syscall.MNT_DETACH) })

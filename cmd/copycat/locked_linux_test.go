@@ -34,6 +34,9 @@ func startLockJob(t *testing.T, dataDir, name string, terminal bool, script stri
 	if terminal {
 		var err error
 		if j.keyboard, err = os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0); err != nil {
+			if os.Getenv("CI") != "" {
+				t.Fatal("no pseudo-terminals:", err)
+			}
 			t.Skip("no pseudo-terminals:", err)
 		}
 		fd := int(j.keyboard.Fd())
