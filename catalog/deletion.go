@@ -218,6 +218,7 @@ func (sw *sweeper) checkLeaderless(g id.Group) (deleted bool, err error) {
 		// lives: that another one was born is no proof of its deletion.
 		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, raftgroup.ErrOtherLife, born)
 		sw.cfg.Engine.Warn(g, err)
+		sw.duplicates.note(g, rec)
 		return false, err
 	}
 	return false, nil

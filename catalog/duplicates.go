@@ -3,7 +3,6 @@ package catalog
 import (
 	"maps"
 	"sync"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -14,7 +13,7 @@ type duplicateGroups struct {
 	recorded map[id.Group]id.Incarnation // what the catalog has instead
 }
 
-// note adds a group whose description the catalog refused, if the record is of another creation.
+// note adds a group if the catalog's record is of another creation.
 func (d *duplicateGroups) note(g id.Group, rec Record) {
 	if born := rec.Incarnation.Birth; born == 0 || born == g.Incarnation.Birth {
 		return
@@ -27,25 +26,35 @@ func (d *duplicateGroups) note(g id.Group, rec Record) {
 	d.recorded[g] = rec.Incarnation
 }
 
-// retain drops the groups that are no longer refused.
-func (d *duplicateGroups) retain(refused map[id.Group]time.Time) {
+// retain drops the groups that the sweep no longer checks: those that are neither refused nor without a leader.
+func (d *duplicateGroups) retain(st *sweepState) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.recorded, func(g id.Group, _ id.Incarnation) bool { _, ok := refused[g]; return !ok })
+	maps.DeleteFunc(d.recorded, func(g id.Group, _ id.Incarnation) bool {
+		_, refused := st.refused[g]
+		_, leaderless := st.alone[g]
+		return !refused && !leaderless
+	})
+}
+
+// AllDuplicates is Duplicates, and also has the groups whose replica here has no leader.
+func (s *Service) AllDuplicates() map[id.Group]id.Incarnation {
+	s.sweeper.duplicates.mu.Lock()
+	defer s.sweeper.duplicates.mu.Unlock()
+	return maps.Clone(s.sweeper.duplicates.recorded)
 }
 
 // Duplicates maps groups that are led here to the different incarnation that the catalog records for their ID.
 func (s *Service) Duplicates() map[id.Group]id.Incarnation {
-	s.sweeper.duplicates.mu.Lock()
-	found := maps.Clone(s.sweeper.duplicates.recorded)
-	s.sweeper.duplicates.mu.Unlock()
-	if len(found) == 0 {
+	all := s.AllDuplicates()
+	if len(all) == 0 {
 		return nil
 	}
+	led := make(map[id.Group]id.Incarnation)
 	for g := range s.cfg.Engine.Statuses() {
-		if !g.IsLeader || g.Deleted { // only a leader checks again
-			delete(found, g.Group)
+		if recorded, ok := all[g.Group]; ok && g.IsLeader && !g.Deleted {
+			led[g.Group] = recorded
 		}
 	}
-	return found
+	return led
 }

@@ -200,7 +200,7 @@ func (sw *sweeper) sweepGroups(st *sweepState) error {
 	}
 	st.budget, st.news, st.settled = perSweep, news, quiet
 	err := sw.lookAtAll(st, now, waiting, aside)
-	sw.duplicates.retain(st.refused)
+	sw.duplicates.retain(st)
 	if err != nil || st.pending() {
 		st.settled = false
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // Tend does the periodic work before and after a promotion.
@@ -20,22 +21,24 @@ func (s *Service) Tend(ctx context.Context) {
 		}
 		return struct{}{}
 	})
-	for g, recorded := range s.Catalog.Duplicates() {
-		lostByRebuild := g.Incarnation.Birth < recorded.Birth && !(catalog.Record{Incarnation: recorded}).Ends(g.Incarnation.Birth)
-		if lostByRebuild && s.Peers.Preference().Primary != "" {
-			s.supersedeDuplicate(ctx, supersedeOrder{Group: g, By: recorded})
+	duplicates := s.Catalog.AllDuplicates()
+	// Without a primary data center there was no promotion but a recovery, after which the operator chooses between the two.
+	if len(duplicates) == 0 || s.Peers.Preference().Primary == "" {
+		return
+	}
+	for st := range s.Host.Statuses() { // this node may hold a replica of both creations
+		recorded, ok := duplicates[st.Group]
+		born := st.Group.Incarnation.Birth
+		if ok && born < recorded.Birth && !(catalog.Record{Incarnation: recorded}).Ends(born) {
+			s.supersedeDuplicate(ctx, st, recorded)
 		}
 	}
 }
 
-// supersedeDuplicate sets aside all replicas of a group that is led here. Its creation had not reached the standby
-// site, which has created the structure again since its promotion. Without a primary data center there was no
-// promotion but a recovery, after which the operator chooses between the two.
-func (s *Service) supersedeDuplicate(ctx context.Context, o supersedeOrder) {
-	st, here := s.Host.GroupStatus(o.Group.Structure)
-	if !here || st.Group != o.Group {
-		return
-	}
+// supersedeDuplicate sets aside all replicas of a group whose creation had not reached the standby site,
+// which has created the structure again since its promotion.
+func (s *Service) supersedeDuplicate(ctx context.Context, st *raftgroup.GroupStatus, by id.Incarnation) {
+	o := supersedeOrder{Group: st.Group, By: by}
 	members := slices.AppendSeq(slices.Collect(maps.Values(st.Voters)), maps.Values(st.Learners))
 	rpc.AskAll(ctx, probeTime, members, func(ctx context.Context, node id.Node) struct{} {
 		if err := s.call(ctx, node, request{Duplicate: &o}).err; err != nil {

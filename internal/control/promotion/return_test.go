@@ -119,6 +119,35 @@ func TestStructureThatBothSitesHaveCreated(t *testing.T) {
 	}
 }
 
+// The second creation can have its deferred voter on the node that leads the first. A node that returns alone leads nothing.
+func TestEveryFirstCreationGivesWay(t *testing.T) {
+	names := []string{"m0", "m1", "m2", "m3"}
+	for name, returning := range map[string][]int{"with a leader": {0, 1}, "without a leader": {0}} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 2, func(t *testing.T, s sites) {
+				s.settle()
+				s.cut()
+				for i, name := range names {
+					s.put(s.open(i%2, name), "k", 1)
+				}
+				s.loseA()
+				s.promote(2, copycat.PromoteOptions{})
+				for _, name := range names {
+					s.put(s.open(2, name), "k", 2)
+				}
+				s.Heal()
+				s.startAll(returning...)
+				for _, node := range returning {
+					s.eventually("a gives way", time.Minute, func() bool { return len(s.Node(node).Status().Superseded) > len(names) })
+					for _, name := range names {
+						s.expect(node, name, "k", 2)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestPurgeOnARunningNode(t *testing.T) {
 	twoSites(t, 1, func(t *testing.T, s sites) {
 		m := s.open(0, "m")
