@@ -1,0 +1,91 @@
+package procrig
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+// TestReleasePromotion loses a primary site that runs a release. The standby takes over once all its nodes are
+// upgraded, and the old site then returns with that release, gives way, and becomes the primary again.
+func TestReleasePromotion(t *testing.T) {
+	long.Only(t)
+	forEachOf(t, []*variant{thirdRelease, fourthRelease}, func(t *testing.T, old string) {
+		t.Parallel()
+		r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
+		u := &upgrade{t: t, rig: r}
+		primary, standby := r.Nodes[:2], r.Nodes[2:]
+		primary[0].Binary, primary[1].Binary, standby[1].Binary = old, old, old
+		r.StartAll()
+		u.setPrimary(standby[0], "dc1")
+		u.useStore("fill", primary[0])
+		u.awaitCopies(primary[0], standby)
+		for _, n := range primary {
+			n.Kill()
+		}
+
+		if refusal := u.promote(standby[0]); !strings.Contains(refusal, "its release cannot promote") {
+			t.Fatalf("beside an older node, the refusal is %q", refusal)
+		}
+		standby[1].Terminate()
+		standby[1].Binary = ""
+		standby[1].Start()
+		if refusal := u.promote(standby[0]); refusal != "" {
+			t.Fatal(refusal)
+		}
+		u.useStore("check permanent", standby[0])
+
+		for _, n := range primary {
+			n.Start()
+		}
+		r.AwaitAlive(4)
+		u.useStore("refresh", standby[0])
+		u.awaitCopies(standby[0], primary)
+		u.setPrimary(standby[0], "dc1")
+		u.useStore("check expiring", primary...)
+		u.useStore("check permanent", primary...)
+	})
+}
+
+func (u *upgrade) setPrimary(n *Node, site string) {
+	u.t.Helper()
+	if _, err := nodestatus.Primary.Call(u.t.Context(), n.Dir, nodestatus.PrimaryRequest{Set: &site}); err != nil {
+		u.t.Fatal(err)
+	}
+}
+
+func (u *upgrade) promote(n *Node) (refusal string) {
+	u.t.Helper()
+	p, err := nodestatus.Promote.Call(u.t.Context(), n.Dir, nodestatus.PromoteRequest{})
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	return string(p.Refusal)
+}
+
+// awaitCopies waits until a site has all that a node's replicas have committed. AwaitStandby needs upgraded leaders.
+func (u *upgrade) awaitCopies(of *Node, site []*Node) {
+	u.t.Helper()
+	for _, n := range u.rig.Nodes {
+		n.WaitHealthy(2 * time.Minute)
+	}
+	source, err := of.Status()
+	if err != nil {
+		u.t.Fatal(err)
+	}
+	for _, want := range source.Structures {
+		u.rig.Wait(2*time.Minute, "a copy in the other site", func() (bool, string) {
+			for _, n := range site {
+				st, _ := n.Status() // without an answer it has no structures
+				if got, ok := st.Structure(want.ID); ok && got.Applied >= want.Commit {
+					return true, ""
+				}
+			}
+			return want.Role == "prepared", fmt.Sprintf("%+v", want)
+		})
+	}
+}
