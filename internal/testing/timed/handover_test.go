@@ -111,18 +111,28 @@ func TestOwnerThatCannotActLosesItsSession(t *testing.T) {
 }
 
 func TestSessionWithoutTTLExpiresDespiteElections(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		c.Nodes[3].Start()
-		dead := c.subscribe(3, 0).session().ID()
-		c.Nodes[3].Crash(1)
-		for range 6 {
-			time.Sleep(15 * time.Second)
-			leader, _, _ := c.roles()
-			c.Nodes[leader].Crash(1)
-			c.Nodes[leader].Start()
+	expiresWithin := func(terms int, restart func(c *cluster, leader int)) func(*testing.T) {
+		return func(t *testing.T) {
+			run(t, func(t *testing.T, c *cluster) {
+				c.Nodes[3].Start()
+				dead := c.subscribe(3, 0).session().ID()
+				c.Nodes[3].Crash(1)
+				for range terms {
+					time.Sleep(15 * time.Second)
+					leader, _, _ := c.roles()
+					c.Nodes[leader].Crash(1)
+					restart(c, leader)
+				}
+				if live := c.subscribe(0, 0).read().Live; slices.Contains(live, dead) {
+					t.Errorf("session %d is among %v", dead, live)
+				}
+			})
 		}
-		if live := c.subscribe(0, 0).read().Live; slices.Contains(live, dead) {
-			t.Errorf("session %d is among %v", dead, live)
-		}
-	})
+	}
+	t.Run("a follower takes over", expiresWithin(5, func(c *cluster, leader int) {
+		c.roles()
+		c.Nodes[leader].Start()
+	}))
+	// It counts on from its last checkpoint, which has at least half of each term after the first.
+	t.Run("the restarted leader may win", expiresWithin(10, func(c *cluster, leader int) { c.Nodes[leader].Start() }))
 }
