@@ -15,6 +15,7 @@ func extras(o *options) []scenario {
 		{name: "check", cases: againstLastRelease(), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
 		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},
 		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
+		{name: "shards", cases: manyGroups(dragonboatCrowded), seconds: 6, warmup: 3, about: "The scenario groups against dragonboat, which has a group for each structure too, with Pebble, queues of 16 and ticks of 1 s. On two cores its runs exceed their time limit."},
 		{name: "recovery", cases: recovery(o), seconds: 1, warmup: 5, about: "All nodes are closed and opened again, in one process. The peers read from the page cache, and CopyCat reads its log from the disk."},
 		{name: "backpressure", cases: backpressure(o), seconds: 40, warmup: 6, about: "CopyCat under more load than it can carry, and beside a structure in trouble."},
 		{name: "centers", cases: centers(o), seconds: 6, warmup: 5, about: "Three data centers with one node each, at the round trips of -rtt. The leader is in the first. CPU time and RSS are of the proposer's process."},

@@ -47,11 +47,8 @@ func published() []scenario {
 		},
 		{
 			name: "groups", seconds: 6, warmup: 3,
-			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure. dragonboat has a group for each, with Pebble, queues of 16 and ticks of 1 s.",
-			cases: []preset{{
-				name: "10000 structures", flags: outstanding(10000, "-structures", "10000"),
-				entrants: []entrant{ours, etcdUnwatched, dragonboatCrowded}, structures: 10000, setup: 10 * time.Minute,
-			}},
+			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
+			cases: manyGroups(etcdUnwatched),
 		},
 		{
 			name: "rate", seconds: 6, warmup: 2,
@@ -112,6 +109,13 @@ func headline() []preset {
 		row("pipelined, 4,096 outstanding", outstanding(4096)),
 		many,
 	}
+}
+
+func manyGroups(peer entrant) []preset {
+	return []preset{{
+		name: "10000 structures", flags: outstanding(10000, "-structures", "10000"),
+		entrants: []entrant{ours, peer}, structures: 10000, setup: 10 * time.Minute,
+	}}
 }
 
 func structures() []preset {
