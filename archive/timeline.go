@@ -100,22 +100,25 @@ func (c *client) nextTimeline(ctx context.Context, after string) (string, error)
 	return "", nil
 }
 
-// findLostStart adds the mark of a missing first checkpoint, so that an error can name it. The oldest round is always
-// that of a checkpoint. A lone round may be just about to get it.
+// findLostStart adds the mark of a missing first checkpoint, so that an error can name it. A writer continues its
+// first round only once that has a checkpoint. A round that none continues may never have had one, and proves no loss.
 func (t *timeline) findLostStart(ctx context.Context) error {
-	var oldest []uint64
+	var previous *round
+	var failed error
 	err := t.walk(ctx, t.name+rounds, 0, func(seq uint64, _ string) bool {
-		oldest = append(oldest, seq)
-		return len(oldest) < 2
+		covered := len(t.marks) > 0 && seq >= t.marks[0].seq
+		if covered && previous == nil {
+			return false
+		}
+		r, err := t.round(ctx, seq)
+		if previous != nil && (damageOf(err) != nil || err == nil && r.Previous != 0) {
+			t.marks = slices.Insert(t.marks, 0, mark{previous.Seq, previous.Ended})
+			return false
+		}
+		previous, failed = r, err
+		return err == nil && !covered
 	})
-	if err != nil || len(oldest) < 2 || len(t.marks) > 0 && t.marks[0].seq <= oldest[0] {
-		return err
-	}
-	r, err := t.round(ctx, oldest[0])
-	if err == nil {
-		t.marks = slices.Insert(t.marks, 0, mark{r.Seq, r.Ended})
-	}
-	return err
+	return cmp.Or(err, failed)
 }
 
 func (t *timeline) first() instant { return t.marks[0].time }

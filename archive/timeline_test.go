@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/memstore"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -105,6 +106,30 @@ func TestDrillsHaveTheirOwnTimelines(t *testing.T) {
 }
 
 // After a promotion the old site may go on, and archive. It stays in the old timeline.
+// A writer that fails between its first round and that round's checkpoint leaves no damage behind.
+func TestRoundsBeforeTheFirstCheckpoint(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, r *rig) {
+		c := r.counter(r.Node(0), "c")
+		r.store.SetHook(func(_ context.Context, op memstore.Op, name string, do func() error) error {
+			if op == memstore.Create && strings.Contains(name, "/checkpoint/") {
+				return errors.New("the store is down")
+			}
+			return do()
+		})
+		r.archive(archive.Options{})
+		r.count(c, 15*second)
+		early := time.Now()
+		if _, err := verify(t.Context(), r.store, archive.Point{Time: early}); !errors.Is(err, archive.ErrEmpty) {
+			t.Errorf("without a checkpoint: %v", err)
+		}
+		r.count(c, second)
+		r.store.SetHook(nil)
+		r.count(c, 15*second)
+		_, err := verify(t.Context(), r.store, archive.Point{Time: early})
+		r.expect(r.Node(0), c, as[*archive.NotCoveredError](t, err).After)
+	})
+}
+
 func TestPromotionBeginsTimeline(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
