@@ -47,7 +47,7 @@ func moveColdOnAFillingDisk(t *testing.T, volume string, leave int64) {
 	}
 	defer func() { _ = other.Close() }() // the disk is full on purpose
 	var taken int64
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
+	for began := time.Now(); time.Since(began) < 20*time.Second; time.Sleep(time.Millisecond) {
 		free, _ := vfs.OS{}.Free(volume)
 		if own, n := r.log.cold.badger.Load(), int64(free)-leave; own != nil && own.tableBytes() > 0 && syscall.Fallocate(int(other.Fd()), 0, taken, n) == nil {
 			taken += n
@@ -69,32 +69,44 @@ func TestRestartAfterSIGBUS(t *testing.T) {
 	for name, leave := range map[string]int{"under the memtable's log": 1 << 20, "under a table": 7 << 20} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			volume := t.TempDir()
-			if err := syscall.Mount("tmpfs", volume, "tmpfs", 0, "size=256m"); err != nil {
-				if os.Getenv("CI") != "" {
-					t.Fatalf("a small file system cannot be mounted here: %v", err)
+			// The filling must win a race against Badger's writes.
+			var out []byte
+			for range 8 {
+				if out = fillAndRestart(t, leave); bytes.Contains(out, []byte("SIGBUS")) {
+					return
 				}
-				t.Skipf("a small file system cannot be mounted here: %v", err)
 			}
-			t.Cleanup(func() { _ = syscall.Unmount(volume, syscall.MNT_DETACH) })
-			child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestRestartAfterSIGBUS$")
-			child.Env = append(os.Environ(), volumeVariable+"="+volume, leaveVariable+"="+strconv.Itoa(leave))
-			if out, err := child.CombinedOutput(); !bytes.Contains(out, []byte("SIGBUS")) {
-				t.Fatalf("the process has not died of SIGBUS, so docs/limits.md may be outdated: %v\n%s", err, out)
-			}
-			if err := os.Remove(filepath.Join(volume, "other")); err != nil {
-				t.Fatal(err)
-			}
-			r := openOnVolume(t, volume)
-			r.check(1, 1, crashEntries, 1, crashEntryBytes)
-			r.reclaimAll()
-			r.check(1, 1, crashEntries, 1, crashEntryBytes)
-			if f := r.log.Faults(); f != (Faults{}) {
-				t.Errorf("%+v", f)
-			}
-			if err := r.log.Close(); err != nil {
-				t.Error(err)
-			}
+			t.Errorf("no process has died of SIGBUS, so docs/limits.md may be outdated:\n%s", out)
 		})
 	}
+}
+
+// fillAndRestart runs moveColdOnAFillingDisk in a process, checks the log that it leaves, and returns its output.
+func fillAndRestart(t *testing.T, leave int) []byte {
+	t.Helper()
+	volume := t.TempDir()
+	if err := syscall.Mount("tmpfs", volume, "tmpfs", 0, "size=256m"); err != nil {
+		if os.Getenv("CI") != "" {
+			t.Fatalf("a small file system cannot be mounted here: %v", err)
+		}
+		t.Skipf("a small file system cannot be mounted here: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(volume, syscall.MNT_DETACH) })
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestRestartAfterSIGBUS$")
+	child.Env = append(os.Environ(), volumeVariable+"="+volume, leaveVariable+"="+strconv.Itoa(leave))
+	out, _ := child.CombinedOutput() // it is meant to die
+	if err := os.Remove(filepath.Join(volume, "other")); err != nil {
+		t.Fatal(err)
+	}
+	r := openOnVolume(t, volume)
+	r.check(1, 1, crashEntries, 1, crashEntryBytes)
+	r.reclaimAll()
+	r.check(1, 1, crashEntries, 1, crashEntryBytes)
+	if f := r.log.Faults(); f != (Faults{}) {
+		t.Errorf("%+v", f)
+	}
+	if err := r.log.Close(); err != nil {
+		t.Error(err)
+	}
+	return out
 }
