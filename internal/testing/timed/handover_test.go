@@ -118,7 +118,7 @@ func TestSessionWithoutTTLExpiresDespiteElections(t *testing.T) {
 				dead := c.subscribe(3, 0).session().ID()
 				c.Nodes[3].Crash(1)
 				for range terms {
-					time.Sleep(15 * time.Second)
+					time.Sleep(15 * time.Second) // in virtual time: a term is a quarter of the session timeout
 					leader, _, _ := c.roles()
 					c.Nodes[leader].Crash(1)
 					restart(c, leader)
