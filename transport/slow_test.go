@@ -137,12 +137,21 @@ func TestDialWithoutANameServer(t *testing.T) {
 	})
 }
 
+// distantNetwork is a network in which a dial takes a round trip to succeed or to be refused.
+type distantNetwork struct{ network }
+
+func (n distantNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	time.Sleep(time.Millisecond) // virtual time
+	return n.network.Dial(ctx, address)
+}
+
 // While a peer's name leads to where it was, it is dialed where it was seen last. Several dials at once find that out together.
 func TestDialWithAStaleName(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := memCluster(t, newMemNetwork())
 		ca := c.config(1, newRecorder())
+		ca.Network = distantNetwork{ca.Network} // both dials begin before either fails
 		ca.Resolve, ca.LastSeen = func(id.Node) (string, bool) { return "host3:1", true }, c.resolve
 		a := c.start(ca)
 		c.start(c.config(2, newRecorder()))
