@@ -10,5 +10,5 @@
 // Where to look, in this order: view.go (the steps by their urgency), lower.go (fewer
 // voters), spread.go (which node is best, learners), fate.go (what is said of a member
 // that is missing), move.go (moves for balancing), sites.go (the loss of a data center),
-// slowleader.go (a leader whose disk or links lag), standby.go (the copies in a standby site).
+// leader.go (which voter should lead), standby.go (the copies in a standby site).
 package planner
