@@ -125,3 +125,38 @@ func TestSubscribeAndEndAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// TestSessionWithoutAReplicaExpires: a subscription ends while its node has no replica, and the node never
+// gets another. The group ends that session, but keeps that of a subscription whose node gets a replica again.
+func TestSessionWithoutAReplicaExpires(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		var subs []*journal
+		for _, n := range c.Nodes[1:] {
+			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			j.propose("a", 1)
+			subs = append(subs, j)
+			c.Wait(time.Minute, "its change", func() bool { return j.count() == len(subs) })
+		}
+		for _, n := range c.Nodes[1:] {
+			if err := removeReplica(n.Host, s); err != nil {
+				t.Fatal(err)
+			}
+			if n == c.Nodes[1] {
+				close(subs[0].sub.Propose())
+				ends(c, subs[0])
+			}
+		}
+		g, _ := c.Nodes[0].Host.Group(s)
+		c.Wait(time.Minute, "both sessions to outlast their replicas", func() bool { st := g.Status(); return st.Sessions == 2 && len(st.Learners) == 0 })
+		c.Wait(5*time.Minute, "the session to expire", func() bool { return g.Status().Sessions == 1 })
+		time.Sleep(5 * time.Minute) // virtual time
+		subs[1].propose("b", 1)
+		c.Wait(time.Minute, "a change of the other subscription", func() bool { return subs[1].count() == 3 })
+		if errs := subs[1].errors(); len(errs) > 0 || holds(c.Nodes[1], s) {
+			t.Errorf("errors %v; the first node has a replica: %v", errs, holds(c.Nodes[1], s))
+		}
+	})
+}

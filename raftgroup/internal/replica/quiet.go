@@ -136,7 +136,7 @@ func (d *leaderDuties) canRest(g *Replica, nodes []api.Node, down downNodes) (un
 	if d.changePending(g.now) {
 		return until, false
 	}
-	if until, ok = d.nextSessionExpiry(st, nodes, g.host.SessionTimeout); !ok {
+	if until, ok = d.nextSessionExpiry(g, nodes); !ok {
 		return until, false
 	}
 	if st.Request != nil || d.needsSnapshot(g) {
