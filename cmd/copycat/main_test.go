@@ -6,6 +6,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
@@ -19,6 +20,9 @@ func TestMain(m *testing.M) {
 	signal.Stop(caught)
 	if os.Getenv(asCommand) != "" {
 		runAsCommand()
+	}
+	if signal.Ignored(syscall.SIGHUP) { // under nohup, the commands would inherit that
+		signal.Notify(caught, syscall.SIGHUP)
 	}
 	os.Exit(nodetest.Run(m))
 }

@@ -93,7 +93,9 @@ func TestInterruptedBackupLeavesNoFile(t *testing.T) {
 		<-asked
 		noError(t, p.cmd.Process.Signal(s))
 		failure := p.cmd.Wait()
-		if left, err := os.ReadDir(target); failure == nil || err != nil || len(left) > 0 {
+		status, _ := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
+		timedOut := status.Signaled() && status.Signal() != s
+		if left, err := os.ReadDir(target); failure == nil || timedOut || err != nil || len(left) > 0 {
 			t.Errorf("after %v it ends with %v, and leaves %v, %v", s, failure, left, err)
 		}
 	}
