@@ -238,8 +238,9 @@ func TestMissedBroadcast(t *testing.T) {
 		w.until(time.Minute, "everyone knows everything", func() bool { return w.agree(everyone) })
 		var worst time.Duration
 		missed := 0
-		for i := range 10 {
-			time.Sleep(2 * time.Minute) // longer than it is reminded of
+		for i := 0; i < 10 || missed < 3 && i < 50; i++ {
+			// Longer than it is reminded of, and out of step with the push/pull.
+			time.Sleep(2*time.Minute + time.Duration(i)*time.Second)
 			reminders := w.nodes[0].Stats().Reminders
 			time.Sleep(10 * time.Second)
 			if w.nodes[0].Stats().Reminders != reminders {
