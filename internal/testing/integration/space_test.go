@@ -159,9 +159,9 @@ func TestPurgeFreesFullDisks(t *testing.T) {
 }
 
 // TestFullNodeFailsNoCallElsewhere fills one disk of four, so that each healthy server forwards some calls.
+// It runs alone, because each call has a deadline that covers an election, and parallel tests can starve its nodes.
 func TestFullNodeFailsNoCallElsewhere(t *testing.T) {
 	long.Only(t)
-	t.Parallel()
 	nodes := startOnMemory(t, 4)
 	var stores []*sharded.Store[int]
 	for _, m := range nodes {
