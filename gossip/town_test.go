@@ -239,7 +239,7 @@ func TestMissedBroadcast(t *testing.T) {
 		var worst time.Duration
 		missed := 0
 		for i := 0; i < 10 || missed < 3 && i < 50; i++ {
-			// Longer than it is reminded of, and out of step with the push/pull.
+			// In virtual time: longer than reminders are sent, and out of step with the push/pull.
 			time.Sleep(2*time.Minute + time.Duration(i)*time.Second)
 			reminders := w.nodes[0].Stats().Reminders
 			time.Sleep(10 * time.Second)
