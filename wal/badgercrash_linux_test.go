@@ -50,7 +50,7 @@ func moveColdOnAFillingDisk(t *testing.T, volume string, leave int64) {
 	// SIGBUS ends this loop. The pause paces the filling, and the limit ends an attempt that has missed the race.
 	for began := time.Now(); time.Since(began) < 20*time.Second; time.Sleep(time.Millisecond) {
 		free, _ := vfs.OS{}.Free(volume)
-		if own, n := r.log.cold.badger.Load(), int64(free)-leave; own != nil && own.tableBytes() > 0 && syscall.Fallocate(int(other.Fd()), 0, taken, n) == nil {
+		if own, n := r.log.cold.badger.Load(), int64(free)-leave; own != nil && (*own).tableBytes() > 0 && syscall.Fallocate(int(other.Fd()), 0, taken, n) == nil {
 			taken += n
 		}
 		_, _ = r.log.Reclaim() // its own writes may find the disk full too

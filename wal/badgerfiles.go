@@ -44,6 +44,8 @@ func (a *badgerAnchor) check() error {
 	return err
 }
 
+func (c *badgerCold) checkAnchor() error { return c.gate.anchor.Load().check() }
+
 // checkFiles checks that the database is in place, and shares a MANIFEST that Badger has rewritten.
 func (c *badgerCold) checkFiles() error {
 	err := c.gate.anchor.Load().check()

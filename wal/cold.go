@@ -73,10 +73,19 @@ type coldTier struct {
 	// Who asks for these must not wait for the store to open.
 	failed  atomic.Pointer[coldFailure] // of a write
 	refused atomic.Pointer[coldFailure] // of the last attempt to open it
-	badger  atomic.Pointer[badgerCold]  // the store, while the log has its own open
+	badger  atomic.Pointer[ownStore]    // the store, while the log has its own open
 }
 
 type coldFailure struct{ error }
+
+// ownStore is what the log asks of the store that it has opened itself, beyond ColdStore. It is an interface
+// because Go compiles the generic types inside Badger again in every package that can reach them from a Log.
+type ownStore interface {
+	checkAnchor() error
+	checkFiles() error
+	tableBytes() uint64
+	holdsAtMost(limit uint64) (bool, error)
+}
 
 // maxOpenPause is how long it takes at most until a cause that somebody has mended is found gone. An
 // attempt may leak, so they are few.
@@ -158,7 +167,7 @@ func (c *coldTier) openLocked() error {
 	}
 	c.store, c.own = s, true
 	if own, ok := s.(*badgerCold); ok {
-		c.badger.Store(own)
+		c.badger.Store(new(ownStore(own)))
 		if own.readOnly != nil {
 			_ = c.fail(own.readOnly) // Faults reports it before the first write
 		}
@@ -221,7 +230,7 @@ func (c *coldTier) forWriting() (store ColdStore, release func(), err error) {
 		return nil, nil, f.error
 	}
 	if own := c.badger.Load(); own != nil {
-		if err := own.gate.anchor.Load().check(); errors.Is(err, vfs.ErrDisplaced) {
+		if err := (*own).checkAnchor(); errors.Is(err, vfs.ErrDisplaced) {
 			return nil, nil, c.index.fail("storage", err)
 		}
 	}

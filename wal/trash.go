@@ -159,7 +159,7 @@ const maxColdCompacted = 64 << 20
 
 // mayCompactCold reports whether Badger is to give back the room of what was deleted: when that is more
 // than what is left, which is little. Else the next deletion sees to it, or Badger when more is written.
-func (r *reclaimer) mayCompactCold(store *badgerCold, keep uint64) (bool, error) {
+func (r *reclaimer) mayCompactCold(store ownStore, keep uint64) (bool, error) {
 	const perEntry, tableBytes = 64, 2 << 20 // Badger's key and head; its smallest tables
 	entries, bytes := r.index.coldSize()
 	live := bytes + perEntry*entries

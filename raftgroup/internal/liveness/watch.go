@@ -49,6 +49,31 @@ type Watch[T comparable] struct {
 	returned []id.Node        // those of them that have been heard since the last look
 }
 
+// Watcher has the methods of a Watch. A field of this type keeps importers from compiling the Watch again, as Go
+// does with every generic type that a package can reach.
+type Watcher[T comparable] interface {
+	NodesChanged(dir api.Directory, removed func(id.Node) bool, degraded []id.Node, now time.Time) (c Change, changed bool)
+	Spread(c Change, self id.Node, ordered []T)
+	NextReviews() []T
+	IsEmpty() bool
+	NodesVersion() uint64
+	NodesChangedSince(t time.Time) bool
+	Add(g T, relies []ReliedNode, down []DownNode, by Quiesced) bool
+	Wake(g T) (suspect id.Node)
+	Suspect(node id.Node)
+	Heard(node id.Node, incarnation uint64)
+	Contacted(node id.Node)
+	WithoutLimit() (nodes []id.Node)
+	SetLimit(node id.Node, limit int)
+	Next() (pings []Ping, wakes []PendingWake[T])
+	WakeLeaders(ordered []T)
+	AllWoken() bool
+	Tick() int64
+	SuspectGroup(g T)
+	RestsAndHeard(g T, since int64) (rests bool, unheard id.Node)
+	Compare(node id.Node, got, expected uint64)
+}
+
 // watchedPeer is a node that quiet groups of this one rely on.
 type watchedPeer[T comparable] struct {
 	node        id.Node
