@@ -1,2 +1,3 @@
-// Package standby tests, on whole clusters in virtual time, that the standby site has what a promotion needs.
+// Package standby tests two sites on whole clusters in virtual time: that the standby site has what a promotion
+// needs, the promotion itself, and the return of the lost site.
 package standby

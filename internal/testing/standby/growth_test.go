@@ -148,7 +148,7 @@ func TestLossOfKeysThatMovedWithoutTheStandbyIsReported(t *testing.T) {
 	})
 }
 
-func TestPromotionAfterALongPartition(t *testing.T) {
+func TestStorePromotionAfterALongPartition(t *testing.T) {
 	long.Only(t)
 	for _, after := range []time.Duration{0, time.Second, 4 * time.Second} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {

@@ -1,4 +1,4 @@
-package promotion_test
+package standby_test
 
 import (
 	"context"
