@@ -189,8 +189,9 @@ type Config struct {
 	Logger *slog.Logger
 
 	// UnknownVariables is filled by ParseFlags and RegisterFlags. It maps each COPYCAT_ variable that belongs
-	// to no flag to the nearest valid one. NewCopyCat logs them all. After a near miss it refuses to create a
-	// cluster, and any other start reports ConditionSuspectConfig. Delete the entries that your program reads itself.
+	// to no flag to the nearest valid one, and each that is named after one of the program's own flags to itself.
+	// NewCopyCat logs them all. After a near miss it refuses to create a cluster, and any other start reports
+	// ConditionSuspectConfig. Delete the entries that your program reads itself.
 	UnknownVariables map[string]string `json:"-"`
 }
 

@@ -92,6 +92,30 @@ func TestMisspelledVariables(t *testing.T) {
 	}
 }
 
+func TestVariableOfOwnFlagIsLogged(t *testing.T) {
+	t.Setenv("COPYCAT_ARCHIVE", "s3://bucket/app")
+	t.Setenv("COPYCAT_CONFIG", "program.toml")
+	var log strings.Builder
+	flags := flag.NewFlagSet("program", flag.ContinueOnError)
+	flags.SetOutput(&log)
+	flags.String("archive", "", "")
+	flags.String("config", "", "")
+	config := new(Config)
+	if err := config.ParseFlags(flags, []string{"-dir", t.TempDir(), "-profile", "local", "-log", "warn"}); err != nil {
+		t.Fatal(err)
+	}
+	cc, err := NewCopyCat(config)
+	if err != nil {
+		t.Fatalf("the node founds no cluster: %v", err)
+	}
+	cc.Shutdown()
+	for _, name := range []string{"COPYCAT_ARCHIVE", "COPYCAT_CONFIG"} {
+		if !strings.Contains(log.String(), "variable="+name) {
+			t.Errorf("%s is not in the log: %s", name, &log)
+		}
+	}
+}
+
 func utf16File(t *testing.T, text string) string {
 	encoded := []byte{0xff, 0xfe}
 	for _, unit := range utf16.Encode([]rune(text)) {

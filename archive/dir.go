@@ -28,7 +28,8 @@ const (
 
 // Dir returns a store that keeps each object in a file below the directory, which the first object creates.
 // The file system must support hard links, as local ones and NFS do. Files are readable by their owner only.
-func Dir(path string) Store { return dirStore(filepath.Clean(path)) }
+// A call returns soon after its context ends, even if the mount hangs.
+func Dir(path string) Store { return &interruptible{store: dirStore(filepath.Clean(path))} }
 
 type dirStore string
 

@@ -43,15 +43,16 @@ const (
 	idObject = "id"
 )
 
-// Run archives the cluster of cc to a store, until ctx ends. It then writes a last round if it can, and returns ctx's
-// error. So end ctx before [copycat.CopyCat.Shutdown], after which the error is [copycat.ErrClosed].
+// Run archives the cluster of cc to a store, until ctx ends or [copycat.CopyCat.Shutdown] begins. It then writes a
+// last round if it can, and returns ctx's error or [copycat.ErrClosed]. [RegisterFlags] calls it for a program.
 //
 // Call it on several nodes with the same store. One of them works, and the others make no requests until it fails.
 //
 // Run keeps retrying while the store or the cluster fails, and all nodes report that as
 // [copycat.ConditionArchiveFailed] and [copycat.ConditionArchiveLagging]. Writes to the cluster never wait for it.
 // Only at its first contact with the store does it give up: with [ErrUnconditional], [copycat.ErrNewerFormat], or an
-// error of the store that matches [io/fs.ErrPermission] or [copycat.ErrConfig].
+// error of the store that matches [io/fs.ErrPermission] or [copycat.ErrConfig]. The node then reports that error
+// as a condition, until the next call of Run or [End].
 func Run(ctx context.Context, cc copycat.CopyCat, store Store, opt Options) error {
 	opt.Keep, opt.Interval = cmp.Or(opt.Keep, defaultKeep), cmp.Or(opt.Interval, defaultInterval)
 	switch {
@@ -69,7 +70,9 @@ func Run(ctx context.Context, cc copycat.CopyCat, store Store, opt Options) erro
 	if n.Closed() {
 		return fmt.Errorf("archive: %w", copycat.ErrClosed)
 	}
-	running, cancel := n.Within(ctx)
+	running, done := n.UntilShutdown(ctx)
+	defer done()
+	running, cancel := context.WithCancel(running)
 	a := &archiver{Options: opt, node: n, client: &client{store: store}, candidate: n.Archiving().NewCandidate(opt.Interval)}
 	defer a.candidate.Close()
 	defer cancel()
@@ -114,6 +117,7 @@ func (a *archiver) run(ctx context.Context) error {
 		}
 		err := a.identify(ctx)
 		if !a.checked && isRefusal(err) {
+			a.candidate.GiveUp(ctx, failureText(err))
 			return err
 		}
 		if err == nil {

@@ -37,8 +37,9 @@ func TestRunRefuses(t *testing.T) {
 		if _, err := archive.Open(t.Context(), new(memstore.Store), archive.Point{}); !errors.Is(err, archive.ErrEmpty) {
 			t.Error(err)
 		}
-		if s := r.Node(0).Status().Archive; s != nil {
-			t.Errorf("the status has an archive: %+v", s)
+		time.Sleep(15 * second)
+		if got := r.warning(0, copycat.ConditionArchiveFailed); !strings.Contains(got, "permission denied") {
+			t.Errorf("the warning is %q", got)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -14,20 +13,15 @@ import (
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/archive/s3"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
-	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 // openStore returns the store at s3://BUCKET/PREFIX, or in a directory. Its errors do not quote a URL, which may hold a secret.
 func openStore(location string) (archive.Store, error) {
-	scheme, path, isURL := strings.Cut(location, "://")
-	switch {
-	case !isURL && !strings.HasPrefix(strings.ToLower(location), "s3:"):
-		return archive.Dir(setting.ExpandHome(location)), nil
-	case scheme == "file" && strings.HasPrefix(path, "/"):
-		return archive.Dir(path), nil
-	case !isURL || strings.EqualFold(scheme, "s3"):
+	if dir, isDir := setting.Directory(location); isDir {
+		return archive.Dir(dir), nil
+	}
+	if strings.HasPrefix(strings.ToLower(location), "s3:") {
 		return s3.Open(location)
 	}
 	return nil, fmt.Errorf("%w: an archive is a directory or s3://BUCKET/PREFIX; add ?endpoint=URL for a compatible server", copycat.ErrConfig)
@@ -158,42 +152,5 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 	}
 	if len(timelines) > 1 {
 		out.line("\nRetention covers only a timeline that is being written. To delete another, remove the folder of its name from %s.", printable(fmt.Sprint(store)))
-	}
-}
-
-// archiveRetry is the pause after an error that ends archive.Run.
-const archiveRetry = 10 * time.Second
-
-// startArchiver archives until stop is called. A store that is set up wrongly must not stop a node that votes, and an
-// operator can repair it meanwhile, so errors are logged, and the nodes warn.
-func (o *serveOptions) startArchiver(cc copycat.CopyCat) (stop func()) {
-	if o.store == nil {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			err := archive.Run(ctx, cc, o.store, archive.Options{Keep: o.keep})
-			if ctx.Err() != nil || errors.Is(err, copycat.ErrClosed) {
-				return
-			}
-			o.config.Logger.Error("cannot archive; trying again", "archive", fmt.Sprint(o.store), "error", err)
-			if n, ofErr := node.Of(cc); ofErr == nil {
-				c := n.Archiving().NewCandidate(time.Second)
-				c.Resign(ctx, usertext.Shorten(err.Error(), 1000))
-				c.Close()
-			}
-			select {
-			case <-time.After(archiveRetry):
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
 	}
 }

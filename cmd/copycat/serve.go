@@ -8,23 +8,20 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
-	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
-	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 type serveOptions struct {
 	config *copycat.Config
 	http   string // empty: no HTTP server
 	stay   bool
-	store  archive.Store // nil: no archive
-	keep   time.Duration
+
+	startArchive func(copycat.CopyCat) error
 }
 
 // serve runs a node without subscriptions.
@@ -61,7 +58,9 @@ func serve(ctx context.Context, t *task) (err error) {
 		return err
 	}
 	defer cc.Shutdown()
-	defer o.startArchiver(cc)()
+	if err := o.startArchive(cc); err != nil {
+		return err
+	}
 	checkRestarts(cc, t.args)
 	web.attach(cc)
 	defer web.detach()
@@ -96,19 +95,8 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 			return err
 		}},
 		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
-		{Name: "archive", Usage: "archive the cluster continuously to this `location`, a directory or s3://BUCKET/PREFIX; the same on every node", Parse: func(text string) (err error) {
-			if text = strings.TrimSpace(text); text != "" {
-				o.store, err = openStore(text)
-			}
-			return err
-		}},
-		{Name: "archive-keep", Usage: "keep every moment of this `time` restorable, such as 36h or 30d", Default: "168h", Parse: func(text string) error {
-			if o.keep, _ = usertext.Span(text); o.keep == 0 {
-				return fmt.Errorf("%s is not a positive duration such as 36h or 30d", usertext.Quote(text))
-			}
-			return nil
-		}},
 	})
+	o.startArchive = archive.RegisterFlags(flags, openStore)
 	apply := o.config.RegisterFlags(flags)
 	explain(flags, "[FLAGS]", "Runs a node that stores replicas and votes, without application code, until SIGTERM, Ctrl-C or copycat leave.\n"+
 		"A flag overrides the environment variable shown beside it, and both override -config. Key and certificate files are reloaded when they change.")
@@ -117,9 +105,6 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 	}
 	if err := errors.Join(own.Apply(os.LookupEnv), apply()); err != nil {
 		return nil, usageError(flags, err.Error())
-	}
-	if o.keep != 0 && o.store == nil {
-		return nil, usageError(flags, "-archive-keep needs -archive")
 	}
 	return o, nil
 }

@@ -75,7 +75,7 @@ var allowed = map[string][]string{
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
 	"copycatprom":         {"internal/observe/exposition"},
-	"archive":             {"catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/structure/...", "internal/vfs", "pb/grouppb", "raftgroup", "wal"},
+	"archive":             {"catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/node/config/...", "internal/structure/...", "internal/vfs", "pb/grouppb", "raftgroup", "wal"},
 	"archive/s3":          {"archive"},
 	"hashiraft":           {},
 	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup"},

@@ -206,6 +206,7 @@ func (c *Cluster) crash(i int, note string, power bool, remains func(*memfs.FS) 
 		return
 	}
 	p.unwinding.Store(up)
+	p.inner.SkipFarewells()
 	p.host.Kill()
 	c.Net.SetPower(Host(i), false)
 	c.mu.Lock()

@@ -103,6 +103,7 @@ func (s *Service) NewCandidate(interval time.Duration) *Candidate {
 	s.serial++
 	c := &Candidate{s: s, name: fmt.Sprintf("%s/%x", s.Peers.Self, s.serial), interval: interval, nodes: map[id.Node]*polled{}}
 	s.candidates[c] = true
+	s.refusal = ""
 	return c
 }
 
@@ -161,6 +162,15 @@ func (c *Candidate) Resign(ctx context.Context, failure string) {
 	clear(c.nodes)
 	c.survey = Survey{}
 	rpc.AskAll(ctx, pollTimeout, nodes, func(ctx context.Context, node id.Node) *answer { return c.ask(ctx, node, p) })
+}
+
+// GiveUp is Resign for a candidate that will not try again. This node reports the failure until it has a new
+// candidate, also while another node archives.
+func (c *Candidate) GiveUp(ctx context.Context, failure string) {
+	c.Resign(ctx, failure)
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.s.refusal = fmt.Sprintf("the archiver on node %s: %s", c.s.Peers.Self, failure)
 }
 
 // ask returns nil if the node does not answer, or runs a build without this RPC.

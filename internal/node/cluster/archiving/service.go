@@ -56,6 +56,7 @@ type Service struct {
 	archives   map[string]*archive // by ID; "" stands for one whose ID is not known
 	candidates map[*Candidate]bool // the archivers in this process
 	serial     uint64              // of candidates and answers
+	refusal    string              // why the last archiver in this process has given up
 }
 
 // archive is what the polls have said about one archive. Its times are of this node's monotonic clock.
@@ -106,6 +107,7 @@ func (s *Service) Status() (st Status) {
 	if last == nil {
 		return Status{}
 	}
+	st.Failure = s.refusal
 	var worst *archive
 	for name, a := range s.archives {
 		if a != last && a.isSilent(now) {
@@ -242,6 +244,7 @@ func (s *Service) forget() error {
 		s.unpinLocked(a)
 	}
 	clear(s.archives)
+	s.refusal = ""
 	s.mu.Unlock()
 	return s.Dir.Change(func(i *datadir.Identity) { i.Archived, i.LastBackup = 0, max(i.LastBackup, covered) })
 }

@@ -24,7 +24,7 @@ func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 	set := setting.Register(fs, Prefix, withSynonyms(parsed.settings()))
 	return func() error {
 		*parsed = flagValues{Config: *c}
-		ambiguous, err := set.ApplyAsReleased(os.LookupEnv)
+		ambiguous, err := set.AdoptAttached().ApplyAsReleased(os.LookupEnv)
 		if len(ambiguous) > 0 && !parsed.hasData() {
 			err = errors.Join(err, usertext.Join(ambiguous...))
 		}

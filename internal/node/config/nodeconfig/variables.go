@@ -30,11 +30,15 @@ var synonyms = map[string]string{
 }
 
 // unknownVariables maps each variable that begins like ours and belongs to no flag of fs to the nearest
-// valid one. It returns nil if there is none.
+// valid one. A variable named after one of the program's own flags is not read either, and maps to itself.
+// It returns nil if there is none.
 func unknownVariables(fs *flag.FlagSet) (unknown map[string]string) {
 	valid := map[string]string{"CONFIG": Prefix + "CONFIG"}
+	isRead := map[string]bool{Prefix + "CONFIG": fs.Lookup("config") == nil}
 	fs.VisitAll(func(f *flag.Flag) {
-		valid[stem(f.Name)] = Prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		variable := Prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		valid[stem(f.Name)] = variable
+		isRead[variable] = isRead[variable] || setting.HasVariable(f)
 	})
 	for _, pair := range os.Environ() {
 		name, value, _ := strings.Cut(pair, "=")
@@ -46,7 +50,10 @@ func unknownVariables(fs *flag.FlagSet) (unknown map[string]string) {
 			nearest = Prefix + synonyms[stem(name)]
 		}
 		if read, set := os.LookupEnv(nearest); set && read == value && strings.EqualFold(name, nearest) {
-			continue // also another case, where the system ignores that
+			if isRead[nearest] {
+				continue // also another case, where the system ignores that
+			}
+			nearest = name
 		}
 		if unknown == nil {
 			unknown = map[string]string{}
@@ -76,6 +83,10 @@ func isNearMiss(name, valid string) bool {
 func (c *Config) Misspellings() (warnings []Warning) {
 	for _, name := range slices.Sorted(maps.Keys(c.UnknownVariables)) {
 		nearest := c.UnknownVariables[name]
+		if nearest == name {
+			c.Logger.Warn("environment variable is ignored, because the flag of that name is the program's own", "variable", name)
+			continue
+		}
 		c.Logger.Warn("unknown environment variable is ignored", "variable", name, "nearest", nearest)
 		if isNearMiss(name, nearest) {
 			warnings = append(warnings, Warning{

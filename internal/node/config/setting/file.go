@@ -45,3 +45,16 @@ func ExpandHome(path string) string {
 	}
 	return path
 }
+
+// Directory returns the directory that the location of an archive names. It reports false for a URL other than
+// file:///PATH, and for a mistyped one such as s3:/bucket.
+func Directory(location string) (path string, ok bool) {
+	scheme, path, isURL := strings.Cut(location, "://")
+	switch {
+	case !isURL && !strings.HasPrefix(strings.ToLower(location), "s3:"):
+		return ExpandHome(location), true
+	case scheme == "file" && strings.HasPrefix(path, "/"):
+		return path, true
+	}
+	return "", false
+}

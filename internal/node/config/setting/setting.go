@@ -47,6 +47,7 @@ type source struct {
 	isBool, file, quiet bool
 	list                bool
 	synonyms            []string
+	attached            *Attached // nil unless Attach has defined the flag
 }
 
 // String implements flag.Value.

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// farewellLimit is how long Shutdown waits for the tasks of UntilShutdown. It covers an archiver's last round.
+const farewellLimit = 4 * time.Second
+
+// farewells holds the tasks that finish their work while the node still runs.
+type farewells struct {
+	mu    sync.Mutex
+	begun bool
+	tasks map[*farewell]bool
+}
+
+type farewell struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// UntilShutdown returns a context that ends when Shutdown begins. Shutdown then keeps the node running for a few
+// seconds, or until the caller calls done, which it must do exactly once.
+func (n *Node) UntilShutdown(ctx context.Context) (_ context.Context, done func()) {
+	ctx, cancel := n.Within(ctx)
+	task := &farewell{cancel: cancel, done: make(chan struct{})}
+	f := &n.farewells
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.begun {
+		cancel()
+		return ctx, func() {}
+	}
+	if f.tasks == nil {
+		f.tasks = map[*farewell]bool{}
+	}
+	f.tasks[task] = true
+	return ctx, func() {
+		cancel()
+		close(task.done)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.tasks, task)
+	}
+}
+
+// SkipFarewells makes Shutdown end the tasks of UntilShutdown together with the node, as a crash would.
+func (n *Node) SkipFarewells() { n.farewells.take() }
+
+// take returns the tasks that are running, and admits no more.
+func (f *farewells) take() []*farewell {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.begun = true
+	tasks := slices.Collect(maps.Keys(f.tasks))
+	clear(f.tasks)
+	return tasks
+}
+
+// finish ends the tasks' contexts, and waits until they are done or farewellLimit has passed.
+func (f *farewells) finish() {
+	tasks := f.take()
+	for _, task := range tasks {
+		task.cancel()
+	}
+	limit := time.NewTimer(farewellLimit)
+	defer limit.Stop()
+	for _, task := range tasks {
+		select {
+		case <-task.done:
+		case <-limit.C:
+			return
+		}
+	}
+}
