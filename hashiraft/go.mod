@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20261229145315-81b5c41892c1
+	github.com/copycat-replication/copycat v0.0.0-20261230025809-ed47a612125e
 	github.com/hashicorp/raft v1.7.3
 )
 

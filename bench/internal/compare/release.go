@@ -10,10 +10,10 @@ import (
 // The released commits.
 const (
 	firstRelease = "67dcd3a"
-	lastRelease  = "81b5c418"
+	lastRelease  = "ed47a612"
 )
 
-var releases = []string{firstRelease, "2634e33e", "1ee76937", lastRelease}
+var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", lastRelease}
 
 // driverCommit has a driver that uses only the first release's API, once releaseFiles have replaced its map and locks.
 const driverCommit = "2634e33e"

@@ -6,8 +6,13 @@
 // From 1ee76937 on, RELEASE-level2.* has lock sets, leases, dead letters, a read delay and encryption.
 // From 81b5c418 on, RELEASE-level3.* has PutOnce keys, committed offsets and kept-alive leases, on a node
 // that was founded by BootstrapExpect.
+// From ed47a612 on, RELEASE-sites.* has the archive and the four nodes of a cluster that holds an open
+// upgrade, and whose standby site has been promoted.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
+//
+// The tests of finalizing and holding an upgrade are here too. They run this build in virtual time, and have
+// it advertise an earlier feature level.
 //
 // The two other release checks need the git history: .ci/apidiff compares the exported API, and
 // the TestRelease tests of internal/testing/procrig run each release and this build in one cluster.

@@ -12,24 +12,31 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
-const level3Fixture = "testdata/81b5c418-level3"
+// forEachLevel3Fixture runs a test on the features of level 3 of each release that has them.
+func forEachLevel3Fixture(t *testing.T, test func(t *testing.T, fixture string)) {
+	t.Parallel()
+	for _, release := range []string{"81b5c418", "ed47a612"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, "testdata/"+release+"-level3")
+		})
+	}
+}
 
 func TestReleasedLevel3OpensWhole(t *testing.T) {
-	t.Parallel()
-	useLevel3(t, unpack(t, level3Fixture))
+	forEachLevel3Fixture(t, func(t *testing.T, fixture string) { useLevel3(t, fixture, unpack(t, fixture)) })
 }
 
 func TestReleasedLevel3BackupRestoresWhole(t *testing.T) {
-	t.Parallel()
-	useLevel3(t, restoreFixture(t, level3Fixture))
+	forEachLevel3Fixture(t, func(t *testing.T, fixture string) { useLevel3(t, fixture, restoreFixture(t, fixture)) })
 }
 
 // useLevel3 compares a directory with what the release reported, and writes to every structure. After a restart
 // it does both again.
-func useLevel3(t *testing.T, dir string) {
+func useLevel3(t *testing.T, fixture, dir string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	want := reported[specimen.Level3Contents](t, level3Fixture)
+	want := reported[specimen.Level3Contents](t, fixture)
 	var labels []string
 	for i := range 17 {
 		labels = append(labels, fmt.Sprintf("%03d", i))

@@ -41,7 +41,8 @@ var (
 		added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
 		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
 	}
-	releases = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease}
+	fifthRelease = &variant{commit: "ed47a612125eed46677d973ad521804ef8435ea1", pkg: "internal/testing/procrig"}
+	releases     = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
 )
 
 // forEachRelease runs a subtest with each release's binary.
