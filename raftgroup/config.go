@@ -104,8 +104,7 @@ type Config struct {
 	// 256 KiB and one log entry each. Default 0: 5 MiB for each subscription.
 	MaxUndelivered int64
 	// SessionTimeout is how long a node must be gone before the sessions of its subscriptions
-	// are expired; a minute at most once it has no replica, or is back with a new process. A node
-	// that runs without a replica for a minute loses its sessions that have no TTL.
+	// are expired; a minute at most once it has no replica, or is back with a new process.
 	// Default ReplaceAfter, but a minute at least: longer than a restart.
 	SessionTimeout time.Duration
 	// SnapshotTimeout is how long a maker has before the next one is asked;

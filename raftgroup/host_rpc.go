@@ -43,6 +43,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		})
 	case wire.MethodHosting:
 		body, err = srv.serveHosting(ctx, request)
+	case wire.MethodDisowned:
+		body, err = srv.serveDisowned(request)
 	case wire.MethodEntries:
 		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:
@@ -170,6 +172,16 @@ func (srv rpcServer) serveHosting(ctx context.Context, request []byte) (wire.Pro
 		resp.Hosting = grouppb.HostingResponse_STOPPED
 	}
 	return resp, nil
+}
+
+// serveDisowned tells a leader which of the sessions that it lists no subscription on this node uses.
+func (srv rpcServer) serveDisowned(request []byte) (wire.ProtoMessage, error) {
+	var req wire.Sessions
+	s, err := wire.StructureAsked(request, &req)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Sessions{Sessions: srv.host.subscribers.disowned(s, req.Sessions)}, nil
 }
 
 // serveKey wraps every error in ErrRefused, because an untyped failure marks a release without this method.

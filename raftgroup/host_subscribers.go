@@ -135,6 +135,27 @@ func (ss *subscribers) HasSession(s id.Structure, session uint64) bool {
 	return false
 }
 
+// disowned returns those of a structure's sessions that no subscription here uses or can come to use.
+func (ss *subscribers) disowned(s id.Structure, sessions []uint64) []uint64 {
+	ss.host.mu.Lock()
+	defer ss.host.mu.Unlock()
+	if ss.host.closed {
+		return nil // Close ends the subscriptions, but leaves their sessions to the next process
+	}
+	used := make(map[uint64]bool)
+	for sub := range ss.subs {
+		if sub.Config().Structure != s || sub.Proposals().IsGone() {
+			continue
+		}
+		session := sub.SessionID()
+		if session == 0 {
+			return nil // the log may have opened any of them for this subscription, which has not seen that yet
+		}
+		used[session] = true
+	}
+	return slices.DeleteFunc(slices.Clone(sessions), func(session uint64) bool { return used[session] })
+}
+
 // expireWaiting gives up proposals that are past their deadline and whose subscriptions wait
 // for a replica, and the calls of those that require a quorum: there is no group whose step would.
 func (ss *subscribers) expireWaiting() {

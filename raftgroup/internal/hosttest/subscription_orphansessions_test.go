@@ -1,13 +1,18 @@
 package hosttest_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // TestSessionOfASubscriptionThatEndedAlone: a subscription ends while its node has
@@ -158,5 +163,100 @@ func TestSessionWithoutAReplicaExpires(t *testing.T) {
 		if errs := subs[1].errors(); len(errs) > 0 || holds(c.Nodes[1], s) {
 			t.Errorf("errors %v; the first node has a replica: %v", errs, holds(c.Nodes[1], s))
 		}
+	})
+}
+
+// detachedOwners is a group with one voter, and two subscriptions on a node that has lost its replica and gets
+// no other until mayJoin is set. The first subscription has ended since.
+type detachedOwners struct {
+	*rig.Cluster
+	group   *raftgroup.Group
+	stays   *journal
+	mayJoin atomic.Bool
+	isOlder atomic.Bool // the owner's release lacks MethodDisowned
+	asked   atomic.Int64
+}
+
+// detachingHandler is a node's host behind the faults of detachedOwners.
+type detachingHandler struct {
+	rig.Handler
+	of *detachedOwners
+}
+
+func (h detachingHandler) HandleCall(ctx context.Context, from id.Node, method uint16, request []byte) ([]byte, error) {
+	if method == wire.MethodJoin && !h.of.mayJoin.Load() {
+		return nil, errors.New("the test holds the join back")
+	}
+	if method == wire.MethodDisowned {
+		h.of.asked.Add(1)
+		if h.of.isOlder.Load() {
+			method = wire.LastMethod + 1 // the host answers as it does to any method that it does not know
+		}
+	}
+	return h.Handler.HandleCall(ctx, from, method, request)
+}
+
+func newDetachedOwners(t *testing.T) *detachedOwners {
+	d := &detachedOwners{Cluster: rig.New(t, 2, 1)}
+	d.Wrap = func(n *rig.Node) rig.Handler { return detachingHandler{Handler: n.Host, of: d} }
+	d.mayJoin.Store(true)
+	s := d.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+	d.group, _ = d.Nodes[0].Host.Group(s)
+	owner := d.Nodes[1]
+	leaves := subscribe(t, owner, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+	d.stays = subscribe(t, owner, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+	leaves.propose("a", 1)
+	d.stays.propose("b", 1)
+	d.Wait(time.Minute, "both changes", func() bool { return leaves.count() == 2 && d.stays.count() == 2 })
+
+	d.mayJoin.Store(false)
+	if err := removeReplica(owner.Host, s); err != nil {
+		t.Fatal(err)
+	}
+	close(leaves.sub.Propose())
+	ends(d.Cluster, leaves)
+	d.Wait(time.Minute, "the removal of the learner", func() bool { return len(d.group.Status().Learners) == 0 })
+	return d
+}
+
+// finish lets the owner join, and checks that its subscription has kept its session, and that the other one is gone.
+func (d *detachedOwners) finish(t *testing.T) {
+	d.mayJoin.Store(true)
+	d.stays.propose("c", 1)
+	d.Wait(5*time.Minute, "a change through the kept session", func() bool { return d.stays.count() == 3 })
+	d.Wait(time.Minute, "one session", func() bool { return d.group.Status().Sessions == 1 })
+	if d.stays.told(raftgroup.ErrSessionEnded) {
+		t.Error("the session of a live subscription has ended")
+	}
+}
+
+// TestSessionOutlastsALongWaitForAReplica: of two sessions on a node without a replica, the leader expires only
+// the disowned one. It asks once a minute, and the group quiesces in between.
+func TestSessionOutlastsALongWaitForAReplica(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := newDetachedOwners(t)
+		time.Sleep(10*time.Minute + 30*time.Second) // virtual time
+		if st := d.group.Status(); st.Sessions != 1 || !st.Quiet {
+			t.Errorf("%d sessions are open, want 1; quiesced: %t", st.Sessions, st.Quiet)
+		}
+		if asked := d.asked.Load(); asked > 11 {
+			t.Errorf("the leader asked %d times in ten minutes", asked)
+		}
+		d.finish(t)
+	})
+}
+
+// TestSessionOfAnOlderReleaseIsKept: a node that cannot say which sessions it uses keeps all of them.
+func TestSessionOfAnOlderReleaseIsKept(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := newDetachedOwners(t)
+		d.isOlder.Store(true)
+		time.Sleep(5 * time.Minute) // virtual time
+		if sessions, asked := d.group.Status().Sessions, d.asked.Load(); sessions != 2 || asked == 0 {
+			t.Errorf("%d sessions are open after %d requests, want 2", sessions, asked)
+		}
+		d.finish(t)
 	})
 }

@@ -66,6 +66,7 @@ type leaderDuties struct {
 	earlierIndex     uint64 // applied at least an election time-out before that; 0: not known
 	rebalancer       rebalance.Rebalancer
 	missingSessions  map[uint64]missingSession
+	ownerChecks      ownerChecks
 	snapshotOffers   map[uint64]time.Time // followers that are to take a snapshot, since when
 	offered          map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
 	admission        admission
@@ -116,6 +117,7 @@ func (d *leaderDuties) tick(g *Replica) {
 	d.repeatOffers(g.rn, g.now)
 	d.requestSnapshot(g, nodes)
 	d.expireSessions(g, nodes)
+	d.ownerChecks.tick(g, nodes)
 	if !g.state.Deleted {
 		centers := make(map[id.Node]string, len(nodes)) // who is in which data center, of nodes that stay
 		for _, n := range nodes {

@@ -37,7 +37,7 @@ func (t *timing) expireLeases(g *Replica) time.Time {
 // silentSince implements lease.Silence.
 func silentSince(g *Replica, s *grouplog.Session) time.Time {
 	r, member := g.state.ReplicaOn(s.Node)
-	if !member || hasRestarted(s, g.host.LiveNodes()) {
+	if nodes := g.host.LiveNodes(); !member || isLive(s.Node, nodes) && isMissing(s, nodes) { // the process has restarted
 		return g.now
 	}
 	m, missed := g.leader.rebalancer.Missing()[r]

@@ -136,9 +136,14 @@ func (d *leaderDuties) canRest(g *Replica, nodes []api.Node, down downNodes) (un
 	if d.changePending(g.now) {
 		return until, false
 	}
-	if until, ok = d.nextSessionExpiry(g, nodes); !ok {
+	if until, ok = d.nextSessionExpiry(st, nodes, g.host.SessionTimeout); !ok {
 		return until, false
 	}
+	check, current := d.ownerChecks.next(g, nodes)
+	if !current {
+		return until, false
+	}
+	until = sched.Earlier(until, check)
 	if st.Request != nil || d.needsSnapshot(g) {
 		if _, ok := d.maker(g, nodes, makerTurn{}); ok {
 			return until, false

@@ -19,8 +19,9 @@ import (
 // there is nobody who could close it. So does one whose replica is removed before
 // it has. As long as the process lives, the group takes the session for one in
 // use: it keeps a learner here, and may be asked for a snapshot. So the next
-// replica of the node closes it, or else the leader expires it. A replica also closes those of a greater
-// incarnation, which the node had before its data directory was restored: nothing else would end them.
+// replica of the node closes it, unless the node has disowned it first (leader_owners.go).
+// A replica also closes those of a greater incarnation, which
+// the node had before its data directory was restored: nothing else would end them.
 
 // endingSessions are the sessions that this replica is about to close.
 type endingSessions struct {

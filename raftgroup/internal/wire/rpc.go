@@ -19,6 +19,9 @@ const (
 	MethodStanding uint16 = 8
 	// MethodHosting is a leader's question to a node: have you this replica?
 	MethodHosting uint16 = 9
+	// MethodDisowned is a leader's request to a node without a replica. It lists Sessions, and the
+	// answer lists those that the node no longer uses.
+	MethodDisowned uint16 = 10
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure
@@ -50,6 +53,9 @@ const (
 	codeInvalidOptions uint32 = 16
 	codeUnreadable     uint32 = 17
 )
+
+// Sessions lists sessions of one structure. It has a keep-alive's encoding, of which it uses Structure and Sessions.
+type Sessions = grouppb.KeepAlive
 
 // ProtoMessage is what gogo/protobuf generates.
 type ProtoMessage = grouplog.Record
