@@ -63,15 +63,20 @@ type Troubles struct {
 	SlowConsumers uint64
 	// ClockStep is how far the time of day has stepped forward without log time following yet.
 	ClockStep time.Duration
+	// ClockJumpForward and ClockJumpBack are the sizes of the latest steps, within 15 minutes, that the cluster's
+	// time has made. Log time follows a step forward, and stays ahead after a step back.
+	ClockJumpForward, ClockJumpBack time.Duration
 }
 
 // Troubles tells them. It does not wait for the disk.
 func (h *Host) Troubles() Troubles {
 	asked, step := h.env.ProbeLog().At, h.rt.Time.Held()
+	jumps := h.rt.Time.Jumps()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return Troubles{
 		LogWait: h.env.Clock.Now().Sub(asked), Waiting: len(h.subscribers.allAwaitedLocked()),
 		Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load(), ClockStep: step,
+		ClockJumpForward: jumps.Forward, ClockJumpBack: jumps.Back,
 	}
 }

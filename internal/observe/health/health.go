@@ -45,6 +45,7 @@ type Facts struct {
 	NameOf         func(ulid string) string // of a structure or node; may be nil
 	Skew           time.Duration            // of this node's clock, if it is excessive
 	ClockStep      time.Duration            // forward, which log time does not follow yet
+	ClockJumps     ClockJumps
 
 	LogHealth error
 	LogFaults wal.Faults

@@ -114,25 +114,3 @@ func tlsCondition(kind condition.Kind, severity condition.Severity, cause error,
 	}
 	return []Condition{{Kind: kind, Severity: severity, Cause: fmt.Errorf("%w: %w", fault.ErrConfig, cause), Remedy: remedy}}
 }
-
-func (f *Facts) clockConditions() []Condition {
-	if f.ClockStep > 0 {
-		return []Condition{{
-			Kind: condition.ClockSkew, Severity: condition.Warning,
-			Cause:  fmt.Errorf("%w: this node's clock has stepped %s ahead of the time that has elapsed", fault.ErrClockSkew, f.ClockStep.Round(time.Second)),
-			Remedy: "check the time server; the step counts towards log time after 15 minutes or when all running nodes have made it, and can then expire data",
-		}}
-	}
-	if f.Skew == 0 {
-		return nil
-	}
-	direction := "ahead of"
-	if f.Skew < 0 {
-		direction = "behind"
-	}
-	return []Condition{{
-		Kind: condition.ClockSkew, Severity: condition.Warning,
-		Cause:  fmt.Errorf("%w: this node is %s %s its peers", fault.ErrClockSkew, f.Skew.Abs().Round(time.Second), direction),
-		Remedy: "synchronize the clocks, for example with NTP; log time follows the majority",
-	}}
-}

@@ -1,8 +1,11 @@
 package timed_test
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,6 +48,17 @@ func (c *cluster) stepped(nodes ...int) {
 	}
 }
 
+// jumped checks the jumps of cluster time that some nodes report.
+func (c *cluster) jumped(forward, back time.Duration, nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		got := c.Nodes[i].Host.Troubles()
+		if got.ClockJumpForward.Round(time.Second) != forward || got.ClockJumpBack.Round(time.Second) != back {
+			c.t.Errorf("node %d reports jumps of %s forward and %s back, want %s and %s", i, got.ClockJumpForward, got.ClockJumpBack, forward, back)
+		}
+	}
+}
+
 func TestBriefStepOfMostClocksExpiresNothing(t *testing.T) {
 	for _, who := range []string{"followers", "leader and follower"} {
 		t.Run(who, func(t *testing.T) {
@@ -62,6 +76,7 @@ func TestBriefStepOfMostClocksExpiresNothing(t *testing.T) {
 				k.logIsAhead(0)
 				c.setClocks(0, wrong...)
 				c.stepped()
+				c.jumped(0, 0, a)
 				k.logIsAhead(0)
 				if s := k.read(); len(s.Deadlines) != 1 {
 					t.Errorf("%+v", s)
@@ -86,6 +101,7 @@ func TestEachStepCountsOnceItHasLasted(t *testing.T) {
 			t.Errorf("the idle group has not fired its timer: %+v", s)
 		}
 		k.logIsAhead(badStep)
+		c.jumped(badStep-time.Minute, 0, 0, 1)
 		c.setClocks(badStep, 2)
 		c.stepped()
 	})
@@ -94,12 +110,14 @@ func TestEachStepCountsOnceItHasLasted(t *testing.T) {
 func TestStepOfAllClocksCountsAtOnce(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		k := c.subscribe(0, 0)
+		k.logIsAhead(0)
 		c.setClocks(time.Hour, 0, 1)
 		k.logIsAhead(0)
 		c.setClocks(time.Hour, 2)
 		c.stepped()
 		k.logIsAhead(time.Hour)
 		k.timerTakes(5 * time.Second)
+		c.jumped(time.Hour, 0, 0, 1, 2)
 	})
 }
 
@@ -128,6 +146,7 @@ func TestClockThatStartedBehindIsCorrectedAtOnce(t *testing.T) {
 		c.subscribe(0, 0).logIsAhead(0)
 		c.setClocks(0, 0)
 		c.stepped()
+		c.jumped(0, 0, 0, 1, 2)
 	})
 }
 
@@ -143,6 +162,8 @@ func TestSoleNodeFollowsItsStep(t *testing.T) {
 		k.logIsAhead(badStep)
 		c.Nodes[0].Host.AdvanceLogTime(time.Hour)
 		k.logIsAhead(badStep + time.Hour)
+		time.Sleep(time.Second)
+		c.jumped(badStep, 0, 0)
 	})
 }
 
@@ -160,4 +181,39 @@ func TestEpochFloorIncludesStepsOfMostClocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// leadWarnings counts the warnings that log time is ahead by about badStep.
+type leadWarnings struct{ atomic.Int64 }
+
+func (w *leadWarnings) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("log time is ahead")) && bytes.Contains(line, []byte("ahead=7h59m")) {
+		w.Add(1)
+	}
+	return len(line), nil
+}
+
+func TestLogThatIsAheadIsLoggedAfterARestart(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		k := c.subscribe(0, 0)
+		c.setClocks(badStep, 0, 1, 2)
+		k.logIsAhead(badStep)
+		c.StopAll()
+		c.setClocks(0, 0, 1, 2)
+
+		var warnings leadWarnings
+		tune := c.Tune
+		c.Tune = func(cfg *raftgroup.Config) {
+			tune(cfg)
+			cfg.Logger = slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		}
+		c.startVoters()
+		k = c.subscribe(0, 0)
+		for range 20 {
+			k.after(0)
+		}
+		if n := warnings.Load(); n < 1 || n > 3 {
+			t.Errorf("%d warnings, want one from the leader and at most one from each node", n)
+		}
+	})
 }

@@ -272,3 +272,27 @@ func TestSteppedClocksAreNamedAndExpireNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestStepOfAllClocksIsReported(t *testing.T) {
+	onTrio(t, func(r *trio) {
+		for _, step := range []struct {
+			by   time.Duration
+			says string
+		}{{8 * time.Hour, "8h0m0s forward"}, {-8 * time.Hour, "8h0m0s back"}} {
+			for i := range r.maps {
+				r.StepClock(i, step.by)
+			}
+			time.Sleep(15 * time.Second) // virtual time
+			for i := range r.maps {
+				conditions := r.Node(i).Status().Conditions
+				text := fmt.Sprint(conditions)
+				if len(conditions) != 1 || !strings.Contains(text, step.says) || !strings.Contains(text, "stays ahead") {
+					r.t.Errorf("after a step of %s, node %d reports %s", step.by, i, text)
+				}
+			}
+			r.wantReports(copycat.ConditionClockSkew, 0, 1, 2)
+		}
+		time.Sleep(15 * time.Minute)
+		r.wantReports("")
+	})
+}

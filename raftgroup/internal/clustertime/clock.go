@@ -46,6 +46,9 @@ type Clock struct {
 	heldAt    time.Time // when a step was last held back
 	advance   time.Duration
 	reported  reading // the middle values when Tick last reported a step
+
+	jumps        jumpDetector
+	leadWarnedAt time.Time
 }
 
 // New returns a clock that sends nothing before Start.
@@ -58,7 +61,8 @@ func (c *Clock) Start() {
 	first := c.startedAt.IsZero()
 	if first {
 		c.startedAt, c.hasPeers = now, true
-		c.ownLocked(now)
+		own := c.ownLocked(now)
+		c.jumps.observe(c.steps.at, own, c.steps.steppedAt) // so that a step before the first tick is seen
 	}
 	c.mu.Unlock()
 	if first {
@@ -233,9 +237,11 @@ func (c *Clock) Tick() (stepped bool) {
 	if stepped = moved(c.reported.lo, lower) || moved(c.reported.hi, upper); stepped {
 		c.reported = reading{at: now, lo: lower, hi: upper}
 	}
+	jump := c.jumps.observe(c.steps.at, lower-int64(c.advance), c.steps.steppedAt)
 	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0 || !c.hasPeers ||
 		!c.heldAt.IsZero() && now.Sub(c.heldAt) < settleTime // so that the last clock's step is noticed at once
 	c.mu.Unlock()
+	c.logJump(jump)
 	if due {
 		c.probe(now)
 	}

@@ -8,5 +8,6 @@
 // vote and in its answers, until the step has lasted for [Probation]. A step that every running node has made
 // counts at once: held back, a correct one would cut short every TTL that began in the meantime.
 //
-// Log time is cluster time, unless the log is ahead of it. Then a [Holdover] keeps it running.
+// Log time is cluster time, unless the log is ahead of it. Then a [Holdover] keeps it running. The host warns
+// of both: of each step that cluster time follows ([Jumps]), and of a log that is ahead.
 package clustertime

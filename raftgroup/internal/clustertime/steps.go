@@ -18,6 +18,8 @@ type steps struct {
 	at   time.Time // of the last observation, on the boot clock
 	wall int64
 	held []step // oldest first
+
+	steppedAt time.Time // of the last step in either direction, on the boot clock
 }
 
 type step struct {
@@ -34,9 +36,11 @@ func (s *steps) observe(boot time.Time, wall int64) (back time.Duration) {
 	for len(s.held) > 0 && boot.Sub(s.held[0].at) >= Probation {
 		s.held = s.held[1:]
 	}
-	switch {
-	case first || jump.Abs() <= Tolerance+elapsed/12: // slewing may affect only one of the clocks
+	if first || !isStep(jump, elapsed) {
 		return 0
+	}
+	s.steppedAt = boot
+	switch {
 	case jump < 0:
 		slices.Reverse(s.held)
 		defer func() { slices.Reverse(s.held) }()
@@ -48,6 +52,9 @@ func (s *steps) observe(boot time.Time, wall int64) (back time.Duration) {
 	}
 	return 0
 }
+
+// isStep reports whether two clocks have moved apart by more than slewing explains, which may affect only one of them.
+func isStep(jump, elapsed time.Duration) bool { return jump.Abs() > Tolerance+elapsed/12 }
 
 // release stops holding back d, starting with the first step, and returns the part of d that was not held.
 func (s *steps) release(d time.Duration) time.Duration {

@@ -82,6 +82,7 @@ func (t *timing) now(g *Replica) (int64, bool) {
 	if !verified {
 		return floor, false
 	}
+	g.host.Time.NoteLead(time.Duration(floor - now))
 	return max(now, floor), true
 }
 
