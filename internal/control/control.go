@@ -100,7 +100,7 @@ func (n *Node) resolveStructure(ctx context.Context, text string) (nodestatus.Na
 }
 
 func (n *Node) resolveNode(_ context.Context, text string) (nodestatus.Named, error) {
-	node, err := names.ResolveNode(text, n.Removal.Nodes())
+	node, err := names.ResolveNode(text, n.Peers.Expected())
 	return nodestatus.Named{ID: node.String(), Refusal: nodestatus.Refusal(nodestatus.Text(err))}, nil
 }
 

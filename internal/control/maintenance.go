@@ -97,7 +97,7 @@ type drainOrder struct {
 }
 
 func (m *maintenance) drain(ctx context.Context, req nodestatus.DrainRequest) ([]nodestatus.Drained, error) {
-	nodes, err := selectNodes(m.node.Removal.Nodes(), req, m.node.Peers.Self)
+	nodes, err := selectNodes(m.node.Peers.Expected(), req, m.node.Peers.Self)
 	if err != nil {
 		return nil, err
 	}

@@ -68,9 +68,6 @@ func (n *Node) NameOf(ulid string) string {
 		}
 	}
 	other, _ := id.ParseNode(ulid) // the zero ID is unknown
-	if known, ok := n.peers.Known(other); ok {
-		return clusterstatus.NodeLabel(known.Name, known.Transport, known.DataCenter)
-	}
-	lost := n.stores.Dir.Identity().LostNode(other)
-	return clusterstatus.NodeLabel(lost.Name, lost.Address, lost.DataCenter)
+	known, _ := n.peers.Recorded(other)
+	return clusterstatus.NodeLabel(known.Name, known.Transport, known.DataCenter)
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 )
 
+// charterVersion is the protocol version of the first release that signs charters.
+const charterVersion = 4
+
 // founding tells gossip this node's part in founding a cluster.
 func (n *Node) founding(self datadir.Identity) gossip.Founding {
 	return gossip.Founding{
@@ -56,6 +59,9 @@ func (n *Node) keepPromise() (voters []id.Node, _ error) {
 	cluster, voters := n.peers.Gossip().Charter()
 	if cluster != self.Cluster {
 		voters = nil
+	}
+	if err := n.peers.Roster.Expect(voters, min(charterVersion, protocolVersion-n.env.LevelsBehind)); err != nil {
+		return nil, err
 	}
 	if slices.Contains(voters, self.Node) {
 		if err := n.catalog.FoundCatalogWith(voters); err != nil {

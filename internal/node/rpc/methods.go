@@ -13,6 +13,8 @@ const (
 	MethodPromotion uint16 = 79
 	// MethodIncarnations has an empty request. Its answer, in JSON, lists the rebuilt groups that the node knows of.
 	MethodIncarnations uint16 = 80
+	// MethodRoster has an empty request, and a report of package roster as JSON as its answer.
+	MethodRoster uint16 = 81
 	// MethodArchivePoll carries a poll of package archiving and its answer as JSON.
 	MethodArchivePoll uint16 = 84
 	// MethodArchiveTail asks for a raftgroup.LogRun. Package archiving has the encoding.

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/roster"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -23,32 +25,89 @@ const FirstVoters = 3
 func MayVote(o gossip.Node) bool { return !o.Left && !o.NonVoting && !o.Drained }
 
 // Picker picks the first voters of a new structure, behind them the other nodes that may have one, and last the drained ones.
-// If the caller asked for three voters or more and the cluster has that many nodes, it picks none while
-// only one is available: the structure would start with a single voter, and be lost with that node.
-func (v *View) Picker(s id.Structure, opt raftgroup.Options) catalog.Picker {
+// If the options allow three expected nodes, it picks none while only one is available: the structure would start
+// with a single voter, and be lost with that node.
+func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options) catalog.Picker {
 	return func(without []id.Node) []id.Node {
-		creator := placement.Node{ID: v.Self, DataCenter: v.DataCenter}
-		where := v.Preference().Placement(s, opt)
-		picked := placement.CandidatesFor(creator, s, v.LiveVoters(), where, without)
-		picked = append(picked, placement.Candidates(s, v.live(func(o gossip.Node) bool { return o.Drained && !o.Left }), where, without)...)
-		several := slices.ContainsFunc(picked, func(o id.Node) bool { return o != picked[0] })
-		if !several && opt.Voters >= FirstVoters && v.countExpected(opt) >= FirstVoters {
+		picked := v.candidates(s, opt, without)
+		if len(picked) >= FirstVoters || opt.WithDefaults().Voters < FirstVoters {
+			return picked
+		}
+		// Gossip may not have told this node of the others yet, as in a cluster that has just been founded.
+		if v.RosterService.Refresh(ctx) != nil {
+			return nil
+		}
+		if len(picked) == 1 && v.countExpected(opt) >= FirstVoters {
 			return nil
 		}
 		return picked
 	}
 }
 
-// countExpected counts the possible voters, but not those that are down outside the primary data center. After a
+// candidates returns the live nodes that may take a voter of a new structure, each once and the best first.
+func (v *View) candidates(s id.Structure, opt raftgroup.Options, without []id.Node) (picked []id.Node) {
+	creator := placement.Node{ID: v.Self, DataCenter: v.DataCenter}
+	where := v.Preference().Placement(s, opt)
+	drained := v.live(func(o gossip.Node) bool { return o.Drained && !o.Left })
+	for _, node := range slices.Concat(placement.CandidatesFor(creator, s, v.LiveVoters(), where, without), placement.Candidates(s, drained, where, without)) {
+		if !slices.Contains(picked, node) {
+			picked = append(picked, node)
+		}
+	}
+	return picked
+}
+
+// countExpected counts the expected voters, but not those that are down outside the primary data center. After a
 // promotion they may never return, and a site of one node could not add a shard to its stores.
 func (v *View) countExpected(opt raftgroup.Options) (expected int) {
 	primary := v.Preference().Primary
-	for _, o := range v.PossibleVoters(opt) {
-		if primary == "" || !opt.Placement().Allows(primary) || placement.SameDataCenter(o.DataCenter, primary) || o.Alive && !v.isMarkedDown(o.ID) {
+	inPrimaryOnly := primary != "" && opt.Placement().Allows(primary)
+	for _, o := range v.expectedVoters(opt, v.RosterService.Outlook()) {
+		up := o.Alive && !v.isMarkedDown(o.ID)
+		if up || !inPrimaryOnly || placement.SameDataCenter(o.DataCenter, primary) {
 			expected++
 		}
 	}
 	return expected
+}
+
+// expectedVoters returns the nodes that a new structure with these options can count on, dead and drained ones included.
+//
+// The catalog's size says whether the cluster has three nodes. If it has fewer, the roster's absent nodes are those
+// that a recovery or a promotion has given up. Then only a caller that asks for three voters waits for nodes
+// that gossip still remembers.
+func (v *View) expectedVoters(opt raftgroup.Options, outlook roster.Outlook) []gossip.Node {
+	var nodes []gossip.Node
+	switch {
+	case len(outlook.Voters) >= FirstVoters, outlook.Live >= FirstVoters:
+		nodes = v.Expected()
+	case opt.Voters >= FirstVoters:
+		nodes = v.Gossip().Nodes()
+	}
+	return slices.DeleteFunc(nodes, func(o gossip.Node) bool {
+		return o.Left || o.NonVoting || !opt.Placement().Allows(o.DataCenter)
+	})
+}
+
+// DeferrableVoters implements catalog.Deferral. It puts the catalog's voters first. It leaves out a node whose feature
+// level is unknown, because such a member would keep the structure from raising its level, and so from opening.
+func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
+	outlook := v.RosterService.Outlook()
+	expected := v.expectedVoters(opt, outlook)
+	if len(outlook.Voters) == 0 { // the catalog is on nodes of an earlier release, which do not tell
+		expected = v.expectedVoters(opt.WithDefaults(), outlook)
+	}
+	var first, others []id.Node
+	for _, o := range expected {
+		switch {
+		case o.Version == 0:
+		case slices.Contains(outlook.Voters, o.ID):
+			first = append(first, o.ID)
+		default:
+			others = append(others, o.ID)
+		}
+	}
+	return append(first, others...)
 }
 
 // LiveVoters are the live nodes that may be given a voter.
@@ -65,13 +124,6 @@ func (v *View) live(wanted func(gossip.Node) bool) (live []placement.Node) {
 	return live
 }
 
-// PossibleVoters are the known nodes, dead and drained ones included, that may hold a voter under these options.
-func (v *View) PossibleVoters(opt raftgroup.Options) []gossip.Node {
-	return slices.DeleteFunc(v.Gossip().Nodes(), func(o gossip.Node) bool {
-		return o.Left || o.NonVoting || !opt.Placement().Allows(o.DataCenter)
-	})
-}
-
 // ExplainPlacement adds to ErrNoNodes why the picker found too few nodes.
 func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 	if !errors.Is(err, catalog.ErrNoNodes) {
@@ -80,8 +132,8 @@ func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 	if names := DataCenters(v.LiveVoters()); !slices.ContainsFunc(names, opt.Placement().Allows) {
 		return fmt.Errorf("%w: no voting node is where the options allow; the data centers are %q", err, names)
 	}
-	known := v.PossibleVoters(opt)
-	if opt.Voters < FirstVoters || len(known) < FirstVoters {
+	known, voters := v.expectedVoters(opt, v.RosterService.Outlook()), opt.WithDefaults().Voters
+	if voters < FirstVoters || len(known) < FirstVoters {
 		return err
 	}
 	var down []string
@@ -90,7 +142,7 @@ func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 			down = append(down, o.ID.String())
 		}
 	}
-	return fmt.Errorf("%w: %d voters were asked for, and fewer than 2 of %d nodes answer (down: %v)", err, opt.Voters, len(known), down)
+	return fmt.Errorf("%w: %d voters were asked for, and fewer than 2 of %d nodes answer (down: %v)", err, voters, len(known), down)
 }
 
 // Respell replaces each data center in a change by the cluster's spelling of it, if that is

@@ -160,7 +160,9 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	}
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
 	seen, known := g.Node(gone)
-	a.Alive, a.Known, a.Places = seen.Alive, known || removed || a.Listed > 0 || s.Dir.Identity().LostNode(gone).NodeID != "", g.Places(gone)
+	recorded, listed := s.Peers.Roster.Node(gone)
+	expected := known || (listed && !recorded.Left)
+	a.Alive, a.Known, a.Places = seen.Alive, expected || removed || a.Listed > 0, g.Places(gone)
 	if !req.Apply {
 		return a, nil
 	}
@@ -168,6 +170,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 		return a, nil
 	}
 	s.Log.Warn("an operator removes a node", "node", gone.String())
+	defer s.Peers.RosterService.Update()
 	return a, s.Dir.Change(func(i *datadir.Identity) {
 		i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
 	})

@@ -1,0 +1,217 @@
+package roster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+const (
+	callTimeout = 2 * time.Second
+	// copyInterval is how often a node without the catalog asks whether the absent nodes are still expected.
+	copyInterval = time.Minute
+	// askedAtOnce is how many peers are asked for their list at the same time, since some may be down.
+	askedAtOnce = 3
+)
+
+var errNoPeer = errors.New("no voting node has sent its roster")
+
+// Service keeps a Roster current. It is safe for concurrent use.
+type Service struct {
+	Roster    *Roster
+	Host      *raftgroup.Host
+	Transport *transport.Transport
+	Gossip    *gossip.Gossip
+	Log       *slog.Logger
+
+	copied atomic.Pointer[report] // from a holder of the catalog, the latest
+
+	updating iolock.Mutex
+	met      map[id.Node]bool // see evidence; guarded by updating
+
+	// Owned by Sync.
+	live     map[id.Node]uint64 // the incarnations of the live voting peers at the last copy
+	copiedAt time.Time
+}
+
+// Outlook is what the catalog says about the voters that a new structure can expect.
+type Outlook struct {
+	// Voters are the catalog's, ordered by ID. They are empty if no replica of the catalog has answered.
+	Voters []id.Node `json:"voters,omitempty"`
+	// Live counts the live voting nodes that the replica's node sees.
+	Live int `json:"live,omitempty"`
+}
+
+// report is the answer to rpc.MethodRoster.
+type report struct {
+	Peers []datadir.Peer `json:"peers"`
+	Outlook
+
+	err error
+}
+
+// Update records what gossip and the operator have said.
+func (s *Service) Update() {
+	s.updating.Lock()
+	defer s.updating.Unlock()
+	r := s.Roster
+	e := evidence{now: time.Now(), started: r.started, known: s.Gossip.Nodes(), met: s.met, removed: r.dir.Identity().Removed, isNeeded: s.isNeeded}
+	if err := r.change(func(all records) { all.update(e) }); err != nil {
+		s.Log.Debug("the roster is not stored", "error", err) // the next call tries again, and a condition reports the disk
+	}
+	all := r.records()
+	met := make(map[id.Node]bool, len(all))
+	for node := range all {
+		_, known := s.Gossip.Node(node)
+		met[node] = known || s.met[node]
+	}
+	s.met = met
+}
+
+// isNeeded implements evidence.isNeeded. A node sees only its own groups, so one without the catalog defers to
+// a node that has it. Without a quorum of the catalog, a site may be lost, and its groups have replaced nobody.
+func (s *Service) isNeeded(node id.Node) bool {
+	g, held := s.Host.Group(catalog.ID)
+	if held && g.Status().QuorumLost {
+		return true
+	}
+	expects := func(p datadir.Peer) bool { return p.NodeID == node.String() && !p.Gone }
+	if copied := s.copied.Load(); !held && copied != nil && slices.ContainsFunc(copied.Peers, expects) {
+		return true
+	}
+	for g := range s.Host.Statuses() {
+		for _, members := range [...]map[id.Replica]id.Node{g.Voters, g.Outgoing, g.Learners} {
+			for _, member := range members {
+				if member == node {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// Sync copies a peer's list if a voting node has appeared since the last copy, because this node may have been away or
+// cut off. Calls must not overlap.
+func (s *Service) Sync(ctx context.Context) {
+	live := map[id.Node]uint64{}
+	var appeared []id.Node
+	known := s.Gossip.Nodes()
+	for _, o := range known {
+		if !o.Alive || o.NonVoting || o.ID == s.Roster.self {
+			continue
+		}
+		live[o.ID] = o.Incarnation
+		if s.live[o.ID] != o.Incarnation {
+			appeared = append(appeared, o.ID)
+		}
+	}
+	_, held := s.Host.Group(catalog.ID)
+	hasAbsent := len(s.Roster.Complete(known)) > len(known)
+	outdated := !held && hasAbsent && time.Since(s.copiedAt) >= copyInterval
+	if len(appeared) > 0 && s.copyFrom(ctx, appeared) != nil {
+		return
+	}
+	s.live = live
+	if outdated && s.Refresh(ctx) == nil {
+		s.copiedAt = time.Now()
+	}
+}
+
+// holders returns the other live nodes with a replica of the catalog.
+func (s *Service) holders() (nodes []id.Node) {
+	for _, h := range s.Gossip.Holders(catalog.ID) {
+		if o, _ := s.Gossip.Node(h.Node); o.Alive && h.Node != s.Roster.self {
+			nodes = append(nodes, h.Node)
+		}
+	}
+	return nodes
+}
+
+// copyFrom merges the lists of the nodes that answer, up to the first one with a replica of the catalog.
+func (s *Service) copyFrom(ctx context.Context, nodes []id.Node) error {
+	err := errNoPeer
+	for _, a := range rpc.Ask(ctx, rpc.Bounds{Timeout: callTimeout, Parallel: askedAtOnce}, nodes, s.ask) {
+		if a.err != nil {
+			continue
+		}
+		err = nil
+		hasCatalog := len(a.Voters) > 0
+		if hasCatalog {
+			s.copied.Store(&a)
+		}
+		_ = s.Roster.change(func(all records) { all.merge(parse(a.Peers)) }) // Update reports a failure
+		s.Update()
+		if hasCatalog {
+			break
+		}
+	}
+	return err
+}
+
+func (s *Service) ask(ctx context.Context, node id.Node) (a report) {
+	data, err := s.Transport.Call(ctx, node, rpc.MethodRoster, nil)
+	if err != nil || json.Unmarshal(data, &a) != nil { // an earlier release answers with something else
+		return report{err: err}
+	}
+	return a
+}
+
+// Serve answers a call of rpc.MethodRoster.
+func (s *Service) Serve() ([]byte, error) {
+	s.Update()
+	all := maps.Clone(s.Roster.records())
+	if self, _ := s.Gossip.Node(s.Roster.self); !self.NonVoting {
+		all.observe(self, time.Now())
+	}
+	outlook, _ := s.ownOutlook()
+	return json.Marshal(report{Peers: all.sorted(), Outlook: outlook})
+}
+
+// ownOutlook reads this node's replica of the catalog, and reports whether there is one that knows its voters.
+func (s *Service) ownOutlook() (Outlook, bool) {
+	g, held := s.Host.Group(catalog.ID)
+	if !held {
+		return Outlook{}, false
+	}
+	outlook := Outlook{Voters: slices.SortedFunc(maps.Values(g.Status().Voters), id.Node.Compare)}
+	for _, o := range s.Gossip.Nodes() {
+		if o.Alive && !o.NonVoting && !o.Left {
+			outlook.Live++
+		}
+	}
+	return outlook, len(outlook.Voters) > 0
+}
+
+// Outlook returns what this node's replica of the catalog says, or else what another one has said last.
+func (s *Service) Outlook() Outlook {
+	if outlook, held := s.ownOutlook(); held {
+		return outlook
+	}
+	if copied := s.copied.Load(); copied != nil {
+		return copied.Outlook
+	}
+	return Outlook{}
+}
+
+// Refresh makes Outlook current, and the roster with it. It fails if no node with the catalog answers.
+func (s *Service) Refresh(ctx context.Context) error {
+	if _, held := s.ownOutlook(); held {
+		return nil
+	}
+	return s.copyFrom(ctx, s.holders())
+}

@@ -1,0 +1,17 @@
+package datadir
+
+// Peer is what a node has recorded of another voting node. Package roster has the rules.
+type Peer struct {
+	NodeID     string `json:"node_id"`
+	Name       string `json:"name,omitempty"`
+	DataCenter string `json:"data_center"`
+	Rack       string `json:"rack,omitempty"`
+	Address    string `json:"address,omitempty"`
+	Version    uint32 `json:"version,omitempty"` // as in gossip; 0: unknown
+	// Incarnation is the peer's number of starts. Of two records, the one with the higher number is newer.
+	Incarnation uint64 `json:"incarnation,omitempty"`
+	// Down is when the peer went down, in Unix seconds. It is zero until the outage has outlasted a restart.
+	Down int64 `json:"down,omitempty"`
+	// Gone says that the peer has left, was removed, or no longer votes. The record stays to tell the nodes that missed that.
+	Gone bool `json:"gone,omitempty"`
+}
