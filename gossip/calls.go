@@ -68,6 +68,9 @@ func (g *Gossip) answerCall(ctx context.Context) (member bool) {
 		g.listenAnew()
 		return false
 	}
+	if _, err := g.entrance(ctx, p, address); err != nil {
+		return false
+	}
 	g.contacts.mu.Lock()
 	defer g.contacts.mu.Unlock()
 	g.contacts.lost[o.from] = time.Now()

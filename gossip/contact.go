@@ -283,6 +283,9 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		return id.Cluster{}, err
 	}
 	g.contacts.doubt(address.String(), false)
+	if address, err = g.entrance(ctx, found, address); err != nil {
+		return id.Cluster{}, err
+	}
 	return g.joinThrough(ctx, found.cluster, address)
 }
 

@@ -74,6 +74,7 @@
 // A cluster may also live on in members that the peer list does not name. So each voter first listens for a few
 // seconds, and a member that misses several nodes calls them more often than that (calls.go). A call from a member that
 // lists the node as a peer leads to a join. A call to a merely remembered address only blocks the founding.
+// So does a NonVoting member that leads to no voting one (entrance.go): it may be all that is left of its cluster.
 //
 // The voter with the lowest ID then proposes a charter (charter.go): the cluster's ID and the first voters of its
 // catalog. Each voter stores it durably, and the cluster is founded once all of them hold it. If the founder is

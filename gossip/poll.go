@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -36,8 +37,11 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) {
 			for j, address := range addresses {
 				work.Go(func() {
 					p, err := g.ask(ctx, address)
+					if err == nil && !p.cluster.IsZero() {
+						_, err = g.entrance(ctx, p, address)
+					}
 					replies[i][j] = reply{address, p, err}
-					if !p.cluster.IsZero() {
+					if err == nil && !p.cluster.IsZero() {
 						cancel()
 					}
 				})
@@ -74,7 +78,7 @@ func (b *ballot) add(name string, replies []reply) {
 			b.answers[name] = r.peer
 		case r.err == nil:
 			b.member = true
-		case !complete:
+		case !complete, errors.Is(r.err, errOnlyClient):
 			b.silent = append(b.silent, fmt.Sprintf("%s (%v)", name, r.err))
 		}
 	}

@@ -43,8 +43,9 @@ type peer struct {
 
 // view is where a peer locates the live nodes.
 type view struct {
-	holds  netip.AddrPort   // this node; zero: nowhere, or as dead
-	others []netip.AddrPort // at most maxWitnesses other nodes
+	holds  netip.AddrPort             // this node; zero: nowhere, or as dead
+	others []netip.AddrPort           // at most maxWitnesses other nodes
+	voting map[id.Node]netip.AddrPort // the voting members, the peer included
 }
 
 // scout finds out who answers at ip:port.
@@ -158,8 +159,12 @@ func (d *scoutDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	defer d.mu.Unlock()
 	for _, n := range nodes {
 		ip, ok := netip.AddrFromSlice(n.Addr)
-		switch address := netip.AddrPortFrom(ip.Unmap(), n.Port); {
-		case !ok || n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect:
+		address := netip.AddrPortFrom(ip.Unmap(), n.Port)
+		if !ok || n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect {
+			continue
+		}
+		d.seen.noteVoter(n, address)
+		switch {
 		case n.Name == d.name:
 			d.seen.holds = address
 		case d.live != nil:
