@@ -46,6 +46,15 @@ func notLive(s copycat.Status) []string {
 	return nil
 }
 
+// notReady adds to the function of that name what only the node itself knows.
+func (h *handler) notReady() []string {
+	reasons := notReady(h.probeStatus(true))
+	if h.node != nil && h.node.TakingOver() {
+		reasons = append(reasons, "taking_over")
+	}
+	return reasons
+}
+
 // notReady returns the reasons to send clients to another node. The fault of one peer or one structure
 // is none: every node would report it, and a load balancer would drop them all.
 func notReady(s copycat.Status) []string {

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node/cluster/takeover"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 )
 
@@ -49,8 +50,27 @@ func (n *Node) enterCluster(self datadir.Identity) (err error) {
 }
 
 func (n *Node) adopt(cluster id.Cluster) error {
-	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Cluster = cluster })
+	chartered, _ := n.peers.Gossip().Charter()
+	return n.stores.Dir.Change(func(i *datadir.Identity) {
+		i.Cluster = cluster
+		i.TakingOver = !n.config.NonVoting && chartered != cluster
+	})
 }
+
+// watchTakeOver checks once before it returns, so that a node which replaces no other is ready when it has started.
+func (n *Node) watchTakeOver() {
+	r := takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log}
+	if !r.Check(n.ctx) {
+		n.running.Go(func() { r.Run(n.ctx) })
+	}
+}
+
+func (n *Node) takeOverGate() takeover.Gate {
+	return takeover.Gate{Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers}
+}
+
+// TakingOver reports whether the node joined empty, and has yet to take over the voters of lost nodes.
+func (n *Node) TakingOver() bool { return n.stores.Dir.Identity().TakingOver }
 
 // joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.
 func (n *Node) joinCluster() error {

@@ -1,0 +1,169 @@
+package takeover
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const (
+	// reportTimeout is how long a node may take to report. A report includes a ping of up to a second.
+	reportTimeout = 3 * time.Second
+	// The pause between two checks doubles, because each fetches the status of every replica in the cluster.
+	checkPause, maxCheckPause = 250 * time.Millisecond, 4 * time.Second
+)
+
+// Readiness keeps a voting node that joined empty unready while a structure that has a quorum waits for it to take
+// over a lost voter. An orchestrator takes readiness as the sign that it may stop the next node.
+//
+// Unlike Gate.Await it waits for nothing else, such as a structure without a quorum or a full disk elsewhere. It
+// reads the replicas' own lists of members from the nodes' status reports, which released builds send too.
+type Readiness struct {
+	Gate
+	Dir *datadir.Dir
+	// Report returns this node's answer to rpc.MethodReport.
+	Report func(context.Context) ([]byte, error)
+	Log    *slog.Logger
+}
+
+// Run calls Check until it passes or ctx ends.
+func (r Readiness) Run(ctx context.Context) {
+	r.Log.Info("this node is not ready until it has taken over the voters of lost nodes")
+	for pause := checkPause; ; pause = min(2*pause, maxCheckPause) {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+		if r.Check(ctx) {
+			r.Log.Info("no structure waits for this node any more")
+			return
+		}
+	}
+}
+
+// Check reports whether no structure waits for this node. Once that is so, it clears Identity.TakingOver for good.
+func (r Readiness) Check(ctx context.Context) bool {
+	if !r.Dir.Identity().TakingOver {
+		return true
+	}
+	if r.isAwaited(ctx) || ctx.Err() != nil {
+		return false
+	}
+	return r.Dir.Change(func(i *datadir.Identity) { i.TakingOver = false }) == nil // a condition reports the disk
+}
+
+// isAwaited also reports true if it cannot tell.
+func (r Readiness) isAwaited(ctx context.Context) bool {
+	if self, _ := r.Peers.Known(r.Peers.Self); !peers.MayVote(self) {
+		return false
+	}
+	c := r.survey(ctx)
+	if _, seen := c.groups[catalog.ID]; !seen && !c.hasFirstRelease {
+		return true // gossip has yet to tell of the other nodes
+	}
+	live := slices.DeleteFunc(r.Peers.LiveVoters(), func(n placement.Node) bool { return !c.running[n.ID] })
+	var options map[id.Structure]raftgroup.Options
+	for s, g := range c.groups {
+		keep, lacks := c.lacksVoter(g, r.Peers.Self)
+		if !lacks {
+			continue
+		}
+		if options == nil {
+			options = r.options(ctx)
+		}
+		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, live) {
+			return true
+		}
+	}
+	return false
+}
+
+// options returns the structures' options. Without an answer it is empty, and every structure may wait for this node.
+func (r Readiness) options(ctx context.Context) map[id.Structure]raftgroup.Options {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	records, _ := r.Catalog.ListStale(ctx)
+	options := make(map[id.Structure]raftgroup.Options, len(records))
+	for _, record := range records {
+		options[record.Structure] = record.Options
+	}
+	return options
+}
+
+// census is what the voting nodes have reported.
+type census struct {
+	running         map[id.Node]bool
+	groups          map[id.Structure]clusterstatus.Replica // the replica that knows its group's members best
+	hasFirstRelease bool                                   // such a node runs, but has no report
+}
+
+func (r Readiness) survey(ctx context.Context) census {
+	nodes := slices.DeleteFunc(r.Peers.Gossip().Nodes(), func(o gossip.Node) bool { return !o.Alive || o.NonVoting })
+	answers := rpc.AskAll(ctx, reportTimeout, nodes, func(ctx context.Context, o gossip.Node) (answer []byte) {
+		if o.ID == r.Peers.Self {
+			answer, _ = r.Report(ctx)
+		} else {
+			answer, _ = r.Transport.Call(ctx, o.ID, rpc.MethodReport, nil) // a node that does not answer counts as lost
+		}
+		return answer
+	})
+	c := census{running: map[id.Node]bool{}, groups: map[id.Structure]clusterstatus.Replica{}}
+	for i, answer := range answers {
+		if answer == nil {
+			continue
+		}
+		c.running[nodes[i].ID] = true
+		report, err := clusterstatus.DecodeReport(answer)
+		if err != nil {
+			c.hasFirstRelease = true
+			continue
+		}
+		for _, replica := range report.Replicas {
+			if best, seen := c.groups[replica.Group.Structure]; !seen || knowsMore(replica, best) {
+				c.groups[replica.Group.Structure] = replica
+			}
+		}
+	}
+	return c
+}
+
+func knowsMore(a, b clusterstatus.Replica) bool {
+	if a.Group != b.Group {
+		return b.Group.Incarnation.Less(a.Group.Incarnation)
+	}
+	return a.Applied > b.Applied
+}
+
+// lacksVoter reports whether a group has a quorum, but would lose it with one more node, and whether self could still
+// change that. During a joint change, both sets of voters count. keep are the other nodes with a running voter.
+func (c census) lacksVoter(g clusterstatus.Replica, self id.Node) (keep []id.Node, lacks bool) {
+	var voters, outgoing []id.Node
+	for _, m := range g.Members {
+		node, _ := id.ParseNode(m.Node) // the zero ID does not run
+		if m.Voter {
+			voters = append(voters, node)
+		}
+		if m.Outgoing {
+			outgoing = append(outgoing, node)
+		}
+	}
+	if len(outgoing) > 0 {
+		voters = outgoing
+	}
+	keep = slices.DeleteFunc(slices.Clone(voters), func(n id.Node) bool { return !c.running[n] })
+	hasLostVoter := len(keep) < len(voters)
+	hasBareQuorum := len(keep) == len(voters)/2+1
+	return keep, hasLostVoter && hasBareQuorum && !g.Deleted && !slices.Contains(keep, self)
+}
