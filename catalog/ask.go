@@ -105,7 +105,10 @@ func (cl *client) command(ctx context.Context, c command) (Result, error) {
 	if _, err := fromProto(c.proto(), c.version()); err != nil {
 		return Result{}, fmt.Errorf("structure %s: %w", c.about(), err)
 	}
-	res, err := ask(ctx, cl, func(ctx context.Context, node id.Node) (Result, error) {
+	res, err := ask(cl.pin(ctx), cl, func(ctx context.Context, node id.Node) (Result, error) {
+		if err := cl.checkPin(ctx, c); err != nil {
+			return Result{}, err
+		}
 		if node == cl.cfg.Node {
 			return cl.follower.commit(ctx, c)
 		}
@@ -186,7 +189,7 @@ func ask[T any](ctx context.Context, cl *client, one func(context.Context, id.No
 			attempt, done := cl.tasks.Within(ctx, cl.cfg.CallTimeout)
 			got, err := one(attempt, node)
 			done()
-			if err == nil || errors.Is(err, ErrInvalid) {
+			if err == nil || errors.Is(err, ErrInvalid) || errors.Is(err, errOtherTimeline) {
 				return got, err
 			}
 			if ctx.Err() == nil || !asked { // one that was cut short says less than the one before

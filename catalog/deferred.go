@@ -93,6 +93,12 @@ func defersTo(g raftgroup.Genesis, node id.Node) bool {
 	return g.Members[deferredReplica] == node && isSealed(g)
 }
 
+// DefersTo reports whether the structure's creation has left a first voter for a node to create.
+func (r Record) DefersTo(node id.Node) bool {
+	genesis, settled := r.deferredGenesis(r.Group(), r.Incarnation.Birth, node)
+	return settled && defersTo(genesis, node)
+}
+
 // deferredGenesis returns the genesis of a group that has a deferred voter on a node, and zero for any other group.
 // The record is from a catalog at index. It settles nothing if that is behind, or if the options may have changed.
 func (r Record) deferredGenesis(g id.Group, index uint64, node id.Node) (_ raftgroup.Genesis, settled bool) {

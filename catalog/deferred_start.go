@@ -160,6 +160,9 @@ func (d *deferredVoters) findGenesis(g id.Group) (raftgroup.Genesis, error) {
 	defer cancel()
 	// The last attempt is a lookup in the catalog. The first that succeeds ends the others.
 	holders := d.cfg.Directory.Holders(g.Structure)
+	if timeline, _ := d.timeline(); Predates(g.Incarnation, timeline) {
+		holders = nil // a member may be in the abandoned history
+	}
 	found := make([]*raftgroup.Genesis, len(holders)+1)
 	recorded := index >= g.Incarnation.Birth
 	d.atOnce(len(found), func(i int) {

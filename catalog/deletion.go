@@ -56,7 +56,7 @@ func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) e
 // DeleteRecord is DeleteStructure for the incarnation that a record describes. It spares any later one.
 func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
 	structure := rec.Structure
-	ctx, cancel := s.within(ctx)
+	ctx, cancel := s.within(s.pin(ctx))
 	defer cancel()
 	for {
 		attempt, done := s.tasks.Within(ctx, 2*s.cfg.CallTimeout)
@@ -204,13 +204,16 @@ func (sw *sweeper) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (boo
 func (sw *sweeper) checkLeaderless(g id.Group) (deleted bool, err error) {
 	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
+	if handled, err := sw.shelveAbandoned(ctx, g); handled {
+		return false, err
+	}
 	rec, index, err := sw.client.lookup(ctx, g.Structure)
 	switch born := rec.Incarnation.Birth; {
 	case err != nil:
 		return false, err
 	case rec.Lives() && isLater(rec.Incarnation, g.Incarnation):
 		return false, sw.yieldToRecord(ctx, g, rec)
-	case rec.provesDeleted(g.Incarnation.Birth, index):
+	case rec.provesEnd(g, index):
 		err := sw.removeEnded(ctx, g)
 		return err == nil, err
 	case born > g.Incarnation.Birth:

@@ -87,6 +87,11 @@ func (sw *sweeper) describeGroup(st *sweepState, g *raftgroup.GroupStatus, t *kn
 			return nil
 		}
 		st.budget--
+		ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
+		handled, err := sw.shelveAbandoned(ctx, g.Group) // a description would register it
+		if cancel(); handled {
+			return sw.sweepError(err, g.Group.Structure)
+		}
 		if err := sw.sendDescription(g, d, unconfirmed); err != nil {
 			if errors.Is(err, ErrDeleted) {
 				st.refused[g.Group] = now
@@ -179,7 +184,7 @@ func (sw *sweeper) endDeleted(g id.Group, refused error) error {
 	if err != nil {
 		return err
 	}
-	if !now.Record.provesDeleted(g.Incarnation.Birth, now.Index) {
+	if !now.Record.provesEnd(g, now.Index) {
 		sw.duplicates.note(g, now.Record)
 		return refused
 	}

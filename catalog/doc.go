@@ -82,6 +82,11 @@
 // the record that is missing, and Advance has moved the index beyond all births
 // that the lost part may have given out.
 //
+// # Timelines
+//
+// After a promotion, only the promoted catalog can vouch for a group that began before it. A node sets aside such a
+// replica if the catalog does not name it, instead of registering it (timeline.go).
+//
 // # Labels
 //
 // A record may have a [Label] with the structure's name, kind and parent. Labels travel in a field of

@@ -49,7 +49,7 @@ func (s *Service) Reconcile(ctx context.Context, peers []id.Node) {
 		for i := next.Add(1) - 1; i < int64(len(groups)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 			g := groups[i]
 			rec, index, err := sw.client.lookupAt(ctx, holder, g.Structure)
-			if err == nil && rec.provesDeleted(g.Incarnation.Birth, index) {
+			if err == nil && rec.provesEnd(g, index) {
 				err = sw.removeEnded(ctx, g)
 			}
 			if err != nil {

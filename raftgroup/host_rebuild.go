@@ -25,6 +25,7 @@ type Copy struct {
 
 	Replaying bool // it is still applying entries that it knows to be committed
 	Leads     bool
+	Empty     bool   // it is Unfit only because it has no log
 	Corrupt   bool   // the log store has set it aside
 	Unfit     string // why the group cannot be rebuilt from it; empty if it can
 }
@@ -53,7 +54,7 @@ func (h *Host) Copies() (copies []Copy) {
 		case st.Role == RoleAwaitingSnapshot || errors.Is(st.SnapshotError, ErrSnapshotLost):
 			c.Unfit = "its snapshot is missing"
 		case c.LastIndex == 0:
-			c.Unfit = "it has no log"
+			c.Unfit, c.Empty = "it has no log", true
 		}
 		copies = append(copies, c)
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 )
 
-// enterCluster finds the cluster, or starts one.
-func (n *Node) enterCluster(self datadir.Identity) (err error) {
+// enterCluster finds the cluster, or starts one. held says that the node must first ask the other site about promotions.
+func (n *Node) enterCluster(self datadir.Identity, held bool) (err error) {
 	switch {
 	case !self.Cluster.IsZero():
 		n.peers.Gossip().Found(self.Cluster)
@@ -37,7 +37,7 @@ func (n *Node) enterCluster(self datadir.Identity) (err error) {
 	}
 	n.ready.Store(true)
 	restarted, alone := !self.Cluster.IsZero(), n.stores.Dir.Identity().Founding
-	if restarted {
+	if restarted && !held {
 		n.dropDeleted()
 	}
 	if alone {

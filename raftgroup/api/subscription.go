@@ -47,6 +47,8 @@ type SubscriptionConfig struct {
 	// subscription begins, and none on its way: a caller that has looked for one
 	// before cannot know that it is here still.
 	Join bool
+	// Attached, if not nil, is told the group whose replica the subscription has begun to use. It must not block.
+	Attached func(id.Group)
 	// Passive has the subscription wait for a replica that comes by itself: if
 	// the one here is removed, none is got in its place for its sake.
 	Passive bool

@@ -11,7 +11,7 @@ const (
 	MethodSites uint16 = 75
 	// MethodPromotion carries a message of package promotion as JSON in each direction. It needs the cluster's credentials.
 	MethodPromotion uint16 = 79
-	// MethodIncarnations has an empty request. Its answer, in JSON, lists the rebuilt groups that the node knows of.
+	// MethodIncarnations carries a question of package promotion about timelines and rebuilt groups, and its answer, as JSON.
 	MethodIncarnations uint16 = 80
 	// MethodRoster has an empty request, and a report of package roster as JSON as its answer.
 	MethodRoster uint16 = 81

@@ -63,6 +63,7 @@ const (
 	SiteDependency         = "site_dependency"
 	StandbyBehind          = "standby_behind"
 	StandbyMissing         = "standby_missing"
+	PromotionFork          = "promotion_fork"
 	PartlyAltered          = "partly_altered"
 	ArchiveLagging         = "archive_lagging"
 	ArchiveFailed          = "archive_failed"

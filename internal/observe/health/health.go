@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/creds/certs"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -53,8 +54,9 @@ type Facts struct {
 	LogWait   time.Duration // of a pending write
 	Syncs     SyncTimes
 
-	Nodes              []gossip.Node    // all that gossip knows
-	Peers              []gossip.Node    // the others that are alive and not leaving
+	Nodes              []gossip.Node // all that gossip knows
+	Peers              []gossip.Node // the others that are alive and not leaving
+	Fork               *datadir.Fork
 	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
 	Voters             []placement.Node // the live nodes that may vote
 	Preference         peers.Preference
@@ -108,6 +110,7 @@ func (f *Facts) Conditions() []Condition {
 		f.placementConditions(),
 		f.siteConditions(),
 		f.standbyConditions(),
+		f.forkConditions(),
 		f.storeConditions(),
 		f.archiveConditions(),
 		f.replicaConditions(),

@@ -106,14 +106,14 @@ func TestStructureThatBothSitesHaveCreated(t *testing.T) {
 				s.put(s.open(2, "both"), "k", 2)
 				s.Heal()
 				s.startAll(0, 1)
-				if await == 0 {
-					s.eventually("a gives way", time.Minute, func() bool { return len(s.Node(0).Status().Superseded) == 2 })
+				if kept := s.Node(0).Status().Superseded; len(kept) != 3 {
+					t.Errorf("at its start, the node has set aside %v", kept)
 				}
 				s.expect(0, "both", "k", 2)
 				s.expect(1, "both", "k", 2)
-				s.expect(0, "only a", "k", 1)
+				s.expect(0, "only a", "k", 0)
 				s.ok(copycat.SetPrimaryDataCenter(s.within(5*time.Minute), s.Node(2), "a"))
-				s.expect(3, "only a", "k", 1)
+				s.expect(3, "only a", "k", 0)
 			}, func(_ int, cfg *copycat.Config) { cfg.AwaitOtherSite = await })
 		})
 	}

@@ -107,8 +107,10 @@ func among(nodes []id.Node, n id.Node) int { return score(slices.Contains(nodes,
 // than the options wish for, and with one where the leader should be, when all are well.
 func (v *View) improveSpread(d *Decision) bool {
 	now := v.nodesOf(v.Voters)
-	if len(now) == 1 && wishedVoters(v.Options) > 1 {
-		return false // of two nodes: a move removes the old replica, and the learner's copy is the only other one
+	// With two nodes, the only voter moves for nothing but a switch-over between two sites.
+	ofTwoNodes := len(now) == 1 && wishedVoters(v.Options) > 1
+	if ofTwoNodes && (v.Sites == nil || v.Options.PreferredDataCenter == "" || v.isPreferred(now[0])) {
+		return false
 	}
 	for _, n := range now {
 		if _, well := v.rank[n]; !well {
@@ -145,6 +147,10 @@ func (v *View) improveSpread(d *Decision) bool {
 	case old == v.Self && v.isDegraded(l): // the only voter leads
 	case !v.waitsForWrite(d, what, next):
 		d.replaceVoter(old, l, what)
+		if ofTwoNodes { // the old voter has the only other copy
+			d.Change[1] = SingleChange(raftpb.ConfChangeAddLearnerNode, old)
+			d.StayJoint = true
+		}
 	}
 	return true
 }

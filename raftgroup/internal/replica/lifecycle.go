@@ -54,12 +54,19 @@ func (r Start) serve(g *Replica, reply func(struct{}, error)) {
 // Supersede shelves a replica whose group was rebuilt from another one.
 type Supersede struct{ By id.Incarnation }
 
+func (r Supersede) cause() error {
+	if r.By == (id.Incarnation{}) {
+		return fmt.Errorf("%w: a promotion has abandoned this incarnation", api.ErrRebuilt)
+	}
+	return fmt.Errorf("%w as %s", api.ErrRebuilt, r.By)
+}
+
 // serve writes down that this replica is superseded, and then stops it.
 func (r Supersede) serve(g *Replica, reply func(struct{}, error)) {
 	g.shelve(nil, func(err error) {
 		if err == nil {
 			g.log.Error("this replica was superseded: the group was rebuilt from another one; it is set aside, and kept", "by", r.By.String())
-			g.sessions.evict(g, fmt.Errorf("%w as %s", api.ErrRebuilt, r.By))
+			g.sessions.evict(g, r.cause())
 			g.host.registry.KeepSuperseded(g.key)
 			g.unlist()
 			g.host.registry.JoinIfAwaited(g.key.Structure, id.Node{}) // a program may have subscribed again already

@@ -66,6 +66,9 @@ func (ss *sessions) attach(g *Replica, sub *Session) {
 		return
 	}
 	sub.replica, sub.incarnation = g, g.key.Incarnation
+	if attached := sub.Config().Attached; attached != nil {
+		attached(g.key)
+	}
 	if ss.bySession == nil { // a detached replica needs neither
 		ss.bySession, ss.byNonce = make(map[uint64]*Session), make(map[[16]byte]*Session)
 	}

@@ -1,0 +1,103 @@
+package sites
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// HasTwo reports whether the voting nodes are in exactly two data centers.
+func HasTwo(nodes []gossip.Node) bool {
+	_, whole, _ := Topology{Nodes: nodes}.split()
+	return len(sitesOf(whole)) == 2
+}
+
+// AwaitCopies waits, on a voting node of the standby site, until that site has a copy of the catalog and of every
+// structure that can have one. It reports whether any was missing.
+//
+// It asks only about the groups of which gossip shows no replica in this site, so that it wakes no quiesced group
+// without need. A node that has a replica waits for that one itself.
+func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
+	if !HasTwo(s.Nodes()) {
+		return false, nil
+	}
+	if _, err := s.Primary(ctx); err != nil {
+		return false, err
+	}
+	if p := s.refreshPair(); p.Nodes == nil || p.Nodes[s.Peers.Self] != p.Standby {
+		return false, nil
+	}
+	records, err := s.Catalog.ListStale(ctx)
+	if err != nil {
+		return false, err
+	}
+	own := s.newest(catalog.ID)
+	records = append(records, catalog.Record{Structure: own.Structure, Incarnation: own.Incarnation})
+	records = slices.DeleteFunc(records, func(r catalog.Record) bool {
+		return s.isHeldHere(r.Group()) || s.Host.StandbyObstacle(r.Options.WithDefaults()) != ""
+	})
+	for i, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: shardset.Parallel}, records, s.awaitRecorded) {
+		if err != nil {
+			return true, fmt.Errorf("this data center has no copy of %s: %w", describe(records[i].Structure), err)
+		}
+	}
+	return len(records) > 0, nil
+}
+
+func describe(s id.Structure) string {
+	if s == catalog.ID {
+		return "the catalog"
+	}
+	return "structure " + s.String()
+}
+
+// isHeldHere reports whether gossip shows a replica of a group on a live voting node of this site.
+func (s *Service) isHeldHere(g id.Group) bool {
+	for node, incarnation := range s.Peers.Incarnations(g.Structure) {
+		o, _ := s.Peers.Known(node)
+		isNear := o.Alive && !o.NonVoting && placement.SameDataCenter(o.DataCenter, s.Peers.DataCenter)
+		if isNear && incarnation == g.Incarnation {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitRecorded waits for the copy of a structure in whatever incarnation it has by now.
+func (s *Service) awaitRecorded(ctx context.Context, r catalog.Record) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, shardset.LookupTimeout)
+		err := s.awaitCopy(attempt, r.Group(), r.Nodes(), nil)
+		cancel()
+		needsNone := errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, raftgroup.ErrNoStandby)
+		cannotTell := errors.Is(err, raftgroup.ErrUpgradeRequired) // its leader runs an earlier release
+		switch {
+		case err == nil, needsNone, cannotTell:
+			return nil
+		case ctx.Err() != nil:
+			return err
+		case r.Structure == catalog.ID:
+			r.Incarnation = s.newest(catalog.ID).Incarnation
+		default:
+			now, lookupErr := s.Catalog.Record(ctx, r.Structure)
+			if lookupErr != nil || !now.Lives() {
+				return lookupErr
+			}
+			r = now
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+		}
+	}
+}
