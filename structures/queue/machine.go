@@ -111,12 +111,10 @@ func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result
 	if m.inFlight.Has(item{owner: owner}) {
 		return result{err: structures.ErrInvalid}
 	}
-	var it item
-	found := false
-	m.ready.Ascend(func(next item) bool {
-		it, found = next, !slices.Contains(cmd.Skip, next.id)
-		return !found
-	})
+	it, found := m.ready.Min()
+	if found && slices.Contains(cmd.Skip, it.id) {
+		it, found = m.firstReadyExcept(cmd.Skip)
+	}
 	if !found {
 		if cmd.Wait {
 			m.line.join(c.Session)
@@ -129,6 +127,15 @@ func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result
 	m.insert(it)
 	m.line.served(c.Session, m.ready.Len())
 	return result{item: it}
+}
+
+func (m *machine) firstReadyExcept(skip []uint64) (first item, found bool) {
+	m.ready.Ascend(func(next item) bool {
+		first = next
+		found = !slices.Contains(skip, next.id)
+		return !found
+	})
+	return first, found
 }
 
 // settle applies a command to a delivery.

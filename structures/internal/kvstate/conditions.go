@@ -76,13 +76,17 @@ func (m *Machine) satisfies(cmd *kvpb.Command) (Refusal, bool) {
 			return Refusal{Conflict, string(k.Key), revision}, false
 		}
 	}
-	if cmd.BaseRevision == m.Revision {
+	if cmd.BaseRevision == m.Revision || len(cmd.Spans) == 0 {
 		return Refusal{}, true
 	}
-	for _, s := range cmd.Spans {
+	return m.satisfiesSpans(cmd.Spans, cmd.BaseRevision)
+}
+
+func (m *Machine) satisfiesSpans(spans []*kvpb.SpanCondition, baseRevision uint64) (Refusal, bool) {
+	for _, s := range spans {
 		var count uint64
 		for key, r := range m.Entries.Ascend(Span{string(s.Start), string(s.End)}) {
-			if count++; r.Revision > cmd.BaseRevision {
+			if count++; r.Revision > baseRevision {
 				return Refusal{Conflict, key, r.Revision}, false
 			}
 		}

@@ -7,7 +7,7 @@ import (
 )
 
 // Expires implements base.KeyExpirer. For a span, its cost follows the number of timers that are due.
-func (m *Machine) Expires(keys base.Keys, at time.Time) (due bool) {
+func (m *Machine) Expires(keys base.Keys, at time.Time) bool {
 	now := at.UnixNano()
 	if keys.Single {
 		r := m.Entries.Get(keys.Start)
@@ -17,7 +17,10 @@ func (m *Machine) Expires(keys base.Keys, at time.Time) (due bool) {
 		l, leased := m.Leases.Get(r.Lease)
 		return r.Expires != 0 && r.Expires <= now || leased && l.Expires <= now
 	}
-	span := Span{keys.Start, keys.End}
+	return m.isDueIn(Span{keys.Start, keys.End}, now)
+}
+
+func (m *Machine) isDueIn(span Span, now int64) (due bool) {
 	m.deadlines.tree.Ascend(func(it indexed[int64]) bool {
 		due = it.by <= now && span.Contains(it.key)
 		return it.by <= now && !due

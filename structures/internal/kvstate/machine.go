@@ -115,10 +115,7 @@ func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 		case kvpb.Write_DELETE:
 			out.Previous = m.remove(revision, key, EventDelete)
 		case kvpb.Write_DELETE_RANGE:
-			for doomed := range m.Entries.Clone().Ascend(Span{key, string(w.End)}) {
-				m.remove(revision, doomed, EventDelete)
-				out.Deleted++
-			}
+			out.Deleted += m.removeSpan(revision, Span{key, string(w.End)})
 		case kvpb.Write_RENEW:
 			m.renew(key, c.Time.UnixNano()+w.Ttl)
 		case kvpb.Write_DELETE_FENCE:
@@ -135,6 +132,15 @@ func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	m.endRevision()
 	out.Revision = m.Revision
 	return out
+}
+
+// removeSpan deletes the keys in a span, and returns their number.
+func (m *Machine) removeSpan(revision uint64, span Span) (deleted int) {
+	for key := range m.Entries.Clone().Ascend(span) {
+		m.remove(revision, key, EventDelete)
+		deleted++
+	}
+	return deleted
 }
 
 func newRecord(revision uint64, c copycat.Commit, w *kvpb.Write) *Record {
