@@ -26,7 +26,7 @@ func TestHostnameResolvesOnce(t *testing.T) {
 	cfg := testConfig(t, "dc")
 	own := cfg.Hostname
 	cfg.Hostname = "pod-0.invalid"
-	n, err := startIn(cfg, node.Environment{FS: vfs.OS{}, Lookup: func(context.Context, string) ([]string, error) { return []string{own}, nil }})
+	n, err := startIn(t, cfg, node.Environment{FS: vfs.OS{}, Lookup: func(context.Context, string) ([]string, error) { return []string{own}, nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,12 +36,12 @@ func TestHostnameResolvesOnce(t *testing.T) {
 // freePort finds a port that is free over TCP.
 func freePort(t testing.TB, host string) int {
 	t.Helper()
-	l, err := onLowPort(host, func(a string) (net.Listener, error) { return net.Listen("tcp", a) })
+	l, err := onLowPort(host, func(a string) (net.Listener, error) { return listen(t, a) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	return l.Addr().(*net.TCPAddr).Port
+	return nodetest.PortIn(t, l.Addr().String())
 }
 
 // mustBeFree binds an address over TCP and UDP.
@@ -128,26 +128,28 @@ func TestLastSeenHasNoName(t *testing.T) {
 // TestFar: frames are compressed to nodes of other data centers, and to no other.
 func TestFar(t *testing.T) {
 	t.Parallel()
-	a := start(t, testConfig(t, "east"))
-	b := start(t, testConfig(t, "east", a.Status().GossipAddress))
-	c := start(t, testConfig(t, "west", a.Status().GossipAddress))
-	waitStatus(t, a, "all nodes", func(s copycat.Status) bool { return len(s.Nodes) == 3 })
-	n := nodeOf(t, a)
-	for _, x := range []struct {
-		node copycat.CopyCat
-		far  bool
-	}{{b, false}, {c, true}} {
-		other, err := id.ParseNode(x.node.Status().NodeID)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		a := start(t, testConfig(t, "east"))
+		b := start(t, testConfig(t, "east", a.Status().GossipAddress))
+		c := start(t, testConfig(t, "west", a.Status().GossipAddress))
+		waitStatus(t, a, "all nodes", func(s copycat.Status) bool { return len(s.Nodes) == 3 })
+		n := nodeOf(t, a)
+		for _, x := range []struct {
+			node copycat.CopyCat
+			far  bool
+		}{{b, false}, {c, true}} {
+			other, err := id.ParseNode(x.node.Status().NodeID)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := n.Peers().Far(other); got != x.far {
+				t.Errorf("node in %s: far %v", x.node.Status().DataCenter, got)
+			}
 		}
-		if got := n.Peers().Far(other); got != x.far {
-			t.Errorf("node in %s: far %v", x.node.Status().DataCenter, got)
+		if n.Peers().Far(id.Node{1}) {
+			t.Error("a node that nobody knows is far")
 		}
-	}
-	if n.Peers().Far(id.Node{1}) {
-		t.Error("a node that nobody knows is far")
-	}
+	})
 }
 
 // onLowPort listens on a free port below those of outgoing connections: of

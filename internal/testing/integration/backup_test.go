@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/structure/backup"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -70,9 +72,16 @@ func takeBackup(t *testing.T, cc copycat.CopyCat, opt copycat.BackupOptions) ([]
 	return out.Bytes(), written
 }
 
-func startRestored(t *testing.T, backup []byte, cfg *copycat.Config) copycat.CopyCat {
+func startRestored(t *testing.T, data []byte, cfg *copycat.Config) copycat.CopyCat {
 	t.Helper()
-	_, err := copycat.Restore(t.Context(), bytes.NewReader(backup), cfg.CopyCatDataDir, copycat.RestoreOptions{})
+	var err error
+	if s := simulationOf(t); s != nil {
+		dir := s.directory(cfg.CopyCatDataDir)
+		target := backup.Target{Clock: node.SystemClock{}, FS: dir.disk, Cold: dir.cold, Dir: cfg.CopyCatDataDir}
+		_, err = backup.Restore(t.Context(), bytes.NewReader(data), target, backup.RestoreOptions{})
+	} else {
+		_, err = copycat.Restore(t.Context(), bytes.NewReader(data), cfg.CopyCatDataDir, copycat.RestoreOptions{})
+	}
 	requireIs(t, err, nil)
 	return start(t, cfg)
 }
@@ -145,85 +154,89 @@ func TestBackupRestoresASeparateCluster(t *testing.T) {
 
 func TestBackupSelectionAndFailures(t *testing.T) {
 	t.Parallel()
-	ctx, cc := t.Context(), start(t, testConfig(t, "dc"))
-	if _, info := takeBackup(t, cc, copycat.BackupOptions{}); len(info.Structures) != 0 {
-		t.Errorf("an empty cluster has %+v", info)
-	}
-	var ids []copycat.ID
-	for _, name := range []string{"a", "b", "c"} {
-		openWords(t, cc, name, strings.Repeat("x", 512<<10)) // too large to be prefetched
-		ids = append(ids, *copycat.NamedID(name))
-	}
-	slices.SortFunc(ids, func(a, b copycat.ID) int { return bytes.Compare(a[:], b[:]) })
-	for _, opt := range []copycat.BackupOptions{{Structures: []copycat.ID{ids[0], ids[0]}}, {Exclude: ids[1:]}} {
-		if _, info := takeBackup(t, cc, opt); len(info.Structures) != 1 || info.Structures[0].ID != ids[0] {
-			t.Errorf("%+v selects %+v", opt, info)
+	simulate(t, func(t *testing.T) {
+		ctx, cc := t.Context(), start(t, testConfig(t, "dc"))
+		if _, info := takeBackup(t, cc, copycat.BackupOptions{}); len(info.Structures) != 0 {
+			t.Errorf("an empty cluster has %+v", info)
 		}
-	}
-	fails := func(ctx context.Context, opt copycat.BackupOptions, want ...error) {
-		t.Helper()
-		var out bytes.Buffer
-		_, err := copycat.Backup(ctx, cc, &out, opt)
-		if requireIs(t, err, want...); out.Len() > 0 {
-			_, err = copycat.VerifyBackup(t.Context(), &out, copycat.RestoreOptions{})
-			requireIs(t, err, copycat.ErrBackupIncomplete)
+		var ids []copycat.ID
+		for _, name := range []string{"a", "b", "c"} {
+			openWords(t, cc, name, strings.Repeat("x", 512<<10)) // too large to be prefetched
+			ids = append(ids, *copycat.NamedID(name))
 		}
-	}
-	once := func(f func()) func(copycat.BackupProgress) {
-		f = sync.OnceFunc(f)
-		return func(copycat.BackupProgress) { f() }
-	}
-	deleting := func(s copycat.ID) func(copycat.BackupProgress) {
-		return once(func() { requireIs(t, cc.DeleteDataStructure(ctx, &s), nil) })
-	}
-	fails(ctx, copycat.BackupOptions{Structures: []copycat.ID{*copycat.NamedID("typo")}}, copycat.ErrUnknownStructure)
-	fails(ctx, copycat.BackupOptions{Structures: []copycat.ID{{}}}, copycat.ErrMalformedID)
-	fails(ctx, copycat.BackupOptions{QuorumTimeout: -1}, copycat.ErrConfig)
-	canceled, cancel := context.WithCancel(ctx)
-	fails(canceled, copycat.BackupOptions{Progress: once(cancel)}, context.Canceled)
-	fails(ctx, copycat.BackupOptions{Structures: ids, Progress: deleting(ids[2])}, copycat.ErrBackupIncomplete, copycat.ErrDeleted)
-	if _, info := takeBackup(t, cc, copycat.BackupOptions{Progress: deleting(ids[1])}); len(info.Structures) != 1 || !slices.Equal(info.Deleted, ids[1:2]) {
-		t.Errorf("with a deletion: %+v", info)
-	}
-	r, w := io.Pipe()
-	requireIs(t, r.Close(), nil)
-	_, err := copycat.Backup(ctx, cc, w, copycat.BackupOptions{})
-	requireIs(t, err, copycat.ErrBackupIncomplete, io.ErrClosedPipe)
-	_, err = copycat.Backup(ctx, nil, io.Discard, copycat.BackupOptions{})
-	requireIs(t, err, errors.ErrUnsupported)
-	cc.Shutdown()
-	fails(ctx, copycat.BackupOptions{}, copycat.ErrClosed)
+		slices.SortFunc(ids, func(a, b copycat.ID) int { return bytes.Compare(a[:], b[:]) })
+		for _, opt := range []copycat.BackupOptions{{Structures: []copycat.ID{ids[0], ids[0]}}, {Exclude: ids[1:]}} {
+			if _, info := takeBackup(t, cc, opt); len(info.Structures) != 1 || info.Structures[0].ID != ids[0] {
+				t.Errorf("%+v selects %+v", opt, info)
+			}
+		}
+		fails := func(ctx context.Context, opt copycat.BackupOptions, want ...error) {
+			t.Helper()
+			var out bytes.Buffer
+			_, err := copycat.Backup(ctx, cc, &out, opt)
+			if requireIs(t, err, want...); out.Len() > 0 {
+				_, err = copycat.VerifyBackup(t.Context(), &out, copycat.RestoreOptions{})
+				requireIs(t, err, copycat.ErrBackupIncomplete)
+			}
+		}
+		once := func(f func()) func(copycat.BackupProgress) {
+			f = sync.OnceFunc(f)
+			return func(copycat.BackupProgress) { f() }
+		}
+		deleting := func(s copycat.ID) func(copycat.BackupProgress) {
+			return once(func() { requireIs(t, cc.DeleteDataStructure(ctx, &s), nil) })
+		}
+		fails(ctx, copycat.BackupOptions{Structures: []copycat.ID{*copycat.NamedID("typo")}}, copycat.ErrUnknownStructure)
+		fails(ctx, copycat.BackupOptions{Structures: []copycat.ID{{}}}, copycat.ErrMalformedID)
+		fails(ctx, copycat.BackupOptions{QuorumTimeout: -1}, copycat.ErrConfig)
+		canceled, cancel := context.WithCancel(ctx)
+		fails(canceled, copycat.BackupOptions{Progress: once(cancel)}, context.Canceled)
+		fails(ctx, copycat.BackupOptions{Structures: ids, Progress: deleting(ids[2])}, copycat.ErrBackupIncomplete, copycat.ErrDeleted)
+		if _, info := takeBackup(t, cc, copycat.BackupOptions{Progress: deleting(ids[1])}); len(info.Structures) != 1 || !slices.Equal(info.Deleted, ids[1:2]) {
+			t.Errorf("with a deletion: %+v", info)
+		}
+		r, w := io.Pipe()
+		requireIs(t, r.Close(), nil)
+		_, err := copycat.Backup(ctx, cc, w, copycat.BackupOptions{})
+		requireIs(t, err, copycat.ErrBackupIncomplete, io.ErrClosedPipe)
+		_, err = copycat.Backup(ctx, nil, io.Discard, copycat.BackupOptions{})
+		requireIs(t, err, errors.ErrUnsupported)
+		cc.Shutdown()
+		fails(ctx, copycat.BackupOptions{}, copycat.ErrClosed)
+	})
 }
 
 // The structure is only on other nodes. Its source stops in the middle, and later its quorum is lost.
 func TestBackupWhileNodesFail(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	var nodes []copycat.CopyCat
-	var peers []string
-	for _, dc := range []string{"near", "b", "c", "d", "e", "near"} {
-		cfg := testConfig(t, dc, peers...)
-		cfg.SnapshotBandwidth, cfg.NonVoting = 256<<10, len(nodes) == 5
-		nodes = append(nodes, start(t, cfg))
-		peers = []string{nodes[0].Status().GossipAddress}
-	}
-	client := nodes[5]
-	waitStatus(t, nodes[0], "five catalog voters", func(s copycat.Status) bool { return len(s.Structures) == 1 && hasVoters(s.Structures[0], 5) })
-	requireIs(t, nodes[0].CreateDataStructure(t.Context(), copycat.NamedID("s"), copycat.WithPinnedDataCenters("near", "b", "c")), nil)
-	awaitNamed(t, nodes[0], "s", "three voters", func(s copycat.StructureStatus) bool { return hasVoters(s, 3) })
-	words := slices.Repeat([]string{strings.Repeat(rand.Text(), 10_000)}, 5)
-	openWords(t, nodes[1], "s", words...)
+	simulate(t, func(t *testing.T) {
+		var nodes []copycat.CopyCat
+		var peers []string
+		for _, dc := range []string{"near", "b", "c", "d", "e", "near"} {
+			cfg := testConfig(t, dc, peers...)
+			cfg.SnapshotBandwidth, cfg.NonVoting = 256<<10, len(nodes) == 5
+			nodes = append(nodes, start(t, cfg))
+			peers = []string{nodes[0].Status().GossipAddress}
+		}
+		client := nodes[5]
+		waitStatus(t, nodes[0], "five catalog voters", func(s copycat.Status) bool { return len(s.Structures) == 1 && hasVoters(s.Structures[0], 5) })
+		requireIs(t, nodes[0].CreateDataStructure(t.Context(), copycat.NamedID("s"), copycat.WithPinnedDataCenters("near", "b", "c")), nil)
+		awaitNamed(t, nodes[0], "s", "three voters", func(s copycat.StructureStatus) bool { return hasVoters(s, 3) })
+		words := slices.Repeat([]string{strings.Repeat(rand.Text(), 10_000)}, 5)
+		openWords(t, nodes[1], "s", words...)
 
-	backup, info := takeBackup(t, client, copycat.BackupOptions{Progress: func(copycat.BackupProgress) { nodes[0].Shutdown() }})
-	if info.Bytes < info.Structures[0].Bytes+200<<10 {
-		t.Errorf("the copy did not start over: %+v", info)
-	}
-	expectWords(t, startRestored(t, backup, testConfig(t, "new")), "s", words...)
+		backup, info := takeBackup(t, client, copycat.BackupOptions{Progress: func(copycat.BackupProgress) { nodes[0].Shutdown() }})
+		if info.Bytes < info.Structures[0].Bytes+200<<10 {
+			t.Errorf("the copy did not start over: %+v", info)
+		}
+		expectWords(t, startRestored(t, backup, testConfig(t, "new")), "s", words...)
 
-	nodes[1].Shutdown()
-	takeBackup(t, client, copycat.BackupOptions{Exclude: []copycat.ID{*copycat.NamedID("s")}})
-	_, err := copycat.Backup(t.Context(), client, io.Discard, copycat.BackupOptions{QuorumTimeout: 8 * time.Second})
-	requireIs(t, err, copycat.ErrBackupIncomplete, copycat.ErrNoQuorum)
-	t.Log(err)
-	requireIs(t, restoreAs(t, client, backup, "s", "copy"), copycat.ErrConfig)
+		nodes[1].Shutdown()
+		takeBackup(t, client, copycat.BackupOptions{Exclude: []copycat.ID{*copycat.NamedID("s")}})
+		_, err := copycat.Backup(t.Context(), client, io.Discard, copycat.BackupOptions{QuorumTimeout: 8 * time.Second})
+		requireIs(t, err, copycat.ErrBackupIncomplete, copycat.ErrNoQuorum)
+		t.Log(err)
+		requireIs(t, restoreAs(t, client, backup, "s", "copy"), copycat.ErrConfig)
+	})
 }

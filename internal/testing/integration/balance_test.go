@@ -131,43 +131,47 @@ func increment(t *testing.T, sub *copycat.Subscription, stop <-chan struct{}) (s
 func TestBalanceThreeToSixNodes(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	c := newBalancedCluster(t)
-	var writers sync.WaitGroup
-	stop, slowest := make(chan struct{}), make([]time.Duration, balancedStructures)
-	defer func() {
-		close(stop)
-		writers.Wait()
-		t.Logf("slowest commit: %s", slices.Max(slowest).Round(time.Millisecond))
-	}()
-	for i := range balancedStructures {
-		sub, err := c.nodes[i%3].Subscribe(balancedID(i), new(nodetest.Counter))
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		c := newBalancedCluster(t)
+		var writers sync.WaitGroup
+		stop, slowest := make(chan struct{}), make([]time.Duration, balancedStructures)
+		defer func() {
+			close(stop)
+			writers.Wait()
+			t.Logf("slowest commit: %s", slices.Max(slowest).Round(time.Millisecond))
+		}()
+		for i := range balancedStructures {
+			sub, err := c.nodes[i%3].Subscribe(balancedID(i), new(nodetest.Counter))
+			if err != nil {
+				t.Fatal(err)
+			}
+			writers.Go(func() { slowest[i] = increment(t, sub, stop) })
 		}
-		writers.Go(func() { slowest[i] = increment(t, sub, stop) })
-	}
-	c.addThree()
-	if _, voters := c.awaitBalance(); voters > 2*balancedStructures {
-		t.Errorf("%d voter moves, where 450 give an even result", voters)
-	}
+		c.addThree()
+		if _, voters := c.awaitBalance(); voters > 2*balancedStructures {
+			t.Errorf("%d voter moves, where 450 give an even result", voters)
+		}
+	})
 }
 
 func TestBalanceAfterRollingRestart(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	c := newBalancedCluster(t)
-	for i := range c.nodes {
-		c.waitHealthy(c.nodes[i])
-		c.nodes[i].Shutdown()
-		c.nodes = slices.Delete(c.nodes, i, i+1)
-		waitStatus(t, c.nodes[0], "new leaders", func(copycat.Status) bool {
-			_, leaders := c.metric("replicas_leading")
-			return leaders >= balancedStructures
-		})
-		c.nodes = slices.Insert(c.nodes, i, start(t, c.configs[i]))
-		c.waitHealthy(c.nodes[i])
-	}
-	if leaders, voters := c.awaitBalance(); leaders == 0 || voters > 0 {
-		t.Errorf("%d leader moves and %d voter moves, want only the former", leaders, voters)
-	}
+	simulate(t, func(t *testing.T) {
+		c := newBalancedCluster(t)
+		for i := range c.nodes {
+			c.waitHealthy(c.nodes[i])
+			c.nodes[i].Shutdown()
+			c.nodes = slices.Delete(c.nodes, i, i+1)
+			waitStatus(t, c.nodes[0], "new leaders", func(copycat.Status) bool {
+				_, leaders := c.metric("replicas_leading")
+				return leaders >= balancedStructures
+			})
+			c.nodes = slices.Insert(c.nodes, i, start(t, c.configs[i]))
+			c.waitHealthy(c.nodes[i])
+		}
+		if leaders, voters := c.awaitBalance(); leaders == 0 || voters > 0 {
+			t.Errorf("%d leader moves and %d voter moves, want only the former", leaders, voters)
+		}
+	})
 }

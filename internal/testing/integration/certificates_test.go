@@ -32,7 +32,10 @@ func issue(t *testing.T, edit func(*x509.Certificate)) *tls.Certificate {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
 }
 
-func expire(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) }
+// expire sets an end that has passed in real time, and in virtual time, which begins in 2000.
+func expire(c *x509.Certificate) {
+	c.NotAfter = time.Date(1999, time.December, 31, 23, 0, 0, 0, time.UTC)
+}
 
 func usableAs(usage x509.ExtKeyUsage) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{usage} }
@@ -84,31 +87,35 @@ func TestCertificateConditions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := testConfig(t, "")
-			cfg.TLS = tc.tls
-			cc := start(t, cfg)
-			waitStatus(t, cc, "a condition", hasKind(tc.kind))
-			got := slices.DeleteFunc(cc.Status().Conditions, func(c copycat.Condition) bool { return !errors.Is(c.Cause, copycat.ErrConfig) })
-			if len(got) != 1 || !strings.Contains(got[0].Cause.Error(), tc.text) {
-				t.Errorf("got %v, want one that says %q", got, tc.text)
-			}
+			simulate(t, func(t *testing.T) {
+				cfg := testConfig(t, "")
+				cfg.TLS = tc.tls
+				cc := start(t, cfg)
+				waitStatus(t, cc, "a condition", hasKind(tc.kind))
+				got := slices.DeleteFunc(cc.Status().Conditions, func(c copycat.Condition) bool { return !errors.Is(c.Cause, copycat.ErrConfig) })
+				if len(got) != 1 || !strings.Contains(got[0].Cause.Error(), tc.text) {
+					t.Errorf("got %v, want one that says %q", got, tc.text)
+				}
+			})
 		})
 	}
 }
 
 func TestRenewalByCallbackClearsTheCondition(t *testing.T) {
 	t.Parallel()
-	var current atomic.Pointer[tls.Certificate]
-	current.Store(issue(t, expire))
-	supply := func() (*tls.Certificate, error) { return current.Load(), nil }
-	cfg := testConfig(t, "")
-	cfg.TLS = callbackTLS(supply, supply)
-	cc, invalid := start(t, cfg), hasKind(copycat.ConditionCertificateInvalid)
-	waitStatus(t, cc, "the expiry", invalid)
-	current.Store(issue(t, func(c *x509.Certificate) { c.NotAfter = time.Unix(4_000_000_000, 0) }))
-	waitStatus(t, cc, "the renewal", func(s copycat.Status) bool { return !invalid(s) })
-	var metrics strings.Builder
-	if err := cc.WriteMetrics(&metrics); err != nil || !strings.Contains(metrics.String(), " 4000000000\n") {
-		t.Errorf("the metrics lack the new expiry: %v\n%s", err, &metrics)
-	}
+	simulate(t, func(t *testing.T) {
+		var current atomic.Pointer[tls.Certificate]
+		current.Store(issue(t, expire))
+		supply := func() (*tls.Certificate, error) { return current.Load(), nil }
+		cfg := testConfig(t, "")
+		cfg.TLS = callbackTLS(supply, supply)
+		cc, invalid := start(t, cfg), hasKind(copycat.ConditionCertificateInvalid)
+		waitStatus(t, cc, "the expiry", invalid)
+		current.Store(issue(t, func(c *x509.Certificate) { c.NotAfter = time.Unix(4_000_000_000, 0) }))
+		waitStatus(t, cc, "the renewal", func(s copycat.Status) bool { return !invalid(s) })
+		var metrics strings.Builder
+		if err := cc.WriteMetrics(&metrics); err != nil || !strings.Contains(metrics.String(), " 4000000000\n") {
+			t.Errorf("the metrics lack the new expiry: %v\n%s", err, &metrics)
+		}
+	})
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
-	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 // watchedNode is a node whose log a test can read.
@@ -105,7 +104,7 @@ func revocableTLS(t *testing.T, revoked *atomic.Bool) (sound, revocable *tls.Con
 	}
 	template := &x509.Certificate{
 		NotAfter: time.Now().AddDate(1, 0, 0), IsCA: true, BasicConstraintsValid: true,
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.ParseIP(virtual.Host(0)), net.ParseIP(virtual.Host(1)), net.ParseIP(virtual.Host(2))},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)

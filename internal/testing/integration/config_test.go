@@ -67,56 +67,61 @@ func TestConfigFaults(t *testing.T) {
 // say so nowhere but in their logs. Authorities that are never asked would let everybody in.
 func TestTLSThatCannotBeMeant(t *testing.T) {
 	t.Parallel()
-	own, pool := []tls.Certificate{{}}, x509.NewCertPool()
-	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("never asked") }
-	reload := func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.New("never asked") }
-	verify := func(tls.ConnectionState) error { return errors.New("never asked") }
-	for i, c := range []struct {
-		tls  *tls.Config
-		says string // empty: it is in order
-	}{
-		{&tls.Config{GetCertificate: get, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
-		{&tls.Config{GetConfigForClient: reload, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
-		{&tls.Config{Certificates: own, ClientCAs: pool}, "set ClientAuth"},
-		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven}, "set ClientAuth"},
-		{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}, ""},
-		{&tls.Config{Certificates: own, ClientCAs: pool, GetConfigForClient: reload}, ""},
-		{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify}, "set ClientAuth"},
-		{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify, ClientAuth: tls.RequestClientCert}, ""},
-		{&tls.Config{Certificates: own}, ""},
-	} {
-		cfg := testConfig(t, "")
-		cfg.TLS = c.tls
-		cc, err := copycat.NewCopyCat(cfg)
-		if err == nil {
-			cc.Shutdown()
+	simulate(t, func(t *testing.T) {
+		own, pool := []tls.Certificate{{}}, x509.NewCertPool()
+		get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, errors.New("never asked") }
+		reload := func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, errors.New("never asked") }
+		verify := func(tls.ConnectionState) error { return errors.New("never asked") }
+		for i, c := range []struct {
+			tls  *tls.Config
+			says string // empty: it is in order
+		}{
+			{&tls.Config{GetCertificate: get, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
+			{&tls.Config{GetConfigForClient: reload, ClientAuth: tls.RequireAndVerifyClientCert}, "set GetClientCertificate"},
+			{&tls.Config{Certificates: own, ClientCAs: pool}, "set ClientAuth"},
+			{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.VerifyClientCertIfGiven}, "set ClientAuth"},
+			{&tls.Config{Certificates: own, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}, ""},
+			{&tls.Config{Certificates: own, ClientCAs: pool, GetConfigForClient: reload}, ""},
+			{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify}, "set ClientAuth"},
+			{&tls.Config{Certificates: own, ClientCAs: pool, VerifyConnection: verify, ClientAuth: tls.RequestClientCert}, ""},
+			{&tls.Config{Certificates: own}, ""},
+		} {
+			cfg := testConfig(t, "")
+			cfg.TLS = c.tls
+			cc, err := newNode(t, cfg)
+			if err == nil {
+				cc.Shutdown()
+			}
+			if c.says == "" && err != nil || c.says != "" && (!errors.Is(err, copycat.ErrConfig) || !strings.Contains(err.Error(), c.says)) {
+				t.Errorf("case %d: got %v, want %q", i, err, c.says)
+			}
 		}
-		if c.says == "" && err != nil || c.says != "" && (!errors.Is(err, copycat.ErrConfig) || !strings.Contains(err.Error(), c.says)) {
-			t.Errorf("case %d: got %v, want %q", i, err, c.says)
-		}
-	}
+	})
 }
 
 // TestConfigCopied wants a node that works with a struct that is half empty
 // and whose slices the caller goes on to change, and an unchanged struct.
 func TestConfigCopied(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "")
-	cfg.JoinTimeout, cfg.Profile = 0, copycat.Local
-	cfg.ClusterKey = []byte("0123456789abcdef")
-	before := *cfg
-	before.ClusterKey = slices.Clone(cfg.ClusterKey)
-	cc := start(t, cfg)
-	if !reflect.DeepEqual(*cfg, before) {
-		t.Errorf("the caller's struct was changed:\n%+v\n%+v", *cfg, before)
-	}
-	if st := cc.Status(); st.DataCenter != "default" || st.Rack != "default" || strings.HasSuffix(st.CopyCatAddress, ":0") {
-		t.Errorf("defaults not filled in: %+v", st)
-	}
-	other := testConfig(t, "", cc.Status().GossipAddress)
-	other.ClusterKey = slices.Clone(cfg.ClusterKey)
-	clear(cfg.ClusterKey)
-	waitStatus(t, start(t, other), "two nodes alive", func(s copycat.Status) bool { return alive(s) == 2 })
+	simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, "")
+		cfg.JoinTimeout, cfg.Profile = 0, copycat.Local
+		cfg.ClusterKey = []byte("0123456789abcdef")
+		cfg.Logger = slog.New(slog.DiscardHandler) // without one, the simulation would pass a copy of cfg
+		before := *cfg
+		before.ClusterKey = slices.Clone(cfg.ClusterKey)
+		cc := start(t, cfg)
+		if !reflect.DeepEqual(*cfg, before) {
+			t.Errorf("the caller's struct was changed:\n%+v\n%+v", *cfg, before)
+		}
+		if st := cc.Status(); st.DataCenter != "default" || st.Rack != "default" || strings.HasSuffix(st.CopyCatAddress, ":0") {
+			t.Errorf("defaults not filled in: %+v", st)
+		}
+		other := testConfig(t, "", cc.Status().GossipAddress)
+		other.ClusterKey = slices.Clone(cfg.ClusterKey)
+		clear(cfg.ClusterKey)
+		waitStatus(t, start(t, other), "two nodes alive", func(s copycat.Status) bool { return alive(s) == 2 })
+	})
 }
 
 func TestDefaultConfig(t *testing.T) {
@@ -204,19 +209,21 @@ func TestConfigAtItsBounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := testConfig(t, "")
-			change(cfg)
-			cc := start(t, cfg)
-			l := newList(t, cc, sampleID)
-			for range 20 {
-				l.Propose <- []byte("x")
-			}
-			l.WaitFor(20)
-			if errs := l.Errors(); len(errs) > 0 {
-				t.Errorf("errors: %v", errs)
-			}
-			cc.Shutdown()
-			<-l.Done
+			simulate(t, func(t *testing.T) {
+				cfg := testConfig(t, "")
+				change(cfg)
+				cc := start(t, cfg)
+				l := newList(t, cc, sampleID)
+				for range 20 {
+					l.Propose <- []byte("x")
+				}
+				l.WaitFor(20)
+				if errs := l.Errors(); len(errs) > 0 {
+					t.Errorf("errors: %v", errs)
+				}
+				cc.Shutdown()
+				<-l.Done
+			})
 		})
 	}
 }
@@ -224,29 +231,31 @@ func TestConfigAtItsBounds(t *testing.T) {
 // TestMalformedIDs wants ErrMalformedID for what is no ID, and nothing made.
 func TestMalformedIDs(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, ""))
-	provider := func() ([]byte, error) { return nil, nil }
-	for _, text := range []string{
-		"", "x", sampleID[1:], sampleID + "0", "81CFR5R4JJE9KNRAJFFEAQ2SAJ", "01CFR5R4JJE9KNRAJFFEAQ2SA!", "01CFR5R4JJE9KNRAJFFEAQ2SAU",
-		"00000000000000000000000000",
-	} {
-		if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(text, provider); !errors.Is(err, copycat.ErrMalformedID) {
-			t.Errorf("subscribe to %q: got %v, want ErrMalformedID", text, err)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, ""))
+		provider := func() ([]byte, error) { return nil, nil }
+		for _, text := range []string{
+			"", "x", sampleID[1:], sampleID + "0", "81CFR5R4JJE9KNRAJFFEAQ2SAJ", "01CFR5R4JJE9KNRAJFFEAQ2SA!", "01CFR5R4JJE9KNRAJFFEAQ2SAU",
+			"00000000000000000000000000",
+		} {
+			if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(text, provider); !errors.Is(err, copycat.ErrMalformedID) {
+				t.Errorf("subscribe to %q: got %v, want ErrMalformedID", text, err)
+			}
 		}
-	}
-	if _, _, _, _, err := cc.SubscribeToDataStructure(nil, provider); !errors.Is(err, copycat.ErrMalformedID) {
-		t.Errorf("subscribe to nil: got %v, want ErrMalformedID", err)
-	}
-	for _, st := range cc.Status().Structures {
-		if !st.Catalog {
-			t.Errorf("structure %s was made", st.ID)
-		} else if _, _, _, _, err := cc.SubscribeToDataStructure(&st.ID, provider); !errors.Is(err, copycat.ErrMalformedID) {
-			t.Errorf("subscribe to the catalog: got %v, want ErrMalformedID", err)
+		if _, _, _, _, err := cc.SubscribeToDataStructure(nil, provider); !errors.Is(err, copycat.ErrMalformedID) {
+			t.Errorf("subscribe to nil: got %v, want ErrMalformedID", err)
 		}
-	}
-	if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(sampleID, nil); !errors.Is(err, copycat.ErrNoProvider) {
-		t.Errorf("nil provider: got %v, want ErrNoProvider", err)
-	}
+		for _, st := range cc.Status().Structures {
+			if !st.Catalog {
+				t.Errorf("structure %s was made", st.ID)
+			} else if _, _, _, _, err := cc.SubscribeToDataStructure(&st.ID, provider); !errors.Is(err, copycat.ErrMalformedID) {
+				t.Errorf("subscribe to the catalog: got %v, want ErrMalformedID", err)
+			}
+		}
+		if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(sampleID, nil); !errors.Is(err, copycat.ErrNoProvider) {
+			t.Errorf("nil provider: got %v, want ErrNoProvider", err)
+		}
+	})
 }
 
 func TestPeersThatAreOnlySeparators(t *testing.T) {
@@ -258,7 +267,9 @@ func TestPeersThatAreOnlySeparators(t *testing.T) {
 
 func TestEncodedNodeShowsNoConfig(t *testing.T) {
 	t.Parallel()
-	if data, err := json.Marshal(start(t, testConfig(t, ""))); err != nil || string(data) != "{}" {
-		t.Errorf("%s, %v", data, err)
-	}
+	simulate(t, func(t *testing.T) {
+		if data, err := json.Marshal(start(t, testConfig(t, ""))); err != nil || string(data) != "{}" {
+			t.Errorf("%s, %v", data, err)
+		}
+	})
 }

@@ -21,49 +21,51 @@ func grow(t testing.TB, first copycat.CopyCat, dc string) copycat.CopyCat {
 // a fourth node that subscribes gets a learner.
 func TestGrowthOfALoneStructure(t *testing.T) {
 	t.Parallel()
-	first := start(t, testConfig(t, "dc1"))
-	l := newList(t, first, sampleID)
-	for i := range 100 {
-		l.Propose <- fmt.Appendf(nil, "n %d", i)
-	}
-	l.WaitFor(100)
-	nodes := []copycat.CopyCat{first, grow(t, first, "dc2"), grow(t, first, "dc3")}
-	waitStatus(t, first, "three voters", func(s copycat.Status) bool {
-		st, ok := structure(s, sampleID)
-		return ok && hasVoters(st, 3) && len(st.Learners) == 0
-	})
-	for i, n := range nodes {
-		waitStatus(t, n, "a voter that has everything", func(s copycat.Status) bool {
-			st, ok := structure(s, sampleID)
-			return ok && slices.Contains(st.Voters, s.NodeID) && st.Leader != "" && st.Commits == 100 && st.Interactive == (i == 0)
-		})
-	}
-	waitStatus(t, first, "a leader and two followers", func(copycat.Status) bool {
-		roles := make(map[string]int)
-		for _, n := range nodes {
-			st, _ := structure(n.Status(), sampleID)
-			roles[st.Role]++
+	simulate(t, func(t *testing.T) {
+		first := start(t, testConfig(t, "dc1"))
+		l := newList(t, first, sampleID)
+		for i := range 100 {
+			l.Propose <- fmt.Appendf(nil, "n %d", i)
 		}
-		return roles["leader"] == 1 && roles["follower"] == 2
-	})
+		l.WaitFor(100)
+		nodes := []copycat.CopyCat{first, grow(t, first, "dc2"), grow(t, first, "dc3")}
+		waitStatus(t, first, "three voters", func(s copycat.Status) bool {
+			st, ok := structure(s, sampleID)
+			return ok && hasVoters(st, 3) && len(st.Learners) == 0
+		})
+		for i, n := range nodes {
+			waitStatus(t, n, "a voter that has everything", func(s copycat.Status) bool {
+				st, ok := structure(s, sampleID)
+				return ok && slices.Contains(st.Voters, s.NodeID) && st.Leader != "" && st.Commits == 100 && st.Interactive == (i == 0)
+			})
+		}
+		waitStatus(t, first, "a leader and two followers", func(copycat.Status) bool {
+			roles := make(map[string]int)
+			for _, n := range nodes {
+				st, _ := structure(n.Status(), sampleID)
+				roles[st.Role]++
+			}
+			return roles["leader"] == 1 && roles["follower"] == 2
+		})
 
-	fourth := grow(t, first, "dc4")
-	l4 := newList(t, fourth, sampleID)
-	l4.WaitFor(100)
-	l4.Propose <- []byte("from the fourth")
-	l.WaitFor(101)
-	l4.WaitFor(101)
-	nodetest.SameLists(t, l, l4)
-	waitStatus(t, fourth, "a learner", func(s copycat.Status) bool {
-		st, ok := structure(s, sampleID)
-		return ok && st.Role == "learner" && st.Interactive && slices.Contains(st.Learners, s.NodeID) && hasVoters(st, 3)
-	})
+		fourth := grow(t, first, "dc4")
+		l4 := newList(t, fourth, sampleID)
+		l4.WaitFor(100)
+		l4.Propose <- []byte("from the fourth")
+		l.WaitFor(101)
+		l4.WaitFor(101)
+		nodetest.SameLists(t, l, l4)
+		waitStatus(t, fourth, "a learner", func(s copycat.Status) bool {
+			st, ok := structure(s, sampleID)
+			return ok && st.Role == "learner" && st.Interactive && slices.Contains(st.Learners, s.NodeID) && hasVoters(st, 3)
+		})
 
-	// The first node, which began alone, is not needed any more.
-	first.Shutdown()
-	<-l.Done
-	l4.Propose <- []byte("without the first")
-	l4.WaitFor(102)
+		// The first node, which began alone, is not needed any more.
+		first.Shutdown()
+		<-l.Done
+		l4.Propose <- []byte("without the first")
+		l4.WaitFor(102)
+	})
 }
 
 // TestDataCenterReplicas wants a voter in each of three data centers, although

@@ -70,19 +70,21 @@ func TestLeave(t *testing.T) {
 // TestLastNodeDoesNotLeave: there is nobody to take what it has. It goes on.
 func TestLastNodeDoesNotLeave(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, "dc1"))
-	l := newList(t, cc, sampleID)
-	l.Propose <- []byte("x")
-	l.WaitFor(1)
-	var left *copycat.LeaveError
-	if err := cc.Leave(t.Context()); !errors.As(err, &left) || !errors.Is(err, copycat.ErrNoOtherNode) || len(left.Structures) != 2 {
-		t.Fatalf("the only node left: %v", err)
-	}
-	if cc.Status().Leaving {
-		t.Error("it still says that it leaves")
-	}
-	l.Propose <- []byte("y")
-	l.WaitFor(2)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, "dc1"))
+		l := newList(t, cc, sampleID)
+		l.Propose <- []byte("x")
+		l.WaitFor(1)
+		var left *copycat.LeaveError
+		if err := cc.Leave(t.Context()); !errors.As(err, &left) || !errors.Is(err, copycat.ErrNoOtherNode) || len(left.Structures) != 2 {
+			t.Fatalf("the only node left: %v", err)
+		}
+		if cc.Status().Leaving {
+			t.Error("it still says that it leaves")
+		}
+		l.Propose <- []byte("y")
+		l.WaitFor(2)
+	})
 }
 
 // TestNothingBeginsOnANodeThatLeaves has a leave that cannot end, and asks the
@@ -90,41 +92,43 @@ func TestLastNodeDoesNotLeave(t *testing.T) {
 // the catalog. A shutdown ends the leave.
 func TestNothingBeginsOnANodeThatLeaves(t *testing.T) {
 	t.Parallel()
-	a := start(t, testConfig(t, "dc1"))
-	b := start(t, testConfig(t, "dc2", a.Status().GossipAddress))
-	waitStatus(t, b, "two nodes alive", func(s copycat.Status) bool { return alive(s) == 2 })
-	here, err := b.AllocateNewDataStructure(copycat.WithPinnedDataCenters("dc2"), copycat.WithVoters(1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	left := make(chan error, 1)
-	go func() { left <- b.Leave(t.Context()) }()
-	waitStatus(t, b, "it leaves", func(s copycat.Status) bool { return s.Leaving })
-	waitStatus(t, a, "the other one knows", func(s copycat.Status) bool {
-		return slices.ContainsFunc(s.Nodes, func(n copycat.NodeStatus) bool { return n.Leaving })
+	simulate(t, func(t *testing.T) {
+		a := start(t, testConfig(t, "dc1"))
+		b := start(t, testConfig(t, "dc2", a.Status().GossipAddress))
+		waitStatus(t, b, "two nodes alive", func(s copycat.Status) bool { return alive(s) == 2 })
+		here, err := b.AllocateNewDataStructure(copycat.WithPinnedDataCenters("dc2"), copycat.WithVoters(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		left := make(chan error, 1)
+		go func() { left <- b.Leave(t.Context()) }()
+		waitStatus(t, b, "it leaves", func(s copycat.Status) bool { return s.Leaving })
+		waitStatus(t, a, "the other one knows", func(s copycat.Status) bool {
+			return slices.ContainsFunc(s.Nodes, func(n copycat.NodeStatus) bool { return n.Leaving })
+		})
+		if err := b.Leave(t.Context()); !errors.Is(err, copycat.ErrLeaving) {
+			t.Errorf("leave: got %v, want ErrLeaving", err)
+		}
+		if _, err := b.AllocateNewDataStructure(); !errors.Is(err, copycat.ErrLeaving) {
+			t.Errorf("allocate: got %v, want ErrLeaving", err)
+		}
+		fresh, err := b.NewDataStructureID()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := b.CreateDataStructure(t.Context(), fresh); !errors.Is(err, copycat.ErrLeaving) {
+			t.Errorf("create: got %v, want ErrLeaving", err)
+		}
+		if _, _, _, _, err := b.SubscribeToDataStructure(fresh, func() ([]byte, error) { return nil, nil }); !errors.Is(err, copycat.ErrLeaving) {
+			t.Errorf("subscribe: got %v, want ErrLeaving", err)
+		}
+		if list, err := a.DataStructures(t.Context()); err != nil || len(list) != 1 || list[0].ID != *here {
+			t.Errorf("the catalog has %+v, %v", list, err)
+		}
+		b.Shutdown()
+		var rest *copycat.LeaveError
+		if err := <-left; !errors.As(err, &rest) || !errors.Is(err, copycat.ErrClosed) {
+			t.Errorf("cut short by a shutdown: %v", err)
+		}
 	})
-	if err := b.Leave(t.Context()); !errors.Is(err, copycat.ErrLeaving) {
-		t.Errorf("leave: got %v, want ErrLeaving", err)
-	}
-	if _, err := b.AllocateNewDataStructure(); !errors.Is(err, copycat.ErrLeaving) {
-		t.Errorf("allocate: got %v, want ErrLeaving", err)
-	}
-	fresh, err := b.NewDataStructureID()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := b.CreateDataStructure(t.Context(), fresh); !errors.Is(err, copycat.ErrLeaving) {
-		t.Errorf("create: got %v, want ErrLeaving", err)
-	}
-	if _, _, _, _, err := b.SubscribeToDataStructure(fresh, func() ([]byte, error) { return nil, nil }); !errors.Is(err, copycat.ErrLeaving) {
-		t.Errorf("subscribe: got %v, want ErrLeaving", err)
-	}
-	if list, err := a.DataStructures(t.Context()); err != nil || len(list) != 1 || list[0].ID != *here {
-		t.Errorf("the catalog has %+v, %v", list, err)
-	}
-	b.Shutdown()
-	var rest *copycat.LeaveError
-	if err := <-left; !errors.As(err, &rest) || !errors.Is(err, copycat.ErrClosed) {
-		t.Errorf("cut short by a shutdown: %v", err)
-	}
 }

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -107,11 +106,6 @@ func newListBy(t testing.TB, cc copycat.CopyCat, id string, wrap func(copycat.Sn
 func newList(t testing.TB, cc copycat.CopyCat, id string) *nodetest.List {
 	t.Helper()
 	return newListBy(t, cc, id, nil)
-}
-
-// startIn starts a node with another disk or resolver.
-func startIn(cfg *copycat.Config, env node.Environment) (copycat.CopyCat, error) {
-	return copycat.NewCopyCatContext(node.WithEnvironment(context.Background(), env), cfg)
 }
 
 // nodeOf returns the node behind the public API.

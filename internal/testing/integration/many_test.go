@@ -103,37 +103,39 @@ func listFrom(t testing.TB, cc copycat.CopyCat, id string) *nodetest.List {
 // that has none of them, than that node makes replicas of at a time.
 func TestManyFromASecondNode(t *testing.T) {
 	t.Parallel()
-	const n = 150
-	first := start(t, testConfig(t, ""))
-	ids := make([]string, n)
-	lists := make([]*nodetest.List, 2*n)
-	nodetest.InParallel(32, n, func(i int) {
-		id, err := first.NewDataStructureID()
-		if err != nil {
-			t.Error(err)
-			return
+	simulate(t, func(t *testing.T) {
+		const n = 150
+		first := start(t, testConfig(t, ""))
+		ids := make([]string, n)
+		lists := make([]*nodetest.List, 2*n)
+		nodetest.InParallel(32, n, func(i int) {
+			id, err := first.NewDataStructureID()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			ids[i] = id.String()
+			lists[i] = listFrom(t, first, ids[i])
+			lists[i].Propose <- []byte("from the first")
+		})
+		if t.Failed() {
+			t.FailNow()
 		}
-		ids[i] = id.String()
-		lists[i] = listFrom(t, first, ids[i])
-		lists[i].Propose <- []byte("from the first")
+		for _, l := range lists[:n] {
+			l.WaitFor(1)
+		}
+		second := grow(t, first, "")
+		nodetest.InParallel(32, n, func(i int) {
+			lists[n+i] = listFrom(t, second, ids[i])
+			lists[n+i].Propose <- []byte("from the second")
+		})
+		if t.Failed() {
+			t.FailNow()
+		}
+		for i := range n {
+			lists[i].WaitFor(2)
+			lists[n+i].WaitFor(2)
+			nodetest.SameLists(t, lists[i], lists[n+i])
+		}
 	})
-	if t.Failed() {
-		t.FailNow()
-	}
-	for _, l := range lists[:n] {
-		l.WaitFor(1)
-	}
-	second := grow(t, first, "")
-	nodetest.InParallel(32, n, func(i int) {
-		lists[n+i] = listFrom(t, second, ids[i])
-		lists[n+i].Propose <- []byte("from the second")
-	})
-	if t.Failed() {
-		t.FailNow()
-	}
-	for i := range n {
-		lists[i].WaitFor(2)
-		lists[n+i].WaitFor(2)
-		nodetest.SameLists(t, lists[i], lists[n+i])
-	}
 }

@@ -106,26 +106,41 @@ func TestMemoryBudgetHoldsUnderOverload(t *testing.T) {
 // Each proposal is twice the share for proposals, for other nodes and for delivery.
 func TestMemoryBudgetAdmitsLargestProposals(t *testing.T) {
 	long.Only(t)
-	const change = 32 << 20
-	c := copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { cfg.MemoryBytes, cfg.MaxProposalBytes = 256<<20, change })
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	var proposers errgroup.Group
-	for _, node := range c.Nodes {
-		proposers.Go(func() error {
-			sub, err := copycat.SubscribeWith(ctx, node, copycat.NamedID("large"), byteCounter{new(atomic.Int64)})
-			for _, size := range []int{1, change, 1} {
-				if err == nil || errors.Is(err, copycat.ErrNoResult) { // which also means committed
-					_, err = sub.Propose(ctx, make([]byte, size))
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		const change = 32 << 20
+		var nodes []copycat.CopyCat
+		var peers []string
+		for _, dc := range []string{"dc1", "dc2", "dc3"} {
+			cfg := testConfig(t, dc, peers...)
+			cfg.MemoryBytes = 256 << 20
+			cfg.MaxProposalBytes = change
+			nodes = append(nodes, start(t, cfg))
+			peers = []string{nodes[0].Status().GossipAddress}
+		}
+		for _, node := range nodes {
+			waitStatus(t, node, "three nodes alive", func(s copycat.Status) bool { return alive(s) == 3 })
+			requireIs(t, node.WaitHealthy(patiently(t, time.Minute)), nil)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		var proposers errgroup.Group
+		for _, node := range nodes {
+			proposers.Go(func() error {
+				sub, err := copycat.SubscribeWith(ctx, node, copycat.NamedID("large"), byteCounter{new(atomic.Int64)})
+				for _, size := range []int{1, change, 1} {
+					if err == nil || errors.Is(err, copycat.ErrNoResult) { // which also means committed
+						_, err = sub.Propose(ctx, make([]byte, size))
+					}
 				}
-			}
-			if errors.Is(err, copycat.ErrNoResult) {
-				return nil
-			}
-			return err
-		})
-	}
-	if err := proposers.Wait(); err != nil {
-		t.Fatal(err)
-	}
+				if errors.Is(err, copycat.ErrNoResult) {
+					return nil
+				}
+				return err
+			})
+		}
+		if err := proposers.Wait(); err != nil {
+			t.Fatal(err)
+		}
+	})
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
-	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // startServers starts a cluster whose node IDs are an hour old, and waits for three catalog voters.
@@ -18,7 +17,7 @@ func startServers(t *testing.T, dataCenters ...string) (nodes []copycat.CopyCat,
 	var peers []string
 	for _, dc := range dataCenters {
 		cfg := testConfig(t, dc, peers...)
-		dir, err := datadir.Open(vfs.OS{}, cfg.CopyCatDataDir, time.Now().Add(-time.Hour), rand.Reader)
+		dir, err := datadir.Open(diskOf(t, cfg), cfg.CopyCatDataDir, time.Now().Add(-time.Hour), rand.Reader)
 		if err == nil {
 			err = dir.Close()
 		}

@@ -124,7 +124,7 @@ func restoreInMemory(t *testing.T, disk *memfs.FS) error {
 func expectSampleOn(t *testing.T, disk *memfs.FS) error {
 	cfg := testConfig(t, "dc")
 	cfg.CopyCatDataDir = "/data"
-	cc, err := startIn(cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
+	cc, err := startIn(t, cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
 	if err == nil {
 		defer cc.Shutdown()
 		expectSample(t, cc)
@@ -135,121 +135,131 @@ func expectSampleOn(t *testing.T, disk *memfs.FS) error {
 func TestRestoreCrashesAtEveryStep(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	var mu sync.Mutex
-	var crashes []*memfs.FS
-	disk := memfs.New()
-	disk.SetFault(func(memfs.Op, string, int64, int64) error {
-		mu.Lock()
-		defer mu.Unlock()
-		crashes = append(crashes, disk.Crash(uint64(len(crashes))), disk.CrashClone(memfs.KeepAll))
-		return nil
+	simulate(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var crashes []*memfs.FS
+		disk := memfs.New()
+		disk.SetFault(func(memfs.Op, string, int64, int64) error {
+			mu.Lock()
+			defer mu.Unlock()
+			crashes = append(crashes, disk.Crash(uint64(len(crashes))), disk.CrashClone(memfs.KeepAll))
+			return nil
+		})
+		requireIs(t, restoreInMemory(t, disk), nil)
+		requireIs(t, expectSampleOn(t, disk.CrashClone(memfs.LoseAll)), nil)
+		for i, crashed := range crashes {
+			names, _ := crashed.List("/data") // it may not exist
+			if slices.Contains(names, "node.json") {
+				requireIs(t, expectSampleOn(t, crashed), nil)
+				continue
+			}
+			if slices.Contains(names, "wal") {
+				requireIs(t, expectSampleOn(t, crashed), copycat.ErrDataDir)
+			}
+			if requireIs(t, restoreInMemory(t, crashed), nil); i%31 == 0 {
+				requireIs(t, expectSampleOn(t, crashed), nil)
+			}
+		}
 	})
-	requireIs(t, restoreInMemory(t, disk), nil)
-	requireIs(t, expectSampleOn(t, disk.CrashClone(memfs.LoseAll)), nil)
-	for i, crashed := range crashes {
-		names, _ := crashed.List("/data") // it may not exist
-		if slices.Contains(names, "node.json") {
-			requireIs(t, expectSampleOn(t, crashed), nil)
-			continue
-		}
-		if slices.Contains(names, "wal") {
-			requireIs(t, expectSampleOn(t, crashed), copycat.ErrDataDir)
-		}
-		if requireIs(t, restoreInMemory(t, crashed), nil); i%31 == 0 {
-			requireIs(t, expectSampleOn(t, crashed), nil)
-		}
-	}
 }
 
 func TestRestoreOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	for allowed := int64(0); ; allowed++ {
-		var writes atomic.Int64
-		disk := memfs.New()
-		disk.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
-			if op == memfs.OpWrite && writes.Add(1) > allowed {
-				return vfs.ErrNoSpace
+	simulate(t, func(t *testing.T) {
+		for allowed := int64(0); ; allowed++ {
+			var writes atomic.Int64
+			disk := memfs.New()
+			disk.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+				if op == memfs.OpWrite && writes.Add(1) > allowed {
+					return vfs.ErrNoSpace
+				}
+				return nil
+			})
+			err := restoreInMemory(t, disk)
+			if disk.SetFault(nil); err == nil {
+				requireIs(t, expectSampleOn(t, disk), nil)
+				return
 			}
-			return nil
-		})
-		err := restoreInMemory(t, disk)
-		if disk.SetFault(nil); err == nil {
-			requireIs(t, expectSampleOn(t, disk), nil)
-			return
+			requireIs(t, err, copycat.ErrDiskFull)
+			if left, err := disk.List("/"); err != nil || len(left) > 0 {
+				t.Fatalf("after %d writes, left %v, %v", allowed, disk, err)
+			}
 		}
-		requireIs(t, err, copycat.ErrDiskFull)
-		if left, err := disk.List("/"); err != nil || len(left) > 0 {
-			t.Fatalf("after %d writes, left %v, %v", allowed, disk, err)
-		}
-	}
+	})
 }
 
 func TestRestoreStructure(t *testing.T) {
 	t.Parallel()
-	good, cfg := goldenBackup(t), testConfig(t, "dc")
-	cc := start(t, cfg)
-	requireIs(t, restoreAs(t, cc, good[:len(good)-1], "snapshot", "copy"), copycat.ErrBackupCorrupt)
-	requireIs(t, restoreAs(t, cc, good, "typo", "copy"), copycat.ErrUnknownStructure)
-	_, err := copycat.RestoreStructure(t.Context(), cc, bytes.NewReader(good), copycat.NamedID("copy"), copycat.RestoreOptions{})
-	requireIs(t, err, copycat.ErrConfig)
-	create := sync.OnceFunc(func() { openWords(t, cc, "copy", "first") })
-	_, err = copycat.RestoreStructure(t.Context(), cc, bytes.NewReader(good), copycat.NamedID("copy"), copycat.RestoreOptions{
-		Structures: []copycat.ID{*copycat.NamedID("snapshot")}, Progress: func(copycat.BackupProgress) { create() },
-	})
-	requireIs(t, err, copycat.ErrExists)
-	requireIs(t, restoreAs(t, cc, good, "snapshot", "copy"), copycat.ErrExists)
-	expectWords(t, cc, "copy", "first")
-	if files, err := partOf[stores.Stores](t, cc, "stores").Snapshots.Groups(); err != nil || len(files) > 0 || len(partOf[stores.Stores](t, cc, "stores").Log.Groups()) != 2 {
-		t.Fatalf("left snapshots %v and logs %v, %v", files, partOf[stores.Stores](t, cc, "stores").Log.Groups(), err)
-	}
+	simulate(t, func(t *testing.T) {
+		good, cfg := goldenBackup(t), testConfig(t, "dc")
+		cc := start(t, cfg)
+		requireIs(t, restoreAs(t, cc, good[:len(good)-1], "snapshot", "copy"), copycat.ErrBackupCorrupt)
+		requireIs(t, restoreAs(t, cc, good, "typo", "copy"), copycat.ErrUnknownStructure)
+		_, err := copycat.RestoreStructure(t.Context(), cc, bytes.NewReader(good), copycat.NamedID("copy"), copycat.RestoreOptions{})
+		requireIs(t, err, copycat.ErrConfig)
+		create := sync.OnceFunc(func() { openWords(t, cc, "copy", "first") })
+		_, err = copycat.RestoreStructure(t.Context(), cc, bytes.NewReader(good), copycat.NamedID("copy"), copycat.RestoreOptions{
+			Structures: []copycat.ID{*copycat.NamedID("snapshot")}, Progress: func(copycat.BackupProgress) { create() },
+		})
+		requireIs(t, err, copycat.ErrExists)
+		requireIs(t, restoreAs(t, cc, good, "snapshot", "copy"), copycat.ErrExists)
+		expectWords(t, cc, "copy", "first")
+		if files, err := partOf[stores.Stores](t, cc, "stores").Snapshots.Groups(); err != nil || len(files) > 0 || len(partOf[stores.Stores](t, cc, "stores").Log.Groups()) != 2 {
+			t.Fatalf("left snapshots %v and logs %v, %v", files, partOf[stores.Stores](t, cc, "stores").Log.Groups(), err)
+		}
 
-	requireIs(t, cc.DeleteDataStructure(t.Context(), copycat.NamedID("copy")), nil)
-	requireIs(t, restoreAs(t, cc, good, "snapshot", "copy"), nil)
-	openWords(t, cc, "copy", "e")
-	cc.Shutdown()
-	expectWords(t, start(t, cfg), "copy", "a", "b", "c", "d", "e")
+		requireIs(t, cc.DeleteDataStructure(t.Context(), copycat.NamedID("copy")), nil)
+		requireIs(t, restoreAs(t, cc, good, "snapshot", "copy"), nil)
+		openWords(t, cc, "copy", "e")
+		cc.Shutdown()
+		expectWords(t, start(t, cfg), "copy", "a", "b", "c", "d", "e")
+	})
 }
 
 func TestRestoreManyStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	const many = 1500
-	r, err := backupfile.NewReader(t.Context(), bytes.NewReader(goldenBackup(t)), nil)
-	requireIs(t, err, nil)
-	for s := (copycat.ID{}); s != *copycat.NamedID("log"); {
-		s, err = r.Next()
+	simulate(t, func(t *testing.T) {
+		const many = 1500
+		r, err := backupfile.NewReader(t.Context(), bytes.NewReader(goldenBackup(t)), nil)
 		requireIs(t, err, nil)
-	}
-	section, err := io.ReadAll(r)
-	requireIs(t, err, nil)
-	var file bytes.Buffer
-	w := backupfile.NewWriter(&file, backupfile.Header{Structures: many}, nil)
-	for i := range many {
-		requireIs(t, w.Section(*copycat.NamedID(strconv.Itoa(i)), 0, bytes.NewReader(section)), nil)
-	}
-	requireIs(t, w.Finish(), nil)
-	cc := startRestored(t, file.Bytes(), testConfig(t, "old"))
-	expectWords(t, cc, strconv.Itoa(many-1), "x", "y")
-	_, info := takeBackup(t, cc, copycat.BackupOptions{})
-	if whole := slices.DeleteFunc(info.Structures, func(s copycat.BackupStructure) bool { return s.Commits != 2 }); len(whole) != many {
-		t.Errorf("the next backup has %d of %d structures", len(whole), many)
-	}
+		for s := (copycat.ID{}); s != *copycat.NamedID("log"); {
+			s, err = r.Next()
+			requireIs(t, err, nil)
+		}
+		section, err := io.ReadAll(r)
+		requireIs(t, err, nil)
+		var file bytes.Buffer
+		w := backupfile.NewWriter(&file, backupfile.Header{Structures: many}, nil)
+		for i := range many {
+			requireIs(t, w.Section(*copycat.NamedID(strconv.Itoa(i)), 0, bytes.NewReader(section)), nil)
+		}
+		requireIs(t, w.Finish(), nil)
+		cc := startRestored(t, file.Bytes(), testConfig(t, "old"))
+		expectWords(t, cc, strconv.Itoa(many-1), "x", "y")
+		_, info := takeBackup(t, cc, copycat.BackupOptions{})
+		if whole := slices.DeleteFunc(info.Structures, func(s copycat.BackupStructure) bool { return s.Commits != 2 }); len(whole) != many {
+			t.Errorf("the next backup has %d of %d structures", len(whole), many)
+		}
+	})
 }
 
 // Structures without subscribers spread from the restored node, and then outlive it.
 func TestRestoredStructuresGrow(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	first := startRestored(t, goldenBackup(t), testConfig(t, "new"))
-	requireIs(t, first.WaitHealthy(t.Context()), nil)
-	pinned := start(t, testConfig(t, "old", first.Status().GossipAddress))
-	third := start(t, testConfig(t, "third", first.Status().GossipAddress))
-	awaitNamed(t, pinned, "log", "the move", func(s copycat.StructureStatus) bool { return hasVoters(s, 1) && s.Leader == pinned.Status().NodeID })
-	awaitNamed(t, third, "snapshot", "three voters", func(s copycat.StructureStatus) bool { return hasVoters(s, 3) })
-	requireIs(t, restoreAs(t, first, goldenBackup(t), "snapshot", "copy"), nil)
-	requireIs(t, first.WaitHealthy(t.Context()), nil)
-	first.Shutdown()
-	expectWords(t, third, "snapshot", "a", "b", "c", "d")
-	expectWords(t, third, "copy", "a", "b", "c", "d")
-	expectWords(t, pinned, "log", "x", "y")
+	simulate(t, func(t *testing.T) {
+		first := startRestored(t, goldenBackup(t), testConfig(t, "new"))
+		requireIs(t, first.WaitHealthy(t.Context()), nil)
+		pinned := start(t, testConfig(t, "old", first.Status().GossipAddress))
+		third := start(t, testConfig(t, "third", first.Status().GossipAddress))
+		awaitNamed(t, pinned, "log", "the move", func(s copycat.StructureStatus) bool { return hasVoters(s, 1) && s.Leader == pinned.Status().NodeID })
+		awaitNamed(t, third, "snapshot", "three voters", func(s copycat.StructureStatus) bool { return hasVoters(s, 3) })
+		requireIs(t, restoreAs(t, first, goldenBackup(t), "snapshot", "copy"), nil)
+		requireIs(t, first.WaitHealthy(t.Context()), nil)
+		first.Shutdown()
+		expectWords(t, third, "snapshot", "a", "b", "c", "d")
+		expectWords(t, third, "copy", "a", "b", "c", "d")
+		expectWords(t, pinned, "log", "x", "y")
+	})
 }

@@ -116,42 +116,46 @@ func TestSecurityIsSwitchedOnAndOff(t *testing.T) {
 	for name, before := range map[string]credentials{"key accept and TLS accept": {}, "key strict and TLS accept": {key: true}, "key accept and TLS strict": {tls: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newSecuredCluster(t, before, before, before)
-			c.commit(0)
-			round := func(has credentials, says string) {
-				for i := range c.nodes {
-					c.restart(i, has)
-					c.commit(i)
+			simulate(t, func(t *testing.T) {
+				c := newSecuredCluster(t, before, before, before)
+				c.commit(0)
+				round := func(has credentials, says string) {
+					for i := range c.nodes {
+						c.restart(i, has)
+						c.commit(i)
+					}
+					c.await(copycat.ConditionPlainTraffic, says)
 				}
-				c.await(copycat.ConditionPlainTraffic, says)
-			}
-			round(credentials{true, true, "accept"}, `SecurityMode "prefer"`)
-			c.await(copycat.ConditionPlainTraffic, name)
-			round(credentials{true, true, "prefer"}, `SecurityMode "strict"`)
-			round(credentials{true, true, "strict"}, "")
-			round(credentials{true, true, "prefer"}, `SecurityMode "strict"`)
-			round(credentials{true, true, "accept"}, `SecurityMode "prefer"`)
-			round(before, "")
+				round(credentials{true, true, "accept"}, `SecurityMode "prefer"`)
+				c.await(copycat.ConditionPlainTraffic, name)
+				round(credentials{true, true, "prefer"}, `SecurityMode "strict"`)
+				round(credentials{true, true, "strict"}, "")
+				round(credentials{true, true, "prefer"}, `SecurityMode "strict"`)
+				round(credentials{true, true, "accept"}, `SecurityMode "prefer"`)
+				round(before, "")
+			})
 		})
 	}
 }
 
 func TestCommandsAreNotForwardedInPlain(t *testing.T) {
 	t.Parallel()
-	accepting := credentials{true, true, copycat.SecurityAccept}
-	c := newSecuredCluster(t, accepting, accepting, credentials{})
-	c.await(copycat.ConditionPlainTraffic, "not safe yet: first restart node "+c.nodes[2].Status().NodeID)
-	to := nodeOf(t, c.nodes[0]).Peers().Self
-	for i, refused := range map[int]bool{1: false, 2: true} {
-		from := *partOf[*transport.Transport](t, c.nodes[i], "transport")
-		waitStatus(t, c.nodes[i], "a connection", func(copycat.Status) bool { return from.Probe(t.Context(), to) == nil })
-		answer, err := rpc.Call(t.Context(), from.Secured(), to.String(), "copycat.control/drain", []byte("{}"), nodeOf(t, c.nodes[i]).Explain)
-		c.must(err)
-		_, err = from.Secured().Call(t.Context(), to, rpc.MethodRemoval, fmt.Appendf(nil, `{"node": %q}`, to))
-		if strings.Contains(string(answer), "plain connection") != refused || (err != nil) != refused {
-			t.Errorf("from node %d: %s, %v", i, answer, err)
+	simulate(t, func(t *testing.T) {
+		accepting := credentials{true, true, copycat.SecurityAccept}
+		c := newSecuredCluster(t, accepting, accepting, credentials{})
+		c.await(copycat.ConditionPlainTraffic, "not safe yet: first restart node "+c.nodes[2].Status().NodeID)
+		to := nodeOf(t, c.nodes[0]).Peers().Self
+		for i, refused := range map[int]bool{1: false, 2: true} {
+			from := *partOf[*transport.Transport](t, c.nodes[i], "transport")
+			waitStatus(t, c.nodes[i], "a connection", func(copycat.Status) bool { return from.Probe(t.Context(), to) == nil })
+			answer, err := rpc.Call(t.Context(), from.Secured(), to.String(), "copycat.control/drain", []byte("{}"), nodeOf(t, c.nodes[i]).Explain)
+			c.must(err)
+			_, err = from.Secured().Call(t.Context(), to, rpc.MethodRemoval, fmt.Appendf(nil, `{"node": %q}`, to))
+			if strings.Contains(string(answer), "plain connection") != refused || (err != nil) != refused {
+				t.Errorf("from node %d: %s, %v", i, answer, err)
+			}
 		}
-	}
+	})
 }
 
 func TestKeyAndCAAreRotatedWithoutARestart(t *testing.T) {
@@ -221,58 +225,62 @@ func TestSecurityModeIsValidated(t *testing.T) {
 
 func TestExpiryCoversTheCA(t *testing.T) {
 	t.Parallel()
-	for _, left := range []time.Duration{30 * time.Minute, -time.Minute} {
-		public, private, err := ed25519.GenerateKey(nil)
-		template := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, NotAfter: time.Now().Add(left), IsCA: true, BasicConstraintsValid: true}
-		der, createErr := x509.CreateCertificate(rand.Reader, template, template, public, private)
-		ca, parseErr := x509.ParseCertificate(der)
-		own := issue(t, func(*x509.Certificate) {})
-		leaf, leafErr := x509.ParseCertificate(own.Certificate[0])
-		if err := errors.Join(err, createErr, parseErr, leafErr); err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		for _, left := range []time.Duration{30 * time.Minute, -time.Minute} {
+			public, private, err := ed25519.GenerateKey(nil)
+			template := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, NotAfter: time.Now().Add(left), IsCA: true, BasicConstraintsValid: true}
+			der, createErr := x509.CreateCertificate(rand.Reader, template, template, public, private)
+			ca, parseErr := x509.ParseCertificate(der)
+			own := issue(t, func(*x509.Certificate) {})
+			leaf, leafErr := x509.ParseCertificate(own.Certificate[0])
+			if err := errors.Join(err, createErr, parseErr, leafErr); err != nil {
+				t.Fatal(err)
+			}
+			if own.Certificate[0], err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, private); err != nil {
+				t.Fatal(err)
+			}
+			cfg := testConfig(t, "")
+			cfg.TLS = &tls.Config{Certificates: []tls.Certificate{*own}, RootCAs: x509.NewCertPool()}
+			cfg.TLS.RootCAs.AddCert(ca)
+			cc := start(t, cfg)
+			var metrics strings.Builder
+			if err := cc.WriteMetrics(&metrics); err != nil || !strings.Contains(metrics.String(), fmt.Sprintln("expiry_timestamp_seconds", ca.NotAfter.Unix())) {
+				t.Errorf("the metrics lack the CA's expiry: %v", err)
+			}
+			if s := cc.Status(); hasKind(copycat.ConditionCertificateInvalid)(s) != (left < 0) {
+				t.Errorf("with %s left: %v", left, s.Conditions)
+			}
 		}
-		if own.Certificate[0], err = x509.CreateCertificate(rand.Reader, leaf, ca, leaf.PublicKey, private); err != nil {
-			t.Fatal(err)
-		}
-		cfg := testConfig(t, "")
-		cfg.TLS = &tls.Config{Certificates: []tls.Certificate{*own}, RootCAs: x509.NewCertPool()}
-		cfg.TLS.RootCAs.AddCert(ca)
-		cc := start(t, cfg)
-		var metrics strings.Builder
-		if err := cc.WriteMetrics(&metrics); err != nil || !strings.Contains(metrics.String(), fmt.Sprintln("expiry_timestamp_seconds", ca.NotAfter.Unix())) {
-			t.Errorf("the metrics lack the CA's expiry: %v", err)
-		}
-		if s := cc.Status(); hasKind(copycat.ConditionCertificateInvalid)(s) != (left < 0) {
-			t.Errorf("with %s left: %v", left, s.Conditions)
-		}
-	}
+	})
 }
 
 func TestReplacedKeyWaitsForEveryLiveNode(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	c := newSecuredCluster(t)
-	for i := range 3 {
-		cfg := testConfig(t, "")
-		if i > 0 {
-			cfg.PeersToContact = []string{c.nodes[0].Status().GossipAddress}
+	simulate(t, func(t *testing.T) {
+		c := newSecuredCluster(t)
+		for i := range 3 {
+			cfg := testConfig(t, "")
+			if i > 0 {
+				cfg.PeersToContact = []string{c.nodes[0].Status().GossipAddress}
+			}
+			c.put(fmt.Sprint(i), firstKey)
+			c.must(cfg.LoadCredentials(copycat.CredentialFiles{ClusterKey: fmt.Sprint(c.dir, "/", i)}))
+			c.nodes = append(c.nodes, start(t, cfg))
 		}
-		c.put(fmt.Sprint(i), firstKey)
-		c.must(cfg.LoadCredentials(copycat.CredentialFiles{ClusterKey: fmt.Sprint(c.dir, "/", i)}))
-		c.nodes = append(c.nodes, start(t, cfg))
-	}
-	for _, n := range c.nodes {
-		waitStatus(t, n, "all nodes alive", func(s copycat.Status) bool { return alive(s) == len(c.nodes) })
-	}
-	c.put("0", secondKey)
-	c.put("1", secondKey)
-	for i, n := range c.nodes[:2] {
-		if nodeOf(t, n).ReloadCredentials() == nil {
-			t.Fatalf("node %d has cut off the node that lacks the new key", i)
+		for _, n := range c.nodes {
+			waitStatus(t, n, "all nodes alive", func(s copycat.Status) bool { return alive(s) == len(c.nodes) })
 		}
-	}
-	c.put("2", secondKey)
-	for _, n := range c.nodes {
-		waitStatus(t, n, "the new key", func(copycat.Status) bool { return nodeOf(t, n).ReloadCredentials() == nil })
-	}
+		c.put("0", secondKey)
+		c.put("1", secondKey)
+		for i, n := range c.nodes[:2] {
+			if nodeOf(t, n).ReloadCredentials() == nil {
+				t.Fatalf("node %d has cut off the node that lacks the new key", i)
+			}
+		}
+		c.put("2", secondKey)
+		for _, n := range c.nodes {
+			waitStatus(t, n, "the new key", func(copycat.Status) bool { return nodeOf(t, n).ReloadCredentials() == nil })
+		}
+	})
 }

@@ -16,33 +16,35 @@ import (
 // the commit channel closes, and only then the error channel.
 func TestUnsubscribe(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, ""))
-	propose, commits, errs, _, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	const n = commitRoom
-	for i := range n {
-		propose <- fmt.Appendf(nil, "%d", i)
-	}
-	close(propose)
-	for err := range errs { // ends first for a reader who leaves the commits in their channel
-		t.Error(err)
-	}
-	for i := range n {
-		p, ok := <-commits
-		if !ok || string(p) != fmt.Sprint(i) {
-			t.Fatalf("commit %d is %q, %v", i, p, ok)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, ""))
+		propose, commits, errs, _, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	select {
-	case p, ok := <-commits:
-		if ok {
-			t.Errorf("one more commit: %q", p)
+		const n = commitRoom
+		for i := range n {
+			propose <- fmt.Appendf(nil, "%d", i)
 		}
-	default:
-		t.Error("the error channel was closed, and the commit channel is not")
-	}
+		close(propose)
+		for err := range errs { // ends first for a reader who leaves the commits in their channel
+			t.Error(err)
+		}
+		for i := range n {
+			p, ok := <-commits
+			if !ok || string(p) != fmt.Sprint(i) {
+				t.Fatalf("commit %d is %q, %v", i, p, ok)
+			}
+		}
+		select {
+		case p, ok := <-commits:
+			if ok {
+				t.Errorf("one more commit: %q", p)
+			}
+		default:
+			t.Error("the error channel was closed, and the commit channel is not")
+		}
+	})
 }
 
 // commitRoom is no more than what a commit channel holds.
@@ -52,21 +54,23 @@ const commitRoom = 60
 // or even decided.
 func TestUnsubscribeAtOnce(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, ""))
-	for i := range 20 {
-		l := newList(t, cc, sampleID)
-		if i%2 == 0 {
-			l.Propose <- fmt.Appendf(nil, "%d", i)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, ""))
+		for i := range 20 {
+			l := newList(t, cc, sampleID)
+			if i%2 == 0 {
+				l.Propose <- fmt.Appendf(nil, "%d", i)
+			}
+			close(l.Propose)
+			<-l.Done
+			if want := i/2 + 1; len(l.All()) != want && i%2 == 0 {
+				t.Errorf("subscription %d: %d lines, want %d", i, len(l.All()), want)
+			}
+			if errs := l.Errors(); len(errs) > 0 {
+				t.Errorf("subscription %d: %v", i, errs)
+			}
 		}
-		close(l.Propose)
-		<-l.Done
-		if want := i/2 + 1; len(l.All()) != want && i%2 == 0 {
-			t.Errorf("subscription %d: %d lines, want %d", i, len(l.All()), want)
-		}
-		if errs := l.Errors(); len(errs) > 0 {
-			t.Errorf("subscription %d: %v", i, errs)
-		}
-	}
+	})
 }
 
 // TestShutdownFreesAll wants ports, files and the lock free when Shutdown
@@ -128,40 +132,42 @@ func TestShutdownFromWithin(t *testing.T) {
 	for _, where := range []string{"base", "snapshot", "consumer"} {
 		t.Run(where, func(t *testing.T) {
 			t.Parallel()
-			cfg := testConfig(t, "")
-			cfg.SnapshotEntries = 10
-			cc := start(t, cfg)
-			calls := 0
-			propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) {
-				if calls++; calls == 1 && where == "base" || calls == 2 && where == "snapshot" {
-					cc.Shutdown()
-				}
-				return nil, nil
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range 20 {
-				propose <- []byte("x")
-			}
-			for p := range commits {
-				if p == nil {
-					if _, err := consume(); err != nil && !errors.Is(err, copycat.ErrClosed) {
-						t.Errorf("consume: %v", err)
+			simulate(t, func(t *testing.T) {
+				cfg := testConfig(t, "")
+				cfg.SnapshotEntries = 10
+				cc := start(t, cfg)
+				calls := 0
+				propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) {
+					if calls++; calls == 1 && where == "base" || calls == 2 && where == "snapshot" {
+						cc.Shutdown()
 					}
-				} else if where == "consumer" {
-					cc.Shutdown()
+					return nil, nil
+				})
+				if err != nil {
+					t.Fatal(err)
 				}
-			}
-			for err := range errs {
-				var p *copycat.ProposalError
-				if !errors.As(err, &p) {
-					t.Errorf("on the error channel: %v", err)
+				for range 20 {
+					propose <- []byte("x")
 				}
-			}
-			cc.Shutdown() // waits for the one that is under way
-			mustBeClosed(t, cfg.CopyCatDataDir)
-			works(t, cfg)
+				for p := range commits {
+					if p == nil {
+						if _, err := consume(); err != nil && !errors.Is(err, copycat.ErrClosed) {
+							t.Errorf("consume: %v", err)
+						}
+					} else if where == "consumer" {
+						cc.Shutdown()
+					}
+				}
+				for err := range errs {
+					var p *copycat.ProposalError
+					if !errors.As(err, &p) {
+						t.Errorf("on the error channel: %v", err)
+					}
+				}
+				cc.Shutdown() // waits for the one that is under way
+				mustBeClosed(t, cfg.CopyCatDataDir)
+				works(t, cfg)
+			})
 		})
 	}
 }
@@ -169,85 +175,89 @@ func TestShutdownFromWithin(t *testing.T) {
 // TestClosed wants ErrClosed from what needs a node, after Shutdown.
 func TestClosed(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, ""))
-	l := newList(t, cc, sampleID)
-	l.Propose <- []byte("x")
-	l.WaitFor(1)
-	var both sync.WaitGroup
-	for range 2 {
-		both.Go(cc.Shutdown)
-	}
-	both.Wait()
-	<-l.Done
-	other, err := cc.NewDataStructureID()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range []string{sampleID, other.String()} {
-		if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(id, func() ([]byte, error) { return nil, nil }); !errors.Is(err, copycat.ErrClosed) {
-			t.Errorf("subscribe to %s: got %v, want ErrClosed", id, err)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, ""))
+		l := newList(t, cc, sampleID)
+		l.Propose <- []byte("x")
+		l.WaitFor(1)
+		var both sync.WaitGroup
+		for range 2 {
+			both.Go(cc.Shutdown)
 		}
-	}
-	if _, err := cc.AllocateNewDataStructure(); !errors.Is(err, copycat.ErrClosed) {
-		t.Errorf("allocate: got %v, want ErrClosed", err)
-	}
+		both.Wait()
+		<-l.Done
+		other, err := cc.NewDataStructureID()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, id := range []string{sampleID, other.String()} {
+			if _, _, _, _, err := cc.SubscribeToDataStructureWithStringID(id, func() ([]byte, error) { return nil, nil }); !errors.Is(err, copycat.ErrClosed) {
+				t.Errorf("subscribe to %s: got %v, want ErrClosed", id, err)
+			}
+		}
+		if _, err := cc.AllocateNewDataStructure(); !errors.Is(err, copycat.ErrClosed) {
+			t.Errorf("allocate: got %v, want ErrClosed", err)
+		}
+	})
 }
 
 // TestShutdownAmidSubscribers shuts a node down while it is being subscribed
 // to: each call gives ErrClosed, or channels that close.
 func TestShutdownAmidSubscribers(t *testing.T) {
 	t.Parallel()
-	for round := range 3 {
-		cfg := testConfig(t, "")
-		cc := start(t, cfg)
-		// Some subscribe to what exists, some give birth.
-		l := newList(t, cc, sampleID)
-		l.Propose <- []byte("x")
-		l.WaitFor(1)
-		var subscribers sync.WaitGroup
-		const each = 8
-		begun := make(chan struct{}, 2*each)
-		for i := range 2 * each {
-			subscribers.Go(func() {
-				for k := 0; ; k++ {
-					id := sampleID
-					if i >= each {
-						fresh, err := cc.NewDataStructureID()
+	simulate(t, func(t *testing.T) {
+		for round := range 3 {
+			cfg := testConfig(t, "")
+			cc := start(t, cfg)
+			// Some subscribe to what exists, some give birth.
+			l := newList(t, cc, sampleID)
+			l.Propose <- []byte("x")
+			l.WaitFor(1)
+			var subscribers sync.WaitGroup
+			const each = 8
+			begun := make(chan struct{}, 2*each)
+			for i := range 2 * each {
+				subscribers.Go(func() {
+					for k := 0; ; k++ {
+						id := sampleID
+						if i >= each {
+							fresh, err := cc.NewDataStructureID()
+							if err != nil {
+								t.Error(err)
+								return
+							}
+							id = fresh.String()
+						}
+						propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(id, func() ([]byte, error) { return []byte("base"), nil })
 						if err != nil {
-							t.Error(err)
+							if !errors.Is(err, copycat.ErrClosed) {
+								t.Errorf("round %d, subscription %d.%d: got %v, want ErrClosed", round, i, k, err)
+							}
 							return
 						}
-						id = fresh.String()
-					}
-					propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(id, func() ([]byte, error) { return []byte("base"), nil })
-					if err != nil {
-						if !errors.Is(err, copycat.ErrClosed) {
-							t.Errorf("round %d, subscription %d.%d: got %v, want ErrClosed", round, i, k, err)
+						select {
+						case propose <- []byte("y"):
+						default:
 						}
-						return
+						if k == 0 { // stays
+							begun <- struct{}{}
+							subscribers.Go(func() { drain(commits, errs, consume) })
+							continue
+						}
+						close(propose)
+						drain(commits, errs, consume)
 					}
-					select {
-					case propose <- []byte("y"):
-					default:
-					}
-					if k == 0 { // stays
-						begun <- struct{}{}
-						subscribers.Go(func() { drain(commits, errs, consume) })
-						continue
-					}
-					close(propose)
-					drain(commits, errs, consume)
-				}
-			})
+				})
+			}
+			for range (round + 1) * 4 {
+				<-begun
+			}
+			cc.Shutdown()
+			subscribers.Wait()
+			<-l.Done
+			mustBeClosed(t, cfg.CopyCatDataDir)
 		}
-		for range (round + 1) * 4 {
-			<-begun
-		}
-		cc.Shutdown()
-		subscribers.Wait()
-		<-l.Done
-		mustBeClosed(t, cfg.CopyCatDataDir)
-	}
+	})
 }
 
 // drain reads a subscription to its end.

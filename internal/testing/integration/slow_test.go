@@ -130,44 +130,46 @@ func TestConsumerThatNeverReads(t *testing.T) {
 // then the propose channel blocks. When they are read, none is missing.
 func TestErrorsNobodyReads(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "")
-	cfg.MaxProposalBytes, cfg.WindowBytes = 100, 64<<10
-	cc := start(t, cfg)
-	propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	const n = 2000
-	var sent atomic.Int64
-	go func() {
-		for i := range n {
-			p := make([]byte, 200)
-			copy(p, fmt.Sprint(i, "!"))
-			propose <- p
-			sent.Add(1)
+	simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, "")
+		cfg.MaxProposalBytes, cfg.WindowBytes = 100, 64<<10
+		cc := start(t, cfg)
+		propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
+		if err != nil {
+			t.Fatal(err)
 		}
-		close(propose)
-	}()
-	waitStatus(t, cc, "a full propose channel", func(copycat.Status) bool { return len(propose) == cap(propose) })
-	most := int64(cap(propose)+cap(errs)) + cfg.WindowBytes/200 + 2
-	if got := sent.Load(); got > most {
-		t.Errorf("%d proposals were taken with nobody reading errors, want at most %d", got, most)
-	}
-	i := 0
-	for err := range errs {
-		var pe *copycat.ProposalError
-		if !errors.As(err, &pe) || !errors.Is(err, copycat.ErrProposalTooLarge) || len(pe.Proposal) != 200 {
-			t.Fatalf("error %d is %v", i, err)
+		const n = 2000
+		var sent atomic.Int64
+		go func() {
+			for i := range n {
+				p := make([]byte, 200)
+				copy(p, fmt.Sprint(i, "!"))
+				propose <- p
+				sent.Add(1)
+			}
+			close(propose)
+		}()
+		waitStatus(t, cc, "a full propose channel", func(copycat.Status) bool { return len(propose) == cap(propose) })
+		most := int64(cap(propose)+cap(errs)) + cfg.WindowBytes/200 + 2
+		if got := sent.Load(); got > most {
+			t.Errorf("%d proposals were taken with nobody reading errors, want at most %d", got, most)
 		}
-		if want := fmt.Sprint(i, "!"); string(pe.Proposal[:len(want)]) != want {
-			t.Fatalf("error %d is about %q", i, pe.Proposal[:len(want)])
+		i := 0
+		for err := range errs {
+			var pe *copycat.ProposalError
+			if !errors.As(err, &pe) || !errors.Is(err, copycat.ErrProposalTooLarge) || len(pe.Proposal) != 200 {
+				t.Fatalf("error %d is %v", i, err)
+			}
+			if want := fmt.Sprint(i, "!"); string(pe.Proposal[:len(want)]) != want {
+				t.Fatalf("error %d is about %q", i, pe.Proposal[:len(want)])
+			}
+			i++
 		}
-		i++
-	}
-	if i != n {
-		t.Errorf("%d errors, want %d", i, n)
-	}
-	drain(commits, nil, consume)
+		if i != n {
+			t.Errorf("%d errors, want %d", i, n)
+		}
+		drain(commits, nil, consume)
+	})
 }
 
 // TestConsumeBeforeItsNil calls the SnapshotConsumer while the nil is still in
@@ -176,72 +178,74 @@ func TestErrorsNobodyReads(t *testing.T) {
 // is served when it has been received.
 func TestConsumeBeforeItsNil(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, "")
-	const n = 15
-	cfg.SnapshotEntries = n // not fewer: the nil could come amid them, and the rest wait behind it
-	cc := start(t, cfg)
-	applied := 0
-	propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) {
-		return make([]byte, applied), nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range n {
-		propose <- []byte("x")
-	}
-	waitStatus(t, cc, "all changes and a nil in the commit channel", func(copycat.Status) bool { return len(commits) == n+1 })
-	if data, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
-		t.Errorf("with %d changes and the nil unread: %d bytes, %v", len(commits), len(data), err)
-	}
-	for ; applied < n; applied++ {
-		if p := <-commits; p == nil {
-			t.Fatalf("a nil behind %d changes", applied)
+	simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, "")
+		const n = 15
+		cfg.SnapshotEntries = n // not fewer: the nil could come amid them, and the rest wait behind it
+		cc := start(t, cfg)
+		applied := 0
+		propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) {
+			return make([]byte, applied), nil
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if _, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
-		t.Errorf("with the nil alone unread: %v", err)
-	}
-	if p := <-commits; p != nil {
-		t.Fatalf("commit %q", p)
-	}
-	if data, err := consume(); err != nil || len(data) != n {
-		t.Errorf("the snapshot of %d changes has %d bytes, %v", n, len(data), err)
-	}
-	if _, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
-		t.Errorf("for the second time: %v", err)
-	}
-	waitStatus(t, cc, "the snapshot", func(s copycat.Status) bool {
-		st, ok := structure(s, sampleID)
-		return ok && st.Snapshot > 0
-	})
-	close(propose)
-	drain(commits, errs, consume)
-	// Whoever comes later loads what the snapshot holds.
-	propose, commits, errs, consume, err = cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	waitStatus(t, cc, "the nil of a load", func(copycat.Status) bool { return len(commits) >= 1 })
-	if data, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
-		t.Errorf("before the nil of a load: %d bytes, %v", len(data), err)
-	}
-	if p := <-commits; p != nil {
-		t.Fatalf("first commit is %q", p)
-	}
-	data, err := consume()
-	if err != nil {
-		t.Fatal(err)
-	}
-	close(propose)
-	total := len(data)
-	for p := range commits {
-		if p != nil {
-			total++
+		for range n {
+			propose <- []byte("x")
 		}
-	}
-	drain(nil, errs, consume)
-	if total != n {
-		t.Errorf("a load and what follows make %d changes, want %d", total, n)
-	}
+		waitStatus(t, cc, "all changes and a nil in the commit channel", func(copycat.Status) bool { return len(commits) == n+1 })
+		if data, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
+			t.Errorf("with %d changes and the nil unread: %d bytes, %v", len(commits), len(data), err)
+		}
+		for ; applied < n; applied++ {
+			if p := <-commits; p == nil {
+				t.Fatalf("a nil behind %d changes", applied)
+			}
+		}
+		if _, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
+			t.Errorf("with the nil alone unread: %v", err)
+		}
+		if p := <-commits; p != nil {
+			t.Fatalf("commit %q", p)
+		}
+		if data, err := consume(); err != nil || len(data) != n {
+			t.Errorf("the snapshot of %d changes has %d bytes, %v", n, len(data), err)
+		}
+		if _, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
+			t.Errorf("for the second time: %v", err)
+		}
+		waitStatus(t, cc, "the snapshot", func(s copycat.Status) bool {
+			st, ok := structure(s, sampleID)
+			return ok && st.Snapshot > 0
+		})
+		close(propose)
+		drain(commits, errs, consume)
+		// Whoever comes later loads what the snapshot holds.
+		propose, commits, errs, consume, err = cc.SubscribeToDataStructureWithStringID(sampleID, func() ([]byte, error) { return nil, nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		waitStatus(t, cc, "the nil of a load", func(copycat.Status) bool { return len(commits) >= 1 })
+		if data, err := consume(); !errors.Is(err, copycat.ErrNoSnapshotDue) {
+			t.Errorf("before the nil of a load: %d bytes, %v", len(data), err)
+		}
+		if p := <-commits; p != nil {
+			t.Fatalf("first commit is %q", p)
+		}
+		data, err := consume()
+		if err != nil {
+			t.Fatal(err)
+		}
+		close(propose)
+		total := len(data)
+		for p := range commits {
+			if p != nil {
+				total++
+			}
+		}
+		drain(nil, errs, consume)
+		if total != n {
+			t.Errorf("a load and what follows make %d changes, want %d", total, n)
+		}
+	})
 }

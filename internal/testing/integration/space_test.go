@@ -133,69 +133,75 @@ func TestPurgeFreesFullDisks(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%s on %d", test.kind, test.nodes), func(t *testing.T) {
 			t.Parallel()
-			nodes := startOnMemory(t, test.nodes)
-			f := openFilled(t, nodes[0].CopyCat, test.kind)
-			for i := range spaceValues {
-				requireIs(t, f.add(patiently(t, time.Minute), i), nil)
-			}
-			fillDisks(t, nodes...)
-			if test.restart {
-				nodes[0].Shutdown()
-				nodes[0].start(t)
-				f = openFilled(t, nodes[0].CopyCat, test.kind)
-			}
-			for err := error(nil); !errors.Is(err, copycat.ErrDiskFull); { // one may pass before the next tick
-				err = f.add(patiently(t, time.Second), 0)
-			}
-			goal := min(emptyDisk, nodes[0].disk.Used()-32<<20)
-			requireIs(t, f.purge(patiently(t, time.Minute)), nil)
-			purged := time.Now()
-			for _, m := range nodes {
-				waitStatus(t, m, "the space returns", func(copycat.Status) bool { return m.disk.Used() <= goal })
-			}
-			t.Logf("freed after %s", time.Since(purged))
+			simulate(t, func(t *testing.T) {
+				nodes := startOnMemory(t, test.nodes)
+				f := openFilled(t, nodes[0].CopyCat, test.kind)
+				for i := range spaceValues {
+					requireIs(t, f.add(patiently(t, time.Minute), i), nil)
+				}
+				fillDisks(t, nodes...)
+				if test.restart {
+					nodes[0].Shutdown()
+					nodes[0].start(t)
+					f = openFilled(t, nodes[0].CopyCat, test.kind)
+				}
+				for err := error(nil); !errors.Is(err, copycat.ErrDiskFull); { // one may pass before the next tick
+					err = f.add(patiently(t, time.Second), 0)
+				}
+				goal := min(emptyDisk, nodes[0].disk.Used()-32<<20)
+				requireIs(t, f.purge(patiently(t, time.Minute)), nil)
+				purged := time.Now()
+				for _, m := range nodes {
+					waitStatus(t, m, "the space returns", func(copycat.Status) bool { return m.disk.Used() <= goal })
+				}
+				t.Logf("freed after %s", time.Since(purged))
+			})
 		})
 	}
 }
 
 // TestFullNodeFailsNoCallElsewhere fills one disk of four, so that each healthy server forwards some calls.
-// It runs alone, because each call has a deadline that covers an election, and parallel tests can starve its nodes.
 func TestFullNodeFailsNoCallElsewhere(t *testing.T) {
 	long.Only(t)
-	nodes := startOnMemory(t, 4)
-	var stores []*sharded.Store[int]
-	for _, m := range nodes {
-		stores = append(stores, modelrig.Must(sharded.Open[int](patiently(t, time.Minute), m.CopyCat, "store", sharded.WithShards(8)))(t))
-	}
-	work := func(round int) {
-		for i, s := range stores[1:] {
-			for k := range 24 {
-				key := fmt.Sprint(i, "/", k)
-				modelrig.Must(s.Put(patiently(t, 15*time.Second), key, round))(t)
-				if e, _, err := s.Get(patiently(t, 15*time.Second), key, copycat.Linearizable); err != nil || e.Value != round {
-					t.Fatalf("round %d: got %v, %v", round, e, err)
-				}
-			}
-			m := modelrig.Must(kv.Open[int](patiently(t, 15*time.Second), nodes[i+1].CopyCat, fmt.Sprint("map ", round, i%2)))(t)
-			modelrig.Must(m.Put(patiently(t, 15*time.Second), "key", round))(t)
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		nodes := startOnMemory(t, 4)
+		var stores []*sharded.Store[int]
+		for _, m := range nodes {
+			stores = append(stores, modelrig.Must(sharded.Open[int](patiently(t, time.Minute), m.CopyCat, "store", sharded.WithShards(8)))(t))
 		}
-	}
-	work(0)
-	nodes[0].disk.SetCapacity(nodes[0].disk.Used()) // the first node leads the catalog
-	for round := 1; round < 4; round++ {
-		began := time.Now()
-		work(round)
-		t.Logf("round %d took %s", round, time.Since(began))
-	}
-	requireIs(t, nodes[0].Status().Storage, copycat.ErrDiskFull)
+		work := func(round int) {
+			for i, s := range stores[1:] {
+				for k := range 24 {
+					key := fmt.Sprint(i, "/", k)
+					modelrig.Must(s.Put(patiently(t, 15*time.Second), key, round))(t)
+					if e, _, err := s.Get(patiently(t, 15*time.Second), key, copycat.Linearizable); err != nil || e.Value != round {
+						t.Fatalf("round %d: got %v, %v", round, e, err)
+					}
+				}
+				m := modelrig.Must(kv.Open[int](patiently(t, 15*time.Second), nodes[i+1].CopyCat, fmt.Sprint("map ", round, i%2)))(t)
+				modelrig.Must(m.Put(patiently(t, 15*time.Second), "key", round))(t)
+			}
+		}
+		work(0)
+		nodes[0].disk.SetCapacity(nodes[0].disk.Used()) // the first node leads the catalog
+		for round := 1; round < 4; round++ {
+			began := time.Now()
+			work(round)
+			t.Logf("round %d took %s", round, time.Since(began))
+		}
+		requireIs(t, nodes[0].Status().Storage, copycat.ErrDiskFull)
+	})
 }
 
 func TestStartWithoutAFreeByte(t *testing.T) {
 	t.Parallel()
-	m := startOnMemory(t, 1)[0]
-	waitStatus(t, m, "the ballast", func(copycat.Status) bool { return m.disk.Used() >= (1+5)<<20 })
-	m.Shutdown()
-	m.disk.SetCapacity(m.disk.Used())
-	m.start(t)
-	requireIs(t, m.Status().Storage, copycat.ErrDiskFull)
+	simulate(t, func(t *testing.T) {
+		m := startOnMemory(t, 1)[0]
+		waitStatus(t, m, "the ballast", func(copycat.Status) bool { return m.disk.Used() >= (1+5)<<20 })
+		m.Shutdown()
+		m.disk.SetCapacity(m.disk.Used())
+		m.start(t)
+		requireIs(t, m.Status().Storage, copycat.ErrDiskFull)
+	})
 }

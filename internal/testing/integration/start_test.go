@@ -29,7 +29,7 @@ import (
 // refused wants NewCopyCat to fail, and returns the error.
 func refused(t testing.TB, cfg *copycat.Config, want error) error {
 	t.Helper()
-	cc, err := copycat.NewCopyCat(cfg)
+	cc, err := newNode(t, cfg)
 	if err == nil {
 		cc.Shutdown()
 	}
@@ -118,6 +118,12 @@ func TestPortInUse(t *testing.T) {
 // mustBeClosed wants no file below dir open or mapped by this process.
 func mustBeClosed(t testing.TB, dir string) {
 	t.Helper()
+	if s := simulationOf(t); s != nil {
+		if open := s.directory(dir).disk.OpenFiles(); len(open) > 0 {
+			t.Errorf("still open: %v", open)
+		}
+		return
+	}
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Logf("open files not checked: %v", err)
@@ -374,44 +380,46 @@ func TestNewerLog(t *testing.T) {
 // addresses: Status tells all the same.
 func TestStatusWaitsForNoDisk(t *testing.T) {
 	t.Parallel()
-	disk, held, release := memfs.New(), make(chan struct{}, 16), make(chan struct{})
-	cfg := testConfig(t, "")
-	cfg.CopyCatDataDir = "data"
-	cc, err := startIn(cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cc.Shutdown)
-	t.Cleanup(sync.OnceFunc(func() { close(release) }))
-	disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
-		if op == memfs.OpSync && strings.Contains(name, datadir.IdentityFile) {
-			held <- struct{}{}
-			<-release
-		}
-		return nil
-	})
-	other := make(chan copycat.CopyCat, 1)
-	go func() {
-		cc, err := copycat.NewCopyCat(testConfig(t, "", cc.Status().GossipAddress))
+	simulate(t, func(t *testing.T) {
+		disk, held, release := memfs.New(), make(chan struct{}, 16), make(chan struct{})
+		cfg := testConfig(t, "")
+		cfg.CopyCatDataDir = "data"
+		cc, err := startIn(t, cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
 		if err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-		other <- cc
-	}()
-	if cc := <-other; cc != nil {
 		t.Cleanup(cc.Shutdown)
-	}
-	<-held
-	told := make(chan copycat.Status, 1)
-	go func() { told <- cc.Status() }()
-	select {
-	case s := <-told:
-		if s.NodeID == "" || s.ClusterID == "" {
-			t.Errorf("status %+v", s)
+		t.Cleanup(sync.OnceFunc(func() { close(release) }))
+		disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpSync && strings.Contains(name, datadir.IdentityFile) {
+				held <- struct{}{}
+				<-release
+			}
+			return nil
+		})
+		other := make(chan copycat.CopyCat, 1)
+		go func() {
+			cc, err := newNode(t, testConfig(t, "", cc.Status().GossipAddress))
+			if err != nil {
+				t.Error(err)
+			}
+			other <- cc
+		}()
+		if cc := <-other; cc != nil {
+			t.Cleanup(cc.Shutdown)
 		}
-	case <-time.After(2 * time.Minute):
-		t.Fatal("Status waits for the disk")
-	}
+		<-held
+		told := make(chan copycat.Status, 1)
+		go func() { told <- cc.Status() }()
+		select {
+		case s := <-told:
+			if s.NodeID == "" || s.ClusterID == "" {
+				t.Errorf("status %+v", s)
+			}
+		case <-time.After(2 * time.Minute):
+			t.Fatal("Status waits for the disk")
+		}
+	})
 }
 
 // TestWorkingDirectoryChanges starts a node on a relative path, and changes the
@@ -455,36 +463,38 @@ func TestWorkingDirectoryChanges(t *testing.T) {
 func TestStartOnAFailingDisk(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	errDisk := errors.New("no such luck")
-	cfg := testConfig(t, "")
-	cfg.CopyCatDataDir = "data"
-	for nth, more := int64(1), true; more; nth++ {
-		disk, cold, failed := memfs.New(), wal.NewMemCold(), ""
-		var ops atomic.Int64
-		disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
-			if ops.Add(1) != nth {
-				return nil
+	simulate(t, func(t *testing.T) {
+		errDisk := errors.New("no such luck")
+		cfg := testConfig(t, "")
+		cfg.CopyCatDataDir = "data"
+		for nth, more := int64(1), true; more; nth++ {
+			disk, cold, failed := memfs.New(), wal.NewMemCold(), ""
+			var ops atomic.Int64
+			disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+				if ops.Add(1) != nth {
+					return nil
+				}
+				failed = fmt.Sprintf("%s %s, operation %d", op, name, nth)
+				return errDisk
+			})
+			cc, err := startIn(t, cfg, node.Environment{FS: disk, Cold: cold})
+			more = ops.Load() >= nth
+			if err == nil {
+				cc.Shutdown()
+			} else if !errors.Is(err, errDisk) || !strings.Contains(err.Error(), "data") {
+				t.Errorf("%s: %v", failed, err)
 			}
-			failed = fmt.Sprintf("%s %s, operation %d", op, name, nth)
-			return errDisk
-		})
-		cc, err := startIn(cfg, node.Environment{FS: disk, Cold: cold})
-		more = ops.Load() >= nth
-		if err == nil {
+			disk.SetFault(nil)
+			if open := disk.OpenFiles(); len(open) > 0 {
+				t.Errorf("%s: left open: %v", failed, open)
+			}
+			if cc, err = startIn(t, cfg, node.Environment{FS: disk.CrashClone(memfs.LoseAll), Cold: cold}); err != nil {
+				t.Errorf("%s: the next start: %v", failed, err)
+				continue
+			}
 			cc.Shutdown()
-		} else if !errors.Is(err, errDisk) || !strings.Contains(err.Error(), "data") {
-			t.Errorf("%s: %v", failed, err)
 		}
-		disk.SetFault(nil)
-		if open := disk.OpenFiles(); len(open) > 0 {
-			t.Errorf("%s: left open: %v", failed, open)
-		}
-		if cc, err = startIn(cfg, node.Environment{FS: disk.CrashClone(memfs.LoseAll), Cold: cold}); err != nil {
-			t.Errorf("%s: the next start: %v", failed, err)
-			continue
-		}
-		cc.Shutdown()
-	}
+	})
 }
 
 // TestSingleNode is the embedded default: a lone node works at once.

@@ -85,43 +85,47 @@ func TestSubscribeWithStateMachines(t *testing.T) {
 
 func TestSubscribeRefusesNoStateMachine(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, "dc1"))
-	id, err := cc.NewDataStructureID()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := cc.Subscribe(id, nil); !errors.Is(err, copycat.ErrNoProvider) {
-		t.Errorf("got %v, want ErrNoProvider", err)
-	}
-	if _, err := cc.Subscribe(nil, &nodetest.Counter{}); !errors.Is(err, copycat.ErrMalformedID) {
-		t.Errorf("got %v, want ErrMalformedID", err)
-	}
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, "dc1"))
+		id, err := cc.NewDataStructureID()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := cc.Subscribe(id, nil); !errors.Is(err, copycat.ErrNoProvider) {
+			t.Errorf("got %v, want ErrNoProvider", err)
+		}
+		if _, err := cc.Subscribe(nil, &nodetest.Counter{}); !errors.Is(err, copycat.ErrMalformedID) {
+			t.Errorf("got %v, want ErrMalformedID", err)
+		}
+	})
 }
 
 // TestCauseOfAContext: under an errgroup it is the error of another call, which must not pass for this one's. Who is
 // told "never committed" proposes again.
 func TestCauseOfAContext(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, "dc1"))
-	structure, _ := cc.NewDataStructureID()
-	sibling, fail := context.WithCancelCause(t.Context())
-	m := &nodetest.Failing{Fail: func() { fail(errors.Join(copycat.ErrProposalExpired, copycat.ErrExists)) }, GoesOn: make(chan struct{})}
-	defer close(m.GoesOn)
-	sub, err := cc.Subscribe(structure, m)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, underWay := sub.Propose(sibling, []byte("x"))
-	other, _ := cc.NewDataStructureID()
-	for call, err := range map[string]error{
-		"Propose": underWay, "Send": sub.Send(sibling, []byte("y")), "ReadBarrier": sub.ReadBarrier(sibling), "Unsubscribe": sub.Unsubscribe(sibling),
-		"Create": cc.CreateDataStructure(sibling, other), "Alter": cc.AlterDataStructure(sibling, structure, copycat.WithVoters(1)),
-	} {
-		if err != nil && (errors.Is(err, copycat.ErrExists) || !errors.Is(err, context.Canceled)) {
-			t.Errorf("%s: %v", call, err)
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, "dc1"))
+		structure, _ := cc.NewDataStructureID()
+		sibling, fail := context.WithCancelCause(t.Context())
+		m := &nodetest.Failing{Fail: func() { fail(errors.Join(copycat.ErrProposalExpired, copycat.ErrExists)) }, GoesOn: make(chan struct{})}
+		defer close(m.GoesOn)
+		sub, err := cc.Subscribe(structure, m)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if !errors.Is(underWay, copycat.ErrOutcomeUnknown) {
-		t.Errorf("Propose: %v", underWay)
-	}
+		_, underWay := sub.Propose(sibling, []byte("x"))
+		other, _ := cc.NewDataStructureID()
+		for call, err := range map[string]error{
+			"Propose": underWay, "Send": sub.Send(sibling, []byte("y")), "ReadBarrier": sub.ReadBarrier(sibling), "Unsubscribe": sub.Unsubscribe(sibling),
+			"Create": cc.CreateDataStructure(sibling, other), "Alter": cc.AlterDataStructure(sibling, structure, copycat.WithVoters(1)),
+		} {
+			if err != nil && (errors.Is(err, copycat.ErrExists) || !errors.Is(err, context.Canceled)) {
+				t.Errorf("%s: %v", call, err)
+			}
+		}
+		if !errors.Is(underWay, copycat.ErrOutcomeUnknown) {
+			t.Errorf("Propose: %v", underWay)
+		}
+	})
 }

@@ -76,7 +76,7 @@ type memNode struct {
 
 func (m *memNode) start(t testing.TB) {
 	t.Helper()
-	cc, err := startIn(m.cfg, node.Environment{FS: m.disk, Cold: m.cold})
+	cc, err := startIn(t, m.cfg, node.Environment{FS: m.disk, Cold: m.cold})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,64 +148,66 @@ func TestFailedFsync(t *testing.T) {
 	for _, which := range []string{"leader", "follower"} {
 		t.Run(which, func(t *testing.T) {
 			t.Parallel()
-			nodes := memNodes(t)
-			victim, others := split(t, nodes)
-			if which == "follower" {
-				victim, others = others[0], []*memNode{victim, others[1]}
-			}
-			id := victim.Status().NodeID
-			var failed atomic.Bool
-			victim.disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
-				if op == memfs.OpSync && strings.Contains(name, "wal/") {
-					failed.Store(true)
-					return syscall.EIO
+			simulate(t, func(t *testing.T) {
+				nodes := memNodes(t)
+				victim, others := split(t, nodes)
+				if which == "follower" {
+					victim, others = others[0], []*memNode{victim, others[1]}
 				}
-				return nil
-			})
-			for i, m := range others {
-				for k := range 20 {
-					m.l.Propose <- fmt.Append(nil, "meanwhile ", i, k)
+				id := victim.Status().NodeID
+				var failed atomic.Bool
+				victim.disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
+					if op == memfs.OpSync && strings.Contains(name, "wal/") {
+						failed.Store(true)
+						return syscall.EIO
+					}
+					return nil
+				})
+				for i, m := range others {
+					for k := range 20 {
+						m.l.Propose <- fmt.Append(nil, "meanwhile ", i, k)
+					}
 				}
-			}
-			for _, m := range others {
-				m.l.WaitFor(43)
-			}
-			waitStatus(t, victim, "storage has failed", func(s copycat.Status) bool { return s.Storage != nil })
-			delivered := victim.l.All()
-			for k := range 5 {
-				victim.l.Propose <- fmt.Append(nil, "lost ", k)
-			}
-			saysSo(t, victim)
-			heldBack(t, victim, 5)
-			if got := victim.l.All(); !slices.Equal(got, delivered) {
-				t.Errorf("it delivered %q after its disk had failed", got[len(delivered):])
-			}
-			if !failed.Load() {
-				t.Fatal("no sync failed")
-			}
+				for _, m := range others {
+					m.l.WaitFor(43)
+				}
+				waitStatus(t, victim, "storage has failed", func(s copycat.Status) bool { return s.Storage != nil })
+				delivered := victim.l.All()
+				for k := range 5 {
+					victim.l.Propose <- fmt.Append(nil, "lost ", k)
+				}
+				saysSo(t, victim)
+				heldBack(t, victim, 5)
+				if got := victim.l.All(); !slices.Equal(got, delivered) {
+					t.Errorf("it delivered %q after its disk had failed", got[len(delivered):])
+				}
+				if !failed.Load() {
+					t.Fatal("no sync failed")
+				}
 
-			// Power goes, what was not synced is lost, and the disk is mended.
-			after := victim.disk.CrashClone(memfs.LoseAll)
-			victim.Shutdown()
-			<-victim.l.Done
-			victim.disk = after
-			victim.start(t)
-			if st := victim.Status(); st.NodeID != id || st.Storage != nil {
-				t.Errorf("node %s is %s now, storage %v", id, st.NodeID, st.Storage)
-			}
-			fates := victim.l.Errors()
-			victim.l = newList(t, victim, sampleID)
-			victim.l.Propose <- []byte("back")
-			for _, m := range nodes {
-				m.l.Wait("the change after the restart", func(lines []string) bool { return slices.Contains(lines, "back") })
-			}
-			nodetest.SameLists(t, nodes[0].l, nodes[1].l, nodes[2].l)
-			for _, err := range fates {
-				var p *copycat.ProposalError
-				if errors.As(err, &p) && errors.Is(err, copycat.ErrNeverCommitted) && slices.Contains(nodes[0].l.All(), string(p.Proposal)) {
-					t.Errorf("%q was reported as never committed, and is", p.Proposal)
+				// Power goes, what was not synced is lost, and the disk is mended.
+				after := victim.disk.CrashClone(memfs.LoseAll)
+				victim.Shutdown()
+				<-victim.l.Done
+				victim.disk = after
+				victim.start(t)
+				if st := victim.Status(); st.NodeID != id || st.Storage != nil {
+					t.Errorf("node %s is %s now, storage %v", id, st.NodeID, st.Storage)
 				}
-			}
+				fates := victim.l.Errors()
+				victim.l = newList(t, victim, sampleID)
+				victim.l.Propose <- []byte("back")
+				for _, m := range nodes {
+					m.l.Wait("the change after the restart", func(lines []string) bool { return slices.Contains(lines, "back") })
+				}
+				nodetest.SameLists(t, nodes[0].l, nodes[1].l, nodes[2].l)
+				for _, err := range fates {
+					var p *copycat.ProposalError
+					if errors.As(err, &p) && errors.Is(err, copycat.ErrNeverCommitted) && slices.Contains(nodes[0].l.All(), string(p.Proposal)) {
+						t.Errorf("%q was reported as never committed, and is", p.Proposal)
+					}
+				}
+			})
 		})
 	}
 }
@@ -257,19 +259,21 @@ func heldBack(t testing.TB, m *memNode, n int) {
 // which one: so that it can be created when there is room again, and not a second one.
 func TestFullDiskAtBirth(t *testing.T) {
 	t.Parallel()
-	m := &memNode{cfg: testConfig(t, ""), disk: memfs.New(), cold: wal.NewMemCold()}
-	m.cfg.CopyCatDataDir, m.cfg.JoinTimeout = "data", 300*time.Millisecond
-	m.start(t)
-	m.disk.SetCapacity(m.disk.Used() + 1<<20)
-	s, err := m.AllocateNewDataStructure()
-	if s == nil || !errors.Is(err, copycat.ErrCatalogUnavailable) || !errors.Is(err, copycat.ErrDiskFull) {
-		t.Fatalf("got %v, %v, want an ID, ErrCatalogUnavailable and ErrDiskFull", s, err)
-	}
-	m.disk.SetCapacity(0)
-	if err := m.CreateDataStructure(t.Context(), s); err != nil && !errors.Is(err, copycat.ErrExists) {
-		t.Error(err)
-	}
-	if all, err := m.DataStructures(t.Context()); err != nil || len(all) != 1 || all[0].ID != *s {
-		t.Errorf("there is %v, %v, want %s alone", all, err, s)
-	}
+	simulate(t, func(t *testing.T) {
+		m := &memNode{cfg: testConfig(t, ""), disk: memfs.New(), cold: wal.NewMemCold()}
+		m.cfg.CopyCatDataDir, m.cfg.JoinTimeout = "data", 300*time.Millisecond
+		m.start(t)
+		m.disk.SetCapacity(m.disk.Used() + 1<<20)
+		s, err := m.AllocateNewDataStructure()
+		if s == nil || !errors.Is(err, copycat.ErrCatalogUnavailable) || !errors.Is(err, copycat.ErrDiskFull) {
+			t.Fatalf("got %v, %v, want an ID, ErrCatalogUnavailable and ErrDiskFull", s, err)
+		}
+		m.disk.SetCapacity(0)
+		if err := m.CreateDataStructure(t.Context(), s); err != nil && !errors.Is(err, copycat.ErrExists) {
+			t.Error(err)
+		}
+		if all, err := m.DataStructures(t.Context()); err != nil || len(all) != 1 || all[0].ID != *s {
+			t.Errorf("there is %v, %v, want %s alone", all, err, s)
+		}
+	})
 }

@@ -69,16 +69,18 @@ func TestLoneNodeRefusesEmptiedSnapshots(t *testing.T) {
 
 func TestEmptiedSnapshotsAreFetchedFromPeers(t *testing.T) {
 	t.Parallel()
-	first, _, _ := withSnapshot(t, sampleID)
-	cfg := testConfig(t, "", first.Status().GossipAddress)
-	second := start(t, cfg)
-	newList(t, second, sampleID).WaitFor(120)
-	waitStatus(t, second, "a snapshot and a stored peer", func(s copycat.Status) bool {
-		return hasSnapshot(sampleID)(s) && len(nodeOf(t, second).Self().Peers) > 0
+	simulate(t, func(t *testing.T) {
+		first, _, _ := withSnapshot(t, sampleID)
+		cfg := testConfig(t, "", first.Status().GossipAddress)
+		second := start(t, cfg)
+		newList(t, second, sampleID).WaitFor(120)
+		waitStatus(t, second, "a snapshot and a stored peer", func(s copycat.Status) bool {
+			return hasSnapshot(sampleID)(s) && len(nodeOf(t, second).Self().Peers) > 0
+		})
+		second.Shutdown()
+		noErrors(t, diskOf(t, cfg).RemoveAll(filepath.Join(cfg.CopyCatDataDir, "snapshots")))
+		newList(t, start(t, cfg), sampleID).WaitFor(120)
 	})
-	second.Shutdown()
-	noErrors(t, os.RemoveAll(filepath.Join(cfg.CopyCatDataDir, "snapshots")))
-	newList(t, start(t, cfg), sampleID).WaitFor(120)
 }
 
 func TestForeignSnapshotsAreRefusedAndKept(t *testing.T) {
@@ -139,28 +141,30 @@ func TestAcceptedLogLoss(t *testing.T) {
 
 func TestHungLogIsACondition(t *testing.T) {
 	t.Parallel()
-	cfg, disk, thaw := testConfig(t, ""), memfs.New(), make(chan struct{})
-	cc, err := startIn(cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
-	noErrors(t, err)
-	t.Cleanup(cc.Shutdown)
-	l := newList(t, cc, sampleID)
-	disk.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
-		if op == memfs.OpSync {
-			select {
-			case <-thaw:
-			case <-t.Context().Done():
+	simulate(t, func(t *testing.T) {
+		cfg, disk, thaw := testConfig(t, ""), memfs.New(), make(chan struct{})
+		cc, err := startIn(t, cfg, node.Environment{FS: disk, Cold: wal.NewMemCold()})
+		noErrors(t, err)
+		t.Cleanup(cc.Shutdown)
+		l := newList(t, cc, sampleID)
+		disk.SetFault(func(op memfs.Op, _ string, _, _ int64) error {
+			if op == memfs.OpSync {
+				select {
+				case <-thaw:
+				case <-t.Context().Done():
+				}
 			}
+			return nil
+		})
+		l.Propose <- []byte("line")
+		stalled := func(copycat.Status) bool { // as WaitHealthy sees it, without the grace period
+			return hasCritical(nodeOf(t, cc).Health().Observe(), condition.LogStalled)
 		}
-		return nil
+		waitStatus(t, cc, "the stall", stalled)
+		close(thaw)
+		waitStatus(t, cc, "its end", func(s copycat.Status) bool { return !stalled(s) })
+		l.WaitFor(1)
 	})
-	l.Propose <- []byte("line")
-	stalled := func(copycat.Status) bool { // as WaitHealthy sees it, without the grace period
-		return hasCritical(nodeOf(t, cc).Health().Observe(), condition.LogStalled)
-	}
-	waitStatus(t, cc, "the stall", stalled)
-	close(thaw)
-	waitStatus(t, cc, "its end", func(s copycat.Status) bool { return !stalled(s) })
-	l.WaitFor(1)
 }
 
 func TestDataDirWithTilde(t *testing.T) {

@@ -120,17 +120,19 @@ func TestDeleteDataStructure(t *testing.T) {
 // TestListOnALoneNode: without a quorum in time the error says so.
 func TestListOnALoneNode(t *testing.T) {
 	t.Parallel()
-	cc := start(t, testConfig(t, "here"))
-	if got, err := cc.DataStructures(t.Context()); err != nil || len(got) != 0 {
-		t.Fatalf("%v, %v", got, err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := cc.DataStructures(ctx); !errors.Is(err, copycat.ErrCatalogUnavailable) {
-		t.Errorf("with a context that has ended: %v", err)
-	}
-	cc.Shutdown()
-	if _, err := cc.DataStructures(t.Context()); !errors.Is(err, copycat.ErrClosed) {
-		t.Errorf("after the end: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		cc := start(t, testConfig(t, "here"))
+		if got, err := cc.DataStructures(t.Context()); err != nil || len(got) != 0 {
+			t.Fatalf("%v, %v", got, err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := cc.DataStructures(ctx); !errors.Is(err, copycat.ErrCatalogUnavailable) {
+			t.Errorf("with a context that has ended: %v", err)
+		}
+		cc.Shutdown()
+		if _, err := cc.DataStructures(t.Context()); !errors.Is(err, copycat.ErrClosed) {
+			t.Errorf("after the end: %v", err)
+		}
+	})
 }
