@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
@@ -28,6 +29,7 @@ type simulation struct {
 	mu          sync.Mutex
 	hosts       map[string]*memnet.Host
 	directories map[string]*simulatedDirectory
+	controls    sync.Map // the address of each node's control socket
 }
 
 // simulatedDirectory is what a data directory has to itself.
@@ -84,7 +86,7 @@ func (s *simulation) directory(name string) *simulatedDirectory {
 }
 
 // start completes env with simulated parts, and starts a node in it.
-func (s *simulation) start(cfg *copycat.Config, env node.Environment) (_ copycat.CopyCat, err error) {
+func (s *simulation) start(cfg *copycat.Config, env node.Environment) (copycat.CopyCat, error) {
 	if env.FS == nil {
 		dir := s.directory(cfg.CopyCatDataDir)
 		env.FS = dir.disk
@@ -98,10 +100,22 @@ func (s *simulation) start(cfg *copycat.Config, env node.Environment) (_ copycat
 	env.Network = host
 	env.BootClock = node.SystemClock{}
 	env.Lookup = lookUpLiteral
-	if env.Control, err = host.Listen(":0"); err != nil {
+	control, err := host.Listen(":0")
+	if err != nil {
 		return nil, err
 	}
-	return copycat.NewCopyCatContext(node.WithEnvironment(context.Background(), env), cfg)
+	env.Control = control
+	cc, err := copycat.NewCopyCatContext(node.WithEnvironment(context.Background(), env), cfg)
+	if err == nil {
+		s.controls.Store(cc, control.Addr().String())
+	}
+	return cc, err
+}
+
+// operator returns a context and a target with which the clients in package nodestatus reach a node.
+func (s *simulation) operator(ctx context.Context, cc copycat.CopyCat) (_ context.Context, target string) {
+	address, _ := s.controls.Load(cc)
+	return nodestatus.WithRemote(ctx, s.host("127.0.0.1").Dial), address.(string)
 }
 
 // lookUpLiteral resolves only IP addresses, so that no name server is asked.
