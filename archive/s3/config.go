@@ -2,10 +2,9 @@ package s3
 
 import (
 	"cmp"
-	"crypto/x509"
+	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"net/url"
 	"os"
 	"strconv"
@@ -24,14 +23,16 @@ type Config struct {
 	Bucket string
 	// Prefix is the archive's folder in the bucket, such as "app" or "prod/app".
 	Prefix string
-	// Endpoint is the URL of a compatible server. Default: AWS_ENDPOINT_URL_S3, then AWS_ENDPOINT_URL, then AWS itself.
+	// Endpoint is the URL of the server, which is used as given. Default: AWS_ENDPOINT_URL_S3, then AWS_ENDPOINT_URL,
+	// then the profile's endpoint_url, then AWS itself.
 	Endpoint string
 	// Region defaults to AWS_REGION, then AWS_DEFAULT_REGION. Without one, the store asks the server.
 	Region string
 	// PathStyle says whether the bucket is part of the path or of the host name. By default it is part of the
 	// host name only for AWS and the providers that require that.
 	PathStyle *bool
-	// CAFile has the PEM certificates that replace the system's for the server. Default: AWS_CA_BUNDLE.
+	// CAFile has the PEM certificates that replace the system's for the server. Default: AWS_CA_BUNDLE, then the
+	// profile's ca_bundle.
 	CAFile string
 	// The keys replace the default credentials, which the package comment lists.
 	AccessKeyID, SecretAccessKey, SessionToken string
@@ -74,27 +75,48 @@ func Open(location string) (archive.Store, error) {
 }
 
 // New returns the store that c describes. It sends no request. Its error is [copycat.ErrConfig].
-func New(c Config) (archive.Store, error) {
+func New(c Config) (archive.Store, error) { return newStore(c, systemNetwork) }
+
+func newStore(c Config, network network) (archive.Store, error) {
 	if err := s3utils.CheckValidBucketName(c.Bucket); err != nil {
 		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
 	}
 	if (c.AccessKeyID == "") != (c.SecretAccessKey == "") {
 		return nil, fmt.Errorf("%w: set both AccessKeyID and SecretAccessKey, or neither", copycat.ErrConfig)
 	}
-	s := &store{bucket: c.Bucket, keys: newProvider(c)}
+	s := &store{bucket: c.Bucket, sources: &sources{config: c, network: network}}
+	s.keys = &keyCache{fetch: s.sources.fetch}
 	if prefix := strings.Trim(c.Prefix, "/"); prefix != "" {
 		if !fs.ValidPath(prefix) || prefix == "." {
 			return nil, fmt.Errorf("%w: a part of the prefix is empty, or only one or two dots", copycat.ErrConfig)
 		}
 		s.prefix = prefix + "/"
 	}
-	endpoint, err := c.endpoint()
+	if err := s.connect(c, network); err != nil {
+		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
+	}
+	return s, nil
+}
+
+// connect creates the client. It sends no request.
+func (s *store) connect(c Config, network network) error {
+	files, _ := readProfiles() // a request reports the error if it needs the profile's credentials
+	given := cmp.Or(c.Endpoint, files.endpoint("s3"))
+	endpoint, ok := parseEndpoint(cmp.Or(given, "s3.amazonaws.com"))
+	if !ok || strings.Trim(endpoint.Path, "/") != "" {
+		return errors.New("write the endpoint as https://HOST[:PORT] or http://HOST[:PORT]")
+	}
+	transport, err := newTransport(false, cmp.Or(c.CAFile, files.caBundle()))
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("the CA file: %w", err)
 	}
 	options := &minio.Options{
 		Creds: credentials.New(s.keys), Secure: endpoint.Scheme == "https", MaxRetries: attempts,
-		Region: cmp.Or(c.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Region: cmp.Or(c.Region, regionFromEnvironment()), Transport: watchStalls(network(transport)),
+	}
+	// minio signs the requests for a directory bucket with session keys of its own, and derives the host from its name.
+	if given != "" && s3utils.IsAmazonEndpoint(*endpoint) && !s3utils.IsS3ExpressBucket(c.Bucket) {
+		options.Transport = s.pinHost(endpoint, options.Transport)
 	}
 	if c.PathStyle != nil {
 		options.BucketLookup = minio.BucketLookupDNS
@@ -102,44 +124,27 @@ func New(c Config) (archive.Store, error) {
 			options.BucketLookup = minio.BucketLookupPath
 		}
 	}
-	if options.Transport, err = c.transport(); err != nil {
-		return nil, fmt.Errorf("%w: the CA file: %w", copycat.ErrConfig, err)
-	}
 	if s.client, err = minio.NewCore(endpoint.Host, options); err != nil {
-		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
+		return err
 	}
-	return s, nil
+	s.client.SetS3EnableDualstack(isTrue("AWS_USE_DUALSTACK_ENDPOINT") || strings.Contains(given, ".dualstack."))
+	return nil
 }
 
-func (c *Config) endpoint() (*url.URL, error) {
-	text := cmp.Or(c.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "s3.amazonaws.com")
+func regionFromEnvironment() string {
+	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+}
+
+// parseEndpoint takes a bare host for an HTTPS URL.
+func parseEndpoint(text string) (_ *url.URL, ok bool) {
 	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, fmt.Errorf("%w: write the endpoint as https://HOST[:PORT] or http://HOST[:PORT]", copycat.ErrConfig)
-	}
-	return u, nil
-}
-
-func (c *Config) transport() (*http.Transport, error) {
-	t, err := minio.DefaultTransport(true)
 	if err != nil {
-		return nil, err
+		return nil, false
 	}
-	t.IdleConnTimeout = idleTimeout
-	file := cmp.Or(c.CAFile, os.Getenv("AWS_CA_BUNDLE"))
-	if file == "" {
-		return t, nil
-	}
-	pem, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	t.TLSClientConfig.RootCAs = x509.NewCertPool()
-	if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s has no PEM certificate", file)
-	}
-	return t, nil
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	hasExtras := u.User != nil || u.RawQuery != ""
+	return u, isHTTP && u.Host != "" && !hasExtras
 }

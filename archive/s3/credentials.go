@@ -1,13 +1,7 @@
 package s3
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
-	"net/http"
-	"os"
-	"path/filepath"
-	"slices"
+	"context"
 	"strings"
 	"sync"
 	"time"
@@ -20,110 +14,133 @@ const (
 	rereadAfter = time.Minute
 	// refreshBefore is how long before their expiry temporary keys are replaced.
 	refreshBefore = 5 * time.Minute
-	roleTimeout   = 5 * time.Second
+	// refreshRetry is the longest pause after a failed refresh.
+	refreshRetry = 10 * time.Second
+	// refreshPatience is how long a request that has valid keys waits for new ones.
+	refreshPatience = 500 * time.Millisecond
+	// refreshTimeout bounds one refresh, with all of its requests and processes.
+	refreshTimeout = 30 * time.Second
 )
 
-// provider finds the credentials. Unlike minio's chain it never falls back to anonymous requests, and a source that
-// is set up but fails is an error.
-type provider struct {
-	static credentials.Value
+// keyCache holds the keys that sign requests. It replaces them before they expire, and keeps them for as long as
+// they are valid if that fails. It implements minio's credentials.Provider, which only reads what ensure has fetched.
+type keyCache struct {
+	fetch func(context.Context) (credentials.Value, error) // called by one goroutine at a time
 
-	mu      sync.Mutex
-	current credentials.Value
-	refresh time.Time
+	mu       sync.Mutex
+	current  credentials.Value
+	previous credentials.Value // a request in flight may be signed with these
+	rejected bool              // the server no longer knows the current keys
+	due      time.Time         // of the next refresh
+	running  *refresh          // or nil
 }
 
-func newProvider(c Config) *provider {
-	return &provider{static: credentials.Value{
-		AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4,
-	}}
+// refresh is one call of fetch. It outlives the request that has started it, by refreshTimeout at most.
+type refresh struct {
+	done chan struct{}
+	err  error // set before done is closed
 }
 
-func (p *provider) Retrieve() (credentials.Value, error) { return p.RetrieveWithCredContext(nil) }
-
-func (p *provider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	keys, err := p.find(cc)
-	if err != nil {
-		return keys, fmt.Errorf("%w: %w", ErrCredentials, err)
+// ensure returns once the cache has keys to sign with, or the reason why it has none.
+func (c *keyCache) ensure(ctx context.Context) error {
+	c.mu.Lock()
+	valid := c.isValidLocked()
+	if valid && (c.running != nil || time.Now().Before(c.due)) {
+		c.mu.Unlock()
+		return nil
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.current, p.refresh = keys, time.Now().Add(rereadAfter)
-	if !keys.Expiration.IsZero() {
-		left := time.Until(keys.Expiration)
-		p.refresh = time.Now().Add(max(left-refreshBefore, left/2))
+	if c.running == nil {
+		c.running = &refresh{done: make(chan struct{})}
+		go c.run(c.running)
 	}
-	return keys, nil
+	r := c.running
+	c.mu.Unlock()
+
+	var impatient <-chan time.Time
+	if valid {
+		impatient = time.After(refreshPatience)
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-impatient:
+	case <-r.done:
+		if !valid {
+			return r.err
+		}
+	}
+	return nil
 }
 
-func (p *provider) IsExpired() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !time.Now().Before(p.refresh)
+func (c *keyCache) isValidLocked() bool {
+	expired := !c.current.Expiration.IsZero() && !time.Now().Before(c.current.Expiration)
+	return c.current.AccessKeyID != "" && !expired && !c.rejected
 }
+
+func (c *keyCache) run(r *refresh) {
+	defer close(r.done)
+	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
+	defer cancel()
+	keys, err := c.fetch(ctx)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.running = nil
+	r.err = err
+	pause := refreshRetry
+	if err == nil {
+		keys.SignerType = credentials.SignatureV4
+		c.previous = c.current
+		c.current = keys
+		c.rejected = false
+		pause = rereadAfter
+	}
+	switch left := time.Until(c.current.Expiration); {
+	case c.current.Expiration.IsZero():
+	case err == nil:
+		pause = max(left-refreshBefore, left/2)
+	default:
+		pause = min(pause, left/2)
+	}
+	c.due = time.Now().Add(pause)
+}
+
+// reject makes the next request wait for new keys.
+func (c *keyCache) reject() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rejected = true
+}
+
+func (c *keyCache) keys() credentials.Value {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.current
+}
+
+// Retrieve implements credentials.Provider.
+func (c *keyCache) Retrieve() (credentials.Value, error) { return c.keys(), nil }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (c *keyCache) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	return c.keys(), nil
+}
+
+// IsExpired keeps minio from caching the keys too.
+func (c *keyCache) IsExpired() bool { return true }
 
 // redact removes the secrets from a text that a server has sent.
-func (p *provider) redact(text string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, secret := range []string{p.current.SecretAccessKey, p.current.SessionToken} {
+func (c *keyCache) redact(text string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return redact(text, c.current.SecretAccessKey, c.current.SessionToken, c.previous.SecretAccessKey, c.previous.SessionToken)
+}
+
+func redact(text string, secrets ...string) string {
+	for _, secret := range secrets {
 		if secret != "" {
 			text = strings.ReplaceAll(text, secret, "(secret)")
 		}
 	}
 	return text
-}
-
-func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) {
-	if p.static.AccessKeyID != "" {
-		return p.static, nil
-	}
-	keys, err := new(credentials.EnvAWS).RetrieveWithCredContext(cc)
-	if err != nil || keys.AccessKeyID != "" && keys.SecretAccessKey != "" {
-		return keys, err
-	}
-	if keys.AccessKeyID != "" || keys.SecretAccessKey != "" {
-		return keys, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set")
-	}
-	keys, err = new(credentials.FileAWSCredentials).RetrieveWithCredContext(cc)
-	if err == nil && keys.AccessKeyID != "" {
-		return keys, nil
-	}
-	if err != nil && hasProfile() { // the parser's error can quote a line with a secret
-		return keys, fmt.Errorf("the profile %q is missing, incomplete or expired, or the AWS credentials file cannot be read", cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
-	}
-	return role(cc)
-}
-
-// hasProfile reports whether the user has chosen a profile or has a credentials file.
-func hasProfile() bool {
-	home, _ := os.UserHomeDir() // without one there is no file
-	_, err := os.Stat(filepath.Join(home, ".aws", "credentials"))
-	return err == nil && home != "" || isSet("AWS_PROFILE") || isSet("AWS_SHARED_CREDENTIALS_FILE")
-}
-
-func isSet(variable string) bool { return os.Getenv(variable) != "" }
-
-// role asks for the credentials of a web identity, a container or a virtual machine.
-func role(cc *credentials.CredContext) (credentials.Value, error) {
-	const hint = "none in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or in ~/.aws/credentials"
-	// The zero Transport uses no proxy, which must not see the answers of a link-local address.
-	source := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout, Transport: &http.Transport{DisableKeepAlives: true}}}
-	switch {
-	case isSet("AWS_WEB_IDENTITY_TOKEN_FILE"):
-		source.Client.Transport, source.Endpoint = nil, os.Getenv("AWS_ENDPOINT_URL_STS")
-	case slices.ContainsFunc([]string{"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"}, isSet):
-	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"): // minio ignores this variable
-		return credentials.Value{}, fmt.Errorf("%s, and AWS_EC2_METADATA_DISABLED rules the machine's role out", hint)
-	default:
-		source.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
-	}
-	keys, err := source.RetrieveWithCredContext(cc)
-	if err != nil {
-		return keys, fmt.Errorf("%s, and none from a role: %w", hint, err)
-	}
-	if keys.AccessKeyID == "" || keys.SecretAccessKey == "" {
-		return keys, fmt.Errorf("%s, and the role's answer has no keys", hint)
-	}
-	return keys, nil
 }

@@ -7,10 +7,11 @@
 //
 //  1. the keys in [Config];
 //  2. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN;
-//  3. the profile AWS_PROFILE, or "default", in ~/.aws/credentials or AWS_SHARED_CREDENTIALS_FILE;
+//  3. the profile AWS_PROFILE, or "default", in ~/.aws/credentials and ~/.aws/config, with keys, a role, SSO or a process;
 //  4. the role of a web identity, a container or, unless AWS_EC2_METADATA_DISABLED is true, the virtual machine.
 //
-// A changed credentials file takes effect within a minute.
+// A source that is set up and cannot be used is an error that names it. Temporary keys are renewed before they
+// expire, and a changed credentials file takes effect within a minute. docs/operations/s3.md is the manual.
 package s3
 
 import (
@@ -21,7 +22,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -30,43 +30,41 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
-)
-
-// The errors of a store that is set up wrongly. Retrying does not help.
-var (
-	// ErrCredentials reports that there are no credentials, or that the server refuses them or the operation.
-	// It matches [fs.ErrPermission].
-	ErrCredentials = fmt.Errorf("%w: the S3 credentials are missing or refused", fs.ErrPermission)
-	// ErrNoBucket reports that the bucket does not exist, or is in another region. It matches [copycat.ErrConfig].
-	ErrNoBucket = fmt.Errorf("%w: no such S3 bucket", copycat.ErrConfig)
 )
 
 const (
 	// attempts is low because the archiver retries, and reports the failures meanwhile.
 	attempts = 3
-	// requestTimeout ends a transfer that has stalled. It lets 16 MiB pass at 56 kB/s.
+	// requestTimeout bounds a call with all its attempts. It lets 16 MiB pass at 56 kB/s.
 	requestTimeout = 5 * time.Minute
-	// idleTimeout ends the goroutines of a store that is no longer used, since it has no Close.
-	idleTimeout = 10 * time.Second
-	pageSize    = 1000
+	pageSize       = 1000
 )
 
 type store struct {
-	client *minio.Core
-	keys   *provider
-	bucket string
-	prefix string // empty, or ends with a slash
+	client  *minio.Core
+	keys    *keyCache
+	sources *sources
+	bucket  string
+	prefix  string // empty, or ends with a slash
 }
 
 // String returns the location without its parameters.
 func (s *store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
+// begin returns the context of one call, once there are keys to sign it with. The caller must call cancel.
+func (s *store) begin(ctx context.Context) (_ context.Context, cancel context.CancelFunc, _ error) {
+	ctx, cancel = context.WithTimeout(countStalls(ctx), requestTimeout)
+	return ctx, cancel, s.keys.ensure(ctx)
+}
+
 // Create sends the two checksums that every server knows, and none of the newer checksum headers.
 func (s *store) Create(ctx context.Context, name string, data []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel, err := s.begin(ctx)
 	defer cancel()
+	if err != nil {
+		return s.explain("create", name, err)
+	}
 	options := minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true}
 	options.SetMatchETagExcept("*")
 	short, long := md5.Sum(data), sha256.Sum256(data)
@@ -81,8 +79,11 @@ func (s *store) Create(ctx context.Context, name string, data []byte) error {
 }
 
 func (s *store) Read(ctx context.Context, name string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel, err := s.begin(ctx)
 	defer cancel()
+	if err != nil {
+		return nil, s.explain("read", name, err)
+	}
 	body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
 		return nil, s.explain("read", name, err)
@@ -102,8 +103,11 @@ func (s *store) Read(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (s *store) List(ctx context.Context, prefix, after string) (names []string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel, err := s.begin(ctx)
 	defer cancel()
+	if err != nil {
+		return nil, s.explain("list", prefix, err)
+	}
 	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, MaxKeys: pageSize, FetchOwner: new(false)}
 	if after != "" && after >= prefix {
 		options.StartAfter = s.prefix + after
@@ -130,38 +134,14 @@ func (s *store) List(ctx context.Context, prefix, after string) (names []string,
 }
 
 func (s *store) Delete(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel, err := s.begin(ctx)
 	defer cancel()
-	err := s.explain("delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
+	if err != nil {
+		return s.explain("delete", name, err)
+	}
+	err = s.explain("delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
-}
-
-// explain names the operation, and turns a server's answer into one of the documented errors.
-func (s *store) explain(op, name string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if answer, ok := errors.AsType[minio.ErrorResponse](err); ok {
-		said := fmt.Sprintf("the server answers %.300q", s.keys.redact(answer.Code+": "+answer.Message))
-		switch status := answer.StatusCode; {
-		case answer.Code == minio.NoSuchBucket:
-			err = fmt.Errorf("%w: create the bucket %q, or correct its name or the endpoint", ErrNoBucket, s.bucket)
-		case answer.Code == minio.NoSuchKey && op != "create":
-			err = fs.ErrNotExist
-		case status == http.StatusPreconditionFailed:
-			err = fs.ErrExist
-		case status == http.StatusMovedPermanently || answer.Code == minio.AuthorizationHeaderMalformed || answer.Code == minio.InvalidRegion:
-			err = fmt.Errorf("%w in this region: %s", ErrNoBucket, said)
-		case status == http.StatusForbidden || status == http.StatusUnauthorized || strings.HasSuffix(answer.Code, "Token"):
-			err = fmt.Errorf("%w: %s", ErrCredentials, said)
-		case status == http.StatusNotImplemented && op == "create":
-			err = fmt.Errorf("%w: the archive needs conditional writes (If-None-Match), and %s", copycat.ErrConfig, said)
-		default:
-			err = errors.New(said)
-		}
-	}
-	return fmt.Errorf("%s %s/%s: %w", op, s, name, err)
 }

@@ -111,6 +111,7 @@ func TestAnswersBecomeErrors(t *testing.T) {
 		{301, "PermanentRedirect", s3.ErrNoBucket, "region"},
 		{403, "InvalidAccessKeyId", s3.ErrCredentials, "InvalidAccessKeyId"},
 		{400, "InvalidToken", s3.ErrCredentials, "InvalidToken"},
+		{400, "ExpiredToken", s3.ErrCredentials, "ExpiredToken"},
 		{501, "NotImplemented", nil, "conditional writes"},
 		{409, "ConditionalRequestConflict", nil, "Conflict"},
 	} {
@@ -144,6 +145,26 @@ func TestPrivateCA(t *testing.T) {
 	expect(t, open(t, "s3://bucket").Create(t.Context(), "x", nil), nil, "certificate")
 	ca := write(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})))
 	if err := open(t, "s3://bucket?path-style&ca-file="+ca).Create(t.Context(), "x", nil); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestSTSUsesTheCABundleAndTheEndpoint(t *testing.T) {
+	isolate(t)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			_, _ = fmt.Fprint(w, "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>web</AccessKeyId>"+
+				"<SecretAccessKey>s</SecretAccessKey></Credentials></AssumeRoleWithWebIdentityResult></R>")
+		} else if got := r.Header.Get("Authorization"); !strings.Contains(got, "Credential=web/") {
+			t.Errorf("the request is signed with %q", got)
+		}
+	}))
+	defer server.Close()
+	t.Setenv("AWS_ENDPOINT_URL", server.URL)
+	t.Setenv("AWS_ENDPOINT_URL_STS", server.URL)
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", write(t, "token"))
+	t.Setenv("AWS_CA_BUNDLE", write(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))))
+	if err := open(t, "s3://bucket").Create(t.Context(), "x", nil); err != nil {
 		t.Error(err)
 	}
 }
