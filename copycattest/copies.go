@@ -14,6 +14,18 @@ import (
 // snapshotInterval is how often InjectFaults requests snapshots.
 const snapshotInterval = 3 * time.Second
 
+// A node is cut off for fallBehindFor, every fallBehindGap on average.
+const fallBehindFor, fallBehindGap = 5 * snapshotInterval, 20 * time.Second
+
+// fallBehind isolates a node until it has missed some snapshots, or ctx ends. Only then is Restore called on a copy
+// that has state, and most of the other faults are too short for that.
+func fallBehind(ctx context.Context) virtual.Fault {
+	return virtual.Fault{Name: "fall-behind", Inject: func(_ context.Context, c *virtual.Cluster, s virtual.Strike) {
+		defer c.Isolate(s.Node)()
+		virtual.Sleep(ctx, fallBehindFor)
+	}}
+}
+
 // takeSnapshots requests snapshots until stop is called. Lowering Config.SnapshotEntries instead would miss the
 // structures that exist already, and would change the tests that inject no faults.
 func (s *Simulation) takeSnapshots(interval time.Duration) (stop func()) {

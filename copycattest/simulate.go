@@ -2,6 +2,7 @@ package copycattest
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -136,8 +137,9 @@ func (s *Simulation) SlowDisk(node int, d time.Duration) {
 // Meanwhile workload runs on every running node, in a goroutine of its own, and again after each restart. Its context
 // ends when the node goes down or the faults are over. It may be nil.
 //
-// Structures that change get a snapshot every few seconds, unless the test has set Config.SnapshotEntries. Restarts
-// therefore load snapshots, and digests are compared. The test fails if a state machine panics or copies diverge.
+// Structures that change get a snapshot every few seconds, unless the test has set Config.SnapshotEntries. Changes
+// are applied between Capture and its write, restarts load snapshots, and so do running copies that were cut off.
+// Digests are compared. The test fails if a state machine panics or copies diverge.
 //
 // InjectFaults returns when it has undone its faults and every workload has returned.
 func (s *Simulation) InjectFaults(seed uint64, d time.Duration, workload func(ctx context.Context, node int, cc copycat.CopyCat)) {
@@ -146,9 +148,20 @@ func (s *Simulation) InjectFaults(seed uint64, d time.Duration, workload func(ct
 		s.t.Fatalf("copycattest: InjectFaults needs at least a second, not %v", d)
 	}
 	defer s.watchCopies()()
-	defer s.takeSnapshots(min(d/4, snapshotInterval))()
+	interval := min(d/4, snapshotInterval)
+	defer s.takeSnapshots(interval)()
+	s.c.DelaySnapshots(interval / 2)
+	defer s.c.DelaySnapshots(0)
 	if workload != nil {
 		defer s.c.Deploy(func(ctx context.Context, p *virtual.Process) { workload(ctx, p.Index, p.Node) })()
 	}
-	s.c.Inject(virtual.Storm{Seed: seed, Length: d, Gap: min(d, 3*time.Minute), Faults: virtual.Faults})
+	storm := virtual.Storm{Seed: seed, Length: d, Gap: min(d, 3*time.Minute), Faults: virtual.Faults}
+	if s.c.Len() >= 3 { // the others must keep a quorum, or the isolated node misses nothing
+		ctx, cancel := context.WithTimeout(s.t.Context(), d)
+		defer cancel()
+		fault := fallBehind(ctx)
+		storm.Faults = append(slices.Clip(storm.Faults), fault)
+		storm.Gaps = map[string]time.Duration{fault.Name: fallBehindGap}
+	}
+	s.c.Inject(storm)
 }

@@ -190,8 +190,10 @@ var mistakes = map[string]struct {
 			c.Node(1)
 		})
 	}, []string{"no node 1 among 1", "fault schedule", "seed 7", "crash node 0"}},
-	"panic":      {underFaults(&faulty{panics: true}), []string{"a state machine on node ", "has failed", "out of order"}},
-	"divergence": {underFaults(&faulty{diverges: true}), []string{"copies have diverged", `("node `}},
+	"panic":           {underFaults(&faulty{panics: true}), []string{"a state machine on node ", "has failed", "out of order"}},
+	"divergence":      {underFaults(&faulty{diverges: true}), []string{"copies have diverged", `("node `}},
+	"merging restore": {guidesRecipe(restoreMerges, 1, 2, 3), []string{"copies have diverged"}},
+	"lazy capture":    {guidesRecipe(captureDoesNotCopy, 1, 2, 3), []string{"copies have diverged"}},
 	"real cluster": {func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { copycattest.StartCluster(t, 1) })
 	}, []string{"StartCluster uses real sockets", "Simulate"}},

@@ -95,7 +95,7 @@ func storedStructure(snaps *snapshot.Store, local uint64) (id.Structure, bool) {
 }
 
 // RequestSnapshots requests a snapshot of each group that this host leads and that has changed since its last one.
-// It does not wait. It is for tests.
+// Every replica here drops the log before its present snapshot. It does not wait. It is for tests.
 func (h *Host) RequestSnapshots() {
 	for _, g := range h.registry.replicas() {
 		g.Post(replica.WantSnapshot{})

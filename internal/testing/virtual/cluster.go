@@ -64,6 +64,8 @@ type Cluster struct {
 	silent atomic.Bool  // the test has ended, and must not be logged to
 	tasks  sync.WaitGroup
 
+	snapshotDelay atomic.Int64 // see DelaySnapshots
+
 	adding   sync.Mutex // held by Add
 	mu       sync.Mutex // never held across a wait
 	machines []*machine

@@ -2,6 +2,8 @@ package virtual
 
 import (
 	"context"
+	"path"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +50,9 @@ func (d *disk) operate(op memfs.Op, name string, off, n int64) error {
 			return err
 		}
 	}
+	if delay := d.c.snapshotDelay.Load(); delay > 0 && op == memfs.OpCreate && strings.HasPrefix(path.Base(name), "make-") {
+		Sleep(d.speed.Load().ctx, time.Duration(delay))
+	}
 	if s := d.speed.Load(); op == memfs.OpSync {
 		Sleep(s.ctx, s.sync)
 		d.c.beat()
@@ -82,6 +87,10 @@ func (c *Cluster) SlowDisk(i int, d time.Duration) {
 	c.Note("syncs of node %d take %v", i, d)
 	c.disk(i).setSpeed(d)
 }
+
+// DelaySnapshots makes every disk take d to create the file of a new snapshot, which is after the state was captured
+// and before it is written. Zero ends that.
+func (c *Cluster) DelaySnapshots(d time.Duration) { c.snapshotDelay.Store(int64(d)) }
 
 // FillDisk leaves a disk so many free bytes.
 func (c *Cluster) FillDisk(i int, free int64) {

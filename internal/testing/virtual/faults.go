@@ -1,6 +1,7 @@
 package virtual
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -74,6 +75,7 @@ type Storm struct {
 	Length time.Duration
 	Gap    time.Duration // the mean time between two faults of one kind
 	Faults []Fault
+	Gaps   map[string]time.Duration // replaces Gap for the kinds that it names
 	// Serial lets each fault wait for the previous one. Otherwise they overlap, and one whose node is taken is skipped.
 	Serial bool
 }
@@ -88,7 +90,8 @@ func (c *Cluster) Inject(storm Storm) {
 	var strikes sync.WaitGroup
 	for _, f := range storm.Faults {
 		plan := Rand(storm.Seed, "fault "+f.Name)
-		for at := Between(plan, 0, 2*storm.Gap); at < storm.Length; at += Between(plan, 0, 2*storm.Gap) {
+		gap := cmp.Or(storm.Gaps[f.Name], storm.Gap)
+		for at := Between(plan, 0, 2*gap); at < storm.Length; at += Between(plan, 0, 2*gap) {
 			s := Strike{Node: plan.IntN(nodes), Rand: Rand(plan.Uint64(), f.Name)}
 			s.Other = (s.Node + 1 + plan.IntN(max(1, nodes-1))) % nodes
 			lasts := Between(plan, 100*time.Millisecond, Pick(plan, 2*time.Second, 15*time.Second, 15*time.Second, 45*time.Second))

@@ -261,10 +261,14 @@ func neededByReaders(g *Replica, index, first uint64) uint64 {
 	return index
 }
 
-// WantSnapshot makes a leader request a snapshot before one is due, if there are new commits.
+// WantSnapshot makes a leader request a snapshot before one is due, if there are new commits. Every replica
+// also drops the log before the snapshot that it holds, so that a member that was away must load a snapshot.
 type WantSnapshot struct{}
 
 func (WantSnapshot) handle(g *Replica) {
+	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.mayWrite() {
+		g.compactAt(g.tail.markAt(g, neededByReaders(g, g.snaps.held.Index, first)))
+	}
 	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {
 		g.leader.snapshotWanted = true
 		g.leader.requestSnapshot(g, g.host.LiveNodes())
