@@ -9,7 +9,7 @@
 // nearest moments for which it can. [Describe] lists what can be restored.
 //
 // Each cluster writes a timeline of its own, and so does a cluster after a restore or a promotion. So several
-// can use one store without harming each other. Do not give the store an expiry rule: the archiver deletes what
+// can use one store without harming each other. Let no rule expire current objects: the archiver deletes what
 // is no longer needed, and the objects of an idle structure are needed however old they are.
 //
 // docs/operations/backup.md is the manual, and docs/design/archive.md the design.

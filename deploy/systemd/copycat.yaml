@@ -13,6 +13,7 @@ cluster-key-file: /etc/copycat/cluster.key
 # The status page, metrics and probes have no login.
 http: 127.0.0.1:8080
 # A continuous archive, the same on all nodes. Put the AWS_ variables into /etc/copycat/archive.env.
-# For a shared directory, also add it to ReadWritePaths= in the unit.
+# For a shared directory, also add it to ReadWritePaths= in the unit. It must support hard links, and
+# the user copycat must have the same UID on all machines.
 #archive: s3://bucket/copycat
 #archive-keep: 168h
