@@ -51,6 +51,51 @@ func TestReleasePromotion(t *testing.T) {
 	})
 }
 
+// TestReleaseReturnsAfterAPromotion has this build promote its site. The lost site runs ed47a612, which can promote
+// too, and has a write that never crossed the link. When it returns, that write must vanish and the later ones stay.
+func TestReleaseReturnsAfterAPromotion(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	old := releaseBinary(t, fifthRelease)
+	r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
+	u := &upgrade{t: t, rig: r}
+	primary, standby := r.Nodes[:2], r.Nodes[2:]
+	for _, n := range primary {
+		n.Binary = old
+	}
+	r.StartAll()
+	u.setPrimary(primary[0], "dc1")
+	u.writeAndCompare(primary[0])
+	u.awaitCopies(primary[0], standby)
+
+	for _, n := range standby {
+		n.Terminate()
+	}
+	u.call(primary[0], "write", "lost")
+	for _, n := range primary {
+		n.Kill()
+	}
+	for _, n := range standby {
+		n.Start()
+	}
+	r.AwaitAlive(2)
+	r.Wait(time.Minute, "the promotion", func() (bool, string) { // it is refused until the two nodes have reconnected
+		refusal := u.promote(standby[0])
+		return refusal == "", refusal
+	})
+	u.writeAndCompare(standby[0], standby[1])
+
+	for _, n := range primary {
+		n.Start()
+	}
+	r.AwaitAlive(4)
+	u.awaitCopies(standby[0], primary)
+	u.writeAndCompare(standby[0], primary...)
+	u.setPrimary(standby[0], "dc1")
+	u.writeAndCompare(primary[0], r.Others(primary[0])...)
+	u.backUp(primary[0])
+}
+
 func (u *upgrade) setPrimary(n *Node, site string) {
 	u.t.Helper()
 	if _, err := nodestatus.Primary.Call(u.t.Context(), n.Dir, nodestatus.PrimaryRequest{Set: &site}); err != nil {

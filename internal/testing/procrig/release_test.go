@@ -174,7 +174,12 @@ func awaitNewSnapshot(r *Rig, s *Structure) {
 // subscribe. kept is the only other structure.
 func createAndDelete(r *Rig, creator, deleter *Node, kept *Structure) {
 	r.t.Helper()
-	s := r.Allocate(creator, 3)
+	createAndDeleteWith(r, r.Allocate(creator, 3), creator, deleter, kept)
+}
+
+// createAndDeleteWith is createAndDelete for a structure that the creator's subscription may have to create.
+func createAndDeleteWith(r *Rig, s *Structure, creator, deleter *Node, kept *Structure) {
+	r.t.Helper()
 	subs := []*Subscription{creator.Subscribe(s), deleter.Subscribe(s)}
 	all := func(what string, ok func(SubscriptionState) bool) {
 		r.t.Helper()
