@@ -102,12 +102,12 @@ type Digester interface {
 // [github.com/copycat-replication/copycat/raftgroup/api.Epoch].
 type Epoch = raftgroup.Epoch
 
-// EpochObserver is a StateMachine whose numbers live on in other systems, such as fencing tokens or
+// EpochObserver is a StateMachine whose own counters live on in other systems, such as fencing tokens or
 // revisions. After a restore, a recovery or a re-creation, Commit.First repeats numbers of the lost history.
 // Commit.Serial does not, and neither does a counter that continues from Commit.Epoch.Floor.
 //
-// The first such subscriber begins the epoch, before it proposes anything. That raises the structure to
-// feature level 2, so the epoch is postponed while any running node is older.
+// The first subscriber whose state machine receives a Commit begins the epoch, before it proposes anything. That
+// raises the structure to feature level 2, so the epoch is postponed while any running node is older.
 type EpochObserver interface {
 	// OnEpoch reports that c.Epoch begins. It is called like Apply and must be as deterministic.
 	OnEpoch(c Commit)

@@ -49,7 +49,7 @@ func (s *Session) ID() SessionID { return (*raftgroup.Session)(s).ID() }
 
 // Done is closed when the session is lost or closed. With WithSessionTTL, that happens before any state
 // machine sees the end, even in a partition. A paused process cannot react in time, so guard external
-// resources with a fencing token, such as Commit.First.
+// resources with a fencing token, such as Commit.Serial.
 func (s *Session) Done() <-chan struct{} { return (*raftgroup.Session)(s).Done() }
 
 // Err is nil until Done is closed. Then it wraps ErrSessionEnded, and ErrClosed after Unsubscribe or Shutdown.
