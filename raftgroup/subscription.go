@@ -93,8 +93,8 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 }
 
 // Unsubscribe refuses what is proposed from now on, and waits until what was proposed is
-// settled and applied, or ctx ends. For a subscription with a state machine; who has
-// channels closes that for proposals.
+// settled and applied, or ctx ends. With channels, the consumer must go on receiving until they close,
+// and what still waits in the propose channel is refused. Closing that channel instead proposes it.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()

@@ -448,10 +448,12 @@ func (ss *sessions) evictOne(g *Replica, sub *Session, cause error) {
 	if sub.Dismissed() {
 		return
 	}
+	ended := fmt.Errorf("group %s: %w", g.key, cause)
+	sub.port.AnnounceEnd(ended)
 	sub.port.TakeInbox(g.now)
 	sub.prop.Abandon(func(f grouplog.Settlement) { sub.port.Settle(f, 0, cause) })
 	sub.finished = true
-	sub.Dismiss(fmt.Errorf("group %s: %w", g.key, cause), 0)
+	sub.Dismiss(ended, 0)
 }
 
 // tellSubscriptions has entries delivered that were just applied.

@@ -1,6 +1,12 @@
 package subscription
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/position"
+)
 
 // stopSignal tells that a state machine receives no more changes, and why.
 type stopSignal struct {
@@ -19,6 +25,17 @@ func (s *stopSignal) raise(cause error) {
 		}
 	}
 }
+
+// announceEnd tells the rest of the node why the subscription ends. It must precede every answer with that cause,
+// so that a caller who gets one is not handed the same subscription again.
+func (l *link) announceEnd(cause error, reached api.Position) {
+	e := ending.Ending{Cause: cause, At: l.env.Clock.Now(), Group: position.PartsOf(reached).Group}
+	e.Group.Structure = l.cfg.Structure
+	ending.Raise(l, e)
+}
+
+// AnnounceEnd must precede the settling of proposals with a cause that ends the subscription.
+func (p Port) AnnounceEnd(cause error) { p.s.announceEnd(cause, p.s.Reads().Position()) }
 
 // Done implements raftgroup.Subscription.Done, which has the contract.
 func (s *Subscription) Done() <-chan struct{} {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
@@ -13,6 +14,8 @@ import (
 // link is what the parts of a subscription share: its host, its replica, its error channel and how far it
 // is from its end. It knows none of the parts.
 type link struct {
+	endingSignal
+
 	env    *hostenv.Env
 	owner  Owner
 	cfg    api.SubscriptionConfig
@@ -34,6 +37,9 @@ type link struct {
 	drainAt        atomic.Uint64         // deliver up to here and close; stored +1, 0: not draining
 	commitsClosed  chan struct{}         // closed: the commit channel is closed, so that everybody can know of the end
 }
+
+// endingSignal is embedded without exporting a field.
+type endingSignal = ending.Signal
 
 // source returns the replica that the subscription is attached to, or nil.
 func (l *link) source() Source {

@@ -188,6 +188,7 @@ func (m *machine) fail(err error, stack []byte) {
 	if stack != nil {
 		err = fmt.Errorf("%w\n%s", err, stack)
 	}
+	m.announceEnd(err, m.progress.reached.position())
 	m.progress.stopped.raise(err)
 	m.progress.end(m.broken)
 	m.errs.end(err)

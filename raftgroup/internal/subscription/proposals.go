@@ -20,12 +20,13 @@ type Proposals struct {
 	delivery drainer
 	progress *progress // of the state machine; nil: the user serves channels
 
-	proposeCh    chan []byte
-	pumpDone     chan struct{} // closed: the pump takes no proposals any more, and refuses them
-	pumping      sync.WaitGroup
-	windowBytes  byteSemaphore
-	callers      atomic.Int32 // goroutines inside ProposeAndWait
-	reportedFull atomic.Bool  // see awaitSpace
+	proposeCh     chan []byte
+	unsubscribing chan struct{} // cap 1: Unsubscribe was called, although proposeCh is open; nil with a state machine
+	pumpDone      chan struct{} // closed: the pump takes no proposals any more, and refuses them
+	pumping       sync.WaitGroup
+	windowBytes   byteSemaphore
+	callers       atomic.Int32 // goroutines inside ProposeAndWait
+	reportedFull  atomic.Bool  // see awaitSpace
 
 	mu           sync.Mutex
 	inbox        []grouplog.Proposal

@@ -43,6 +43,9 @@ func (ps *Proposals) take() (closed bool) {
 			batch = ps.admit(batch[:0], p)
 		case <-ps.proposalsEnded:
 			return false
+		case <-ps.unsubscribing:
+			ps.seal()
+			return false
 		}
 	more:
 		for len(batch) < pumpBatch && !isClosed(ps.proposalsEnded) {

@@ -66,6 +66,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		s.addMachine()
 	} else {
 		s.proposals.proposeCh = make(chan []byte, proposeBuffer)
+		s.proposals.unsubscribing = make(chan struct{}, 1)
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
 	}
 	return s, Port{s}

@@ -7,7 +7,11 @@ import (
 
 // Unsubscribe implements raftgroup.Subscription.Unsubscribe, which has the contract.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
-	s.proposals.seal()
+	if s.proposals.unsubscribing != nil && !s.manual {
+		signal(s.proposals.unsubscribing) // the pump seals, so that it adds nothing afterwards
+	} else {
+		s.proposals.seal()
+	}
 	select {
 	case <-s.commitsClosed:
 		s.awaitClosed(ctx)
@@ -34,6 +38,7 @@ func (s *Subscription) leaveGroup() {
 
 // endParts answers all who wait for something that does not happen any more.
 func (s *Subscription) endParts() {
+	s.announceEnd(s.why(), s.Reads().Position())
 	s.proposals.rejectRest()
 	if s.unwatchKeyring != nil {
 		s.unwatchKeyring()
@@ -62,6 +67,7 @@ func (s *Subscription) Shut() {
 // Dismiss ends a subscription whose structure is gone: no proposal is taken any
 // more, and delivery ends behind index.
 func (s *Subscription) Dismiss(cause error, index uint64) {
+	s.announceEnd(cause, s.Reads().Position())
 	if s.proposals.dismiss(cause) {
 		s.EndLease(cause)
 		s.errs.end(cause)
