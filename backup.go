@@ -139,6 +139,26 @@ func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt 
 	return backupInfo(n.RestoreStructure(ctx, r, as, opt.internal()))
 }
 
+// ReplaceStructure undoes writes: it replaces a structure in a running cluster by its content and options in a backup,
+// such as the result of archive.Open. opt.Structures may select one other structure of the backup as the source.
+// All later writes are discarded. Subscriptions end with ErrDeleted, and [KeepOpen] opens them again. As after any
+// restore, sessions have expired, keys whose TTL has passed expire at once, and serial numbers and fencing tokens rise.
+//
+// It stores and verifies the whole stream first. Then it deletes the structure and adopts the stored copy, and ignores
+// ctx while it does so. The copy starts with one voter on this node; WaitHealthy waits for the others.
+//
+// After ErrOutcomeUnknown or a crash, the structure may be deleted: repeat the call. After any other error this call
+// has changed nothing. That is ErrUnknownStructure if the backup lacks the structure or the cluster never had it, ErrExists
+// if a concurrent call came first, errors.ErrUnsupported for a sharded store, and ErrKeyMissing if cc is a result
+// of [Encrypted] whose keyring lacks a key of the backup.
+func ReplaceStructure(ctx context.Context, cc CopyCat, r io.Reader, id *ID, opt RestoreOptions) (BackupInfo, error) {
+	n, err := node.Of(cc)
+	if err != nil {
+		return BackupInfo{}, err
+	}
+	return backupInfo(n.ReplaceStructure(ctx, r, id, opt.internal(), node.KeyringOf(cc)))
+}
+
 func (o RestoreOptions) internal() backup.RestoreOptions {
 	return backup.RestoreOptions{Structures: o.Structures, Names: o.Names, AllowIncomplete: o.AllowIncomplete, Progress: fileProgress(o.Progress)}
 }

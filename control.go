@@ -24,6 +24,10 @@ func (a *api) control(n *node.Node, answers nodestatus.Answers) nodestatus.Answe
 		nodestatus.Backup.Route(a.serveBackup), nodestatus.Restore.Route(a.serveRestore),
 		nodestatus.RecordBackup.Route(func(_ context.Context, began time.Time) (struct{}, error) { return struct{}{}, n.RecordBackup(began) }),
 		nodestatus.EndArchive.Route(func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, n.Archiving().End(ctx) }),
+		nodestatus.Replace.Route(a.serveReplace),
+		nodestatus.AwaitRedundant.Route(func(ctx context.Context, s ID) (struct{}, error) {
+			return struct{}{}, a.structures.AwaitRedundant(ctx, s)
+		}),
 		nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop),
 	)
 }
@@ -100,6 +104,12 @@ func (a *api) serveBackup(ctx context.Context, req nodestatus.BackupRequest, _ i
 // serveRestore answers copycat restore -as.
 func (a *api) serveRestore(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader, _ io.Writer) error {
 	_, err := RestoreStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures, Names: req.Names, AllowIncomplete: req.AllowIncomplete})
+	return err
+}
+
+// serveReplace answers copycat restore -replace.
+func (a *api) serveReplace(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader, _ io.Writer) error {
+	_, err := ReplaceStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures, Names: req.Names})
 	return err
 }
 

@@ -32,13 +32,16 @@
 //	}
 //	sum, err := counter.Propose(ctx, 1)
 //
+// A promotion, a recovery or an undo ends subscriptions. A long-running program opens them through [KeepOpen].
+//
 // Reads are local, and a [ReadLevel] says how current they must be. Package
 // [github.com/copycat-replication/copycat/copycattest] checks state machines and starts clusters for tests.
 //
 // # Operating
 //
 // [Backup] streams the structures of a running cluster. [Restore] turns a backup into a new cluster, and
-// [RestoreStructure] brings one structure back into a running one. [CopyCat.Status], [CopyCat.WaitHealthy],
+// [RestoreStructure] brings one structure back into a running one. [ReplaceStructure] undoes writes to a live
+// structure. [CopyCat.Status], [CopyCat.WaitHealthy],
 // [CopyCat.Events] and [CopyCat.WriteMetrics] report on a node, and package
 // [github.com/copycat-replication/copycat/admin] serves a status page. With [WithKeyring] or
 // [Encrypted], nodes and backups hold only ciphertext.

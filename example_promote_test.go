@@ -2,7 +2,6 @@ package copycat_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -12,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-// A promotion ends the open handles with ErrRebuilt. The program opens them again, and its node keeps running.
+// A promotion ends the open handles with ErrRebuilt. KeepOpen opens them again, and the node keeps running.
 func ExamplePromote() {
 	check := func(err error) {
 		if err != nil {
@@ -35,7 +34,11 @@ func ExamplePromote() {
 	}
 	check(copycat.SetPrimaryDataCenter(ctx, rome, "oslo"))
 
-	orders, err := kv.Open[int](ctx, rome, "orders")
+	kept, err := copycat.KeepOpen(ctx, rome, func(ctx context.Context, cc copycat.CopyCat) (*kv.Map[int], error) {
+		return kv.Open[int](ctx, cc, "orders")
+	})
+	check(err)
+	orders, err := kept.Get(ctx) // before each use
 	check(err)
 	_, err = orders.Put(ctx, "tea", 2)
 	check(err)
@@ -45,16 +48,11 @@ func ExamplePromote() {
 	_, err = copycat.Promote(ctx, rome, copycat.PromoteOptions{})
 	check(err)
 
+	orders, err = kept.Get(ctx)
+	check(err)
 	tea, err := orders.Get(ctx, "tea")
-	for errors.Is(err, copycat.ErrRebuilt) {
-		fmt.Println("opening the map again")
-		if orders, err = kv.Open[int](ctx, rome, "orders"); err == nil {
-			tea, err = orders.Get(ctx, "tea")
-		}
-	}
 	check(err)
 	fmt.Println("tea:", tea.Value)
 	// Output:
-	// opening the map again
 	// tea: 2
 }

@@ -66,46 +66,15 @@ func checkKeyring(ring *Keyring) error {
 
 // Encrypted returns the same node with [WithKeyring] as the default of every subscription, including those with
 // channels and those of ready-made structures. The errors are ErrInvalidKey, and errors.ErrUnsupported if cc
-// came neither from NewCopyCat nor from Encrypted.
+// is a wrapper or a mock.
 func Encrypted(cc CopyCat, ring *Keyring) (CopyCat, error) {
 	if err := checkKeyring(ring); err != nil {
 		return nil, err
 	}
-	switch cc := cc.(type) {
-	case *api:
-		return encrypted{cc, node.NewHandle(cc.node, ring)}, nil
-	case encrypted:
-		return encrypted{cc.api, node.NewHandle(cc.node, ring)}, nil
+	v, err := viewOf(cc)
+	if err != nil {
+		return nil, err
 	}
-	return nil, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
+	v.Handle = node.NewHandle(v.node, ring)
+	return v, nil
 }
-
-// encrypted is a node with a keyring. Values for the same node and keyring are equal.
-type encrypted struct {
-	*api
-	node.Handle
-}
-
-func (e encrypted) keyed() *api {
-	a := *e.api
-	a.Handle = e.Handle
-	return &a
-}
-
-// Subscribe implements CopyCat.
-func (e encrypted) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
-	return e.keyed().Subscribe(id, machine)
-}
-
-// SubscribeToDataStructure implements CopyCat.
-func (e encrypted) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	return e.keyed().SubscribeToDataStructure(s, provider)
-}
-
-// SubscribeToDataStructureWithStringID implements CopyCat.
-func (e encrypted) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	return e.keyed().SubscribeToDataStructureWithStringID(text, provider)
-}
-
-// Unwrap returns the node without a keyring, for the shard map of a sharded store.
-func (e encrypted) Unwrap() CopyCat { return e.api }

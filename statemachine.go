@@ -7,6 +7,8 @@ import (
 	"io"
 
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/observe/health"
+	"github.com/copycat-replication/copycat/internal/structure/keeper"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -64,7 +66,8 @@ type StateMachine interface {
 // safe for concurrent use.
 type Subscription struct {
 	nodeHandle
-	sub *raftgroup.Subscription
+	sub    *raftgroup.Subscription
+	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
 }
 
 // nodeHandle is embedded without exporting a field.
@@ -84,11 +87,15 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	sub, err := a.structures.Subscribe(req.ctx, id, req.config, creation)
+	sub, err := a.subscribe(req.ctx, id, req.config, creation)
 	if err != nil {
 		return nil, err
 	}
-	return &Subscription{node.NewHandle(a.node, req.config.Keyring), sub}, nil
+	s := &Subscription{nodeHandle: node.NewHandle(a.node, req.config.Keyring), sub: sub}
+	if _, readyMade := req.config.Machine.(keeper.ReadyMade); !readyMade {
+		s.frozen = &a.node.Health().Frozen
+	}
+	return s, nil
 }
 
 // Propose proposes a change and waits until it is committed, and applied by the state

@@ -6,8 +6,10 @@ import (
 	"io"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/structure/keeper"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -115,7 +117,8 @@ type ReadLevel struct {
 var (
 	// Linearizable reads see everything that was committed before the call. They cost a ReadBarrier.
 	Linearizable = ReadLevel{}
-	// LocalRead reads see the copy as it is, however old. They never wait or fail.
+	// LocalRead reads see the copy as it is, however old. They never wait or fail, not even after
+	// the subscription has ended: see KeepOpen and ConditionFrozenReads.
 	LocalRead = AtLeast(Position{})
 )
 
@@ -135,11 +138,19 @@ func AtLeast(p Position) ReadLevel { return ReadLevel{byPosition: true, position
 // Read waits until the state machine is as current as level requires. Read from the state machine
 // afterwards. The errors are those of ReadBarrier, and ErrForeignPosition. Do not call it from within
 // the state machine.
-func (s *Subscription) Read(ctx context.Context, level ReadLevel) error {
+func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
 	if level.byPosition {
-		return s.sub.ReadAtLeast(ctx, level.position)
+		err = s.sub.ReadAtLeast(ctx, level.position)
+	} else {
+		err = s.sub.ReadFresh(ctx, level.staleness)
 	}
-	return s.sub.ReadFresh(ctx, level.staleness)
+	if err != nil || s.frozen == nil {
+		return err
+	}
+	if e := ending.Of(s.sub); e != nil && keeper.IsReplacement(e.Cause) {
+		s.frozen.Note(e, time.Now())
+	}
+	return nil
 }
 
 // Position covers every Propose that has returned here, and everything that has been read from the state
@@ -191,7 +202,7 @@ func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
-	sub, err := a.structures.Subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), Keyring: node.KeyringOf(a)}, raftgroup.OptionsChange{})
+	sub, err := a.subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), Keyring: node.KeyringOf(a)}, raftgroup.OptionsChange{})
 	if err != nil {
 		return nil, nil, nil, nil, err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -28,9 +29,12 @@ func restoreBackup(ctx context.Context, t *task) error {
 		as, err = parseRestoreTarget(text, &opt.Names)
 		return err
 	})
+	replace := t.flags.Bool("replace", false, "replace the live -structure in the cluster that runs on DIR, which discards its later writes")
+	t.destructive()
 	verify := t.flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
 	explain(t.flags, "[FLAGS] FILE DIR", "Restores a backup into the missing or empty directory DIR, as the first node of a new cluster.\n"+
-		"If FILE is -, the backup comes from standard input. FILE may also be an archive: a directory or s3://BUCKET/PREFIX.")
+		"If FILE is -, the backup comes from standard input. FILE may also be an archive: a directory or s3://BUCKET/PREFIX.\n"+
+		"With -as or -replace, it restores one structure into the cluster that runs on DIR.")
 	operands, err := parseOperands(t.flags, t.args, func() []string {
 		if *verify {
 			return []string{"FILE"}
@@ -43,14 +47,25 @@ func restoreBackup(ctx context.Context, t *task) error {
 	if as != nil && (*verify || len(opt.Structures) > 1) {
 		return usageError(t.flags, "-as takes at most one -structure, and no -verify")
 	}
-	if as == nil && !*verify && nodestatus.IsAddress(operands[1]) {
-		return usageError(t.flags, "without -as, DIR must be a directory, not a network address")
+	if *replace && (*verify || opt.AllowIncomplete || len(opt.Structures) != 1) {
+		return usageError(t.flags, "-replace takes exactly one -structure, and neither -verify nor -allow-incomplete")
+	}
+	if *replace && operands[0] == "-" && !t.yes {
+		return usageError(t.flags, "-replace needs -yes if the backup comes from standard input")
+	}
+	newCluster := as == nil && !*verify && !*replace
+	if newCluster && nodestatus.IsAddress(operands[1]) {
+		return usageError(t.flags, "without -as or -replace, DIR must be a directory, not a network address")
 	}
 	in, err := source.open(ctx, t, operands[0], opt)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = in.Close() }() // it was only read
+	if *replace {
+		t.dir = operands[1]
+		return replacement{task: t, source: &source, backup: in, target: *cmp.Or(as, &opt.Structures[0]), opt: opt}.run(ctx)
+	}
 	t.in = in
 	bar := newProgressBar(t.flags.Output())
 	opt.Progress = bar.show
@@ -64,7 +79,7 @@ func restoreBackup(ctx context.Context, t *task) error {
 			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s%s%s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)), named(s.Name), neededKeys(s.Keys))
 		}
 	case as != nil:
-		info, err = upload(ctx, t.in, operands[1], *as, opt)
+		info, err = upload(ctx, nodestatus.Restore, t.in, operands[1], *as, opt)
 		details = fmt.Appendf(nil, "its ID is %s; copycat wait returns when it has all its voters\n", as)
 	default:
 		var rootOwned string
@@ -72,6 +87,9 @@ func restoreBackup(ctx context.Context, t *task) error {
 			info, err = copycat.Restore(ctx, t.in, operands[1], opt)
 			return err
 		})
+		if errors.Is(err, copycat.ErrNotEmpty) && len(opt.Structures) == 1 {
+			err = fmt.Errorf("%w; to restore into the cluster that runs there, add -replace, or -as with another name", err)
+		}
 		if rootOwned != "" {
 			details = fmt.Appendf(nil, "the files belong to root; if the node runs as another user, first run: chown -R USER: %q\n", rootOwned)
 		}
@@ -95,11 +113,11 @@ func parseRestoreTarget(text string, typed *[]string) (*copycat.ID, error) {
 }
 
 // upload sends a backup to a running node. Verifying it on the way gives the progress and the summary.
-func upload(ctx context.Context, backup io.Reader, dir string, as copycat.ID, opt copycat.RestoreOptions) (copycat.BackupInfo, error) {
+func upload(ctx context.Context, to nodestatus.Stream[nodestatus.RestoreRequest], backup io.Reader, dir string, as copycat.ID, opt copycat.RestoreOptions) (copycat.BackupInfo, error) {
 	r, w := io.Pipe()
 	answer := make(chan error, 1)
 	go func() {
-		done, err := nodestatus.Restore.Open(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete}, r)
+		done, err := to.Open(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete}, r)
 		if err == nil {
 			err = done.Close()
 		}

@@ -20,7 +20,8 @@ import (
 type restoreSource struct {
 	point   archive.Point
 	hasTime bool
-	chosen  string // says which moment of an archive was opened
+	fixed   time.Time // selects the same moment later, unlike 10m or latest; zero for a backup file
+	chosen  string    // says which moment of an archive was opened
 }
 
 func (s *restoreSource) defineFlags(flags *flag.FlagSet) {
@@ -31,6 +32,9 @@ func (s *restoreSource) defineFlags(flags *flag.FlagSet) {
 	})
 	flags.StringVar(&s.point.Timeline, "timeline", "", "the archive's timeline with this `name`, if several cover the time")
 }
+
+// isArchive reports whether open has opened an archive.
+func (s *restoreSource) isArchive() bool { return !s.fixed.IsZero() }
 
 func (s *restoreSource) open(ctx context.Context, t *task, location string, opt copycat.RestoreOptions) (io.ReadCloser, error) {
 	info, err := os.Stat(location)
@@ -59,6 +63,7 @@ func (s *restoreSource) open(ctx context.Context, t *task, location string, opt 
 	if err != nil {
 		return nil, printableError{fmt.Errorf("%s: %w", store, err)}
 	}
+	s.fixed = cmp.Or(s.point.Time, r.Time)
 	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", exactTime(r.Time), printable(r.Timeline))
 	for _, stale := range r.Stale {
 		name := printable(cmp.Or(stale.Name, stale.ID.String()))

@@ -110,6 +110,13 @@ func (n *Node) RecordBackup(began time.Time) error {
 	return n.stores.Dir.Change(func(i *datadir.Identity) { i.LastBackup = began.Unix() })
 }
 
+// ReplaceStructure implements copycat.ReplaceStructure. ring may be nil.
+func (n *Node) ReplaceStructure(ctx context.Context, r io.Reader, s *id.Structure, opt backup.RestoreOptions, ring *raftgroup.Keyring) (backup.Info, error) {
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	return backup.ReplaceStructure(ctx, n.backups(), r, s, opt, ring)
+}
+
 // RestoreStructure implements copycat.RestoreStructure.
 func (n *Node) RestoreStructure(ctx context.Context, r io.Reader, as *id.Structure, opt backup.RestoreOptions) (backup.Info, error) {
 	ctx, cancel := n.Within(ctx)

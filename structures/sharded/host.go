@@ -32,6 +32,15 @@ func newHost(cc copycat.CopyCat, placement []copycat.AllocationOption, m *member
 	return &host{cc: cc, placement: placement, member: m, moves: make(chan struct{}, maxMoves)}
 }
 
+// plainNode returns the node behind a result of copycat.Existing or an argument of copycat.KeepOpen. Their rules
+// are for the shard map only. The host must be able to create a shard, and subscribes to shards again by itself.
+func plainNode(cc copycat.CopyCat) copycat.CopyCat {
+	if view, ok := cc.(interface{ Plain() copycat.CopyCat }); ok {
+		return view.Plain()
+	}
+	return cc
+}
+
 // run starts and stops a goroutine for each shard. It never waits for a quorum.
 func (h *host) run(ctx context.Context, rt *router) {
 	var tasks sync.WaitGroup

@@ -64,7 +64,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, err
 	}
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
-	s.host = newHost(cc, o.Placement, s.member)
+	s.host = newHost(plainNode(cc), o.Placement, s.member)
 	s.router = &router{cc: cc, service: serviceName(name), self: &s.member.self, shardMap: &s.member.state, host: s.host, running: s.ctx}
 	unregister, err := copycat.HandleCalls(cc, s.router.service, s.member.answering(s.router.service, s.host.handleCall))
 	if err != nil {
@@ -114,7 +114,7 @@ func closeHandle[R any](h *base.Handle[R]) {
 // Close stops the server, as for a restart: it keeps its shards for the time of [WithTakeoverAfter]. If ctx
 // ends first, closing continues in the background. Later calls return structures.ErrClosed.
 func (s *Store[T]) Close(ctx context.Context) error {
-	s.stop(structures.ErrClosed)
+	s.stop(cmp.Or(s.member.handle.Err(), structures.ErrClosed))
 	select {
 	case <-s.closed:
 		return nil
@@ -124,7 +124,7 @@ func (s *Store[T]) Close(ctx context.Context) error {
 }
 
 // Wait blocks until the store stops or ctx ends, and returns the cause. After copycat.ErrRebuilt, which follows a
-// promotion or a recovery, close the store and open it again: until then the node serves no shards.
+// promotion or a recovery, the node serves no shards until the store is opened again, as copycat.KeepOpen does.
 func (s *Store[T]) Wait(ctx context.Context) error {
 	select {
 	case <-s.ctx.Done():

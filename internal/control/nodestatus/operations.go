@@ -54,6 +54,8 @@ var (
 	Create = Operation[Creation, struct{}]{Path: "/create"}
 	// Drop deletes a structure. It refuses a shard whose store exists.
 	Drop = Operation[DropRequest, struct{}]{Path: "/drop"}
+	// AwaitRedundant returns when a structure could lose any one of its nodes.
+	AwaitRedundant = Operation[id.Structure, struct{}]{Path: "/await-redundant"}
 	// EndArchive tells all nodes that archiving has ended.
 	EndArchive = Operation[struct{}, struct{}]{Path: "/archive/end"}
 	// MoveLeader returns when the node leads the structure.
@@ -72,6 +74,8 @@ const (
 	Backup Stream[BackupRequest] = "/backup"
 	// Restore restores one structure from the backup that follows the request.
 	Restore Stream[RestoreRequest] = "/restore"
+	// Replace is Restore in place of a structure that exists.
+	Replace Stream[RestoreRequest] = "/replace"
 	// Export answers with a group's snapshot and log.
 	Export Stream[ExportRequest] = "/export"
 )

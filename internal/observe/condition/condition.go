@@ -79,6 +79,7 @@ const (
 	NoReplica              = "no_replica"
 	NoSession              = "no_session"
 	StateMachineFailed     = "state_machine_failed"
+	FrozenReads            = "frozen_reads"
 	ProviderFailed         = "provider_failed"
 	SlowConsumer           = "slow_consumer"
 	SnapshotLoop           = "snapshot_loop"

@@ -84,7 +84,8 @@ type Facts struct {
 	Superseded  []id.Group
 	Joining     map[id.Structure]bool // a replica that is quarantined or aside is being replaced
 	Obstacles   raftgroup.SubscriptionObstacles
-	Holders     map[id.Structure]int // live ones, for Obstacles.NoReplica
+	FrozenReads map[id.Structure]error // why the subscriptions ended that are still read
+	Holders     map[id.Structure]int   // live ones, for Obstacles.NoReplica
 }
 
 // Conditions applies every rule. A rule neither blocks nor logs, and leaves Condition.Since zero. Kind,
@@ -116,6 +117,7 @@ func (f *Facts) Conditions() []Condition {
 		f.replicaConditions(),
 		f.quarantineConditions(),
 		f.subscriptionConditions(),
+		f.frozenConditions(),
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)

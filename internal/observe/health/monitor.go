@@ -15,6 +15,7 @@ type Monitor struct {
 	Disk DiskWatch // the node feeds it
 
 	Rotations Rotations
+	Frozen    FrozenReads
 
 	facts      func() (f *Facts, current bool)
 	tracker    conditionTracker

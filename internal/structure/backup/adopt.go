@@ -25,28 +25,17 @@ func RestoreStructure(ctx context.Context, n Node, from io.Reader, as *id.Struct
 				return info, nil
 			}
 		}
+		if errors.Is(err, catalog.ErrExists) {
+			err = fmt.Errorf("%w; restore under another name (-as), or replace it (-replace, ReplaceStructure)", err)
+		}
 		return Info{}, n.Explain(err)
 	}
 	a := &adoption{node: n, as: *as, names: opt.Names}
-	r, err := newReader(ctx, from, opt, &spool{fs: n.SpoolFS, dir: n.SpoolDir}, func(from io.Reader, p part) (raftgroup.ExportInfo, error) {
-		return a.load(ctx, from, p)
-	})
-	var info Info
-	if err == nil {
-		info, err = r.readAll(r.route)
-	}
-	if err == nil && a.main == nil {
-		err = fmt.Errorf("%w: the backup is empty", catalog.ErrUnknown)
-	}
+	info, err := a.importFrom(ctx, from, opt)
 	if err = a.finish(ctx, err); err != nil {
 		return Info{}, n.Explain(err)
 	}
-	if name := cmp.Or(shardset.NameOf(*as, opt.Names), r.labels[*as].Name); name != "" {
-		a.labels = append(a.labels, shardset.Label(name, a.kind))
-	}
-	for _, label := range a.labels {
-		_ = n.Names.Add(label) // a name that is too long is not shown
-	}
+	a.recordLabels()
 	return info, nil
 }
 
@@ -60,8 +49,8 @@ func (n Node) Adopt(ctx context.Context, export io.Reader, as *id.Structure) err
 	return n.Explain(restoreError(a.finish(ctx, err)))
 }
 
-// checkTarget refuses, before any data is read, what would fail at the end.
-func (n Node) checkTarget(ctx context.Context, as *id.Structure) error {
+// checkNode refuses an invalid ID, and a node that cannot hold the first replica.
+func (n Node) checkNode(as *id.Structure) error {
 	switch err := n.CheckID(as); {
 	case err != nil:
 		return err
@@ -69,6 +58,14 @@ func (n Node) checkTarget(ctx context.Context, as *id.Structure) error {
 		return fault.Config("a NonVoting node cannot hold the first replica: restore through another node")
 	case n.Leaving():
 		return raftgroup.ErrLeaving
+	}
+	return nil
+}
+
+// checkTarget refuses, before any data is read, what would fail at the end.
+func (n Node) checkTarget(ctx context.Context, as *id.Structure) error {
+	if err := n.checkNode(as); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultQuorumTimeout)
 	defer cancel()
@@ -92,9 +89,10 @@ func (n Node) hasShard(ctx context.Context, r catalog.Record, from io.Reader, op
 
 // adoption holds the imported replicas of one structure until the backup is verified.
 type adoption struct {
-	node  Node
-	as    id.Structure
-	names []string
+	node      Node
+	as        id.Structure
+	names     []string
+	replacing bool // as may exist
 
 	main   *raftgroup.Imported
 	store  id.Structure // in the backup; zero for an ordinary structure
@@ -105,7 +103,39 @@ type adoption struct {
 	stale  []catalog.Record // shards that a deleted store has left under that name
 }
 
+// importFrom stores the selected structure and verifies the whole backup. The caller must call finish, also after an error.
+func (a *adoption) importFrom(ctx context.Context, from io.Reader, opt RestoreOptions) (Info, error) {
+	r, err := newReader(ctx, from, opt, &spool{fs: a.node.SpoolFS, dir: a.node.SpoolDir}, func(from io.Reader, p part) (raftgroup.ExportInfo, error) {
+		return a.load(ctx, from, p)
+	})
+	if err != nil {
+		return Info{}, err
+	}
+	info, err := r.readAll(r.route)
+	switch {
+	case err != nil:
+		return Info{}, err
+	case a.main == nil:
+		return Info{}, fmt.Errorf("%w: the backup is empty", catalog.ErrUnknown)
+	case a.replacing && r.isShard(opt.Structures[0]):
+		return Info{}, errReplaceSharded
+	}
+	if name := cmp.Or(shardset.NameOf(a.as, opt.Names), r.labels[a.as].Name); name != "" {
+		a.labels = append(a.labels, shardset.Label(name, a.kind))
+	}
+	return info, nil
+}
+
+func (a *adoption) recordLabels() {
+	for _, label := range a.labels {
+		_ = a.node.Names.Add(label) // a name that is too long is not shown
+	}
+}
+
 func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.ExportInfo, error) {
+	if a.replacing && p.store != nil {
+		return raftgroup.ExportInfo{}, errReplaceSharded
+	}
 	if a.main != nil || !a.store.IsZero() && (p.store == nil || p.store.ID != a.store) {
 		return raftgroup.ExportInfo{}, fault.Config("the backup has several structures: select exactly one")
 	}

@@ -42,6 +42,7 @@ type Owner interface {
 	CheckID(*id.Structure) error
 	Explain(error) error
 	Leaving() bool
+	StorageHealth() error
 }
 
 // Options configures Write. See copycat.BackupOptions.

@@ -82,6 +82,11 @@ func (r *reader) selected(s id.Structure) bool {
 	return len(r.opt.Structures) == 0 || slices.Contains(r.opt.Structures, s)
 }
 
+// isShard reports whether a section that has been read is one shard of a store.
+func (r *reader) isShard(s id.Structure) bool {
+	return slices.ContainsFunc(r.groups, func(g *shardset.Group) bool { return g.ID == s && g.Kind == shardset.KindShard })
+}
+
 func (r *reader) readAll(section func(part) error) (_ Info, err error) {
 	defer func() { err = errors.Join(err, r.spool.close()) }()
 	for s, err := r.file.Next(); err != io.EOF; s, err = r.file.Next() {

@@ -17,8 +17,8 @@ readme=$(cat <<'END'
 END
 )
 readme=${readme/10m/latest}
-eval "${readme/s3:\/\/bucket\/app/lib/archive}"
-copycat keys lib/app orders-before
+echo orders | eval "${readme/s3:\/\/bucket\/app/lib/archive}"
+copycat keys lib/app orders
 
 kill $node
 wait $node

@@ -1,0 +1,173 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// IsReplacement reports whether a subscription has ended because its history is no longer the structure's.
+// A new subscription can then succeed, at the latest when a deleted structure exists again.
+func IsReplacement(cause error) bool {
+	return errors.Is(cause, raftgroup.ErrRebuilt) || errors.Is(cause, raftgroup.ErrDeleted) || errors.Is(cause, raftgroup.ErrHistoryConflict)
+}
+
+// ReadyMade is the state machine of a ready-made structure. It checks Err at every read. It also unsubscribes
+// by itself when it stops, for example after it has diverged, and Err is then the real cause of the ending.
+type ReadyMade interface {
+	ReadyMadeKind() string
+	Done() <-chan struct{}
+	Err() error
+}
+
+// Opening is one call of the program's open function, with the subscriptions that the call makes. Its context
+// ends as soon as the handle must not be used any more. It is safe for concurrent use.
+type Opening struct {
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	reopen bool // an earlier opening has succeeded
+
+	mu       sync.Mutex
+	members  []*member
+	running  int  // members that have not ended
+	returned bool // open has returned, so members does not grow any more
+}
+
+// member is a subscription of an Opening.
+type member struct {
+	structure id.Structure
+	sub       *raftgroup.Subscription
+	machine   raftgroup.StateMachine // nil for channels
+	failure   error                  // ended it while open ran; guarded by the Opening's mu
+}
+
+// MustExist reports whether a subscription must not create its structure now. An empty structure in place of
+// one that was lost would hide the loss. o may be nil.
+func (o *Opening) MustExist() bool {
+	if o == nil {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.reopen && !o.returned
+}
+
+// Record adds a subscription, unless open has returned. o may be nil.
+func (o *Opening) Record(structure id.Structure, sub *raftgroup.Subscription, machine raftgroup.StateMachine) {
+	m := &member{structure: structure, sub: sub, machine: machine}
+	if o != nil && o.add(m) {
+		ending.Watch(sub, func(e ending.Ending) { o.noteEnding(m, m.explain(e.Cause)) })
+	}
+}
+
+func (o *Opening) add(m *member) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.returned {
+		o.members = append(o.members, m)
+		o.running++
+	}
+	return !o.returned
+}
+
+func (m *member) explain(cause error) error {
+	if machine, ok := m.machine.(ReadyMade); ok && errors.Is(cause, raftgroup.ErrClosed) {
+		if own := machine.Err(); own != nil {
+			return own
+		}
+	}
+	return cause
+}
+
+// noteEnding ends the opening, with two exceptions. The program may unsubscribe from some of its structures. And
+// while open runs it may deal with a failure itself, as a Durable does with ErrForeignPosition.
+func (o *Opening) noteEnding(m *member, cause error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.running--
+	switch {
+	case IsReplacement(cause):
+		o.end(cause)
+	case errors.Is(cause, raftgroup.ErrClosed):
+		if o.returned && o.running == 0 {
+			o.end(cause)
+		}
+	case o.returned:
+		o.end(cause)
+	default:
+		m.failure = cause
+	}
+}
+
+// seal notes that open has returned, and reports whether it has subscribed to anything. A failure
+// ends the opening now, unless open has subscribed to that structure again.
+func (o *Opening) seal() (subscribed bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.returned = true
+	later := make(map[id.Structure]bool, len(o.members))
+	for _, m := range slices.Backward(o.members) {
+		if m.failure != nil && !later[m.structure] {
+			o.end(m.failure)
+		}
+		later[m.structure] = true
+	}
+	if o.running == 0 {
+		o.end(raftgroup.ErrClosed)
+	}
+	return len(o.members) > 0
+}
+
+// catchUp waits until the state machines have applied all that was committed. Channels have no read barrier.
+// It returns nil if the opening ends meanwhile, since the context then has the cause.
+func (o *Opening) catchUp() error {
+	for _, m := range o.members {
+		if m.machine == nil {
+			continue
+		}
+		err := m.sub.ReadBarrier(o.ctx)
+		if ended := o.ctx.Err() != nil || ending.Of(m.sub) != nil; err != nil && !ended {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitStopped lets the ready-made structures that were replaced stop by themselves. Their pending calls then fail
+// with the real cause, and not with the ErrClosed of the handle's Close.
+func (o *Opening) awaitStopped(ctx context.Context) {
+	for _, m := range o.members {
+		machine, readyMade := m.machine.(ReadyMade)
+		if e := ending.Of(m.sub); readyMade && e != nil && IsReplacement(e.Cause) {
+			select {
+			case <-machine.Done():
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// unsubscribe ends all subscriptions. It waits for the state machines until ctx ends, because the next ones may
+// use the same database. Channels end only when the program has drained them, so it waits less long for those.
+func (o *Opening) unsubscribe(ctx context.Context) (err error) {
+	expired, cancel := context.WithCancel(ctx)
+	cancel()
+	for _, m := range o.members {
+		_ = m.sub.Unsubscribe(expired) // this only starts it
+	}
+	brief, cancel := context.WithTimeout(ctx, closePatience)
+	defer cancel()
+	for _, m := range o.members {
+		if m.machine == nil {
+			err = errors.Join(err, m.sub.Unsubscribe(brief))
+		} else {
+			err = errors.Join(err, m.sub.Unsubscribe(ctx))
+		}
+	}
+	return err
+}

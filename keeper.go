@@ -1,0 +1,151 @@
+package copycat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/structure/keeper"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// Keeper holds the current result of the open function of [KeepOpen]. It is safe for concurrent use.
+type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
+
+// KeepOpen calls open, and calls it again whenever a promotion, a recovery or [ReplaceStructure] has ended what it
+// opened. Call [Keeper.Get] before each use of the handle. H may be a ready-made structure, a *Typed, or a type of
+// your own that holds any number of subscriptions.
+//
+// open must subscribe through the CopyCat that it is given, or the error is ErrConfig. It must build fresh state
+// at each call. Subscriptions that are made after it has returned are not watched. Its context has the values of
+// ctx and ends with the handle, so start Election.Run, Queue.Consume and channel loops in open, under that context.
+//
+// When a subscription ends with ErrRebuilt, ErrDeleted or ErrHistoryConflict, the keeper cancels that context, calls
+// the handle's Close method if it has one, and ends the other subscriptions. Close may take a context, and may
+// return an error. The keeper then calls open until that succeeds, with pauses of up to 2 s. These calls create no
+// structure, as under [Existing], so they fail while a structure stays deleted. The new handle is published
+// once its state machines have passed a ReadBarrier. Calls on the old one fail with the cause, or with ErrClosed.
+//
+// ctx bounds only the first opening, which is repeated if a rebuild interrupts it. KeepOpen returns its other
+// errors, including ErrDeleted. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
+func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context, CopyCat) (H, error)) (*Keeper[H], error) {
+	v, err := viewOf(cc)
+	if err != nil {
+		return nil, err
+	}
+	if open == nil {
+		return nil, fault.Config("KeepOpen needs a function")
+	}
+	k, err := keeper.Start(ctx, keeper.Config[H]{
+		Node: v.node.Context(), Log: node.Logger(v), Explain: v.node.Explain,
+		Open: func(ctx context.Context, o *keeper.Opening) (H, error) {
+			watched := v
+			watched.rules.opening = o
+			return open(ctx, watched)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Keeper[H]{k}, nil
+}
+
+// Get returns the current handle, at the cost of a few atomic loads. It never returns one whose calls have failed
+// with ErrRebuilt, ErrDeleted or ErrHistoryConflict. It waits for the next one instead, until ctx ends, and its error
+// then also wraps the last cause. Under RequireQuorum it fails with ErrNoQuorum once a reopening has taken 5 s.
+//
+// Any other end of a subscription is permanent, and Get returns its cause, such as ErrStateMachine. After Close,
+// after Shutdown, and once the program has ended all the subscriptions itself, that is ErrClosed.
+func (k *Keeper[H]) Get(ctx context.Context) (H, error) { return k.keeper.Get(ctx) }
+
+// Close cancels open's context, closes the handle and ends its subscriptions, and returns the handle's error. If ctx
+// ends first, that continues in the background. It may be called again, but not from open or the handle's Close.
+func (k *Keeper[H]) Close(ctx context.Context) error { return k.keeper.Close(ctx) }
+
+// Existing returns the same node, whose subscriptions create no structure. That includes those with channels and those
+// of ready-made structures. A mistyped name then fails with ErrUnknownStructure, instead of giving an empty structure.
+// Without a replica on this node, a subscription asks the catalog, for up to Config.JoinTimeout (ErrCatalogUnavailable).
+//
+// It combines with [Encrypted] and [KeepOpen]. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
+func Existing(cc CopyCat) (CopyCat, error) {
+	v, err := viewOf(cc)
+	if err != nil {
+		return nil, err
+	}
+	v.rules.existing = true
+	return v, nil
+}
+
+// view is a node with a keyring or other rules for its subscriptions. Views with the same node and rules are equal.
+type view struct {
+	*api
+	node.Handle
+	rules subscribeRules
+}
+
+// subscribeRules apply to every subscription through a view.
+type subscribeRules struct {
+	existing bool
+	opening  *keeper.Opening // nil outside KeepOpen
+}
+
+func viewOf(cc CopyCat) (view, error) {
+	switch cc := cc.(type) {
+	case *api:
+		return view{api: cc, Handle: cc.Handle}, nil
+	case view:
+		return cc, nil
+	}
+	return view{}, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
+}
+
+// bound returns a copy of the node's adapter that has the view's keyring and rules.
+func (v view) bound() *api {
+	a := *v.api
+	a.Handle = v.Handle
+	a.rules = v.rules
+	return &a
+}
+
+// subscribe makes every subscription, with channels or with a state machine.
+func (a *api) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionConfig, creation raftgroup.OptionsChange) (*raftgroup.Subscription, error) {
+	if a.rules.existing || a.rules.opening.MustExist() {
+		if err := a.structures.MustExist(ctx, s); err != nil {
+			return nil, err
+		}
+	}
+	sub, err := a.structures.Subscribe(ctx, s, cfg, creation)
+	if err == nil {
+		a.rules.opening.Record(*s, sub, cfg.Machine)
+	}
+	return sub, err
+}
+
+// Subscribe implements CopyCat.
+func (v view) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+	return v.bound().Subscribe(id, machine)
+}
+
+// SubscribeToDataStructure implements CopyCat.
+func (v view) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	return v.bound().SubscribeToDataStructure(s, provider)
+}
+
+// SubscribeToDataStructureWithStringID implements CopyCat.
+func (v view) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	return v.bound().SubscribeToDataStructureWithStringID(text, provider)
+}
+
+// Unwrap returns the view without its keyring, for the shard map of a sharded store.
+func (v view) Unwrap() CopyCat {
+	if v.rules == (subscribeRules{}) {
+		return v.api
+	}
+	v.Handle = v.api.Handle
+	return v
+}
+
+// Plain returns the node without the keyring and the rules, for the shards of a sharded store.
+func (v view) Plain() CopyCat { return v.api }
