@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -25,24 +24,38 @@ const maxValue = 4 << 20
 type api struct {
 	node    string
 	cc      copycat.CopyCat
-	m       atomic.Pointer[Map] // another one after the map was rebuilt
-	timeout time.Duration       // of a PUT or DELETE
+	current func(context.Context) (*Map, error) // waits while the map is being opened again
+	timeout time.Duration                       // of a PUT or DELETE
 	log     *slog.Logger
 }
 
 func (a *api) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /keys", a.all)
-	mux.HandleFunc("GET /keys/{key...}", a.get)
-	mux.HandleFunc("PUT /keys/{key...}", a.put)
-	mux.HandleFunc("DELETE /keys/{key...}", a.delete)
+	mux.HandleFunc("GET /keys", a.withMap(a.all))
+	mux.HandleFunc("GET /keys/{key...}", a.withMap(a.get))
+	mux.HandleFunc("PUT /keys/{key...}", a.withMap(a.put))
+	mux.HandleFunc("DELETE /keys/{key...}", a.withMap(a.delete))
 	mux.HandleFunc("GET /status", a.status)
 	mux.Handle("/admin/", admin.Handler(a.cc))
 	return mux
 }
 
-func (a *api) all(w http.ResponseWriter, _ *http.Request) {
-	data, err := a.m.Load().All()
+// withMap gives a handler the copy that is current when the request arrives.
+func (a *api) withMap(handle func(*Map, http.ResponseWriter, *http.Request)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
+		defer cancel()
+		m, err := a.current(ctx)
+		if err != nil {
+			http.Error(w, "nothing was read or changed: "+err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		handle(m, w, r)
+	}
+}
+
+func (a *api) all(m *Map, w http.ResponseWriter, _ *http.Request) {
+	data, err := m.All()
 	if err != nil {
 		a.refuse(w, err)
 		return
@@ -66,8 +79,8 @@ func jsonText(s string) string {
 
 // get answers from this node's copy: what was committed elsewhere a moment ago
 // may not be in it yet.
-func (a *api) get(w http.ResponseWriter, r *http.Request) {
-	value, ok, err := a.m.Load().Get(r.PathValue("key"))
+func (a *api) get(m *Map, w http.ResponseWriter, r *http.Request) {
+	value, ok, err := m.Get(r.PathValue("key"))
 	switch {
 	case err != nil:
 		a.refuse(w, err)
@@ -79,7 +92,7 @@ func (a *api) get(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (a *api) put(w http.ResponseWriter, r *http.Request) {
+func (a *api) put(m *Map, w http.ResponseWriter, r *http.Request) {
 	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxValue))
 	if err != nil {
 		var large *http.MaxBytesError
@@ -91,13 +104,13 @@ func (a *api) put(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a.change(w, r, func(ctx context.Context) error {
-		return a.m.Load().Put(ctx, r.PathValue("key"), string(value))
+		return m.Put(ctx, r.PathValue("key"), string(value))
 	})
 }
 
-func (a *api) delete(w http.ResponseWriter, r *http.Request) {
+func (a *api) delete(m *Map, w http.ResponseWriter, r *http.Request) {
 	a.change(w, r, func(ctx context.Context) error {
-		return a.m.Load().Delete(ctx, r.PathValue("key"))
+		return m.Delete(ctx, r.PathValue("key"))
 	})
 }
 

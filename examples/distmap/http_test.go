@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -36,7 +37,7 @@ func request(f *fake, a *api, method, path, body string, commit bool) *httptest.
 func TestHTTP(t *testing.T) {
 	onFake(t, func(t *testing.T, f *fake, m *Map) {
 		a := &api{node: "a", cc: f, timeout: time.Second, log: m.log}
-		a.m.Store(m)
+		a.current = func(context.Context) (*Map, error) { return m, nil }
 		for _, c := range []struct {
 			method, path, body string
 			commit             bool

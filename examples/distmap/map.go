@@ -381,7 +381,7 @@ func (m *Map) WaitFor(ctx context.Context, condition func(map[string]string) boo
 
 // Ended returns a channel that is closed when the subscription has ended. That needs no
 // Close: an operator may have deleted the map, or rebuilt it from one node after others
-// were lost (copycat.ErrRebuilt). To go on, Subscribe again: this copy is of no more use.
+// were lost (copycat.ErrRebuilt). To go on, Subscribe again, as copycat.KeepOpen does: this copy is of no more use.
 func (m *Map) Ended() <-chan struct{} { return m.served }
 
 // Close unsubscribes, and waits until what was sent has come back or was

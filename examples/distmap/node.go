@@ -38,17 +38,25 @@ func runNode(ctx context.Context, o options, out io.Writer, log *slog.Logger) (e
 		return errors.Join(err, listener.Close())
 	}
 	defer cc.Shutdown()
-	m, err := Subscribe(cc, mapID, log)
+	// A promotion, a recovery or an undo ends the subscription, and this copy may have what the map has lost.
+	// The keeper then subscribes again, with an empty one.
+	maps, err := copycat.KeepOpen(context.WithoutCancel(ctx), cc, func(_ context.Context, cc copycat.CopyCat) (*Map, error) {
+		return Subscribe(cc, mapID, log)
+	})
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	defer func() { err = errors.Join(err, closeMap(m, log)) }()
+	defer func() { err = errors.Join(err, closeMap(maps, log)) }()
 
-	a := &api{node: o.node, cc: cc, timeout: o.timeout, log: log}
-	a.m.Store(m)
+	a := &api{node: o.node, cc: cc, current: maps.Get, timeout: o.timeout, log: log}
 	server := &http.Server{Handler: a.handler(), ReadHeaderTimeout: 10 * time.Second}
 	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener) }()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		failed <- server.Serve(listener)
+		stop()
+	}()
 
 	s := cc.Status()
 	_, err = fmt.Fprintf(out, "ready node=%s id=%s gossip=%s copycat=%s http=http://%s\n",
@@ -56,25 +64,23 @@ func runNode(ctx context.Context, o options, out io.Writer, log *slog.Logger) (e
 	if err != nil {
 		return errors.Join(err, server.Close())
 	}
+	return errors.Join(awaitFailure(ctx, maps), stopHTTP(server, failed))
+}
+
+// awaitFailure returns nil when ctx ends, or an error that only a restart cures, such as copycat.ErrStorageFailed.
+func awaitFailure(ctx context.Context, maps *copycat.Keeper[*Map]) error {
 	for {
-		select {
-		case err := <-failed:
-			return fmt.Errorf("serve HTTP: %w", err)
-		case <-ctx.Done():
-			return stopHTTP(server, failed)
-		case <-m.Ended():
+		m, err := maps.Get(ctx)
+		if ctx.Err() != nil {
+			return nil
 		}
-		if err := cc.Status().Storage; errors.Is(err, copycat.ErrStorageFailed) { // which only a restart mends
-			return errors.Join(err, stopHTTP(server, failed))
-		}
-		// The map was rebuilt (copycat.ErrRebuilt), and this copy may have what it has lost:
-		// begin anew, with an empty one. If the map was deleted this fails, and the node ends.
-		next, err := Subscribe(cc, mapID, log)
 		if err != nil {
-			return errors.Join(err, stopHTTP(server, failed))
+			return err
 		}
-		m = next
-		a.m.Store(m)
+		select {
+		case <-m.Ended():
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -94,7 +100,7 @@ func stopHTTP(server *http.Server, failed <-chan error) error {
 
 // closeMap unsubscribes. Changes whose fate is not known by then are reported
 // by the shutdown that follows.
-func closeMap(m *Map, log *slog.Logger) error {
+func closeMap(m interface{ Close(context.Context) error }, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	err := m.Close(ctx)

@@ -1,11 +1,12 @@
 package main
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,7 +65,7 @@ func TestRebuiltUnderNode(t *testing.T) {
 	}
 }
 
-// TestDeletedUnderNode: a node whose map was deleted ends, and says why.
+// TestDeletedUnderNode: a node whose map was deleted says so, and goes on once the map exists again.
 func TestDeletedUnderNode(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
@@ -74,11 +75,15 @@ func TestDeletedUnderNode(t *testing.T) {
 	c.CopyCatPort, c.GossipPort, c.Profile, c.Logger = 0, 0, copycat.Local, log
 	c.CopyCatDataDir, c.PeersToContact = t.TempDir(), []string{other.Status().GossipAddress}
 	ready, ended := &readyLine{got: make(chan map[string]string, 1)}, make(chan error, 1)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
 	go func() {
-		ended <- runNode(t.Context(), options{node: "a", config: c, http: "127.0.0.1:0", timeout: time.Minute}, ready, log)
+		ended <- runNode(ctx, options{node: "a", config: c, http: "127.0.0.1:0", timeout: time.Second}, ready, log)
 	}()
+	var url string
 	select {
-	case <-ready.got:
+	case fields := <-ready.got:
+		url = fields["http"] + "/keys/key"
 	case err := <-ended:
 		t.Fatal(err)
 	}
@@ -89,7 +94,20 @@ func TestDeletedUnderNode(t *testing.T) {
 	if err := other.DeleteDataStructure(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; !errors.Is(err, copycat.ErrDeleted) {
+	eventually(t, "a refusal that names the deletion", func() (bool, string) {
+		body, err := call(http.MethodGet, url, "")
+		answer := fmt.Sprintf("%s %v", body, err)
+		return err != nil && strings.Contains(answer, copycat.ErrDeleted.Error()), answer
+	})
+	if err := other.CreateDataStructure(t.Context(), id); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a write to the new map", func() (bool, string) {
+		_, err := call(http.MethodPut, url, "value")
+		return err == nil, fmt.Sprint(err)
+	})
+	stop()
+	if err := <-ended; err != nil {
 		t.Errorf("the node ended with %v", err)
 	}
 }

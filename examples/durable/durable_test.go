@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/rand"
 	"flag"
@@ -248,4 +249,29 @@ func logBytes(t *testing.T, cc copycat.CopyCat) (n float64) {
 	_, err := fmt.Sscan(value, &n)
 	check(t, err)
 	return n
+}
+
+func TestJournalFollowsAnUndo(t *testing.T) {
+	ctx, dir := t.Context(), t.TempDir()
+	j, cc := open(t, dir), start(t, config(dir))
+	kept, err := keepSubscribed(ctx, cc, j)
+	check(t, err)
+	add := func(line string) {
+		sub, err := kept.Get(ctx)
+		check(t, err)
+		_, err = sub.Propose(ctx, []byte(line))
+		check(t, err)
+	}
+	add("good")
+	var backup bytes.Buffer
+	_, err = copycat.Backup(ctx, cc, &backup, copycat.BackupOptions{})
+	check(t, err)
+	add("bad")
+	_, err = copycat.ReplaceStructure(ctx, cc, &backup, journalID, copycat.RestoreOptions{})
+	check(t, err)
+	add("later")
+	check(t, kept.Close(ctx))
+	if lines := linesOf(t, j); len(lines) != 2 || !strings.Contains(lines[0], "good") || !strings.Contains(lines[1], "later") {
+		t.Errorf("the journal has %q", lines)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -45,20 +46,16 @@ func run(ctx context.Context, cfg *copycat.Config, machine copycat.StateMachine,
 		return err
 	}
 	defer cc.Shutdown()
-	sub, err := cc.Subscribe(journalID, machine)
+	kept, err := keepSubscribed(ctx, cc, machine)
 	if err != nil {
-		return err
-	}
-	go func() {
-		for err := range sub.Errors() {
-			log.Print(err)
-		}
-	}()
-	if err := sub.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	lines := bufio.NewScanner(in)
 	for lines.Scan() {
+		sub, err := kept.Get(ctx)
+		if err != nil {
+			return err
+		}
 		number, err := sub.Propose(ctx, []byte(lines.Text()))
 		if err != nil {
 			return err
@@ -67,5 +64,34 @@ func run(ctx context.Context, cfg *copycat.Config, machine copycat.StateMachine,
 			return err
 		}
 	}
-	return errors.Join(lines.Err(), sub.Unsubscribe(ctx))
+	return errors.Join(lines.Err(), kept.Close(ctx))
+}
+
+// keepSubscribed subscribes again after a promotion, a recovery or an undo. The database then holds a history that
+// the cluster has discarded, so it is erased. At the start, a foreign position is an error instead: the node
+// may have joined the wrong cluster, and the database may be the only copy.
+func keepSubscribed(ctx context.Context, cc copycat.CopyCat, machine copycat.StateMachine) (*copycat.Keeper[*copycat.Subscription], error) {
+	opened := false
+	return copycat.KeepOpen(ctx, cc, func(ctx context.Context, cc copycat.CopyCat) (*copycat.Subscription, error) {
+		sub, err := catchUp(ctx, cc, machine)
+		if opened && errors.Is(err, copycat.ErrForeignPosition) {
+			err = errors.Join(err, machine.Restore(strings.NewReader(""))) // the keeper's next attempt finds it empty
+		}
+		opened = opened || err == nil
+		return sub, err
+	})
+}
+
+// catchUp returns a subscription whose state machine has all that is committed.
+func catchUp(ctx context.Context, cc copycat.CopyCat, machine copycat.StateMachine) (*copycat.Subscription, error) {
+	sub, err := cc.Subscribe(journalID, machine)
+	if err != nil {
+		return nil, err
+	}
+	go func() {
+		for err := range sub.Errors() {
+			log.Print(err)
+		}
+	}()
+	return sub, sub.ReadBarrier(ctx)
 }

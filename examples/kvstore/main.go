@@ -72,19 +72,15 @@ func runServer(ctx context.Context, o *options) error {
 	front.Attach(server)
 	fmt.Printf(local.Listening, url, cc.Status().GossipAddress)
 
-	for {
-		store, err := sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))
-		if errors.Is(err, copycat.ErrRebuilt) {
-			continue
-		} else if err != nil {
-			return errors.Join(err, web.Close())
-		}
-		if err = server.Run(store); !errors.Is(err, copycat.ErrRebuilt) {
-			grace, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-			defer cancel()
-			return errors.Join(err, web.Shutdown(grace), store.Close(grace))
-		}
-		o.node.Logger.Warn("a promotion or a recovery has rebuilt the store: opening it again")
-		_ = store.Close(ctx) // if ctx has ended, so does Open
+	// A promotion or a recovery ends the store's handle. The keeper then opens another one.
+	stores, err := copycat.KeepOpen(ctx, cc, func(ctx context.Context, cc copycat.CopyCat) (*sharded.Store[[]byte], error) {
+		return sharded.Open[[]byte](ctx, cc, "kvstore", sharded.WithShards(o.shards))
+	})
+	if err != nil {
+		return errors.Join(err, web.Close())
 	}
+	err = server.Run(stores)
+	grace, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	return errors.Join(err, web.Shutdown(grace), stores.Close(grace))
 }

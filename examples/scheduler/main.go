@@ -24,31 +24,68 @@ const period = 10 * time.Second
 
 // schedule calls job at least once for each period, until ctx ends. It calls it again only if a worker fails.
 func schedule(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Context, due time.Time) error) error {
+	// A promotion, a recovery or an undo ends the handles. The keeper then calls start again.
+	kept, err := copycat.KeepOpen(ctx, cc, func(ctx context.Context, cc copycat.CopyCat) (*loops, error) { return start(ctx, cc, job) })
+	if err != nil {
+		return err
+	}
+	err = awaitFailure(ctx, kept)
+	grace, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return errors.Join(err, kept.Close(grace))
+}
+
+// awaitFailure returns when ctx ends, or with an error that opening the structures again would not cure.
+func awaitFailure(ctx context.Context, kept *copycat.Keeper[*loops]) error {
 	for {
-		// A promotion or a recovery ends the handles. Open them again.
-		if err := openAndRun(ctx, cc, job); !errors.Is(err, copycat.ErrRebuilt) {
+		current, err := kept.Get(ctx)
+		if err != nil {
 			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-current.ended:
+			if current.failure != nil {
+				return current.failure
+			}
 		}
 	}
 }
 
-// openAndRun leaves its handles to the node's Shutdown.
-func openAndRun(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Context, due time.Time) error) error {
+// loops are the planner and the workers on one set of handles.
+type loops struct {
+	ended   chan struct{}
+	failure error // nil if the keeper has ended them
+}
+
+// Close lets the running jobs finish. The keeper has canceled their context, and closes the structures afterwards.
+func (l *loops) Close(ctx context.Context) error {
+	select {
+	case <-l.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// start opens the structures, and runs the loops until ctx ends.
+func start(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Context, due time.Time) error) (*loops, error) {
 	runs, err := queue.Open[time.Time](ctx, cc, "runs")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	plan, err := kv.Open[time.Time](ctx, cc, "plan")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	planner, err := election.Open[string](ctx, cc, "planner")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	tasks, ctx := errgroup.WithContext(ctx)
+	tasks, working := errgroup.WithContext(ctx)
 	tasks.Go(func() error {
-		return planner.Run(ctx, cc.Status().NodeID, func(ctx context.Context, l *election.Leadership[string]) error {
+		return planner.Run(working, cc.Status().NodeID, func(ctx context.Context, l *election.Leadership[string]) error {
 			for {
 				if err := enqueueNext(ctx, plan, runs, l.Term()); err != nil && !errors.Is(err, copycat.ErrNoResult) {
 					return err
@@ -57,9 +94,16 @@ func openAndRun(ctx context.Context, cc copycat.CopyCat, job func(ctx context.Co
 		})
 	})
 	tasks.Go(func() error {
-		return runs.Consume(ctx, 4, func(ctx context.Context, d *queue.Delivery[time.Time]) error { return job(ctx, d.Value) })
+		return runs.Consume(working, 4, func(ctx context.Context, d *queue.Delivery[time.Time]) error { return job(ctx, d.Value) })
 	})
-	return tasks.Wait()
+	l := &loops{ended: make(chan struct{})}
+	go func() {
+		defer close(l.ended)
+		if err := tasks.Wait(); ctx.Err() == nil {
+			l.failure = err
+		}
+	}()
+	return l, nil
 }
 
 // enqueueNext waits for the next run and enqueues it. A leader may die between the two writes. Its successor

@@ -1,4 +1,7 @@
-// Command tutorial is the key-value store that docs/guide/tutorial.md builds.
+//go:build !service
+
+// Command tutorial is the key-value store that docs/guide/tutorial.md builds. With the build tag "service" it is
+// the HTTP service of the last step.
 package main
 
 import (
@@ -25,8 +28,10 @@ func main() {
 	watch, err := s.feed.Listen(copycat.RequireQuorum(ctx)) // Next fails if this node is cut off
 	check(err)
 
-	check(s.write(ctx, change{Op: "put", Key: "cat", Value: []byte("asleep")}))
-	check(s.write(ctx, change{Op: "put", Key: "mouse", Value: []byte("here"), TTL: 200 * time.Millisecond}))
+	_, err = s.write(ctx, change{Op: "put", Key: "cat", Value: []byte("asleep")})
+	check(err)
+	_, err = s.write(ctx, change{Op: "put", Key: "mouse", Value: []byte("here"), TTL: 200 * time.Millisecond})
+	check(err)
 	for range 3 {
 		event, err := watch.Next(ctx)
 		check(err)

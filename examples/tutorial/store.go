@@ -45,7 +45,7 @@ func newStore() *store {
 	return &store{feed: copycat.NewFeed[change](1024), state: state{Items: map[string]item{}}}
 }
 
-func (s *store) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
+func (s *store) ApplyCommit(c copycat.Commit, changes [][]byte) (versions []any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, data := range changes {
@@ -53,8 +53,10 @@ func (s *store) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 		if json.Unmarshal(data, &ch) == nil { // every copy skips the same invalid changes
 			s.apply(c, ch)
 		}
+		versions = append(versions, c.Serial()) // for the writer; it never repeats, not even after an undo
+		c.First++
 	}
-	return nil
+	return versions
 }
 
 func (s *store) apply(c copycat.Commit, ch change) {
@@ -120,16 +122,18 @@ func open(ctx context.Context, cc copycat.CopyCat) (s *store, err error) {
 	return s, err
 }
 
-// write returns once a majority has the change on disk and this copy has applied it.
-func (s *store) write(ctx context.Context, ch change) error {
+// write returns the change's version, once a majority has it on disk and this copy has applied it.
+func (s *store) write(ctx context.Context, ch change) (version uint64, err error) {
 	if !utf8.ValidString(ch.Key) { // JSON would alter it
-		return fmt.Errorf("key %q is not UTF-8", ch.Key)
+		return 0, fmt.Errorf("key %q is not UTF-8", ch.Key)
 	}
 	data, err := json.Marshal(ch)
-	if err == nil {
-		_, err = s.sub.Propose(ctx, data)
+	if err != nil {
+		return 0, err
 	}
-	return err
+	result, err := s.sub.Propose(ctx, data)
+	version, _ = result.(uint64)
+	return version, err
 }
 
 // get sees every write that completed before it, on any node.

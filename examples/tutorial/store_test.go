@@ -22,7 +22,8 @@ func TestKeyExpiresAfterItsWriterStops(t *testing.T) {
 	must(t, err)
 	reader, err := open(ctx, cluster.Nodes[1])
 	must(t, err)
-	must(t, writer.write(ctx, change{Op: "put", Key: "mouse", TTL: time.Hour}))
+	_, err = writer.write(ctx, change{Op: "put", Key: "mouse", TTL: time.Hour})
+	must(t, err)
 	must(t, cluster.Nodes[0].WaitHealthy(ctx))
 	cluster.Nodes[0].Shutdown()
 

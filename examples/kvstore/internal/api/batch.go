@@ -21,7 +21,7 @@ type operation struct {
 	Revision *uint64 // required before the batch; 0: the key is absent
 }
 
-func (s *Server) batch(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) batch(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	body, err := readJSON(r, "batch", structures.MaxCommandBytes)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func (s *Server) batch(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	case r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil:
 		return invalid(`a batch takes no If-Match or If-None-Match; give its ops a "revision"`)
 	}
-	batch := s.store.Load().Batch()
+	batch := s.store.Batch()
 	for i, op := range request.Ops {
 		if err := op.addTo(batch, s.limits); err != nil {
 			return fmt.Errorf("ops[%d]: %w", i, err)

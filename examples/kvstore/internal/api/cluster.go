@@ -17,8 +17,8 @@ var ErrLeft = errors.New("left the cluster")
 // LeaveTimeout bounds a request to leave.
 const LeaveTimeout = 10 * time.Minute
 
-func (s *Server) status(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
-	found, err := s.store.Load().Status(ctx)
+func (s call) status(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
+	found, err := s.store.Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -52,12 +52,12 @@ func (s *Server) status(ctx context.Context, w http.ResponseWriter, _ *http.Requ
 }
 
 // grow takes the new total instead of an increment, so that it is safe to repeat.
-func (s *Server) grow(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) grow(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	count, err := number(r, "count", sharded.MaxShards)
 	if err != nil {
 		return err
 	}
-	switch err := s.store.Load().Grow(ctx, count); {
+	switch err := s.store.Grow(ctx, count); {
 	case err == nil:
 		return s.status(r.Context(), w, r)
 	case errorOf(err).Status == http.StatusServiceUnavailable:
@@ -67,7 +67,7 @@ func (s *Server) grow(ctx context.Context, w http.ResponseWriter, r *http.Reques
 	}
 }
 
-func (s *Server) health(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
+func (s call) health(ctx context.Context, w http.ResponseWriter, _ *http.Request) error {
 	if err := s.cc.WaitHealthy(ctx); err != nil {
 		return err
 	}
@@ -76,13 +76,13 @@ func (s *Server) health(ctx context.Context, w http.ResponseWriter, _ *http.Requ
 }
 
 // leave hands over the shards and then the replicas. It continues if the client disconnects.
-func (s *Server) leave(_ context.Context, w http.ResponseWriter, _ *http.Request) error {
+func (s call) leave(_ context.Context, w http.ResponseWriter, _ *http.Request) error {
 	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(LeaveTimeout + time.Minute)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(s.running, LeaveTimeout)
 	defer cancel()
-	if err := s.store.Load().Leave(ctx); err != nil {
+	if err := s.store.Leave(ctx); err != nil {
 		return err
 	}
 	if err := s.cc.Leave(ctx); err != nil {

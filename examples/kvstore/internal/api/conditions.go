@@ -57,7 +57,7 @@ func parseCondition(r *http.Request, header string) (condition, error) {
 }
 
 // writeIf calls write with the request's conditions and idempotency key.
-func (s *Server) writeIf(ctx context.Context, r *http.Request, write func(...sharded.WriteOption) (sharded.Result, error)) (result sharded.Result, err error) {
+func (s call) writeIf(ctx context.Context, r *http.Request, write func(...sharded.WriteOption) (sharded.Result, error)) (result sharded.Result, err error) {
 	attempts, err := s.attempts(ctx, r)
 	if err != nil {
 		return result, err
@@ -76,7 +76,7 @@ func (s *Server) writeIf(ctx context.Context, r *http.Request, write func(...sha
 
 // attempts turns a request's conditions into the store's, to be tried in order. The store compares one revision
 // at a time. A key's revision only grows, so ascending attempts equal one comparison with the whole list.
-func (s *Server) attempts(ctx context.Context, r *http.Request) (attempts [][]sharded.WriteOption, _ error) {
+func (s call) attempts(ctx context.Context, r *http.Request) (attempts [][]sharded.WriteOption, _ error) {
 	match, matchErr := parseCondition(r, "If-Match")
 	none, noneErr := parseCondition(r, "If-None-Match")
 	switch err := cmp.Or(matchErr, noneErr); {
@@ -92,7 +92,7 @@ func (s *Server) attempts(ctx context.Context, r *http.Request) (attempts [][]sh
 		}
 		return attempts, nil
 	case none.given: // a read decides, because a key never returns to an ETag that a client has seen
-		e, _, err := s.store.Load().Get(ctx, keyOf(r), copycat.Linearizable)
+		e, _, err := s.store.Get(ctx, keyOf(r), copycat.Linearizable)
 		if !errors.Is(err, sharded.ErrNotFound) && (err != nil || none.matches(e.Revision)) {
 			return nil, err
 		}

@@ -12,14 +12,14 @@ import (
 
 func keyOf(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, KeysPath) }
 
-func (s *Server) get(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) get(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	level, levelErr := readLevel(r)
 	match, matchErr := parseCondition(r, "If-Match")
 	if err := cmp.Or(levelErr, matchErr); err != nil {
 		return err
 	}
 	cached, _ := parseCondition(r, "If-None-Match") // a full response is always correct
-	e, replica, err := s.store.Load().Get(ctx, keyOf(r), level)
+	e, replica, err := s.store.Get(ctx, keyOf(r), level)
 	if err != nil {
 		return err
 	}
@@ -36,14 +36,14 @@ func (s *Server) get(ctx context.Context, w http.ResponseWriter, r *http.Request
 	return nil
 }
 
-func (s *Server) put(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) put(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	value, valueErr := readJSON(r, "value", s.limits.ValueBytes)
 	opts, optsErr := writeOptions(r)
 	if err := cmp.Or(valueErr, optsErr); err != nil {
 		return err
 	}
 	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
-		return s.store.Load().Put(ctx, keyOf(r), value, append(conditions, opts...)...)
+		return s.store.Put(ctx, keyOf(r), value, append(conditions, opts...)...)
 	})
 	if err != nil {
 		return err
@@ -53,13 +53,13 @@ func (s *Server) put(ctx context.Context, w http.ResponseWriter, r *http.Request
 	return nil
 }
 
-func (s *Server) delete(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) delete(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
 	opts, err := writeOptions(r)
 	if err != nil {
 		return err
 	}
 	result, err := s.writeIf(ctx, r, func(conditions ...sharded.WriteOption) (sharded.Result, error) {
-		return s.store.Load().Delete(ctx, keyOf(r), append(conditions, opts...)...)
+		return s.store.Delete(ctx, keyOf(r), append(conditions, opts...)...)
 	})
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func replyWritten(w http.ResponseWriter, key string, result sharded.Result) {
 // cursorMark tells a page's cursor from other text that happens to be base64.
 const cursorMark = "after:"
 
-func (s *Server) list(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
+func (s call) list(ctx context.Context, w http.ResponseWriter, r *http.Request) (err error) {
 	q := sharded.Query{Prefix: r.Form.Get("prefix")}
 	if q.Level, err = readLevel(r); err != nil {
 		return err
@@ -103,7 +103,7 @@ func (s *Server) list(ctx context.Context, w http.ResponseWriter, r *http.Reques
 		}
 		q.After = string(text[len(cursorMark):])
 	}
-	found, err := s.store.Load().List(ctx, q)
+	found, err := s.store.List(ctx, q)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -38,7 +37,7 @@ type Server struct {
 	limits Limits
 	admin  http.Handler
 
-	store  atomic.Pointer[sharded.Store[[]byte]] // set before opened closes
+	stores *copycat.Keeper[*sharded.Store[[]byte]] // set before opened closes
 	opened chan struct{}
 
 	running context.Context
@@ -52,38 +51,39 @@ func NewServer(ctx context.Context, cc copycat.CopyCat, limits Limits) *Server {
 	return s
 }
 
-// Run serves the store until NewServer's context ends, the server leaves, or the store is rebuilt. It returns the
-// cause. After copycat.ErrRebuilt, call it again with a new handle.
-func (s *Server) Run(store *sharded.Store[[]byte]) error {
-	if s.store.Swap(store) == nil {
-		close(s.opened)
-	}
-	if err := store.Wait(s.running); errors.Is(err, copycat.ErrRebuilt) {
-		return err
-	}
+// Run serves the store until NewServer's context ends or the server leaves, and returns the cause. Call it once.
+func (s *Server) Run(stores *copycat.Keeper[*sharded.Store[[]byte]]) error {
+	s.stores = stores
+	close(s.opened)
 	<-s.running.Done()
 	return context.Cause(s.running)
 }
 
+// call is the server with the handle that was current when a request arrived.
+type call struct {
+	*Server
+	store *sharded.Store[[]byte]
+}
+
 type route struct {
-	serve      func(*Server, context.Context, http.ResponseWriter, *http.Request) error
+	serve      func(call, context.Context, http.ResponseWriter, *http.Request) error
 	parameters []string
 }
 
 // routes replaces http.ServeMux, which would redirect keys that contain "//" or "..".
 var routes = map[string]map[string]route{
 	KeysPath: {
-		"GET":    {(*Server).get, []string{"consistency"}},
-		"HEAD":   {(*Server).get, []string{"consistency"}},
-		"PUT":    {(*Server).put, []string{"consistency", "ttl"}},
-		"DELETE": {(*Server).delete, []string{"consistency"}},
+		"GET":    {call.get, []string{"consistency"}},
+		"HEAD":   {call.get, []string{"consistency"}},
+		"PUT":    {call.put, []string{"consistency", "ttl"}},
+		"DELETE": {call.delete, []string{"consistency"}},
 	},
-	"/v1/keys":   {"GET": {(*Server).list, []string{"prefix", "limit", "cursor", "consistency"}}},
-	watchPath:    {"GET": {(*Server).watch, []string{"prefix", "cursor"}}},
-	"/v1/batch":  {"POST": {(*Server).batch, nil}},
-	"/v1/shards": {"GET": {(*Server).status, nil}, "PUT": {(*Server).grow, []string{"count"}}},
-	"/v1/health": {"GET": {(*Server).health, nil}},
-	"/v1/leave":  {"POST": {(*Server).leave, nil}},
+	"/v1/keys":   {"GET": {call.list, []string{"prefix", "limit", "cursor", "consistency"}}},
+	watchPath:    {"GET": {call.watch, []string{"prefix", "cursor"}}},
+	"/v1/batch":  {"POST": {call.batch, nil}},
+	"/v1/shards": {"GET": {call.status, nil}, "PUT": {call.grow, []string{"count"}}},
+	"/v1/health": {"GET": {call.health, nil}},
+	"/v1/leave":  {"POST": {call.leave, nil}},
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -140,10 +140,14 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) (err error) {
 	defer cancel()
 	select {
 	case <-s.opened:
-		return route.serve(s, ctx, w, r)
 	case <-ctx.Done():
 		return errStarting
 	}
+	store, err := s.stores.Get(ctx)
+	if err != nil {
+		return err
+	}
+	return route.serve(call{s, store}, ctx, w, r)
 }
 
 // encode writes m as one line.

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/kvclient"
@@ -34,7 +35,9 @@ func must(t *testing.T, err error) {
 func startServers(t *testing.T, n int) (webs []*httptest.Server) {
 	t.Parallel()
 	for _, cc := range copycattest.StartCluster(t, n).Nodes {
-		store, err := sharded.Open[[]byte](t.Context(), cc, "test", sharded.WithShards(2))
+		store, err := copycat.KeepOpen(t.Context(), cc, func(ctx context.Context, cc copycat.CopyCat) (*sharded.Store[[]byte], error) {
+			return sharded.Open[[]byte](ctx, cc, "test", sharded.WithShards(2))
+		})
 		must(t, err)
 		server := api.NewServer(t.Context(), cc, api.Limits{KeyChars: 128, ValueBytes: 16 << 10, Timeout: time.Minute})
 		go func() { _ = server.Run(store) }()

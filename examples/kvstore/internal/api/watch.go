@@ -19,9 +19,9 @@ const Heartbeat = 5 * time.Second
 
 // watch streams server-sent events. Each id is a cursor that any server accepts. A server that
 // has no quorum ends the stream, so that the client fails over.
-func (s *Server) watch(opening context.Context, w http.ResponseWriter, r *http.Request) error {
+func (s call) watch(opening context.Context, w http.ResponseWriter, r *http.Request) error {
 	from := cmp.Or(r.Header.Get("Last-Event-ID"), r.Form.Get("cursor"))
-	watcher, err := s.store.Load().Watch(copycat.RequireQuorum(opening), r.Form.Get("prefix"), sharded.Cursor(from))
+	watcher, err := s.store.Watch(copycat.RequireQuorum(opening), r.Form.Get("prefix"), sharded.Cursor(from))
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/admin"
+	"github.com/copycat-replication/copycat/archive"
+)
+
+// service keeps the store open through promotions, recoveries and undos.
+type service struct{ stores *copycat.Keeper[*store] }
+
+func newService(ctx context.Context, cc copycat.CopyCat, create bool) (_ *service, err error) {
+	if !create { // in the wrong cluster, fail instead of serving an empty store
+		if cc, err = copycat.Existing(cc); err != nil {
+			return nil, err
+		}
+	}
+	stores, err := copycat.KeepOpen(ctx, cc, func(ctx context.Context, cc copycat.CopyCat) (*store, error) {
+		s, err := open(ctx, cc) // a new, empty store at each call
+		if err != nil {
+			return nil, err
+		}
+		go func() {
+			for err := range s.sub.Errors() {
+				slog.Warn("subscription", "error", err)
+			}
+		}()
+		return s, copycat.RecordName(cc, "tutorial")
+	})
+	return &service{stores}, err
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(copycat.RequireQuorum(r.Context()), 10*time.Second)
+	defer cancel()
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	current, err := s.stores.Get(ctx) // for each request: never keep the result
+	if err == nil {
+		err = answer(ctx, current, w, r)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
+}
+
+func answer(ctx context.Context, s *store, w http.ResponseWriter, r *http.Request) error {
+	key := r.PathValue("key")
+	if r.Method == http.MethodPut {
+		value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
+		if err != nil || !utf8.ValidString(key) {
+			http.Error(w, "expected a UTF-8 key and a value of at most 1 MiB", http.StatusBadRequest)
+			return nil
+		}
+		version, err := s.write(ctx, change{Op: "put", Key: key, Value: value})
+		if err == nil {
+			_, err = fmt.Fprint(w, version)
+		}
+		return err
+	}
+	value, found, err := s.get(ctx, key)
+	if err != nil {
+		return err
+	}
+	if !found {
+		w.WriteHeader(http.StatusNotFound)
+	}
+	_, err = io.WriteString(w, value)
+	return err
+}
+
+func (s *service) routes(cc copycat.CopyCat) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /keys/{key}", s)
+	mux.Handle("PUT /keys/{key}", s)
+	mux.Handle("/admin/", admin.Handler(cc))
+	return mux
+}
+
+// serve runs a node and its HTTP server until ctx ends.
+func serve(ctx context.Context, args []string) error {
+	flags, config := flag.NewFlagSet("tutorial", flag.ContinueOnError), copycat.DefaultConfig()
+	address := flags.String("http", "127.0.0.1:8080", "listen on this `address`")
+	create := flags.Bool("create", false, "create the store if the cluster has none")
+	startArchive := archive.RegisterFlags(flags, nil) // or s3.Open, to accept s3:// too
+	if err := config.ParseFlags(flags, args); err != nil {
+		return err
+	}
+	cc, err := copycat.NewCopyCatContext(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer cc.Shutdown()
+	if err := startArchive(cc); err != nil {
+		return err
+	}
+	s, err := newService(ctx, cc, *create)
+	if err != nil {
+		return err
+	}
+	web := &http.Server{Addr: *address, Handler: s.routes(cc), ReadTimeout: 30 * time.Second}
+	failed := make(chan error, 1)
+	go func() { failed <- web.ListenAndServe() }()
+	select {
+	case err = <-failed:
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.Background(), 15*time.Second)
+	defer cancel()
+	return errors.Join(err, web.Shutdown(grace), s.stores.Close(grace))
+}
