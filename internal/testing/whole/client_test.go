@@ -31,6 +31,7 @@ type client struct {
 	operator   bool // its calls may fail during maintenance
 	progressed atomic.Int64
 	handle     *handleState
+	opening    atomic.Pointer[copycat.CopyCat] // the argument of open, while a keeper calls that
 }
 
 // handleState is shared by the loops that use one handle.
@@ -58,13 +59,21 @@ func (w *world) anyClient(r *rand.Rand, name string) *client {
 // node returns the node as the workloads use it.
 func (c *client) node() copycat.CopyCat {
 	if c.ring == nil {
-		return c.p.Node
+		return c.unkeyedNode()
 	}
-	cc, err := copycat.Encrypted(c.p.Node, c.ringOf(c.p.Index))
+	cc, err := copycat.Encrypted(c.unkeyedNode(), c.ringOf(c.p.Index))
 	if err != nil {
 		c.fail("keyring", "%v", err)
 	}
 	return cc
+}
+
+// unkeyedNode is node without the keyring.
+func (c *client) unkeyedNode() copycat.CopyCat {
+	if watched := c.opening.Load(); watched != nil {
+		return *watched
+	}
+	return c.p.Node
 }
 
 // unique returns a number above all earlier ones.
@@ -196,6 +205,9 @@ type closer interface {
 
 // use keeps a handle open until the client's context ends, and repeats each of the loops on it, in goroutines
 // of their own. Every loop must report progress after the faults.
+//
+// open runs under copycat.KeepOpen, so it must subscribe through c.node or c.unkeyedNode. The keeper deals with
+// deletions and replacements. After any other end, use begins again with a new keeper.
 func use[H closer](c *client, open func(context.Context) (H, error), loops ...func(*client, H)) {
 	parts := make([]*client, len(loops))
 	for i := range parts {
@@ -203,21 +215,49 @@ func use[H closer](c *client, open func(context.Context) (H, error), loops ...fu
 		parts[i].handle = c.handle
 		defer c.loops.add(parts[i])()
 	}
+	watched := func(ctx context.Context, cc copycat.CopyCat) (H, error) {
+		c.opening.Store(&cc)
+		defer c.opening.CompareAndSwap(&cc, nil)
+		return open(ctx)
+	}
 	for c.pause(10*ms, second) {
-		h, err := wait(c, "open", func(ctx context.Context) (H, error) {
+		kept, err := wait(c, "open", func(ctx context.Context) (*copycat.Keeper[H], error) {
 			if c.on["allow-stale"] && c.r.IntN(2) == 0 {
 				ctx = copycat.AllowStale(ctx)
 			}
-			return open(ctx)
+			return copycat.KeepOpen(ctx, c.p.Node, watched)
 		})
-		if err != nil {
-			if c.mode == maintenance && c.ctx.Err() == nil {
-				c.violated("error during maintenance", "open: %v", err)
-			}
-			if h != *new(H) { // the process has crashed
-				_ = c.finish("close", h.Close)
-			}
+		if is(err, copycat.ErrConfig) {
+			c.violated("misuse of KeepOpen", "%v", err)
+		}
+		if err == nil {
+			useKept(c, kept, parts, loops)
 			continue
+		}
+		if c.mode == maintenance && c.ctx.Err() == nil {
+			c.violated("error during maintenance", "open: %v", err)
+		}
+		if kept != nil { // the process has crashed
+			_ = c.finish("close", kept.Close)
+		}
+	}
+}
+
+// useKept runs the loops on each of the keeper's handles in turn, and closes the keeper.
+func useKept[H closer](c *client, kept *copycat.Keeper[H], parts []*client, loops []func(*client, H)) {
+	expired, expire := context.WithCancel(c.ctx)
+	expire()
+	isReplaced := func(h H) bool {
+		now, err := kept.Get(expired)
+		reopening := is(err, context.Canceled)
+		return reopening || (err == nil && now != h)
+	}
+	for {
+		h, err := kept.Get(c.ctx)
+		if err != nil {
+			c.logf("%s has no handle: %v", c.name, err)
+			_ = c.finish("close", kept.Close)
+			return
 		}
 		c.handle.stopped.Store(false)
 		ctx, cancel := context.WithCancel(c.ctx)
@@ -230,10 +270,15 @@ func use[H closer](c *client, open func(context.Context) (H, error), loops ...fu
 				}
 			})
 		}
-		for virtual.Sleep(ctx, second) && !c.handle.stopped.Load() {
+		for virtual.Sleep(ctx, second) && !c.handle.stopped.Load() && !isReplaced(h) {
 			if c.on["reopen"] && !c.calm.Load() && c.r.IntN(20) == 0 {
 				break
 			}
+		}
+		if isReplaced(h) {
+			cancel()
+			running.Wait()
+			continue
 		}
 		if c.r.IntN(2) == 0 || c.mode == maintenance || c.ending.Load() { // otherwise Close meets pending calls
 			cancel()
@@ -242,9 +287,10 @@ func use[H closer](c *client, open func(context.Context) (H, error), loops ...fu
 		if c.ending.Load() {
 			ownsNothing(c, h)
 		}
-		_ = c.finish("close", h.Close)
+		_ = c.finish("close", kept.Close)
 		cancel()
 		running.Wait()
+		return
 	}
 }
 

@@ -27,6 +27,7 @@ var operations = map[string]operation{
 	"upgrade":     steerUpgrade,
 	"add-node":    addNode,
 	"recreate":    recreate,
+	"replace":     replace,
 	"backup":      backUpAndRestore,
 	"jobs":        runJob,
 }

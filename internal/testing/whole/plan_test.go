@@ -18,7 +18,7 @@ type workload struct {
 	name string
 	// begin returns what every process runs, and what checks the structure at the end. audit may be nil.
 	begin func(w *world) (program, audit func(*client))
-	// recreatable says that the invariants hold across a deletion and re-creation.
+	// recreatable says that the invariants hold across a deletion and re-creation, and across an undo.
 	recreatable bool
 }
 
@@ -96,7 +96,7 @@ func newPlan(seed uint64) *plan {
 		p.force(true, "reset")
 		p.gap = 4 * second
 	case maintenance:
-		p.force(false, "hasty", "recreate", "jobs")
+		p.force(false, "hasty", "recreate", "replace", "jobs")
 		p.choose(0.6, []string{"rolling-restart", "leave"})
 		p.voters, p.gap = max(p.voters, 4), 15*second
 	default:
@@ -113,7 +113,7 @@ func newPlan(seed uint64) *plan {
 		p.force(true, "encryption")
 	}
 	if p.on["clock-step"] { // an epoch assumes that the clocks are not behind those of an earlier one
-		p.force(false, "recreate")
+		p.force(false, "recreate", "replace")
 	}
 	return p
 }

@@ -26,7 +26,7 @@ func openStore(c *client, name string) func(context.Context) (*intStore, error) 
 		if c.ring != nil {
 			options = append(options, sharded.WithKeyring(c.ring))
 		}
-		return sharded.Open[int64](ctx, c.p.Node, name, options...)
+		return sharded.Open[int64](ctx, c.unkeyedNode(), name, options...)
 	}
 }
 
