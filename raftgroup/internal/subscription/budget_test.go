@@ -15,7 +15,7 @@ func TestEndedSubscriptionReturnsItsBudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const limit, changes = 8 << 20, 200
-		env := hostenv.New(hostenv.Config{MaxPending: limit})
+		env := hostenv.New(hostenv.Config{MaxPending: limit, Clock: bubbleClock{}})
 		wantEmptyPool := func(when string) {
 			synctest.Wait()
 			if !env.Proposals.Allows(limit-1) || env.Proposals.Allows(limit) {
@@ -64,3 +64,7 @@ func BenchmarkLargeCommits(b *testing.B) {
 		})
 	}
 }
+
+type bubbleClock struct{}
+
+func (bubbleClock) Now() time.Time { return time.Now() }

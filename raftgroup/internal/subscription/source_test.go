@@ -15,7 +15,7 @@ import (
 
 // unattached returns a subscription without a host or a replica.
 func unattached(cfg api.SubscriptionConfig) *Subscription {
-	s, _ := New(hostenv.New(hostenv.Config{}), quietOwner{}, cfg)
+	s, _ := New(hostenv.New(hostenv.Config{Clock: bubbleClock{}}), quietOwner{}, cfg)
 	return s
 }
 
