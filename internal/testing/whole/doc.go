@@ -15,6 +15,17 @@
 //
 // TestPromotion runs the same workloads in two sites, through the loss of one, a promotion and a fail-back.
 //
+// Two further modes draw what operators do, with few structures and sparse writes. A seed goes on after a violation,
+// and reports each broken invariant once, followed by its schedule.
+//
+//   - TestLiveness (live_test.go) founds clusters beside a client, replaces machines at the instant that wait or /readyz
+//     allows it, cuts off the owner of a session, and steps all clocks. Then a minority or the standby site stays down
+//     while the other nodes restart. Every call must still work, and the status must name the missing nodes.
+//   - TestTwoSites (sites_test.go) cuts the link, and loses, restarts and promotes either site in any order. It keeps a
+//     model of each site's history (sites_model_test.go). When the sites meet, the last promotion must win everything.
+//
+// The flags whole.liveness and whole.sites set their numbers of seeds, and whole.seed the first one.
+//
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every
 // choice is derived from the seed and its name, so the other choices of a seed stay as they are.
 package whole
