@@ -157,7 +157,7 @@ func (l *liveRun) isolateOwner() {
 	if !l.create("a new name opens", node, name) {
 		return
 	}
-	if l.chance(0.7) {
+	if l.chance(0.85) {
 		l.fill(node, name, virtual.Between(l.r, 45*time.Second, 65*time.Second))
 	}
 	o := l.own(name)
@@ -165,17 +165,16 @@ func (l *liveRun) isolateOwner() {
 		l.delete(node, name)
 		return
 	}
-	// A node counts as down after a minute. Gossip needs some of that time to notice that the node is back.
-	brief := l.chance(0.8)
 	heal := l.c.Isolate(l.client)
-	if brief {
-		l.pause(20*time.Second, 35*time.Second)
-	} else {
-		l.pause(70*time.Second, 100*time.Second)
-	}
+	l.awaitWitnesses(func(witnesses int) bool { return witnesses < len(l.voters) })
+	down := time.Now()
+	l.pause(l.ReplaceAfter, l.ReplaceAfter+virtual.Pick(l.r, 15*time.Second, 15*time.Second, 90*time.Second))
 	heal()
+	l.awaitWitnesses(func(witnesses int) bool { return witnesses == len(l.voters) })
+	// The sessions of a node that gossip has reported down for a minute may expire.
+	brief := time.Since(down) < 55*time.Second
 	if !l.keeps(o) && brief {
-		l.violated("a live process keeps its session", "it was cut off for less than a minute: %v", o.session.Err())
+		l.violated("a live process keeps its session", "it counted as down for less than a minute: %v", o.session.Err())
 	}
 	l.close(o.m)
 	l.delete(node, name)
@@ -183,6 +182,21 @@ func (l *liveRun) isolateOwner() {
 		l.close(l.owner.m)
 		l.owner = l.own(liveMap)
 	}
+}
+
+// awaitWitnesses waits until enough accepts the number of voters that see the client alive.
+func (l *liveRun) awaitWitnesses(enough func(witnesses int) bool) {
+	client := l.c.Node(l.client).Status().NodeID
+	isAlive := func(n copycat.NodeStatus) bool { return n.NodeID == client && n.Alive }
+	l.mustWithin(liveHealing, "gossip follows a client's link", l.client, func(context.Context) error {
+		witnesses := l.where(func(node int) bool {
+			return l.votes(node) && slices.ContainsFunc(l.c.Node(node).Status().Nodes, isAlive)
+		})
+		if !enough(len(witnesses)) {
+			return fmt.Errorf("the nodes %v see it alive", witnesses)
+		}
+		return nil
+	})
 }
 
 // fill gives a map a snapshot that the client needs so long to fetch.

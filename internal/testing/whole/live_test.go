@@ -91,7 +91,7 @@ func (l *liveRun) run() {
 		l.draw(
 			liveStep{3, l.renewMachines},
 			liveStep{1, l.restartInTurn},
-			liveStep{2, l.wipeBesideClient},
+			liveStep{1, l.wipeBesideClient},
 			liveStep{1, l.redeploy},
 			liveStep{liveIf(!isolated, 4), func() {
 				isolated = true // Its state makes the step costly.

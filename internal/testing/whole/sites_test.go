@@ -52,8 +52,9 @@ type sitesSite struct {
 	leads bool
 	// promoting means that the site's processes have made a promotion, and have not heard the other site since. A
 	// further command then only continues that promotion.
-	promoting bool
-	history   *sitesHistory
+	promoting  bool
+	promotedAt time.Time
+	history    *sitesHistory
 }
 
 func (s *sitesSite) serves() bool { return s.up && s.leads }
@@ -271,6 +272,8 @@ func (s *sitesRun) bringBack(site *sitesSite) {
 
 // promote runs the command until it succeeds. A first attempt may time out, and the site may then restart.
 func (s *sitesRun) promote(site *sitesSite) {
+	// The clock orders promotions that do not know of each other, with a grain of some seconds.
+	time.Sleep(time.Until(site.other.promotedAt.Add(20 * time.Second)))
 	s.c.Note("-- promote site %s", site.name)
 	if site.other.serves() {
 		s.split = true
@@ -311,6 +314,7 @@ func (s *sitesRun) promote(site *sitesSite) {
 	}
 	site.leads = true
 	site.promoting = true
+	site.promotedAt = time.Now()
 	s.outsiderSide = nil
 	s.audit("after a promotion", site, node)
 	// Structures that are created later have a voter in the lost site, so wait passes only right after the rebuilds.
