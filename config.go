@@ -95,7 +95,7 @@ type Config struct {
 	// AwaitOtherSite keeps a site that restarts without its link from serving data that the other site has taken
 	// over with Promote. A node with replicas then neither votes nor returns from NewCopyCat until it has reached
 	// a voting node in another data center, or a running node whose catalog has a quorum, or until this time has
-	// passed. Set it on all nodes of a cluster with two sites. Zero, the default, does not wait.
+	// passed. Set it on all nodes of a cluster with two sites. With two sites, a voting node waits up to 4 s in any case.
 	AwaitOtherSite time.Duration
 
 	// NodeName is an optional label that Status and node events show beside the NodeID. It need not

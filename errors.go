@@ -90,7 +90,7 @@ var (
 	// ErrDeleted: the data structure was deleted.
 	ErrDeleted = raftgroup.ErrDeleted
 	// ErrRebuilt: Promote or copycat recover rebuilt the structure from one replica, after its
-	// quorum was lost. What this subscription has delivered last may not be part
+	// quorum was lost, or a promotion has abandoned it. What this subscription has delivered last may not be part
 	// of it any more: subscribe again, and load.
 	ErrRebuilt = raftgroup.ErrRebuilt
 	// ErrHistoryConflict: this node's replica contradicts its group, because a disk has lost synced

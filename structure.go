@@ -319,7 +319,8 @@ func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
 // Structures lag separately, so call it between two writes if the second must not survive without the first.
 //
 // It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there,
-// ErrRebuilt if a promotion or recovery comes first, and ErrUpgradeRequired if a leader runs an older release.
+// and ErrUpgradeRequired if a leader runs an older release. It returns ErrRebuilt if a promotion or recovery has
+// ended the incarnation that this node last opened, until the program opens the structure again.
 func AwaitStandby(ctx context.Context, cc CopyCat, id *ID) error {
 	n, err := node.Of(cc)
 	if err != nil {

@@ -74,13 +74,17 @@ func (r Record) provesEnd(g id.Group, index uint64) bool {
 // timeline, or that it could not set aside then. It reports whether the caller must leave the replica alone.
 func (sw *sweeper) shelveAbandoned(ctx context.Context, g id.Group) (handled bool, _ error) {
 	timeline, settled := sw.timeline()
-	if !Predates(g.Incarnation, timeline) {
+	if !Predates(id.Incarnation{Birth: g.Incarnation.Birth}, timeline) {
 		return false, nil
 	}
 	if !settled {
 		return true, nil // the promotion may be about to rebuild it
 	}
 	isAbandoned := func(rec Record, index uint64) bool {
+		if !Predates(g.Incarnation, timeline) {
+			// This timeline has rebuilt it. If the name was created twice since, the record no longer proves its deletion.
+			return rec.Incarnation.Birth > firstIndex(timeline) && !rec.provesEnd(g, index)
+		}
 		waitsForRebuilt := isLater(rec.Incarnation, g.Incarnation) // see yieldToRecord
 		return rec.Abandons(g.Incarnation, timeline, timeline) && !waitsForRebuilt && !rec.provesEnd(g, index)
 	}

@@ -114,31 +114,33 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 	if record.Structure == catalog.ID {
 		e.rumored = append(e.rumored, id.Incarnation{Birth: catalog.Incarnation.Birth, Recovery: latest})
 	}
-	if r.promotion.Number != 0 && len(r.silent) == 0 {
-		e.unstarted = r.census.findUnstarted(record)
-	}
+	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far)
 	v := judge(e, r.Peers.DataCenter, r.Force)
 	r.note(v)
 	return v
 }
 
-// findUnstarted returns the node of one of a structure's first voters that has certainly never started, or zero.
-func (c census) findUnstarted(record catalog.Record) id.Node {
+// neverCopied reports whether the surveyed nodes prove that their site has never had any of a structure's log.
+func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) bool) bool {
 	if !record.Lives() || record.Incarnation.Recovery != 0 {
-		return id.Node{}
+		return false
 	}
+	beganElsewhere := true
 	for replica, node := range record.Members {
-		a, surveyed := c.answers[node]
+		beganElsewhere = beganElsewhere && isElsewhere(node)
+		a := c.answers[node]
 		wasReplaced := record.Hint != nil && record.Hint[replica] != node
-		if !surveyed || !a.Timeline.Known || wasReplaced {
-			continue
-		}
 		isDeferred := record.DefersTo(node) && a.Claims.IsOpen(record.Incarnation.Birth)
-		if isDeferred || slices.Contains(a.Prepared, record.Token) {
-			return node
+		if a.Timeline.Known && !wasReplaced && (isDeferred || slices.Contains(a.Prepared, record.Token)) {
+			return true // this first voter has never started
 		}
 	}
-	return id.Node{}
+	// Its voters have never changed, so a copy here would be a learner on a node that was here at its creation.
+	wasHere := func(o gossip.Node) bool {
+		since := c.answers[o.ID].PairedSince
+		return o.NonVoting || (since != 0 && since < record.Incarnation.Birth)
+	}
+	return beganElsewhere && record.Hint == nil && !slices.ContainsFunc(c.nodes, func(o gossip.Node) bool { return !wasHere(o) })
 }
 
 // highestNumber returns the highest timeline or recovery number that a census or its plan knows of.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
@@ -217,26 +218,32 @@ func TestSiteCanBePromotedOnceWaitHasPassed(t *testing.T) {
 
 // The link fails while creations are at every one of their steps.
 func TestCreationsInFlightNeedNoForce(t *testing.T) {
-	twoSites(t, 2, func(t *testing.T, s sites) {
+	for size := 1; size <= 2; size++ {
+		t.Run(fmt.Sprint(size), func(t *testing.T) { loseSiteAmidCreations(t, size) })
+	}
+}
+
+func loseSiteAmidCreations(t *testing.T, size int) {
+	twoSites(t, size, func(t *testing.T, s sites) {
 		const creations = 24
 		s.settle()
 		ctx := s.within(time.Second)
 		for i := range creations {
-			go func() { _, _ = kv.Open[int](ctx, s.Node(i%2), fmt.Sprint("m", i)) }() // its node crashes
+			go func() { _, _ = kv.Open[int](ctx, s.Node(i%size), fmt.Sprint("m", i)) }() // its node crashes
 			virtual.Sleep(ctx, 6*time.Millisecond)
 		}
 		heal := s.loseA()
-		s.promote(2, copycat.PromoteOptions{})
+		s.promote(size, copycat.PromoteOptions{})
 		for i := range creations {
-			s.put(s.open(2+i%2, fmt.Sprint("m", i)), "k", 1)
+			s.put(s.open(size+i%size, fmt.Sprint("m", i)), "k", 1)
 		}
 		heal()
-		s.startAll(0, 1)
+		s.startAll([]int{0, 1}[:size]...)
 		s.settle()
 		s.loseB()
 		s.promote(0, copycat.PromoteOptions{})
 		for i := range creations {
-			s.expect(i%2, fmt.Sprint("m", i), "k", 1)
+			s.expect(i%size, fmt.Sprint("m", i), "k", 1)
 		}
 	})
 }
@@ -254,4 +261,24 @@ func TestSwitchOverWithOneNodeInEachSite(t *testing.T) {
 			s.awaitStandby(0, "m")
 		}
 	})
+}
+
+// A node that has come after a structure's creation cannot tell that its site never had a copy.
+func TestMissingCopyOnANewNodeNeedsForce(t *testing.T) {
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		m := s.open(0, "m")
+		for i := range 500 {
+			s.put(m, noise(i), i)
+		}
+		s.settle()
+		s.Wipe(1)
+		s.Degrade("a slow link", memnet.Quality{Rate: 10 << 10}, s.across)
+		s.ok(s.Start(1))
+		s.eventually("the catalog has crossed", 5*time.Minute, func() bool {
+			return slices.ContainsFunc(s.Node(1).Status().Structures, func(g copycat.StructureStatus) bool { return g.Catalog && g.Applied > 0 })
+		})
+		time.Sleep(5 * time.Second)
+		s.loseA()
+		s.expectAction(s.refused(1, copycat.PromoteOptions{}), "m", copycat.PromotionNoCopy)
+	}, func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 400 })
 }

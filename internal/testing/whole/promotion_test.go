@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
@@ -159,37 +158,11 @@ func (w *world) confirmAll(ctx context.Context) {
 	waiting.Wait()
 }
 
-// promote needs Force only for the counters and shards that were created in the last moments. No key has moved to such a shard.
 func (w *world) promote(ctx context.Context, node int) {
 	plan, err := copycat.Promote(ctx, w.c.Node(node), copycat.PromoteOptions{})
 	w.logf("promote: %+v, %v", plan, err)
-	needed := func(s copycat.PromotedStructure) bool {
-		return s.Action == copycat.PromotionNoCopy && s.Name != "" && !strings.HasPrefix(s.Name, "name ") && !strings.HasPrefix(s.Name, "store/shard/")
-	}
-	if is(err, copycat.ErrPromotionRefused) && !slices.ContainsFunc(plan.Structures, needed) {
-		plan, err = copycat.Promote(ctx, w.c.Node(node), copycat.PromoteOptions{Force: true})
-	}
-	for _, s := range plan.Structures {
-		if err == nil && s.Action == copycat.PromotionNoCopy && !strings.HasPrefix(s.Name, "name ") {
-			err = w.forget(ctx, node, s.ID)
-		}
-	}
 	if err != nil {
 		w.fail("promotion", "%v", err)
 		w.describe()
-	}
-}
-
-// forget repeats copycat forget, which refuses until an empty replica has reported its lost quorum.
-func (w *world) forget(ctx context.Context, node int, s copycat.ID) error {
-	ctx, target := w.c.Operator(ctx, node)
-	for {
-		held, err := nodestatus.GetHoldings.Call(ctx, target, s)
-		if err == nil {
-			_, err = nodestatus.Forget.Call(ctx, target, nodestatus.Lost{Structure: s, Birth: held.Record.Birth})
-		}
-		if err == nil || !virtual.Sleep(ctx, 5*second) {
-			return err
-		}
 	}
 }

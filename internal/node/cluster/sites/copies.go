@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/placement"
@@ -20,6 +21,20 @@ import (
 func HasTwo(nodes []gossip.Node) bool {
 	_, whole, _ := Topology{Nodes: nodes}.split()
 	return len(sitesOf(whole)) == 2
+}
+
+// RecordPairing stores Identity.PairedSince once. A promotion learns from it that a structure was created while
+// this node was there to get a copy, so that the lack of one is not that of a node which came later.
+func (s *Service) RecordPairing(ctx context.Context) {
+	if s.Pair().Nodes[s.Peers.Self] == "" || s.Dir.Identity().PairedSince != 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	began := s.Peers.Timelines.Current()
+	if _, index, err := s.Catalog.ListAsOf(ctx, 0); err == nil && began == s.Peers.Timelines.Current() {
+		_ = s.Dir.Change(func(i *datadir.Identity) { i.PairedSince = index }) // the next call tries again, and a condition reports the disk
+	}
 }
 
 // AwaitCopies waits, on a voting node of the standby site, until that site has a copy of the catalog and of every
@@ -37,6 +52,7 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 	if p := s.refreshPair(); p.Nodes == nil || p.Nodes[s.Peers.Self] != p.Standby {
 		return false, nil
 	}
+	s.RecordPairing(ctx)
 	records, err := s.Catalog.ListStale(ctx)
 	if err != nil {
 		return false, err

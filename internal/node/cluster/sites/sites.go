@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -37,6 +38,7 @@ const (
 
 // Service is one node's part. It is safe for concurrent use.
 type Service struct {
+	Dir       *datadir.Dir
 	Host      *raftgroup.Host
 	Catalog   *catalog.Service
 	Transport *transport.Transport

@@ -168,6 +168,9 @@ func (t *Tracker) Enter(h History, fork *datadir.Fork) error {
 		return nil
 	}
 	err := t.dir.Change(func(i *datadir.Identity) {
+		if History(i.Promotion).Last() != h.Last() {
+			i.PairedSince = 0 // the node has been away
+		}
 		i.Timelines = h
 		i.Promotion = nil
 		i.Fork = cmp.Or(fork, i.Fork)
