@@ -73,6 +73,8 @@ type sitesRun struct {
 	stuck bool
 	// grewApart means that the store has grown without its standby, which may then lose keys that have moved.
 	grewApart bool
+	// returnsRelied counts the returns after which the other site was lost at once. A limit lets the seed end.
+	returnsRelied int
 
 	// outsider is the client outside both sites, or -1. It has the history of outsiderSide, unless that is nil.
 	outsider     int
@@ -361,7 +363,8 @@ func (s *sitesRun) meet(returned *sitesSite) {
 	// A node that starts asks the other site before it votes. A running one serves its history until it hears the news.
 	unaware := s.diverged() && returned != loser
 	s.split = unaware
-	rushes := s.diverged() && !unaware && s.chance(0.6)
+	copiesAnew := s.diverged()
+	rushes := s.diverged() && !unaware && s.chance(0.5)
 	if rushes {
 		s.rush(winner)
 	}
@@ -377,7 +380,10 @@ func (s *sitesRun) meet(returned *sitesSite) {
 	if s.catchUp(loser); s.stuck {
 		return
 	}
-	if returned == loser && !s.grewApart && !rushes && s.chance(0.5) {
+	justReturned := returned == loser && !rushes
+	relies := copiesAnew || (!s.grewApart && s.chance(0.3))
+	if justReturned && relies && s.returnsRelied < 2 {
+		s.returnsRelied++
 		s.c.Note("rely on wait at once")
 		s.lose(winner)
 		s.promote(loser)
