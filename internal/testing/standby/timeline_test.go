@@ -282,3 +282,14 @@ func TestMissingCopyOnANewNodeNeedsForce(t *testing.T) {
 		s.expectAction(s.refused(1, copycat.PromoteOptions{}), "m", copycat.PromotionNoCopy)
 	}, func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 400 })
 }
+
+func TestNewStructureNeedsNoNodeOfTheLostSite(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		s.settle()
+		s.loseA()
+		s.promote(2, copycat.PromoteOptions{})
+		s.put(s.open(2, "by default"), "k", 1)
+		s.put(s.open(2, "three voters", kv.WithPlacement(copycat.WithVoters(3))), "k", 1)
+		s.settle()
+	})
+}

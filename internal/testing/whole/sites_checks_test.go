@@ -102,6 +102,7 @@ func (s *sitesRun) checkMeeting(winner *sitesSite) {
 	s.checkCatalog(winner.voters[0])
 	s.checkAbandoned()
 	if s.grewApart {
+		s.write(winner, winner.voters[0], liveStore) // AwaitStandby fails for an incarnation that was opened before a promotion.
 		s.confirm(winner, winner.voters[0], liveStore)
 		s.grewApart = false
 	}

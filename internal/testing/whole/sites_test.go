@@ -319,9 +319,7 @@ func (s *sitesRun) promote(site *sitesSite) {
 	site.promotedAt = time.Now()
 	s.outsiderSide = nil
 	s.audit("after a promotion", site, node)
-	// Structures that are created later have a voter in the lost site, so wait passes only right after the rebuilds.
-	waits := !s.stuck && !continued && s.chance(0.5)
-	if waits && s.wait(site.voters...) {
+	if !s.stuck && s.chance(0.5) && s.wait(site.voters...) {
 		s.checkVoters(site)
 	}
 }

@@ -57,18 +57,20 @@ func (v *View) candidates(s id.Structure, opt raftgroup.Options, without []id.No
 	return picked
 }
 
-// countExpected counts the expected voters, but not those that are down outside the primary data center. After a
-// promotion they may never return, and a site of one node could not add a shard to its stores.
-func (v *View) countExpected(opt raftgroup.Options) (expected int) {
+// countExpected counts the expected voters that a creation waits for.
+func (v *View) countExpected(opt raftgroup.Options) int {
+	return len(slices.DeleteFunc(v.expectedVoters(opt, v.RosterService.Outlook()), v.isDownInStandby(opt)))
+}
+
+// isDownInStandby selects the nodes that are down outside the primary data center. After a promotion they may
+// never return, and a site of one node could not add a shard to its stores if it waited for them.
+func (v *View) isDownInStandby(opt raftgroup.Options) func(gossip.Node) bool {
 	primary := v.Preference().Primary
-	inPrimaryOnly := primary != "" && opt.Placement().Allows(primary)
-	for _, o := range v.expectedVoters(opt, v.RosterService.Outlook()) {
+	hasPrimary := primary != "" && opt.Placement().Allows(primary)
+	return func(o gossip.Node) bool {
 		up := o.Alive && !v.isMarkedDown(o.ID)
-		if up || !inPrimaryOnly || placement.SameDataCenter(o.DataCenter, primary) {
-			expected++
-		}
+		return hasPrimary && !up && !placement.SameDataCenter(o.DataCenter, primary)
 	}
-	return expected
 }
 
 // expectedVoters returns the nodes that a new structure with these options can count on, dead and drained ones included.
@@ -96,6 +98,8 @@ func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	expected := v.expectedVoters(opt, outlook)
 	if len(outlook.Voters) == 0 { // the catalog is on nodes of an earlier release, which do not tell
 		expected = v.expectedVoters(opt.WithDefaults(), outlook)
+	} else if len(outlook.Voters) < FirstVoters { // a promotion has given the other site up
+		expected = slices.DeleteFunc(expected, v.isDownInStandby(opt))
 	}
 	var first, others []id.Node
 	for _, o := range expected {
