@@ -21,14 +21,14 @@ func exitSignals() []os.Signal {
 }
 
 // runChild runs a command as a lockedWork, and passes on signals and its exit code.
-func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal, token uint64, command []string) error {
+func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal, token uint64, command []string, commandOnly bool) error {
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env = append(os.Environ(), fmt.Sprint("COPYCAT_LOCK_TOKEN=", token))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = t.in, t.out, t.flags.Output(), time.Second
 	if checked, ok := t.out.(*checkedOutput); ok {
 		cmd.Stdout = checked.Writer // a file is inherited, so that a terminal stays one
 	}
-	c, err := startChild(cmd)
+	c, err := startChild(cmd, commandOnly)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal,
 			c.signal(s.(syscall.Signal))
 		case <-terminate:
 			terminate = nil
-			c.signal(syscall.SIGTERM)
+			c.terminate()
 		case <-kill:
 			kill = nil
 			c.signal(syscall.SIGKILL)
@@ -71,6 +71,3 @@ func hasTerminal() bool {
 	}
 	return err == nil
 }
-
-// isKeyboardSignal reports whether a terminal can send s to its whole foreground process group.
-func isKeyboardSignal(s syscall.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }

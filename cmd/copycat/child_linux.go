@@ -7,14 +7,20 @@ import (
 	"syscall"
 )
 
+const supervisorName = "lock-supervisor"
+
 // child is a running command with all its descendants, under a supervisor process.
 type child struct {
 	supervisor *exec.Cmd
-	orders     *os.File // each byte is a signal to pass on
+	orders     *os.File // each byte is an order; see orderTerminate
 }
 
 // startChild changes cmd to run under a supervisor, and starts it.
-func startChild(cmd *exec.Cmd) (child, error) {
+func startChild(cmd *exec.Cmd, commandOnly bool) (child, error) {
+	scope := scopeAll
+	if commandOnly {
+		scope = scopeCommand
+	}
 	r, w, err := os.Pipe()
 	if err != nil {
 		return child{}, err
@@ -23,7 +29,7 @@ func startChild(cmd *exec.Cmd) (child, error) {
 	// The duplicate is inherited under its own number. ExtraFiles would replace a descriptor 3 that is meant for the command.
 	fd, err := syscall.Dup(int(r.Fd()))
 	if err == nil {
-		cmd.Args = append([]string{"lock-supervisor", superviseWord, strconv.Itoa(fd), cmd.Path}, cmd.Args...)
+		cmd.Args = append([]string{supervisorName, superviseWord, strconv.Itoa(fd), scope, cmd.Path}, cmd.Args...)
 		cmd.Path = "/proc/self/exe"
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !hasTerminal()}
 		err = cmd.Start()
@@ -44,3 +50,6 @@ func (c child) wait() error {
 func (c child) signal(s syscall.Signal) {
 	_, _ = c.orders.Write([]byte{byte(s)}) // it fails if they have all ended
 }
+
+// terminate asks the command to stop, because the hold is lost.
+func (c child) terminate() { c.signal(orderTerminate) }

@@ -10,7 +10,7 @@ import (
 // child is a running command. Only Linux can find its descendants.
 type child struct{ cmd *exec.Cmd }
 
-func startChild(cmd *exec.Cmd) (child, error) { return child{cmd}, cmd.Start() }
+func startChild(cmd *exec.Cmd, _ bool) (child, error) { return child{cmd}, cmd.Start() }
 
 func (c child) wait() error { return c.cmd.Wait() }
 
@@ -19,5 +19,10 @@ func (c child) signal(s syscall.Signal) {
 		_ = c.cmd.Process.Signal(s) // it fails if the command has exited
 	}
 }
+
+func (c child) terminate() { c.signal(syscall.SIGTERM) }
+
+// isKeyboardSignal reports whether a terminal can send s to its whole foreground process group.
+func isKeyboardSignal(s syscall.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }
 
 func superviseIfAsked() {}

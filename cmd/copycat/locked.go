@@ -30,8 +30,9 @@ const exitLocked, exitLost = 124, 125
 const restartPoll = 250 * time.Millisecond
 
 type lockRequest struct {
-	key, label string
-	ttl, wait  time.Duration // a negative wait has no limit
+	key, label  string
+	ttl, wait   time.Duration // a negative wait has no limit
+	commandOnly bool
 }
 
 // lockedWork runs under a lock. It must stop when lost ends, and must have stopped when expired does.
@@ -43,6 +44,7 @@ func runLocked(ctx context.Context, t *task) error {
 	t.flags.StringVar(&r.label, "label", "", "the `text` that copycat holders shows")
 	t.flags.DurationVar(&r.ttl, "ttl", structures.DefaultTTL, "the `time` for which the hold outlives this process, 1s to 1m")
 	t.flags.DurationVar(&r.wait, "wait", -time.Second, "wait this `time` for the lock; 0 does not wait, and a negative one has no limit")
+	t.flags.BoolVar(&r.commandOnly, "command-only", false, "release the lock when the command ends, and leave its descendants running")
 	var command []string
 	if i := slices.Index(t.args, "--"); i >= 0 {
 		t.args, command = t.args[:i], t.args[i+1:]
@@ -82,7 +84,7 @@ func (t *task) runUnderLock(ctx context.Context, r lockRequest, command []string
 			return nil
 		}
 		started = true
-		return t.runChild(lost, expired, signals, token, command)
+		return t.runChild(lost, expired, signals, token, command, r.commandOnly)
 	})
 	stop() // after this, a signal that has ended the wait is in the channel too
 	if started || len(signals) == 0 {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,10 +25,14 @@ type lockJob struct {
 	keyboard *os.File // nil without a terminal
 }
 
-func startLockJob(t *testing.T, dataDir, name string, terminal bool, script string) lockJob {
+func startLockJob(t *testing.T, dataDir, name string, terminal bool, script string, flags ...string) lockJob {
 	t.Helper()
 	j := lockJob{T: t, dir: t.TempDir()}
-	j.cmd = exec.CommandContext(t.Context(), result(os.Executable())(t), "lock", "-label", t.Name(), "-ttl", "1m", dataDir, name, "--", "sh", "-c", script)
+	args := slices.Concat([]string{"lock", "-label", t.Name(), "-ttl", "1m"}, flags, []string{dataDir, name, "--", "sh", "-c", script})
+	j.cmd = exec.CommandContext(t.Context(), result(os.Executable())(t), args...)
+	said := result(os.Create(filepath.Join(j.dir, "said")))(t)
+	t.Cleanup(func() { noError(t, said.Close()) })
+	j.cmd.Stderr = said
 	j.cmd.Dir, j.cmd.Env = j.dir, append(os.Environ(), asCommand+"=1")
 	j.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: terminal, Ctty: 1}
 	result(j.cmd.StdinPipe())(t)

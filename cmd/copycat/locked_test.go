@@ -127,7 +127,7 @@ func TestLockRunsAProcess(t *testing.T) {
 	expired, expire := context.WithCancel(t.Context())
 	go func() { _, _ = r.Read(make([]byte, 64)); expire() }()
 	stubborn := &task{flags: new(flag.FlagSet), in: strings.NewReader("ready\n"), out: w}
-	err := stubborn.runChild(expired, expired, nil, 1, []string{"sh", "-c", `trap "" TERM; cat; exec sleep 60`})
+	err := stubborn.runChild(expired, expired, nil, 1, []string{"sh", "-c", `trap "" TERM; cat; exec sleep 60`}, false)
 	if exit, _ := errors.AsType[exitError](err); exit.code != 128+9 {
 		t.Errorf("a child that ignores SIGTERM: %v", err)
 	}

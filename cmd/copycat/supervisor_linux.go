@@ -1,13 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -15,32 +16,60 @@ import (
 )
 
 // The supervisor is a second process of this program, between copycat lock and its command. It is a subreaper, so
-// a descendant whose parent ends becomes its child, and it exits only when it has no child left. Because it is a
-// process of its own, it can kill them when copycat lock is killed, and it has no children that copycat lock inherited.
+// a descendant whose parent ends becomes its child, and it exits only when it has no child left. It is outside the
+// process group of copycat lock, so it can kill the descendants when that whole group is killed.
 
 const (
-	// superviseWord is the supervisor's first argument. The descriptor of its orders, a path and the command follow.
+	// superviseWord is the supervisor's first argument. The descriptor of its orders, its scope, a path and the command follow.
 	superviseWord = "__supervise"
-	// keyboardWindow is the time within which a signal from the keyboard reaches both copycat lock and the supervisor.
-	keyboardWindow = 200 * time.Millisecond
+	// The scope says whose end the supervisor waits for.
+	scopeCommand, scopeAll = "command", "all"
+	// orderTerminate is the order for a lost hold. Any other order is a signal that copycat lock has received, or SIGKILL.
+	orderTerminate syscall.Signal = 0
+
+	// signalWindow is the time within which one sender reaches all the processes that it signals.
+	signalWindow = 500 * time.Millisecond
 	// killInterval is the pause between two rounds of SIGKILL. A process can fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
+	// explainAfter is how long descendants may outlive the command before they are named.
+	explainAfter = 2 * time.Second
+	// maxNamed bounds the processes that a message names.
+	maxNamed = 10
 )
 
-// superviseIfAsked does not return if this process was started as a supervisor.
+// superviseIfAsked does not return if this process was started as a supervisor or its witness.
 func superviseIfAsked() {
-	if len(os.Args) < 5 || os.Args[1] != superviseWord {
+	if len(os.Args) > 1 && os.Args[1] == witnessWord {
+		reportSignals()
+	}
+	if len(os.Args) < 6 || os.Args[1] != superviseWord {
 		return
 	}
-	code, err := supervise(os.Args[2], os.Args[3], os.Args[4:])
+	code, err := supervise(os.Args[2], os.Args[3], os.Args[4], os.Args[5:])
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "copycat lock: %q: %v\n", os.Args[3], err)
+		fmt.Fprintf(os.Stderr, "copycat lock: %q: %v\n", os.Args[4], err)
 	}
 	os.Exit(code)
 }
 
+// supervisor is the state of that process.
+type supervisor struct {
+	commandOnly bool
+	witness     witness
+	// sharedGroup is the process group of copycat lock, if the command is in it too so that it can read the terminal.
+	sharedGroup int
+
+	// These say when a signal last reached the supervisor itself, and the witness.
+	reachedSelf, reachedWitness map[syscall.Signal]time.Time
+
+	pending    []syscall.Signal // that copycat lock has received in the present window
+	last       syscall.Signal   // that the command has had, or zero
+	terminated bool             // all descendants have had SIGTERM
+	ended      bool             // the command has
+}
+
 // supervise returns the command's exit code once all its descendants have ended too.
-func supervise(descriptor, path string, args []string) (code int, _ error) {
+func supervise(descriptor, scope, path string, args []string) (code int, _ error) {
 	fd, err := strconv.Atoi(descriptor)
 	if err == nil {
 		err = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
@@ -49,119 +78,191 @@ func supervise(descriptor, path string, args []string) (code int, _ error) {
 		return 1, err
 	}
 	syscall.CloseOnExec(fd)
+	runtime.LockOSThread() // a child dies with the thread that has started it
+	s := supervisor{commandOnly: scope == scopeCommand, reachedSelf: map[syscall.Signal]time.Time{}, reachedWitness: map[syscall.Signal]time.Time{}}
 	direct := make(chan os.Signal, 4)
 	signal.Notify(direct, exitSignals()...)
-	runtime.LockOSThread()    // the command dies with the thread that has started it
-	terminal := hasTerminal() // another process group could not read it
+	if s.witness, err = startWitness(args); err != nil {
+		return 1, err
+	}
+	for len(direct) > 0 { // the command has missed these
+		<-direct
+	}
+	terminal := hasTerminal()
 	command, err := syscall.ForkExec(path, args, &syscall.ProcAttr{
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: !terminal},
 	})
 	if err != nil {
 		return 1, err
 	}
-	orders, exited := readOrders(os.NewFile(uintptr(fd), "orders")), reap(command)
-	var typedAt time.Time
-	var killing <-chan time.Time
-	var last syscall.Signal
+	if terminal {
+		// A new session, rather than a new group, leaves it to the shell whether the job counts as orphaned.
+		s.sharedGroup = syscall.Getpgrp()
+		_, _ = syscall.Setsid() // it fails only for the leader of a group
+	}
+	return s.run(command, readOrders(os.NewFile(uintptr(fd), "orders")), direct), nil
+}
+
+func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-chan os.Signal) (code int) {
+	exits := reap()
+	var window, killing, explaining <-chan time.Time
 	for {
 		select {
-		case s := <-direct:
-			if terminal && isKeyboardSignal(s.(syscall.Signal)) {
-				typedAt, last = time.Now(), s.(syscall.Signal)
-			}
-		case last = <-orders:
-			spared := 0
-			if terminal && isKeyboardSignal(last) && (time.Since(typedAt) < keyboardWindow || arrives(direct)) {
-				spared = syscall.Getpgrp() // a second Ctrl-C would end many programs abruptly
-			}
-			if last == syscall.SIGKILL {
+		case received := <-direct:
+			s.reachedSelf[received.(syscall.Signal)] = time.Now()
+		case received := <-s.witness.signals:
+			s.reachedWitness[received] = time.Now()
+		case order := <-orders:
+			switch {
+			case order == syscall.SIGKILL:
+				s.last = order
 				killing = time.Tick(killInterval)
+				s.descendants().kill()
+			case order == orderTerminate:
+				s.terminate()
+			case !slices.Contains(s.pending, order): // timeout(1) signals its child, and then its group
+				s.pending = append(s.pending, order)
+				window = time.After(signalWindow)
 			}
-			signalDescendants(last, spared)
+		case <-window:
+			s.passOn()
 		case <-killing:
-			signalDescendants(syscall.SIGKILL, 0)
-		case status, more := <-exited:
+			s.descendants().kill()
+		case <-explaining:
+			s.explain()
+		case exit, more := <-exits:
 			if !more {
-				return code, nil
+				return code
 			}
-			code = shellCode(status)
-			if last != syscall.SIGTERM && (last != 0 || len(direct) > 0) { // a shell's background jobs ignore SIGINT and SIGQUIT
-				signalDescendants(syscall.SIGTERM, 0)
+			if exit.pid == s.witness.pid {
+				s.witness.pid = 0 // its number may be reused
+			}
+			if exit.pid == command && !s.ended {
+				s.ended = true
+				code = shellCode(exit.status)
+				explaining = time.After(explainAfter)
+				s.stopIgnorers()
+				if s.commandOnly && !s.isStopping() {
+					return code
+				}
+			}
+			if s.ended && len(s.descendants()) == 0 {
+				s.witness.stop()
 			}
 		}
 	}
 }
 
-func arrives(signals <-chan os.Signal) bool {
-	select {
-	case <-signals:
-		return true
-	case <-time.After(keyboardWindow):
-		return false
+// isStopping reports whether anybody has asked the command to stop.
+func (s *supervisor) isStopping() bool {
+	return s.last != 0 || len(s.pending) > 0 || len(s.reachedWitness) > 0
+}
+
+// passOn sends the pending signals to the descendants that their senders have missed. Many programs end abruptly
+// at a second signal.
+func (s *supervisor) passOn() {
+	for _, received := range s.pending {
+		witnessed := time.Since(s.reachedWitness[received]) < 2*signalWindow
+		reachedAll := witnessed && time.Since(s.reachedSelf[received]) < 2*signalWindow
+		switch all := s.descendants(); {
+		case reachedAll: // as systemd stops a unit
+			all.resume()
+		case witnessed: // the keyboard, or a signal for the whole job
+			all.signal(received, s.sharedGroup)
+		default:
+			all.signal(received, 0)
+		}
+		delete(s.reachedWitness, received)
+		s.last = received
+		s.terminated = s.terminated || received == syscall.SIGTERM
+	}
+	s.pending = nil
+	if s.ended {
+		s.stopIgnorers()
 	}
 }
 
-// readOrders returns the signals to pass on. The pipe ends when copycat lock dies, and that means SIGKILL.
+// terminate sends SIGTERM for a lost hold, unless the descendants are already stopping because of one.
+func (s *supervisor) terminate() {
+	if s.passOn(); !s.terminated {
+		s.descendants().signal(syscall.SIGTERM, 0)
+	}
+	s.terminated = true
+	s.last = syscall.SIGTERM
+}
+
+// stopIgnorers sends SIGTERM to the descendants that ignore the signal which has ended the command, as a shell's
+// background jobs do with SIGINT and SIGQUIT. The others may be in their orderly stop.
+func (s *supervisor) stopIgnorers() {
+	if s.last == 0 || s.terminated {
+		return
+	}
+	for _, p := range s.descendants() {
+		if p.ignores(s.last) && !p.nested {
+			p.signal(syscall.SIGTERM)
+		}
+	}
+}
+
+func (s *supervisor) descendants() family { return findDescendants(s.witness.pid) }
+
+// explain names the processes for which the lock is kept.
+func (s *supervisor) explain() {
+	var names []string
+	for _, p := range s.descendants() {
+		names = append(names, fmt.Sprintf("%d %q", p.pid, p.name))
+	}
+	if more := len(names) - maxNamed; more > 0 {
+		names = append(names[:maxNamed], fmt.Sprint(more, " more"))
+	}
+	advice := " (-command-only would release it)"
+	if s.isStopping() {
+		advice = ""
+	}
+	if len(names) > 0 {
+		signal.Ignore(syscall.SIGPIPE, syscall.SIGTTOU) // the supervisor must outlast its standard error
+		fmt.Fprintf(os.Stderr, "copycat lock: the command has ended, and the lock is kept until these processes end: %s%s\n", strings.Join(names, ", "), advice)
+	}
+}
+
+// readOrders returns the orders of copycat lock. The pipe ends when that dies, which means SIGKILL.
 func readOrders(pipe *os.File) <-chan syscall.Signal {
 	orders := make(chan syscall.Signal)
 	go func() {
-		for order := make([]byte, 1); ; orders <- syscall.Signal(order[0]) {
-			if _, err := pipe.Read(order); err != nil {
-				orders <- syscall.SIGKILL
-				return
-			}
-		}
+		copySignals(orders, pipe)
+		orders <- syscall.SIGKILL
 	}()
 	return orders
 }
 
-// reap collects all children. The channel gives the command's status, and closes when no child is left.
-func reap(command int) <-chan syscall.WaitStatus {
-	exited := make(chan syscall.WaitStatus)
+// copySignals reads one signal from each byte until the pipe ends.
+func copySignals(to chan<- syscall.Signal, pipe *os.File) {
+	for number := make([]byte, 1); ; to <- syscall.Signal(number[0]) {
+		if _, err := pipe.Read(number); err != nil {
+			return
+		}
+	}
+}
+
+type childExit struct {
+	pid    int
+	status syscall.WaitStatus
+}
+
+// reap collects all children. The channel closes when none is left.
+func reap() <-chan childExit {
+	exits := make(chan childExit)
 	go func() {
-		defer close(exited)
+		defer close(exits)
 		for {
 			var status syscall.WaitStatus
 			switch pid, err := syscall.Wait4(-1, &status, syscall.WALL, nil); {
 			case errors.Is(err, syscall.ECHILD):
 				return
-			case pid == command:
-				exited <- status
-				command = 0 // its number may be reused
+			case err == nil:
+				exits <- childExit{pid, status}
 			}
 		}
 	}()
-	return exited
-}
-
-// signalDescendants signals each descendant once, except for those in the process group spared. It signals a
-// whole group where that holds only descendants, which also reaches a process that is being forked.
-func signalDescendants(s syscall.Signal, spared int) {
-	type process struct{ pid, group int }
-	children := map[int][]process{}
-	entries, _ := os.ReadDir("/proc") // this program was started from there
-	for _, entry := range entries {
-		var p process
-		var parent int
-		var state string
-		stat, _ := os.ReadFile("/proc/" + entry.Name() + "/stat") // the entry may be no process, or it has ended
-		fields := stat[bytes.LastIndexByte(stat, ')')+1:]         // the name before them may contain anything
-		if _, err := fmt.Sscan(entry.Name()+string(fields), &p.pid, &state, &parent, &p.group); err == nil {
-			children[parent] = append(children[parent], p)
-		}
-	}
-	led := map[int]bool{} // the groups whose leaders were signalled; parents come before their children
-	for queue := children[os.Getpid()]; len(queue) > 0; queue = queue[1:] {
-		p := queue[0]
-		queue = append(queue, children[p.pid]...)
-		delete(children, p.pid)
-		switch {
-		case spared != 0 && p.group == spared, led[p.group]:
-		case p.group == p.pid:
-			led[p.group] = true
-			_ = syscall.Kill(-p.group, s)
-		default:
-			_ = syscall.Kill(p.pid, s)
-		}
-	}
+	return exits
 }

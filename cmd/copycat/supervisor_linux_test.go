@@ -1,0 +1,122 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+// lockedService logs each signal, and runs until the file go exists. SIGQUIT marks the end of a test's signals.
+const lockedService = `for s in TERM INT HUP QUIT; do trap "echo $s >>signals" $s; done; echo $$ >service; until [ -e go ]; do sleep 0.05; done`
+
+// withDescendants returns a process and all that descend from it.
+func withDescendants(t *testing.T, pid int) []int {
+	all := []int{pid}
+	for _, entry := range result(os.ReadDir("/proc"))(t) {
+		if p, ok := readProcess(entry.Name()); ok && p.parent == pid {
+			all = append(all, withDescendants(t, p.pid)...)
+		}
+	}
+	return all
+}
+
+func (j lockJob) pid(file string) int { return result(strconv.Atoi(j.await(file)))(j.T) }
+
+// expectSignals lets the service go once it has had the signals, and checks that it gets no more than those.
+func (j lockJob) expectSignals(want string) {
+	j.Helper()
+	j.await("signals")
+	noError(j.T, j.cmd.Process.Signal(syscall.SIGQUIT)) // signals are passed on in order, so this one comes last
+	pollUntil(j.T, "SIGQUIT", func() bool { return strings.Contains(j.read("signals"), "QUIT") })
+	noError(j.T, os.WriteFile(filepath.Join(j.dir, "go"), nil, 0o600))
+	_ = j.cmd.Wait() // a script around the service has died of the signal
+	if got := strings.Join(strings.Fields(j.read("signals")), " "); got != want+" QUIT" {
+		j.Errorf("the service has had %q, want %s once", got, want)
+	}
+}
+
+func TestLockPassesOneRequestOnOnce(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	cfg := config(t, "a")
+	start(t, cfg)
+	dir := cfg.CopyCatDataDir
+	senders := map[string]func(j lockJob){
+		"process": func(j lockJob) { noError(j.T, j.cmd.Process.Signal(syscall.SIGTERM)) },
+		"group":   func(j lockJob) { noError(j.T, syscall.Kill(-j.cmd.Process.Pid, syscall.SIGTERM)) },
+		"unit": func(j lockJob) {
+			for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
+				_ = syscall.Kill(pid, syscall.SIGTERM) // a sleep may have ended
+			}
+		},
+		"suspended": func(j lockJob) {
+			noError(j.T, syscall.Kill(j.pid("service"), syscall.SIGSTOP))
+			noError(j.T, j.cmd.Process.Signal(syscall.SIGTERM))
+		},
+	}
+	for _, terminal := range []bool{false, true} {
+		for _, nested := range []bool{false, true} {
+			for sender, send := range senders {
+				name := fmt.Sprint(sender, "-terminal-", terminal, "-nested-", nested)
+				t.Run(name, func(t *testing.T) {
+					t.Parallel()
+					script := lockedService
+					if nested {
+						script = fmt.Sprintf("exec %q lock %q inner-%s -- sh -c '%s'", result(os.Executable())(t), dir, name, script)
+					}
+					j := startLockJob(t, dir, name, terminal, script)
+					j.await("service")
+					send(j)
+					j.expectSignals("TERM")
+				})
+			}
+		}
+	}
+	t.Run("the script dies before its service", func(t *testing.T) {
+		t.Parallel()
+		j := startLockJob(t, dir, "wrapped", false, "sh -c '"+lockedService+"'; true")
+		j.await("service")
+		noError(t, j.cmd.Process.Signal(syscall.SIGHUP))
+		j.expectSignals("HUP")
+	})
+}
+
+func TestLockAndProcessesOutsideItsJob(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	cfg := config(t, "a")
+	start(t, cfg)
+	dir := cfg.CopyCatDataDir
+	const daemon = `setsid sh -c 'echo $$ >daemon; exec sleep 600' </dev/null >/dev/null 2>&1 & until [ -s daemon ]; do sleep 0.05; done;`
+
+	t.Run("the whole job is killed", func(t *testing.T) {
+		j := startLockJob(t, dir, "killed", true, daemon+"wait")
+		pid := j.await("daemon")
+		noError(t, syscall.Kill(-j.cmd.Process.Pid, syscall.SIGKILL))
+		j.exitsWith(-1)
+		pollUntil(t, "the end of the step", func() bool { return !processRuns(pid) })
+	})
+	t.Run("a kept lock says why", func(t *testing.T) {
+		j := startLockJob(t, dir, "kept", false, daemon+"exit 7")
+		if said := j.await("said"); !strings.Contains(said, j.await("daemon")+` "sleep"`) || !strings.Contains(said, "-command-only") {
+			t.Errorf("it has said %q", said)
+		}
+		noError(t, syscall.Kill(j.pid("daemon"), syscall.SIGKILL))
+		j.exitsWith(7)
+	})
+	t.Run("command only", func(t *testing.T) {
+		j := startLockJob(t, dir, "released", false, daemon+"exit 7", "-command-only")
+		j.exitsWith(7)
+		expect(t, 0, "free", "holders", dir, "released")
+		if !processRuns(j.await("daemon")) {
+			t.Fatal("the daemon has ended")
+		}
+		noError(t, syscall.Kill(j.pid("daemon"), syscall.SIGKILL))
+	})
+}
