@@ -70,7 +70,7 @@ function groupBy(items, keyOf) {
 
 const TONES = {
   good: ["healthy", "up", "available", "node joined", "quorum regained", "replica replaced"],
-  warn: ["warning", "degraded", "replica lost"],
+  warn: ["warning", "degraded", "replica lost", "site promoted", "one voter"],
   bad: ["critical", "unreachable", "no leader", "no quorum", "node down", "quorum lost"],
 };
 

@@ -8,7 +8,7 @@ function render(status, query) {
   byId("conditions-card").hidden = status.conditions.length === 0 && !status.cause;
   show("conditions", status.cause && causeBlock(status), [...groupBy(status.conditions, (c) => c.severity + c.kind + c.remedy).values()].map((same) => conditionGroup(same, label)));
   show("losses", status.data_centers.map((dc) => lossRow(dc, status)));
-  show("events", status.events.map((event) => eventRow(event, label)));
+  show("events", status.events.map((event) => eventRow(event, label, status)));
   show("nodes", status.nodes.map((node) => nodeRow(node, status, label)));
 }
 
@@ -73,13 +73,14 @@ const lagSeconds = (seconds) => `${seconds.toFixed(1)} s`;
 function showStandby({ standby, conditions }) {
   byId("standby-card").hidden = !standby;
   if (!standby) return;
-  const { data_center, primary, obstacle, lag_seconds: lag, without, named = [] } = standby;
-  const well = lag !== null && !conditions.some((c) => c.kind.startsWith("standby_"));
+  const { data_center, primary, obstacle, lag_seconds: lag, missing, without, named = [] } = standby;
+  const well = lag !== null && !missing && !conditions.some((c) => c.kind.startsWith("standby_"));
   const row = (name, details, color, text) =>
     html("li", {}, html("span", {}, name, note(details)), html("span", { class: `badge ${color}` }, text));
   if (obstacle) return show("standby", row(data_center, capitalized(obstacle), "info", "no standby copies"));
   show("standby",
-    row(data_center, `For the primary ${primary}`, well ? "good" : "warn", lag === null ? "lag unknown" : `lag ${lagSeconds(lag)}`),
+    row(data_center, `For the primary ${primary}`, well ? "good" : "warn", lag !== null ? `lag ${lagSeconds(lag)}` : missing ? "no copy" : "lag unknown"),
+    missing && row("Copy missing", "A promotion would leave these unavailable", "warn", count(missing, "structure")),
     without && row("No standby copy", named.slice(0, 5).join("; ") + (without > 5 ? "; …" : ""), "info", count(without, "structure")));
 }
 
@@ -135,40 +136,45 @@ function lossRow(dc, status) {
   return html("li", {}, html("span", {}, dc.name), outcome);
 }
 
-function eventRow(event, label) {
+function eventRow(event, label, status) {
   const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
   const subject = event.structure_name ?? (event.count > 1 ? event.structure.replace(/(.{8}).+/, "$1…") : event.structure);
+  const site = event.kind === "site promoted" && status.nodes.find((node) => node.id === event.node)?.data_center;
   return html("li", { class: tone(event.kind) },
-    html("span", {}, capitalized(event.kind), nodes && `: ${nodes}`,
+    html("span", {}, capitalized(event.kind), site ? `: ${site}, through ${nodes}` : nodes && `: ${nodes}`,
       note(event.count > 1 ? `${subject} and ${number(event.count - 1)} more` : subject)),
     html("time", { datetime: event.at }, clock(event.at)));
 }
 
-function showStructures({ structures, offset, matched }, query, label) {
+function showStructures({ structures, offset, matched, nodes }, query, label) {
   const filter = (name, describe) => query.get(name) &&
     html("button", { class: "badge info", name, value: "", title: "Remove this filter" }, `${describe(query.get(name))} ×`);
   const end = offset + structures.length;
   show("filters", filter("depends_on", (dc) => `depends on ${dc}`), filter("node", (id) => `on ${label(id)}`),
     filter("key", (key) => `needs key ${key}`));
-  show("structures", structures.map((structure) => structureRow(structure, label)));
+  const severalVote = nodes.filter((node) => !node.non_voting).length > 1;
+  show("structures", structures.map((structure) => structureRow(structure, label, severalVote)));
   show("range", matched ? `${number(offset + 1)}–${number(end)} of ${number(matched)}` : "No structure matches.");
   byId("previous").disabled = offset === 0;
   byId("next").disabled = end >= matched;
 }
 
-function structureRow(s, label) {
+function structureRow(s, label, severalVote) {
   const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
   const whole = s.store ?? s;
+  const oneVoter = severalVote && !s.inferred && members.filter((member) => member.voter).length === 1;
+  const state = oneVoter && whole.state === "available" ? "one voter" : whole.state;
   const name = s.catalog ? html("strong", { title: s.id }, "Catalog") :
     s.name ? [html("strong", {}, s.name), note(html("code", {}, s.id))] : html("code", {}, s.id);
   return html("tr", s.parent ? { class: "shard" } : {},
     html("td", { class: "name" }, name),
     cell("Kind", s.kind ?? "–", note(s.store && count(s.store.shards, "shard")), note(s.keys && `key ${s.keys.join(", ")}`),
       note(s.keys_unknown && "keys unknown")),
-    cell("State", badge(whole.state), note(s.inferred ? "no replica reported" : s.state !== "available" && s.waits)),
+    cell("State", badge(state), note(s.inferred ? "no replica reported" : (oneVoter || s.state !== "available") && s.waits)),
     cell("Leader", s.leader ? label(s.leader) : "–"),
     fill(cell("Replicas", members.map((member) => memberTag(member, label))), { class: "members" }, []),
     cell("Depends on", s.depends_on?.join(", ") ?? "–", note(s.no_standby && `no standby: ${s.no_standby}`),
+      note(s.standby_missing && "no standby copy"),
       note(s.standby_lag_seconds >= 1 && `standby ${lagSeconds(s.standby_lag_seconds)} behind`)),
     numberCell("Size", whole.bytes ? bytes(whole.bytes) : "–"),
     numberCell("Commits", s.inferred ? "–" : number(s.commits)),

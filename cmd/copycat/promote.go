@@ -16,7 +16,7 @@ const promoteTimeout = 5 * time.Minute
 
 func promote(ctx context.Context, t *task) error {
 	var req nodestatus.PromoteRequest
-	t.flags.BoolVar(&req.DryRun, "dry-run", false, "show each structure's copy and its age, and change nothing")
+	t.flags.BoolVar(&req.DryRun, "dry-run", false, "show each structure's copy and its last write, and change nothing")
 	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, and without structures that have no copy here")
 	t.destructive()
 	t.timeout, t.flags.Lookup("timeout").DefValue = promoteTimeout, promoteTimeout.String()
@@ -47,7 +47,16 @@ func promote(ctx context.Context, t *task) error {
 	if req.DryRun {
 		return showPromotion(t, report, "nothing was changed")
 	}
-	return showPromotion(t, report, fmt.Sprintf("the primary data center is %s", stored(report.DataCenter)))
+	return showPromotion(t, report, fmt.Sprintf("the primary data center is %s\n\n%s", stored(report.DataCenter), nextSteps(t.dir)))
+}
+
+// nextSteps says what follows a promotion through a node.
+func nextSteps(dir string) string {
+	return "Next:\n" +
+		"1. Send your clients to this data center. Programs must open their structures again.\n" +
+		"2. Stop no node until this returns: copycat wait " + printable(dir) + "\n" +
+		"   Structures keep one voter while this data center has fewer than three voting nodes.\n" +
+		"3. Start the other data center only with its link. It becomes the standby, and copycat backup -superseded saves what it alone had."
 }
 
 // showPromotion prints a report, and then the outcome. It returns a refusal as an error.
@@ -65,17 +74,22 @@ func showPromotion(t *task, p nodestatus.Promotion, outcome string) error {
 }
 
 func printPromotion(out *printer, p nodestatus.Promotion) {
-	out.row("STRUCTURE", "ACTION", "COPY ON", "AGE", "NOTE")
+	out.row("STRUCTURE", "ACTION", "COPY ON", "LAST WRITE", "NOTE")
 	unavailable := 0
+	anyWritten := false
 	for _, s := range p.Structures {
-		age := "-"
+		written := "-"
 		if s.Age > 0 {
-			age = s.Age.Round(time.Millisecond).String()
+			written = s.Age.Round(time.Second).String() + " ago"
+			anyWritten = true
 		}
-		out.row(cmp.Or(s.Name, groupName(s.ID.String())), s.Action, cmp.Or(s.NodeName, s.NodeID, "-"), age, s.Note)
+		out.row(cmp.Or(s.Name, groupName(s.ID.String())), s.Action, cmp.Or(s.NodeName, s.NodeID, "-"), written, s.Note)
 		if s.Action == nodestatus.ActionNoCopy || s.Action == nodestatus.ActionNoStandby {
 			unavailable++
 		}
+	}
+	if anyWritten {
+		out.line("\nLAST WRITE does not measure a loss: the copy of an idle structure is old and yet complete.")
 	}
 	if unavailable > 0 {
 		out.line("\n%d of these structures are unavailable without the other data center.", unavailable)

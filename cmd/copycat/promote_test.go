@@ -17,6 +17,9 @@ func TestPromoteAndPurge(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		rome.expect(1, `copycat primary -set "rome"`, "promote", "-yes")
 		c.Crash(0)
+		time.Sleep(30 * time.Second)
+		rome.expect(0, "nodes in oslo. If that site is lost, take over here: copycat promote -h", "status")
+		rome.expect(0, "LAST WRITE does not measure a loss", "promote", "-dry-run")
 		rome.expect(0, `or\x1bders  rebuild`, "promote", "-dry-run")
 		rome.expect(0, `"action":"rebuild"`, "promote", "-dry-run", "-json")
 		rome.expect(1, "not confirmed", "promote")
@@ -24,6 +27,8 @@ func TestPromoteAndPurge(t *testing.T) {
 		rome.input = "rome\n"
 		rome.expect(0, "the primary data center is rome", "promote")
 		rome.expect(0, "2", "get", "or\x1bders", "tea")
+		rome.expect(0, "Stop no node until this returns: copycat wait", "promote", "-yes")
+		rome.expect(0, "NO COPY of 2 structures", "status")
 
 		c.Restart(0)
 		await(c.T, c.Node(0), "superseded replicas", func(s copycat.Status) bool { return len(s.Superseded) == 2 })

@@ -68,7 +68,7 @@ func unfinishedRemoval(left nodestatus.Removal) error {
 	case len(left.Unreached) > 0:
 		return fmt.Errorf("not all nodes have recorded it, so run the command again: %q", left.Unreached)
 	case left.Leaderless > 0:
-		return fmt.Errorf("%d replicas that list the node have no leader; if their quorum is lost, see copycat recover -h", left.Leaderless)
+		return fmt.Errorf("%d replicas that list the node have no leader; if their quorum is lost, see copycat recover -h, or with two sites copycat promote -h", left.Leaderless)
 	case left.Listed > 0:
 		return fmt.Errorf("%d replicas still list the node; copycat status on their leaders says why", left.Listed)
 	}

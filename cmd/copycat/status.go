@@ -139,11 +139,13 @@ func printStatus(out *printer, s nodestatus.Status) {
 			alive++
 		}
 	}
+	other := otherSite(s)
 	for _, g := range shardsUnderStores(s.Structures) {
 		g.LeaderName, g.Members = cmp.Or(g.LeaderName, hosts[g.Leader]), slices.Clone(g.Members)
 		for i, m := range g.Members {
 			g.Members[i].NodeName = cmp.Or(m.NodeName, hosts[m.NodeID])
 		}
+		g.NeedsSite = neededSite(g, other)
 		printStructure(out, g, alive)
 	}
 }
@@ -273,6 +275,8 @@ func unled(g nodestatus.Structure) string {
 	switch {
 	case !runs(g):
 		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
+	case dead > 0 && 2*dead >= voters && g.NeedsSite != "":
+		return fmt.Sprintf("no leader, so changes wait: start or reconnect the nodes in %s. If that site is lost, take over here: copycat promote -h", printable(g.NeedsSite))
 	case dead > 0 && 2*dead >= voters:
 		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are permanently lost: copycat recover -h"
 	case g.QuorumLost:

@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have no quorum."
-          description: Restore the missing nodes or links. If they are lost permanently, see copycat recover -h.
+          description: Restore the missing nodes or links. If they are lost permanently, see copycat recover -h, or with two sites copycat promote -h.
       - alert: CopyCatVotersMissing
         expr: copycat_groups_missing_voters > 0
         for: 10m

@@ -151,6 +151,9 @@ type Structure struct {
 	OldKeysOn        []string `json:"old_keys_on,omitempty"`
 
 	ReadDelay time.Duration `json:"read_delay_ns,omitempty"`
+
+	// NeedsSite is the other of two data centers, if there is no majority without it. The command derives it.
+	NeedsSite string `json:"-"`
 }
 
 // Member is one replica of a structure's group.

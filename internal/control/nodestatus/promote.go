@@ -1,6 +1,7 @@
 package nodestatus
 
 import (
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -20,6 +21,11 @@ type Promotion struct {
 	DataCenter string     `json:"data_center"`
 	Structures []Promoted `json:"structures"`
 	Refusal    Refusal    `json:"refusal,omitempty"`
+}
+
+// HasRebuilds is false for a repeated promotion that found nothing left to do.
+func (p Promotion) HasRebuilds() bool {
+	return slices.ContainsFunc(p.Structures, func(s Promoted) bool { return s.Action == ActionRebuild })
 }
 
 // Promoted is copycat.PromotedStructure.

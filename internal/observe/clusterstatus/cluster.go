@@ -112,7 +112,7 @@ type StructureState string
 // The values of StructureState.
 const (
 	Available StructureState = "available"
-	Degraded  StructureState = "degraded" // it commits, but a voter is down
+	Degraded  StructureState = "degraded" // it commits, but a voter is down, or the loss of a site has left it one voter
 	NoLeader  StructureState = "no leader"
 	NoQuorum  StructureState = "no quorum"
 )
@@ -143,6 +143,8 @@ type Structure struct {
 	// StandbyLag is in seconds, and nil unless the leader has reported it. NoStandby says why the standby site has no copy.
 	StandbyLag *float64 `json:"standby_lag_seconds,omitempty"`
 	NoStandby  string   `json:"no_standby,omitempty"`
+	// StandbyMissing says that it should have a copy in both sites, and has members in only one. It then has no lag.
+	StandbyMissing bool `json:"standby_missing,omitempty"`
 }
 
 // Member is a replica in a group's configuration. It is a learner unless it is Voter or Outgoing.

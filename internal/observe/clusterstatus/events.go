@@ -51,6 +51,11 @@ func (h *History) Add(e Event) {
 	h.added++
 }
 
+// AddPromotion records that a promotion of a node's data center, requested through that node, has just been completed.
+func (h *History) AddPromotion(node string) {
+	h.Add(Event{At: time.Now(), Kind: "site promoted", Node: node})
+}
+
 // Events returns a copy of the events, oldest first.
 func (h *History) Events() []Event {
 	h.mu.Lock()

@@ -32,9 +32,11 @@ func Merge(s Survey) Cluster {
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
 	c.Standby = summarizeStandby(s.Standby, c.Structures)
 	c.Upgrade = describeUpgrade(s.Upgrade, &c)
-	c.Cause = cmp.Or(c.blameCredentials(), downNodes(c.Nodes, c.Totals))
-	if c.Cause != nil && slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy }) {
-		c.Cause.Remedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
+	down := downNodes(c.Nodes, c.Totals)
+	c.Cause = cmp.Or(c.blameCredentials(), down)
+	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy })
+	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {
+		down.Remedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
 	}
 	return c
 }

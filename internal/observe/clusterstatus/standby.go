@@ -3,6 +3,11 @@ package clusterstatus
 import (
 	"cmp"
 	"fmt"
+	"slices"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/copycat-replication/copycat/placement"
 )
 
 // maxNamedWithout bounds the structures that Standby names.
@@ -15,6 +20,8 @@ type Standby struct {
 	Obstacle   string `json:"obstacle,omitempty"` // why no structure can have a copy there
 	// Lag is the largest of the structures' lags, in seconds. It is nil if no leader has reported one.
 	Lag *float64 `json:"lag_seconds"`
+	// Missing counts the structures, including the catalog, that should have a copy there and have none. Lag leaves them out.
+	Missing int `json:"missing,omitempty"`
 	// Without counts the structures that cannot have a copy there. Named has the first of them, each with the reason.
 	Without int      `json:"without"`
 	Named   []string `json:"named,omitempty"`
@@ -30,6 +37,9 @@ func summarizeStandby(sites *Standby, structures []Structure) *Standby {
 		if s.StandbyLag != nil && (sum.Lag == nil || *s.StandbyLag > *sum.Lag) {
 			sum.Lag = s.StandbyLag
 		}
+		if s.StandbyMissing {
+			sum.Missing++
+		}
 		if s.NoStandby == "" || s.Catalog {
 			continue
 		}
@@ -41,6 +51,16 @@ func summarizeStandby(sites *Standby, structures []Structure) *Standby {
 	return &sum
 }
 
+// isPrimaryDown reports whether the standby could take over, and no voting node of the primary site is up.
+func (s *Standby) isPrimaryDown(nodes []Node) bool {
+	if s == nil || s.Obstacle != "" {
+		return false
+	}
+	return !slices.ContainsFunc(nodes, func(n Node) bool {
+		return !n.NonVoting && !n.down && placement.SameDataCenter(n.DataCenter, s.Primary)
+	})
+}
+
 // Lines describes the standby for people. There are none if s is nil.
 func (s *Standby) Lines() (lines []string) {
 	switch {
@@ -48,10 +68,15 @@ func (s *Standby) Lines() (lines []string) {
 		return nil
 	case s.Obstacle != "":
 		return []string{"no structure has a standby copy: " + s.Obstacle}
+	case s.Lag == nil && s.Missing > 0:
+		lines = append(lines, fmt.Sprintf("%s, for the primary %s", s.DataCenter, s.Primary))
 	case s.Lag == nil:
 		lines = append(lines, fmt.Sprintf("%s, for the primary %s; the lag is unknown", s.DataCenter, s.Primary))
 	default:
 		lines = append(lines, fmt.Sprintf("%s, for the primary %s; lag %.1f s", s.DataCenter, s.Primary, *s.Lag))
+	}
+	if s.Missing > 0 {
+		lines = append(lines, fmt.Sprintf("NO COPY of %s, which a promotion would leave unavailable", english.Plural(s.Missing, "structure", "")))
 	}
 	for _, named := range s.Named {
 		lines = append(lines, "no standby copy of "+named)

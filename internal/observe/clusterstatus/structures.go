@@ -80,7 +80,8 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
 	s.Bytes, s.NoStandby = view.Bytes, view.NoStandby
-	if view.Paired {
+	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)
+	if view.Paired && !s.StandbyMissing {
 		s.StandbyLag = new(view.StandbyLag.Seconds())
 	}
 	for _, r := range reported {
@@ -116,11 +117,35 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		s.State = NoLeader
 	case slices.ContainsFunc(s.Members, func(v Member) bool { return v.Down && (v.Voter || v.Outgoing) }):
 		s.State = Degraded
+	case s.StandbyMissing && hasOneVoter(s.Members):
+		s.State = Degraded
 	default:
 		s.State = Available
 	}
 	s.DependsOn = m.dependencies(s.Members)
 	return s
+}
+
+// spansSites reports whether members on nodes that may vote are in more than one data center. A node that gossip
+// has forgotten counts as being in another one.
+func (m *merger) spansSites(members []Member) bool {
+	var sites []string
+	for _, member := range members {
+		if n := m.node(member.Node); !n.NonVoting && !slices.Contains(sites, n.DataCenter) {
+			sites = append(sites, n.DataCenter)
+		}
+	}
+	return len(sites) > 1
+}
+
+func hasOneVoter(members []Member) bool {
+	voters := 0
+	for _, m := range members {
+		if m.Voter {
+			voters++
+		}
+	}
+	return voters == 1
 }
 
 // dependencies returns the data centers without which the members have no quorum.

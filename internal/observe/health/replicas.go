@@ -71,8 +71,11 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 	for s, last := range o.NoReplica {
 		o.NoReplica[s] = withLast(fmt.Errorf("%w: a subscription waits for one, and %d live nodes hold one", fault.ErrNoReplica, f.Holders[s]), last)
 	}
-	add(o.NoReplica, condition.NoReplica, condition.Critical,
-		"wait if a snapshot is being fetched; otherwise start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h")
+	noReplicaRemedy := "wait if a snapshot is being fetched; otherwise start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h"
+	if f.isPrimaryDown() {
+		noReplicaRemedy = condition.PromoteRemedy
+	}
+	add(o.NoReplica, condition.NoReplica, condition.Critical, noReplicaRemedy)
 	add(o.NoSession, condition.NoSession, condition.Critical, "close other subscriptions to the structure")
 	add(o.Failed, condition.StateMachineFailed, condition.Critical, "fix the state machine, and subscribe again or restart the program")
 	maps.DeleteFunc(o.Provider, func(s id.Structure, _ error) bool { return o.NoBase[s] != nil })

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -79,13 +81,35 @@ func (f *Facts) describeLagging(groups []*raftgroup.GroupStatus) string {
 	return fmt.Sprintf("%s, for up to %s", strings.Join(names, ", "), f.Pair.Lag(groups[0], f.Now).Round(time.Second))
 }
 
+// ownSite returns this node's data center if that is one of two sites of which one can be promoted, and otherwise "".
+func (f *Facts) ownSite() string {
+	if f.Pair.Nodes == nil {
+		return ""
+	}
+	site := cmp.Or(f.Pair.Nodes[f.Self], placement.DataCenterKey(f.Config.DataCenter)) // Nodes lacks NonVoting nodes
+	if site != f.Pair.Primary && site != f.Pair.Standby {
+		return ""
+	}
+	return site
+}
+
 // dependsOnOtherSite reports whether this node is in one of two sites, and its site has no majority of a group's voters.
 func (f *Facts) dependsOnOtherSite(g *raftgroup.GroupStatus) bool {
+	own := f.ownSite()
 	there := 0
 	for _, node := range g.Voters {
-		if f.isInOtherSite(node) {
+		if site := f.Pair.Nodes[node]; site != "" && site != own {
 			there++
 		}
 	}
-	return f.Pair.Nodes[f.Self] != "" && 2*there > len(g.Voters)
+	return own != "" && there > 0 && 2*there >= len(g.Voters)
+}
+
+// isPrimaryDown reports whether this node is in the standby site, and sees no voting node of the primary one.
+func (f *Facts) isPrimaryDown() bool {
+	own := f.ownSite()
+	if own == "" || own == f.Pair.Primary {
+		return false
+	}
+	return !slices.ContainsFunc(f.Peers, func(peer gossip.Node) bool { return f.Pair.Nodes[peer.ID] == f.Pair.Primary })
 }

@@ -1,0 +1,40 @@
+package health
+
+import (
+	"testing"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+func TestPromotionIsAdvisedWhereItApplies(t *testing.T) {
+	a1, a2, b1, client := id.Node{1}, id.Node{2}, id.Node{3}, id.Node{4}
+	pair := sites.Pair{Primary: "a", Standby: "b", Nodes: map[id.Node]string{a1: "a", a2: "a", b1: "b"}}
+	for name, c := range map[string]struct {
+		self                id.Node
+		dataCenter          string
+		pair                sites.Pair
+		peers               []gossip.Node
+		noQuorum, noReplica bool
+	}{
+		"a standby node":            {b1, "b", pair, nil, true, true},
+		"a client in the standby":   {client, "b", pair, nil, true, true},
+		"a client elsewhere":        {client, "c", pair, nil, false, false},
+		"a node of the primary":     {a1, "a", pair, nil, false, false},
+		"part of the primary is up": {b1, "b", pair, []gossip.Node{{ID: a1}}, true, false},
+		"no pair of sites":          {b1, "b", sites.Pair{}, nil, false, false},
+	} {
+		f := Facts{Self: c.self, Pair: c.pair, Peers: c.peers}
+		f.Config.DataCenter = c.dataCenter
+		f.Groups = []*raftgroup.GroupStatus{{QuorumLost: true, Voters: map[id.Replica]id.Node{1: a1, 2: a2, 3: b1}}}
+		f.Obstacles.NoReplica = map[id.Structure]error{{1}: nil}
+		noQuorum := f.replicaConditions()[0].Remedy == condition.PromoteRemedy
+		noReplica := f.subscriptionConditions()[0].Remedy == condition.PromoteRemedy
+		if noQuorum != c.noQuorum || noReplica != c.noReplica {
+			t.Errorf("%s: no_quorum advises promotion: %t, no_replica: %t", name, noQuorum, noReplica)
+		}
+	}
+}
