@@ -45,6 +45,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveHosting(ctx, request)
 	case wire.MethodDisowned:
 		body, err = srv.serveDisowned(request)
+	case wire.MethodSharedPrefix:
+		body, err = srv.serveSharedPrefix(ctx, request)
 	case wire.MethodEntries:
 		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:

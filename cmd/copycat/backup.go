@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/control/operator"
 )
 
 // backUp streams a backup from a running node into a file, and verifies it on the way.
@@ -29,44 +31,33 @@ func backUp(ctx context.Context, t *task) error {
 	storeFlags(t.flags, &req.Names, &req.AllowIncomplete)
 	t.flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for the quorum of the catalog and of each structure")
 	force := t.flags.Bool("force", false, "replace FILE if it exists")
+	superseded := t.flags.Bool("superseded", false, "back up this node's superseded replicas, which hold what a promotion or a recovery lost; the node may be stopped")
+	var locals []uint64
+	t.flags.Func("log-number", "with -superseded, take the replica with this `number` instead of its structure's newest; may be repeated", func(text string) error {
+		local, err := strconv.ParseUint(text, 10, 64)
+		if err != nil {
+			return errors.New("expected a log number, as copycat inspect shows it")
+		}
+		locals = append(locals, local)
+		return nil
+	})
 	operands, err := t.parseFixed("[FLAGS] DIR FILE", "Backs up the whole cluster through the node that runs on DIR. FILE appears only when it is complete.\n"+
 		"If FILE is -, the backup goes to standard output.", "DIR", "FILE")
 	if err != nil {
 		return err
 	}
+	target := backupTarget{file: operands[0], replace: *force, names: req.Names, allowIncomplete: req.AllowIncomplete}
+	if *superseded {
+		selection := operator.ShelfSelection{Structures: req.Structures, Exclude: req.Exclude, Locals: locals, Names: req.Names, AllowIncomplete: req.AllowIncomplete}
+		return backUpSuperseded(ctx, t, selection, target)
+	}
+	if len(locals) > 0 {
+		return usageError(t.flags, "-log-number needs -superseded")
+	}
 	if err := errors.Join(checkNames(ctx, t.dir, req.Structures, req.Names), checkNames(ctx, t.dir, req.Exclude, bare)); err != nil {
 		return err
 	}
-	var info copycat.BackupInfo
-	download := func(w io.Writer) error {
-		stream, err := nodestatus.Backup.Open(ctx, t.dir, req, nil)
-		if err != nil {
-			return err
-		}
-		bar := newProgressBar(t.flags.Output())
-		defer bar.erase()
-		saved := &teeReader{from: stream, to: w}
-		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show, Names: req.Names, AllowIncomplete: req.AllowIncomplete})
-		if saved.err != nil {
-			err = saved.err
-		}
-		return errors.Join(err, stream.Close())
-	}
-	switch file := operands[0]; {
-	case file != "-":
-		signals := []os.Signal{syscall.SIGTERM}
-		if !signal.Ignored(syscall.SIGHUP) { // as under nohup
-			signals = append(signals, syscall.SIGHUP)
-		}
-		var stop context.CancelFunc
-		ctx, stop = signal.NotifyContext(ctx, signals...) // so that a partial file is removed
-		defer stop()
-		err = writeAtomically(file, *force, download)
-	case isTerminal(t.out):
-		err = errors.New("standard output is a terminal: redirect it, or name a file")
-	default:
-		err, t.out = download(t.out), t.flags.Output()
-	}
+	info, err := target.save(ctx, t, func(ctx context.Context) (io.ReadCloser, error) { return nodestatus.Backup.Open(ctx, t.dir, req, nil) })
 	if err != nil {
 		return err
 	}
@@ -76,6 +67,49 @@ func backUp(ctx context.Context, t *task) error {
 		}
 	}
 	return summarizeBackup(t.out, "backed up", info)
+}
+
+// backupTarget says where a backup goes, and how it is verified.
+type backupTarget struct {
+	file            string
+	replace         bool
+	names           []string
+	allowIncomplete bool
+}
+
+// save verifies the stream that open returns while it writes it. If that takes standard output, t.out becomes standard error.
+func (b backupTarget) save(ctx context.Context, t *task, open func(context.Context) (io.ReadCloser, error)) (info copycat.BackupInfo, err error) {
+	download := func(w io.Writer) error {
+		stream, err := open(ctx)
+		if err != nil {
+			return err
+		}
+		bar := newProgressBar(t.flags.Output())
+		defer bar.erase()
+		saved := &teeReader{from: stream, to: w}
+		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show, Names: b.names, AllowIncomplete: b.allowIncomplete})
+		if saved.err != nil {
+			err = saved.err
+		}
+		return errors.Join(err, stream.Close())
+	}
+	switch {
+	case b.file != "-":
+		signals := []os.Signal{syscall.SIGTERM}
+		if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+			signals = append(signals, syscall.SIGHUP)
+		}
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, signals...) // so that a partial file is removed
+		defer stop()
+		err = writeAtomically(b.file, b.replace, download)
+	case isTerminal(t.out):
+		err = errors.New("standard output is a terminal: redirect it, or name a file")
+	default:
+		err = download(t.out)
+		t.out = t.flags.Output()
+	}
+	return info, err
 }
 
 // teeReader is io.TeeReader that keeps a write error apart, so that it is not reported as a fault of the stream.

@@ -44,6 +44,7 @@ func purgeLisbon(tr *transcript, cfg *copycat.Config, s *copycat.ID, node string
 		t.Errorf("inspect:\n%s", printed)
 	}
 	before := files(t, dir)
+	saveSuperseded(t, dir, s)
 	if code, _ := tr.say("yes\n", "purge", "-structure", "all", dir); code != 1 {
 		t.Error("purged without the ID")
 	}

@@ -68,6 +68,7 @@ func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
+		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
 		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),

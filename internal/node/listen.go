@@ -83,12 +83,16 @@ func (n *Node) remember(addresses []string) {
 	}
 }
 
+func (n *Node) purger() operator.Purger {
+	return operator.Purger{Dir: n.stores.Dir, Log: n.stores.Log, Snapshots: n.stores.Snapshots, Host: n.host, NameOf: n.NameOf}
+}
+
 // serveControl starts to answer the CLI.
 func (n *Node) serveControl(self datadir.Identity) {
 	answers := n.owner.Control(n, control.Answers(&control.Node{
 		Owner: n, Log: n.log, Dir: n.stores.Dir, Transport: n.transport, Peers: &n.peers, Host: n.host, Catalog: n.catalog,
 		Groups: n.Groups(), Names: &n.names, Removal: &n.removal, Services: &n.services, Offers: &n.offers, MaxProposalBytes: n.config.MaxProposalBytes,
-		Purger: operator.Purger{Dir: n.stores.Dir, Log: n.stores.Log, Snapshots: n.stores.Snapshots, Host: n.host, NameOf: n.NameOf},
+		Purger: n.purger(),
 	}))
 	if n.env.Control != nil {
 		n.socket.Store(nodestatus.ServeOn(n.env.Control, n.log, answers))

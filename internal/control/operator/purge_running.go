@@ -58,7 +58,7 @@ func (p Purger) List(ctx context.Context, _ struct{}) (Kept, error) {
 	}
 	for i, g := range groups {
 		if g.key.Structure != catalog.ID {
-			groups[i].Name = p.NameOf(g.Structure)
+			groups[i].Name = p.Shelf().labelOf(g.key, in.r.catalogs).Name
 		}
 	}
 	for st := range p.Host.Statuses() {

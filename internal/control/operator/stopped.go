@@ -24,7 +24,7 @@ type stopped struct {
 	record *os.File
 }
 
-// openStopped opens a directory: vfs.ErrLocked if a node runs on it.
+// openStopped opens a directory: vfs.ErrLocked if a node runs on it. Without a recordFile, nothing can be recorded.
 func openStopped(dir, recordFile string) (_ *stopped, err error) {
 	fsys, s := vfs.OS{}, &stopped{dir: dir}
 	if s.lock, err = lock(dir); err != nil {
@@ -34,6 +34,9 @@ func openStopped(dir, recordFile string) (_ *stopped, err error) {
 		return nil, errors.Join(err, s.close())
 	}
 	s.log.Start()
+	if recordFile == "" {
+		return s, nil
+	}
 	if s.record, err = openRecord(dir, recordFile); err != nil {
 		return nil, errors.Join(err, s.close())
 	}

@@ -81,7 +81,7 @@ type Facts struct {
 	Conflicts   []raftgroup.Conflict
 	Quarantined []raftgroup.Quarantine
 	Aside       []raftgroup.Aside
-	Superseded  []id.Group
+	Superseded  []id.Group            // except those that are known to hold no lost changes
 	Joining     map[id.Structure]bool // a replica that is quarantined or aside is being replaced
 	Obstacles   raftgroup.SubscriptionObstacles
 	FrozenReads map[id.Structure]error // why the subscriptions ended that are still read

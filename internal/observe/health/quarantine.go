@@ -32,6 +32,9 @@ func (f *Facts) quarantineConditions() []Condition {
 		}
 		seen[c.key()] = true
 		c.Severity, c.Remedy = condition.Warning, purgeRemedy(c.Structure)
+		if c.Kind == condition.ReplicaSuperseded && c.Structure != catalog.ID {
+			c.Remedy = "it may hold lost changes: save them with copycat backup -superseded, or " + c.Remedy
+		}
 		if awaitsReplacement {
 			c.Severity = condition.Critical
 			c.Remedy = "the node is getting a new replica, which needs a majority of the other voters; afterwards, " + c.Remedy

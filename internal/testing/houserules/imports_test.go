@@ -37,7 +37,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/balance":      {"placement"},
 	"raftgroup/internal/clustertime":  {"../grouplog", "../hostenv", "../wire", "pb/grouppb"},
 	"raftgroup/internal/divergence":   {"pb/grouppb"},
-	"raftgroup/internal/export":       {"../grouplog", "../hostenv", "../position", "../raftcodec", "../wire", "internal/crypt", "internal/fault", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
+	"raftgroup/internal/export":       {"../grouplog", "../hostenv", "../position", "../raftcodec", "../snapfiles", "../wire", "internal/crypt", "internal/fault", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":     {"../divergence", "../position", "internal/crypt", "pb/grouppb", "placement", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/hostenv":      {"../grouplog", "../sched", "../wire", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/lazymap":      {},
@@ -65,7 +65,7 @@ var allowed = map[string][]string{
 	"internal/node/cluster":       {"catalog", "gossip", "internal/control/nodestatus", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/shardset", "placement", "raftgroup", "transport", "wal"},
 	"internal/observe":            {"catalog", "gossip", "internal/fault", "internal/fault/ending", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/creds/certs", "internal/node/disk/datadir", "internal/node/rpc", "placement", "raftgroup", "raftgroup/api", "security", "transport", "wal"},
 	"internal/structure":          {"catalog", "internal/control/nodestatus", "internal/crypt/...", "internal/fault/...", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/vfs", "raftgroup", "raftgroup/api", "snapshot", "wal"},
-	"internal/control":            {"catalog", "gossip", "internal/control/nodestatus", "internal/crypt", "internal/fault", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/lifecycle", "internal/structure/shardset", "internal/vfs", "placement", "raftgroup", "raftgroup/api", "snapshot", "transport", "wal"},
+	"internal/control":            {"catalog", "gossip", "internal/control/nodestatus", "internal/crypt", "internal/fault", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/backup", "internal/structure/backupfile", "internal/structure/lifecycle", "internal/structure/shardset", "internal/vfs", "placement", "raftgroup", "raftgroup/api", "snapshot", "transport", "wal"},
 	"internal/node":               {"catalog", "gossip", "internal/control/...", "internal/fault/...", "internal/node/...", "internal/observe/...", "internal/structure/...", "internal/vfs", "raftgroup", "security", "transport", "wal"},
 
 	// The public API, and what is built on it. The structures do not import one another, except that a sharded store is made of maps.

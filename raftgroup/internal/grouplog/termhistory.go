@@ -166,6 +166,21 @@ func (h TermHistory) Conflict(final uint64, other TermHistory, otherFinal uint64
 	return index
 }
 
+// SharedPrefix returns the highest index up to which two logs are proven to be the same, or 0. The logs may belong to
+// two incarnations, which use the same terms for different entries. But a term with the same mark in both had
+// one leader, so Raft's log matching applies to its entries and to all before them.
+func (h TermHistory) SharedPrefix(other TermHistory) (index uint64) {
+	for _, a := range h {
+		for _, b := range other {
+			sameLeader := a.Term == b.Term && a.Mark != 0 && a.Mark == b.Mark
+			if sameLeader && a.MarkIndex == b.MarkIndex {
+				index = max(index, min(a.Last, b.Last))
+			}
+		}
+	}
+	return index
+}
+
 // Encode returns the history as a message, with the log's commit index.
 func (h TermHistory) Encode(commit uint64) *grouppb.TermHistory {
 	m := &grouppb.TermHistory{Commit: commit, Spans: make([]*grouppb.TermHistory_Span, len(h))}

@@ -99,3 +99,26 @@ func TestTermHistoryOfCorrectLogs(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedPrefixNeedsEqualMarks(t *testing.T) {
+	common := TermSpan{Term: 2, First: 1, Last: 10, MarkIndex: 2, Mark: 7}
+	longer := TermSpan{Term: 2, First: 1, Last: 14, MarkIndex: 2, Mark: 7}
+	unmarked := TermSpan{Term: 2, First: 1, Last: 10}
+	rebuilt := TermSpan{Term: 3, First: 11, Last: 30, MarkIndex: 11, Mark: 8}
+	elected := TermSpan{Term: 3, First: 11, Last: 20, MarkIndex: 11, Mark: 9}
+	for name, c := range map[string]struct {
+		survivor, old TermHistory
+		want          uint64
+	}{
+		"a prefix":                     {TermHistory{longer}, TermHistory{common}, 10},
+		"the old log went on":          {TermHistory{common, rebuilt}, TermHistory{longer}, 10},
+		"one term with two leaders":    {TermHistory{common, rebuilt}, TermHistory{common, elected}, 10},
+		"unknown marks prove nothing":  {TermHistory{unmarked}, TermHistory{unmarked}, 0},
+		"the shared term is forgotten": {TermHistory{rebuilt}, TermHistory{common}, 0},
+		"no history":                   {TermHistory{common}, nil, 0},
+	} {
+		if got := c.survivor.SharedPrefix(c.old); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}

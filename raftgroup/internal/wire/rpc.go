@@ -22,6 +22,8 @@ const (
 	// MethodDisowned is a leader's request to a node without a replica. It lists Sessions, and the
 	// answer lists those that the node no longer uses.
 	MethodDisowned uint16 = 10
+	// MethodSharedPrefix asks a leader how much of a superseded replica's log its group has committed.
+	MethodSharedPrefix uint16 = 11
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure

@@ -197,6 +197,12 @@ func (r *Registry) syncFresh(ctx context.Context) []id.Structure {
 // inUse returns the structures that are replicated or labeled here, and forgets all others.
 func (r *Registry) inUse() []id.Structure {
 	all := r.hosted()
+	if host, ok := r.host.(interface{ Kept() []id.Group }); ok { // the warning about a superseded replica needs its name
+		for _, g := range host.Kept() {
+			all[g.Structure] = catalog.Label{}
+		}
+		delete(all, catalog.ID)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for s := range r.own {

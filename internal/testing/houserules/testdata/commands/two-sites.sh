@@ -4,12 +4,15 @@ start_oslo() {
 	oslo=($!)
 	{{doc $page "serve -dir a2"}}
 	oslo+=($!)
+	{{doc $page "serve -dir a3"}}
+	oslo+=($!)
 }
 {{doc $page "copycat certs"}}
 start_oslo
 {{doc $page "serve -dir b1"}}
 {{doc $page "serve -dir b2"}}
-for node in a1 a2 b1 b2; do await copycat wait $node; done
+{{doc $page "serve -dir b3"}}
+for node in a1 a2 a3 b1 b2 b3; do await copycat wait $node; done
 {{doc $page "primary -set oslo a1"}}
 copycat create a1 map orders
 copycat put a1 orders tea 2
@@ -30,5 +33,16 @@ await superseded
 await {{doc $page "wait a1"}}
 {{doc $page "primary -set oslo a1"}}
 {{doc $page "copycat inspect"}} | grep superseded
+# Two of Oslo's three nodes had a replica of the map. One of them stands in for a1.
+for node in a1 a2 a3; do
+	if [[ $(copycat inspect $node) =~ orders[^$'\n']*superseded ]]; then holder=$node; fi
+done
+mkdir rescue
+ln -s "../$holder" rescue/a1
+cd rescue
+{{doc "docs/operations/recovery.md" "backup -superseded"}} | grep 'backed up 1 structure'
+{{doc "docs/operations/recovery.md" "-as orders-lost"}}
+cd ..
+test "$(copycat get a1 orders-lost tea)" = 2
 {{doc $page "copycat purge"}} | grep 'removed catalog'
 test "$(copycat get a2 orders tea) $(copycat get a2 orders milk)" = "2 1"
