@@ -291,7 +291,7 @@ func TestNodesThatAreGoneDoNotBlock(t *testing.T) {
 		time.Sleep(time.Minute)
 		joiner := c.Add(func(_ int, cfg *copycat.Config) { cfg.NonVoting = true })
 		rig.Is(t, c.Start(joiner), nil)
-		c.expectRefusal(joiner, c.Node(0).Status().NodeID) // it has never met the older nodes
+		c.expectRefusal(joiner, voter) // it has never met the older voter, but has copied the roster
 
 		ctx, target := c.Operator(t.Context(), 0)
 		rig.Must(nodestatus.RemoveNode.Call(ctx, target, voter))(t)
