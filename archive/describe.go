@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -11,11 +12,13 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 )
 
-// Timeline is the history of one cluster, up to a restore or a promotion.
+// Timeline is the history of one cluster, up to a restore, a promotion or a step back of its clock.
 type Timeline struct {
 	// Name is also the folder of its objects. To delete a timeline that nobody writes any more, remove that folder.
 	Name      string
 	ClusterID string
+	// Origin says in words how it began, such as "restored from cluster ID at TIME". Programs must not parse it.
+	Origin string
 	// Ranges can be restored, and the Gaps between them cannot. Both are in order.
 	Ranges []Range
 	Gaps   []Gap
@@ -68,13 +71,36 @@ func Describe(ctx context.Context, store Store) ([]Timeline, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]Timeline, len(all))
-	for i, t := range all {
-		if out[i], err = t.describe(ctx); err != nil {
+	var out []Timeline
+	for _, f := range families(all) {
+		if err := f.readDescent(ctx); err != nil {
 			return nil, err
+		}
+		for _, t := range f.timelines {
+			d, err := t.describeBesideSweeps(ctx)
+			if err != nil {
+				return nil, err
+			}
+			d.Origin = f.origin(t)
+			out = append(out, d)
 		}
 	}
 	return out, nil
+}
+
+// describeBesideSweeps starts again if it misses an object while retention deletes the oldest checkpoint.
+func (t *timeline) describeBesideSweeps(ctx context.Context) (Timeline, error) {
+	const mostAttempts = 8
+	for range mostAttempts {
+		d, err := t.describe(ctx)
+		if err != nil || d.Damage == nil {
+			return d, err
+		}
+		if t = t.afterSweep(ctx); t == nil {
+			return d, nil
+		}
+	}
+	return Timeline{}, errors.New("retention deletes objects faster than the archive can be listed")
 }
 
 func (t *timeline) describe(ctx context.Context) (Timeline, error) {

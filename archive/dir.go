@@ -28,6 +28,10 @@ const (
 
 // Dir returns a store that keeps each object in a file below the directory, which the first object creates.
 // The file system must support hard links, as local ones and NFS do. Files are readable by their owner only.
+// So all machines that share the directory must use one UID.
+//
+// A node remembers that the directory has had an archive. If that is gone, as under the mount point of a share that is
+// not mounted, [Run] writes nothing and warns, until the archive is back or [End] is called.
 // A call returns soon after its context ends, even if the mount hangs.
 func Dir(path string) Store { return &interruptible{store: dirStore(filepath.Clean(path))} }
 

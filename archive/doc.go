@@ -8,8 +8,11 @@
 // that was acknowledged three intervals before it. If the archive cannot prove that, Open fails and names the
 // nearest moments for which it can. [Describe] lists what can be restored.
 //
-// Each cluster writes a timeline of its own, and so does a cluster after a restore or a promotion. So several
-// can use one store without harming each other. Let no rule expire current objects: the archiver deletes what
+// Each cluster writes a timeline of its own, and so does a cluster after a restore, a promotion or a step back
+// of its clock. So several can use one store without harming each other. Open picks a timeline only by recorded
+// descent, and otherwise returns an [*AmbiguousError].
+//
+// Let no rule expire current objects: the archiver deletes what
 // is no longer needed, and the objects of an idle structure are needed however old they are.
 //
 // docs/operations/backup.md is the manual, and docs/design/archive.md the design.

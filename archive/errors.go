@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,14 +66,32 @@ func corrupt(object, format string, args ...any) *DamageError {
 	return &DamageError{Object: object, Err: fmt.Errorf("it is corrupt: "+format, args...)}
 }
 
-// AmbiguousError reports that several timelines cover a time. [Point.Timeline] must name one.
+// AmbiguousError reports that a time could mean several timelines, and that the archive does not prove which one has
+// replaced the others. [Point.Timeline] must name one.
 type AmbiguousError struct {
 	Timelines []string
+	// Candidates describe the Timelines, in the same order.
+	Candidates []Candidate
+}
+
+// Candidate describes a timeline, so that a person can recognize it.
+type Candidate struct {
+	Timeline string
+	// Range reaches from its first moment to its last, and may have gaps.
+	Range
+	// Origin is as in [Timeline].
+	Origin string
+	// Structures counts those of its latest moment.
+	Structures int
 }
 
 // Error lists the timelines.
 func (e *AmbiguousError) Error() string {
-	return "several timelines cover that time, so name one of " + strings.Join(e.Timelines, ", ")
+	choices := slices.Clone(e.Timelines)
+	for i, c := range e.Candidates[:min(len(e.Candidates), len(choices))] {
+		choices[i] += fmt.Sprintf(" (%s; %s to %s; structures: %d)", c.Origin, c.From.Format(time.RFC3339), c.To.Format(time.RFC3339), c.Structures)
+	}
+	return "several timelines could be meant, so name one of " + strings.Join(choices, ", ")
 }
 
 const timeFormat = "2006-01-02T15:04:05.999Z07:00"

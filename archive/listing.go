@@ -23,6 +23,8 @@ const (
 	listTimeout = 10 * time.Second
 )
 
+var errCatalogSuperseded = errors.New("this node's replica of the catalog was superseded")
+
 // listing follows the catalog. It commits a command only until it knows how the catalog's index relates to its
 // commits, because a command for each look would keep the cluster, and any second archive, from ever idling.
 type listing struct {
@@ -89,7 +91,7 @@ func (a *archiver) followCatalog(ctx context.Context, v archiving.Survey) error 
 		}
 	}
 	if own, here := a.node.Host().GroupStatus(catalog.ID); here && own.Group.Incarnation.Less(newest.Incarnation) {
-		return errors.New("this node's replica of the catalog was superseded")
+		return errCatalogSuperseded
 	}
 	l := &a.listing
 	if l.group.Incarnation.Less(newest.Incarnation) {

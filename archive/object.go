@@ -127,6 +127,8 @@ var errTaken = errors.New("another archiver has written it")
 type client struct {
 	store Store
 	wrote atomic.Int64 // bytes
+	// pinned is the ID object of a directory that an archiver has identified, or nil. It changes only between writers.
+	pinned *[]byte
 }
 
 // isRefusal reports whether repeating a request is of no use until somebody changes the configuration.
@@ -156,7 +158,12 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 func (c *client) create(ctx context.Context, name string, object []byte) error {
-	return retry(ctx, len(object), func(ctx context.Context) error { return c.store.Create(ctx, name, object) })
+	return retry(ctx, len(object), func(ctx context.Context) error {
+		if err := c.checkDirectory(ctx); err != nil {
+			return err
+		}
+		return c.store.Create(ctx, name, object)
+	})
 }
 
 func (c *client) read(ctx context.Context, name string) (object []byte, _ error) {
@@ -173,6 +180,16 @@ type receipt struct {
 	size int64
 }
 
+// writeError is a failure of the store to create an object.
+type writeError struct {
+	name string
+	err  error
+}
+
+func (e writeError) Error() string { return fmt.Sprintf("write %s: %v", e.name, e.err) }
+
+func (e writeError) Unwrap() error { return e.err }
+
 // put creates an object. A retry can meet its own first attempt, so an existing object is compared.
 func (c *client) put(ctx context.Context, name string, content []byte) (receipt, error) {
 	object, sum, err := seal(name, content)
@@ -188,7 +205,7 @@ func (c *client) put(ctx context.Context, name string, content []byte) (receipt,
 		}
 	}
 	if err != nil {
-		return receipt{}, fmt.Errorf("write %s: %w", name, err)
+		return receipt{}, writeError{name, err}
 	}
 	c.wrote.Add(int64(len(object)))
 	return receipt{sum, int64(len(object))}, nil
@@ -213,7 +230,12 @@ func missing(name string) *DamageError {
 }
 
 func (c *client) delete(ctx context.Context, name string) error {
-	err := retry(ctx, 0, func(ctx context.Context) error { return c.store.Delete(ctx, name) })
+	err := retry(ctx, 0, func(ctx context.Context) error {
+		if err := c.checkDirectory(ctx); err != nil {
+			return err
+		}
+		return c.store.Delete(ctx, name)
+	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("delete %s: %w", name, err)
 	}

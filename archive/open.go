@@ -23,7 +23,7 @@ type Point struct {
 	// Structures, unless empty, are the only ones to read. A sharded store includes its shards. One that did
 	// not exist at that time is [copycat.ErrUnknownStructure].
 	Structures []copycat.ID
-	// Timeline is the name of a [Timeline]. It is needed only if several cover the time.
+	// Timeline is the name of a [Timeline]. It is needed only after an [*AmbiguousError].
 	Timeline string
 	// AllowIncomplete accepts structures that the archiver could not read at that time. [Reader.Stale] lists them.
 	AllowIncomplete bool
@@ -32,17 +32,20 @@ type Point struct {
 // Reader streams one moment of an archive as a backup.
 type Reader struct {
 	// Time is the moment, which is never after the requested one. It is also the backup's [copycat.BackupInfo.Began].
+	// The latest moment can also hold later changes, if its round was slow.
 	Time     time.Time
 	Timeline string
 	// Stale are the structures that are older than the moment, or left out. It is empty without [Point.AllowIncomplete].
 	Stale []Structure
 
+	round  instant // when the moment's round ended
 	pipe   *io.PipeReader
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// Read implements [io.Reader]. Its error is a [*DamageError] if it needs an object that is missing or corrupt.
+// Read implements [io.Reader]. Its error is a [*DamageError] if it needs an object that is missing or corrupt,
+// and a [*NotCoveredError] if retention has deleted the moment meanwhile.
 func (r *Reader) Read(p []byte) (int, error) { return r.pipe.Read(p) }
 
 // Close ends the reading. It may be called repeatedly.
@@ -88,15 +91,16 @@ func Open(ctx context.Context, store Store, at Point) (*Reader, error) {
 		e.Before, e.After = nearest(ranges, at.instant()-1, at.instant()+1)
 	}
 	if err != nil {
-		return nil, t.explain(ctx, err)
+		return nil, t.explainAt(ctx, err, min(at.instant(), t.marks[len(t.marks)-1].time))
 	}
 	var out *io.PipeWriter
 	r.pipe, out = io.Pipe()
 	ctx, r.cancel = context.WithCancel(ctx)
 	go func() {
 		defer close(r.done)
-		defer context.AfterFunc(ctx, func() { _ = out.CloseWithError(ctx.Err()) })()      // it never fails
-		_ = out.CloseWithError(t.explain(ctx, t.writeBackup(ctx, out, r.Time, selected))) // nil is io.EOF
+		defer context.AfterFunc(ctx, func() { _ = out.CloseWithError(ctx.Err()) })() // it never fails
+		err := t.writeBackup(ctx, out, r.Time, selected)
+		_ = out.CloseWithError(t.explainAt(ctx, err, r.round)) // nil is io.EOF
 	}()
 	return r, nil
 }
@@ -118,46 +122,34 @@ func names(timelines []*timeline) (names []string) {
 	return names
 }
 
-// choose returns the only timeline that can be meant. Whether that covers the time is left to the caller.
-func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error) {
-	if len(all) == 1 {
-		return all[0], nil
+// explainAt is explain for a restore of one time. An object is not lost if retention has deleted that time's checkpoint.
+func (t *timeline) explainAt(ctx context.Context, err error, at instant) error {
+	if damageOf(err) == nil {
+		return err
 	}
-	last, live := map[*timeline]instant{}, map[*timeline]instant{}
-	best := all[0] // of those that have begun by then, the one that lasts longest
-	for _, t := range all {
-		var err error
-		if last[t], live[t], err = t.end(ctx); err != nil {
-			return nil, err
-		}
-		if t.first() <= at && last[t] >= last[best] {
-			best = t
-		}
+	now := t.afterSweep(ctx)
+	if now == nil || at >= now.first() {
+		return t.explain(ctx, err)
 	}
-	// A timeline is a rival if both were in use at once, and it may still have been at that time. A drill may also
-	// outlast the cluster that it was restored from, and must not pass for that cluster's latest state.
-	rivals := slices.DeleteFunc(slices.Clone(all), func(t *timeline) bool {
-		overlaps := t.first() <= at && last[t] >= best.first()
-		inUse := live[t] >= min(at, last[best]) || at == latest && t.first() < best.first()
-		// An idle cluster writes once a minute. Until its next round is due, it may still run beside a newer cluster.
-		undecided := at == latest && live[t] >= last[best] && clusterOf(t.name) != clusterOf(best.name)
-		return !undecided && (!overlaps || !inUse)
-	})
-	if len(rivals) > 1 && (at == latest || at <= live[best]) {
-		return nil, &AmbiguousError{names(rivals)}
-	}
-	return best, nil
+	e := &NotCoveredError{Time: at.time()}
+	_, e.After = nearest(now.ranges(ctx, false), at, at)
+	return e
 }
 
-func clusterOf(timeline string) string {
-	cluster, _, _ := strings.Cut(timeline, "-")
-	return cluster
+// hasExpired reports whether retention accounts for the lack of checkpoints before the first one. A sweep that is
+// running or was interrupted has left their rounds behind.
+func (t *timeline) hasExpired(ctx context.Context) bool {
+	s := t.lastState(ctx)
+	return s != nil && t.expired(s) > 0
 }
 
 // locate finds the moment, and returns the structures to read.
 func (r *Reader) locate(ctx context.Context, t *timeline, p Point) ([]*structure, error) {
 	at := p.instant()
 	if at < t.first() {
+		if t.hasExpired(ctx) {
+			return nil, &NotCoveredError{Time: p.Time}
+		}
 		if err := unlessDamage(t.findLostStart(ctx)); err != nil || at < t.first() {
 			return nil, cmp.Or[error](err, &NotCoveredError{Time: p.Time})
 		}
@@ -168,10 +160,11 @@ func (r *Reader) locate(ctx context.Context, t *timeline, p Point) ([]*structure
 	}
 	through := max(s.Began, quiet)
 	if at == latest {
-		at = s.Ended
+		at = min(s.Ended, s.Began+s.Slack)
 	} else if at > through+s.Slack {
 		return nil, &NotCoveredError{Time: p.Time}
 	}
+	r.round = s.Ended
 	r.Time = min(at, max(s.Ended, quiet)).time()
 	selected, err := s.selected(p.Structures)
 	if err != nil {

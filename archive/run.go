@@ -3,16 +3,13 @@ package archive
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
-	"strconv"
+	"strings"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
@@ -21,7 +18,8 @@ import (
 
 // Options configures [Run]. The zero value works. Give all nodes the same.
 type Options struct {
-	// Keep is how long each moment stays restorable. Zero means a week.
+	// Keep is how long each moment stays restorable. Zero means a week. If the nodes differ, the longest wins.
+	// A shorter one takes effect after an hour in which all nodes were up and none wanted more.
 	Keep time.Duration
 	// Interval is the time between two copies of the changes, from 10 ms to an hour. Zero means a second. A restore
 	// holds everything that was acknowledged three intervals before its time, or three seconds if that is longer.
@@ -38,9 +36,6 @@ const (
 	farewell = 2 * time.Second
 	// maxFailure bounds the text of a failure that the nodes are told.
 	maxFailure = 1000
-
-	// idObject has random content, by which archivers tell whether they see the same store.
-	idObject = "id"
 )
 
 // Run archives the cluster of cc to a store, until ctx ends or [copycat.CopyCat.Shutdown] begins. It then writes a
@@ -73,7 +68,7 @@ func Run(ctx context.Context, cc copycat.CopyCat, store Store, opt Options) erro
 	running, done := n.UntilShutdown(ctx)
 	defer done()
 	running, cancel := context.WithCancel(running)
-	a := &archiver{Options: opt, node: n, client: &client{store: store}, candidate: n.Archiving().NewCandidate(opt.Interval)}
+	a := &archiver{Options: opt, node: n, client: &client{store: store}, candidate: n.Archiving().NewCandidate(opt.Interval, opt.Keep)}
 	defer a.candidate.Close()
 	defer cancel()
 	if err := a.run(running); err != nil {
@@ -85,6 +80,9 @@ func Run(ctx context.Context, cc copycat.CopyCat, store Store, opt Options) erro
 // End tells all nodes that archiving has ended on purpose, so that they stop reporting its lag and release the log
 // that they keep for it. It does not touch the store. The error names each node on which [Run] still runs, or that
 // could not be reached; call it again then.
+//
+// The nodes also forget which directories have had an archive. A call of Run that waits because its [Dir] has lost
+// the archive is no obstacle, and then begins a new one there.
 func End(ctx context.Context, cc copycat.CopyCat) error {
 	n, err := node.Of(cc)
 	if err != nil {
@@ -100,8 +98,10 @@ type archiver struct {
 	client    *client
 	candidate *archiving.Candidate
 	listing   listing
+	clock     clock
 	checked   bool   // the store has passed the first contact
-	failure   string // why the last attempt has ended, until a round succeeds
+	storeID   string // as of the last contact
+	failure   error  // why the last attempt has ended, until a round succeeds
 }
 
 // errOutdone means that another archiver does the work.
@@ -111,7 +111,7 @@ var errOutdone = errors.New("another archiver works")
 func (a *archiver) run(ctx context.Context) error {
 	for backoff := minBackoff; ctx.Err() == nil; {
 		if working, _ := a.candidate.Heard(); working && a.checked {
-			a.failure = ""
+			a.failure = nil
 			sleep(ctx, minBackoff)
 			continue
 		}
@@ -130,57 +130,46 @@ func (a *archiver) run(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, errOutdone), errors.Is(err, errTaken):
-			a.failure = ""
+		case errors.Is(err, errOutdone), errors.Is(err, errTaken), errors.Is(err, errSealed):
+			a.failure = nil
 		default:
 			a.fail(err)
 		}
-		a.candidate.Resign(ctx, a.failure)
+		a.candidate.Resign(ctx, failureText(a.failure), causeOf(a.failure))
 		sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
 	}
 	return nil
 }
 
+// errNoCatalog stands for the errors of the catalog's replicas, which only the log has.
+var errNoCatalog = errors.New("the catalog has no quorum, so the archiver cannot list the structures")
+
 func (a *archiver) fail(err error) {
-	if a.failure == "" {
+	if a.failure == nil {
 		a.node.Archiving().Log.Warn("archiving has failed, and will be tried again", "error", err)
 	}
-	a.failure = failureText(err)
+	a.failure = err
+	if errors.Is(err, catalog.ErrCatalogUnavailable) || errors.Is(err, errCatalogSuperseded) {
+		a.failure = errNoCatalog
+	}
 }
 
+// causeOf returns what is to blame for a failure of the whole archiver.
+func causeOf(err error) archiving.Cause {
+	switch {
+	case errors.Is(err, errNoCatalog):
+		return archiving.CauseQuorum
+	case errors.Is(err, errBareDirectory):
+		return archiving.CauseDirectory
+	}
+	return archiving.CauseStore
+}
+
+// failureText returns an error as one line, or "" for nil.
 func failureText(err error) string {
 	if err == nil {
 		return ""
 	}
-	return usertext.Shorten(err.Error(), maxFailure)
-}
-
-// identify reads or creates the store's ID. The first time, it also makes sure that the store refuses a name that is taken.
-func (a *archiver) identify(ctx context.Context) error {
-	object, err := a.client.read(ctx, idObject)
-	if errors.Is(err, fs.ErrNotExist) {
-		_, err = a.client.put(ctx, idObject, []byte(rand.Text()))
-		if err != nil && !errors.Is(err, errTaken) {
-			return err
-		}
-		object, err = a.client.read(ctx, idObject)
-	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", idObject, err)
-	}
-	if _, _, err := unseal(idObject, object); unlessDamage(err) != nil { // a corrupt ID is as good as any
-		return err
-	}
-	if !a.checked {
-		switch err := a.client.create(ctx, idObject, object); {
-		case err == nil:
-			return ErrUnconditional
-		case !errors.Is(err, fs.ErrExist):
-			return fmt.Errorf("write %s: %w", idObject, err)
-		}
-	}
-	a.checked = true
-	a.candidate.SetArchive(strconv.FormatUint(xxhash.Sum64(object), 16))
-	return nil
+	return usertext.Shorten(strings.ReplaceAll(err.Error(), "\n", "; "), maxFailure)
 }

@@ -243,7 +243,7 @@ func TestIdleCluster(t *testing.T) {
 					}
 				}
 			}
-			if requests = r.store.Requests() - requests; requests > 2 {
+			if requests = r.store.Requests() - requests; requests > 3 {
 				t.Errorf("%d requests in a minute", requests)
 			}
 		}

@@ -34,6 +34,8 @@ func instantOf(t time.Time) instant { return instant(t.UnixMilli()) }
 
 func span(d time.Duration) instant { return instant(d.Milliseconds()) }
 
+func (i instant) duration() time.Duration { return time.Duration(i) * time.Millisecond }
+
 // time returns the zero time for zero and never.
 func (i instant) time() time.Time {
 	if i <= never {
@@ -58,7 +60,11 @@ type round struct {
 	// Quiet is the last poll that found nothing changed since the round before, or else that round's Began.
 	Quiet instant
 	// Final says that the writer has stopped in order after this round.
-	Final   bool           `json:",omitempty"`
+	Final bool `json:",omitempty"`
+	// Sealed says that this empty round ends the timeline, because the clock has stepped back. It has no Previous.
+	Sealed bool `json:",omitempty"`
+	// Jumped says that the clock has stepped forward since the round before.
+	Jumped  bool           `json:",omitempty"`
 	Changes []structure    `json:",omitempty"`
 	Deleted []id.Structure `json:",omitempty"`
 
@@ -75,8 +81,12 @@ type state struct {
 	Retired map[copycat.KeyID]instant `json:",omitempty"`
 	// Uploads are the bases that were being written, and that a later round may refer to.
 	Uploads []string `json:",omitempty"`
+	// Keep is the length of the window. Zero means that ed47a612 has written the checkpoint.
+	Keep    instant  `json:",omitempty"`
+	Descent *descent `json:",omitempty"`
 
-	inline int // bytes of entries that only rounds hold
+	inline int  // bytes of entries that only rounds hold
+	sealed bool // that round is a seal
 }
 
 // structure says where one structure's export is. In a round, Base is set only if it is new, and Log has
@@ -130,6 +140,11 @@ type extent struct {
 type gap struct {
 	From, To instant
 	Partial  bool `json:",omitempty"` // only some structures cannot
+	Step     bool `json:",omitempty"` // the clock has skipped it
+}
+
+func (g gap) isContinuedBy(next gap) bool {
+	return g.To == next.From && g.Partial == next.Partial && g.Step == next.Step
 }
 
 // check validates what a reader computes with, and attaches a round's own entries.
@@ -206,7 +221,7 @@ func (s *state) objects() map[string]bool {
 // apply advances the state by the next round.
 func (s *state) apply(r *round) {
 	if s.Seq != 0 {
-		s.Gaps = s.withGaps(r.Quiet, r.Ended)
+		s.Gaps = s.withGaps(r.Quiet, r.Ended, r.Jumped)
 	}
 	for _, deleted := range r.Deleted {
 		s.retire(s.Structures[deleted], r.Ended)
@@ -223,6 +238,7 @@ func (s *state) apply(r *round) {
 		s.Structures[c.ID] = merge(old, c)
 	}
 	s.stamp, s.Sum, s.Uploads = r.stamp, r.sum, nil
+	s.sealed = r.Sealed
 }
 
 // merge returns a structure after a round's change. It may reuse the log of old, which may be nil.
@@ -262,15 +278,15 @@ func (s *state) complete(through instant) instant {
 }
 
 // withGaps adds the gaps between this state's round and a later time. It may reuse s.Gaps.
-func (s *state) withGaps(quiet, until instant) []gap {
+func (s *state) withGaps(quiet, until instant, jumped bool) []gap {
 	through := max(s.Began, quiet)
 	total := min(max(through+s.Slack+1, s.Ended), until)
 	partial := min(max(s.complete(through)+s.Slack+1, s.Ended), until)
 	gaps := s.Gaps
-	for _, g := range []gap{{partial, total, true}, {total, until, false}} {
+	for _, g := range []gap{{From: partial, To: total, Partial: true}, {From: total, To: until, Step: jumped}} {
 		switch last := len(gaps) - 1; {
 		case g.From >= g.To:
-		case last >= 0 && gaps[last].To == g.From && gaps[last].Partial == g.Partial:
+		case last >= 0 && gaps[last].isContinuedBy(g):
 			gaps[last].To = g.To
 		default:
 			gaps = append(gaps, g)
@@ -288,7 +304,7 @@ func (s *state) withGaps(quiet, until instant) []gap {
 func (s *state) coverage(first instant, partial bool) (ranges []Range, gaps []Gap) {
 	closed := *s
 	closed.Gaps = slices.Clone(s.Gaps)
-	for _, g := range closed.withGaps(0, s.Ended+1) {
+	for _, g := range closed.withGaps(0, s.Ended+1, false) {
 		if g.To <= first || g.Partial && partial {
 			continue
 		}

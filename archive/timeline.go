@@ -34,19 +34,56 @@ type timeline struct {
 	*client
 	name  string
 	marks []mark // oldest first
+	// oldestListed is the round of the oldest checkpoint that the store had, or zero.
+	oldestListed uint64
+	tip          tip // after readTip
 }
 
-// timelineName writes the incarnation with underscores. Some servers list folder by folder, which differs from byte
+// tip describes a timeline's last round.
+type tip struct {
+	stamp
+	final  bool // its writer has stopped in order
+	sealed bool
+}
+
+// live returns until when the timeline may have been in use. An idle writer's next round would have come by then.
+func (p tip) live() instant {
+	if p.final || p.sealed {
+		return p.Ended + p.Slack
+	}
+	return p.Ended + p.Slack + span(heartbeat)
+}
+
+// timelineName names a timeline after the catalog's incarnation. The catalog's birth is always 1, so that number
+// can count the timelines that steps of the clock begin.
+//
+// It writes the incarnation with underscores. Some servers list folder by folder, which differs from byte
 // order if one name continues another with a character that sorts before the slash, as "1.1" continues "1".
 func timelineName(cluster id.Cluster, catalog id.Incarnation) string {
 	return cluster.String() + "-" + strings.NewReplacer(".", "_", "-", "_").Replace(catalog.String())
 }
 
-func isTimelineName(name string) bool {
+func parseTimelineName(name string) (id.Incarnation, error) {
 	cluster, catalog, _ := strings.Cut(name, "-")
-	_, clusterErr := id.ParseCluster(cluster)
-	_, catalogErr := id.ParseIncarnation(strings.Replace(strings.Replace(catalog, "_", ".", 1), "_", "-", 1))
-	return clusterErr == nil && catalogErr == nil
+	if _, err := id.ParseCluster(cluster); err != nil {
+		return id.Incarnation{}, err
+	}
+	return id.ParseIncarnation(strings.Replace(strings.Replace(catalog, "_", ".", 1), "_", "-", 1))
+}
+
+func isTimelineName(name string) bool {
+	_, err := parseTimelineName(name)
+	return err == nil
+}
+
+func incarnationOf(timeline string) id.Incarnation {
+	incarnation, _ := parseTimelineName(timeline) // only valid names are listed
+	return incarnation
+}
+
+func clusterOf(timeline string) string {
+	cluster, _, _ := strings.Cut(timeline, "-")
+	return cluster
 }
 
 func (c *client) timeline(ctx context.Context, name string) (*timeline, error) {
@@ -59,19 +96,21 @@ func (c *client) timeline(ctx context.Context, name string) (*timeline, error) {
 		}
 		return true
 	})
+	if len(t.marks) > 0 {
+		t.oldestListed = t.marks[0].seq
+	}
 	return t, err
 }
 
-// timelines returns those that have a checkpoint or have lost it, oldest first.
+// timelines returns those that have a checkpoint or have lost it. The oldest cluster comes first, and each cluster's
+// timelines are in the order of their descent.
 func (c *client) timelines(ctx context.Context) (all []*timeline, _ error) {
-	for after := ""; ; {
-		name, err := c.nextTimeline(ctx, after)
-		if err != nil {
-			return nil, err
-		}
-		if name == "" {
-			break
-		}
+	names, err := c.timelineNames(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	first := map[string]instant{} // by cluster
+	for _, name := range names {
 		t, err := c.timeline(ctx, name)
 		if err == nil && len(t.marks) == 0 {
 			err = t.findLostStart(ctx)
@@ -81,20 +120,40 @@ func (c *client) timelines(ctx context.Context) (all []*timeline, _ error) {
 		}
 		if len(t.marks) > 0 {
 			all = append(all, t)
+			first[clusterOf(name)] = cmp.Or(first[clusterOf(name)], t.first())
 		}
-		after = name + "/~"
 	}
 	if len(all) == 0 {
 		return nil, ErrEmpty
 	}
-	slices.SortStableFunc(all, func(a, b *timeline) int { return cmp.Compare(a.first(), b.first()) })
+	slices.SortStableFunc(all, func(a, b *timeline) int { return cmp.Compare(first[clusterOf(a.name)], first[clusterOf(b.name)]) })
 	return all, nil
 }
 
-func (c *client) nextTimeline(ctx context.Context, after string) (string, error) {
-	for name, err := range c.list(ctx, "", after) {
-		if folder, _, nested := strings.Cut(name, "/"); err != nil || nested && isTimelineName(folder) && name > after {
-			return folder, err
+// timelineNames returns the folders of one cluster, or of all, ordered by cluster and descent.
+func (c *client) timelineNames(ctx context.Context, cluster string) (names []string, _ error) {
+	for after := ""; ; {
+		name, err := c.nextTimeline(ctx, cluster, after)
+		if err != nil {
+			return nil, err
+		}
+		if name == "" {
+			break
+		}
+		names = append(names, name)
+		after = name + "/~"
+	}
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(clusterOf(a), clusterOf(b)), compareDescent(a, b)) })
+	return names, nil
+}
+
+func (c *client) nextTimeline(ctx context.Context, cluster, after string) (string, error) {
+	for name, err := range c.list(ctx, "", max(cluster, after)) {
+		if err != nil || !strings.HasPrefix(name, cluster) {
+			return "", err
+		}
+		if folder, _, nested := strings.Cut(name, "/"); nested && isTimelineName(folder) && name > after {
+			return folder, nil
 		}
 	}
 	return "", nil
@@ -137,22 +196,33 @@ func (t *timeline) lastRound(ctx context.Context, from uint64) (uint64, error) {
 	return from, err
 }
 
-// end returns when the last round ended, or the last checkpoint if that round is damaged. live is until when the
-// timeline may have been in use, as far as that round tells.
-func (t *timeline) end(ctx context.Context) (last, live instant, _ error) {
-	m := t.marks[len(t.marks)-1]
+// readTip reads the last round. If that is damaged, the last checkpoint stands in for its times.
+func (t *timeline) readTip(ctx context.Context) error {
+	var m mark
+	if len(t.marks) > 0 {
+		m = t.marks[len(t.marks)-1]
+	}
 	seq, err := t.lastRound(ctx, m.seq)
-	if err != nil {
-		return 0, 0, err
+	t.tip = tip{stamp: stamp{Seq: seq, Began: m.time, Ended: m.time}}
+	if err != nil || seq == 0 {
+		return err
 	}
 	r, err := t.round(ctx, seq)
-	switch {
-	case err != nil:
-		return m.time, m.time + span(heartbeat), unlessDamage(err)
-	case r.Final:
-		return r.Ended, r.Ended + r.Slack, nil
+	if err != nil {
+		return unlessDamage(err)
 	}
-	return r.Ended, r.Ended + r.Slack + span(heartbeat), nil
+	t.tip = tip{stamp: r.stamp, final: r.Final && !r.Sealed, sealed: r.Sealed}
+	return nil
+}
+
+// newestCheckpoint passes over a few corrupt ones, and returns nil if that does not help.
+func (t *timeline) newestCheckpoint(ctx context.Context) (*state, error) {
+	for _, m := range slices.Backward(t.marks[max(len(t.marks)-1-maxSkipped, 0):]) {
+		if s, err := t.checkpoint(ctx, m); damageOf(err) == nil {
+			return s, err
+		}
+	}
+	return nil, nil
 }
 
 func damageOf(err error) *DamageError {
@@ -250,7 +320,7 @@ func (t *timeline) stateAt(ctx context.Context, at instant) (s *state, quiet ins
 				return s, 0, nil
 			case errs[i] != nil:
 				return s, 0, errs[i]
-			case r.Previous != s.Sum || r.Ended <= s.Ended:
+			case (r.Previous != s.Sum && !r.Sealed) || r.Ended <= s.Ended:
 				return s, 0, corrupt(name, "it does not continue the round before")
 			case r.Ended > at:
 				return s, r.Quiet, nil
@@ -258,17 +328,30 @@ func (t *timeline) stateAt(ctx context.Context, at instant) (s *state, quiet ins
 				return s, 0, corrupt(name, "the checkpoints before it are missing")
 			}
 			s.apply(r)
+			// Only ed47a612 continues after a seal, from new bases and a checkpoint, which the rounds cannot replace.
+			if s.sealed && s.Seq < t.marks[next-1].seq {
+				return s, 0, skipped
+			}
+			if s.sealed {
+				return s, 0, nil
+			}
 		}
 	}
 	return s, 0, nil
 }
 
-// ranges returns what the timeline covers, as far as its objects can be read.
-func (t *timeline) ranges(ctx context.Context, partial bool) []Range {
+// lastState returns the last state that can be read, or nil.
+func (t *timeline) lastState(ctx context.Context) *state {
 	s, _, _ := t.stateAt(ctx, latest)
 	for i := len(t.marks) - 1; s == nil && i >= 0 && ctx.Err() == nil; i-- {
 		s, _ = t.checkpoint(ctx, t.marks[i])
 	}
+	return s
+}
+
+// ranges returns what the timeline covers, as far as its objects can be read.
+func (t *timeline) ranges(ctx context.Context, partial bool) []Range {
+	s := t.lastState(ctx)
 	if s == nil {
 		return nil
 	}

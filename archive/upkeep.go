@@ -2,13 +2,11 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 )
 
 const (
@@ -19,7 +17,6 @@ const (
 	// packSize is the size of a checkpoint's data objects.
 	packSize = 1 << 20
 
-	parallelDeletes = 4
 	// A failed sweep is repeated after sweepRetry. An audit looks for missing objects every auditEvery.
 	sweepRetry, auditEvery = time.Minute, time.Hour
 )
@@ -28,15 +25,20 @@ const (
 type upkeep struct {
 	changed   bool // since the last checkpoint
 	restarted bool // the state does not follow from the last checkpoint
+	urgent    bool // the state has a fact that no round records, so a round and a checkpoint are due
+	resealed  bool
 
-	chore   chan outcome // of the sweep or audit that runs beside the rounds, or nil
-	swept   mark
-	retry   time.Time
-	audited time.Time
-	err     error // of the last chore
+	vote      keepVote
+	confirmed time.Time // when the store was last found to be the same
+	probing   probing
 
-	damage   error
-	damageAt time.Time
+	chore    chan outcome // of the sweep or audit that runs beside the rounds, or nil
+	sweeping uint64       // the rounds before this one may be deleted
+	swept    mark
+	retry    time.Time
+	audited  time.Time
+	auditDue bool  // a probe has missed an object
+	err      error // of the last chore
 }
 
 // outcome is the result of a chore.
@@ -46,27 +48,32 @@ type outcome struct {
 	err     error
 }
 
-// noteDamage has the nodes report damage for a while. err may be nil.
-func (u *upkeep) noteDamage(err error) {
-	if d := damageOf(err); d != nil {
-		u.damage, u.damageAt = fmt.Errorf("archive object %q: %w; new bases replace it, but earlier moments may be lost", d.Object, d.Err), time.Now()
-	}
+// reportDamage has the nodes warn of an object that the writer does without from now on.
+func (w *writer) reportDamage(d *DamageError) {
+	text := failureText(fmt.Errorf("archive object %q: %w; the archive goes on without it, but earlier moments may be lost", d.Object, d.Err))
+	w.node.Archiving().Notify(archiving.CauseLoss, text)
 }
 
-func (u *upkeep) failure() error {
-	if time.Since(u.damageAt) < auditEvery {
-		return errors.Join(u.err, u.damage)
-	}
-	return u.err
-}
-
-// maintain writes a checkpoint and starts a chore, if they are due.
-func (w *writer) maintain(ctx context.Context) error {
+// maintain writes a checkpoint, and starts a probe and a chore, if they are due. wrote says whether this poll has
+// written a round.
+func (w *writer) maintain(ctx context.Context, wrote bool) error {
 	u, t := &w.upkeep, w.timeline
 	if w.isCheckpointDue() {
 		if err := w.checkpoint(ctx); err != nil {
 			return err
 		}
+	}
+	if !u.resealed {
+		if err := w.resealFirst(ctx); err != nil {
+			return err
+		}
+		u.resealed = true
+	}
+	if err := w.finishProbe(ctx); err != nil {
+		return err
+	}
+	if wrote {
+		w.startProbe()
 	}
 	select {
 	case o := <-u.chore:
@@ -81,10 +88,11 @@ func (w *writer) maintain(ctx context.Context) error {
 	}
 	reader := &timeline{client: t.client, name: t.name}
 	var chore func() outcome
-	if expired := t.marks[:t.after(w.clock.steady()-span(w.Keep))]; len(expired) > 0 && expired[len(expired)-1] != u.swept {
+	if expired := t.marks[:t.expired(w.state)]; len(expired) > 0 && expired[len(expired)-1] != u.swept {
 		keep, live := expired[len(expired)-1], w.state.objects()
+		u.sweeping = max(u.sweeping, keep.seq)
 		chore = func() outcome { return outcome{swept: keep, err: reader.sweep(w.ctx, keep, live)} }
-	} else if time.Since(u.audited) >= auditEvery {
+	} else if u.auditDue || time.Since(u.audited) >= auditEvery {
 		live := w.state.objects()
 		chore = func() outcome { return outcome{missing: live, err: reader.audit(w.ctx, live)} }
 	} else {
@@ -101,14 +109,25 @@ func (w *writer) isCheckpointDue() bool {
 		return true
 	}
 	s, last := w.state, w.timeline.marks[len(w.timeline.marks)-1]
+	if s.Seq == last.seq {
+		return false
+	}
+	age := s.Ended - last.time
+	large := s.Seq-last.seq >= checkpointRounds || s.inline >= checkpointBytes
 	changed := w.upkeep.changed || s.inline > 0
-	return s.Seq-last.seq >= checkpointRounds || s.inline >= checkpointBytes ||
-		s.Seq > last.seq && changed && s.Ended-last.time >= span(min(checkpointEvery, w.Keep/4))
+	// Retention counts no longer interval than a quarter of Keep, so an idle cluster needs checkpoints too.
+	old := age >= w.upkeep.vote.wanted/4 || (changed && age >= span(checkpointEvery))
+	return w.upkeep.urgent || large || old
 }
 
 // checkpoint moves the entries that only rounds hold to data objects, ordered by structure, and stores the state.
 func (w *writer) checkpoint(ctx context.Context) error {
 	s, t := w.state, w.timeline
+	if len(t.marks) > 0 {
+		if err := w.confirmStore(ctx); err != nil {
+			return err
+		}
+	}
 	packs := t.newPacker(ctx, s.Seq, packSize)
 	for _, one := range s.sorted() {
 		var log []extent
@@ -144,6 +163,7 @@ func (w *writer) checkpoint(ctx context.Context) error {
 		_, err = t.put(ctx, t.name+checkpoints+m.name(), content)
 	}
 	t.marks, s.inline, w.upkeep.changed, w.upkeep.restarted = append(t.marks, m), 0, false, false
+	w.upkeep.urgent = false
 	return err
 }
 
@@ -158,58 +178,18 @@ func (w *writer) finishChore(o outcome) {
 		w.timeline.marks = slices.DeleteFunc(w.timeline.marks, func(m mark) bool { return m.seq < o.swept.seq })
 	default:
 		u.audited = time.Now()
+		u.auditDue = false
+		var lost string
 		for _, s := range w.state.Structures {
 			for name := range s.objects() {
 				if t := w.tracks[s.ID]; t != nil && o.missing[name] {
 					t.broken = true
-					u.noteDamage(missing(w.timeline.name + data + name))
+					lost = max(lost, name)
 				}
 			}
 		}
+		if lost != "" {
+			w.reportDamage(missing(w.timeline.name + data + lost))
+		}
 	}
-}
-
-// sweep deletes what only the moments before a checkpoint need. The checkpoint's own round stays, so the
-// highest number is never free.
-//
-// A data object whose name has a later number is newer. One with an earlier number is needed only if the checkpoint
-// refers to it or lists it as an upload. live protects the present state in case two writers have overlapped.
-func (t *timeline) sweep(ctx context.Context, keep mark, live map[string]bool) error {
-	deletes, ctx := errgroup.WithContext(ctx)
-	deletes.SetLimit(parallelDeletes)
-	remove := func(folder string, below uint64, needed func(name string) bool) error {
-		return t.walk(ctx, t.name+folder, 0, func(seq uint64, name string) bool {
-			if seq < below && !needed(name) {
-				deletes.Go(func() error { return t.delete(ctx, t.name+folder+name) })
-			}
-			return seq < below && ctx.Err() == nil
-		})
-	}
-	none := func(string) bool { return false }
-	s, err := t.checkpoint(ctx, keep)
-	if err == nil {
-		maps.Copy(live, s.objects())
-		err = remove(checkpoints, keep.seq, none)
-	}
-	if err == nil {
-		err = remove(rounds, keep.seq, none)
-	}
-	if err == nil {
-		err = remove(data, keep.seq+1, func(name string) bool { return live[name] || s.isUploading(name) })
-	}
-	if failed := deletes.Wait(); failed != nil {
-		return failed
-	}
-	if d := damageOf(err); d != nil {
-		return fmt.Errorf("retention cannot read %q: %w", d.Object, d.Err)
-	}
-	return err
-}
-
-// audit removes from names those that exist.
-func (t *timeline) audit(ctx context.Context, names map[string]bool) error {
-	return t.walk(ctx, t.name+data, 0, func(_ uint64, name string) bool {
-		delete(names, name)
-		return len(names) > 0
-	})
 }

@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +18,10 @@ const (
 	heartbeat = time.Minute
 	// catalogPatience is how long a writer waits for the catalog before it resigns. An election needs less.
 	catalogPatience = 5 * time.Second
-	// trustFor is how long after its last round a writer creates the next without looking for another writer's.
+	// trustFor is how long after its last round a writer creates the next without confirming the store.
 	trustFor = 5 * time.Second
+	// So many gaps within gapsWithin show that the rounds take too long.
+	manyGaps, gapsWithin = 3, 2 * time.Minute
 )
 
 // writer works from one takeover until its first error. It starts from the store, and what it knows ends with it.
@@ -37,7 +38,7 @@ type writer struct {
 	bases    uploader
 	upkeep   upkeep
 
-	clock   clock
+	paused  error   // why it writes no rounds for now
 	through instant // the state is complete up to here, except for its stale structures
 	commits uint64  // of the catalog at that time, or zero if they are not known
 	wrote   bool
@@ -45,6 +46,7 @@ type writer struct {
 }
 
 func newWriter(ctx context.Context, a *archiver) *writer {
+	a.inheritClock()
 	w := &writer{archiver: a, tracks: map[id.Structure]*track{}, stores: map[id.Structure]*shardedStore{}, bases: newUploader()}
 	w.ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx)) // the last round still needs bases
 	return w
@@ -65,7 +67,7 @@ func (w *writer) run(ctx context.Context) error {
 		case !errors.Is(err, catalog.ErrCatalogUnavailable) || !w.wrote || time.Since(listed) > catalogPatience+w.Interval:
 			return err
 		}
-		if w.wrote {
+		if w.wrote || w.paused != nil {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
@@ -79,7 +81,7 @@ func (w *writer) run(ctx context.Context) error {
 		if err := w.round(last, true); err != nil {
 			w.node.Archiving().Log.Info("the archive's last round was not written", "error", err)
 		}
-		w.candidate.Resign(last, "")
+		w.candidate.Resign(last, "", archiving.CauseStore)
 	}
 	return nil
 }
@@ -94,13 +96,20 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	if err := w.followCatalog(ctx, v); err != nil {
 		return err
 	}
-	w.clock.set(start, v.Clocks, w.node.Archiving().Wall())
-	name := timelineName(w.node.Self().Cluster, w.listing.group.Incarnation)
 	if w.timeline == nil {
-		return w.load(ctx, name)
+		return w.load(ctx)
 	}
-	if name != w.timeline.name {
+	if incarnationOf(w.timeline.name).Recovery != w.listing.group.Incarnation.Recovery {
 		return errOutdone // the catalog was rebuilt, which begins another timeline
+	}
+	w.readClock(v)
+	if w.clockBehind() > w.slack() {
+		return w.stepBack(ctx)
+	}
+	w.paused = nil
+	w.followKeep(v)
+	if err := w.followDescent(ctx); err != nil {
+		return err
 	}
 	c := w.newCollector(ctx, v, start)
 	r, entries, err := c.collect()
@@ -109,11 +118,14 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	}
 	r.Final = last
 	// A structure could come and go unseen in a long pause between two polls, unless the catalog has stood still.
-	quiet := len(r.Changes)+len(r.Deleted) == 0 && (r.Began <= w.through+r.Slack || w.commits == w.listing.commits)
+	watched := r.Began <= w.through+r.Slack || w.commits == w.listing.commits
+	// The times that the clock has skipped must become a gap, even if nothing has changed.
+	quiet := len(r.Changes)+len(r.Deleted) == 0 && watched && !r.Jumped
 	if quiet {
 		w.through, w.commits = r.Began, w.listing.commits
 	}
-	if !quiet || last || !w.wrote || time.Since(w.wroteAt) >= heartbeat {
+	due := last || !w.wrote || w.upkeep.urgent || time.Since(w.upkeep.confirmed) >= heartbeat
+	if !quiet || due {
 		if err := w.write(ctx, r, entries); err != nil {
 			return err
 		}
@@ -122,11 +134,31 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	if last {
 		return nil
 	}
-	return w.maintain(ctx)
+	return w.maintain(ctx, !quiet || due)
 }
 
-// load continues the timeline from its last round. If that is damaged, the next round starts afresh from new bases.
-func (w *writer) load(ctx context.Context, name string) error {
+// load continues the last timeline of the catalog's incarnation, or begins the next if that one is sealed.
+func (w *writer) load(ctx context.Context) error {
+	cluster, last := w.node.Self().Cluster, w.listing.group.Incarnation
+	names, err := w.client.timelineNames(ctx, cluster.String())
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if other := incarnationOf(name); other.Recovery == last.Recovery {
+			last.Birth = max(last.Birth, other.Birth)
+		}
+	}
+	err = w.loadTimeline(ctx, timelineName(cluster, last))
+	if errors.Is(err, errSealed) {
+		last.Birth++
+		err = w.loadTimeline(ctx, timelineName(cluster, last))
+	}
+	return err
+}
+
+// loadTimeline continues a timeline from its last round. If that is damaged, the next round starts afresh from new bases.
+func (w *writer) loadTimeline(ctx context.Context, name string) error {
 	t, err := w.client.timeline(ctx, name)
 	if err != nil {
 		return err
@@ -135,53 +167,72 @@ func (w *writer) load(ctx context.Context, name string) error {
 	if len(t.marks) > 0 {
 		s, _, err = t.stateAt(ctx, latest)
 	}
-	if unlessDamage(err) != nil {
+	damage := damageOf(err)
+	switch _, resume := w.candidate.Heard(); {
+	case err != nil && damage == nil:
 		return err
-	}
-	if s == nil || err != nil {
-		w.upkeep.noteDamage(err)
-		if s, err = t.restart(ctx, s); err != nil {
+	case s == nil || damage != nil:
+		if s, err = w.restart(ctx, t, s); err != nil {
 			return err
 		}
-		w.through, w.upkeep.restarted = never, true
-	} else if _, resume := w.candidate.Heard(); resume.Hash == s.Sum {
+		w.through = never
+		w.upkeep.restarted = true
+	case s.sealed:
+		return errSealed
+	case resume.Hash == s.Sum:
 		w.through = max(s.Began, instant(resume.Through))
-	} else {
+	default:
 		w.through = s.Began
 	}
-	w.timeline, w.state, w.wroteAt = t, s, time.Now()
+	if damage != nil {
+		w.reportDamage(damage)
+	}
+	if s.Keep == 0 && len(t.marks) > 0 { // the window is not recorded, so some node may want all that is there
+		s.Keep = s.Ended - t.first()
+	}
+	w.node.Archiving().LearnAncestors(s.Descent.ancestors())
+	w.timeline = t
+	w.state = s
+	w.wroteAt = time.Now()
+	w.upkeep.confirmed = w.wroteAt
+	w.upkeep.probing.began = w.wroteAt
 	w.client.wrote.Store(s.Written)
 	return nil
 }
 
 // restart returns an empty state that follows the last round. It keeps the history of s, which may be nil.
-func (t *timeline) restart(ctx context.Context, s *state) (_ *state, err error) {
+func (w *writer) restart(ctx context.Context, t *timeline, s *state) (*state, error) {
+	if err := t.readTip(ctx); err != nil {
+		return nil, err
+	}
+	if t.tip.sealed {
+		return nil, errSealed
+	}
 	if s == nil {
 		s = new(state)
+		if err := w.inherit(ctx, s); err != nil {
+			return nil, err
+		}
 	}
 	for _, one := range s.Structures {
 		s.retire(one, s.Ended)
 	}
 	if len(t.marks) > 0 {
-		m := t.marks[len(t.marks)-1]
-		s.Seq, s.Ended = max(s.Seq, m.seq), max(s.Ended, m.time)
+		s.Ended = max(s.Ended, t.marks[len(t.marks)-1].time)
 	}
+	s.Seq = max(s.Seq, t.tip.Seq)
 	s.Structures, s.Slack = map[id.Structure]*structure{}, 0
-	s.Seq, err = t.lastRound(ctx, s.Seq)
-	return s, err
+	return s, nil
 }
 
 // write stores a round, and applies it.
 func (w *writer) write(ctx context.Context, r *round, entries []byte) error {
 	// Retention frees old numbers, so a writer that has slept could create one again. The time of day counts too,
 	// because the monotonic clock stops while a machine is suspended.
-	if time.Since(w.wroteAt) > trustFor || w.wrote && r.Ended > w.state.Ended+span(trustFor) {
-		last, err := w.timeline.lastRound(ctx, w.state.Seq)
-		if err != nil {
+	slept := time.Since(w.wroteAt) > trustFor || (w.wrote && r.Ended > w.state.Ended+span(trustFor))
+	if slept || time.Since(w.upkeep.confirmed) >= heartbeat {
+		if err := w.confirmStore(ctx); err != nil {
 			return err
-		}
-		if last != w.state.Seq {
-			return errTaken
 		}
 	}
 	r.Previous, r.Quiet, r.Written = w.state.Sum, w.through, w.client.wrote.Load()
@@ -199,34 +250,61 @@ func (w *writer) write(ctx context.Context, r *round, entries []byte) error {
 		w.node.Archiving().Log.Info("this node archives the cluster", "timeline", w.timeline.name, "round", r.Seq)
 	}
 	w.state.apply(r)
-	w.through, w.commits, w.wrote, w.wroteAt, w.failure = r.Began, w.listing.commits, true, began, ""
+	w.through, w.commits, w.wrote, w.wroteAt, w.failure = r.Began, w.listing.commits, true, began, nil
+	w.clock.jumped = false
 	w.upkeep.changed = w.upkeep.changed || len(r.Changes)+len(r.Deleted) > 0
 	return nil
 }
 
 // progress is what the nodes are told.
 func (w *writer) progress() archiving.Progress {
-	p := archiving.Progress{Failure: w.failure}
-	if !w.wrote {
-		return p
-	}
 	now := w.clock.at(time.Now())
+	switch {
+	case w.paused != nil: // without a lag, that which the nodes report grows
+		return archiving.Progress{Failure: failureText(w.paused), Cause: archiving.CauseStep, Clock: int64(now), Resume: w.resume()}
+	case !w.wrote:
+		return archiving.Progress{Failure: failureText(w.failure), Cause: causeOf(w.failure)}
+	}
+	p := archiving.Progress{Clock: int64(now), Resume: w.resume()}
 	if complete := w.state.complete(w.through); complete != never {
 		p.Lag = new(time.Duration(max(now-complete, 0)) * time.Millisecond)
 	}
-	p.Resume = archiving.Resume{Hash: w.state.Sum, Through: int64(w.through)}
 	var failed *track
 	for _, t := range w.tracks {
 		if t.err != nil && (failed == nil || t.record.Structure.CompareTo(&failed.record.Structure) < 0) {
 			failed = t
 		}
 	}
-	err := w.upkeep.failure()
+	err := errors.Join(w.upkeep.err, w.state.checkGaps(now))
 	if failed != nil {
+		if _, inStore := errors.AsType[writeError](failed.err); err == nil && !inStore {
+			p.Cause = archiving.CauseQuorum
+		}
 		err = errors.Join(err, fmt.Errorf("structure %s: %w", failed.record.Structure, failed.err))
 	}
 	p.Failure = failureText(err)
 	return p
+}
+
+func (w *writer) resume() archiving.Resume {
+	return archiving.Resume{Hash: w.state.Sum, Through: int64(w.through)}
+}
+
+// checkGaps fails if gaps keep occurring. The lag does not show them, because each is short.
+func (s *state) checkGaps(now instant) error {
+	count := 0
+	for _, g := range slices.Backward(s.Gaps) {
+		if g.To < now-span(gapsWithin) {
+			break
+		}
+		if !g.Partial && !g.Step {
+			count++
+		}
+	}
+	if count < manyGaps {
+		return nil
+	}
+	return fmt.Errorf("the archive has had %d gaps within %s: the store is too slow, or archiving is often interrupted", count, gapsWithin)
 }
 
 // needed returns the first index of a group's log that the archive still needs, or zero.
@@ -242,31 +320,4 @@ func (w *writer) needed(g id.Group) uint64 {
 		return t.upload.next.Load()
 	}
 	return 0
-}
-
-// clock is the median of the nodes' clocks.
-type clock struct {
-	anchor time.Time // of the monotonic clock
-	then   time.Time // the cluster's time at the anchor
-	// The same of the first poll.
-	firstAnchor, firstThen time.Time
-}
-
-// set takes a poll's readings. Between two middle ones it stays near its last time, or at first near the local one.
-func (c *clock) set(start time.Time, readings []time.Time, own time.Time) {
-	if !c.anchor.IsZero() {
-		own = c.then.Add(start.Sub(c.anchor))
-	}
-	middle := readings[(len(readings)-1)/2 : len(readings)/2+1]
-	c.anchor, c.then = start, slices.MinFunc(middle, func(a, b time.Time) int { return cmp.Compare(a.Sub(own).Abs(), b.Sub(own).Abs()) })
-	if c.firstAnchor.IsZero() {
-		c.firstAnchor, c.firstThen = c.anchor, c.then
-	}
-}
-
-func (c *clock) at(t time.Time) instant { return instantOf(c.then.Add(t.Sub(c.anchor))) }
-
-// steady is the present time without the forward steps that this writer has seen, so that they expire nothing.
-func (c *clock) steady() instant {
-	return min(c.at(time.Now()), instantOf(c.firstThen.Add(time.Since(c.firstAnchor))))
 }

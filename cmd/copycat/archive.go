@@ -72,6 +72,7 @@ func describeArchive(ctx context.Context, t *task) error {
 type timelineView struct {
 	Name       string      `json:"timeline"`
 	ClusterID  string      `json:"cluster_id"`
+	Origin     string      `json:"origin"`
 	Ranges     []rangeView `json:"ranges"`
 	Gaps       []rangeView `json:"gaps"`
 	Structures []string    `json:"structures"`
@@ -94,7 +95,7 @@ type keyView struct {
 
 func viewTimeline(t archive.Timeline) timelineView {
 	v := timelineView{
-		Name: t.Name, ClusterID: t.ClusterID, Objects: t.Objects, Bytes: t.Bytes, Corruption: nodestatus.Text(t.Damage),
+		Name: t.Name, ClusterID: t.ClusterID, Origin: t.Origin, Objects: t.Objects, Bytes: t.Bytes, Corruption: nodestatus.Text(t.Damage),
 		Ranges: []rangeView{}, Gaps: []rangeView{}, Structures: []string{}, Keys: []keyView{},
 	}
 	for _, r := range t.Ranges {
@@ -123,6 +124,7 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 		}
 		out.row("timeline", t.Name)
 		out.row("cluster", t.ClusterID)
+		out.row("origin", t.Origin)
 		for _, r := range t.Ranges {
 			out.row("restorable", exactTime(r.From)+" to "+exactTime(r.To))
 		}

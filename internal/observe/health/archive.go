@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
@@ -19,8 +20,23 @@ func (f *Facts) archiveConditions() (found []Condition) {
 	if f.Archive.Failure != "" {
 		found = append(found, Condition{
 			Kind: condition.ArchiveFailed, Severity: condition.Warning, Cause: errors.New(f.Archive.Failure),
-			Remedy: "check the store, its permissions and its expiry rules, or the structure that is named; the archiver retries by itself",
+			Remedy: archiveRemedy(f.Archive.Cause),
 		})
 	}
 	return found
+}
+
+func archiveRemedy(cause archiving.Cause) string {
+	switch cause {
+	case archiving.CauseQuorum:
+		return "start the nodes that are down, or see the other conditions; the archiver resumes by itself"
+	case archiving.CauseDirectory:
+		return "mount the share; if the directory was emptied on purpose, run copycat archive -end DIR to begin a new archive there"
+	case archiving.CauseLoss:
+		return "find out what has deleted the objects, such as an expiry rule, and check with copycat archive what is left; this warning ends after an hour"
+	case archiving.CauseStep, archiving.CauseSeal:
+		return "check the nodes' clocks; copycat archive lists the times under which the moments were archived; this warning ends an hour after the last step"
+	default:
+		return "check the store, its speed, its permissions and its expiry rules; the archiver retries by itself"
+	}
 }

@@ -60,6 +60,9 @@ func Restore(ctx context.Context, r io.Reader, to Target, opt RestoreOptions) (i
 		}
 		return err
 	})
+	if err == nil {
+		err = target.SetAncestor(info.ClusterID)
+	}
 	if err != nil {
 		return Info{}, errors.Join(restoreError(err), target.Abort())
 	}

@@ -38,7 +38,7 @@ func TestArchive(t *testing.T) {
 			t.Parallel()
 			r := newArchiveRun(t, seed)
 			virtual.Run(t, virtual.Options{Nodes: r.nodes, Seed: seed, Tick: 10 * second}, r.runProduction)
-			if r.neighbor != noNeighbor && !t.Failed() {
+			if r.neighbor != noNeighbor {
 				virtual.Run(t, virtual.Options{Nodes: 1, Tick: 10 * second}, r.runNeighbor)
 			}
 		})

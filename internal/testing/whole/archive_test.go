@@ -100,7 +100,10 @@ func (w *world) disturbStore() memstore.Hook {
 // verifyMoment reports whether the archive covers a time. If it claims so, the whole backup must be sound.
 func verifyMoment(c *client, store archive.Store, at time.Time) bool {
 	in, err := archive.Open(c.ctx, store, archive.Point{Time: at})
-	if _, uncovered := errors.AsType[*archive.NotCoveredError](err); uncovered {
+	_, uncovered := errors.AsType[*archive.NotCoveredError](err)
+	_, ambiguous := errors.AsType[*archive.AmbiguousError](err)
+	shownTwice := ambiguous && c.on["clock-step"] && !at.IsZero()
+	if uncovered || shownTwice {
 		c.logf("%v", err)
 		return false
 	}

@@ -71,14 +71,16 @@ func Moment(text string, now time.Time) (time.Time, error) {
 	if m == nil {
 		return time.Time{}, fmt.Errorf("%w: write latest, a span before now such as 10m, or a date, a time and its offset, such as 2026-03-01T09:30:00Z or \"2026-03-01 10:30 +01:00\"", ErrMoment)
 	}
-	t, err := onDay(m[1], fmt.Sprintf("%s:%s:%s", m[2], m[3], strings.Replace(cmp.Or(m[4], "00"), ",", ".", 1)), now.In(zoneOf(m[6])))
+	clock := fmt.Sprintf("%s:%s:%s", m[2], m[3], strings.Replace(cmp.Or(m[4], "00"), ",", ".", 1))
+	t, err := onDay(m[1], clock, now.In(zoneOf(m[6])))
 	if err != nil || t.IsZero() {
 		return time.Time{}, fmt.Errorf("%w: there is no such date or time of day", ErrMoment)
 	}
-	if _, offset := t.In(now.Location()).Zone(); m[5]+m[6] == "" && offset != 0 {
-		wall := t.Format("2006-01-02T15:04:05.999")
-		return time.Time{}, fmt.Errorf("%w: it is ambiguous without a zone: write %sZ for UTC, or %s%s for this machine's time",
-			ErrMoment, wall, wall, t.In(now.Location()).Format("-07:00"))
+	// This machine's today can be another date than UTC's.
+	if local, err := onDay(m[1], clock, now); err == nil && m[5]+m[6] == "" && !local.Equal(t) {
+		const wall = "2006-01-02T15:04:05.999"
+		return time.Time{}, fmt.Errorf("%w: it is ambiguous without a zone: write %sZ for UTC, or %s for this machine's time",
+			ErrMoment, t.Format(wall), local.Format(wall+"-07:00"))
 	}
 	return t, nil
 }

@@ -20,6 +20,8 @@ import (
 type Progress struct {
 	Lag     *time.Duration `json:",omitempty"` // nil: the archive has never held everything
 	Failure string         `json:",omitempty"`
+	Cause   Cause          `json:",omitempty"` // of the failure
+	Clock   int64          `json:",omitzero"`  // the cluster's time, in Unix milliseconds
 	Resume  Resume
 }
 
@@ -55,6 +57,9 @@ type poll struct {
 	Survey bool
 	Token  uint64
 	Pins   []pin `json:",omitempty"`
+
+	Notices   map[Cause]notice `json:",omitempty"`
+	Ancestors []string         `json:",omitempty"`
 }
 
 type answer struct {
@@ -64,6 +69,9 @@ type answer struct {
 	Full    bool       // the poll's token was unknown, so Reports has all replicas
 	Reports []Report   `json:",omitempty"`
 	Gone    []id.Group `json:",omitempty"`
+
+	Keep      time.Duration `json:",omitzero"` // the longest that a candidate on this node wants
+	Ancestors []string      `json:",omitempty"`
 }
 
 func (s *Service) answer(from id.Node, p poll) answer {
@@ -74,6 +82,17 @@ func (s *Service) answer(from id.Node, p poll) answer {
 		if rival := c.standingLocked(); c.archive == p.Archive && rival.Name != p.From.Name && rival.beats(out.Rival) {
 			out.Rival = rival
 		}
+		if c.archive == p.Archive || c.archive == "" { // one that has not reached its store yet may be for this archive
+			out.Keep = max(out.Keep, c.keep)
+		}
+	}
+	s.learnNoticesLocked(p.Notices)
+	s.learnAncestorsLocked(p.Ancestors)
+	if len(s.ancestors) > len(p.Ancestors) {
+		out.Ancestors = s.ancestors
+	}
+	if p.From.Rank == established && p.Clock != 0 {
+		s.clock = heardClock{reading: time.UnixMilli(p.Clock), at: time.Now(), from: p.From.Name}
 	}
 	a := s.archives[p.Archive]
 	if a == nil {
@@ -94,6 +113,7 @@ func (a *archive) note(from id.Node, p poll) {
 	a.polled, a.interval = time.Now(), p.Interval
 	if p.Failure != "" {
 		a.failure = fmt.Sprintf("the archiver on node %s: %s", from, p.Failure)
+		a.cause = p.Cause
 	}
 	if p.From.Rank != established {
 		if a.worker == p.From.Name {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 )
@@ -21,6 +22,9 @@ const (
 	takeoverAfter = 3 * time.Second
 	// stuckAfter, plus an interval, is how long it may send none before it lets the other have it.
 	stuckAfter = 8 * time.Second
+	// maxClockDelay is the longest round trip whose answer tells the time. After a pause of this process, a later one
+	// would look like a step of that clock.
+	maxClockDelay = 2 * time.Second
 )
 
 // rank is how strong a candidate's claim to the work is. The election only saves duplicate work: the store's
@@ -47,6 +51,7 @@ type Candidate struct {
 	s        *Service
 	name     string
 	interval time.Duration
+	keep     time.Duration
 	nodes    map[id.Node]*polled
 	survey   Survey // the last one
 	probes   sync.WaitGroup
@@ -55,6 +60,7 @@ type Candidate struct {
 	archive string
 	rank    rank
 	active  time.Time
+	cause   Cause // of the failure that it has last reported
 }
 
 // polled is what a node's answers add up to.
@@ -75,8 +81,13 @@ type Holding struct {
 type Survey struct {
 	Nodes    []id.Node // that have answered
 	Replicas map[id.Group][]Holding
-	// Clocks are the times of day that those nodes had when the poll began, in order.
-	Clocks   []time.Time
+	Began    time.Time
+	// Clocks are the times of day that those nodes had when the poll began, in order. They include this node's.
+	Clocks []time.Time
+	// Silent counts the nodes that have not answered, and SilentVoters the voting ones that Clocks lacks.
+	Silent, SilentVoters int
+	// Keep is the longest that a candidate on those nodes wants.
+	Keep     time.Duration
 	Outdone  bool // another candidate has a better claim
 	Repeated bool // Nodes and Replicas are those of the previous poll
 }
@@ -97,11 +108,11 @@ func (v Survey) EndsAt(g id.Group, index uint64) bool {
 }
 
 // NewCandidate registers an archiver. The caller must close it.
-func (s *Service) NewCandidate(interval time.Duration) *Candidate {
+func (s *Service) NewCandidate(interval, keep time.Duration) *Candidate {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serial++
-	c := &Candidate{s: s, name: fmt.Sprintf("%s/%x", s.Peers.Self, s.serial), interval: interval, nodes: map[id.Node]*polled{}}
+	c := &Candidate{s: s, name: fmt.Sprintf("%s/%x", s.Peers.Self, s.serial), interval: interval, keep: keep, nodes: map[id.Node]*polled{}}
 	s.candidates[c] = true
 	s.refusal = ""
 	return c
@@ -140,6 +151,24 @@ func (c *Candidate) Heard() (working bool, _ Resume) {
 	return a.worker != "" && a.worker != c.name && time.Since(a.worked) < takeoverAfter+a.interval, a.resume
 }
 
+// heardClock is the cluster's time as an established archiver has last announced it.
+type heardClock struct {
+	reading time.Time
+	at      time.Time // of this node's monotonic clock
+	from    string
+}
+
+// HeardClock returns the cluster's time according to the last archiver, and when this node has heard that. Both are
+// zero if there was none, or it was this one.
+func (c *Candidate) HeardClock() (reading, at time.Time) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	if c.s.clock.from == c.name {
+		return time.Time{}, time.Time{}
+	}
+	return c.s.clock.reading, c.s.clock.at
+}
+
 // begin takes a rank, and returns the poll that announces it, with the nodes to send it to.
 func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
 	var nodes []id.Node
@@ -153,12 +182,16 @@ func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
 	c.rank, c.active = r, time.Now()
-	return poll{Progress: p, Archive: c.archive, From: standing{r, c.name}, Interval: c.interval}, nodes
+	c.cause = p.Cause
+	return poll{
+		Progress: p, Archive: c.archive, From: standing{r, c.name}, Interval: c.interval,
+		Notices: c.s.currentNoticesLocked(), Ancestors: c.s.ancestors,
+	}, nodes
 }
 
 // Resign tells the nodes that this candidate does not work. failure says why, or is empty.
-func (c *Candidate) Resign(ctx context.Context, failure string) {
-	p, nodes := c.begin(waiting, Progress{Failure: failure})
+func (c *Candidate) Resign(ctx context.Context, failure string, cause Cause) {
+	p, nodes := c.begin(waiting, Progress{Failure: failure, Cause: cause})
 	clear(c.nodes)
 	c.survey = Survey{}
 	rpc.AskAll(ctx, pollTimeout, nodes, func(ctx context.Context, node id.Node) *answer { return c.ask(ctx, node, p) })
@@ -167,7 +200,7 @@ func (c *Candidate) Resign(ctx context.Context, failure string) {
 // GiveUp is Resign for a candidate that will not try again. This node reports the failure until it has a new
 // candidate, also while another node archives.
 func (c *Candidate) GiveUp(ctx context.Context, failure string) {
-	c.Resign(ctx, failure)
+	c.Resign(ctx, failure, CauseStore)
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
 	c.s.refusal = fmt.Sprintf("the archiver on node %s: %s", c.s.Peers.Self, failure)
@@ -190,6 +223,7 @@ func (c *Candidate) ask(ctx context.Context, node id.Node, p poll) *answer {
 // since it last resigned. needed returns the first index of a group's log that must be kept, or zero.
 func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, needed func(id.Group) uint64) Survey {
 	r, began := claiming, time.Now()
+	own := c.s.Wall().Round(0)
 	if wrote {
 		r = established
 	}
@@ -213,12 +247,19 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 		request := c.nodes[node].request(p, needed)
 		sent := time.Since(began)
 		a := c.ask(ctx, node, request)
-		if a != nil {
-			a.Wall -= int64(sent+time.Since(began)) / 2
+		switch received := time.Since(began); {
+		case a == nil:
+		case node == c.s.Peers.Self:
+			a.Wall = own.UnixNano()
+		case received-sent > maxClockDelay:
+			a.Wall = 0
+		default:
+			a.Wall -= int64(sent+received) / 2
 		}
 		return a
 	})
-	v := Survey{Replicas: c.survey.Replicas, Repeated: true}
+	v := Survey{Replicas: c.survey.Replicas, Began: began, Keep: c.keep, Repeated: true}
+	var timed []id.Node
 	for i, a := range answers {
 		n := c.nodes[asked[i]]
 		if a == nil {
@@ -226,11 +267,21 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 			continue
 		}
 		n.add(a)
-		v.Nodes, v.Clocks = append(v.Nodes, asked[i]), append(v.Clocks, time.Unix(0, a.Wall))
+		v.Nodes = append(v.Nodes, asked[i])
+		if a.Wall != 0 {
+			timed = append(timed, asked[i])
+			v.Clocks = append(v.Clocks, time.Unix(0, a.Wall))
+		}
+		v.Keep = max(v.Keep, a.Keep)
+		c.s.LearnAncestors(a.Ancestors)
 		v.Outdone = v.Outdone || a.Rival.beats(p.From)
 		v.Repeated = v.Repeated && !a.Full && len(a.Reports)+len(a.Gone) == 0
 	}
+	if len(v.Clocks) == 0 { // the context has ended
+		v.Clocks = []time.Time{own}
+	}
 	slices.SortFunc(v.Clocks, time.Time.Compare)
+	v.countSilent(c.s.Nodes(), timed)
 	v.Repeated = v.Repeated && slices.Equal(v.Nodes, c.survey.Nodes)
 	if !v.Repeated {
 		v.Replicas = make(map[id.Group][]Holding, len(v.Replicas))
@@ -242,6 +293,22 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 	}
 	c.survey = v
 	return v
+}
+
+// countSilent counts the expected nodes that have not answered, or whose clocks were not read. A node that has left,
+// or a client that is down, may never return.
+func (v *Survey) countSilent(expected []gossip.Node, timed []id.Node) {
+	for _, n := range expected {
+		if !n.Alive && (n.Left || n.NonVoting) {
+			continue
+		}
+		if !slices.Contains(v.Nodes, n.ID) {
+			v.Silent++
+		}
+		if !n.NonVoting && !slices.Contains(timed, n.ID) {
+			v.SilentVoters++
+		}
+	}
 }
 
 func (c *Candidate) probe(ctx context.Context, node id.Node, n *polled, p poll) {

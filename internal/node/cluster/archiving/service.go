@@ -57,6 +57,12 @@ type Service struct {
 	candidates map[*Candidate]bool // the archivers in this process
 	serial     uint64              // of candidates and answers
 	refusal    string              // why the last archiver in this process has given up
+	notices    map[Cause]notice
+	clock      heardClock
+
+	// The data directory keeps these. They are replaced, and never changed.
+	ancestors   []string
+	directories map[string]string // the archive's ID by the directory's path
 }
 
 // archive is what the polls have said about one archive. Its times are of this node's monotonic clock.
@@ -68,6 +74,7 @@ type archive struct {
 	worker         string // the established archiver, until it resigns
 	node           id.Node
 	failure        string
+	cause          Cause
 	resume         Resume
 
 	pins  map[id.Group]uint64
@@ -80,7 +87,9 @@ func New(cfg Config) *Service {
 	if cfg.Wall == nil {
 		cfg.Wall = time.Now
 	}
-	s := &Service{Config: cfg, archives: map[string]*archive{}, candidates: map[*Candidate]bool{}}
+	s := &Service{Config: cfg, archives: map[string]*archive{}, candidates: map[*Candidate]bool{}, notices: map[Cause]notice{}}
+	s.directories = cfg.Dir.Identity().ArchiveDirs
+	s.LearnAncestors(cfg.Dir.Identity().Ancestors)
 	s.serial = cfg.Dir.Identity().Incarnation << 32 // no token of an earlier process is repeated
 	if at := cfg.Dir.Identity().Archived; at != 0 {
 		s.archives[""] = &archive{covered: time.Now().Add(-max(cfg.Wall().Sub(time.Unix(at, 0)), 0))}
@@ -95,7 +104,8 @@ type Status struct {
 	Late     bool   // the lag deserves a warning
 	Covered  int64  // when the archive last held everything, in Unix seconds; zero if that is not known
 	Archiver string // the node that works, or empty
-	Failure  string
+	Failure  string // also has the notices
+	Cause    Cause  // of the failure, or else of the first notice
 }
 
 // Status describes the worst of the archives that are being polled, or else the one that was polled last. So an
@@ -113,7 +123,10 @@ func (s *Service) Status() (st Status) {
 		if a != last && a.isSilent(now) {
 			continue
 		}
-		st.Failure = max(st.Failure, a.failure)
+		if a.failure > st.Failure {
+			st.Failure = a.failure
+			st.Cause = a.cause
+		}
 		if name != "" && (worst == nil || a.covered.Before(worst.covered)) {
 			worst = a
 		}
@@ -129,6 +142,7 @@ func (s *Service) Status() (st Status) {
 	if worst.worker != "" && !worst.isSilent(now) {
 		st.Archiver = worst.node.String()
 	}
+	s.addNoticesLocked(&st)
 	return st
 }
 
@@ -157,7 +171,9 @@ func (s *Service) Tick() {
 	})
 	s.mu.Unlock()
 	st, recorded := s.Status(), s.Dir.Identity().Archived
-	if st.Expected && (recorded == 0 || st.Covered-recorded >= int64(recordEvery.Seconds())) {
+	s.storeMemory()
+	outdated := st.Covered != 0 && time.Unix(st.Covered, 0).Sub(time.Unix(recorded, 0)).Abs() >= recordEvery
+	if st.Expected && (recorded == 0 || outdated) {
 		if err := s.record(); err != nil {
 			s.Log.Debug("the archive's time was not recorded", "error", err) // a failed disk has its own condition
 		}
@@ -167,6 +183,9 @@ func (s *Service) Tick() {
 func (s *Service) record() error {
 	return s.Dir.Change(func(i *datadir.Identity) {
 		st := s.Status()
+		if st.Covered != 0 && i.LastBackup > s.Wall().Unix() {
+			i.LastBackup = 0 // a clock that was ahead has recorded it, and it would hide the age of later backups
+		}
 		i.Archived, i.LastBackup = 0, max(i.LastBackup, st.Covered)
 		if st.Expected {
 			i.Archived = s.Wall().Add(-st.Lag).Unix()
@@ -236,15 +255,23 @@ const refused = "refused: "
 func (s *Service) forget() error {
 	covered := s.Status().Covered
 	s.mu.Lock()
-	if len(s.candidates) > 0 {
-		s.mu.Unlock()
-		return errors.New("it still runs an archiver: stop that first")
+	for c := range s.candidates {
+		if c.cause != CauseDirectory { // such a candidate waits for this call, and then begins a new archive
+			s.mu.Unlock()
+			return errors.New("it still runs an archiver: stop that first")
+		}
 	}
 	for _, a := range s.archives {
 		s.unpinLocked(a)
 	}
 	clear(s.archives)
+	clear(s.notices)
 	s.refusal = ""
+	s.directories = nil
 	s.mu.Unlock()
-	return s.Dir.Change(func(i *datadir.Identity) { i.Archived, i.LastBackup = 0, max(i.LastBackup, covered) })
+	return s.Dir.Change(func(i *datadir.Identity) {
+		i.Archived = 0
+		i.ArchiveDirs = nil
+		i.LastBackup = max(i.LastBackup, covered)
+	})
 }

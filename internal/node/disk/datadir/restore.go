@@ -28,25 +28,37 @@ type Restoring struct {
 	dir     string
 	lock    io.Closer
 	created []string // directories that Abort removes, children first
+	id      Identity
 }
 
 // BeginRestore claims a directory that is missing, empty, or left by an interrupted restore.
 func BeginRestore(fsys vfs.FS, dir string, node id.Node, cluster id.Cluster) (*Restoring, error) {
-	identity, err := json.MarshalIndent(Identity{Version: identityVersion, NodeID: node.String(), ClusterID: cluster.String()}, "", "  ")
-	if err != nil {
-		return nil, err
-	}
-	r := &Restoring{fs: fsys, dir: dir}
+	r := &Restoring{fs: fsys, dir: dir, id: Identity{Version: identityVersion, NodeID: node.String(), ClusterID: cluster.String()}}
 	if err := r.claim(); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
-	if err = r.clearStores(); err == nil {
-		err = WriteFile(fsys, dir, restoringFile, append(identity, '\n'))
+	err := r.clearStores()
+	if err == nil {
+		err = r.writeIdentity()
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Abort())
 	}
 	return r, nil
+}
+
+// SetAncestor records the cluster that the backup was taken from.
+func (r *Restoring) SetAncestor(cluster string) error {
+	r.id.Ancestors = []string{cluster}
+	return r.writeIdentity()
+}
+
+func (r *Restoring) writeIdentity() error {
+	identity, err := json.MarshalIndent(r.id, "", "  ")
+	if err != nil {
+		return err
+	}
+	return WriteFile(r.fs, r.dir, restoringFile, append(identity, '\n'))
 }
 
 func (r *Restoring) claim() (err error) {

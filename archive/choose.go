@@ -1,0 +1,200 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+// choose returns the only timeline that can be meant, or an *AmbiguousError. It picks the cluster first, and then one
+// of its timelines. If none covers the time, it returns one for which the caller will find that out.
+func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error) {
+	founded := slices.DeleteFunc(families(all), func(f *family) bool { return min(foundingOf(f.cluster), f.first()) > at })
+	if len(founded) == 0 || len(all) == 1 {
+		return all[0], nil
+	}
+	for _, f := range founded {
+		for _, t := range f.timelines {
+			if err := t.readTip(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if err := f.readDescent(ctx); err != nil {
+			return nil, err
+		}
+	}
+	f := chooseCluster(founded, at)
+	if f == nil {
+		return nil, ambiguous(ctx, founded, func(*timeline) bool { return true })
+	}
+	rivals, err := f.rivals(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	if len(rivals) > 1 {
+		return nil, ambiguous(ctx, []*family{f}, func(t *timeline) bool { return slices.Contains(rivals, t) })
+	}
+	return rivals[0], nil
+}
+
+// chooseCluster returns the cluster that succeeds all others, or nil.
+func chooseCluster(all []*family, at instant) *family {
+	var recorded, unrecorded []*family
+	for _, f := range all {
+		if f.descent != nil {
+			recorded = append(recorded, f)
+		} else {
+			unrecorded = append(unrecorded, f)
+		}
+	}
+	if len(unrecorded) > 0 {
+		last := chooseByTime(unrecorded, at)
+		if last == nil {
+			return nil
+		}
+		recorded = append(recorded, last)
+	}
+	for _, f := range recorded {
+		if !slices.ContainsFunc(recorded, func(other *family) bool { return other != f && !f.succeeds(other) }) {
+			return f
+		}
+	}
+	return nil
+}
+
+// succeeds reports whether the cluster has replaced another. It must descend from that one, which must have ended
+// before the restore. Otherwise it is a drill or a copy, and the other has changes that it lacks.
+func (f *family) succeeds(old *family) bool {
+	line := append([]string{f.cluster}, f.descent.ancestors()...)
+	generation := slices.Index(line, old.cluster)
+	if generation < 1 {
+		return false
+	}
+	end := old.end()
+	wroteAfterRestore := end.Ended > foundingOf(line[generation-1]) || f.descent.hasGoneOn(old)
+	// An idle cluster writes once a minute. Until its next round is overdue, it may still run beside its copy.
+	hasStopped := end.final || f.end().Ended > end.live()
+	return hasStopped && !wroteAfterRestore
+}
+
+// hasGoneOn reports whether an ancestor has written since its descendant first looked. That depends on no clock.
+func (d *descent) hasGoneOn(ancestor *family) bool {
+	var seen, changed bool
+	for _, t := range ancestor.timelines {
+		last, known := d.Seen[t.name]
+		seen = seen || known
+		changed = changed || t.tip.Seq > last
+	}
+	return seen && changed
+}
+
+// end returns the cluster's last round. The times of a sealed timeline say nothing about that, if another follows it.
+func (f *family) end() tip {
+	end := f.newest().tip
+	for _, t := range f.timelines {
+		if !t.tip.sealed && t.tip.Ended > end.Ended {
+			end = t.tip
+		}
+	}
+	return end
+}
+
+// chooseByTime is the rule of ed47a612, which recorded no descent. Of the clusters that have begun by a time, it takes
+// the one that lasts longest, or returns nil if another was in use beside it.
+func chooseByTime(all []*family, at instant) *family {
+	best := slices.MinFunc(all, func(a, b *family) int { return cmp.Compare(a.first(), b.first()) })
+	for _, f := range all {
+		if f.first() <= at && f.end().Ended >= best.end().Ended {
+			best = f
+		}
+	}
+	if at != latest && at > best.end().live() {
+		return best
+	}
+	isRival := func(f *family) bool {
+		overlaps := f.first() <= at && f.end().Ended >= best.first()
+		inUse := f.end().live() >= min(at, best.end().Ended)
+		if at == latest {
+			return inUse || (overlaps && f.first() < best.first())
+		}
+		return overlaps && inUse
+	}
+	if slices.ContainsFunc(all, func(f *family) bool { return f != best && isRival(f) }) {
+		return nil
+	}
+	return best
+}
+
+// rivals returns the cluster's timelines that could be meant by a time. There is at least one.
+func (f *family) rivals(ctx context.Context, at instant) ([]*timeline, error) {
+	if at == latest {
+		return f.latestRivals(), nil
+	}
+	begun := slices.DeleteFunc(slices.Clone(f.timelines), func(t *timeline) bool { return t.first() > at })
+	switch len(begun) {
+	case 0:
+		return f.timelines[:1], nil
+	case 1:
+		return begun, nil
+	}
+	var rivals []*timeline
+	for _, t := range begun {
+		covers, err := t.mayCover(ctx, at)
+		if err != nil {
+			return nil, err
+		}
+		// A later timeline is a rival even without the time, if it follows a recovery or has yet to archive that time.
+		recovered := len(rivals) > 0 && incarnationOf(t.name).Recovery != incarnationOf(rivals[0].name).Recovery
+		pending := len(rivals) > 0 && !t.tip.sealed && at > t.tip.Ended && at <= t.tip.live()
+		if covers || recovered || pending {
+			rivals = append(rivals, t)
+		}
+	}
+	if len(rivals) == 0 {
+		return begun[len(begun)-1:], nil
+	}
+	return rivals, nil
+}
+
+// latestRivals returns the last timeline, after the unsealed ones that were written once it had begun.
+func (f *family) latestRivals() []*timeline {
+	recovery := incarnationOf(f.newest().name).Recovery
+	isCurrent := func(t *timeline) bool { return incarnationOf(t.name).Recovery == recovery }
+	recovered := f.timelines[slices.IndexFunc(f.timelines, isCurrent)].first()
+	return slices.DeleteFunc(slices.Clone(f.timelines), func(t *timeline) bool {
+		// Only a seal begins a higher number, so an unsealed timeline of the same recovery was written after its seal.
+		wentOn := !t.tip.sealed && (isCurrent(t) || t.tip.Ended >= recovered)
+		return t != f.newest() && !wentOn
+	})
+}
+
+// mayCover reports whether the timeline covers a time that is not before its first, or corruption hides the answer.
+func (t *timeline) mayCover(ctx context.Context, at instant) (bool, error) {
+	if at > t.tip.live() {
+		return false, nil
+	}
+	s, quiet, err := t.stateAt(ctx, at)
+	if err != nil {
+		return true, unlessDamage(err)
+	}
+	return at <= max(s.Began, quiet)+s.Slack, nil
+}
+
+// ambiguous describes the selected timelines.
+func ambiguous(ctx context.Context, all []*family, selected func(*timeline) bool) *AmbiguousError {
+	e := new(AmbiguousError)
+	for _, f := range all {
+		for _, t := range f.timelines {
+			if !selected(t) {
+				continue
+			}
+			c := Candidate{Timeline: t.name, Range: Range{t.first().time(), t.tip.Ended.time()}, Origin: f.origin(t)}
+			if s := t.lastState(ctx); s != nil {
+				c.Structures = len(s.Structures)
+			}
+			e.Timelines = append(e.Timelines, t.name)
+			e.Candidates = append(e.Candidates, c)
+		}
+	}
+	return e
+}

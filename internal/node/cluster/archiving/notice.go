@@ -1,0 +1,88 @@
+package archiving
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Cause says what is to blame for a failure or a notice, and so selects the remedy.
+type Cause string
+
+// The causes. An earlier release sends none, which stands for the store.
+const (
+	CauseStore     Cause = ""
+	CauseQuorum    Cause = "quorum"    // the catalog or a structure cannot be read
+	CauseDirectory Cause = "directory" // the directory has lost its archive, as a bare mount point has
+	CauseLoss      Cause = "loss"      // objects are gone
+	CauseStep      Cause = "step"      // the cluster's clock has stepped
+	CauseSeal      Cause = "seal"      // a step back has ended a timeline
+)
+
+// noticeLifetime is how long the nodes report an event.
+const noticeLifetime = time.Hour
+
+// notice is an event that the operator must learn of, although the archive has recovered from it. Every poll carries
+// the notices of its node, so they outlast the archiver that has found them.
+type notice struct {
+	Text string
+	Age  time.Duration // when it is sent
+
+	at time.Time
+}
+
+// Notify makes all nodes report an event for an hour. It replaces an earlier one with the same cause.
+func (s *Service) Notify(cause Cause, text string) {
+	s.Log.Warn("the archive needs attention", "event", text)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.notices[cause] = notice{Text: text, at: time.Now()}
+}
+
+// Noticed reports whether this node knows of an event with that cause within the last d.
+func (s *Service) Noticed(cause Cause, d time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, known := s.notices[cause]
+	return known && time.Since(n.at) < d
+}
+
+// currentNoticesLocked returns the notices that have not lapsed, with their ages.
+func (s *Service) currentNoticesLocked() map[Cause]notice {
+	var current map[Cause]notice
+	for cause, n := range s.notices {
+		if n.Age = time.Since(n.at); n.Age >= noticeLifetime {
+			continue
+		}
+		if current == nil {
+			current = map[Cause]notice{}
+		}
+		current[cause] = n
+	}
+	return current
+}
+
+// learnNoticesLocked keeps the newer notice of each cause. A repetition seems newer by its time in transit, and
+// must not prolong the notice.
+func (s *Service) learnNoticesLocked(received map[Cause]notice) {
+	for cause, n := range received {
+		n.at = time.Now().Add(-max(n.Age, 0))
+		own := s.notices[cause]
+		repeated := n.Text == own.Text && n.at.Sub(own.at) < probeTimeout
+		if n.at.After(own.at) && !repeated {
+			s.notices[cause] = n
+		}
+	}
+}
+
+// addNoticesLocked appends the notices to a status's failure.
+func (s *Service) addNoticesLocked(st *Status) {
+	notices := s.currentNoticesLocked()
+	for _, cause := range slices.Sorted(maps.Keys(notices)) {
+		if st.Failure == "" {
+			st.Cause = cause
+		}
+		st.Failure = strings.TrimPrefix(st.Failure+"; "+notices[cause].Text, "; ")
+	}
+}
