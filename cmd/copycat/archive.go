@@ -156,3 +156,20 @@ func printTimelines(out *printer, store archive.Store, timelines []timelineView)
 		out.line("\nRetention covers only a timeline that is being written. To delete another, remove the folder of its name from %s.", printable(fmt.Sprint(store)))
 	}
 }
+
+// timelineChoice lists the candidates of an ambiguous restore.
+type timelineChoice struct {
+	store archive.Store
+	cause *archive.AmbiguousError
+}
+
+func (e timelineChoice) Error() string {
+	text := printable(fmt.Sprint(e.store)) + ": several timelines could be meant; choose one with -timeline"
+	for _, c := range e.cause.Candidates {
+		text += fmt.Sprintf("\n\n  timeline    %s\n  origin      %s\n  moments     %s to %s\n  structures  %d",
+			printable(c.Timeline), printable(c.Origin), exactTime(c.From), exactTime(c.To), c.Structures)
+	}
+	return text
+}
+
+func (e timelineChoice) Unwrap() error { return e.cause }

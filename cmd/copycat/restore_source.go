@@ -53,9 +53,10 @@ func (s *restoreSource) open(ctx context.Context, t *task, location string, opt 
 	}
 	s.point.Structures, s.point.AllowIncomplete = opt.Structures, opt.AllowIncomplete
 	r, err := archive.Open(ctx, store, s.point)
-	if _, ok := errors.AsType[*archive.AmbiguousError](err); ok {
-		err = fmt.Errorf("%w; choose one with -timeline", err)
-	} else if errors.Is(err, copycat.ErrBackupIncomplete) && !opt.AllowIncomplete {
+	if e, ok := errors.AsType[*archive.AmbiguousError](err); ok {
+		return nil, timelineChoice{store, e}
+	}
+	if errors.Is(err, copycat.ErrBackupIncomplete) && !opt.AllowIncomplete {
 		err = fmt.Errorf("%w; -allow-incomplete accepts that", err)
 	} else if e, ok := errors.AsType[*archive.NotCoveredError](err); ok && e.After.IsZero() && e.Time.Sub(e.Before) < time.Minute {
 		err = fmt.Errorf("%w; an idle cluster is archived once a minute, so use that moment or try again later", err)
