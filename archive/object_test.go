@@ -3,7 +3,9 @@ package archive
 import (
 	"encoding/binary"
 	"errors"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/id"
@@ -18,6 +20,32 @@ func Content(name string, object []byte) []byte {
 func Object(name string, content []byte) []byte {
 	object, _, _ := seal(name, content)
 	return object
+}
+
+// DelayLastRound makes the last round of a store end later.
+func DelayLastRound(objects map[string][]byte, put func(name string, object []byte), by time.Duration) {
+	var last string
+	for name := range objects {
+		if strings.Contains(name, rounds) {
+			last = max(last, name)
+		}
+	}
+	r, entries, _ := decode[round](last, Content(last, objects[last]))
+	r.Ended += span(by)
+	content, _ := encode(r, entries)
+	put(last, Object(last, content))
+}
+
+// DropDescent rewrites the checkpoints of a store without the field that ed47a612 lacks.
+func DropDescent(objects map[string][]byte, put func(name string, object []byte)) {
+	for name, object := range objects {
+		if strings.Contains(name, checkpoints) {
+			s, _, _ := decode[state](name, Content(name, object))
+			s.Descent = nil
+			content, _ := encode(s, nil)
+			put(name, Object(name, content))
+		}
+	}
 }
 
 // A server that lists folder by folder must return the timelines in byte order too.

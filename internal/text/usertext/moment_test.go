@@ -41,3 +41,12 @@ func TestMoment(t *testing.T) {
 		t.Errorf("a time without a zone, on a machine that does not use UTC: %v", err)
 	}
 }
+
+func TestMomentOffersTheMachinesOwnDay(t *testing.T) {
+	t.Parallel()
+	evening := time.Date(2026, 3, 1, 20, 0, 0, 0, time.FixedZone("PST", -8*3600)) // 2 March in UTC
+	_, err := Moment("yesterday 17:00", evening)
+	if !errors.Is(err, ErrMoment) || !strings.Contains(err.Error(), "2026-03-01T17:00:00Z") || !strings.Contains(err.Error(), "2026-02-28T17:00:00-08:00") {
+		t.Error(err)
+	}
+}
