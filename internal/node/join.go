@@ -59,7 +59,7 @@ func (n *Node) adopt(cluster id.Cluster) error {
 
 // watchTakeOver checks once before it returns, so that a node which replaces no other is ready when it has started.
 func (n *Node) watchTakeOver() {
-	r := takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log}
+	r := takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log, Pause: &n.takeOver}
 	if !r.Check(n.ctx) {
 		n.running.Go(func() { r.Run(n.ctx) })
 	}
@@ -70,7 +70,9 @@ func (n *Node) takeOverGate() takeover.Gate {
 }
 
 // TakingOver reports whether the node joined empty, and has yet to take over the voters of lost nodes.
-func (n *Node) TakingOver() bool { return n.stores.Dir.Identity().TakingOver }
+func (n *Node) TakingOver() bool {
+	return n.stores.Dir.Identity().TakingOver && !n.takeOver.Holds(&n.peers)
+}
 
 // joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.
 func (n *Node) joinCluster() error {

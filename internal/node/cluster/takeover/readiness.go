@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
@@ -35,6 +36,20 @@ type Readiness struct {
 	// Report returns this node's answer to rpc.MethodReport.
 	Report func(context.Context) ([]byte, error)
 	Log    *slog.Logger
+	Pause  *Pause
+}
+
+// Pause suspends the wait while the catalog has no quorum. Nothing can be taken over then, but the wait must resume
+// when a voter returns. The zero value suspends nothing. It is safe for concurrent use.
+type Pause struct {
+	alive atomic.Pointer[map[id.Node]bool] // the voting nodes at the check that began it
+}
+
+// Holds reports whether the wait is suspended. That ends as soon as another voting node is alive.
+func (p *Pause) Holds(v *peers.View) bool {
+	alive := p.alive.Load()
+	isNew := func(o gossip.Node) bool { return o.Alive && !o.NonVoting && !(*alive)[o.ID] }
+	return alive != nil && !slices.ContainsFunc(v.Gossip().Nodes(), isNew)
 }
 
 // Run calls Check until it passes or ctx ends.
@@ -53,23 +68,28 @@ func (r Readiness) Run(ctx context.Context) {
 	}
 }
 
-// Check reports whether no structure waits for this node. Once that is so, it clears Identity.TakingOver for good.
+// Check reports whether no structure waits for this node. Once that is so, and the catalog has a quorum, it clears
+// Identity.TakingOver permanently.
 func (r Readiness) Check(ctx context.Context) bool {
 	if !r.Dir.Identity().TakingOver {
 		return true
 	}
-	if r.isAwaited(ctx) || ctx.Err() != nil {
-		return false
+	if self, _ := r.Peers.Known(r.Peers.Self); peers.MayVote(self) {
+		c := r.survey(ctx)
+		if r.isAwaited(ctx, c) || ctx.Err() != nil {
+			r.Pause.alive.Store(nil)
+			return false
+		}
+		if g, seen := c.groups[catalog.ID]; seen && !c.mayHaveQuorum(votersOf(g)) {
+			r.Pause.alive.Store(&c.alive)
+			return false
+		}
 	}
 	return r.Dir.Change(func(i *datadir.Identity) { i.TakingOver = false }) == nil // a condition reports the disk
 }
 
 // isAwaited also reports true if it cannot tell.
-func (r Readiness) isAwaited(ctx context.Context) bool {
-	if self, _ := r.Peers.Known(r.Peers.Self); !peers.MayVote(self) {
-		return false
-	}
-	c := r.survey(ctx)
+func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 	if _, seen := c.groups[catalog.ID]; !seen && !c.hasFirstRelease {
 		return true // gossip has yet to tell of the other nodes
 	}
@@ -104,7 +124,8 @@ func (r Readiness) options(ctx context.Context) map[id.Structure]raftgroup.Optio
 
 // census is what the voting nodes have reported.
 type census struct {
-	running         map[id.Node]bool
+	alive           map[id.Node]bool                       // to gossip
+	running         map[id.Node]bool                       // they have answered
 	groups          map[id.Structure]clusterstatus.Replica // the replica that knows its group's members best
 	hasFirstRelease bool                                   // such a node runs, but has no report
 }
@@ -119,8 +140,9 @@ func (r Readiness) survey(ctx context.Context) census {
 		}
 		return answer
 	})
-	c := census{running: map[id.Node]bool{}, groups: map[id.Structure]clusterstatus.Replica{}}
+	c := census{alive: map[id.Node]bool{}, running: map[id.Node]bool{}, groups: map[id.Structure]clusterstatus.Replica{}}
 	for i, answer := range answers {
+		c.alive[nodes[i].ID] = true
 		if answer == nil {
 			continue
 		}
@@ -146,9 +168,28 @@ func knowsMore(a, b clusterstatus.Replica) bool {
 	return a.Applied > b.Applied
 }
 
-// lacksVoter reports whether a group has a quorum, but would lose it with one more node, and whether self could still
-// change that. During a joint change, both sets of voters count. keep are the other nodes with a running voter.
+// lacksVoter reports whether a group has a quorum and a lost voter, and whether self could still replace that voter.
+// keep are the other nodes with a running voter.
 func (c census) lacksVoter(g clusterstatus.Replica, self id.Node) (keep []id.Node, lacks bool) {
+	voters := votersOf(g)
+	keep = slices.DeleteFunc(slices.Clone(voters), func(n id.Node) bool { return !c.running[n] })
+	canTakeOver := len(keep) < len(voters) && !slices.Contains(keep, self)
+	return keep, canTakeOver && c.mayHaveQuorum(voters) && !g.Deleted
+}
+
+// mayHaveQuorum also counts a node that has not answered, until gossip gives it up. One late report must not end the wait.
+func (c census) mayHaveQuorum(voters []id.Node) bool {
+	alive := 0
+	for _, node := range voters {
+		if c.alive[node] {
+			alive++
+		}
+	}
+	return alive > len(voters)/2
+}
+
+// votersOf returns the nodes of a group's voters. During a joint change, those are the outgoing ones.
+func votersOf(g clusterstatus.Replica) []id.Node {
 	var voters, outgoing []id.Node
 	for _, m := range g.Members {
 		node, _ := id.ParseNode(m.Node) // the zero ID does not run
@@ -160,10 +201,7 @@ func (c census) lacksVoter(g clusterstatus.Replica, self id.Node) (keep []id.Nod
 		}
 	}
 	if len(outgoing) > 0 {
-		voters = outgoing
+		return outgoing
 	}
-	keep = slices.DeleteFunc(slices.Clone(voters), func(n id.Node) bool { return !c.running[n] })
-	hasLostVoter := len(keep) < len(voters)
-	hasBareQuorum := len(keep) == len(voters)/2+1
-	return keep, hasLostVoter && hasBareQuorum && !g.Deleted && !slices.Contains(keep, self)
+	return voters
 }
