@@ -57,9 +57,22 @@ func (v *View) candidates(s id.Structure, opt raftgroup.Options, without []id.No
 	return picked
 }
 
-// countExpected counts the expected voters that a creation waits for.
-func (v *View) countExpected(opt raftgroup.Options) int {
-	return len(slices.DeleteFunc(v.expectedVoters(opt, v.RosterService.Outlook()), v.isDownInStandby(opt)))
+// countExpected counts the expected voters that a creation waits for. It leaves out the former nodes of a machine
+// that now runs another one, or a site of one machine would seem to have three nodes after two new disks.
+func (v *View) countExpected(opt raftgroup.Options) (expected int) {
+	nodes := slices.DeleteFunc(v.expectedVoters(opt, v.RosterService.Outlook()), v.isDownInStandby(opt))
+	for _, o := range nodes {
+		if !hasSuccessor(o, nodes) {
+			expected++
+		}
+	}
+	return expected
+}
+
+// hasSuccessor reports whether a younger one of nodes has the address of a node that is down.
+func hasSuccessor(o gossip.Node, nodes []gossip.Node) bool {
+	succeeds := func(next gossip.Node) bool { return next.Transport == o.Transport && next.ID.Compare(o.ID) > 0 }
+	return !o.Alive && o.Transport != "" && slices.ContainsFunc(nodes, succeeds)
 }
 
 // isDownInStandby selects the nodes that are down outside the primary data center. After a promotion they may
@@ -91,8 +104,9 @@ func (v *View) expectedVoters(opt raftgroup.Options, outlook roster.Outlook) []g
 	})
 }
 
-// DeferrableVoters implements catalog.Deferral. It puts the catalog's voters first. It leaves out a node whose feature
-// level is unknown, because such a member would keep the structure from raising its level, and so from opening.
+// DeferrableVoters implements catalog.Deferral. It puts the catalog's voters first, and nodes with a successor last.
+// It leaves out a node whose feature level is unknown, because such a member would keep the structure from raising
+// its level, and so from opening.
 func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	outlook := v.RosterService.Outlook()
 	expected := v.expectedVoters(opt, outlook)
@@ -101,17 +115,19 @@ func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	} else if len(outlook.Voters) < FirstVoters { // a promotion has given the other site up
 		expected = slices.DeleteFunc(expected, v.isDownInStandby(opt))
 	}
-	var first, others []id.Node
+	var first, others, last []id.Node
 	for _, o := range expected {
 		switch {
 		case o.Version == 0:
+		case hasSuccessor(o, expected):
+			last = append(last, o.ID)
 		case slices.Contains(outlook.Voters, o.ID):
 			first = append(first, o.ID)
 		default:
 			others = append(others, o.ID)
 		}
 	}
-	return append(first, others...)
+	return slices.Concat(first, others, last)
 }
 
 // LiveVoters are the live nodes that may be given a voter.

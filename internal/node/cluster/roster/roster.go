@@ -13,6 +13,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,7 @@ type Roster struct {
 
 	current  atomic.Pointer[records]
 	changing iolock.Mutex // held while the records are changed and stored
+	moved    sync.Map     // has the id.Node of each absent node at whose address another node has answered
 }
 
 // Open reads the roster of a node in the given data center.
@@ -74,6 +76,8 @@ func parse(list []datadir.Peer) records {
 	return all
 }
 
+func isExpected(p datadir.Peer) bool { return !p.Gone && !p.Replaced }
+
 func (all records) sorted() []datadir.Peer {
 	return slices.SortedFunc(maps.Values(all), func(a, b datadir.Peer) int { return cmp.Compare(a.NodeID, b.NodeID) })
 }
@@ -88,10 +92,20 @@ func (r *Roster) records() records {
 // Node describes a recorded node as one that is down. Left says that it is no longer expected.
 func (r *Roster) Node(node id.Node) (gossip.Node, bool) {
 	p, recorded := r.records()[node]
-	if !recorded {
+	if !recorded || p.Replaced {
 		return gossip.Node{}, false
 	}
 	return r.describe(node, p), true
+}
+
+// Address returns where to dial an expected node that gossip does not know.
+func (r *Roster) Address(node id.Node) (string, bool) {
+	p := r.records()[node]
+	if p.Address == "" || !isExpected(p) {
+		return "", false
+	}
+	_, moved := r.moved.Load(node)
+	return p.Address, !moved
 }
 
 func (r *Roster) describe(node id.Node, p datadir.Peer) gossip.Node {
@@ -113,14 +127,20 @@ func downSince(p datadir.Peer, started time.Time) time.Time {
 }
 
 // Complete appends the expected nodes that gossip does not know, ordered by ID, to those that it knows.
+// It sets Left on a dead node whose departure gossip has missed.
 func (r *Roster) Complete(known []gossip.Node) []gossip.Node {
+	all := r.records()
 	listed := make(map[id.Node]bool, len(known))
-	for _, o := range known {
+	for i, o := range known {
 		listed[o.ID] = true
+		isDeadVoter := !o.Alive && !o.NonVoting
+		if p := all[o.ID]; isDeadVoter && p.Gone && p.Incarnation >= o.Incarnation {
+			known[i].Left = true
+		}
 	}
 	var absent []gossip.Node
-	for node, p := range r.records() {
-		if !listed[node] && !p.Gone {
+	for node, p := range all {
+		if !listed[node] && isExpected(p) {
 			absent = append(absent, r.describe(node, p))
 		}
 	}
@@ -162,7 +182,7 @@ func (r *Roster) change(edit func(records)) error {
 func (r *Roster) forReleases(list []datadir.Peer) (lost []datadir.Peer, neighbors []string) {
 	hasOtherSite := false
 	for _, p := range list {
-		if p.Gone {
+		if !isExpected(p) {
 			continue
 		}
 		if p.Down != 0 {

@@ -25,7 +25,7 @@ const (
 type evidence struct {
 	now, started time.Time
 	known        []gossip.Node    // to gossip
-	met          map[id.Node]bool // gossip has known them in this process
+	met          map[id.Node]bool // gossip has known them in this process, or a record says that it has forgotten them
 	removed      []string         // by an operator
 	// isNeeded reports whether a group may still have a member on a node. It may look at every group.
 	isNeeded func(id.Node) bool
@@ -54,11 +54,11 @@ func (all records) update(e evidence) {
 			p.Down = e.started.Unix()
 			all[node] = p
 		}
-		if !p.Gone && e.isReplaced(node, p) {
-			delete(all, node)
-		} else {
-			absent = append(absent, node)
+		if isExpected(p) && e.isReplaced(node, p) {
+			p.Replaced = true
+			all[node] = p
 		}
+		absent = append(absent, node)
 	}
 	all.trim(absent)
 }
@@ -74,11 +74,16 @@ func (all records) observe(o gossip.Node, now time.Time) {
 		NodeID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport,
 		Version: o.Version, Incarnation: o.Incarnation,
 	}
+	if old.Incarnation == o.Incarnation {
+		p.Returns = old.Returns
+	}
 	switch {
 	case o.NonVoting && old.Gone:
 		p = old
 	case o.NonVoting, o.Left && !o.Alive:
 		p = departed(p, now)
+	case old.Gone && old.Incarnation == o.Incarnation && o.Since.Unix() >= old.Down:
+		p.Returns++ // it was only cut off, and the nodes that miss its return must not remove it again
 	case !o.Alive && now.Sub(o.Since) >= downAfter:
 		p.Down = o.Since.Unix()
 	}
@@ -87,6 +92,7 @@ func (all records) observe(o gossip.Node, now time.Time) {
 
 func departed(p datadir.Peer, now time.Time) datadir.Peer {
 	p.Gone = true
+	p.Replaced = false
 	p.Down = cmp.Or(p.Down, now.Unix())
 	return p
 }
@@ -102,14 +108,14 @@ func (e evidence) isReplaced(node id.Node, p datadir.Peer) bool {
 	return forgotten && slices.ContainsFunc(e.known, canReplace) && !e.isNeeded(node)
 }
 
-// trim keeps maxAbsent of the absent nodes. Those that are gone go first, and of equals those that have been down longest.
+// trim keeps maxAbsent of the absent nodes. Those that are not expected go first, and of equals those that have been down longest.
 func (all records) trim(absent []id.Node) {
 	if len(absent) <= maxAbsent {
 		return
 	}
 	rank := func(p datadir.Peer) int {
 		switch {
-		case p.Gone:
+		case !isExpected(p):
 			return 0
 		case p.Down != 0:
 			return 1
@@ -125,16 +131,32 @@ func (all records) trim(absent []id.Node) {
 }
 
 // merge adopts the records of a peer that are newer. A departure follows everything else in its incarnation.
-func (all records) merge(theirs records) {
+//
+// Whether a node has been replaced depends on the groups that each node holds. So if only one of the two lists says
+// so, merge keeps the node expected and returns it as forgotten, and the next update judges it without a delay.
+func (all records) merge(theirs records) (forgotten []id.Node) {
 	for node, p := range theirs {
 		own, recorded := all[node]
+		order := cmp.Or(cmp.Compare(p.Incarnation, own.Incarnation), cmp.Compare(p.Returns, own.Returns))
 		switch {
-		case !recorded, p.Incarnation > own.Incarnation:
+		case !recorded:
 			all[node] = p
-		case p.Gone && p.Incarnation == own.Incarnation:
+		case own.Gone && order <= 0:
+		case p.Gone && order >= 0:
 			all[node] = p
-		case own.Version == 0 && !own.Gone:
+		case p.Replaced:
+			if order >= 0 {
+				forgotten = append(forgotten, node)
+			}
+		case order > 0:
+			all[node] = p
+		case own.Replaced && !p.Gone:
+			own.Replaced = false
+			all[node] = own
+			forgotten = append(forgotten, node)
+		case own.Version == 0:
 			all[node] = p
 		}
 	}
+	return forgotten
 }

@@ -50,7 +50,7 @@ func TestWhoIsExpected(t *testing.T) {
 		c.isNeeded = func(id.Node) bool { return c.needed }
 		all.update(c.evidence)
 		p, recorded := all[node]
-		if expected := recorded && !p.Gone; expected != c.expected || expected && p != stored {
+		if expected := recorded && isExpected(p); expected != c.expected || expected && p != stored {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -70,6 +70,40 @@ func TestCopyRevivesNoNode(t *testing.T) {
 			all := maps.Clone(c[first])
 			if all.merge(c[1-first]); !maps.Equal(all, c[2]) {
 				t.Errorf("%s, from list %d: %+v", name, first, all)
+			}
+		}
+	}
+}
+
+func TestCopyRepeatsNoRevokedRemoval(t *testing.T) {
+	now, node := time.Unix(1e9, 0), id.Node{1}
+	removed := records{node: {NodeID: node.String(), Version: 4, Incarnation: 2, Gone: true, Down: now.Unix()}}
+	for aliveSince, returned := range map[time.Time]bool{now.Add(time.Minute): true, now.Add(-time.Minute): false} {
+		all := maps.Clone(removed)
+		all.observe(gossip.Node{ID: node, Version: 4, Incarnation: 2, Alive: true, Since: aliveSince}, now.Add(time.Hour))
+		if all.merge(removed); isExpected(all[node]) != returned {
+			t.Errorf("alive since %v: %+v", aliveSince, all[node])
+		}
+	}
+}
+
+func TestCopyRevivesAReplacedNodeOnlyIfItIsNeeded(t *testing.T) {
+	now, node := time.Unix(1e9, 0), id.Node{1}
+	stale := datadir.Peer{NodeID: node.String(), DataCenter: "oslo", Version: 4, Incarnation: 2}
+	replaced := stale
+	replaced.Replaced = true
+	for _, pair := range [][2]datadir.Peer{{stale, replaced}, {replaced, stale}} {
+		for _, needed := range []bool{false, true} {
+			e := evidence{
+				now: now, started: now, met: map[id.Node]bool{}, isNeeded: func(id.Node) bool { return needed },
+				known: []gossip.Node{{ID: id.Node{2}, DataCenter: "oslo", Alive: true}},
+			}
+			all := records{node: pair[0]}
+			for _, forgotten := range all.merge(records{node: pair[1]}) {
+				e.met[forgotten] = true
+			}
+			if all.update(e); isExpected(all[node]) != needed {
+				t.Errorf("%+v with needed = %t: %+v", pair, needed, all[node])
 			}
 		}
 	}

@@ -65,21 +65,70 @@ type report struct {
 }
 
 // Update records what gossip and the operator have said.
-func (s *Service) Update() {
+func (s *Service) Update() { s.update(nil) }
+
+// update first merges a peer's list. It does both in one change, so that no reader sees a record that the rules reject.
+func (s *Service) update(theirs records) {
 	s.updating.Lock()
 	defer s.updating.Unlock()
 	r := s.Roster
-	e := evidence{now: time.Now(), started: r.started, known: s.Gossip.Nodes(), met: s.met, removed: r.dir.Identity().Removed, isNeeded: s.isNeeded}
-	if err := r.change(func(all records) { all.update(e) }); err != nil {
+	if s.met == nil {
+		s.met = map[id.Node]bool{}
+	}
+	e := evidence{now: time.Now(), started: r.started, known: s.Gossip.Nodes(), met: s.met, isNeeded: s.isNeeded}
+	err := r.change(func(all records) {
+		for _, node := range all.merge(theirs) {
+			e.met[node] = true
+		}
+		e.removed = s.readmit(r.records(), all)
+		all.update(e)
+	})
+	if err != nil {
 		s.Log.Debug("the roster is not stored", "error", err) // the next call tries again, and a condition reports the disk
 	}
 	all := r.records()
 	met := make(map[id.Node]bool, len(all))
-	for node := range all {
-		_, known := s.Gossip.Node(node)
-		met[node] = known || s.met[node]
+	for node, p := range all {
+		if isExpected(p) {
+			_, known := s.Gossip.Node(node)
+			met[node] = known || s.met[node]
+		}
 	}
 	s.met = met
+	s.noteMoved(all)
+}
+
+// readmit revokes the removal of the nodes whose return a merge has told of, and returns the removals that remain.
+func (s *Service) readmit(before, after records) []string {
+	returned := func(text string) bool {
+		node, _ := id.ParseNode(text) // the zero ID has no record
+		return before[node].Gone && before[node].Incarnation != 0 && !after[node].Gone
+	}
+	dir := s.Roster.dir
+	if slices.ContainsFunc(dir.Identity().Removed, returned) {
+		err := dir.Change(func(i *datadir.Identity) { i.Removed = slices.DeleteFunc(slices.Clone(i.Removed), returned) })
+		if err != nil {
+			s.Log.Warn("return of a removed node not stored", "error", err)
+		}
+	}
+	return dir.Identity().Removed
+}
+
+// noteMoved ends the dialing of a recorded address once another node has answered there. It may belong to
+// another cluster by now, and both clusters would report a conflict for as long as the record lasts.
+func (s *Service) noteMoved(all records) {
+	for _, c := range s.Transport.Conflicts() {
+		if c.Kind == transport.OtherCluster || c.Kind == transport.OtherNode {
+			s.Roster.moved.Store(c.Node, nil)
+		}
+	}
+	for key := range s.Roster.moved.Range {
+		node, _ := key.(id.Node)
+		o, _ := s.Gossip.Node(node)
+		if _, recorded := all[node]; o.Alive || !recorded {
+			s.Roster.moved.Delete(node)
+		}
+	}
 }
 
 // isNeeded implements evidence.isNeeded. A node sees only its own groups, so one without the catalog defers to
@@ -89,7 +138,7 @@ func (s *Service) isNeeded(node id.Node) bool {
 	if held && g.Status().QuorumLost {
 		return true
 	}
-	expects := func(p datadir.Peer) bool { return p.NodeID == node.String() && !p.Gone }
+	expects := func(p datadir.Peer) bool { return p.NodeID == node.String() && isExpected(p) }
 	if copied := s.copied.Load(); !held && copied != nil && slices.ContainsFunc(copied.Peers, expects) {
 		return true
 	}
@@ -154,8 +203,7 @@ func (s *Service) copyFrom(ctx context.Context, nodes []id.Node) error {
 		if hasCatalog {
 			s.copied.Store(&a)
 		}
-		_ = s.Roster.change(func(all records) { all.merge(parse(a.Peers)) }) // Update reports a failure
-		s.Update()
+		s.update(parse(a.Peers))
 		if hasCatalog {
 			break
 		}

@@ -10,8 +10,12 @@ type Peer struct {
 	Version    uint32 `json:"version,omitempty"` // as in gossip; 0: unknown
 	// Incarnation is the peer's number of starts. Of two records, the one with the higher number is newer.
 	Incarnation uint64 `json:"incarnation,omitempty"`
+	// Returns counts the removals that the peer has revoked in this incarnation. It orders records of one incarnation.
+	Returns uint64 `json:"returns,omitempty"`
 	// Down is when the peer went down, in Unix seconds. It is zero until the outage has outlasted a restart.
 	Down int64 `json:"down,omitempty"`
 	// Gone says that the peer has left, was removed, or no longer votes. The record stays to tell the nodes that missed that.
 	Gone bool `json:"gone,omitempty"`
+	// Replaced says that this node no longer needs the peer. The record stays so that an old copy does not revive it.
+	Replaced bool `json:"replaced,omitempty"`
 }
