@@ -73,6 +73,7 @@ func TestOnlyCopiesWithLostChangesAreKept(t *testing.T) {
 		s.CutWhere("the link", s.across)
 		_, err := busy.Put(s.within(time.Minute), "lost", 1)
 		s.must(err)
+		s.put(s.open("uncrossed"), 1)
 		s.takeOver()
 		s.put(s.openOn(3, "busy"), 20) // the surviving log passes the lost one in length
 
@@ -103,6 +104,18 @@ func TestOnlyCopiesWithLostChangesAreKept(t *testing.T) {
 		if _, err := s.open("before").Get(s.within(time.Minute), "lost"); err != nil {
 			t.Errorf("the lost key is not in the backup: %v", err)
 		}
+
+		// Only the superseded catalog knows the name of a structure whose creation was lost.
+		info, err := copycat.VerifyBackup(t.Context(), bytes.NewReader(backup), copycat.RestoreOptions{})
+		s.must(err)
+		var names []string
+		for _, saved := range info.Structures {
+			names = append(names, saved.Name)
+		}
+		if !slices.Contains(names, "uncrossed") {
+			t.Errorf("the backup has %q", names)
+		}
+		s.restoreAs(backup, "uncrossed", "rescued")
 	})
 }
 
