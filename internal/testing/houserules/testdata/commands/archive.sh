@@ -1,4 +1,4 @@
-{{$page := "docs/operations/backup.md"}}
+{{$page := "docs/operations/archive.md"}}
 {{doc $page "copycat serve"}} -host 127.0.0.1 &
 node=$!
 await copycat create lib/app map orders
