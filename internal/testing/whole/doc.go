@@ -26,6 +26,8 @@
 //
 // The flags whole.liveness and whole.sites set their numbers of seeds, and whole.seed the first one.
 //
+// TestArchive (archive_mode_test.go) steps the clocks of an archived cluster, and empties, swaps, slows or shares its store.
+//
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every
 // choice is derived from the seed and its name, so the other choices of a seed stay as they are.
 package whole
