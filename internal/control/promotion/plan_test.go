@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -35,6 +36,8 @@ func TestJudge(t *testing.T) {
 	stopped := func(c *raftgroup.Copy) { c.Unfit = "it has stopped" }
 	corrupt := func(c *raftgroup.Copy) { c.Unfit, c.Corrupt = "it is corrupt", true }
 	rebuilt := func(c *raftgroup.Copy) { c.Group.Incarnation.Recovery, c.Voters = 7, voters(4) }
+	alone := func(c *raftgroup.Copy) { c.Voters, c.Leads = voters(4), c.Replica == 4 }
+	all := timeline.Promotion{Number: catalog.FirstTimeline + 2, All: true}
 	for name, c := range map[string]struct {
 		evidence
 		force bool
@@ -43,6 +46,7 @@ func TestJudge(t *testing.T) {
 	}{
 		"a learner with more":    {evidence{record: living, copies: copies{on(3, 2, 10), on(4, 2, 11)}}, false, nodestatus.ActionRebuild, 4},
 		"the term comes first":   {evidence{record: living, copies: copies{on(3, 2, 20), on(4, 3, 11)}}, false, nodestatus.ActionRebuild, 4},
+		"the only voter":         {evidence{record: living, promotion: all, copies: copies{on(3, 2, 10, alone), on(4, 2, 10, alone)}}, false, nodestatus.ActionRebuild, 4},
 		"no record yet":          {evidence{copies: copies{on(3, 2, 10)}}, false, nodestatus.ActionRebuild, 3},
 		"a majority here":        {evidence{record: living, copies: copies{on(3, 2, 10, here), on(4, 2, 10, here)}}, false, nodestatus.ActionKeep, 3},
 		"an outdated majority":   {evidence{record: living, copies: copies{on(3, 2, 10), on(4, 2, 5, here)}}, false, nodestatus.ActionRebuild, 3},

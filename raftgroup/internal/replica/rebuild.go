@@ -17,7 +17,7 @@ const rebuildPause = 5 * time.Millisecond
 type retireToRebuild struct{}
 
 func (retireToRebuild) serve(g *Replica, reply func(struct{}, error)) {
-	if g.disk.unanswered == 0 && !g.retired {
+	if !g.retired { // before the writes have ended, because a group's only voter may never be without one
 		g.sessions.evict(g, api.ErrRebuilt)
 	}
 	retireToRestart{}.serve(g, reply)
