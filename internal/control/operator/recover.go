@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -84,6 +85,7 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 			continue
 		}
 		c := Case{Structure: g.Structure, Catalog: g.Catalog}
+		c.beyond = timeline.Floor(g.key.Incarnation, timeline.History(reports[0].Identity.Timelines).Last())
 		for i, r := range reports {
 			for _, other := range r.Groups {
 				if other.key.Structure == g.key.Structure && (i > 0 || other.Local == g.Local) && usable(other) {

@@ -52,6 +52,15 @@ func Next(known uint32, now time.Time, step uint8, secondSite bool) uint32 {
 	return number
 }
 
+// Floor returns the number that a recovery must exceed on a node in a timeline. With a lower one, the recovered
+// group would look like one that an abandoned promotion has rebuilt.
+func Floor(life id.Incarnation, timeline uint32) uint32 {
+	if catalog.Predates(life, timeline) {
+		return timeline
+	}
+	return life.Recovery
+}
+
 // History lists a timeline behind those from which it descends. It is empty in a cluster that was never promoted.
 type History []uint32
 
