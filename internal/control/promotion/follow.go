@@ -5,14 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // maxForkNames bounds the structures that the record of a fork names.
@@ -25,22 +23,10 @@ type listRequest struct {
 	Homebound []homebound
 }
 
-// homebound is a group whose options allow no copy in a second site. A promotion cannot have taken it over.
-type homebound struct {
-	Group   id.Group
-	Applied uint64
-	Voters  map[id.Replica]id.Node
-	Options raftgroup.Options
-}
-
 // listing is the answer to a listRequest.
 type listing struct {
 	History timeline.History
 	Named   []id.Group // with the catalog itself, if its incarnation is known
-}
-
-func isHomebound(o raftgroup.Options) bool {
-	return o.Voters == 1 || o.DataCenters == 1 || len(o.PinnedDataCenters) == 1
 }
 
 // follow has the catalog of a peer's timeline judge this node's replicas, and then enters that timeline. It sets
@@ -66,6 +52,9 @@ func (s *Service) follow(ctx context.Context, peer id.Node, told timeline.Histor
 	outranked := s.Timelines.Promoting() && l.History.Last() < s.Timelines.Highest()
 	if l.History.Last() <= s.Timelines.Current() || outranked {
 		return nil
+	}
+	if err := s.reportDeletions(ctx, peer, l); err != nil {
+		return fmt.Errorf("report deletions to node %s: %w", peer, err)
 	}
 	abandoned, fork := s.compareWith(l)
 	if err := each(ctx, abandoned, s.supersede); err != nil {
@@ -170,34 +159,12 @@ func (s *Service) list(ctx context.Context, req *listRequest) (*listing, error) 
 	return l, nil
 }
 
-// register gives a homebound group a record, unless this timeline has a use for its name. Otherwise a pinned store
-// that grew during the partition would lose its new shards.
-func (s *Service) register(ctx context.Context, h homebound) error {
-	structure, life := h.Group.Structure, h.Group.Incarnation
-	record, err := s.Catalog.Record(ctx, structure)
-	if err != nil || !record.Incarnation.Less(life) || !catalog.Predates(record.Incarnation, s.Timelines.Current()) {
-		return err
-	}
-	if record.Lives() {
-		// The nodes that are behind refuse to answer, so this finds only replicas in this timeline.
-		holdings := s.Catalog.HoldingsOn(ctx, structure, s.Peers.Holders(structure))
-		inUse := slices.ContainsFunc(holdings, func(o catalog.Holding) bool { return o.Life == record.Incarnation })
-		if inUse || !isHomebound(record.Options) {
-			return nil
-		}
-	}
-	err = s.Catalog.Describe(ctx, h.Group, h.Applied, h.Voters, h.Options)
-	if errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
-		return nil
-	}
-	return err
-}
-
 // question is the request of rpc.MethodIncarnations. An earlier release sends an empty one.
 type question struct {
 	Timeline uint32
 	Starting bool         `json:",omitempty"` // asks for Held and Quorum
 	List     *listRequest `json:",omitempty"`
+	Deleted  *deletions   `json:",omitempty"`
 }
 
 // incarnations is its answer.
@@ -235,6 +202,11 @@ func (s *Service) ServeIncarnations(ctx context.Context, from id.Node, request [
 	}
 	s.Timelines.Hear(from, q.Timeline)
 	a := incarnations{History: s.Timelines.History(), TakingOver: s.takingOver.Load() || s.Timelines.Promoting()}
+	if d := q.Deleted; d != nil {
+		if err := each(ctx, d.Groups, func(ctx context.Context, g id.Group) error { return s.unregister(ctx, d.Site, g) }); err != nil {
+			return nil, err
+		}
+	}
 	if q.List != nil {
 		var err error
 		if a.Listing, err = s.list(ctx, q.List); err != nil {
