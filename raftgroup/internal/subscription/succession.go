@@ -9,10 +9,8 @@ import (
 )
 
 // NeedsEpoch reports whether the state machine's numbers must not repeat those of a replaced history.
-// Any machine that receives a Commit can hand out its Serial. A proxy holds no state, and hands out none.
-func (s *Subscription) NeedsEpoch() bool {
-	return s.machine != nil && s.machine.needsLevel() && !s.machine.proxy
-}
+// Any machine that receives a Commit can hand out its Serial, and a proxy's changes are numbered for others.
+func (s *Subscription) NeedsEpoch() bool { return s.machine != nil && s.machine.needsLevel() }
 
 // HoldOff keeps the next session from its owner until a time at which the leases of a replaced history have
 // run out. The session can propose meanwhile.
