@@ -105,11 +105,18 @@ func (c *keyCache) run(r *refresh) {
 	c.due = time.Now().Add(pause)
 }
 
-// reject makes the next request wait for new keys.
-func (c *keyCache) reject() {
+// replace fetches keys in place of those that the server has rejected, unless another request has done so. It
+// reports whether they differ.
+func (c *keyCache) replace(ctx context.Context, rejected credentials.Value) (bool, error) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.rejected = true
+	c.rejected = c.rejected || areSame(c.current, rejected)
+	c.mu.Unlock()
+	err := c.ensure(ctx)
+	return !areSame(c.keys(), rejected), err
+}
+
+func areSame(a, b credentials.Value) bool {
+	return a.AccessKeyID == b.AccessKeyID && a.SecretAccessKey == b.SecretAccessKey && a.SessionToken == b.SessionToken
 }
 
 func (c *keyCache) keys() credentials.Value {

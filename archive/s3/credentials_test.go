@@ -183,3 +183,31 @@ func TestFailuresThatAreNoRefusals(t *testing.T) {
 		}
 	})
 }
+
+// An agent writes the credentials file after the start, and later revokes each key as soon as it has written the next.
+func TestCredentialsFileOfAnAgent(t *testing.T) {
+	aws := newCloud(t, withAgent, "AWS_SHARED_CREDENTIALS_FILE=~/vault/keys")
+	store := aws.open(Config{})
+	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
+	aws.set("~/vault/keys=")
+	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
+	accept := func(key string, refusal *answer) {
+		aws.intercept(func(r *http.Request) (*answer, error) {
+			if signingKey(r) != key {
+				return refusal, nil
+			}
+			return nil, nil
+		})
+	}
+	for _, code := range []string{"InvalidAccessKeyId", "InvalidToken", "TokenRefreshRequired", "SignatureDoesNotMatch"} {
+		aws.set("~/vault/keys=[default]\naws_secret_access_key = " + secret + "\naws_access_key_id = " + code)
+		accept(code, errorAnswer(http.StatusForbidden, code))
+		if _, err := store.Read(t.Context(), "x"); err != nil {
+			t.Errorf("after %s: %v", code, err)
+		}
+	}
+	accept("another", errorAnswer(http.StatusForbidden, "InvalidAccessKeyId"))
+	if _, err := store.Read(t.Context(), "x"); !errors.Is(err, ErrCredentials) {
+		t.Errorf("without new keys: %v", err)
+	}
+}

@@ -45,14 +45,20 @@ func (s *store) explain(op, name string, err error) error {
 	return fmt.Errorf("%s %s/%s: %w", op, s, name, err)
 }
 
-// interpret also discards keys that the server no longer knows.
+// rejectsKeys reports whether the server does not accept the keys of a request, whatever it asks for.
+func rejectsKeys(err error) bool {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	switch answer.Code {
+	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch":
+		return true
+	}
+	return false
+}
+
 func (s *store) interpret(op string, answer minio.ErrorResponse) error {
 	code, status := answer.Code, answer.StatusCode
 	said := fmt.Sprintf("the server answers %.300q", s.keys.redact(code+": "+answer.Message))
 	expired := code == "ExpiredToken" || code == "TokenRefreshRequired"
-	if expired || code == "InvalidToken" || code == "InvalidAccessKeyId" {
-		s.keys.reject()
-	}
 	switch {
 	case code == minio.NoSuchBucket:
 		return fmt.Errorf("%w: create the bucket %q, or correct its name or the endpoint", ErrNoBucket, s.bucket)

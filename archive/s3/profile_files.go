@@ -19,6 +19,7 @@ type profile map[string]string
 type profileFiles struct {
 	profiles, services map[string]profile
 	hasCredentials     bool // the user has a credentials file, or has named one
+	awaited            bool // the named credentials file is missing or empty, as before an agent has written it
 }
 
 // profileName returns the profile to use, and whether the user has chosen it.
@@ -38,6 +39,7 @@ func readProfiles() (profileFiles, error) {
 		return files, err
 	}
 	files.hasCredentials = secrets != nil || isSet("AWS_SHARED_CREDENTIALS_FILE")
+	files.awaited = areEmpty(secrets) && isSet("AWS_SHARED_CREDENTIALS_FILE")
 	if p, exists := config["default"]; exists {
 		files.profiles["default"] = p
 	}
@@ -59,6 +61,15 @@ func readProfiles() (profileFiles, error) {
 		files.profiles[name] = merged
 	}
 	return files, nil
+}
+
+func areEmpty(sections map[string]profile) bool {
+	for _, p := range sections {
+		if len(p) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // readSections reads the file that a variable names, or else the one in ~/.aws. It returns nil if there is none.

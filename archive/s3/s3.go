@@ -52,69 +52,87 @@ type store struct {
 // String returns the location without its parameters.
 func (s *store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-// begin returns the context of one call, once there are keys to sign it with. The caller must call cancel.
-func (s *store) begin(ctx context.Context) (_ context.Context, cancel context.CancelFunc, _ error) {
-	ctx, cancel = context.WithTimeout(countStalls(ctx), requestTimeout)
-	return ctx, cancel, s.keys.ensure(ctx)
+// call makes a request once there are keys to sign it with. If the server rejects them and their source has new
+// ones, it repeats the request once. So a rotation that revokes the old keys at once fails no call.
+func (s *store) call(ctx context.Context, op, name string, request func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(countStalls(ctx), requestTimeout)
+	defer cancel()
+	if err := s.keys.ensure(ctx); err != nil {
+		return s.explain(op, name, err)
+	}
+	used := s.keys.keys()
+	err := request(ctx)
+	if rejectsKeys(err) {
+		switch replaced, failure := s.keys.replace(ctx, used); {
+		case failure != nil:
+			err = failure
+		case replaced:
+			err = request(ctx)
+		}
+	}
+	return s.explain(op, name, err)
 }
 
 // Create sends the two checksums that every server knows, and none of the newer checksum headers.
 func (s *store) Create(ctx context.Context, name string, data []byte) error {
-	ctx, cancel, err := s.begin(ctx)
-	defer cancel()
-	if err != nil {
-		return s.explain("create", name, err)
-	}
 	options := minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true}
 	options.SetMatchETagExcept("*")
 	short, long := md5.Sum(data), sha256.Sum256(data)
-	for attempt := 1; ; attempt++ {
-		_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
-			base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), options)
-		// A conflict means that another write of the name is in flight, and may still fail.
-		if minio.ToErrorResponse(err).StatusCode != http.StatusConflict || attempt == attempts {
-			return s.explain("create", name, err)
+	return s.call(ctx, "create", name, func(ctx context.Context) error {
+		for attempt := 1; ; attempt++ {
+			_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
+				base64.StdEncoding.EncodeToString(short[:]), hex.EncodeToString(long[:]), options)
+			// A conflict means that another write of the name is in flight, and may still fail.
+			if minio.ToErrorResponse(err).StatusCode != http.StatusConflict || attempt == attempts {
+				return err
+			}
 		}
-	}
+	})
 }
 
-func (s *store) Read(ctx context.Context, name string) ([]byte, error) {
-	ctx, cancel, err := s.begin(ctx)
-	defer cancel()
-	if err != nil {
-		return nil, s.explain("read", name, err)
-	}
+func (s *store) Read(ctx context.Context, name string) (data []byte, _ error) {
+	err := s.call(ctx, "read", name, func(ctx context.Context) (err error) {
+		data, err = s.read(ctx, name)
+		return err
+	})
+	return data, err
+}
+
+func (s *store) read(ctx context.Context, name string) ([]byte, error) {
 	body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, s.explain("read", name, err)
+		return nil, err
 	}
 	defer func() { _ = body.Close() }() // it was only read
 	if info.Size > archive.MaxObjectSize {
-		return nil, s.explain("read", name, archive.ErrObjectTooLarge)
+		return nil, archive.ErrObjectTooLarge
 	}
 	data := bytes.NewBuffer(make([]byte, 0, max(info.Size, 0)+bytes.MinRead))
 	if _, err := data.ReadFrom(io.LimitReader(body, archive.MaxObjectSize+1)); err != nil {
-		return nil, s.explain("read", name, err)
+		return nil, err
 	}
 	if data.Len() > archive.MaxObjectSize { // the server had not announced a size
-		return nil, s.explain("read", name, archive.ErrObjectTooLarge)
+		return nil, archive.ErrObjectTooLarge
 	}
 	return data.Bytes(), nil
 }
 
 func (s *store) List(ctx context.Context, prefix, after string) (names []string, _ error) {
-	ctx, cancel, err := s.begin(ctx)
-	defer cancel()
-	if err != nil {
-		return nil, s.explain("list", prefix, err)
-	}
+	err := s.call(ctx, "list", prefix, func(ctx context.Context) (err error) {
+		names, err = s.list(ctx, prefix, after)
+		return err
+	})
+	return names, err
+}
+
+func (s *store) list(ctx context.Context, prefix, after string) (names []string, _ error) {
 	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, MaxKeys: pageSize, FetchOwner: new(false)}
 	if after != "" && after >= prefix {
 		options.StartAfter = s.prefix + after
 	}
 	for object := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 		if object.Err != nil {
-			return nil, s.explain("list", prefix, object.Err)
+			return nil, object.Err
 		}
 		if !strings.HasPrefix(object.Key, options.Prefix) { // SeaweedFS ignores the prefix if StartAfter lies beyond it
 			continue
@@ -128,18 +146,15 @@ func (s *store) List(ctx context.Context, prefix, after string) (names []string,
 		}
 	}
 	if err := ctx.Err(); err != nil { // the iterator ends silently
-		return nil, s.explain("list", prefix, err)
+		return nil, err
 	}
 	return names, nil
 }
 
 func (s *store) Delete(ctx context.Context, name string) error {
-	ctx, cancel, err := s.begin(ctx)
-	defer cancel()
-	if err != nil {
-		return s.explain("delete", name, err)
-	}
-	err = s.explain("delete", name, s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{}))
+	err := s.call(ctx, "delete", name, func(ctx context.Context) error {
+		return s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
