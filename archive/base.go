@@ -121,6 +121,9 @@ func (c *collector) startBase(t *track) {
 		case slots <- struct{}{}:
 			began := time.Now()
 			u.err = u.run(ctx, w, group, hints)
+			if u.err == nil {
+				u.head.Sum = w.sumOfBase(ctx, group, holders, u.head.Index)
+			}
 			u.took = time.Since(began)
 			<-slots
 		case <-ctx.Done():

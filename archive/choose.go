@@ -130,7 +130,16 @@ func (f *family) rivals(ctx context.Context, at instant) ([]*timeline, error) {
 	if at == latest {
 		return f.latestRivals(), nil
 	}
-	begun := slices.DeleteFunc(slices.Clone(f.timelines), func(t *timeline) bool { return t.first() > at })
+	var begun []*timeline
+	for _, t := range f.timelines {
+		hadBegun, err := t.hadBegun(ctx, at)
+		if err != nil {
+			return nil, err
+		}
+		if hadBegun {
+			begun = append(begun, t)
+		}
+	}
 	switch len(begun) {
 	case 0:
 		return f.timelines[:1], nil
@@ -139,6 +148,12 @@ func (f *family) rivals(ctx context.Context, at instant) ([]*timeline, error) {
 	}
 	var rivals []*timeline
 	for _, t := range begun {
+		if at < t.first() { // retention has deleted that time, which does not make an earlier timeline the right one
+			if len(rivals) > 0 {
+				rivals = append(rivals, t)
+			}
+			continue
+		}
 		covers, err := t.mayCover(ctx, at)
 		if err != nil {
 			return nil, err
@@ -166,6 +181,15 @@ func (f *family) latestRivals() []*timeline {
 		wentOn := !t.tip.sealed && (isCurrent(t) || t.tip.Ended >= recovered)
 		return t != f.newest() && !wentOn
 	})
+}
+
+// hadBegun reports whether the timeline had begun by a time, even if that time has expired since.
+func (t *timeline) hadBegun(ctx context.Context, at instant) (bool, error) {
+	if t.first() <= at {
+		return true, nil
+	}
+	s, err := t.newestCheckpoint(ctx)
+	return s != nil && s.Start != 0 && s.Start <= at, err
 }
 
 // mayCover reports whether the timeline covers a time that is not before its first, or corruption hides the answer.

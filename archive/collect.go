@@ -37,6 +37,8 @@ type track struct {
 	retry  time.Time // of a failed upload
 	broken bool      // the archived log cannot be continued
 	err    error     // why the structure or its base is behind
+	// compared says that the group has the last archived entry, as far as that can be known.
+	compared bool
 
 	// hidden are the ends of its log that a read delay still hides, oldest first. The archive holds all that was
 	// committed before seen.
@@ -156,7 +158,8 @@ func (c *collector) prepare(t *track) bool {
 	if t.current && t.retry.IsZero() {
 		t.err = nil
 	}
-	return !t.current || t.upload != nil && t.upload.isDone()
+	mustCompare := t.current && !t.compared && s.Head.Sum != 0
+	return !t.current || mustCompare || t.upload != nil && t.upload.isDone()
 }
 
 // change returns the track's change in this round.
@@ -174,6 +177,9 @@ func (c *collector) change(t *track) *structure {
 // it cannot do without. With again, it reads the group even if this round has done so, or has found it unchanged.
 func (c *collector) advance(t *track, patience time.Time, again bool) {
 	s, u := c.archived(t), t.upload
+	if t.current && t.next == nil {
+		c.compareIdle(t, s.Head)
+	}
 	continues := t.continues(s)
 	t.current = t.current && !again
 	if u != nil && !continues {
@@ -191,6 +197,7 @@ func (c *collector) advance(t *track, patience time.Time, again bool) {
 		t.next, t.upload = nil, nil // the log after the new base is gone too
 	}
 	t.broken, t.current = t.broken || errors.Is(err, wal.ErrCompacted), err == nil
+	t.compared = t.compared && err == nil
 	if err != nil || t.retry.IsZero() {
 		t.err = err
 	}
@@ -237,6 +244,10 @@ func (c *collector) fetch(t *track) error {
 	if page.Index < req.After { // the group's disks went back in time
 		return wal.ErrCompacted
 	}
+	if err := c.compare(c.ctx, t, node, next.Head); err != nil {
+		t.avoid = node
+		return err
+	}
 	end, stale := c.visibleEnd(t, page)
 	var log []extent
 	for req.Until, req.MaxBytes = end.Index, nextPage; req.After < end.Index; req.After = page.Last {
@@ -255,6 +266,7 @@ func (c *collector) fetch(t *track) error {
 	if len(log) > 0 {
 		next.Log, next.Keys = append(next.Log, log...), withLater(next.Keys, end.Keys)
 		next.Head = head{Index: end.Index, Commits: end.Commits, Options: end.Options, Bytes: end.Bytes, OldKeys: len(end.Keys) > 1}
+		next.Head.Sum = lastEntrySum(page.Entries)
 	}
 	return nil
 }
@@ -353,6 +365,7 @@ func (c *collector) commit() {
 			t.upload, t.retry, t.broken = nil, time.Time{}, false
 			if t.current {
 				t.err = nil
+				t.compared = true
 			}
 		}
 		t.next = nil

@@ -84,6 +84,8 @@ type state struct {
 	// Keep is the length of the window. Zero means that ed47a612 has written the checkpoint.
 	Keep    instant  `json:",omitempty"`
 	Descent *descent `json:",omitempty"`
+	// Start is the timeline's first moment, which retention may have deleted. ed47a612 does not record it.
+	Start instant `json:",omitempty"`
 
 	inline int  // bytes of entries that only rounds hold
 	sealed bool // that round is a seal
@@ -113,6 +115,8 @@ type head struct {
 	Options        []byte
 	Bytes          int64 // of a fresh export, approximately
 	OldKeys        bool  `json:",omitempty"` // a fresh export could need more than one key
+	// Sum is the checksum of that entry, or zero if it is not known.
+	Sum uint64 `json:",omitempty"`
 }
 
 // base is an export, stored in parts.

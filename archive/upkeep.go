@@ -158,6 +158,11 @@ func (w *writer) checkpoint(ctx context.Context) error {
 		s.Gaps = slices.DeleteFunc(s.Gaps, func(g gap) bool { return g.To <= t.first() })
 	}
 	m := mark{s.Seq, s.Ended}
+	if len(t.marks) == 0 {
+		s.Start = m.time
+	} else if s.Start == 0 {
+		s.Start = t.first()
+	}
 	content, err := encode(s, nil)
 	if err == nil {
 		_, err = t.put(ctx, t.name+checkpoints+m.name(), content)

@@ -72,12 +72,15 @@ type answer struct {
 
 	Keep      time.Duration `json:",omitzero"` // the longest that a candidate on this node wants
 	Ancestors []string      `json:",omitempty"`
+	// Promotion is the last one that the node has followed, or zero. An earlier release sends none.
+	Promotion *uint32 `json:",omitempty"`
 }
 
 func (s *Service) answer(from id.Node, p poll) answer {
+	promotion, _ := s.Peers.Timeline() // before the reports, because a node sets replicas aside before it follows
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := answer{Wall: s.Wall().UnixNano()}
+	out := answer{Wall: s.Wall().UnixNano(), Promotion: &promotion}
 	for c := range s.candidates {
 		if rival := c.standingLocked(); c.archive == p.Archive && rival.Name != p.From.Name && rival.beats(out.Rival) {
 			out.Rival = rival

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
@@ -67,6 +68,8 @@ type Candidate struct {
 type polled struct {
 	token   uint64
 	reports map[id.Group]Report
+	// foreign says that the node has followed another promotion than this one, so its replicas are of another history.
+	foreign bool
 	// A node that has missed a poll is only probed, beside the rounds, until it answers again.
 	silent, probing atomic.Bool
 }
@@ -259,6 +262,7 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 		return a
 	})
 	v := Survey{Replicas: c.survey.Replicas, Began: began, Keep: c.keep, Repeated: true}
+	promotion, _ := c.s.Peers.Timeline()
 	var timed []id.Node
 	for i, a := range answers {
 		n := c.nodes[asked[i]]
@@ -267,6 +271,9 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 			continue
 		}
 		n.add(a)
+		foreign := a.Promotion != nil && *a.Promotion != promotion
+		v.Repeated = v.Repeated && foreign == n.foreign
+		n.foreign = foreign
 		v.Nodes = append(v.Nodes, asked[i])
 		if a.Wall != 0 {
 			timed = append(timed, asked[i])
@@ -287,7 +294,10 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 		v.Replicas = make(map[id.Group][]Holding, len(v.Replicas))
 		for _, node := range v.Nodes {
 			for g, r := range c.nodes[node].reports {
-				v.Replicas[g] = append(v.Replicas[g], Holding{node, r})
+				// Another history's catalog shows whether this one was superseded.
+				if !c.nodes[node].foreign || g.Structure == catalog.ID {
+					v.Replicas[g] = append(v.Replicas[g], Holding{node, r})
+				}
 			}
 		}
 	}
