@@ -114,7 +114,7 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 	if record.Structure == catalog.ID {
 		e.rumored = append(e.rumored, id.Incarnation{Birth: catalog.Incarnation.Birth, Recovery: latest})
 	}
-	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far)
+	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !r.census.mayBeRestored(record)
 	v := judge(e, r.Peers.DataCenter, r.Force)
 	r.note(v)
 	return v
@@ -141,6 +141,19 @@ func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) boo
 		return o.NonVoting || (since != 0 && since < record.Incarnation.Birth)
 	}
 	return beganElsewhere && record.Hint == nil && !slices.ContainsFunc(c.nodes, func(o gossip.Node) bool { return !wasHere(o) })
+}
+
+// mayBeRestored reports whether a structure may have begun with data, so that an empty one is no substitute.
+// The record does not say so. But a restore or an undo has one first voter, and an ordinary creation has three unless
+// the cluster is too small for that. In such a cluster, an undo is still known to follow a deletion.
+func (c census) mayBeRestored(record catalog.Record) bool {
+	votersHere := 0
+	for _, o := range c.nodes {
+		if !o.NonVoting {
+			votersHere++
+		}
+	}
+	return len(record.Members) == 1 && (votersHere > 1 || record.Follows != 0)
 }
 
 // highestNumber returns the highest timeline or recovery number that a census or its plan knows of.
