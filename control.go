@@ -24,6 +24,7 @@ func (a *api) control(n *node.Node, answers nodestatus.Answers) nodestatus.Answe
 		nodestatus.Backup.Route(a.serveBackup), nodestatus.Restore.Route(a.serveRestore),
 		nodestatus.RecordBackup.Route(func(_ context.Context, began time.Time) (struct{}, error) { return struct{}{}, n.RecordBackup(began) }),
 		nodestatus.EndArchive.Route(func(ctx context.Context, _ struct{}) (struct{}, error) { return struct{}{}, n.Archiving().End(ctx) }),
+		nodestatus.AwaitArchived.Route(func(ctx context.Context, _ struct{}) (bool, error) { return n.Archiving().AwaitCurrent(ctx) }),
 		nodestatus.Replace.Route(a.serveReplace),
 		nodestatus.AwaitRedundant.Route(func(ctx context.Context, s ID) (struct{}, error) {
 			return struct{}{}, a.structures.AwaitRedundant(ctx, s)

@@ -28,11 +28,23 @@ type replacement struct {
 func (r replacement) run(ctx context.Context) error {
 	t := r.task
 	name := displayName(cmp.Or(shardset.NameOf(r.target, r.opt.Names), r.target.String()))
-	if _, err := io.WriteString(t.out, r.source.chosen+r.consequences(name)); err != nil {
+	undoable, err := r.awaitArchived(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := io.WriteString(t.out, r.source.chosen+r.consequences(name, undoable)); err != nil {
 		return err
 	}
 	if err := t.confirm(ctx, "This replaces "+name+" on every node.", name); err != nil {
 		return err
+	}
+	if undoable && !t.yes { // programs have gone on writing while the operator read
+		if undoable, err = r.awaitArchived(ctx); err != nil {
+			return err
+		}
+		if !undoable {
+			return fmt.Errorf("the archive has fallen behind and could not undo this, so %s is unchanged; run the command again", name)
+		}
 	}
 
 	began := time.Now()
@@ -49,7 +61,7 @@ func (r replacement) run(ctx context.Context) error {
 	if err := summarizeBackup(t.out, "restored", info); err != nil {
 		return err
 	}
-	if r.source.isArchive() {
+	if undoable {
 		if _, err := fmt.Fprintf(t.out, "to undo this, run the command again with -at %s\n", exactTime(began)); err != nil {
 			return err
 		}
@@ -64,12 +76,25 @@ func (r replacement) run(ctx context.Context) error {
 	return err
 }
 
-func (r replacement) consequences(name string) string {
+// awaitArchived reports whether the archive has all writes so far. It cannot fetch them once the structure is deleted.
+func (r replacement) awaitArchived(ctx context.Context) (bool, error) {
+	if !r.source.isArchive() {
+		return false, nil
+	}
+	return nodestatus.AwaitArchived.Call(ctx, r.task.dir, struct{}{})
+}
+
+func (r replacement) consequences(name string, undoable bool) string {
+	const takeBackup = "only a backup of the present state can undo this: take one first with copycat backup\n"
 	text := "all later writes to " + name + " are discarded, and keys whose TTL has passed since then expire at once\n" +
 		"programs that do not use KeepOpen must open it again\n"
-	if r.source.isArchive() {
-		return text + "the archive keeps the present state, so a restore of the present moment undoes this\n" +
-			"if this command is interrupted, repeat it with -at " + exactTime(r.source.fixed) + "\n"
+	if !r.source.isArchive() {
+		return text + takeBackup
 	}
-	return text + "only a backup of the present state can undo this: take one first with copycat backup\n"
+	if undoable {
+		text += "the cluster's archive has the present state, so a restore of the present moment undoes this\n"
+	} else {
+		text += "the cluster has no current archive, so " + takeBackup
+	}
+	return text + "if this command is interrupted, repeat it with -at " + exactTime(r.source.fixed) + "\n"
 }

@@ -111,11 +111,9 @@ func TestReplaceFromAnArchiveAndUndoThat(t *testing.T) {
 	}
 	orders.put("good")
 	good := archivedMoment()
-	orders.put("bad")
-	archivedMoment()
-
 	replaceAt("24h", 1, location)
-	orders.expectKeys("bad good")
+	orders.expectKeys("good")
+	orders.put("bad") // no round has it yet
 	out := replaceAt(good, 0, "is replaced")
 	modelrig.Equal(t, strings.HasPrefix(out, "the moment is 2"), true)
 	modelrig.Equal(t, strings.Contains(out, "repeat it with -at "+good), true)
@@ -128,4 +126,10 @@ func TestReplaceFromAnArchiveAndUndoThat(t *testing.T) {
 	archivedMoment()
 	replaceAt(undo[1], 0, "is replaced")
 	orders.expectKeys("bad good")
+
+	stop()
+	archiver.Wait()
+	noError(t, archive.End(t.Context(), orders.cc))
+	out = replaceAt(good, 0, "the cluster has no current archive")
+	modelrig.Equal(t, strings.Contains(out, "to undo this"), false)
 }

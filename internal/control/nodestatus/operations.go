@@ -56,6 +56,8 @@ var (
 	Drop = Operation[DropRequest, struct{}]{Path: "/drop"}
 	// AwaitRedundant returns when a structure could lose any one of its nodes.
 	AwaitRedundant = Operation[id.Structure, struct{}]{Path: "/await-redundant"}
+	// AwaitArchived waits briefly until the cluster's archive holds all writes so far, and reports whether it does.
+	AwaitArchived = Operation[struct{}, bool]{Path: "/archive/await"}
 	// EndArchive tells all nodes that archiving has ended.
 	EndArchive = Operation[struct{}, struct{}]{Path: "/archive/end"}
 	// MoveLeader returns when the node leads the structure.
