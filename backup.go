@@ -148,8 +148,9 @@ func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt 
 // ctx while it does so. The copy starts with one voter on this node; WaitHealthy waits for the others.
 //
 // After ErrOutcomeUnknown or a crash, the structure may be deleted: repeat the call. After any other error this call
-// has changed nothing. That is ErrUnknownStructure if the backup lacks the structure or the cluster never had it, ErrExists
-// if a concurrent call came first, errors.ErrUnsupported for a sharded store, and ErrKeyMissing if cc is a result
+// has restored nothing, and has deleted nothing unless another call has taken the name since.
+// That is ErrUnknownStructure if the backup lacks the structure or the cluster never had it, ErrExists
+// if another call has replaced or created it meanwhile, errors.ErrUnsupported for a sharded store, and ErrKeyMissing if cc is a result
 // of [Encrypted] whose keyring lacks a key of the backup.
 func ReplaceStructure(ctx context.Context, cc CopyCat, r io.Reader, id *ID, opt RestoreOptions) (BackupInfo, error) {
 	n, err := node.Of(cc)

@@ -21,11 +21,12 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // open must subscribe through the CopyCat that it is given, or the error is ErrConfig. It must build fresh state
 // at each call. Subscriptions that are made after it has returned are not watched. Its context has the values of
 // ctx and ends with the handle, so start Election.Run, Queue.Consume and channel loops in open, under that context.
+// A channel loop must still receive until its channels close, or its subscription cannot end.
 //
 // When a subscription ends with ErrRebuilt, ErrDeleted or ErrHistoryConflict, the keeper cancels that context, calls
 // the handle's Close method if it has one, and ends the other subscriptions. Close may take a context, and may
 // return an error. The keeper then calls open until that succeeds, with pauses of up to 2 s. These calls create no
-// structure, as under [Existing], so they fail while a structure stays deleted. The new handle is published
+// structure, not even by CreateDataStructure, so they fail while a structure stays deleted. The new handle is published
 // once its state machines have passed a ReadBarrier. Calls on the old one fail with the cause, or with ErrClosed.
 //
 // ctx bounds only the first opening, which is repeated if a rebuild interrupts it. KeepOpen returns its other
@@ -111,16 +112,31 @@ func (v view) bound() *api {
 
 // subscribe makes every subscription, with channels or with a state machine.
 func (a *api) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionConfig, creation raftgroup.OptionsChange) (*raftgroup.Subscription, error) {
+	subscribe := a.structures.Subscribe
 	if a.rules.existing || a.rules.opening.MustExist() {
-		if err := a.structures.MustExist(ctx, s); err != nil {
-			return nil, err
-		}
+		subscribe = a.structures.SubscribeExisting
 	}
-	sub, err := a.structures.Subscribe(ctx, s, cfg, creation)
+	sub, err := subscribe(ctx, s, cfg, creation)
 	if err == nil {
 		a.rules.opening.Record(*s, sub, cfg.Machine)
 	}
 	return sub, err
+}
+
+// refuseCreation fails while a keeper reopens through cc. An undo that has just deleted the structure needs its name.
+func refuseCreation(ctx context.Context, cc CopyCat, s *ID) error {
+	if v, isView := cc.(view); isView && v.rules.opening.MustExist() {
+		return v.structures.RefuseCreation(ctx, s)
+	}
+	return nil
+}
+
+// CreateDataStructure implements CopyCat.
+func (v view) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+	if err := refuseCreation(ctx, v, s); err != nil {
+		return err
+	}
+	return v.api.CreateDataStructure(ctx, s, opts...)
 }
 
 // Subscribe implements CopyCat.

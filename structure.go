@@ -258,6 +258,9 @@ func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Rea
 	if err := cmp.Or(n.CheckID(id), err); err != nil {
 		return err
 	}
+	if err := refuseCreation(ctx, cc, id); err != nil {
+		return err
+	}
 	return n.Structures().CreateFromSnapshot(ctx, id, snapshot, size, change, node.KeyringOf(cc))
 }
 

@@ -55,7 +55,7 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 		_ = m.handle.Sync(brief, nil) // an old map is safe, but may make the server load shards that it no longer owns
 	}
 	if err = m.identifyStore(ctx, cc); err == nil && m.shards > 0 && m.state.Current().Initial == 0 {
-		err = m.createShards(ctx, cc, o.Placement)
+		err = m.createShards(ctx, plainNode(cc), o.Placement)
 	}
 	if err == nil {
 		err = m.confirmKey(ctx)
