@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -74,21 +75,33 @@ func findDescendants(except int) (all family) {
 	return all
 }
 
-// signal signals each process once, except for the nested ones and those in the process group spared. It signals a
-// whole group where that holds only descendants, which also reaches a process that is being forked.
+// signal signals each process once, except for the nested ones and those in the process group spared.
 func (f family) signal(s syscall.Signal, spared int) {
-	led := map[int]bool{} // the groups whose leaders were signalled
-	for _, p := range f {
-		switch {
-		case p.nested, p.group == spared, led[p.group]:
-		case p.group == p.pid:
-			led[p.group] = true
-			_ = syscall.Kill(-p.group, s) // as in descendant.signal
-		default:
-			_ = syscall.Kill(p.pid, s)
-		}
+	for _, target := range f.targets(spared) {
+		_ = syscall.Kill(target, s) // as in descendant.signal
 	}
 	f.resume()
+}
+
+// targets returns the arguments for kill(2). It names a whole group where that holds only descendants, which also
+// reaches a process that is being forked.
+func (f family) targets(spared int) (targets []int) {
+	f = slices.DeleteFunc(slices.Clone(f), func(p descendant) bool { return p.nested || p.group == spared })
+	led := map[int]bool{} // an orphan can come before the leader of its group
+	for _, p := range f {
+		if p.group == p.pid {
+			led[p.group] = true
+		}
+	}
+	for _, p := range f {
+		switch {
+		case p.group == p.pid:
+			targets = append(targets, -p.group)
+		case !led[p.group]:
+			targets = append(targets, p.pid)
+		}
+	}
+	return targets
 }
 
 func (f family) resume() {

@@ -29,6 +29,9 @@ const (
 
 	// signalWindow is the time within which one sender reaches all the processes that it signals.
 	signalWindow = 500 * time.Millisecond
+	// signalMemory is how long a signal that has reached the witness waits for copycat lock to report it too.
+	// That takes seconds on an overloaded machine.
+	signalMemory = 30 * time.Second
 	// killInterval is the pause between two rounds of SIGKILL. A process can fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
 	// explainAfter is how long descendants may outlive the command before they are named.
@@ -66,6 +69,8 @@ type supervisor struct {
 	last       syscall.Signal   // that the command has had, or zero
 	terminated bool             // all descendants have had SIGTERM
 	ended      bool             // the command has
+
+	hadTerm map[int]bool // the descendants that have had a SIGTERM of their own
 }
 
 // supervise returns the command's exit code once all its descendants have ended too.
@@ -80,6 +85,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 	syscall.CloseOnExec(fd)
 	runtime.LockOSThread() // a child dies with the thread that has started it
 	s := supervisor{commandOnly: scope == scopeCommand, reachedSelf: map[syscall.Signal]time.Time{}, reachedWitness: map[syscall.Signal]time.Time{}}
+	s.hadTerm = map[int]bool{}
 	direct := make(chan os.Signal, 4)
 	signal.Notify(direct, exitSignals()...)
 	if s.witness, err = startWitness(args); err != nil {
@@ -105,7 +111,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 
 func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-chan os.Signal) (code int) {
 	exits := reap()
-	var window, killing, explaining <-chan time.Time
+	var window, killing, explaining, releasing <-chan time.Time
 	for {
 		select {
 		case received := <-direct:
@@ -130,6 +136,10 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 			s.descendants().kill()
 		case <-explaining:
 			s.explain()
+		case <-releasing:
+			if !s.isStopping() {
+				return code
+			}
 		case exit, more := <-exits:
 			if !more {
 				return code
@@ -142,8 +152,8 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 				code = shellCode(exit.status)
 				explaining = time.After(explainAfter)
 				s.stopIgnorers()
-				if s.commandOnly && !s.isStopping() {
-					return code
+				if s.commandOnly { // a signal may have reached the command before the others
+					releasing = time.After(signalWindow)
 				}
 			}
 			if s.ended && len(s.descendants()) == 0 {
@@ -162,8 +172,8 @@ func (s *supervisor) isStopping() bool {
 // at a second signal.
 func (s *supervisor) passOn() {
 	for _, received := range s.pending {
-		witnessed := time.Since(s.reachedWitness[received]) < 2*signalWindow
-		reachedAll := witnessed && time.Since(s.reachedSelf[received]) < 2*signalWindow
+		witnessed := time.Since(s.reachedWitness[received]) < signalMemory
+		reachedAll := witnessed && time.Since(s.reachedSelf[received]) < signalMemory
 		switch all := s.descendants(); {
 		case reachedAll: // as systemd stops a unit
 			all.resume()
@@ -173,6 +183,7 @@ func (s *supervisor) passOn() {
 			all.signal(received, 0)
 		}
 		delete(s.reachedWitness, received)
+		delete(s.reachedSelf, received)
 		s.last = received
 		s.terminated = s.terminated || received == syscall.SIGTERM
 	}
@@ -184,8 +195,15 @@ func (s *supervisor) passOn() {
 
 // terminate sends SIGTERM for a lost hold, unless the descendants are already stopping because of one.
 func (s *supervisor) terminate() {
-	if s.passOn(); !s.terminated {
+	s.passOn()
+	switch {
+	case s.terminated:
+	case len(s.hadTerm) == 0:
 		s.descendants().signal(syscall.SIGTERM, 0)
+	default: // a signal for a group would reach some of them again
+		for _, p := range s.descendants() {
+			s.terminateOnce(p)
+		}
 	}
 	s.terminated = true
 	s.last = syscall.SIGTERM
@@ -198,9 +216,16 @@ func (s *supervisor) stopIgnorers() {
 		return
 	}
 	for _, p := range s.descendants() {
-		if p.ignores(s.last) && !p.nested {
-			p.signal(syscall.SIGTERM)
+		if p.ignores(s.last) {
+			s.terminateOnce(p)
 		}
+	}
+}
+
+func (s *supervisor) terminateOnce(p descendant) {
+	if !p.nested && !s.hadTerm[p.pid] {
+		s.hadTerm[p.pid] = true
+		p.signal(syscall.SIGTERM)
 	}
 }
 
@@ -221,7 +246,10 @@ func (s *supervisor) explain() {
 	}
 	if len(names) > 0 {
 		signal.Ignore(syscall.SIGPIPE, syscall.SIGTTOU) // the supervisor must outlast its standard error
-		fmt.Fprintf(os.Stderr, "copycat lock: the command has ended, and the lock is kept until these processes end: %s%s\n", strings.Join(names, ", "), advice)
+		// A full pipe or a stopped terminal blocks the write, which must not delay an order.
+		go func() {
+			fmt.Fprintf(os.Stderr, "copycat lock: the command has ended, and the lock is kept until these processes end: %s%s\n", strings.Join(names, ", "), advice)
+		}()
 	}
 }
 

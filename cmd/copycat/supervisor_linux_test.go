@@ -3,11 +3,14 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
@@ -78,6 +81,28 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 			}
 		}
 	}
+	t.Run("every process of the program is signalled", func(t *testing.T) { // as by pidof or start-stop-daemon --exec
+		t.Parallel()
+		j := startLockJob(t, dir, "program", false, lockedService)
+		j.await("service")
+		for _, pid := range withDescendants(t, j.cmd.Process.Pid) {
+			if program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); program == result(os.Executable())(t) {
+				noError(t, syscall.Kill(pid, syscall.SIGTERM))
+			}
+		}
+		j.expectSignals("TERM")
+	})
+	t.Run("copycat lock reports the signal late", func(t *testing.T) {
+		t.Parallel()
+		j := startLockJob(t, dir, "late", false, lockedService)
+		j.await("service")
+		noError(t, j.cmd.Process.Signal(syscall.SIGSTOP))
+		senders["unit"](j)
+		time.Sleep(4 * signalWindow) // stands for an overloaded machine
+		noError(t, j.cmd.Process.Signal(syscall.SIGCONT))
+		time.Sleep(2 * signalWindow) // signals that are pending together have no order
+		j.expectSignals("TERM")
+	})
 	t.Run("the script dies before its service", func(t *testing.T) {
 		t.Parallel()
 		j := startLockJob(t, dir, "wrapped", false, "sh -c '"+lockedService+"'; true")
@@ -119,4 +144,75 @@ func TestLockAndProcessesOutsideItsJob(t *testing.T) {
 		}
 		noError(t, syscall.Kill(j.pid("daemon"), syscall.SIGKILL))
 	})
+}
+
+// startSupervised runs a script under a supervisor, without a lock.
+func startSupervised(t *testing.T, script string, commandOnly bool, stderr *os.File) (lockJob, child) {
+	t.Helper()
+	j := lockJob{T: t, dir: t.TempDir(), cmd: exec.Command("sh", "-c", script)}
+	j.cmd.Dir = j.dir
+	if stderr != nil {
+		j.cmd.Stderr = stderr
+	}
+	c := result(startChild(j.cmd, commandOnly))(t)
+	t.Cleanup(func() {
+		c.signal(syscall.SIGKILL)
+		_ = c.wait() // it reports how the script has ended
+	})
+	return j, c
+}
+
+func TestSupervisorKillsWhileItsStandardErrorIsFull(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	r, w, err := os.Pipe()
+	noError(t, err)
+	defer func() { noError(t, r.Close(), w.Close()) }()
+	// The file appears after the supervisor has tried to name the daemon.
+	script := fmt.Sprintf(`yes >&2 & (sleep %.0f; echo $! >daemon) &`, 2*explainAfter.Seconds())
+	j, c := startSupervised(t, script, false, w)
+	pid := j.await("daemon")
+	c.signal(syscall.SIGKILL)
+	pollUntil(t, "the end of the daemon", func() bool { return !processRuns(pid) })
+}
+
+func TestCommandOnlyWaitsIfTheSignalReachesTheCommandFirst(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	j, c := startSupervised(t, "echo $$ >script; sh -c '"+lockedService+"'; true", true, nil)
+	j.await("service")
+	script := j.pid("script")
+	noError(t, syscall.Kill(script, syscall.SIGTERM))
+	defer func() { noError(t, os.WriteFile(filepath.Join(j.dir, "go"), nil, 0o600)) }()
+	pollUntil(t, "the end of the script", func() bool { return syscall.Kill(script, 0) != nil })
+	c.signal(syscall.SIGTERM)
+	j.await("signals")
+	if !processRuns(strconv.Itoa(j.cmd.Process.Pid)) {
+		t.Error("the supervisor has ended before the service")
+	}
+}
+
+func TestLostHoldSparesAProcessThatIsAlreadyStopping(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	j, c := startSupervised(t, "sh -c '"+lockedService+"' & wait", false, nil) // a background job ignores SIGINT
+	j.await("service")
+	c.signal(syscall.SIGINT)
+	j.await("signals")
+	c.terminate()
+	c.signal(syscall.SIGHUP)
+	pollUntil(t, "SIGHUP", func() bool { return strings.Contains(j.read("signals"), "HUP") })
+	if got := j.read("signals"); got != "TERM\nHUP" {
+		t.Errorf("the service has had %q, want SIGTERM once", got)
+	}
+}
+
+func TestGroupIsSignalledOnceWhereverItsLeaderStands(t *testing.T) {
+	orphan, leader := descendant{pid: 12, group: 11}, descendant{pid: 11, group: 11}
+	others := family{{pid: 20, group: 5}, {pid: 21, group: 6}, {pid: 22, group: 22, nested: true}}
+	for _, group := range []family{{orphan, leader}, {leader, orphan}} {
+		if got := slices.Concat(group, others).targets(6); !slices.Equal(got, []int{-11, 20}) {
+			t.Errorf("the targets of %v are %v", group, got)
+		}
+	}
 }

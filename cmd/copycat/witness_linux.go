@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -10,8 +11,12 @@ import (
 // A process cannot tell whether a signal was sent to it alone, to its process group, or to every process of a
 // service. So the supervisor starts a witness beside the command, which reports the signals that it gets. With a
 // terminal, it is in the command's process group.
+//
+// The witness is a shell, because pidof, killall and start-stop-daemon select processes by their program, and must
+// miss the witness when they miss the command. Only where there is no shell is it this program. The command is
+// among its arguments, so that pkill -f finds both or neither.
 
-// witnessWord is the witness's first argument. The command follows, so that pkill -f finds both or neither.
+// witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
 
 type witness struct {
@@ -25,10 +30,16 @@ func startWitness(command []string) (witness, error) {
 	if err != nil {
 		return witness{}, err
 	}
-	pid, err := syscall.ForkExec("/proc/self/exe", append([]string{"lock-witness", witnessWord}, command...), &syscall.ProcAttr{
-		Env: os.Environ(), Files: []uintptr{w.Fd(), w.Fd(), w.Fd()}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
-	})
-	if err = errors.Join(err, w.Close()); err != nil {
+	idle, idleEnd, err := os.Pipe() // the witness holds both ends, so its input never ends
+	if err != nil {
+		return witness{}, err
+	}
+	attributes := &syscall.ProcAttr{Files: []uintptr{idle.Fd(), w.Fd(), idleEnd.Fd()}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
+	pid, err := syscall.ForkExec("/bin/sh", append([]string{"sh", "-c", witnessScript(), "witness"}, command...), attributes)
+	if err != nil {
+		pid, err = syscall.ForkExec("/proc/self/exe", append([]string{"witness", witnessWord}, command...), attributes)
+	}
+	if err = errors.Join(err, w.Close(), idle.Close(), idleEnd.Close()); err != nil {
 		return witness{}, err
 	}
 	_, _ = r.Read(make([]byte, 1)) // without a witness, every signal is passed on
@@ -43,7 +54,15 @@ func (w witness) stop() {
 	}
 }
 
-// reportSignals is the witness's program. It writes a byte when it is ready, and one for each signal.
+// witnessScript returns reportSignals as a shell script. A signal interrupts its read.
+func witnessScript() (script string) {
+	for _, s := range exitSignals() {
+		script += fmt.Sprintf(`trap 'printf "\%03o"' %[1]d; `, int(s.(syscall.Signal)))
+	}
+	return script + "echo; while :; do read -r line; done"
+}
+
+// reportSignals is the witness's program where there is no shell. It writes a byte when it is ready, and one for each signal.
 func reportSignals() {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, exitSignals()...)
