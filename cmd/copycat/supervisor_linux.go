@@ -128,7 +128,7 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 				s.terminate()
 			case !slices.Contains(s.pending, order): // timeout(1) signals its child, and then its group
 				s.pending = append(s.pending, order)
-				window = time.After(signalWindow)
+				window = s.witness.afterWindow()
 			}
 		case <-window:
 			s.passOn()
@@ -153,7 +153,7 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 				explaining = time.After(explainAfter)
 				s.stopIgnorers()
 				if s.commandOnly { // a signal may have reached the command before the others
-					releasing = time.After(signalWindow)
+					releasing = s.witness.afterWindow()
 				}
 			}
 			if s.ended && len(s.descendants()) == 0 {

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
+	"time"
 )
 
 // A process cannot tell whether a signal was sent to it alone, to its process group, or to every process of a
@@ -46,6 +48,24 @@ func startWitness(command []string) (witness, error) {
 	signals := make(chan syscall.Signal)
 	go copySignals(signals, r)
 	return witness{pid, signals}, nil
+}
+
+// afterWindow is time.After(signalWindow), without the time for which this process or the witness waits for a CPU.
+// So a report that an overloaded machine has delayed still comes first.
+func (w witness) afterWindow() <-chan time.Time {
+	const steps = 10
+	over := make(chan time.Time, 1)
+	go func() {
+		began := time.Now()
+		for step := 0; step < steps && time.Since(began) < signalMemory/2; {
+			time.Sleep(signalWindow / steps)
+			if p, _ := readProcess(strconv.Itoa(w.pid)); !p.runnable {
+				step++
+			}
+		}
+		over <- time.Now()
+	}()
+	return over
 }
 
 func (w witness) stop() {
