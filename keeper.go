@@ -21,7 +21,7 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // open must subscribe through the CopyCat that it is given, or the error is ErrConfig. It must build fresh state
 // at each call. Subscriptions that are made after it has returned are not watched. Its context has the values of
 // ctx and ends with the handle, so start Election.Run, Queue.Consume and channel loops in open, under that context.
-// A channel loop must still receive until its channels close, or its subscription cannot end.
+// A channel loop then has 5 s to receive the remaining commits. A loop that returns at once delays the reopening that long.
 //
 // When a subscription ends with ErrRebuilt, ErrDeleted or ErrHistoryConflict, the keeper cancels that context, calls
 // the handle's Close method if it has one, and ends the other subscriptions. Close may take a context, and may

@@ -118,3 +118,7 @@ func UseDiskReserve(ctx context.Context) context.Context { return subscription.U
 
 // DiskFull returns wal.ErrDiskFull, wrapped, while this node's disk is full. Otherwise it costs an atomic load.
 func (s *Subscription) DiskFull() error { return s.named(s.inner().Proposals().DiskFull()) }
+
+// Abandon ends the subscription as a shutdown does, without waiting for its consumer. Commits that are not
+// in the channel yet are not delivered. It returns at once.
+func (s *Subscription) Abandon() { s.inner().Shut() }

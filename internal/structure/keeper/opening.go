@@ -153,7 +153,7 @@ func (o *Opening) awaitStopped(ctx context.Context) {
 }
 
 // unsubscribe ends all subscriptions. It waits for the state machines until ctx ends, because the next ones may
-// use the same database. Channels end only when the program has drained them, so it waits less long for those.
+// use the same database. The program may have stopped reading its channels, so those are abandoned after a while.
 func (o *Opening) unsubscribe(ctx context.Context) (err error) {
 	expired, cancel := context.WithCancel(ctx)
 	cancel()
@@ -163,11 +163,10 @@ func (o *Opening) unsubscribe(ctx context.Context) (err error) {
 	brief, cancel := context.WithTimeout(ctx, closePatience)
 	defer cancel()
 	for _, m := range o.members {
-		if m.machine == nil {
-			err = errors.Join(err, m.sub.Unsubscribe(brief))
-		} else {
-			err = errors.Join(err, m.sub.Unsubscribe(ctx))
+		if m.machine == nil && m.sub.Unsubscribe(brief) != nil {
+			m.sub.Abandon()
 		}
+		err = errors.Join(err, m.sub.Unsubscribe(ctx))
 	}
 	return err
 }
