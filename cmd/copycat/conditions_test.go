@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -51,8 +52,14 @@ func TestStatusAndWaitShowConditions(t *testing.T) {
 
 func TestManyConditionsAreSummarized(t *testing.T) {
 	t.Parallel()
-	got := describeConditions(slices.Repeat([]condition.Condition{{Kind: "no_quorum", Severity: "critical"}}, 1000))
-	if strings.Count(got, "CRITICAL") != maxShownPerKind || !strings.Contains(got, "and 990 more no_quorum") {
+	same := slices.Repeat([]condition.Condition{{Kind: "no_quorum", Severity: "critical", Cause: "one"}}, 1000)
+	if got := describeConditions(same, nil); strings.Count(got, "\n") != 3 {
+		t.Error(got)
+	}
+	for i := range same {
+		same[i].Cause = strconv.Itoa(i)
+	}
+	if got := describeConditions(same, nil); strings.Count(got, "cause:") != maxShownPerKind || !strings.Contains(got, "and 990 more no_quorum") {
 		t.Error(got)
 	}
 }

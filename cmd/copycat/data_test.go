@@ -137,7 +137,7 @@ func TestMapCommands(t *testing.T) {
 	if g, _ := o.app.DataStructureStatus(copycat.NamedID("orders")); g.Options.Voters != 5 || g.Options.PreferredDataCenter != "app" || g.Options.ReadDelay.Milliseconds() != 20 {
 		t.Errorf("options %+v", g.Options)
 	}
-	expect(t, 0, "read delay 20ms\n", "status", o.cluster.dir("app"))
+	expect(t, 0, "read delay 20ms\n", "status", "-verbose", o.cluster.dir("app"))
 	next := o.stream("watch", "orders")
 	next("watching")
 	o.command("yes\n", 1, "not confirmed", "drop", "orders")

@@ -32,7 +32,7 @@ func TestStatusOfADeadVoter(t *testing.T) {
 			var all bytes.Buffer
 			for _, c := range cfgs[:2] {
 				var out, errs bytes.Buffer
-				if code := run(t.Context(), []string{"status", c.CopyCatDataDir}, strings.NewReader(""), &out, &errs); code != 0 {
+				if code := run(t.Context(), []string{"status", "-verbose", c.CopyCatDataDir}, strings.NewReader(""), &out, &errs); code != 0 {
 					t.Fatalf("%d\n%s", code, errs.String())
 				}
 				_, of, _ := strings.Cut(out.String(), id.String()+"@")
@@ -79,7 +79,7 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 	deadline := time.Now().Add(2 * time.Minute)
 	for tick := time.NewTicker(100 * time.Millisecond); ; <-tick.C {
 		var out, errs bytes.Buffer
-		if code := run(t.Context(), []string{"status", cfgs[0].CopyCatDataDir}, strings.NewReader(""), &out, &errs); code != 0 {
+		if code := run(t.Context(), []string{"status", "-verbose", cfgs[0].CopyCatDataDir}, strings.NewReader(""), &out, &errs); code != 0 {
 			t.Fatalf("%d\n%s", code, errs.String())
 		}
 		_, of, _ := strings.Cut(out.String(), id.String()+"@")

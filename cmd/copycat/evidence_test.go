@@ -186,7 +186,7 @@ func TestLeaveIsNoFailure(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		ctx, dir := c.Operator(c.Context(), 0)
 		var out printer
-		printCluster(&out, result(nodestatus.GetCluster.Call(ctx, dir, struct{}{}))(c))
+		printCluster(&out, result(nodestatus.GetCluster.Call(ctx, dir, struct{}{}))(c), false)
 		page := out.String()
 		if !regexp.MustCompile(`node left +retiree`).MatchString(page) {
 			c.Errorf("the status is\n%s", page)

@@ -96,7 +96,7 @@ func TestCommandGolden(t *testing.T) {
 
 	var all strings.Builder
 	for _, typed := range []string{
-		"status DIR", "status -json -check DIR", "status URL", "status -json URL", "ls DIR", "ls -ids DIR", "ls -json DIR", "wait DIR",
+		"status DIR", "status -verbose DIR", "status -json -check DIR", "status URL", "status -verbose URL", "status -json URL", "ls DIR", "ls -ids DIR", "ls -json DIR", "wait DIR",
 		"forget -structure a&b+c DIR", "forget -structure a&b+c -yes DIR", "leave DIR", "leave -yes -timeout 90.0005s DIR",
 		"remove-node -node a&b DIR", "remove-node -node a&b -yes DIR", "move-leader DIR orders a", "primary DIR",
 	} {
@@ -107,7 +107,7 @@ func TestCommandGolden(t *testing.T) {
 		requests = nil
 		mu.Unlock()
 	}
-	fmt.Fprintf(&all, "# wait, while unhealthy\n%s\n", missing(lacks))
+	fmt.Fprintf(&all, "# wait, while unhealthy\n%s\n", missing(lacks, nil))
 	golden.Compare(t, "commands.txt", all.String())
 }
 

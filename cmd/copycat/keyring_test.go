@@ -45,7 +45,7 @@ func TestCommandsWithAKeyring(t *testing.T) {
 		g, _ := o.app.DataStructureStatus(copycat.NamedID("orders"))
 		return g.Key == 2 && len(g.OldKeys) == 0
 	})
-	expect(t, 0, "encrypted with key 2\n", "status", o.cluster.dir("app"))
+	expect(t, 0, "encrypted with key 2\n", "status", "-verbose", o.cluster.dir("app"))
 	expect(t, 0, "the cluster needs key 1 for users; key 2 for orders\n", "status", o.cluster.dir("app"))
 	expect(t, 0, `"cluster_keys"`, "status", "-json", o.cluster.dir("app"))
 	expect(t, 0, "key 1 for users; key 2 for orders\n", "ls", o.cluster.dir("app"))

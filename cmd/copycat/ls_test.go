@@ -50,7 +50,7 @@ func TestNames(t *testing.T) {
 	if len(all) != 3 || all[0].Bytes < 2000 || all[1].Name != own || len(all[2].Shards) != 2 {
 		t.Errorf("ls -json: %+v", all)
 	}
-	awaitOutput(t, 0, `@\d+ \("orders"\)`, "status", cc.Status().DataDir)
+	awaitOutput(t, 0, `@\d+ \("orders"\)`, "status", "-verbose", cc.Status().DataDir)
 	awaitOutput(t, 0, "cluster", "status", "-check", dir)
 	if err := cc.CreateDataStructure(t.Context(), copycat.NamedID("orders")); err == nil || !strings.Contains(err.Error(), `("orders")`) {
 		t.Errorf("the error lacks the name: %v", err)
@@ -103,7 +103,7 @@ func TestStoppedNodesAreTheCause(t *testing.T) {
 		return slices.ContainsFunc(cc.Status().Conditions, func(c copycat.Condition) bool { return c.StructureName == "orders" })
 	})
 	text := awaitOutput(t, 4, `(?s)cause +2 nodes are stopped or cut off: node-dc2, node-dc3\..*voter_down.*no_quorum`, "status", "-check", page.URL) +
-		awaitOutput(t, 4, `(?s)voter_down.*no_quorum.*\("orders"\)`, "status", "-check", cc.Status().DataDir)
+		awaitOutput(t, 4, `effects +voter_down.*no_quorum of .*orders`, "status", "-check", cc.Status().DataDir)
 	if strings.Contains(text, "firewall") || strings.Contains(text, "3 of 3") {
 		t.Error("the status blames something else")
 	}

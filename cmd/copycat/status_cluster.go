@@ -13,27 +13,22 @@ import (
 const maxShownEvents = 10
 
 // printCluster prints only rows, because any of the text may come from a foreign server.
-func printCluster(out *printer, c clusterstatus.Cluster) {
+func printCluster(out *printer, c clusterstatus.Cluster, verbose bool) {
 	names := clusterstatus.UniqueNames(c.Nodes)
+	unexplained := printVerdict(out, c)
 	out.row("cluster", c.ClusterID+", seen from "+names.Of(c.SeenFrom))
-	out.row("health", c.Health)
-	if c.Cause != nil {
-		out.row("cause", c.Cause.Text)
-		out.row("remedy", c.Cause.Remedy)
+	out.row("structures", c.Totals.Structures)
+	printFeatures(out, c.Keys, c, verbose)
+	if verbose {
+		printEveryCondition(out, c.Conditions, labelNodes(c.Nodes))
+		out.line("")
+		printClusterNodes(out, c.Nodes)
+	} else {
+		printConditions(out, unexplained, labelNodes(c.Nodes))
+		printNodeStates(out, c, names)
 	}
-	out.row("structures", fmt.Sprintf("%d, of which %d degraded and %d unavailable", c.Totals.Structures, c.Totals.Degraded, c.Totals.Unavailable))
-	if c.Keys != nil && c.Keys.String() != "" {
-		out.row("keys", c.Keys.String())
-	}
-	for _, line := range c.Standby.Lines() {
-		out.row("standby", line)
-	}
-	printUpgrade(out, c.Upgrade)
-	printClusterConditions(out, c.Conditions, names)
-	out.line("")
-	printClusterNodes(out, c.Nodes)
 	printDataCenters(out, c)
-	printClusterStructures(out, c, names)
+	printClusterStructures(out, c, names, verbose)
 	printEvents(out, c.Events, names)
 }
 
@@ -44,40 +39,37 @@ func andMore(n int) string {
 	return fmt.Sprintf(" and %d more", n)
 }
 
-func printClusterConditions(out *printer, conditions []clusterstatus.Condition, names clusterstatus.NodeNames) {
-	var previous clusterstatus.Condition
-	for _, c := range conditions {
-		if c.Kind != previous.Kind || c.Severity != previous.Severity || c.Remedy != previous.Remedy {
-			out.heading(strings.ToUpper(string(c.Severity)) + " " + string(c.Kind))
-			out.row("  remedy: " + c.Remedy)
+// printNodeStates is the short form of printClusterNodes.
+func printNodeStates(out *printer, c clusterstatus.Cluster, names clusterstatus.NodeNames) {
+	out.heading("NODE", "DATA CENTER", "ADDRESS", "REPLICAS", "LEADERS", "STATE")
+	for _, n := range c.Nodes {
+		state := nodeState(n)
+		if upgradeMatters(c.Upgrade) {
+			state += ", feature level " + levelText(n.Level)
 		}
-		subject := ""
-		if c.Structure != "" {
-			subject = ", " + nameOrID(c.Structure, c.StructureName)
-		}
-		if c.More > 0 {
-			subject += fmt.Sprintf(" (%d more like it)", c.More)
-		}
-		out.row("  on " + names.Of(c.Node) + subject + ": " + c.Cause)
-		previous = c
+		out.row(nodeCell(n.ID, n.Name, names), known(n.DataCenter), known(n.Address), n.Replicas, n.Leaders, state)
 	}
 }
 
 func printClusterNodes(out *printer, nodes []clusterstatus.Node) {
 	out.row("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
-		state := string(n.State)
-		if n.Leaving {
-			state += ", leaving"
-		}
-		if n.Drained {
-			state += ", drained"
-		}
-		if n.Reason != "" {
-			state += ": " + n.Reason
-		}
-		out.row(known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), known(n.Address), n.Replicas, n.Leaders, levelText(n.Level), cmp.Or(n.Version, "-"), state)
+		out.row(known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), known(n.Address), n.Replicas, n.Leaders, levelText(n.Level), cmp.Or(n.Version, "-"), nodeState(n))
 	}
+}
+
+func nodeState(n clusterstatus.Node) string {
+	state := string(n.State)
+	if n.Leaving {
+		state += ", leaving"
+	}
+	if n.Drained {
+		state += ", drained"
+	}
+	if n.Reason != "" {
+		state += ": " + n.Reason
+	}
+	return state
 }
 
 func printDataCenters(out *printer, c clusterstatus.Cluster) {
@@ -98,8 +90,8 @@ func printDataCenters(out *printer, c clusterstatus.Cluster) {
 	}
 }
 
-func printClusterStructures(out *printer, c clusterstatus.Cluster, names clusterstatus.NodeNames) {
-	out.heading("STRUCTURE", "NAME", "KIND", "STATE", "LEADER", "VOTERS UP", "LAG", "DEPENDS ON")
+func printClusterStructures(out *printer, c clusterstatus.Cluster, names clusterstatus.NodeNames, withIDs bool) {
+	out.heading("STRUCTURE", "KIND", "STATE", "LEADER", "VOTERS UP", "LAG", "DEPENDS ON")
 	for _, s := range c.Structures {
 		voters, up := 0, 0
 		for _, m := range s.Members {
@@ -109,11 +101,14 @@ func printClusterStructures(out *printer, c clusterstatus.Cluster, names cluster
 				}
 			}
 		}
-		name := cmp.Or(displayName(s.Name), "-")
+		name := subjectName(s.ID, s.Name)
+		if withIDs && name != s.ID {
+			name += " (" + s.ID + ")"
+		}
 		if s.Parent != "" {
 			name = "  " + name
 		}
-		out.row(groupName(s.ID), name, cmp.Or(s.Kind, "-"), s.Whole().State, names.Of(s.Leader), fmt.Sprintf("%d/%d", up, voters), lagText(s.Lag), cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
+		out.row(name, cmp.Or(s.Kind, "-"), s.Whole().State, names.Of(s.Leader), fmt.Sprintf("%d/%d", up, voters), lagText(s.Lag), cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
 	}
 	if next := c.Offset + len(c.Structures); next < c.Matched {
 		out.row(fmt.Sprintf("and %d more; append ?offset=%d or ?q=NAME to the URL", c.Matched-next, next))
@@ -121,8 +116,11 @@ func printClusterStructures(out *printer, c clusterstatus.Cluster, names cluster
 }
 
 func printEvents(out *printer, events []clusterstatus.Event, names clusterstatus.NodeNames) {
+	if len(events) == 0 {
+		return
+	}
 	out.heading("TIME", "EVENT", "NODE", "STRUCTURE")
 	for _, e := range events[:min(len(events), maxShownEvents)] {
-		out.row(timestamp(e.At), e.Kind, cmp.Or(names[e.Node], e.NodeName, names.Of(e.Node)), cmp.Or(nameOrID(e.Structure, e.StructureName), "-")+andMore(e.Count-1))
+		out.row(timestamp(e.At), e.Kind, cmp.Or(names[e.Node], e.NodeName, names.Of(e.Node)), cmp.Or(subjectName(e.Structure, e.StructureName), "-")+andMore(e.Count-1))
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -17,8 +16,8 @@ type statusWithKeys struct {
 	Upgrade *clusterstatus.Upgrade `json:"upgrade,omitempty"`
 }
 
-func withClusterKeys(ctx context.Context, dir string, s nodestatus.Status) statusWithKeys {
-	c, err := nodestatus.GetCluster.Call(ctx, dir, struct{}{})
+// withClusterKeys completes a node's status from its survey, which has failed if err is not nil.
+func withClusterKeys(s nodestatus.Status, c clusterstatus.Cluster, err error) statusWithKeys {
 	if err == nil && c.Keys != nil {
 		return statusWithKeys{s, *c.Keys, c.Standby, c.Upgrade}
 	}

@@ -42,7 +42,7 @@ func TestStatusURL(t *testing.T) {
 	}{
 		{"/admin", 0, `zürich\u202e`},
 		{"/admin/?q=catalog", 0, "including the catalog"},
-		{"/admin/status.json?q=my orders", 0, "\n" + copycat.NamedID("my orders").String()},
+		{"/admin/status.json?q=my orders", 0, "\n" + `"my orders"  `},
 		{"/admin/?limit=x", 1, "want a number"},
 		{"/control", 0, `a\tb\nc`},
 		{"", 1, "with its prefix"},

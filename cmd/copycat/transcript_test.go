@@ -283,7 +283,7 @@ func TestTranscript(t *testing.T) {
 		cfgs[0].CopyCatDataDir: "/var/lib/berlin", cfgs[1].CopyCatDataDir: "/var/lib/lisbon", cfgs[2].CopyCatDataDir: "/var/lib/paris",
 	}}
 	dirs := []string{cfgs[0].CopyCatDataDir, cfgs[1].CopyCatDataDir, cfgs[2].CopyCatDataDir}
-	tr.say("", "status", dirs[0])
+	tr.say("", "status", "-verbose", dirs[0])
 	tr.remark("a directory in use can be looked at too")
 	if code, printed := tr.say("", "inspect", dirs[1]); code != 0 || strings.Contains(printed, "CORRUPT") {
 		t.Errorf("inspect of a node that runs: %d\n%s", code, printed)

@@ -13,6 +13,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 	// to see soon what is missing.
 	firstPatience = 3 * time.Second
 	lastPatience  = 24 * time.Second
-	// maxLacks is of how many structures wait says what they lack.
+	// maxLacks bounds the lines that say what the structures lack.
 	maxLacks = 5
 )
 
@@ -41,7 +43,7 @@ func wait(ctx context.Context, t *task) error {
 	defer cancel()
 	for said, within := "", min(firstPatience, *patience/2); ; within = min(2*within, lastPatience) {
 		h, err := nodestatus.GetHealth.Call(ctx, t.dir, within)
-		now := missing(h)
+		var now string
 		switch {
 		case h.Healthy:
 			_, _ = fmt.Fprintln(t.out, "healthy")
@@ -55,6 +57,9 @@ func wait(ctx context.Context, t *task) error {
 			now = "waiting for a node to start on " + printable(t.dir)
 		case err != nil:
 			now = err.Error()
+		default:
+			s, _ := nodestatus.Ask(ctx, t.dir) // without an answer, the nodes appear by their IDs
+			now = missing(h, gossipedNodes(s))
 		}
 		if now != said {
 			_, _ = fmt.Fprintln(t.out, now)
@@ -77,7 +82,7 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	if err != nil {
 		return // what was waited for is true all the same
 	}
-	_, _ = fmt.Fprint(out, describeConditions(s.Conditions))
+	_, _ = fmt.Fprint(out, describeConditions(s.Conditions, gossipedNodes(s)))
 	if s.WrongCluster != "" {
 		fmt.Fprintln(out, s.WrongCluster)
 	}
@@ -92,18 +97,31 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	}
 }
 
-// missing lists the critical conditions, and says what some of the structures lack.
-func missing(h nodestatus.Health) string {
-	text := describeConditions(h.Conditions)
+// describeConditions returns a node's conditions as lines for a terminal, with the nodes that are down as one cause.
+func describeConditions(own []condition.Condition, nodes []clusterstatus.Node) string {
+	var out printer
+	labels := labelNodes(nodes)
+	conditions := onNode("", own)
+	if outage := clusterstatus.FindOutage(nodes, conditions); slices.ContainsFunc(conditions, outage.Explains) {
+		conditions = printCause(&out, outage.Cause, outage, conditions, labels)
+	}
+	printConditions(&out, conditions, labels)
+	return strings.TrimPrefix(out.String(), "\n")
+}
+
+// missing lists the critical conditions, and says what the structures lack.
+func missing(h nodestatus.Health, nodes []clusterstatus.Node) string {
+	text := describeConditions(h.Conditions, nodes)
 	if len(h.Left) == 0 && text != "" {
 		return strings.TrimSuffix(text, "\n")
 	}
 	text += english.Plural(len(h.Left), "structure is not healthy", "structures are not healthy")
-	for i, l := range h.Left {
+	for i, same := range groupBy(h.Left, func(l nodestatus.Lack) string { return l.Lacks }) {
 		if i == maxLacks {
 			return text + "\n  …"
 		}
-		text += fmt.Sprintf("\n  %s (%s): %s", nameOrID(l.ID, l.Name), l.Role, printable(l.Lacks))
+		subjects := distinct(same, func(l nodestatus.Lack) string { return subjectName(l.ID, l.Name) + " (" + l.Role + ")" })
+		text += "\n  " + printable(someOf(subjects)+": "+labelNodes(nodes).shorten(same[0].Lacks))
 	}
 	return text
 }

@@ -49,7 +49,7 @@ func TestWait(t *testing.T) {
 	await(t, nodes[0], "a subscription", func(s copycat.Status) bool {
 		return slices.ContainsFunc(s.Structures, func(g copycat.StructureStatus) bool { return g.ID == *id && g.Sessions == 1 })
 	})
-	away := nodes[2].Status().NodeID
+	away := nodes[2].Status().CopyCatAddress + " in paris"
 	nodes[2].Shutdown()
 	for _, text := range []string{id.String(), away} {
 		ctx, interrupt := context.WithCancel(t.Context())

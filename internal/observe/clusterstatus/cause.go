@@ -12,6 +12,9 @@ import (
 // maxNamedNodes bounds the nodes that a Cause lists.
 const maxNamedNodes = 5
 
+// lostSiteRemedy is the remedy of a Cause that a promotion would end.
+const lostSiteRemedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
+
 // Cause is a fault that no node can report about itself, and from which conditions on other nodes follow.
 type Cause struct {
 	Text   string `json:"text"`
@@ -19,11 +22,11 @@ type Cause struct {
 }
 
 // downNodes returns the Cause for the voting nodes that are down, or nil.
-func downNodes(nodes []Node, totals Totals) *Cause {
+func downNodes(nodes []Node, quorumLost bool) *Cause {
 	var down []string
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
-		if n.State == Unreachable && n.down {
+		if n.isDown() {
 			down = append(down, names.Of(n.ID))
 		}
 	}
@@ -38,7 +41,7 @@ func downNodes(nodes []Node, totals Totals) *Cause {
 		}
 		c.Text, c.Remedy = fmt.Sprintf("%d nodes are stopped or cut off: %s.", len(down), list), "Start or reconnect them."
 	}
-	if totals.Unavailable > 0 {
+	if quorumLost {
 		c.Remedy += " Only if their disks are lost, see copycat recover -h."
 	} else {
 		c.Remedy += " For a node that is permanently gone, run copycat remove-node."

@@ -32,11 +32,11 @@ func Merge(s Survey) Cluster {
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
 	c.Standby = summarizeStandby(s.Standby, c.Structures)
 	c.Upgrade = describeUpgrade(s.Upgrade, &c)
-	down := downNodes(c.Nodes, c.Totals)
+	down := downNodes(c.Nodes, c.Totals.Unavailable > 0)
 	c.Cause = cmp.Or(c.blameCredentials(), down)
 	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy })
 	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {
-		down.Remedy = "Start or reconnect them. If their site is lost, see copycat promote -h."
+		down.Remedy = lostSiteRemedy
 	}
 	return c
 }

@@ -93,6 +93,9 @@ const CredentialsRemedy = "first correct the keys or certificates, which keep ru
 // PromoteRemedy is the remedy for a lost quorum whose majority is in the other of two sites.
 const PromoteRemedy = `start or reconnect the other site; if it is lost, take over here with copycat promote: see "Two sites", docs/operations/two-sites.md`
 
+// ArchiveQuorumRemedy is the remedy for an archiver that fails because a structure has no quorum.
+const ArchiveQuorumRemedy = "start the nodes that are down, or see the other conditions; the archiver resumes by itself"
+
 var (
 	// credentialFaults has a node's own faults first.
 	credentialFaults = []Kind{CertificateInvalid, CertificateUnsuitable, CredentialsRejected}

@@ -29,7 +29,7 @@ func (f *Facts) archiveConditions() (found []Condition) {
 func archiveRemedy(cause archiving.Cause) string {
 	switch cause {
 	case archiving.CauseQuorum:
-		return "start the nodes that are down, or see the other conditions; the archiver resumes by itself"
+		return condition.ArchiveQuorumRemedy
 	case archiving.CauseDirectory:
 		return "mount the share; if the directory was emptied on purpose, run copycat archive -end DIR to begin a new archive there"
 	case archiving.CauseLoss:

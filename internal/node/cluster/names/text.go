@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"encoding"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 )
 
@@ -17,9 +19,45 @@ var idPattern = regexp.MustCompile(`\b[0-7][0-9A-HJKMNP-TV-Z]{25}\b(@\d+(\.\d+(-
 
 const idLength = 26
 
-// Annotate adds the quoted name to each ID in a message. The layers that write messages know only IDs.
+// catalogPattern matches the catalog's ID as a word of a sentence, and so not as a part of a path.
+var catalogPattern = regexp.MustCompile(`(^|[ (])(?:group |structure )?` + catalog.ID.String() + `(?:@(\d+(?:\.\d+(?:-[0-9a-f]+)?)?))?($|[\s:,;)])`)
+
+// annotatedPattern matches an ID, its incarnation, and the quoted name that Annotate has added.
+var annotatedPattern = regexp.MustCompile(`(/?)\b([0-7][0-9A-HJKMNP-TV-Z]{25})\b(@\d+(?:\.\d+(?:-[0-9a-f]+)?)?)?(?: \(("(?:[^"\\]|\\.)*")\))?`)
+
+// nameCatalog replaces the catalog's ID in a message with "the catalog".
+func nameCatalog(message string) string {
+	return catalogPattern.ReplaceAllStringFunc(message, func(match string) string {
+		parts := catalogPattern.FindStringSubmatch(match)
+		return parts[1] + "the catalog" + incarnationNote(parts[2]) + parts[3]
+	})
+}
+
+func incarnationNote(incarnation string) string {
+	if incarnation == "" {
+		return ""
+	}
+	return " (incarnation " + incarnation + ")"
+}
+
+// Shorten prepares a message for a person. It replaces the IDs of nodes with their labels, and other IDs with the
+// names that Annotate has added. An ID stays if it has neither, or if it is a part of a path.
+func Shorten(message string, nodeLabels map[string]string) string {
+	return annotatedPattern.ReplaceAllStringFunc(nameCatalog(message), func(match string) string {
+		parts := annotatedPattern.FindStringSubmatch(match)
+		inPath := parts[1] != ""
+		name := cmp.Or(nodeLabels[parts[2]], parts[4])
+		if inPath || name == "" {
+			return match
+		}
+		return name + incarnationNote(strings.TrimPrefix(parts[3], "@"))
+	})
+}
+
+// Annotate adds the quoted name to each ID in a message, and calls the catalog "the catalog". The layers that write
+// messages know only IDs.
 func Annotate(message string, nameOf func(ulid string) string) string {
-	return idPattern.ReplaceAllStringFunc(message, func(match string) string {
+	return idPattern.ReplaceAllStringFunc(nameCatalog(message), func(match string) string {
 		if name := nameOf(match[:idLength]); name != "" && !strings.HasSuffix(match, `"`) {
 			return fmt.Sprintf("%s (%q)", match, name)
 		}

@@ -1,0 +1,215 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+)
+
+const (
+	// maxShownReplicas bounds the table of a node's replicas. status -verbose has all.
+	maxShownReplicas = 20
+	// maxShownNotes bounds the lines below that table.
+	maxShownNotes = 10
+)
+
+// printNode prints the status of a node. view is the cluster as that node sees it.
+func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, verbose bool) {
+	s := all.Status
+	labels := labelNodes(gossipedNodes(s))
+	unexplained := printVerdict(out, view)
+	if verbose {
+		printFeatures(out, &all.Keys, view, verbose)
+		printEveryCondition(out, view.Conditions, labels)
+		out.line("")
+		printStatus(out, s)
+		return
+	}
+	printIdentity(out, s, labels)
+	printUnused(out, "quarantined", s.SetAside, s, view)
+	printUnused(out, "superseded", s.Superseded, s, view)
+	printFeatures(out, &all.Keys, view, verbose)
+	printConditions(out, unexplained, labels)
+	printPeers(out, s, upgradeMatters(view.Upgrade))
+	printReplicas(out, s, labels)
+	printNotes(out, s, labels, view.Cause != nil)
+	if view.Health != clusterstatus.Healthy {
+		out.line("\ncopycat status -verbose shows every condition and replica.")
+	}
+}
+
+func printIdentity(out *printer, s nodestatus.Status, labels nodeLabels) {
+	out.row("node", strings.TrimSpace(s.Name+" "+s.NodeID)+" in "+known(s.DataCenter))
+	out.row("cluster", s.ClusterID)
+	if s.Storage != "" {
+		out.row("storage", s.Storage)
+	}
+	if s.WrongCluster != "" {
+		out.row("peers", s.WrongCluster)
+	}
+	if s.Archive != nil {
+		out.row("archive", fmt.Sprintf("%.0fs behind, written by %s", s.Archive.Lag, labels.of(cmp.Or(s.Archive.Archiver, "no node"))))
+	}
+	if s.Leaving {
+		out.row("leaving", fmt.Sprintf("%d replicas are still here", len(s.Structures)))
+	}
+	if s.Leaving && s.LeaveWaits != "" {
+		out.row("leaving", labels.shorten(s.LeaveWaits))
+	}
+}
+
+// printUnused names the structures of which the node keeps an unused replica.
+func printUnused(out *printer, state string, kept []nodestatus.Kept, s nodestatus.Status, view clusterstatus.Cluster) {
+	if len(kept) == 0 {
+		return
+	}
+	nameOf := make(map[string]string)
+	for _, g := range view.Structures {
+		nameOf[g.ID] = g.Name
+	}
+	for _, g := range s.Structures {
+		nameOf[g.ID] = cmp.Or(g.Name, nameOf[g.ID])
+	}
+	subjects := distinct(kept, func(k nodestatus.Kept) string { return cmp.Or(subjectName(k.ID, nameOf[k.ID]), unknownName) })
+	out.row("unused", state+" replicas of "+someOf(subjects)+"; copycat purge removes them")
+}
+
+// printPeers shows each node by its name, or by its ID if commands cannot find it by a name.
+func printPeers(out *printer, s nodestatus.Status, upgrading bool) {
+	unique := clusterstatus.UniqueNames(gossipedNodes(s))
+	nodes := slices.SortedStableFunc(slices.Values(s.Nodes), func(a, b nodestatus.Node) int {
+		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Name, b.Name), cmp.Compare(a.NodeID, b.NodeID))
+	})
+	out.heading("NODE", "DATA CENTER", "ADDRESS", "STATE")
+	for _, n := range nodes {
+		state := strings.TrimSpace(remark(n))
+		switch {
+		case !n.Alive && !n.Leaving:
+			state = strings.TrimSuffix("DEAD, "+state, ", ")
+		case state == "":
+			state = "up"
+		}
+		if upgrading {
+			state += ", feature level " + levelText(n.Level)
+		}
+		out.row(nodeCell(n.NodeID, n.Name, unique), known(n.DataCenter), n.Address, state)
+	}
+}
+
+// nodeCell returns a node's name, with its ID unless the name is unique.
+func nodeCell(node, name string, unique clusterstatus.NodeNames) string {
+	switch {
+	case name == "":
+		return node
+	case unique[node] == "":
+		return name + " (" + node + ")"
+	}
+	return name
+}
+
+// printReplicas prints a line for each replica on the node. If there are too many, those in trouble come first.
+func printReplicas(out *printer, s nodestatus.Status, labels nodeLabels) {
+	if len(s.Structures) == 0 {
+		out.line("\nThis node has no replicas.")
+		return
+	}
+	structures := shardsUnderStores(s.Structures)
+	if len(structures) > maxShownReplicas {
+		troubled := slices.DeleteFunc(slices.Clone(structures), func(g nodestatus.Structure) bool { return !isTroubled(g) })
+		structures = slices.Concat(troubled, slices.DeleteFunc(structures, isTroubled))[:maxShownReplicas]
+	}
+	out.heading("STRUCTURE", "ROLE HERE", "LEADER", "VOTERS UP", "LAG")
+	for _, g := range structures {
+		leader := labels.of(g.Leader)
+		lag := strconv.FormatUint(worstLag(g), 10)
+		if g.Leader == "" {
+			lag = "unknown"
+		}
+		if g.Leader == "" && runs(g) {
+			leader = "NO LEADER"
+		}
+		voters, dead := countVoters(g)
+		out.row(subjectName(g.ID, g.Name), g.Role, leader, fmt.Sprintf("%d/%d", voters-dead, voters), lag)
+	}
+	if more := len(s.Structures) - len(structures); more > 0 {
+		out.line("and %d more; copycat status -verbose lists all", more)
+	}
+}
+
+func isTroubled(g nodestatus.Structure) bool {
+	_, dead := countVoters(g)
+	return g.Leader == "" || dead > 0 || g.LastError != ""
+}
+
+// worstLag returns the lag of the replica here or, at the leader, that of the slowest live member.
+func worstLag(g nodestatus.Structure) uint64 {
+	lag := g.Lag
+	for _, m := range g.Members {
+		if m.Alive && m.Lag != nil {
+			lag = max(lag, *m.Lag)
+		}
+	}
+	return lag
+}
+
+// printNotes prints each remark about the replicas once, with the structures to which it applies.
+func printNotes(out *printer, s nodestatus.Status, labels nodeLabels, causeShown bool) {
+	type note struct{ subject, text string }
+	var notes []note
+	alive := 0
+	for _, n := range s.Nodes {
+		if n.Alive {
+			alive++
+		}
+	}
+	other := otherSite(s)
+	for _, g := range shardsUnderStores(s.Structures) {
+		g.NeedsSite = neededSite(g, other)
+		for _, text := range notesOn(g, labels, alive, causeShown) {
+			notes = append(notes, note{subjectName(g.ID, g.Name), text})
+		}
+	}
+	groups := groupBy(notes, func(n note) string { return n.text })
+	if len(groups) > 0 {
+		out.line("")
+	}
+	for _, same := range groups[:min(len(groups), maxShownNotes)] {
+		out.row(someOf(distinct(same, func(n note) string { return n.subject })) + ": " + same[0].text)
+	}
+	if more := len(groups) - maxShownNotes; more > 0 {
+		out.line("and %d more; copycat status -verbose lists all", more)
+	}
+}
+
+// notesOn returns what is unusual about a replica. It leaves out a lost quorum whose cause has been shown.
+func notesOn(g nodestatus.Structure, labels nodeLabels, alive int, causeShown bool) (notes []string) {
+	voters, dead := countVoters(g)
+	majorityDead := dead > 0 && 2*dead >= voters
+	explained := causeShown && majorityDead && runs(g)
+	if g.Leader == "" && !explained {
+		notes = append(notes, unled(g))
+	}
+	if g.Waits != "" && !explained && !everyNodeVotes(g, alive) {
+		notes = append(notes, "waits: "+labels.shorten(g.Waits))
+	}
+	if g.Joint {
+		notes = append(notes, "the voters are changing: a majority of those before the change is needed too")
+	}
+	if g.Deleted {
+		notes = append(notes, "deleted: this replica is about to be removed")
+	}
+	if g.LastError != "" {
+		notes = append(notes, "last error: "+labels.shorten(g.LastError))
+	}
+	for _, m := range g.Members {
+		if m.Missing > 0 && !explained {
+			notes = append(notes, labels.of(m.NodeID)+" is "+health(g, m))
+		}
+	}
+	return notes
+}

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+)
+
+// unknownHealth is the verdict of a node that has no conditions, and could not ask the others.
+const unknownHealth clusterstatus.Health = "unknown"
+
+// maxListed bounds the names in a list within a line.
+const maxListed = 6
+
+// nodeLabels has what a person reads for each node, by its ID.
+type nodeLabels map[string]string
+
+// labelNodes adds the ID to a name that several nodes have.
+func labelNodes(nodes []clusterstatus.Node) nodeLabels {
+	labels := nodeLabels(clusterstatus.UniqueNames(nodes))
+	for _, n := range nodes {
+		if labels[n.ID] == "" && n.Name != "" {
+			labels[n.ID] = n.Name + " (" + n.ID + ")"
+		}
+	}
+	return labels
+}
+
+func (l nodeLabels) of(node string) string { return cmp.Or(l[node], node, "-") }
+
+func (l nodeLabels) shorten(message string) string { return names.Shorten(message, l) }
+
+// subjectName is what a person reads for a structure.
+func subjectName(structure, name string) string {
+	if structure == catalog.ID.String() || structure == "catalog" {
+		return "the catalog"
+	}
+	return cmp.Or(displayName(name), structure)
+}
+
+// someOf joins the first names, and counts the rest.
+func someOf(all []string) string {
+	return strings.Join(all[:min(len(all), maxListed)], ", ") + andMore(len(all)-maxListed)
+}
+
+// distinct returns the values of key without repetitions and empty ones, in the order of items.
+func distinct[T any](items []T, key func(T) string) (values []string) {
+	seen := map[string]bool{"": true}
+	for _, item := range items {
+		if value := key(item); !seen[value] {
+			seen[value] = true
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// groupBy returns the items that have the same key, in the order of the first of each group.
+func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
+	position := make(map[string]int)
+	for _, item := range items {
+		k := key(item)
+		if _, seen := position[k]; !seen {
+			position[k] = len(groups)
+			groups = append(groups, nil)
+		}
+		groups[position[k]] = append(groups[position[k]], item)
+	}
+	return groups
+}
+
+// gossipedNodes describes the nodes as one node sees them, without a survey.
+func gossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
+	for _, n := range s.Nodes {
+		node := clusterstatus.Node{ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, NonVoting: n.NonVoting, State: clusterstatus.Up}
+		switch {
+		case n.Alive && !n.Silent:
+		case n.Leaving || n.NonVoting:
+			node.State = clusterstatus.Offline
+		default:
+			node.State = clusterstatus.Unreachable
+			node.Reason = clusterstatus.ErrDown.Error()
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes
+}
+
+func onNode(node string, conditions []condition.Condition) (all []clusterstatus.Condition) {
+	for _, c := range conditions {
+		all = append(all, clusterstatus.Condition{Condition: c, Node: node})
+	}
+	return all
+}
+
+// viewFromNode returns a node's survey with that node's own conditions in full, because a survey shortens them and
+// withholds the program's errors. If the survey has failed, the view has only what the node knows.
+func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error) clusterstatus.Cluster {
+	own := onNode(s.NodeID, s.Conditions)
+	if surveyErr != nil {
+		c = clusterstatus.Cluster{Health: unknownHealth, Nodes: gossipedNodes(s)}
+		c.Cause = clusterstatus.FindOutage(c.Nodes, own).Cause
+	}
+	others := slices.DeleteFunc(slices.Clone(c.Conditions), func(o clusterstatus.Condition) bool { return o.Node == s.NodeID })
+	c.Conditions = slices.Concat(own, others)
+	for _, o := range own {
+		if c.Health != clusterstatus.Critical {
+			c.Health = clusterstatus.Health(o.Severity)
+		}
+	}
+	return c
+}
+
+// printVerdict prints the cluster's health and its cause. It returns the conditions that the cause does not explain.
+func printVerdict(out *printer, c clusterstatus.Cluster) (others []clusterstatus.Condition) {
+	outage := clusterstatus.FindOutage(c.Nodes, c.Conditions)
+	var findings []string
+	if len(outage.Sites) > 0 {
+		findings = append(findings, english.PluralWord(len(outage.Sites), "data center", "")+" "+someOf(outage.Sites)+" unreachable")
+	}
+	if c.Totals.Unavailable > 0 {
+		findings = append(findings, fmt.Sprintf("%d of %d structures unavailable", c.Totals.Unavailable, c.Totals.Structures))
+	}
+	if c.Totals.Degraded > 0 {
+		findings = append(findings, fmt.Sprintf("%d of %d structures degraded", c.Totals.Degraded, c.Totals.Structures))
+	}
+	for _, n := range c.Nodes {
+		if n.State == clusterstatus.Unreachable && c.Cause == nil {
+			findings = append(findings, labelNodes(c.Nodes).of(n.ID)+" unreachable ("+n.Reason+")")
+			break
+		}
+	}
+	if len(findings) == 0 {
+		out.row("health", c.Health)
+	} else {
+		out.row("health", string(c.Health)+": "+strings.Join(findings, "; "))
+	}
+	return printCause(out, c.Cause, outage, c.Conditions, labelNodes(c.Nodes))
+}
+
+// printCause prints a cause, which may be nil, and names its effects. It returns the other conditions.
+func printCause(out *printer, cause *clusterstatus.Cause, outage clusterstatus.Outage, conditions []clusterstatus.Condition, labels nodeLabels) []clusterstatus.Condition {
+	if cause == nil {
+		return conditions
+	}
+	out.row("cause", labels.shorten(cause.Text))
+	out.row("remedy", cause.Remedy)
+	var effects, others []clusterstatus.Condition
+	for _, c := range conditions {
+		if outage.Explains(c) {
+			effects = append(effects, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	var kinds []string
+	for _, same := range groupBy(effects, func(c clusterstatus.Condition) string { return string(c.Kind) }) {
+		kinds = append(kinds, string(same[0].Kind)+ofSubjects(same))
+	}
+	if len(kinds) > 0 {
+		out.row("effects", strings.Join(kinds, "; "))
+	}
+	return others
+}
+
+// upgradeMatters reports whether an upgrade is open or held, or a structure has gone beyond the final level.
+func upgradeMatters(u *clusterstatus.Upgrade) bool {
+	if u == nil {
+		return false
+	}
+	return u.Open || u.Held || u.RollbackLevel > u.FinalLevel
+}
+
+// printFeatures prints the keys, the standby site and the upgrade, as far as the cluster has them.
+func printFeatures(out *printer, keys *clusterstatus.Keys, c clusterstatus.Cluster, verbose bool) {
+	labels := labelNodes(c.Nodes)
+	if keys != nil && keys.String() != "" {
+		out.row("keys", labels.shorten(keys.String()))
+	}
+	for _, line := range c.Standby.Lines() {
+		out.row("standby", line)
+	}
+	if c.Upgrade != nil && (verbose || upgradeMatters(c.Upgrade)) {
+		out.row("rollback", labels.shorten(c.Upgrade.Rollback))
+		out.row("upgrade", c.Upgrade.Next)
+	}
+}

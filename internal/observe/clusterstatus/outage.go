@@ -1,0 +1,76 @@
+package clusterstatus
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+)
+
+// Outage describes the voting nodes that are down. The command and the page show it once, in place of the many
+// conditions that follow from it. The zero value explains nothing.
+type Outage struct {
+	Cause *Cause   // nil if no node is down
+	Sites []string // the data centers whose voting nodes are all down
+
+	down       []string // node IDs
+	quorumLost bool
+}
+
+// isDown reports whether a voting node answers on neither port. It also works for a Node that was read from JSON.
+func (n Node) isDown() bool {
+	return n.State == Unreachable && (n.down || n.Reason == ErrDown.Error())
+}
+
+// FindOutage returns the outage that the nodes' states show. It returns none while keys or certificates are at fault,
+// because those make running nodes look down.
+func FindOutage(nodes []Node, conditions []Condition) Outage {
+	var o Outage
+	if slices.ContainsFunc(conditions, func(c Condition) bool { return c.Kind.IsAboutCredentials() }) {
+		return o
+	}
+	running := make(map[string]bool)
+	for _, n := range nodes {
+		if n.isDown() {
+			o.down = append(o.down, n.ID)
+			o.Sites = append(o.Sites, n.DataCenter)
+		} else if !n.NonVoting {
+			running[n.DataCenter] = true
+		}
+	}
+	slices.Sort(o.Sites)
+	o.Sites = slices.DeleteFunc(slices.Compact(o.Sites), func(site string) bool { return site == "" || running[site] })
+	o.quorumLost = slices.ContainsFunc(conditions, func(c Condition) bool { return c.Kind == condition.NoQuorum && o.IsNamedIn(c.Cause) })
+	o.Cause = downNodes(nodes, o.quorumLost)
+	if o.Cause != nil && slices.ContainsFunc(conditions, func(c Condition) bool { return c.Remedy == condition.PromoteRemedy }) {
+		o.Cause.Remedy = lostSiteRemedy
+	}
+	return o
+}
+
+// IsNamedIn reports whether a message has the ID of a node that is down.
+func (o Outage) IsNamedIn(message string) bool {
+	return slices.ContainsFunc(o.down, func(node string) bool { return node != "" && strings.Contains(message, node) })
+}
+
+// Explains reports whether a condition follows from the outage, so that it needs no remedy of its own.
+func (o Outage) Explains(c Condition) bool {
+	siteLost := len(o.Sites) > 0
+	switch c.Kind {
+	case condition.VoterDown:
+		return slices.Contains(o.down, c.Peer)
+	case condition.NoQuorum, condition.GrowthBlocked:
+		return o.IsNamedIn(c.Cause)
+	case condition.NoCatalog, condition.NoReplica:
+		return o.quorumLost || siteLost
+	case condition.StandbyBehind, condition.StandbyMissing:
+		return siteLost
+	case condition.SiteDependency: // it is critical if the running nodes could avoid it
+		return len(o.down) > 0 && !c.critical()
+	case condition.ArchiveLagging:
+		return o.quorumLost
+	case condition.ArchiveFailed:
+		return len(o.down) > 0 && c.Remedy == condition.ArchiveQuorumRemedy
+	}
+	return false
+}
