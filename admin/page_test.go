@@ -3,8 +3,12 @@
 package admin
 
 import (
+	"flag"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -50,7 +54,7 @@ func TestPageInBrowser(t *testing.T) {
 	b.await(`$$("#losses button").length === 1`)
 	b.click("#losses button")
 	b.awaitText("#range", "1–1 of 1")
-	b.awaitText("#structures", copycat.NamedID(name).String())
+	b.awaitText("#structures [title='"+copycat.NamedID(name).String()+"']", name)
 	b.click("#filters button")
 	b.awaitText("#range", "1–15 of 22")
 	b.click("#search")
@@ -108,5 +112,73 @@ func TestPageInBrowser(t *testing.T) {
 		if !strings.HasPrefix(url, server.URL+"/ops/copycat") && !strings.HasPrefix(url, "data:") {
 			t.Errorf("the page requested %s", url)
 		}
+	}
+}
+
+var screenshots = flag.String("screenshots", "", "`directory` for pictures of the page; three-sites.png is docs/operations/status-page.png")
+
+func (b *browser) screenshot(name string) {
+	if *screenshots != "" {
+		must(b.t, os.WriteFile(filepath.Join(*screenshots, name+".png"), b.call("Page.captureScreenshot", "{}").Data, 0o600))
+	}
+}
+
+// openSites shows a healthy cluster with two nodes in each site and five maps, on a laptop's screen.
+func openSites(t *testing.T, sites ...string) (*browser, *copycattest.Cluster) {
+	b := startBrowser(t)
+	started := 0
+	cluster := copycattest.StartCluster(t, 2*len(sites), func(c *copycat.Config) {
+		c.DataCenter = sites[started/2]
+		c.NodeName = fmt.Sprintf("%s-%d", c.DataCenter, started%2+1)
+		started++
+	})
+	if len(sites) == 2 {
+		must(t, copycat.SetPrimaryDataCenter(t.Context(), cluster.Nodes[0], sites[0]))
+	}
+	for _, name := range []string{"carts", "orders", "prices", "stock", "users"} {
+		_, err := kv.Open[string](t.Context(), cluster.Nodes[0], name)
+		must(t, err)
+	}
+	server := httptest.NewServer(Handler(cluster.Nodes[2]))
+	t.Cleanup(server.Close)
+	b.call("Emulation.setTimezoneOverride", `{"timezoneId": "UTC"}`)
+	b.resize(1366, 768)
+	b.open(server.URL)
+	b.awaitText("#verdict", "Healthy")
+	b.awaitText("#structures", "users")
+	return b, cluster
+}
+
+const allStructuresFit = `$$("#structures tr").length === 6 && $("#structures").getBoundingClientRect().bottom <= innerHeight`
+
+func TestThreeSitesInBrowser(t *testing.T) {
+	b, _ := openSites(t, "dublin", "frankfurt", "oslo")
+	b.await(`$$(".rtt").length === 3 && $$(".role").length === 0 && $("#verdict").textContent.includes("Healthy")`)
+	b.screenshot("three-sites")
+	b.await(allStructuresFit)
+	b.await(`$("#upgrade-card").hidden`)
+	b.awaitText("#origin", "UTC")
+	b.awaitText("#events time", "UTC")
+}
+
+func TestLostSiteInBrowser(t *testing.T) {
+	b, cluster := openSites(t, "Oslo", "Rome")
+	b.awaitText(".site.primary + .site-name", "Osloprimary")
+	b.awaitText(".site.standby + .site-name", "Romestandby")
+	b.screenshot("two-sites")
+
+	cluster.Nodes[0].Shutdown()
+	cluster.Nodes[1].Shutdown()
+	b.awaitText("#cause", "2 nodes are stopped or cut off: Oslo-1, Oslo-2.")
+	b.awaitText("#cause summary", "no_quorum")
+	b.screenshot("lost-site")
+	b.await(`$$("#conditions > .condition").length === 1 && ` + allStructuresFit)
+	b.click("#cause summary")
+	b.awaitText("#cause details", "the catalog")
+	b.await(`!/[0-9A-Z]{26}/.test($("#conditions").textContent + $("#structures").textContent)`)
+	b.resize(1366, 1500)
+	b.screenshot("lost-site-effects")
+	if len(b.faults) > 0 {
+		t.Errorf("faults: %v", b.faults)
 	}
 }

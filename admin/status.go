@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/placement"
@@ -45,13 +46,16 @@ func (c *clusterCache) get() (clusterstatus.Cluster, error) {
 type pageStatus struct {
 	clusterstatus.Cluster
 	Page struct {
+		CatalogID    string `json:"catalog_id"`
 		Consequences []int  `json:"consequences"`      // the indexes of the conditions that follow from the cause
 		Primary      string `json:"primary,omitempty"` // as the nodes spell it
+		Standby      string `json:"standby,omitempty"`
 	} `json:"page"`
 }
 
 func forPage(c clusterstatus.Cluster) pageStatus {
 	status := pageStatus{Cluster: c}
+	status.Page.CatalogID = catalog.ID.String()
 	status.Page.Consequences = []int{}
 	outage := clusterstatus.FindOutage(c.Nodes, c.Conditions)
 	for i, condition := range c.Conditions {
@@ -62,6 +66,9 @@ func forPage(c clusterstatus.Cluster) pageStatus {
 	for _, dc := range c.DataCenters {
 		if c.Standby != nil && placement.SameDataCenter(dc.Name, c.Standby.Primary) {
 			status.Page.Primary = dc.Name
+		}
+		if c.Standby != nil && placement.SameDataCenter(dc.Name, c.Standby.DataCenter) {
+			status.Page.Standby = dc.Name
 		}
 	}
 	return status

@@ -57,9 +57,11 @@ function bytes(n) {
 // phone matches the screens on which style.css turns tables into cards.
 const phone = matchMedia("(max-width: 600px)");
 
+// clock shows a time in the browser's time zone, and names that zone.
 function clock(timestamp) {
   const at = new Date(timestamp);
-  return at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString() : at.toLocaleString();
+  const zone = { timeZoneName: "short" };
+  return at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString([], zone) : at.toLocaleString([], zone);
 }
 
 function groupBy(items, keyOf) {

@@ -5,8 +5,7 @@ function render(status, query) {
   showSummary(status, label);
   showTopology(status, label);
   showStructures(status, query, label);
-  byId("conditions-card").hidden = status.conditions.length === 0 && !status.cause;
-  show("conditions", status.cause && causeBlock(status), [...groupBy(status.conditions, (c) => c.severity + c.kind + c.remedy).values()].map((same) => conditionGroup(same, label)));
+  showConditions(status, label);
   show("losses", status.data_centers.map((dc) => lossRow(dc, status)));
   show("events", status.events.map((event) => eventRow(event, label, status)));
   show("nodes", status.nodes.map((node) => nodeRow(node, status, label)));
@@ -33,11 +32,12 @@ function showSummary(status, label) {
   const needed = nodes.filter((node) => node.state !== "offline").length;
   const down = nodes.filter((node) => node.state === "unreachable").length;
   const lastBackup = Math.max(0, ...nodes.map((node) => Date.parse(node.last_backup) || 0));
+  const unexplained = status.conditions.filter((_, i) => !status.page.consequences.includes(i));
   const findings = [
     down && `${count(down, "node")} unreachable`,
     totals.unavailable && `${count(totals.unavailable, "structure")} unavailable`,
     totals.degraded && `${count(totals.degraded, "structure")} degraded`,
-    status.conditions.length && count(conditionCount(status.conditions), "health condition"),
+    unexplained.length && count(conditionCount(unexplained), "health condition"),
   ].filter(Boolean);
   const total = (name, value, color) => html("div", { class: color || "" }, html("dt", {}, name), html("dd", {}, value));
 
@@ -70,10 +70,12 @@ function certificate({ certificate_expiry: expiry }, now) {
 
 const lagSeconds = (seconds) => `${seconds.toFixed(1)} s`;
 
-function showStandby({ standby, conditions }) {
+function showStandby({ standby, conditions, page }) {
   byId("standby-card").hidden = !standby;
   if (!standby) return;
-  const { data_center, primary, obstacle, lag_seconds: lag, missing, without, named = [] } = standby;
+  const data_center = page.standby ?? standby.data_center;
+  const primary = page.primary ?? standby.primary;
+  const { obstacle, lag_seconds: lag, missing, without, named = [] } = standby;
   const well = lag !== null && !missing && !conditions.some((c) => c.kind.startsWith("standby_"));
   const row = (name, details, color, text) =>
     html("li", {}, html("span", {}, name, note(details)), html("span", { class: `badge ${color}` }, text));
@@ -94,25 +96,53 @@ function showKeys({ needed, unknown }) {
 }
 
 function showUpgrade(upgrade) {
+  const matters = upgrade && (upgrade.open || upgrade.held || upgrade.rollback_level > upgrade.final_level);
+  byId("upgrade-card").hidden = !matters;
   show("upgrade", upgrade && html("li", {},
     html("span", {}, upgrade.rollback, note(upgrade.next)), badge(upgrade.held ? "held" : upgrade.open ? "open" : "final")));
 }
 
 const conditionCount = (conditions) => conditions.reduce((sum, c) => sum + 1 + (c.more ?? 0), 0);
 
-function causeBlock({ cause, health, conditions }) {
-  return [
-    html("div", { id: "cause", class: `condition ${tone(health)}` },
-      html("strong", {}, cause.text), html("p", {}, html("strong", {}, "Remedy: "), cause.remedy)),
-    conditions.length && html("h3", { class: "muted" }, "What the other nodes report"),
-  ];
+// showConditions shows the cause once, with the conditions that follow from it folded away, and then the others.
+function showConditions(status, label) {
+  const { cause, health, conditions } = status;
+  const groups = (list) => [...groupBy(list, (c) => c.severity + c.kind + generalRemedy(c)).values()].map((same) => conditionGroup(same, status, label));
+  const follows = new Set(status.page.consequences);
+  const effects = conditions.filter((_, i) => follows.has(i));
+  byId("conditions-card").hidden = conditions.length === 0 && !cause;
+  show("conditions",
+    cause && html("div", { id: "cause", class: `condition ${tone(health)}` },
+      html("p", {}, html("strong", {}, readable(cause.text, status, label)), " ", cause.remedy),
+      effects.length && html("details", {},
+        html("summary", { class: "muted" }, `Effects: ${[...new Set(effects.map((c) => c.kind))].join(", ")}`), groups(effects))),
+    groups(conditions.filter((_, i) => !follows.has(i))));
 }
 
-function conditionGroup([first, ...rest], label) {
-  const cause = (c) => html("p", {}, c.cause, note([
+const generalRemedy = (c) => c.structure ? c.remedy.replaceAll(c.structure, "") : c.remedy;
+
+// readable is names.Shorten: it replaces the IDs in a node's message with names, except in a path.
+function readable(message, { nodes, page }, label) {
+  const annotated = /(\/?)\b([0-7][0-9A-HJKMNP-TV-Z]{25})\b(?:@(\d+(?:\.\d+(?:-[0-9a-f]+)?)?))?(?: \(("(?:[^"\\]|\\.)*")\))?/g;
+  return message.replace(annotated, (match, slash, id, incarnation, quoted) => {
+    let name = quoted;
+    if (id === page.catalog_id) name = "the catalog";
+    if (nodes.some((node) => node.id === id)) name = label(id);
+    if (slash || !name) return match;
+    return incarnation ? `${name} (incarnation ${incarnation})` : name;
+  });
+}
+
+// subjectName names the structure of a condition or an event.
+function subjectName({ structure, structure_name: name }, { page }) {
+  return structure === page.catalog_id || structure === "catalog" ? "the catalog" : name ?? structure;
+}
+
+function conditionGroup([first, ...rest], status, label) {
+  const cause = (c) => html("p", {}, readable(c.cause, status, label), note([
     `On ${label(c.node)} since ${clock(c.since)}`,
     /^\w{26}$/.test(c.peer) && `about ${label(c.peer)}`, // a node ID, not an address
-    c.structure && `structure ${c.structure_name ?? c.structure}`,
+    c.structure && `in ${subjectName(c, status)}`,
     c.more && `${number(c.more)} more on that node`,
   ].filter(Boolean).join(" · ")));
   return html("div", { class: `condition ${tone(first.severity)}` },
@@ -138,7 +168,7 @@ function lossRow(dc, status) {
 
 function eventRow(event, label, status) {
   const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
-  const subject = event.structure_name ?? (event.count > 1 ? event.structure.replace(/(.{8}).+/, "$1…") : event.structure);
+  const subject = subjectName(event, status);
   const site = event.kind === "site promoted" && status.nodes.find((node) => node.id === event.node)?.data_center;
   return html("li", { class: tone(event.kind) },
     html("span", {}, capitalized(event.kind), site ? `: ${site}, through ${nodes}` : nodes && `: ${nodes}`,
@@ -146,31 +176,34 @@ function eventRow(event, label, status) {
     html("time", { datetime: event.at }, clock(event.at)));
 }
 
-function showStructures({ structures, offset, matched, nodes }, query, label) {
+function showStructures(status, query, label) {
+  const { structures, offset, matched, nodes } = status;
   const filter = (name, describe) => query.get(name) &&
     html("button", { class: "badge info", name, value: "", title: "Remove this filter" }, `${describe(query.get(name))} ×`);
   const end = offset + structures.length;
   show("filters", filter("depends_on", (dc) => `depends on ${dc}`), filter("node", (id) => `on ${label(id)}`),
     filter("key", (key) => `needs key ${key}`));
   const severalVote = nodes.filter((node) => !node.non_voting).length > 1;
-  show("structures", structures.map((structure) => structureRow(structure, label, severalVote)));
+  show("structures", structures.map((structure) => structureRow(structure, status, label, severalVote)));
   show("range", matched ? `${number(offset + 1)}–${number(end)} of ${number(matched)}` : "No structure matches.");
   byId("previous").disabled = offset === 0;
   byId("next").disabled = end >= matched;
 }
 
-function structureRow(s, label, severalVote) {
+function structureRow(s, status, label, severalVote) {
   const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
   const whole = s.store ?? s;
   const oneVoter = severalVote && !s.inferred && members.filter((member) => member.voter).length === 1;
   const state = oneVoter && whole.state === "available" ? "one voter" : whole.state;
-  const name = s.catalog ? html("strong", { title: s.id }, "Catalog") :
-    s.name ? [html("strong", {}, s.name), note(html("code", {}, s.id))] : html("code", {}, s.id);
+  const name = s.catalog || s.name ? html("strong", { title: s.id }, s.name ?? "The catalog") : html("code", {}, s.id);
+  // The cause at the top of the page says why a quorum is lost.
+  const explained = status.cause && s.state === "no quorum";
+  const waits = (oneVoter || s.state !== "available") && !explained && s.waits;
   return html("tr", s.parent ? { class: "shard" } : {},
     html("td", { class: "name" }, name),
     cell("Kind", s.kind ?? "–", note(s.store && count(s.store.shards, "shard")), note(s.keys && `key ${s.keys.join(", ")}`),
       note(s.keys_unknown && "keys unknown")),
-    cell("State", badge(state), note(s.inferred ? "no replica reported" : (oneVoter || s.state !== "available") && s.waits)),
+    cell("State", badge(state), note(s.inferred ? "no replica reported" : waits && readable(waits, status, label))),
     cell("Leader", s.leader ? label(s.leader) : "–"),
     fill(cell("Replicas", members.map((member) => memberTag(member, label))), { class: "members" }, []),
     cell("Depends on", s.depends_on?.join(", ") ?? "–", note(s.no_standby && `no standby: ${s.no_standby}`),

@@ -161,16 +161,10 @@ func worstLag(g nodestatus.Structure) uint64 {
 func printNotes(out *printer, s nodestatus.Status, labels nodeLabels, causeShown bool) {
 	type note struct{ subject, text string }
 	var notes []note
-	alive := 0
-	for _, n := range s.Nodes {
-		if n.Alive {
-			alive++
-		}
-	}
 	other := otherSite(s)
 	for _, g := range shardsUnderStores(s.Structures) {
 		g.NeedsSite = neededSite(g, other)
-		for _, text := range notesOn(g, labels, alive, causeShown) {
+		for _, text := range notesOn(g, labels, causeShown) {
 			notes = append(notes, note{subjectName(g.ID, g.Name), text})
 		}
 	}
@@ -187,14 +181,16 @@ func printNotes(out *printer, s nodestatus.Status, labels nodeLabels, causeShown
 }
 
 // notesOn returns what is unusual about a replica. It leaves out a lost quorum whose cause has been shown.
-func notesOn(g nodestatus.Structure, labels nodeLabels, alive int, causeShown bool) (notes []string) {
+func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes []string) {
 	voters, dead := countVoters(g)
 	majorityDead := dead > 0 && 2*dead >= voters
 	explained := causeShown && majorityDead && runs(g)
 	if g.Leader == "" && !explained {
 		notes = append(notes, unled(g))
 	}
-	if g.Waits != "" && !explained && !everyNodeVotes(g, alive) {
+	// The catalog asks for five voters, but three are enough.
+	enoughVoters := g.Catalog && voters-dead >= 3 && strings.HasSuffix(g.Waits, "too few nodes")
+	if g.Waits != "" && !explained && !enoughVoters {
 		notes = append(notes, "waits: "+labels.shorten(g.Waits))
 	}
 	if g.Joint {

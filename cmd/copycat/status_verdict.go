@@ -113,8 +113,11 @@ func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error)
 	others := slices.DeleteFunc(slices.Clone(c.Conditions), func(o clusterstatus.Condition) bool { return o.Node == s.NodeID })
 	c.Conditions = slices.Concat(own, others)
 	for _, o := range own {
-		if c.Health != clusterstatus.Critical {
-			c.Health = clusterstatus.Health(o.Severity)
+		switch {
+		case o.Severity == condition.Critical:
+			c.Health = clusterstatus.Critical
+		case c.Health == clusterstatus.Healthy, c.Health == unknownHealth:
+			c.Health = clusterstatus.Warning
 		}
 	}
 	return c

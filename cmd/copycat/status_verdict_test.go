@@ -24,8 +24,8 @@ func TestStatusOfALostSite(t *testing.T) {
 		if first, _, _ := strings.Cut(healthy, "\n"); !strings.HasSuffix(first, "  healthy") || strings.Count(healthy, "\n") > 22 {
 			c.Error("the status does not begin with its verdict, or is too long")
 		}
-		if strings.Contains(healthy, "level") {
-			c.Error("the status has feature levels, although the cluster was never upgraded")
+		if strings.Contains(healthy, "level") || strings.Contains(healthy, "waits") {
+			c.Error("the status shows what does not apply")
 		}
 		c.expect(0, "founded at that level", "status", "-verbose")
 

@@ -60,7 +60,7 @@ func TestWaitChecksThatTheNodeWouldStartAgain(t *testing.T) {
 	for _, name := range []string{c.dir("node.yaml"), c.dir("cluster.key")} {
 		good, err := os.ReadFile(name)
 		noError(t, err, os.WriteFile(name, []byte("rakc: r1"), 0o600))
-		if health, err := nodestatus.GetHealth.Call(t.Context(), c.dir("a"), time.Second); err != nil || health.Healthy || !strings.Contains(missing(health), "would not return after a restart") {
+		if health, err := nodestatus.GetHealth.Call(t.Context(), c.dir("a"), time.Second); err != nil || health.Healthy || !strings.Contains(missing(health, nil), "would not return after a restart") {
 			t.Errorf("with a broken %s: %+v, %v", name, health, err)
 		}
 		noError(t, os.WriteFile(name, good, 0o600))
