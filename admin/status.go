@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
-	"github.com/copycat-replication/copycat/placement"
 )
 
 // A survey is reused for a time that grows with its cost: 1 s, or 5 s with 10,000 structures.
@@ -42,38 +40,6 @@ func (c *clusterCache) get() (clusterstatus.Cluster, error) {
 	return c.status, nil
 }
 
-// pageStatus is status.json: the cluster's status, and what the page derives from it.
-type pageStatus struct {
-	clusterstatus.Cluster
-	Page struct {
-		CatalogID    string `json:"catalog_id"`
-		Consequences []int  `json:"consequences"`      // the indexes of the conditions that follow from the cause
-		Primary      string `json:"primary,omitempty"` // as the nodes spell it
-		Standby      string `json:"standby,omitempty"`
-	} `json:"page"`
-}
-
-func forPage(c clusterstatus.Cluster) pageStatus {
-	status := pageStatus{Cluster: c}
-	status.Page.CatalogID = catalog.ID.String()
-	status.Page.Consequences = []int{}
-	outage := clusterstatus.FindOutage(c.Nodes, c.Conditions)
-	for i, condition := range c.Conditions {
-		if outage.Explains(condition) {
-			status.Page.Consequences = append(status.Page.Consequences, i)
-		}
-	}
-	for _, dc := range c.DataCenters {
-		if c.Standby != nil && placement.SameDataCenter(dc.Name, c.Standby.Primary) {
-			status.Page.Primary = dc.Name
-		}
-		if c.Standby != nil && placement.SameDataCenter(dc.Name, c.Standby.DataCenter) {
-			status.Page.Standby = dc.Name
-		}
-	}
-	return status
-}
-
 func (h *handler) serveStatus(w http.ResponseWriter, r *http.Request) {
 	if h.cluster == nil {
 		http.Error(w, "cluster status needs the value that copycat.NewCopyCat returned", http.StatusNotImplemented)
@@ -90,5 +56,5 @@ func (h *handler) serveStatus(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(forPage(status.Select(query, copycat.NamedID))) // fails only if the client is gone
+	_ = json.NewEncoder(w).Encode(status.ForPage(query, copycat.NamedID)) // fails only if the client is gone
 }

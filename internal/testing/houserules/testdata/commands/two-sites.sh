@@ -28,7 +28,7 @@ wait "${oslo[@]}" || true
 copycat put b2 orders milk 1
 
 start_oslo
-superseded() { copycat status a1 | grep superseded; }
+superseded() { copycat status a1 | grep '^unused  *superseded replicas'; }
 await superseded
 await {{doc $page "wait a1"}}
 {{doc $page "primary -set oslo a1"}}
