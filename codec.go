@@ -27,7 +27,7 @@ func DefaultCodec[T any]() Codec[T] {
 // JSONCodec is the Codec of encoding/json. Encode refuses a value that would lose data: invalid UTF-8, an
 // integer beyond 2^53 in an `any`, a value in any other interface type, or a field that another one hides.
 // It skips unexported fields, unless a struct has no others. An `any` comes back as JSON's own types, such
-// as float64 for a number.
+// as float64 for a number, and an empty map with omitempty as nil.
 type JSONCodec[T any] struct{}
 
 // Encode implements Codec.

@@ -149,8 +149,8 @@ type Config struct {
 	// MemoryBytes is the node's budget for changes in transit: pending proposals, entries that wait
 	// for the disk, a peer or a subscriber, and the log's caches. Under overload, proposing blocks
 	// and leaders resend instead. It does not cover the program's own state; docs/operations/memory.md
-	// has the details. At least 256 MiB. Default 1 GiB, or 16 times WindowBytes if that is more.
-	// A node that starts with a memory limit (GOMEMLIMIT) lowers the budget to half of that limit.
+	// has the details. Default 1 GiB, or 16 times WindowBytes if that is more. A value must be 256 MiB or more.
+	// A node that starts with a memory limit (GOMEMLIMIT) lowers the budget to half of that limit, also below 256 MiB.
 	MemoryBytes int64
 	// ProposalTimeout gives up proposals that are not committed after that
 	// long: they are voided, so that it becomes known that they never will be,
@@ -226,6 +226,8 @@ func (c *Config) LoadCredentials(files CredentialFiles) error {
 
 // ParseFlags fills c from command-line arguments and the environment. It defines -config, which names
 // a YAML file of settings, and calls RegisterFlags, fs.Parse(args) and the function that RegisterFlags returned.
+// It accepts a doubtful value, such as a number with a leading zero, only if the flags, variables or file
+// lead to a data directory that is already in use.
 func (c *Config) ParseFlags(fs *flag.FlagSet, args []string) error {
 	setting.DefineConfigFlag(fs, nodeconfig.Prefix)
 	apply := c.RegisterFlags(fs)

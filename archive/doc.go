@@ -15,5 +15,5 @@
 // Let no rule expire current objects: the archiver deletes what
 // is no longer needed, and the objects of an idle structure are needed however old they are.
 //
-// docs/operations/backup.md is the manual, and docs/design/archive.md the design.
+// docs/operations/archive.md is the manual, and docs/design/archive.md the design.
 package archive

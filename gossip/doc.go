@@ -1,8 +1,6 @@
-// Package gossip is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
-//
-// It says who is alive and who hosts what: membership through
-// memberlist (SWIM), and the directory, which tells for every data structure
-// the nodes that hold replicas of it.
+// Package gossip tracks which nodes are alive, through memberlist (SWIM), and which of them hold the replicas
+// of each data structure, in the directory.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
 // All of it is a hint. Raft's membership is the truth; a stale hint costs a
 // retry, a missing one a question to the catalog, and nothing that gossip says

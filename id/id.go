@@ -1,8 +1,7 @@
-// Package id is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Package id defines the identifiers of nodes, clusters, data structures, raft groups and replicas.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
-// It holds the names of things: nodes, clusters, data structures,
-// raft groups and replicas. Every other package may import it; it imports
-// none of them.
+// Every other package may import it; it imports none of them.
 //
 // Node, Cluster and Structure are ULIDs (https://github.com/ulid/spec):
 // 128 bits, printed as 26 characters of Crockford's base 32. They are values,

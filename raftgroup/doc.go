@@ -1,7 +1,7 @@
-// Package raftgroup is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Package raftgroup runs many Raft groups on one node, in a [Host], over one log store and one network.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
-// It has the [Host], which runs many Raft groups on one node, over one log
-// store and one network. A [Subscription] proposes to a group and receives its commits.
+// A [Subscription] proposes to a group and receives its commits.
 //
 // # Who owns which state
 //

@@ -1,7 +1,8 @@
-// Package security is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Package security has the types that the layers share to switch the cluster key and TLS on, and to rotate them, while
+// a cluster runs.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
-// It has the types that the layers share to switch the cluster key and TLS on, and to rotate
-// them, while a cluster runs. It does no I/O. docs/operations/security.md has the procedures.
+// It does no I/O. docs/operations/security.md has the procedures.
 //
 // A [Mode] is what the operator sets. A node derives a [Posture] from it, which has one [Stage] for the key
 // and one for TLS. Both ports enforce the posture, and gossip publishes it. Nothing is negotiated: what a

@@ -1,7 +1,5 @@
-// Package snapshot is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
-//
-// It keeps the snapshot files of a node: one directory, a
-// subdirectory for each raft group.
+// Package snapshot keeps the snapshot files of a node: one directory, a subdirectory for each raft group.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
 // # What is promised
 //

@@ -1,5 +1,5 @@
-// Package gossippb is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Package gossippb holds the messages of the gossip layer, generated from gossip.proto by pb/generate.sh.
+// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
-// It holds the messages of the gossip layer, generated from
-// gossip.proto by pb/generate.sh. Package gossip says what they mean.
+// Package gossip says what they mean.
 package gossippb

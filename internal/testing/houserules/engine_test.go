@@ -19,7 +19,7 @@ func TestOnlyReplicaUsesRawNode(t *testing.T) {
 }
 
 // TestEnginePackagesPointToTheRoot checks that each public package is either in the README's list for applications,
-// or says in its first sentence that it is not for them.
+// or says in its second sentence that it is not for them.
 func TestEnginePackagesPointToTheRoot(t *testing.T) {
 	t.Parallel()
 	readme, docs := readFile(t, "README.md"), map[string]string{}
@@ -29,10 +29,12 @@ func TestEnginePackagesPointToTheRoot(t *testing.T) {
 		}
 	}
 	for pkg, doc := range docs {
-		first, _, _ := strings.Cut(doc, "\n")
+		summary, _, _ := strings.Cut(doc, "\n\n")
+		summary = strings.Join(strings.Fields(summary), " ")
+		_, second, _ := strings.Cut(summary, ". ")
 		listed := strings.Contains(readme, "`"+pkg+"`") || strings.HasPrefix(pkg, "structures/")
-		if engine := strings.HasSuffix(first, "engine; applications use ["+module+"] instead."); engine == listed {
-			t.Errorf("%s: listed in the README: %t; its documentation begins with %q", pkg, listed, first)
+		if engine := second == "It is part of CopyCat's engine; applications use ["+module+"] instead."; engine == listed {
+			t.Errorf("%s: listed in the README: %t; its documentation begins with %q", pkg, listed, summary)
 		}
 	}
 }

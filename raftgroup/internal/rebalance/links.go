@@ -28,6 +28,7 @@ func (g *pass) isDelayed(r id.Replica) bool {
 
 // degradedNodes returns the nodes that placement must not make the leader. It returns none if each commit needs a
 // degraded link anyway, because the fault is then more likely the leader's own.
+// A leader that must go, as in a drain, still takes one of them if there is no other successor.
 func (g *pass) degradedNodes() []id.Node {
 	nodes := g.Config.DegradedNodes()
 	if len(nodes) > 0 && g.needsLinks(func(r id.Replica) bool { return slices.Contains(nodes, g.State.Members[r]) }) {
