@@ -47,7 +47,7 @@ func (pg pinger) tickWatch() []liveness.Ping {
 	return pings
 }
 
-// tickSilence pings the distant nodes that the watch has not just pinged, and acts on their silence.
+// tickSilence pings the monitored nodes that the watch has not just pinged, and acts on their silence.
 func (pg pinger) tickSilence(sent []liveness.Ping) {
 	h := pg.host
 	for _, p := range sent {

@@ -24,7 +24,11 @@ const (
 	stallDecay = 100
 )
 
-// Silence suspects distant nodes that stop sending, before an election timeout has passed.
+// nearRoundTrips is how many round trips a near node may be silent for. Election timeouts last as many.
+const nearRoundTrips = 5
+
+// Silence suspects nodes that stop sending: a distant one before an election timeout has passed, and a near
+// one after the shortest election timeout. Near nodes are monitored only where groups save heartbeats.
 //
 // The host pings each monitored node on every tick, so a tick without any message from it means that
 // the round trip has grown. The limit follows the round trip and the longest recent stall. Silence
@@ -77,7 +81,22 @@ func (s *Silence) find(node id.Node) (*monitored, int) {
 
 // Follow starts or renews the monitoring of a node, if it is distant.
 func (s *Silence) Follow(node id.Node) {
-	if s.cfg.Distant == nil || s.cfg.RTT == nil || node == s.cfg.Node || !s.cfg.Distant(node) {
+	if s.IsDistant(node) {
+		s.FollowAny(node)
+	}
+}
+
+// IsDistant reports whether a node is across a WAN link, so that its limit follows the round trip.
+func (s *Silence) IsDistant(node id.Node) bool {
+	return s.cfg.Distant != nil && s.cfg.RTT != nil && s.cfg.Distant(node)
+}
+
+// FollowAny starts or renews the monitoring of a node, near or distant. Only the first call in a tick takes the lock.
+func (s *Silence) FollowAny(node id.Node) {
+	if node == s.cfg.Node {
+		return
+	}
+	if m, _ := s.find(node); m != nil && m.followed.Load() {
 		return
 	}
 	s.mu.Lock()
@@ -158,7 +177,15 @@ func (s *Silence) isOverLimit(m *monitored) bool {
 	if m.silent <= 2*m.stall {
 		return false
 	}
-	rtt, known := s.cfg.RTT(m.node)
+	var rtt time.Duration
+	known := false
+	if s.cfg.RTT != nil {
+		rtt, known = s.cfg.RTT(m.node)
+	}
+	if !s.IsDistant(m.node) {
+		silence := time.Duration(m.silent) * s.cfg.TickInterval
+		return m.silent >= s.cfg.ElectionTicks && silence >= nearRoundTrips*rtt
+	}
 	floor := max(minSilence, s.cfg.ElectionTicks/3)
 	return known && time.Duration(m.silent-floor)*s.cfg.TickInterval >= 2*rtt
 }

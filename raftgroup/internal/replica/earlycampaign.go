@@ -16,8 +16,8 @@ import (
 // election time-out then. The host asks for a node whose connection broke; if
 // the answer is that nobody listens there, followers forget that leader, which
 // lets them grant votes (raft's ForgetLeader is made for such a detector), and
-// ask for the lead one after the other. They do the same when a distant leader's node
-// goes silent (liveness.Silence).
+// ask for the lead one after the other. They do the same when the leader's node goes
+// silent (liveness.Silence), if it is distant or the group saves heartbeats.
 //
 // That is no more than to ask sooner. Whether a vote is granted, and what an
 // election means, is raft's as ever; a leader that lives after all, and reaches
@@ -85,6 +85,14 @@ func (c *earlyCampaign) monitorLeader(g *Replica) {
 	}
 }
 
+// monitorNearLeader is monitorLeader for a follower whose election timeout is suspended, because the leader
+// sends few heartbeats or none. The host then watches a near node too.
+func (g *Replica) monitorNearLeader() {
+	if node, known := g.nodeOf(id.Replica(g.lead)); known {
+		g.host.Silence.FollowAny(node)
+	}
+}
+
 // suspectLeader gives up a leader whose node is silent or, once in a term, refuses connections,
 // unless this replica has a vote under way.
 func (c *earlyCampaign) suspectLeader(g *Replica) {
@@ -122,9 +130,11 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 	}
 	rank := 0
 	voters := g.state.Conf.GetVoters()
+	// The neighbours of a distant, silent leader are probably cut off with it, or else do not suspect it.
+	skipNeighbours := !refuses && g.host.Silence.IsDistant(node)
 	for _, v := range voters {
-		// A silent leader's neighbours are probably cut off with it, or else do not suspect it.
-		if v < uint64(g.self) && v != uint64(c.leader) && (refuses || !g.host.SameDataCenter(node, g.state.Members[id.Replica(v)])) {
+		skipped := skipNeighbours && g.host.SameDataCenter(node, g.state.Members[id.Replica(v)])
+		if v < uint64(g.self) && v != uint64(c.leader) && !skipped {
 			rank++
 		}
 	}

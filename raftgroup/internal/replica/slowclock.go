@@ -25,8 +25,8 @@ import (
 //
 // To raft these are clocks that go slowly, on which only its progress depends.
 
-// maxPause bounds the pause, in ticks: 9,216 groups reach it. A machine that falls silent is noticed up to
-// two pauses later than without them.
+// maxPause bounds the pause, in ticks: 9,216 groups reach it. A machine that falls silent is noticed no later
+// for it, because the followers' hosts ping the node of a leader that pauses (liveness.Silence).
 const maxPause = 20
 
 // backlogPause is the longest one while appends wait for room, which ticks look for.
@@ -175,6 +175,9 @@ func (c *slowClock) notePause(g *Replica, m *raftpb.Message) {
 		g.acked.at = time.Time{} // it may be lost, and the leader is about to ask
 	}
 	c.pause, g.leaderContact.heardAt = uint8(min(pause, maxPause)), g.now
+	if pause > 0 {
+		g.monitorNearLeader()
+	}
 }
 
 // ticksToSkip is how many ticks are left out behind each that counts, as of now. Where long round

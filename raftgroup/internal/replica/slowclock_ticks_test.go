@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
@@ -38,7 +39,7 @@ func leaderAndFollower() (leader, follower *Replica) {
 	replica := func(role raft.StateType) *Replica {
 		now := time.Unix(1e9, 0)
 		return &Replica{
-			host: bareRuntime(hostenv.Config{}), rn: &raftNode{}, store: &groupStorage{}, role: role, lead: 2, now: now,
+			host: bareRuntime(hostenv.Config{}), rn: &raftNode{}, store: &groupStorage{}, state: &grouplog.State{}, role: role, lead: 2, now: now,
 			activeState: &activeState{}, leaderState: &leaderState{leader: leaderDuties{pauses: pauses{quorumAt: now}}},
 		}
 	}
