@@ -114,7 +114,8 @@ type Config struct {
 	// CallTimeout bounds one call to another node. Default 5 s.
 	CallTimeout time.Duration
 	// QuietAfter is how long a group must have had nothing to do before it
-	// falls quiet. Default 3 s; negative: never.
+	// falls quiet. Default 3 s; negative: never. Unless it is longer than the default, a group that is rarely
+	// written does so right after each write, while an eighth of SlowClockThreshold groups are in use on the node.
 	QuietAfter time.Duration
 	// ReplaceAfter is how long neither raft nor gossip may have heard of a
 	// replica, by its leader's clock, before it is replaced. Default one minute:

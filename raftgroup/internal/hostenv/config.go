@@ -88,7 +88,7 @@ func WithDefaults(c Config) Config {
 	c.SlowClockThreshold = cmp.Or(c.SlowClockThreshold, 512)
 	c.SlowClockPause = cmp.Or(c.SlowClockPause, 3)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
-	c.QuietAfter = cmp.Or(c.QuietAfter, 3*time.Second)
+	c.QuietAfter = cmp.Or(c.QuietAfter, DefaultQuietAfter)
 	c.ReplaceAfter = cmp.Or(c.ReplaceAfter, time.Minute)
 	c.BalanceAfter = cmp.Or(c.BalanceAfter, 30*time.Second)
 	c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))
@@ -99,3 +99,6 @@ func WithDefaults(c Config) Config {
 // ResubscribeTime is how long a program has to subscribe again after its node's start. Until then
 // its old sessions tell that it has still to.
 const ResubscribeTime = time.Minute
+
+// DefaultQuietAfter is the default of Config.QuietAfter.
+const DefaultQuietAfter = 3 * time.Second

@@ -32,14 +32,15 @@ func (w *appender) isIdle() bool { return len(w.appends) == 0 }
 // pendingAppend is one append under way, with what raft wants to hear or send
 // once it is durable.
 type pendingAppend struct {
-	updates   [1]wal.Update
-	responses []*raftpb.Message
-	install   *grouplog.State // the state of the snapshot that the append installs
-	adopt     *grouplog.State // the state of the snapshot that the append adopts
-	ref       snapshot.Ref
-	size      int64 // of the entries, and of what is kept for them
-	idleSteps int   // in which raft had something to say behind it, and nothing to write
-	overtakes bool  // it is written although the replica is stalled: see compactAhead
+	updates    [1]wal.Update
+	responses  []*raftpb.Message
+	install    *grouplog.State // the state of the snapshot that the append installs
+	adopt      *grouplog.State // the state of the snapshot that the append adopts
+	ref        snapshot.Ref
+	size       int64 // of the entries, and of what is kept for them
+	idleSteps  int   // in which raft had something to say behind it, and nothing to write
+	overtakes  bool  // it is written although the replica is stalled: see compactAhead
+	onlyCommit bool  // it only records the commit index
 }
 
 const (
@@ -108,7 +109,7 @@ const recordCommitAfter = time.Second
 // only entries known as committed are defended against a conflicting history (conflict.go).
 func (w *appender) recordCommit(g *Replica) {
 	if w.hardDirty && !g.health.hasFailed() {
-		w.write(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID}}})
+		w.write(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID}}, onlyCommit: true})
 	}
 }
 

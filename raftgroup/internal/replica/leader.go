@@ -73,6 +73,7 @@ type leaderDuties struct {
 	routes           routes
 	backlogs         backlogs
 	pauses           pauses
+	pace             writePace
 	standby          *standbyLag // nil unless the group should have a copy in two sites
 }
 

@@ -38,7 +38,8 @@ const offerTimeout = 2 * time.Second
 // tick is to raft one whose clock is slow.
 type quietness struct {
 	quiet     bool
-	idleSince time.Time // since when nothing is under way here; zero: something is
+	deferred  deferredWork // after an early quiescence
+	idleSince time.Time    // since when nothing is under way here; zero: something is
 	offer     *quietOffer
 	calledAt  time.Time // when a learner last called the others
 }
@@ -48,6 +49,7 @@ type quietOffer struct {
 	term, index uint64
 	nodes       uint64 // which change of the nodes the leader had looked at
 	made        time.Time
+	early       bool // see quiet_early.go
 	down        downNodes
 	until       time.Time // see canRest
 	agreed      map[id.Replica]bool
@@ -63,7 +65,9 @@ func (g *Replica) isIdle() bool {
 		return false
 	case !g.leaderContact.lostAt.IsZero(): // a learner, whose next tick ends that, now that its leader is heard
 		return false
-	case !g.disk.isIdle() || !g.isSettled() || grouplog.IsJoint(g.state.Conf) || !g.isMember():
+	case !g.disk.isIdle() && !g.recordsCommitQuiesced():
+		return false
+	case !g.isSettled() || grouplog.IsJoint(g.state.Conf) || !g.isMember():
 		return false
 	case g.state.Index != g.lastIndex || g.rn.BasicStatus().GetCommit() != g.lastIndex:
 		return false
@@ -175,16 +179,27 @@ func (q *quietness) tickQuiet(g *Replica) {
 	if g.now.Sub(q.idleSince) >= recordCommitAfter {
 		g.disk.recordCommit(g)
 	}
-	if after < 0 || !g.isLeader() || g.now.Sub(q.idleSince) < after {
+	if after < 0 || !g.isLeader() {
 		q.offer = nil
 		return
 	}
-	change, down := g.host.Watch.NodesVersion(), g.leader.downNodes(g)
+	pace := &g.leader.pace
+	pace.observe(g.lastIndex, g.now)
+	early := g.now.Sub(q.idleSince) < after
+	if early && !g.mayQuiesceEarly() {
+		q.offer = nil
+		return
+	}
+	change := g.host.Watch.NodesVersion()
+	var down downNodes
+	if !early { // an early offer needs every member, so that one that returns finds its leader as active as ever
+		down = g.leader.downNodes(g)
+	}
 	if !down.allCaughtUp(g.rn, g.state.Members, g.lastIndex) {
 		q.offer = nil
 		return
 	}
-	if q.offer != nil && g.now.Sub(q.offer.made) < offerTimeout {
+	if q.offer != nil && q.offer.early == early && g.now.Sub(q.offer.made) < q.offer.timeout() {
 		return
 	}
 	if !down.allHeard(g.rn, g.state.Members, g.self) {
@@ -192,12 +207,15 @@ func (q *quietness) tickQuiet(g *Replica) {
 	}
 	until, ok := g.leader.canRest(g, g.host.LiveNodes(), down)
 	if !ok {
-		q.idleSince = g.now // look again after the same while
+		pace.awaitNextWrite()
+		if !early {
+			q.idleSince = g.now // look again after the same while
+		}
 		return
 	}
-	q.offer = &quietOffer{term: g.rn.term(), index: g.lastIndex, nodes: change, made: g.now, down: down, until: until, agreed: make(map[id.Replica]bool)}
-	q.tellMembers(g, grouppb.Quiet_OFFER, q.offer.term, q.offer.index, down)
-	q.fallQuiet(g, false)
+	q.offer = &quietOffer{term: g.rn.term(), index: g.lastIndex, nodes: change, made: g.now, early: early, down: down, until: until, agreed: make(map[id.Replica]bool)}
+	q.tellMembers(g, q.offer.kind(), q.offer.term, q.offer.index, down)
+	q.fallQuiet(g, early)
 }
 
 // callOthers has a learner wake those who may rest while it does not: it asks for no votes, which
@@ -219,8 +237,8 @@ func (q *quietness) callOthers(g *Replica) {
 }
 
 // fallQuiet lets this replica fall quiet: a member that has agreed, or a leader all
-// of whose members have.
-func (q *quietness) fallQuiet(g *Replica, agreed bool) {
+// of whose members have. early says that the offer came before Config.QuietAfter had passed.
+func (q *quietness) fallQuiet(g *Replica, early bool) {
 	var relies []liveness.ReliedNode // whose node's silence must wake this replica
 	var offer quietOffer
 	if g.isLeader() {
@@ -241,7 +259,7 @@ func (q *quietness) fallQuiet(g *Replica, agreed bool) {
 		}
 	} else {
 		node, ok := g.nodeOf(id.Replica(g.lead))
-		if !agreed || !ok {
+		if !ok {
 			return
 		}
 		relies = append(relies, liveness.ReliedNode{Node: node, Replica: id.Replica(g.lead)})
@@ -256,7 +274,12 @@ func (q *quietness) fallQuiet(g *Replica, agreed bool) {
 	}
 	g.host.graces.Set(g, offer.until)
 	q.quiet, g.statusDirty = true, true
-	q.trim(g)
+	g.leader.pace.awaitNextWrite()
+	if early {
+		q.deferWork(g, deferredCommit, recordCommitAfter)
+	} else {
+		q.trim(g)
+	}
 	g.log.Debug("quiet", "index", g.lastIndex)
 	g.host.ticking.Remove(g)
 }
@@ -287,6 +310,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 	}
 	if q.quiet {
 		q.quiet, q.idleSince, g.statusDirty = false, time.Time{}, true
+		q.deferred = deferredNothing
 		g.log.Debug("awake", "suspect", suspect.String())
 		if d := g.host.Watch.Wake(g); suspect.IsZero() {
 			suspect = d
@@ -308,7 +332,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 }
 
 // mustWake tells whether a message must wake a quiet replica: all but what a
-// leader's last heartbeats, and the answers to them, may still bring.
+// leader's last heartbeats and appends, and the answers to them, may still bring.
 func (q *quietness) mustWake(g *Replica, m *raftpb.Message) bool {
 	if m.GetTerm() != g.rn.term() {
 		return true
@@ -316,6 +340,11 @@ func (q *quietness) mustWake(g *Replica, m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
 		return m.GetFrom() != g.lead || m.GetCommit() > g.state.Index
+	case raftpb.MsgApp:
+		// An early offer can overtake a commit notice. A follower that woke for it would wait for heartbeats in vain.
+		justQuiescedEarly := q.deferred != deferredNothing
+		addsNothing := m.GetIndex()+uint64(len(m.GetEntries())) <= g.lastIndex && m.GetCommit() <= g.state.Index
+		return !justQuiescedEarly || m.GetFrom() != g.lead || !addsNothing
 	case raftpb.MsgHeartbeatResp:
 		return !g.isLeader()
 	case raftpb.MsgAppResp:
@@ -331,12 +360,16 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 	}
 	g.prompts.notifyRemoved(g, from, node)
 	switch m.Kind {
-	case grouppb.Quiet_OFFER:
+	case grouppb.Quiet_OFFER, grouppb.Quiet_EARLY_OFFER:
 		g.drainReady() // what was just committed counts
 		if g.isLeader() || g.lead != uint64(from) || m.Term != g.rn.term() || m.Index != g.lastIndex || !g.isIdle() {
 			return // no answer: the leader asks again
 		}
-		q.fallQuiet(g, true)
+		early := m.Kind == grouppb.Quiet_EARLY_OFFER
+		if early {
+			g.monitorNearLeader() // a group in use must fail over as fast as an active one
+		}
+		q.fallQuiet(g, early)
 		g.tell(from, node, encodeQuiet(grouppb.Quiet_AGREE, m.Term, m.Index))
 	case grouppb.Quiet_AGREE:
 		if q.offer == nil || m.Term != q.offer.term || m.Index != q.offer.index {
@@ -344,7 +377,7 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 		}
 		q.offer.agreed[from] = true
 		if g.isLeader() && q.offer.term == g.rn.term() && q.offer.index == g.lastIndex && g.isIdle() && q.offer.down.allCaughtUp(g.rn, g.state.Members, g.lastIndex) {
-			q.fallQuiet(g, false)
+			q.fallQuiet(g, q.offer.early)
 		}
 	case grouppb.Quiet_WAKE:
 		q.wakeUp(g, id.Node{})

@@ -102,6 +102,8 @@ type Replica struct {
 	noQuorum    bool // as the subscriptions were told
 
 	slow slowClock
+
+	countedIn uint8 // the last period in which activity counted this replica; owned by the caller of Runtime.Tick
 }
 
 // Key names the group.

@@ -29,7 +29,7 @@ func (g *Replica) run(now time.Time) {
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
 	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
 	clear(events)
-	if g.quietness.quiet {
+	if g.quietness.quiet && g.quietness.deferred == deferredNothing {
 		g.releaseActiveState(g.rn.term())
 		events = nil
 	}
