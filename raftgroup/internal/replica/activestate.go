@@ -29,6 +29,7 @@ type activeState struct {
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns
+	reelection      reelection
 	campaignTicks   uint8 // ticks for which this replica, of a group just born, asks to lead
 	awaitsTurn      bool  // in this step: see turns.go
 }

@@ -256,6 +256,9 @@ func (raftStarted) handle(g *Replica) {
 		g.campaignTicks = birthCampaignTicks // alone, there is nobody to wait for
 		g.campaignAtBirth()
 	}
+	if g.hardState.GetVote() == uint64(g.self) && votes(g.state.Conf, uint64(g.self)) {
+		g.reelection.triesLeft = reelectionTries
+	}
 }
 
 // Reopen opens a replica anew whose group has been dropped. What that one

@@ -161,6 +161,7 @@ func (g *Replica) drainReady() {
 		if g.lead != raft.None && (g.lead != lead || rd.GetTerm() > g.hardState.GetTerm()) {
 			g.log.Debug("leader changed", "leader", g.lead, "role", g.role.String())
 			g.sessions.proposeAgain(g)
+			g.openWaitingSessions()
 			for _, sub := range g.sessions.subs {
 				sub.port.RetryReads()
 			}
@@ -229,6 +230,7 @@ func (g *Replica) onTick() {
 	g.earlyCampaign.campaignEarly(g)
 	g.leaderContact.watchQuorum(g)
 	g.campaignAtBirth()
+	g.reelection.tick(g)
 	g.records.expire(g.key, g.now)
 	g.reads.answerConfirmations(g) // some wait for the time to pass
 	g.reads.expireConfirmations(g.key, g.now)
