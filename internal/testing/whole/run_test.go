@@ -66,7 +66,7 @@ func (w *world) run() {
 		}
 	}
 	programs, audits := map[string]func(*client){}, map[string]func(*client){}
-	for _, load := range workloads {
+	for _, load := range slices.Concat(workloads, costlyWorkloads) {
 		if w.on[load.name] {
 			programs[load.name], audits[load.name] = load.begin(w)
 		}
