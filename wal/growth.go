@@ -11,11 +11,41 @@ const (
 	growthTime = time.Minute
 	// maxGrowth bounds what a burst that fills one segment adds to the size of the next.
 	maxGrowth = 8
+	// stepSize is where segments stop growing in a log that is busy but short. Space is taken and freed by the
+	// segment, so such a log holds up to two segments more than its data.
+	stepSize = 16 << 20
+	// A log is short while its live data fits into shortSteps of these, and it has at most shortGroups groups.
+	// The states of more groups would take too large a part of a segment to be carried out of it.
+	shortSteps  = 16
+	shortGroups = 2048
+	// batchesPerSegment is how many batches a segment should hold, because the space behind the last one is wasted.
+	batchesPerSegment = 4
 )
 
-// nextSizeLocked returns the size of the next segment, unless a batch needs more. The caller holds writer.mu.
-func (w *writer) nextSizeLocked() int64 {
+// busySize returns the size of the segments of a busy, short log. Smaller files are not reused.
+func (e *env) busySize() int64 {
+	if e.opts.FirstSegmentSize <= 0 {
+		return e.opts.SegmentSize
+	}
+	return min(max(stepSize, e.opts.FirstSegmentSize), e.opts.SegmentSize)
+}
+
+// isShort reports whether the log has little enough data and few enough groups for segments of busySize.
+func (x *index) isShort() bool {
+	const limit = shortSteps * stepSize
+	x.mu.RLock()
+	groups := len(x.groups)
+	x.mu.RUnlock()
+	return groups <= shortGroups && x.liveSize(limit) <= limit
+}
+
+// nextSizeLocked returns the size of the next segment, unless its first batch, of need bytes, takes more.
+// The caller holds writer.mu.
+func (w *writer) nextSizeLocked(need int64) int64 {
 	limit := w.space.segmentLimit()
+	if step := w.busySize(); step < limit && batchesPerSegment*need <= step && w.index.isShort() {
+		limit = step
+	}
 	if w.opts.FirstSegmentSize <= 0 || len(w.spares.files) > 0 {
 		return limit
 	}

@@ -145,3 +145,65 @@ func TestFilesFollowTheData(t *testing.T) {
 		r.check(g, 300, 300, 1, 1<<10)
 	})
 }
+
+// nodeSizes are the options of a node's log.
+func nodeSizes(o *Options) {
+	o.FirstSegmentSize = 1 << 20
+	o.SegmentSize = defaultSegmentSize
+}
+
+// slide appends n entries of a size, keeps only the newest one, and returns the most that the files took.
+func (r *rig) slide(g uint64, n, size int) (most int64) {
+	r.t.Helper()
+	data := make([]byte, size)
+	for range n {
+		last, _ := r.log.LastIndex(g) // 0 for a new group
+		u := Update{Group: g, Entries: entries(g, last+1, last+1, 1, 0), HardState: hard(1, 1, last+1)}
+		u.Entries[0].Data = data
+		if last > 0 {
+			u.Compact = &Mark{last, 1}
+		}
+		r.must(u)
+		r.reclaimAll()
+		most = max(most, r.fs.Used())
+	}
+	return most
+}
+
+func TestBusyShortLogTakesSpaceInSteps(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nodeSizes)
+		g := r.group()
+		if most := r.slide(g, 90, 512<<10); most > 2*stepSize+1<<20 {
+			t.Errorf("the files took %d MiB", most>>20)
+		}
+		if r.log.count.reused.Load() == 0 {
+			t.Error("no file was reused")
+		}
+
+		r.slide(g, 3, stepSize/3)
+		if size := r.log.writer.active.size; size != defaultSegmentSize {
+			t.Errorf("large batches have a segment of %d MiB", size>>20)
+		}
+		r.must(Update{Group: g, Entries: entries(g, 94, 94, 1, 100)})
+		r.crash(memfs.LoseAll)
+		r.check(g, 94, 94, 1, 100)
+	})
+}
+
+func TestManyGroupsGetWholeSegments(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nodeSizes)
+		var updates []Update
+		for range shortGroups {
+			updates = append(updates, Update{Group: r.group(), HardState: hard(1, 1, 0)})
+		}
+		r.must(updates...)
+		r.slide(r.group(), 20, 512<<10)
+		if size := r.log.writer.active.size; size != defaultSegmentSize {
+			t.Errorf("the segment has %d MiB", size>>20)
+		}
+	})
+}

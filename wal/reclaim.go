@@ -170,7 +170,7 @@ func (r *reclaimer) due(victim *segment, calm bool) (due, hot, pressing bool) {
 		bound = r.opts.HotBytes
 	}
 	bound += 2 * (allStates + uncommitted)
-	over := used > bound || int64(len(r.index.order)) > 16+2*bound/r.opts.SegmentSize
+	over := used > bound || int64(len(r.index.order)) > 16+2*bound/r.busySize()
 	return over || clean || hot && (low || states*4 <= r.opts.SegmentSize), hot, over || low
 }
 

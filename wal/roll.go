@@ -135,7 +135,9 @@ func (w *writer) endSegment() {
 }
 
 // rollLocked starts a new segment with room for need bytes.
-func (w *writer) rollLocked(need int64) error { return w.startSegmentLocked(w.nextSizeLocked(), need) }
+func (w *writer) rollLocked(need int64) error {
+	return w.startSegmentLocked(w.nextSizeLocked(need), need)
+}
 
 // startSegmentLocked starts a segment of size bytes, or of more if that has no room for need bytes.
 func (w *writer) startSegmentLocked(size, need int64) error {

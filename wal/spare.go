@@ -53,9 +53,21 @@ func (r *reclaimer) wantsSpare(s *segment) bool {
 	defer r.writer.mu.Unlock()
 	r.index.mu.RLock()
 	defer r.index.mu.RUnlock()
-	files := int64(len(r.index.order) - 1 + len(r.spares.files))
-	return !r.space.low.Load() && s.size == r.opts.SegmentSize && files < max(r.space.hotBytes(), r.space.peakBytes())/r.opts.SegmentSize
+	if r.space.low.Load() || !r.isReusable(s.size) {
+		return false
+	}
+	var total int64 // of all files, with that of s
+	for _, other := range r.index.order {
+		total += min(max(other.size, r.busySize()), r.opts.SegmentSize)
+	}
+	for _, sp := range r.spares.files {
+		total += sp.was.size
+	}
+	return total <= max(r.space.hotBytes(), r.space.peakBytes())
 }
+
+// isReusable reports whether a segment of a size is one of those that a busy log makes.
+func (e *env) isReusable(size int64) bool { return size == e.busySize() || size == e.opts.SegmentSize }
 
 // add takes over a file that was renamed.
 func (p *sparePool) add(s *segment, name string) {
@@ -65,17 +77,20 @@ func (p *sparePool) add(s *segment, name string) {
 	p.files = append(p.files, spare{name: name, was: s})
 }
 
-// newSegment makes a segment that starts with head: of a spare, or of a new file.
+// newSegment makes a segment that starts with head: of a spare, which may be larger than size, or of a new file.
 func (p *sparePool) newSegment(head *segmentHead, size int64) (*segment, error) {
-	free := func(s spare) bool { return s.was.refs.Load() == 1 } // nobody reads what was there
-	for size == p.opts.SegmentSize {
-		i := slices.IndexFunc(p.files, free)
+	usable := func(s spare) bool {
+		unread := s.was.refs.Load() == 1
+		return unread && s.was.size >= size
+	}
+	for p.isReusable(size) {
+		i := slices.IndexFunc(p.files, usable)
 		if i < 0 {
 			break
 		}
 		sp := p.files[i]
 		p.files = slices.Delete(p.files, i, i+1)
-		s, err := p.reuse(sp, head, size)
+		s, err := p.reuse(sp, head, sp.was.size)
 		if !errors.Is(err, vfs.ErrNoSpace) && !errors.Is(err, fs.ErrNotExist) {
 			return s, err // a disk that fails is not asked again with another file
 		}
@@ -85,11 +100,23 @@ func (p *sparePool) newSegment(head *segmentHead, size int64) (*segment, error) 
 		}
 		p.logger.Warn("wal: freed segment is not used again", "file", sp.name, "error", err)
 	}
+	if size == p.opts.SegmentSize {
+		p.dropOutgrown(size)
+	}
 	s, err := createSegment(p.fs, p.dir, head, size)
 	if errors.Is(err, vfs.ErrNoSpace) && p.dropAll() {
 		s, err = createSegment(p.fs, p.dir, head, size)
 	}
 	return s, err
+}
+
+// dropOutgrown removes one spare that is smaller than size, so that a log whose segments have grown does not keep
+// such files for as long as it is busy. The caller holds writer.mu.
+func (p *sparePool) dropOutgrown(size int64) {
+	if i := slices.IndexFunc(p.files, func(s spare) bool { return s.was.size < size }); i >= 0 {
+		p.remove(p.files[i])
+		p.files = slices.Delete(p.files, i, i+1)
+	}
 }
 
 // reuse makes a segment of a spare's file.

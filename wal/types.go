@@ -18,7 +18,7 @@ type Options struct {
 	// SegmentSize is the size of a segment in bytes, preallocated. Default 64 MiB.
 	SegmentSize int64
 	// FirstSegmentSize, if set, is the size of the segments of a log with little data and few writes. They
-	// grow to SegmentSize with either.
+	// grow to 16 MiB with either, and on to SegmentSize with much data, many groups or large batches.
 	FirstSegmentSize int64
 	// CacheBytes bounds the cache of recent entries, over all groups; 16,384 updates fill
 	// it, too. Default 32 MiB.
