@@ -86,7 +86,8 @@ type Config struct {
 	ObserveCommit, ObserveApply func(time.Duration)
 	// CompactionTail is how many log entries before a snapshot stay, for
 	// followers and cursors that lag a little, and CompactionBytes how far
-	// behind the newest they may lie. Defaults 1,024 and 128 MiB.
+	// behind the newest they may lie. Defaults 1,024 and 128 MiB. Beyond 8 MiB and the
+	// snapshot's size, they stay only for a member or subscription that has not passed them.
 	CompactionTail  uint64
 	CompactionBytes uint64
 	// ReclaimBytes is how much dead data a replica may keep in its log and snapshots before it reclaims

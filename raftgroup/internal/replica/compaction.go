@@ -3,6 +3,9 @@ package replica
 import (
 	"slices"
 
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -11,6 +14,9 @@ import (
 
 // tailStep is how exactly a tail is measured.
 const tailStep = 1 << 20
+
+// shortTailBytes is how much log stays before a smaller snapshot if no reader is known to need more.
+const shortTailBytes = 8 << 20
 
 // tail knows how many bytes lie between an entry and the apply cursor: a bound by number alone
 // would keep a gigabyte of large entries. What was applied by an earlier process is not counted.
@@ -86,7 +92,25 @@ func (ss *sessions) neededByLoaders(index uint64, mayKeep func(from uint64) bool
 func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	to := ref.Index - min(ref.Index, g.host.CompactionTail)
 	to = max(to, min(ref.Index, t.begin(g.host.CompactionBytes)))
+	// A tail that is larger than the snapshot costs more to keep and to send, so it stays only for known readers.
+	short := min(ref.Index, t.begin(max(shortTailBytes, uint64(ref.Size))))
+	if short > to {
+		to = max(to, min(short, slowestReader(g)))
+	}
 	return t.markAt(g, t.neededByJoiners(g, to))
+}
+
+// slowestReader returns the index that all subscriptions here have passed, and on a leader all members too.
+// A member that is down counts, so that it can catch up from the log when it returns.
+func slowestReader(g *Replica) uint64 {
+	index := g.state.Index
+	for _, s := range g.sessions.subs {
+		index = min(index, s.port.Delivered())
+	}
+	if g.isLeader() {
+		g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) { index = min(index, pr.Match) })
+	}
+	return index
 }
 
 // neededByJoiners lowers a compaction index to what new replicas need.
