@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,17 +16,30 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
+// maxLookups is how many selected structures are looked up one by one. Each lookup costs a commit in the
+// catalog, and a listing costs one commit and memory for every structure in the cluster.
+const maxLookups = 8
+
 // plan returns the groups to copy, ordered by ID. Selecting or excluding a store does so with its shards.
 func (n Node) plan(ctx context.Context, opt Options) ([]catalog.Record, error) {
-	listing, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
+	list := sync.OnceValues(func() ([]catalog.Record, error) {
+		listing, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
+		defer cancel()
+		return n.Catalog.List(listing)
+	})
+	locating, cancel := context.WithTimeout(ctx, opt.QuorumTimeout)
 	defer cancel()
-	listed, err := n.Catalog.List(listing)
-	if err != nil {
-		return nil, err
+	var listed []catalog.Record
+	var err error
+	fewSelected := len(opt.Structures) > 0 && len(opt.Structures) <= maxLookups
+	if !fewSelected || len(opt.Exclude) > 0 {
+		if listed, err = list(); err != nil {
+			return nil, err
+		}
 	}
-	records, err := n.locate(listing, listed, opt)
+	records, err := n.locate(locating, listed, opt)
 	if err == nil && len(opt.Structures) > 0 && !opt.AllowIncomplete {
-		if records, err = n.withShards(ctx, records, listed, opt); err != nil {
+		if records, err = n.withShards(ctx, records, list, opt); err != nil {
 			err = fmt.Errorf("%w: %w", backupfile.ErrIncomplete, err)
 		}
 	}
@@ -38,7 +52,7 @@ func (n Node) plan(ctx context.Context, opt Options) ([]catalog.Record, error) {
 	return slices.CompactFunc(records, func(a, b catalog.Record) bool { return a.Structure == b.Structure }), nil
 }
 
-// locate returns the records of the selected structures, or of all.
+// locate returns the records of the selected structures, or of all. It looks up those that are not listed.
 func (n Node) locate(ctx context.Context, listed []catalog.Record, opt Options) (records []catalog.Record, err error) {
 	known, wanted, all := make(map[id.Structure]catalog.Record, len(listed)), opt.Structures, len(opt.Structures) == 0
 	for _, r := range listed {
@@ -67,7 +81,8 @@ func (n Node) locate(ctx context.Context, listed []catalog.Record, opt Options) 
 }
 
 // withShards adds the shards of the stores among the selected records. It refuses a shard without its store.
-func (n Node) withShards(ctx context.Context, selected, all []catalog.Record, opt Options) ([]catalog.Record, error) {
+// It lists the catalog only if there is a store.
+func (n Node) withShards(ctx context.Context, selected []catalog.Record, list func() ([]catalog.Record, error), opt Options) ([]catalog.Record, error) {
 	groups, err := n.Groups.WithPatience(opt.QuorumTimeout).Survey(ctx, selected, shardset.DepthAll)
 	if err != nil {
 		return nil, err
@@ -78,6 +93,10 @@ func (n Node) withShards(ctx context.Context, selected, all []catalog.Record, op
 		if s.Name == "" && s.Check() == nil {
 			unnamedListed = true
 			continue
+		}
+		all, err := list()
+		if err != nil {
+			return nil, err
 		}
 		shards, err := n.Groups.WithPatience(opt.QuorumTimeout).Shards(ctx, s, all, opt.Names)
 		if err != nil {
