@@ -23,6 +23,8 @@ const (
 	// KeyedLock is Lock, but a system that can keep many locks in one structure does so.
 	KeyedLock Kind = "keyed-lock"
 	Queue     Kind = "queue"
+	// Mixed alternates gets and puts on a large map, with a zipfian choice of keys.
+	Mixed Kind = "mixed"
 )
 
 const keyCount = 10_000
@@ -32,7 +34,7 @@ var ErrOneProcess = fmt.Errorf("%w: -call needs all nodes in one process", load.
 
 // Flag registers k as -call.
 func (k *Kind) Flag(f *flag.FlagSet) {
-	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock), keyed-lock (its own key of one lock set)\nor queue (each caller puts an item, takes one and acknowledges it)", "", Put, Get, Lock, KeyedLock, Queue)
+	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock), keyed-lock (its own key of one lock set),\nqueue (each caller puts an item, takes one and acknowledges it)\nor mixed (gets and puts in turn, of 100,000 keys with a zipfian distribution)", "", Put, Get, Lock, KeyedLock, Queue, Mixed)
 }
 
 // Store is a running cluster with a client on each node.
@@ -70,7 +72,11 @@ func Start(ctx context.Context, kind Kind, l *load.Load, store Store) (load.Syst
 			return nil, err
 		}
 	}
-	for i := range keyCount {
+	keys := keyCount
+	if kind == Mixed {
+		keys = mixedKeyCount
+	}
+	for i := range keys {
 		s.keys = append(s.keys, fmt.Sprintf("key/%012d", i))
 	}
 	calls, errs := make([]call, p.Outstanding), make([]error, p.Outstanding)
@@ -100,7 +106,7 @@ func Start(ctx context.Context, kind Kind, l *load.Load, store Store) (load.Syst
 	return s, nil
 }
 
-// prepare returns one caller's call. For gets, it first writes the caller's share of the keys.
+// prepare returns one caller's call. For gets and the mix, it first writes the caller's share of the keys.
 func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int) (call, error) {
 	node := caller % p.Nodes
 	switch kind {
@@ -108,6 +114,8 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 		return func(ctx context.Context, payload []byte) error {
 			return s.store.Put(ctx, node, s.keys[rand.IntN(keyCount)], payload)
 		}, nil
+	case Mixed:
+		return s.prepareMixed(ctx, p, caller)
 	case Queue:
 		return queueCall(s.work, node, p.Payload), nil
 	case Lock, KeyedLock:
@@ -120,12 +128,17 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 		}
 	}
 	return func(ctx context.Context, _ []byte) error {
-		value, err := s.store.Get(ctx, node, s.keys[rand.IntN(keyCount)])
-		if err == nil && len(value) != p.Payload {
-			err = fmt.Errorf("get returned %d bytes, want %d", len(value), p.Payload)
-		}
-		return err
+		return s.get(ctx, node, s.keys[rand.IntN(keyCount)], p.Payload)
 	}, nil
+}
+
+// get reads a key, and checks the size of its value.
+func (s *system) get(ctx context.Context, node int, key string, size int) error {
+	value, err := s.store.Get(ctx, node, key)
+	if err == nil && len(value) != size {
+		err = fmt.Errorf("get returned %d bytes, want %d", len(value), size)
+	}
+	return err
 }
 
 func (s *system) serve(do call, queue <-chan []byte, consumer *load.Consumer) {

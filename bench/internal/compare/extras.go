@@ -13,6 +13,7 @@ import (
 func extras(o *options) []scenario {
 	all := []scenario{
 		{name: "check", cases: againstLastRelease(), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
+		{name: "costs", cases: costsAgainstLastRelease(), seconds: 3, warmup: 4, about: "Sparse writes, disk use under load and the large map against the last release, on three nodes in one process."},
 		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},
 		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
 		{name: "shards", cases: manyGroups(dragonboatCrowded), seconds: 6, warmup: 3, about: "The scenario groups against dragonboat, which has a group for each structure too, with Pebble, queues of 16 and ticks of 1 s. On two cores its runs exceed their time limit."},
@@ -32,6 +33,11 @@ func againstLastRelease() []preset {
 		rows[i].entrants = []entrant{ours, plain(lastRelease)}
 	}
 	return rows
+}
+
+func costsAgainstLastRelease() []preset {
+	last := plain(lastRelease)
+	return []preset{sparseWrites(last), steadyDisk(last), largeMap(last)}
 }
 
 func againstFirstRelease() []preset {

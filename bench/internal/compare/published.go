@@ -6,7 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// published are the scenarios of docs/performance.md. Three rounds of all must fit into 30 minutes on two cores.
+// published are the scenarios of docs/performance.md. Three rounds of all must fit into 35 minutes on two cores.
 func published() []scenario {
 	return []scenario{
 		{
@@ -57,6 +57,14 @@ func published() []scenario {
 				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
 				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
 			}},
+		},
+		{
+			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
+			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
+		},
+		{
+			name: "large-map", cases: []preset{largeMap(plain(etcd))}, seconds: 30, warmup: 2,
+			about: "A map of 100,000 values of 1 kB on three nodes in one process. Each caller alternates linearizable gets and puts, with a zipfian choice of keys. Bytes written are those of one node, with its snapshots. etcd keeps all old values.",
 		},
 		{
 			name: "idle", seconds: 4, warmup: 10,
@@ -118,6 +126,29 @@ func manyGroups(peer entrant) []preset {
 	}}
 }
 
+func sparseWrites(peer entrant) preset {
+	return preset{
+		name: "300 structures, 100 operations a second", flags: outstanding(16384, "-rate", "100", "-structures", "300"),
+		kind: report.KindRate, entrants: []entrant{ours, peer}, structures: 300,
+	}
+}
+
+// largeMap needs a window that holds several snapshots, because each one writes the whole map.
+func largeMap(peer entrant) preset {
+	return preset{
+		name: "gets and puts, 256 callers", flags: outstanding(256, "-proposers", "all", "-blocking", "-call", "mixed", "-payload", "1024"),
+		kind: report.KindMixed, entrants: []entrant{ours, peer}, seconds: 30, warmup: 2, setup: 3 * time.Minute,
+	}
+}
+
+// steadyDisk turns 64 MiB over three times. CopyCat's snapshots are due after as much.
+func steadyDisk(peer entrant) preset {
+	return preset{
+		name: "64 KiB, 300 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "300", "-sample", "0.9"),
+		kind: report.KindSteady, entrants: []entrant{ours, peer}, seconds: 12, warmup: 0.5,
+	}
+}
+
 func structures() []preset {
 	row := func(name, call string, peers ...entrant) preset {
 		return preset{name: name, flags: outstanding(256, "-proposers", "all", "-call", call), entrants: append([]entrant{ours}, peers...)}
@@ -138,11 +169,7 @@ func footprint() []preset {
 			name: "one key", flags: outstanding(1, "-measure", "disk", "-proposers", "all", "-call", "put"),
 			kind: report.KindDisk, entrants: []entrant{ours, plain(nats)}, seconds: 1,
 		},
-		// CopyCat's snapshots are due after 64 MiB, and NATS is told to keep as much. Both turn that over three times.
-		{
-			name: "64 KiB, 300 operations a second", flags: outstanding(64, "-payload", "65536", "-rate", "300", "-sample", "0.9"),
-			kind: report.KindSteady, entrants: []entrant{ours, {nats, nats, []string{"-max-bytes", "67108864"}}}, seconds: 12, warmup: 0.5,
-		},
+		steadyDisk(entrant{nats, nats, []string{"-max-bytes", "67108864"}}),
 	}
 }
 

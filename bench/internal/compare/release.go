@@ -15,15 +15,14 @@ const (
 
 var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", lastRelease}
 
-// driverCommit has a driver that uses only the first release's API, once releaseFiles have replaced its map and locks.
+// driverCommit has a driver that uses only the first release's API, except for its map and locks.
 const driverCommit = "2634e33e"
 
 // harnessPackages know nothing of CopyCat. A release gets those of the working tree, so that a change to the load
 // generator counts for both sides of a comparison.
 var harnessPackages = []string{"calls", "cli", "load", "measure", "ports", "remote", "report"}
 
-var releaseFiles = map[string]string{
-	"main.go": `package main
+const releaseMain = `package main
 
 import (
 	"os"
@@ -32,8 +31,10 @@ import (
 )
 
 func main() { os.Exit(driver.Command().Main()) }
-`,
-	"internal/driver/store.go": `package driver
+`
+
+// firstReleaseStore replaces the driver's map and locks, which the first release lacks.
+const firstReleaseStore = `package driver
 
 import (
 	"context"
@@ -45,8 +46,7 @@ import (
 func (*cluster) startCalls(context.Context, calls.Kind) (load.System, error) {
 	return nil, load.ErrUnsupported
 }
-`,
-}
+`
 
 // buildRelease builds the benchmark program around a commit's library, which it takes from the git history.
 func buildRelease(ctx context.Context, root, commit, program string) (err error) {
@@ -70,7 +70,11 @@ func buildRelease(ctx context.Context, root, commit, program string) (err error)
 			return err
 		}
 	}
-	for name, text := range releaseFiles {
+	files := map[string]string{"main.go": releaseMain}
+	if commit == firstRelease {
+		files["internal/driver/store.go"] = firstReleaseStore
+	}
+	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(bench, name), []byte(text), 0o600); err != nil {
 			return err
 		}

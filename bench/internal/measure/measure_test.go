@@ -23,6 +23,9 @@ func TestReadGrows(t *testing.T) {
 	if used.CPU() <= 0 || used.Allocations == 0 || used.Allocated == 0 {
 		t.Errorf("used %+v", used)
 	}
+	if used.Anonymous == 0 || used.Anonymous >= used.Memory {
+		t.Errorf("%d of %d resident bytes are anonymous", used.Anonymous, used.Memory)
+	}
 	if PeakMemory() < 1<<20 {
 		t.Errorf("peak of memory: %d bytes", PeakMemory())
 	}

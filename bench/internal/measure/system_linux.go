@@ -29,6 +29,8 @@ func readSystem(u *Usage) {
 	if data, err := os.ReadFile("/proc/self/status"); err == nil {
 		kb, _ := field(data, "VmRSS:")
 		u.Memory = kb << 10
+		kb, _ = field(data, "RssAnon:")
+		u.Anonymous = kb << 10
 	}
 	u.sent, u.kernel = sentBySocket(), kernelThreads(os.DirFS("/proc"))
 	if data, err := os.ReadFile("/proc/stat"); err == nil {

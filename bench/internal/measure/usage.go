@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Usage is a reading of the counters. All of them but Memory only grow.
+// Usage is a reading of the counters. All of them but Memory and Anonymous only grow.
 type Usage struct {
 	At     time.Time
 	User   time.Duration // processor time of this process, all threads
@@ -17,6 +17,7 @@ type Usage struct {
 	DiskWritten uint64        // bytes that this process had written to a device
 	CallWritten uint64        // bytes given to write calls: files, sockets and pipes
 	Memory      uint64        // bytes resident now; Since has the later reading
+	Anonymous   uint64        // the part of Memory that no file backs: heap and stacks, but not the executable
 	Sent        uint64        // bytes sent over TCP, of Since only: connections that ended in between are missing
 	MachineBusy time.Duration // processor time of everything on the machine, all cores
 	MachineLost time.Duration // time that the machine's own host gave to others
@@ -40,7 +41,7 @@ func Read() Usage {
 // Since is what was used between two readings; At is zero.
 func (u Usage) Since(from Usage) Usage {
 	return Usage{
-		Sent: growth(from.sent, u.sent), Kernel: time.Duration(growth(from.kernel, u.kernel)), Memory: u.Memory,
+		Sent: growth(from.sent, u.sent), Kernel: time.Duration(growth(from.kernel, u.kernel)), Memory: u.Memory, Anonymous: u.Anonymous,
 		User: u.User - from.User, System: u.System - from.System,
 		DiskWritten: u.DiskWritten - from.DiskWritten, CallWritten: u.CallWritten - from.CallWritten,
 		MachineBusy: u.MachineBusy - from.MachineBusy, MachineLost: u.MachineLost - from.MachineLost,

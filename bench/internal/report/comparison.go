@@ -45,8 +45,8 @@ type Contender struct {
 
 	Runs    []Result           `json:"runs"`
 	Summary map[string]Summary `json:"summary"`
-	// Ratio is the first contender's figure through this one's, in each round
-	// in which both ran: what the machine did meanwhile hits both alike.
+	// Ratio is the first contender's median divided by this one's, so that a reader who divides the figures of a
+	// table gets it too. Its range is that of the ratios within each round in which both ran.
 	Ratio map[string]Summary `json:"ratio,omitempty"`
 }
 
@@ -61,13 +61,15 @@ func (c *Case) Metrics() (out []Metric) {
 		}
 		return out
 	case KindRate:
-		return []Metric{p99, p50, given, cpu, rss}
+		return []Metric{p99, p50, given, cpu, rss, anonymous}
+	case KindMixed:
+		return []Metric{rate, p50, p99, written, cpu, rss, anonymous}
 	case KindSteady:
 		return []Metric{disk2, disk1, given}
 	case KindOverload:
 		return []Metric{rate, offered, p50, p99, memory1, memory2}
 	case KindIdle:
-		return []Metric{idleCPU, idleSent, memory, rss, create, reopen}
+		return []Metric{idleCPU, idleSent, memory, rss, anonymous, create, reopen}
 	case KindFailover:
 		return []Metric{silence}
 	case KindRecovery:
@@ -75,7 +77,7 @@ func (c *Case) Metrics() (out []Metric) {
 	case KindDisk:
 		return []Metric{nodeDisk}
 	}
-	return []Metric{rate, p50, p99, p999, cpu, rss}
+	return []Metric{rate, p50, p99, p999, cpu, rss, anonymous}
 }
 
 // siteRows has the first row of each figure that any run measured.
@@ -109,10 +111,19 @@ func (c *Case) Sum() {
 				if k.Ratio == nil {
 					k.Ratio = make(map[string]Summary)
 				}
-				k.Ratio[m.Key] = SummaryOf(ratios)
+				k.Ratio[m.Key] = ratioOf(c.Contenders[0].Summary[m.Key], k.Summary[m.Key], SummaryOf(ratios))
 			}
 		}
 	}
+}
+
+// ratioOf divides two medians. The quotient can lie outside the rounds' range only if one contender missed a round.
+func ratioOf(first, other, rounds Summary) Summary {
+	if first.Median <= 0 || other.Median <= 0 { // most runs measured nothing
+		return rounds
+	}
+	ratio := first.Median / other.Median
+	return Summary{Median: ratio, Least: min(rounds.Least, ratio), Most: max(rounds.Most, ratio)}
 }
 
 // diskRate is the median of what the disk took before each run: single probes differ by a factor of three.

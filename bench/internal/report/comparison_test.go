@@ -42,7 +42,7 @@ func TestSum(t *testing.T) {
 	if c.Contenders[0].Ratio[key] != (Summary{}) || c.Contenders[4].Summary != nil {
 		t.Errorf("the first has a ratio to itself, or the absent one has figures: %+v", c)
 	}
-	// Of rounds 1 and 3 alone: 2,000 and 4,000 through 500. Halfway between 4 and 8.
+	// The range is of rounds 1 and 3 alone: 2,000 and 4,000 through 500.
 	if got := c.Contenders[2].Ratio[key]; got != (Summary{6, 4, 8}) {
 		t.Errorf("ratio to the slow one: %+v", got)
 	}
@@ -137,6 +137,26 @@ func TestGivenRateIsNotCompared(t *testing.T) {
 	c := Case{Measure: KindRate, Contenders: []Contender{{Name: "copycat", Runs: at(50)}, {Name: "peer", Runs: at(100)}}}
 	c.Sum()
 	expectText(t, c.Markdown(), "| p99 | 50 µs | 100 µs | 0.50 |", "| op/s | 1,000 | 1,000 | - |")
+}
+
+// The median of these rounds' ratios is 0.49, which a reader cannot get from the figures beside it.
+func TestRatioAgreesWithTheFigures(t *testing.T) {
+	t.Parallel()
+	c := Case{Contenders: []Contender{
+		{Name: "copycat", Runs: []Result{sample(1, 5587), sample(2, 3098), sample(3, 5668)}},
+		{Name: "etcd", Runs: []Result{sample(1, 8361), sample(2, 8368), sample(3, 11532)}},
+	}}
+	c.Sum()
+	expectText(t, c.Markdown(), "| 5,587 (3,098 to 5,668) | 8,368 (8,361 to 11,532) | **0.67 (0.37 to 0.67)** |")
+}
+
+func TestMixReportsBytesPerUpdateAndNode(t *testing.T) {
+	t.Parallel()
+	r := Result{Ops: 2000, DiskBytes: 12_000 << 10, RSSPeak: 50 << 20, Anonymous: 30 << 20}
+	r.Plan.Nodes = 3
+	c := Case{Measure: KindMixed, Contenders: []Contender{{Name: "copycat", Runs: []Result{r}}}}
+	c.Sum()
+	expectText(t, c.Markdown(), "| written/update | 4.0 kB |", "| RSS | 50 MB | | anonymous | 30 MB |")
 }
 
 func TestSteadyDiskUse(t *testing.T) {

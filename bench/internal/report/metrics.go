@@ -30,6 +30,8 @@ var (
 	others    = Metric{"cores_used_by_others", "others", func(r *Result) float64 { return r.CoresOthers }, digits, 0}
 	allocs    = Metric{"allocs_per_op", "allocs/op", func(r *Result) float64 { return r.AllocsPerOp }, digits, 0}
 	rss       = Metric{"rss_peak_bytes", "RSS", func(r *Result) float64 { return float64(r.RSSPeak) }, Size, -1}
+	anonymous = Metric{"anonymous_bytes", "anonymous", func(r *Result) float64 { return float64(r.Anonymous) }, sampledSize, -1}
+	written   = Metric{"disk_bytes_per_update", "written/update", writtenPerUpdate, sampledSize, -1}
 	disk      = Metric{"disk_bytes_per_payload_byte", "disk/payload", func(r *Result) float64 { return r.DiskPerByte }, digits, 0}
 	sent      = Metric{"sent_bytes_per_payload_byte", "sent/payload", func(r *Result) float64 { return r.SentPerByte }, digits, 0}
 	share     = Metric{"share_of_disk", "of the disk", func(r *Result) float64 { return shareOf(r.Machine.DiskRate, r) }, percent, 0}
@@ -52,6 +54,14 @@ var (
 	nodeDisk  = Metric{"disk_bytes_per_node", "disk per node", func(r *Result) float64 { return float64(r.NodeDisk) }, Size, -1}
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
 )
+
+// writtenPerUpdate is what one node wrote to its disk for each update, if every second operation was one.
+func writtenPerUpdate(r *Result) float64 {
+	if r.Ops == 0 {
+		return 0
+	}
+	return 2 * float64(r.DiskBytes) / float64(r.Ops) / float64(r.Plan.Nodes)
+}
 
 // The halves of the time in which samples were taken: what does not grow has no
 // more in the second one.
@@ -119,6 +129,7 @@ const (
 	KindRate     = "rate"     // the throughput is given, so latency and cost are compared
 	KindSteady   = "steady"   // disk use is sampled under a given load
 	KindOverload = "overload" // more is offered than the system takes
+	KindMixed    = "mixed"    // reads and updates in turn
 	KindSites    = "sites"    // a client in each data center
 )
 
@@ -128,7 +139,7 @@ func Metrics(measure string) []Metric {
 	case KindOverload:
 		return []Metric{rate, offered, p50, p99, p999, slowest, cpu, cores, others, rss, memory1, memory2}
 	case KindIdle:
-		return []Metric{idleCPU, idleSent, memory, threads, rss, create, reopen, woken, awake, others}
+		return []Metric{idleCPU, idleSent, memory, threads, rss, anonymous, create, reopen, woken, awake, others}
 	case KindFailover:
 		return []Metric{silence, given, p50, p99, cpu, rss, others}
 	case KindRecovery:
@@ -136,7 +147,7 @@ func Metrics(measure string) []Metric {
 	case KindDisk:
 		return []Metric{nodeDisk}
 	}
-	return []Metric{rate, p50, p99, p999, slowest, cpu, cores, others, allocs, rss, disk, share, sent}
+	return []Metric{rate, p50, p99, p999, slowest, cpu, cores, others, allocs, rss, anonymous, disk, share, sent}
 }
 
 // span shows microseconds with three digits that matter. None were not measured:

@@ -41,6 +41,7 @@ func (r *Result) AddParts(parts []*Part) {
 		o.Latency.Merge(hdrhistogram.Import(p.Latency))
 		o.Slowest, o.Silence = max(o.Slowest, p.Slowest), max(o.Silence, p.Silence)
 		peak += p.Peak
+		used.Anonymous += p.Used.Anonymous
 		used.User += p.Used.User
 		used.System += p.Used.System
 		used.DiskWritten += p.Used.DiskWritten

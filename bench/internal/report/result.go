@@ -47,6 +47,7 @@ type Result struct {
 	CoresUsed    float64 `json:"cores_used"`
 	CoresOthers  float64 `json:"cores_used_by_others"` // other processes, and the machine's own host
 	RSSPeak      uint64  `json:"rss_peak_bytes"`
+	Anonymous    uint64  `json:"anonymous_bytes"` // resident at the end of the window: Linux records no peak of it
 	AllocsPerOp  float64 `json:"allocs_per_op"`
 	AllocBytes   float64 `json:"alloc_bytes_per_op"`
 	Collections  uint32  `json:"garbage_collections"`
@@ -203,6 +204,7 @@ func (r *Result) AddUsage(used measure.Usage, took time.Duration, peak uint64) {
 	r.CoresUsed = own.Seconds() / took.Seconds()
 	r.CoresOthers = max(0, used.MachineBusy+used.MachineLost-own).Seconds() / took.Seconds()
 	r.RSSPeak = peak
+	r.Anonymous = used.Anonymous
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
