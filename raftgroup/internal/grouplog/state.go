@@ -327,6 +327,21 @@ func (s *State) SnapshotDue() bool {
 		entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
 }
 
+// maxPostponedLog bounds the log for which a busy group postpones a snapshot.
+const maxPostponedLog = maxLogBehind / 2
+
+// MayPostponeSnapshot reports whether a busy group should go on without a snapshot of a large state, of size bytes,
+// because that would free less than twice what it writes. Explicit options rule that out, and so does a snapshot
+// that is due for another reason than the log's length.
+func (s *State) MayPostponeSnapshot(size int64) bool {
+	byDefault := s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes == defaults.SnapshotBytes
+	urgent := s.IsSnapshotDisputed() || s.isRotationPending()
+	if !byDefault || urgent || size < int64(defaults.SnapshotBytes/2) {
+		return false
+	}
+	return s.StoredBytes()-size < min(2*size, maxPostponedLog)
+}
+
 // defaults tells which options the user has left alone: stored options do not say so.
 var defaults = Options{}.WithDefaults()
 

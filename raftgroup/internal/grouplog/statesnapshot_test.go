@@ -164,3 +164,29 @@ func TestLateMakerDoesNotEndTheNextRequest(t *testing.T) {
 		t.Fatalf("request %+v", s.Request)
 	}
 }
+
+func TestOnlyALargeStateWithDefaultsPostponesSnapshots(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		options          Options
+		last, log, state int64 // in MiB
+		postponed        bool
+	}{
+		{Options{}, 100, 199, 100, true},
+		{Options{}, 100, 200, 100, false},
+		{Options{}, 1000, 511, 1000, true},
+		{Options{}, 1000, 512, 1000, false},
+		{Options{}, 10, 15, 10, false},
+		{Options{}, 200, 1, 50, false}, // after a purge
+		{Options{SnapshotEntries: 50_000}, 100, 100, 100, false},
+		{Options{SnapshotBytes: 32 << 20}, 100, 100, 100, false},
+	} {
+		s := newTestState()
+		s.Options = c.options.WithDefaults()
+		s.Announced = Announcement{Ref: SnapshotRef{Size: c.last << 20}}
+		s.bytes = uint64(c.log << 20)
+		if got := s.MayPostponeSnapshot(c.state << 20); got != c.postponed {
+			t.Errorf("%+v: postponed is %t", c, got)
+		}
+	}
+}

@@ -233,7 +233,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 			return
 		}
 		turn = makerTurn{attempt: r.Attempt + 1, before: r.Session}
-	} else if !d.needsSnapshot(g) || d.awaitsTransfers(g) {
+	} else if !d.needsSnapshot(g) || d.awaitsLongerLog(g) || d.awaitsTransfers(g) {
 		return
 	}
 	// The followers commit a request without this leader's disk, and each one costs a snapshot.
@@ -400,6 +400,12 @@ func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 	}
 	others := slices.DeleteFunc(hostenv.NodesOf(g.state.Members), func(n id.Node) bool { return n == g.host.Node })
 	return g.files.IsSendingToAll(newest, others) && g.tail.mayKeepLog(g, newest.Index) && g.host.Snapshots.HasRoom(2*g.tail.reach)
+}
+
+// awaitsLongerLog reports whether a snapshot that is due is postponed. One that a member lacks never is.
+func (d *leaderDuties) awaitsLongerLog(g *Replica) bool {
+	lacked := d.snapshotWanted || g.snaps.givenUp > 0
+	return !lacked && g.reclaim.postponesSnapshot(g, g.state.Announced.Ref.Size)
 }
 
 // waitsInLine reports whether a leader puts off a snapshot that is due. Most are made on the leader's node.

@@ -34,6 +34,8 @@ const (
 	maxTurns = 4
 	// snapshotShare is the part of Options.SnapshotBytes that is left alone, if that exceeds Config.ReclaimBytes.
 	snapshotShare = 64
+	// postponeRoom times a snapshot's size must be free to postpone it.
+	postponeRoom = 4
 )
 
 // trimState says whether a replica may keep too much beside its snapshot.
@@ -133,6 +135,10 @@ func (r *reclaimer) requestSnapshot(g *Replica) {
 		return
 	}
 	s := g.sessions.subs[i]
+	size, _ := s.stateSize(g)
+	if !s.port.Draining() && r.postponesSnapshot(g, size) {
+		return
+	}
 	due := sched.Earlier(r.wantedSince.Add(busyWait), r.committedAt.Add(settleTime))
 	if s.reclaimed.at.IsZero() && g.rn.startCommit > 0 || due.Before(r.wantedSince) { // this process may be as short as the last
 		due = r.wantedSince
@@ -144,9 +150,22 @@ func (r *reclaimer) requestSnapshot(g *Replica) {
 	if g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: s.prop.Session}) != nil {
 		return // the next tick tries again
 	}
-	size, _ := s.stateSize(g)
 	s.reclaimed = reclaimRequest{at: g.now, index: g.state.Index, commits: g.state.Commits, size: size}
 	g.host.Files.NoteRequest(g.now)
+}
+
+// postponesSnapshot reports whether the next snapshot, of about size bytes, waits for a longer log. It does so only
+// while changes keep coming, no member's disk is full, and this one has space for that log and the snapshot.
+// The decision is local: replicas learn of a snapshot from the request in the log.
+func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
+	if g.host.ReclaimBytes < 0 { // step does not track the commits then
+		return false
+	}
+	busy := r.commits != g.state.Commits || g.now.Sub(r.committedAt) < settleTime
+	if !busy || g.health.hasShortage() || !g.state.MayPostponeSnapshot(size) {
+		return false
+	}
+	return g.host.Snapshots.HasRoom(postponeRoom * uint64(size))
 }
 
 // turn is how long a session leaves the request to older sessions on other nodes.
