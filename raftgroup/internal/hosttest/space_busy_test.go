@@ -1,0 +1,72 @@
+package hosttest_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// A large state is overwritten on a leader with much space. A follower's disk holds two snapshots and the usual
+// log between them, but not the log of a postponed snapshot. It must not fill, since only a snapshot frees it.
+func TestBusyLargeStateOnASmallerFollowerDisk(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const (
+		steps = 132
+		state = steps * pileStep
+	)
+	for name, subscribed := range map[string]bool{"without a subscriber": false, "with a subscriber": true} {
+		inBubble(t, name, func(t *testing.T) {
+			c := rig.New(t, 2, 1)
+			c.Tune = func(cfg *raftgroup.Config) {
+				cfg.ReclaimBytes = 0 // the default, which the rig turns off
+				cfg.BalanceAfter = time.Hour
+			}
+			s := c.Born(rig.Structure(1), 2, raftgroup.Options{Voters: 2})
+			leader, follower := leaderAndFollower(c)
+			p := openPile(t, leader, s)
+			if subscribed {
+				openPile(t, follower, s)
+			}
+			p.overwrite(t, 4<<20, 0, 0)
+			p.shrink(t, steps)
+			leader.Host.RequestSnapshots()
+			c.Wait(time.Minute, "the first snapshot", func() bool { return heldSnapshot(follower) > 0 })
+			first := heldSnapshot(follower)
+			time.Sleep(5 * time.Second)
+
+			follower.FS.SetCapacity(follower.FS.Used() + int64(follower.Log.Reserve()) + 5*state/2)
+			for written := 0; heldSnapshot(follower) == first; written += 1 << 20 {
+				if written > 5*state/2 || follower.Host.Groups()[0].DiskFull {
+					t.Fatalf("after %d MiB of changes, the follower has no space for the next snapshot", written>>20)
+				}
+				p.overwrite(t, 1<<20, steps, time.Second)
+			}
+		})
+	}
+}
+
+// A follower returns behind the leader's log while large entries keep coming, and catches up all the same.
+func TestReturnUnderLoadBehindAShortTail(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	inBubble(t, "after a change of the leader", func(t *testing.T) {
+		c := rig.New(t, 3, 1)
+		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotBytes: 12 << 20})
+		leader, away := leaderAndFollower(c)
+		third := c.Nodes[slices.IndexFunc(c.Nodes, func(n *rig.Node) bool { return n != leader && n != away })]
+		p := openPile(t, third, s)
+		p.overwrite(t, 1<<20, 4, time.Second)
+		away.Stop()
+		p.overwrite(t, 26<<20, 4, 50*time.Millisecond)
+		leader.Stop()
+		away.Start()
+		began := time.Now()
+		p.overwrite(t, 14<<20, 4, 50*time.Millisecond) // each write needs the returned node
+		t.Log(time.Since(began))
+	})
+}
