@@ -155,7 +155,8 @@ func (r *reclaimer) requestSnapshot(g *Replica) {
 }
 
 // postponesSnapshot reports whether the next snapshot, of about size bytes, waits for a longer log. It does so only
-// while changes keep coming, no member's disk is full, and this one has space for that log and the snapshot.
+// while changes keep coming, no member's disk is full, this one has space for that log and the snapshot, and every
+// other member can end the wait.
 // The decision is local: replicas learn of a snapshot from the request in the log.
 func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if g.host.ReclaimBytes < 0 { // step does not track the commits then
@@ -165,7 +166,29 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if !busy || g.health.hasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
-	return g.host.Snapshots.HasRoom(postponeRoom * uint64(size))
+	return allMembersSubscribe(g.state) && g.host.Snapshots.HasRoom(postponeRoom*uint64(size))
+}
+
+// allMembersSubscribe reports whether every member's node has a subscriber. Only a member knows its free space, and
+// only a subscriber requests a snapshot. A member without one would fill its disk with the longer log, and then
+// have no space for the snapshot that frees it.
+func allMembersSubscribe(st *grouplog.State) bool {
+	for _, node := range st.Members {
+		if !hasLocalSession(st, node) {
+			return false
+		}
+	}
+	return true
+}
+
+// hasLocalSession reports whether a node has a session that is not a proxy's.
+func hasLocalSession(st *grouplog.State, node id.Node) bool {
+	for _, s := range st.Sessions.Live {
+		if s.Node == node && !s.IsProxy() {
+			return true
+		}
+	}
+	return false
 }
 
 // turn is how long a session leaves the request to older sessions on other nodes.
