@@ -1,8 +1,10 @@
 package hosttest_test
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
@@ -68,5 +70,49 @@ func TestReturnUnderLoadBehindAShortTail(t *testing.T) {
 		began := time.Now()
 		p.overwrite(t, 14<<20, 4, 50*time.Millisecond) // each write needs the returned node
 		t.Log(time.Since(began))
+	})
+}
+
+// Several large states share a disk that holds two snapshots of each and the usual logs. Their postponed
+// snapshots must not count on the same free space.
+func TestBusyLargeStatesShareADisk(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const (
+		groups = 6
+		steps  = 132
+		state  = steps * pileStep
+	)
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 1, 1)
+		c.Tune = func(cfg *raftgroup.Config) { cfg.ReclaimBytes = 0 } // the default, which the rig turns off
+		n := c.Nodes[0]
+		var piles []*pile
+		for i := range groups {
+			p := openPile(t, n, c.Born(rig.Structure(uint64(i+1)), 1, raftgroup.Options{Voters: 1}))
+			p.shrink(t, steps)
+			piles = append(piles, p)
+		}
+		n.Host.RequestSnapshots()
+		c.Wait(time.Minute, "the first snapshots", func() bool {
+			return !slices.ContainsFunc(n.Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Snapshot.Index == 0 })
+		})
+		capacity := n.FS.Used() + int64(n.Log.Reserve()) + 5*groups*state/2
+		random := rand.NewChaCha8([32]byte{})
+		for round := range 5 * state / 2 >> 20 {
+			for _, p := range piles {
+				change := make([]byte, 1<<20-1024)
+				_, _ = random.Read(change) // the cold store would compress zeros
+				if err := p.propose(t.Context(), change); err != nil {
+					t.Fatalf("round %d: %v", round, err)
+				}
+				p.shrink(t, steps)
+			}
+			n.FS.SetCapacity(capacity - int64(n.Log.Stats().ColdBytes)) // the rig keeps the cold store elsewhere
+			time.Sleep(800 * time.Millisecond)
+			if n.Log.Stats().Refused > 0 {
+				t.Fatalf("the disk is full after %d MiB of changes to each state", round)
+			}
+		}
 	})
 }
