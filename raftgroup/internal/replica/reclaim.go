@@ -166,7 +166,13 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if !busy || g.health.hasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
-	return allMembersSubscribe(g.state) && g.host.Snapshots.HasRoom(postponeRoom*uint64(size))
+	if !allMembersSubscribe(g.state) {
+		return false
+	}
+	// Other groups may be postponing too. A snapshot is due after a log of half its size, so twice the
+	// node's whole log covers them all.
+	need := max(postponeRoom*uint64(size), 2*g.host.logBytes(g.now))
+	return g.host.Snapshots.HasRoom(need)
 }
 
 // allMembersSubscribe reports whether every member's node has a subscriber. Only a member knows its free space, and
