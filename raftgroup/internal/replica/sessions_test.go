@@ -18,7 +18,7 @@ import (
 // any more: its window is not the step's to touch.
 func TestAttachAfterTheEnd(t *testing.T) {
 	t.Parallel()
-	h := bareRuntime(hostenv.Config{})
+	h := bareRuntime(hostenv.Config{Clock: fixture.FixedClock{}})
 	sub := NewSession(h.Env, noOwner{}, api.SubscriptionConfig{})
 	g := &Replica{host: h}
 	m := subscription.NewManual(sub.Subscription)
