@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -41,11 +42,15 @@ func TestRemoveNode(t *testing.T) {
 		}
 	}
 	recorded := func() bool {
+		var record struct{ Removed []string } // the roster names the node as well
 		data, err := os.ReadFile(filepath.Join(cfgs[0].CopyCatDataDir, "node.json"))
+		if err == nil {
+			err = json.Unmarshal(data, &record)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.Contains(string(data), gone)
+		return slices.Contains(record.Removed, gone)
 	}
 	try(1, "which node", "")
 	try(1, `no node has the name or ID "oslo"`, "", "-node", "oslo")
