@@ -35,7 +35,7 @@ type View struct {
 	TransferredAt   time.Time // when the last leadership transfer began
 	Transferring    bool
 	ChangePending   bool // a membership change was proposed and is not applied
-	Writing         bool // an append is in flight
+	Writing         bool // an append with entries is in flight
 	SlowClock       bool // the node has so many active groups that heartbeats are stretched
 	Passive         bool // no subscription keeps a learner on its node
 	SessionsMissing bool // a session's grace period is running

@@ -29,6 +29,11 @@ type appender struct {
 
 func (w *appender) isIdle() bool { return len(w.appends) == 0 }
 
+// isWritingEntries reports whether entries wait for the disk. Only those show a leader that its disk lags.
+func (w *appender) isWritingEntries() bool {
+	return slices.ContainsFunc(w.appends, func(a *pendingAppend) bool { return len(a.updates[0].Entries) > 0 })
+}
+
 // pendingAppend is one append under way, with what raft wants to hear or send
 // once it is durable.
 type pendingAppend struct {
