@@ -97,7 +97,7 @@ func TestBusyLargeStatesShareADisk(t *testing.T) {
 		c.Wait(time.Minute, "the first snapshots", func() bool {
 			return !slices.ContainsFunc(n.Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Snapshot.Index == 0 })
 		})
-		capacity := n.FS.Used() + int64(n.Log.Reserve()) + 5*groups*state/2
+		capacity := n.FS.Used() + int64(n.Log.Reserve()) + 28*groups*state/10 // without postponing, 2.6 times is enough
 		random := rand.NewChaCha8([32]byte{})
 		for round := range 5 * state / 2 >> 20 {
 			for _, p := range piles {
