@@ -19,7 +19,7 @@ var ErrObjectTooLarge = errors.New("the object is larger than 64 MiB")
 type Store interface {
 	// Create stores a new object durably and atomically: a reader sees all of it or none. If the name is taken, it
 	// changes nothing and returns an error that matches [io/fs.ErrExist]. After any other error the object may exist.
-	// Create does not keep data.
+	// A store that repeats requests may find the name taken by its own first attempt. Create does not keep data.
 	Create(ctx context.Context, name string, data []byte) error
 	// Read returns an object, or an error that matches [io/fs.ErrNotExist]. The caller owns the bytes.
 	Read(ctx context.Context, name string) ([]byte, error)
