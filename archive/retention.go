@@ -134,7 +134,7 @@ func (t *timeline) deleteBelow(ctx context.Context, folder string, below uint64,
 // afterSweep lists the checkpoints again. It returns the timeline as it is now if retention has deleted the oldest
 // one meanwhile, and otherwise nil.
 func (t *timeline) afterSweep(ctx context.Context) *timeline {
-	now, err := t.client.timeline(ctx, t.name)
+	now, err := t.timeline(ctx, t.name)
 	if err != nil || t.oldestListed == 0 || now.oldestListed <= t.oldestListed {
 		return nil
 	}

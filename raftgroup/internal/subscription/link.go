@@ -14,6 +14,7 @@ import (
 // link is what the parts of a subscription share: its host, its replica, its error channel and how far it
 // is from its end. It knows none of the parts.
 type link struct {
+	//lint:ignore U1000 package ending uses its promoted method
 	endingSignal
 
 	env    *hostenv.Env
@@ -39,6 +40,8 @@ type link struct {
 }
 
 // endingSignal is embedded without exporting a field.
+//
+//lint:ignore U1000 see link
 type endingSignal = ending.Signal
 
 // source returns the replica that the subscription is attached to, or nil.
