@@ -114,3 +114,20 @@ func TestPromotionDoesNotEmptyARestoredStructure(t *testing.T) {
 		})
 	}
 }
+
+// A promotion may have lost the caller's writes. That the name has a new structure since does not confirm them.
+func TestAwaitStandbyAfterAPromotionAndARecreation(t *testing.T) {
+	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		orders := copycat.NamedID("orders")
+		rig.Must(rig.Must(kv.Open[int](ctx, c.Node(3), "orders"))(t).Put(ctx, "key", 7))(t)
+		rig.Is(t, copycat.AwaitStandby(ctx, c.Node(3), orders), nil)
+		promoteStandby(ctx, t, c)
+		rig.Is(t, c.Node(2).DeleteDataStructure(ctx, orders), nil)
+		rig.Is(t, c.Node(2).CreateDataStructure(ctx, orders), nil)
+		rig.Must(kv.Open[int](ctx, c.Node(2), "orders"))(t)
+		c.Start(0)
+		c.Start(1)
+		rig.Is(t, copycat.AwaitStandby(ctx, c.Node(2), orders), nil)
+		rig.Is(t, copycat.AwaitStandby(ctx, c.Node(3), orders), copycat.ErrRebuilt)
+	})
+}
