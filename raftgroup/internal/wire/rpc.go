@@ -70,6 +70,9 @@ type NotLeader struct {
 
 // Error names the likely leader.
 func (e *NotLeader) Error() string {
+	if e.Leader.IsZero() {
+		return api.ErrNotLeader.Error()
+	}
 	return api.ErrNotLeader.Error() + "; " + e.Leader.String() + " may be"
 }
 
