@@ -186,6 +186,11 @@ func (r *archiveRun) runNeighbor(t *testing.T, c *virtual.Cluster) {
 	if r.neighbor == emptySuccessor {
 		start = r.ended.Sub(r.began) + virtual.Between(r.random, 10*second, 3*time.Minute)
 	}
+	// An emptied directory is not written again. A restore then finds only the neighbor, and cannot know of another cluster.
+	timelines, _ := archive.Describe(t.Context(), r.store.direct())
+	if r.store.isDirectory() && len(timelines) == 0 {
+		return
+	}
 	c.Wipe(0)
 	time.Sleep(start)
 	c.Restart(0) // a lone machine founds a new cluster
