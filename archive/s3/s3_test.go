@@ -72,7 +72,13 @@ func TestServerConforms(t *testing.T) {
 		t.Skip("run .ci/s3, which starts a server")
 	}
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-	memstore.Conformance(t, func(t *testing.T) memstore.Subject { return open(t, bucket+"/"+rand.Text()) })
+	memstore.Conformance(t, func(t *testing.T) memstore.Subject {
+		store, err := s3.NewPatient(s3.Config{Bucket: strings.TrimPrefix(bucket, "s3://"), Prefix: rand.Text()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return store
+	})
 	_, err := open(t, "s3://no-such-bucket/app").Read(t.Context(), "x")
 	expect(t, err, s3.ErrNoBucket, "no-such-bucket")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
