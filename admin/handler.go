@@ -50,7 +50,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case name == "livez":
 		answerProbe(w, notLive(h.probeStatus(false)))
 	case name == "readyz":
-		answerProbe(w, h.notReady())
+		answerProbe(w, h.notReady(r.Context()))
 	case name == "status.json":
 		h.serveStatus(w, r)
 	case browser || directory:

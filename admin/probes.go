@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -47,9 +48,9 @@ func notLive(s copycat.Status) []string {
 }
 
 // notReady adds to the function of that name what only the node itself knows.
-func (h *handler) notReady() []string {
+func (h *handler) notReady(ctx context.Context) []string {
 	reasons := notReady(h.probeStatus(true))
-	if h.node != nil && h.node.TakingOver() {
+	if h.node != nil && h.node.TakingOver(ctx) {
 		reasons = append(reasons, "taking_over")
 	}
 	return reasons

@@ -70,8 +70,8 @@ func (n *Node) takeOverGate() takeover.Gate {
 }
 
 // TakingOver reports whether the node joined empty, and has yet to take over the voters of lost nodes.
-func (n *Node) TakingOver() bool {
-	return n.stores.Dir.Identity().TakingOver && !n.takeOver.Holds(&n.peers)
+func (n *Node) TakingOver(ctx context.Context) bool {
+	return n.stores.Dir.Identity().TakingOver && !n.takeOver.Holds(ctx, n.takeOverGate())
 }
 
 // joinCluster waits for a peer. If none answers it starts a cluster, where Bootstrap lets it.

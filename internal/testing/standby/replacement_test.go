@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -157,6 +158,23 @@ func TestSurvivorsOutageDoesNotEndTheTakeOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Gossip tells of a return some time after the node has started, and has restored the quorum.
+func TestReplacementIsUnreadyAsSoonAsTheQuorumReturns(t *testing.T) {
+	oneSite(t, 3, func(t *testing.T, s sites) {
+		s.renew(2)
+		s.Crash(1)
+		time.Sleep(30 * time.Second)
+		if !s.isReady(2) {
+			t.Fatal("the replacement waits without a quorum")
+		}
+		s.Degrade("late gossip", memnet.Quality{NoDatagrams: true}, func(a, b int) bool { return a == 2 || b == 2 })
+		s.ok(s.Start(1))
+		if s.isReady(2) {
+			t.Error("the replacement is ready before it votes")
+		}
+	})
 }
 
 func TestReplacementIsReadyWithoutAQuorum(t *testing.T) {

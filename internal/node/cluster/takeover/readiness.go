@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
@@ -39,19 +38,6 @@ type Readiness struct {
 	Pause  *Pause
 }
 
-// Pause suspends the wait while the catalog has no quorum. Nothing can be taken over then, but the wait must resume
-// when a voter returns. The zero value suspends nothing. It is safe for concurrent use.
-type Pause struct {
-	alive atomic.Pointer[map[id.Node]bool] // the voting nodes at the check that began it
-}
-
-// Holds reports whether the wait is suspended. That ends as soon as another voting node is alive.
-func (p *Pause) Holds(v *peers.View) bool {
-	alive := p.alive.Load()
-	isNew := func(o gossip.Node) bool { return o.Alive && !o.NonVoting && !(*alive)[o.ID] }
-	return alive != nil && !slices.ContainsFunc(v.Gossip().Nodes(), isNew)
-}
-
 // Run calls Check until it passes or ctx ends.
 func (r Readiness) Run(ctx context.Context) {
 	r.Log.Info("this node is not ready until it has taken over the voters of lost nodes")
@@ -77,11 +63,11 @@ func (r Readiness) Check(ctx context.Context) bool {
 	if self, _ := r.Peers.Known(r.Peers.Self); peers.MayVote(self) {
 		c := r.survey(ctx)
 		if r.isAwaited(ctx, c) || ctx.Err() != nil {
-			r.Pause.alive.Store(nil)
+			r.Pause.absence.Store(nil)
 			return false
 		}
 		if g, seen := c.groups[catalog.ID]; seen && !c.mayHaveQuorum(votersOf(g)) {
-			r.Pause.alive.Store(&c.alive)
+			r.Pause.absence.Store(&absence{alive: c.alive, missing: c.missingVoters()})
 			return false
 		}
 	}
@@ -186,6 +172,18 @@ func (c census) mayHaveQuorum(voters []id.Node) bool {
 		}
 	}
 	return alive > len(voters)/2
+}
+
+// missingVoters returns the nodes that vote in some group, and are down.
+func (c census) missingVoters() (missing []id.Node) {
+	for _, g := range c.groups {
+		for _, node := range votersOf(g) {
+			if !c.alive[node] && !slices.Contains(missing, node) {
+				missing = append(missing, node)
+			}
+		}
+	}
+	return missing
 }
 
 // votersOf returns the nodes of a group's voters. During a joint change, those are the outgoing ones.
