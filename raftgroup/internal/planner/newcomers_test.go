@@ -68,3 +68,21 @@ func TestRemovedNodeCountsAsLeft(t *testing.T) {
 		}
 	}
 }
+
+// Gossip may list a dead node for a minute after its replacement has joined. The two must not count as two.
+func TestNoGrowthBesideASilentVoter(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, 1, 5, 3, grouplog.Options{Voters: 5})
+	s.away[2] = true
+	for range 10 {
+		clear(s.slow)
+		s.step()
+	}
+	if len(s.conf.Voters) != 3 {
+		s.fail("voters %v beside a silent one", s.conf.Voters)
+	}
+	s.away[2] = false
+	if s.settle(); len(s.conf.Voters) != 5 {
+		s.fail("voters %v after its return", s.conf.Voters)
+	}
+}

@@ -429,7 +429,7 @@ func (v *View) grow(d *Decision) bool {
 	d.Pending, d.Grows = true, true
 	// The number never falls again because nodes died, so one that is dead must not count: the
 	// others may be all that there will be.
-	if i := slices.IndexFunc(v.Voters, func(r id.Replica) bool { _, live := v.where[v.Members[r]]; return v.Lost[r] || !live }); i >= 0 {
+	if i := slices.IndexFunc(v.Voters, v.mayBeDead); i >= 0 {
 		d.Waits += fmt.Sprintf(": waiting for replica %d", v.Voters[i])
 		return true
 	}
@@ -440,4 +440,10 @@ func (v *View) grow(d *Decision) bool {
 		d.Why = "the group can have more voters"
 	}
 	return true
+}
+
+// mayBeDead also holds for a silent replica on a live node, because gossip can take a minute to give a node up.
+func (v *View) mayBeDead(r id.Replica) bool {
+	_, live := v.where[v.Members[r]]
+	return !live || v.Lost[r] || v.Silent[r]
 }
