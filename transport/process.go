@@ -225,7 +225,7 @@ func (t *Transport) admit(remote remoteNode) error {
 
 // Introduce completes one handshake with a node, regardless of dial backoff, to learn
 // whether it admits this process. ErrDuplicateNode says that the node reaches another
-// process with this NodeID; ErrStaleIncarnation alone, that it reaches none.
+// process with this NodeID; ErrStaleIncarnation alone, that it reaches none. Success ends the backoff.
 func (t *Transport) Introduce(ctx context.Context, node id.Node) error {
 	if !t.enter() {
 		return ErrClosed
@@ -240,6 +240,7 @@ func (t *Transport) Introduce(ctx context.Context, node id.Node) error {
 		return fmt.Errorf("introduction to node %s: %w", node, err)
 	}
 	t.release(c.raw)
+	p.reachable()
 	return nil
 }
 

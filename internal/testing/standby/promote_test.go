@@ -370,3 +370,33 @@ func TestShutdownEndsAPromotion(t *testing.T) {
 		}
 	})
 }
+
+// The other nodes have just failed to dial the one that returns.
+func TestPromotionRightAfterAStandbyNodeRestarts(t *testing.T) {
+	twoSites(t, 3, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.loseA()
+		for _, node := range []int{4, 5} {
+			s.Stop(node)
+			for range 10 {
+				s.refused(3, copycat.PromoteOptions{DryRun: true}, "does not take part")
+			}
+			s.ok(s.Start(node))
+			s.promote(3, copycat.PromoteOptions{DryRun: true})
+		}
+	})
+}
+
+func TestNoPromotionRightAfterThePrimarySiteRestarts(t *testing.T) {
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		s.settle()
+		s.Stop(0)
+		for range 10 {
+			time.Sleep(time.Second)
+			s.promote(1, copycat.PromoteOptions{DryRun: true})
+		}
+		s.ok(s.Start(0))
+		s.refused(1, copycat.PromoteOptions{DryRun: true}, "answers")
+	})
+}
