@@ -186,7 +186,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 	}
 	res, err := s.client.command(ctx, createCommand{
 		structure: b.structure, token: token, members: members, options: b.options, basis: b.reached,
-		strict: true, after: rec.Incarnation.Birth,
+		strict: true, after: rec.Incarnation.Birth, empty: true,
 	})
 	if err != nil {
 		return Record{}, false, err // undecided: the sweepers abandon it, or start it

@@ -43,6 +43,7 @@ type createCommand struct {
 	basis     uint64
 	after     uint64 // birth of the deleted incarnation that it is to follow
 	strict    bool   // what was deleted stays so, unless after names it: from version 2
+	empty     bool   // the structure begins without data
 }
 
 type abandonCommand struct {
@@ -107,7 +108,7 @@ func (c barrierCommand) proto() *catalogpb.Command {
 func (c createCommand) proto() *catalogpb.Command {
 	return &catalogpb.Command{Create: &catalogpb.Create{
 		Structure: c.structure[:], Token: c.token[:], Members: encodeMembers(c.members),
-		Options: c.options.Encode(), Basis: c.basis, After: c.after,
+		Options: c.options.Encode(), Basis: c.basis, After: c.after, Empty: c.empty,
 	}}
 }
 
@@ -135,7 +136,7 @@ func decodeCreate(m *catalogpb.Create, version byte) (command, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := createCommand{structure: s, options: raftgroup.DecodeOptions(m.Options), basis: m.Basis, strict: version >= 2}
+	c := createCommand{structure: s, options: raftgroup.DecodeOptions(m.Options), basis: m.Basis, strict: version >= 2, empty: m.Empty}
 	if c.strict {
 		c.after = m.After
 	}

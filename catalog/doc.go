@@ -90,7 +90,8 @@
 //
 // A record may have a [Label] with the structure's name, kind and parent. Labels travel in a field of
 // Barrier that older builds skip, so they need no feature level and permit a rollback. The copies of the
-// catalog can therefore differ in their labels, and in nothing else.
+// catalog can therefore differ in their labels. They can also differ in Record.BeganEmpty, on which no
+// command depends, and in nothing else.
 //
 // # What is forgotten
 //

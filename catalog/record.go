@@ -42,6 +42,8 @@ type Record struct {
 	Hint     map[id.Replica]id.Node
 	HintAsOf uint64
 	Label    Label
+	// BeganEmpty is false for a restored structure, and if an earlier release has handled the record.
+	BeganEmpty bool
 }
 
 // Lives reports whether the record is one of a structure that was not deleted.
@@ -104,6 +106,7 @@ func (r Record) encode() *catalogpb.Record {
 		m.Token = r.Token[:]
 	}
 	m.Hint, m.HintAsOf, m.Label = encodeMembers(r.Hint), r.HintAsOf, r.Label.encode()
+	m.BeganEmpty = r.BeganEmpty
 	return m
 }
 
@@ -131,6 +134,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 		return Record{}, fmt.Errorf("structure %s: %w", s, err)
 	}
 	r.Options, r.HintAsOf, r.Label = raftgroup.DecodeOptions(m.Options), m.HintAsOf, decodeLabel(m.Label)
+	r.BeganEmpty = m.BeganEmpty
 	return r, nil
 }
 

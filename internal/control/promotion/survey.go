@@ -114,7 +114,7 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 	if record.Structure == catalog.ID {
 		e.rumored = append(e.rumored, id.Incarnation{Birth: catalog.Incarnation.Birth, Recovery: latest})
 	}
-	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !r.census.mayBeRestored(record)
+	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !mayBeRestored(record)
 	v := judge(e, r.Peers.DataCenter, r.Force)
 	r.note(v)
 	return v
@@ -144,17 +144,8 @@ func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) boo
 }
 
 // mayBeRestored reports whether a structure may have begun with data, so that an empty one is no substitute.
-// The record does not say so. But a restore or an undo has one first voter, and an ordinary creation has three unless
-// the cluster is too small for that. In such a cluster, an undo is still known to follow a deletion.
-func (c census) mayBeRestored(record catalog.Record) bool {
-	votersHere := 0
-	for _, o := range c.nodes {
-		if !o.NonVoting {
-			votersHere++
-		}
-	}
-	return len(record.Members) == 1 && (votersHere > 1 || record.Follows != 0)
-}
+// A restore or an undo has one first voter, so a structure with more began empty whatever release has created it.
+func mayBeRestored(record catalog.Record) bool { return !record.BeganEmpty && len(record.Members) <= 1 }
 
 // highestNumber returns the highest timeline or recovery number that a census or its plan knows of.
 func (c census) highestNumber(plan []verdict) (number uint32) {
