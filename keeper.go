@@ -116,6 +116,7 @@ func (a *api) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionCo
 	if a.rules.existing || a.rules.opening.MustExist() {
 		subscribe = a.structures.SubscribeExisting
 	}
+	cfg.Attached = a.rules.opening.OnceUsed(a.structures.NoteOpened)
 	sub, err := subscribe(ctx, s, cfg, creation)
 	if err == nil {
 		a.rules.opening.Record(*s, sub, cfg.Machine)

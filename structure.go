@@ -323,7 +323,8 @@ func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
 //
 // It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there,
 // and ErrUpgradeRequired if a leader runs an older release. It returns ErrRebuilt if a promotion or recovery has
-// ended the incarnation that this node last opened, until the program opens the structure again.
+// ended the incarnation that this node last opened, until the program opens the structure again. With [KeepOpen],
+// that is when Get returns the new handle, or when ctx derives from the context of the new call of open.
 func AwaitStandby(ctx context.Context, cc CopyCat, id *ID) error {
 	n, err := node.Of(cc)
 	if err != nil {

@@ -108,7 +108,7 @@ func (k *Keeper[H]) openFirst(ctx context.Context) (*opened[H], error) {
 // attempt calls open once. After an error it has released all that open subscribed to.
 func (k *Keeper[H]) attempt(reopen bool) (*opened[H], error) {
 	o := &opened[H]{Opening: &Opening{reopen: reopen}, replaced: make(chan struct{})}
-	o.ctx, o.end = context.WithCancelCause(k.life)
+	o.ctx, o.end = context.WithCancelCause(context.WithValue(k.life, openingKey{}, o.Opening))
 	err := guard("open", func() (err error) {
 		o.handle, err = k.cfg.Open(o.ctx, o.Opening)
 		return err
@@ -270,6 +270,7 @@ func (k *Keeper[H]) Get(ctx context.Context) (H, error) {
 	for {
 		o := k.current.Load()
 		if o.ctx.Err() == nil {
+			o.use()
 			return o.handle, nil
 		}
 		if err := k.awaitSuccessor(ctx, o); err != nil {

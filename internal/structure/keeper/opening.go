@@ -36,6 +36,8 @@ type Opening struct {
 	members  []*member
 	running  int  // members that have not ended
 	returned bool // open has returned, so members does not grow any more
+
+	usage usage
 }
 
 // member is a subscription of an Opening.

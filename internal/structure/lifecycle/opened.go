@@ -16,7 +16,9 @@ type opened struct {
 	last map[id.Structure]id.Incarnation
 }
 
-func (o *opened) note(g id.Group) {
+// NoteOpened records the incarnation that Opened returns. A subscription calls it, unless it has its own Attached hook.
+func (l *Service) NoteOpened(g id.Group) {
+	o := &l.opened
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.last == nil {

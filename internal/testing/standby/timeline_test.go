@@ -1,10 +1,13 @@
 package standby_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -194,6 +197,47 @@ func TestAwaitStandbyConfirmsNoLostWrite(t *testing.T) {
 	})
 }
 
+func TestReopeningKeeperConfirmsNoLostWrite(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		var opening atomic.Pointer[context.Context]
+		keep := func(name string) *copycat.Keeper[*kv.Map[int]] {
+			k, err := copycat.KeepOpen(t.Context(), s.Node(0), func(ctx context.Context, cc copycat.CopyCat) (*kv.Map[int], error) {
+				m, err := kv.Open[int](ctx, cc, name)
+				if err == nil && name == "loop" {
+					opening.Store(&ctx)
+				}
+				return m, err
+			})
+			s.ok(err)
+			return k
+		}
+		get := func(k *copycat.Keeper[*kv.Map[int]]) *kv.Map[int] {
+			m, err := k.Get(s.within(time.Minute))
+			s.ok(err)
+			return m
+		}
+		keepers := map[string]*copycat.Keeper[*kv.Map[int]]{"m": keep("m"), "loop": keep("loop")}
+		s.settle()
+		heal := s.cut()
+		for _, k := range keepers {
+			s.put(get(k), "k", 1)
+		}
+		s.promote(2, copycat.PromoteOptions{})
+		heal()
+		s.eventually("a gives way", 2*time.Minute, func() bool { return s.keeps(0, "m") })
+		s.settle()
+		time.Sleep(time.Minute)
+		for _, name := range []string{"m", "m", "loop"} {
+			if err := copycat.AwaitStandby(s.within(time.Minute), s.Node(0), copycat.NamedID(name)); !errors.Is(err, copycat.ErrRebuilt) {
+				t.Errorf("%s: AwaitStandby returns %v", name, err)
+			}
+		}
+		s.put(get(keepers["m"]), "k", 2)
+		s.awaitStandby(0, "m")
+		s.ok(copycat.AwaitStandby(*opening.Load(), s.Node(0), copycat.NamedID("loop")))
+	})
+}
+
 func TestSiteCanBePromotedOnceWaitHasPassed(t *testing.T) {
 	twoSites(t, 3, func(t *testing.T, s sites) {
 		for i := range 3 {
@@ -246,6 +290,37 @@ func loseSiteAmidCreations(t *testing.T, size int) {
 			s.expect(i%size, fmt.Sprint("m", i), "k", 1)
 		}
 	})
+}
+
+// With one node in each site, a restored structure and an empty one both begin with one voter.
+func TestOnlyAStructureThatBeganEmptyIsPromotedEmpty(t *testing.T) {
+	for _, name := range []string{"created again", "restored"} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 1, func(t *testing.T, s sites) {
+				s.put(s.open(0, "created again"), "k", 1)
+				var backup bytes.Buffer
+				_, err := copycat.Backup(t.Context(), s.Node(0), &backup, copycat.BackupOptions{})
+				s.ok(err)
+				s.ok(s.Node(0).DeleteDataStructure(t.Context(), copycat.NamedID("created again")))
+				s.settle()
+				if name == "restored" {
+					_, err = copycat.RestoreStructure(t.Context(), s.Node(0), &backup, copycat.NamedID(name), copycat.RestoreOptions{})
+					s.ok(err)
+				} else {
+					s.ok(s.Node(0).CreateDataStructure(t.Context(), copycat.NamedID(name)))
+					s.open(0, name)
+				}
+				time.Sleep(70 * time.Millisecond) // the record crosses the link, but no copy
+				s.loseA()
+				if name == "restored" {
+					s.refused(1, copycat.PromoteOptions{}, "no node here has a copy")
+				} else {
+					s.promote(1, copycat.PromoteOptions{})
+					s.put(s.open(1, name), "k", 2)
+				}
+			})
+		})
+	}
 }
 
 func TestSwitchOverWithOneNodeInEachSite(t *testing.T) {
