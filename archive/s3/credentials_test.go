@@ -72,6 +72,43 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 	}
 }
 
+func TestNamedFileIsNotPassedOver(t *testing.T) {
+	const (
+		config, credentials = "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"
+		onlyRegion          = "~/.aws/config=[default]\nregion = us-west-2"
+		keys                = "[default]\naws_access_key_id = file\naws_secret_access_key = s"
+		byAgent             = "GET 127.0.0.1, " + toBucket + "agent1"
+	)
+	for name, c := range map[string]struct {
+		settings          []string
+		requests, failure string
+	}{
+		"missing config":                {[]string{config + "=~/typo"}, "", config},
+		"missing config, web identity":  {[]string{config + "=~/typo", "AWS_WEB_IDENTITY_TOKEN_FILE=~/token", "~/token=t", "AWS_ROLE_ARN=r"}, "", config},
+		"missing config, named profile": {[]string{config + "=~/typo", "AWS_PROFILE=backups"}, "", config},
+		"missing credentials":           {[]string{credentials + "=~/typo"}, "", credentials},
+		"missing credentials, a region": {[]string{credentials + "=~/typo", onlyRegion}, "", credentials},
+		"keys in the other file":        {[]string{config + "=~/typo", "~/.aws/credentials=" + keys}, toBucket + "file", ""},
+		"null device":                   {[]string{config + "=" + os.DevNull, credentials + "=" + os.DevNull}, byAgent, ""},
+		"empty files":                   {[]string{config + "=~/empty", credentials + "=~/empty", "~/empty="}, byAgent, ""},
+		"empty file, no role":           {[]string{credentials + "=~/empty", "~/empty=", "AWS_CONTAINER_CREDENTIALS_FULL_URI="}, "", credentials},
+		"empty file, named profile":     {[]string{credentials + "=~/empty", "~/empty=", "AWS_PROFILE=backups"}, "", credentials},
+	} {
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, append([]string{withAgent}, c.settings...)...)
+			err := aws.open(Config{}).Create(t.Context(), "x", nil)
+			if got := aws.seen(); got != c.requests {
+				t.Errorf("the requests are %q, want %q", got, c.requests)
+			}
+			if c.failure == "" {
+				aws.must(err)
+			} else {
+				expectPassing(t, err, c.failure)
+			}
+		})
+	}
+}
+
 func TestOnlyARefusalBySTSIsFinal(t *testing.T) {
 	aws := newCloud(t, "AWS_WEB_IDENTITY_TOKEN_FILE=~/token", "AWS_ROLE_ARN=r", "AWS_ENDPOINT_URL=https://all.test")
 	store := aws.open(Config{})
@@ -188,8 +225,6 @@ func TestFailuresThatAreNoRefusals(t *testing.T) {
 func TestCredentialsFileOfAnAgent(t *testing.T) {
 	aws := newCloud(t, withAgent, "AWS_SHARED_CREDENTIALS_FILE=~/vault/keys")
 	store := aws.open(Config{})
-	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
-	aws.set("~/vault/keys=")
 	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
 	accept := func(key string, refusal *answer) {
 		aws.intercept(func(r *http.Request) (*answer, error) {

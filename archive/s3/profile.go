@@ -40,9 +40,10 @@ func (s *sources) fromProfile(ctx context.Context, files profileFiles, chain []s
 	p, exists := files.profiles[name]
 	// A source profile that has keys lends them, so a profile with a role and keys can be its own source.
 	lendsKeys := len(chain) > 1 && p.hasKeys()
+	awaited := cmp.Or(files.missing, files.empty)
 	switch {
-	case !p.hasSource() && files.awaited:
-		err = errors.New("the file that AWS_SHARED_CREDENTIALS_FILE names is missing or empty")
+	case !p.hasSource() && awaited != nil:
+		err = awaited
 	case !exists:
 		err = refuse("it is not in the AWS credentials file or configuration file")
 	case p["role_arn"] != "" && !lendsKeys:

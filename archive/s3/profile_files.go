@@ -3,6 +3,7 @@ package s3
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -18,8 +19,9 @@ type profile map[string]string
 // profileFiles is what ~/.aws/config and ~/.aws/credentials say together.
 type profileFiles struct {
 	profiles, services map[string]profile
-	hasCredentials     bool // the user has a credentials file, or has named one
-	awaited            bool // the named credentials file is missing or empty, as before an agent has written it
+	hasCredentials     bool // the credentials file has some profile
+	// A variable names a file that is missing, or a credentials file that is empty. An agent may write either later.
+	missing, empty error
 }
 
 // profileName returns the profile to use, and whether the user has chosen it.
@@ -30,16 +32,18 @@ func profileName() (name string, chosen bool) {
 
 func readProfiles() (profileFiles, error) {
 	files := profileFiles{profiles: map[string]profile{}, services: map[string]profile{}}
-	config, err := readSections("AWS_CONFIG_FILE", "config")
+	config, err := files.readSections("AWS_CONFIG_FILE", "config")
 	if err != nil {
 		return files, err
 	}
-	secrets, err := readSections("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+	secrets, err := files.readSections("AWS_SHARED_CREDENTIALS_FILE", "credentials")
 	if err != nil {
 		return files, err
 	}
-	files.hasCredentials = secrets != nil || isSet("AWS_SHARED_CREDENTIALS_FILE")
-	files.awaited = areEmpty(secrets) && isSet("AWS_SHARED_CREDENTIALS_FILE")
+	files.hasCredentials = !areEmpty(secrets)
+	if !files.hasCredentials && isSet("AWS_SHARED_CREDENTIALS_FILE") {
+		files.empty = errors.New("the file that AWS_SHARED_CREDENTIALS_FILE names is empty")
+	}
 	if p, exists := config["default"]; exists {
 		files.profiles["default"] = p
 	}
@@ -72,8 +76,9 @@ func areEmpty(sections map[string]profile) bool {
 	return true
 }
 
-// readSections reads the file that a variable names, or else the one in ~/.aws. It returns nil if there is none.
-func readSections(variable, base string) (map[string]profile, error) {
+// readSections reads the file that a variable names, or else the one in ~/.aws. It returns nil if there is none,
+// and records that if the variable is set.
+func (f *profileFiles) readSections(variable, base string) (map[string]profile, error) {
 	path := os.Getenv(variable)
 	if path == "" {
 		home, err := os.UserHomeDir()
@@ -87,6 +92,7 @@ func readSections(variable, base string) (map[string]profile, error) {
 	}
 	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true, SpaceBeforeInlineComment: true}, path)
 	if errors.Is(err, fs.ErrNotExist) {
+		f.missing = fmt.Errorf("the file %q, which %s names, is missing", path, variable)
 		return nil, nil
 	}
 	if err != nil { // the parser's error can quote a line with a secret
