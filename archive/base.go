@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -68,7 +69,7 @@ func (u uploader) hasRoom() bool { return u.pending.Load() < smallUploads }
 type upload struct {
 	name   string
 	began  time.Time
-	next   atomic.Uint64 // the index after its last entry, once that is known
+	last   atomic.Uint64 // the index of its last entry, once that is known
 	cancel context.CancelFunc
 	done   chan struct{}
 
@@ -121,9 +122,6 @@ func (c *collector) startBase(t *track) {
 		case slots <- struct{}{}:
 			began := time.Now()
 			u.err = u.run(ctx, w, group, hints)
-			if u.err == nil {
-				u.head.Sum = w.sumOfBase(ctx, group, holders, u.head.Index)
-			}
 			u.took = time.Since(began)
 			<-slots
 		case <-ctx.Done():
@@ -147,9 +145,14 @@ func (u *upload) run(ctx context.Context, w *writer, group id.Group, hints []id.
 	if err != nil {
 		return err
 	}
-	u.next.Store(h.LastIndex + 1)
+	u.last.Store(h.LastIndex)
+	var snapshot grouppb.State
+	if err := snapshot.Unmarshal(h.State); err != nil {
+		return malformed(err)
+	}
+	log := &fingerprinter{left: h.LastIndex - snapshot.Index}
 	parts := &partWriter{ctx: ctx, timeline: w.timeline, base: &u.base, part: make([]byte, 0, min(x.Info.Bytes+int64(start.Len()), partSize))}
-	info, err := raftgroup.VerifyExport(io.TeeReader(io.MultiReader(&start, x), parts), group.Structure)
+	info, err := raftgroup.VerifyExport(io.TeeReader(io.MultiReader(&start, io.TeeReader(x, log)), parts), group.Structure)
 	if err == nil && len(parts.part) > 0 {
 		err = parts.flush()
 	}
@@ -157,7 +160,7 @@ func (u *upload) run(ctx context.Context, w *writer, group id.Group, hints []id.
 		return err
 	}
 	u.base.Index, u.base.Snapshot, u.keys = h.LastIndex, h.SnapshotBytes, info.Keys
-	u.head = head{Index: h.LastIndex, Commits: h.Commits, Bytes: info.Bytes, OldKeys: len(info.Keys) > 1}
+	u.head = head{Index: h.LastIndex, Commits: h.Commits, Bytes: info.Bytes, OldKeys: len(info.Keys) > 1, fingerprint: log.fingerprint}
 	u.head.Options, err = h.Options.Marshal()
 	return err
 }

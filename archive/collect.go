@@ -37,8 +37,9 @@ type track struct {
 	retry  time.Time // of a failed upload
 	broken bool      // the archived log cannot be continued
 	err    error     // why the structure or its base is behind
-	// compared says that the group has the last archived entry, as far as that can be known.
-	compared bool
+	// compared says that the group's log has the archived fingerprint. suspect says that it has not been compared
+	// since a restart, which may have rolled the disks back.
+	compared, suspect bool
 
 	// hidden are the ends of its log that a read delay still hides, oldest first. The archive holds all that was
 	// committed before seen.
@@ -60,6 +61,9 @@ type hiddenEnd struct {
 func (t *track) continues(s *structure) bool {
 	return !t.broken && s != nil && s.Base != nil && (id.Incarnation{Birth: s.Birth, Recovery: s.Base.Recovery}) == t.group.Incarnation
 }
+
+// hasAdopted reports whether the present round has a new base.
+func (t *track) hasAdopted() bool { return t.next != nil && t.next.Base != nil }
 
 // collector gathers one round. Its methods may run concurrently for different tracks.
 type collector struct {
@@ -124,6 +128,7 @@ func (c *collector) track(r catalog.Record) *track {
 	t := c.tracks[r.Structure]
 	if t == nil || t.group != r.Group() {
 		t = &track{source: source{group: r.Group()}}
+		t.suspect = c.coldStart && t.continues(c.archived(t))
 		c.tracks[r.Structure] = t
 	}
 	if t.record.HintAsOf != r.HintAsOf || t.hints == nil {
@@ -158,8 +163,8 @@ func (c *collector) prepare(t *track) bool {
 	if t.current && t.retry.IsZero() {
 		t.err = nil
 	}
-	mustCompare := t.current && !t.compared && s.Head.Sum != 0
-	return !t.current || mustCompare || t.upload != nil && t.upload.isDone()
+	hasNewBase := t.upload != nil && t.upload.isDone()
+	return !t.current || !t.compared || hasNewBase
 }
 
 // change returns the track's change in this round.
@@ -177,7 +182,8 @@ func (c *collector) change(t *track) *structure {
 // it cannot do without. With again, it reads the group even if this round has done so, or has found it unchanged.
 func (c *collector) advance(t *track, patience time.Time, again bool) {
 	s, u := c.archived(t), t.upload
-	if t.current && t.next == nil {
+	seemsUnchanged := t.current && t.next == nil
+	if seemsUnchanged {
 		c.compareIdle(t, s.Head)
 	}
 	continues := t.continues(s)
@@ -185,19 +191,22 @@ func (c *collector) advance(t *track, patience time.Time, again bool) {
 	if u != nil && !continues {
 		u.await(c.ctx, patience)
 	}
-	if u != nil && u.isDone() && u.err == nil && (t.next == nil || t.next.Base == nil) {
+	uploaded := u != nil && u.isDone() && u.err == nil
+	// A base that may be joined to the archived entries waits until those are known to be of the same history.
+	awaitsComparison := continues && !t.compared
+	if uploaded && !awaitsComparison && !t.hasAdopted() {
 		c.adopt(t, continues)
 		t.current = t.current || !again && !u.began.Before(c.start)
 	}
-	if t.current || !continues && (t.next == nil || t.next.Base == nil) {
+	lacksBase := !continues && !t.hasAdopted()
+	if t.current || lacksBase {
 		return
 	}
 	err := c.fetch(t)
 	if errors.Is(err, wal.ErrCompacted) && t.next.Base != nil {
 		t.next, t.upload = nil, nil // the log after the new base is gone too
 	}
-	t.broken, t.current = t.broken || errors.Is(err, wal.ErrCompacted), err == nil
-	t.compared = t.compared && err == nil
+	c.noteOutcome(t, err)
 	if err != nil || t.retry.IsZero() {
 		t.err = err
 	}
@@ -212,6 +221,8 @@ func (c *collector) adopt(t *track, continues bool) {
 		next.Keys = withLater(u.keys, keys)
 	} else {
 		next.Head, next.Log = u.head, nil
+		t.compared = false
+		t.suspect = false
 	}
 	c.noteRead()
 }
@@ -242,7 +253,7 @@ func (c *collector) fetch(t *track) error {
 	}
 	c.noteRead()
 	if page.Index < req.After { // the group's disks went back in time
-		return wal.ErrCompacted
+		return errDiverged
 	}
 	if err := c.compare(c.ctx, t, node, next.Head); err != nil {
 		t.avoid = node
@@ -250,6 +261,7 @@ func (c *collector) fetch(t *track) error {
 	}
 	end, stale := c.visibleEnd(t, page)
 	var log []extent
+	sum := next.Head.fingerprint
 	for req.Until, req.MaxBytes = end.Index, nextPage; req.After < end.Index; req.After = page.Last {
 		if page.Last <= req.After {
 			if page, err = ask(c.ctx, service, node, req, pageTimeout); err != nil {
@@ -260,13 +272,14 @@ func (c *collector) fetch(t *track) error {
 		if page.Last <= req.After || page.Last > end.Index || len(page.Entries) == 0 {
 			return raftgroup.ErrMalformedExport
 		}
+		sum.add(page.Entries, page.Last-req.After)
 		log = append(log, c.keep(extent{First: req.After + 1, Last: page.Last, Size: len(page.Entries), entries: page.Entries}))
 	}
 	next.Stale = stale
 	if len(log) > 0 {
 		next.Log, next.Keys = append(next.Log, log...), withLater(next.Keys, end.Keys)
 		next.Head = head{Index: end.Index, Commits: end.Commits, Options: end.Options, Bytes: end.Bytes, OldKeys: len(end.Keys) > 1}
-		next.Head.Sum = lastEntrySum(page.Entries)
+		next.Head.fingerprint = sum
 	}
 	return nil
 }
@@ -361,7 +374,7 @@ func (c *collector) assemble(held map[id.Structure]bool) (r *round, entries []by
 // commit notes that the round is in the store.
 func (c *collector) commit() {
 	for _, t := range c.tracks {
-		if t.next != nil && t.next.Base != nil {
+		if t.hasAdopted() {
 			t.upload, t.retry, t.broken = nil, time.Time{}, false
 			if t.current {
 				t.err = nil

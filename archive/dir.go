@@ -40,6 +40,13 @@ type dirStore string
 // String returns the directory's path.
 func (d dirStore) String() string { return string(d) }
 
+func (d dirStore) absolutePath() string {
+	if path, err := filepath.Abs(string(d)); err == nil {
+		return path
+	}
+	return string(d)
+}
+
 func (d dirStore) file(ctx context.Context, name string) (string, error) {
 	local, err := filepath.Localize(name)
 	if err != nil || strings.HasPrefix(name, ".") {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -36,11 +35,8 @@ func directoryOf(store Store) string {
 		return directoryOf(s.Store)
 	case *interruptible:
 		return directoryOf(s.store)
-	case dirStore:
-		if path, err := filepath.Abs(string(s)); err == nil {
-			return path
-		}
-		return string(s)
+	case interface{ absolutePath() string }:
+		return s.absolutePath()
 	}
 	return ""
 }
@@ -82,7 +78,7 @@ func (a *archiver) identify(ctx context.Context) error {
 	}
 	a.checked = true
 	a.storeID = strconv.FormatUint(xxhash.Sum64(object), 16)
-	a.candidate.SetArchive(a.storeID)
+	a.candidate.SetArchive(a.storeID, directory)
 	if known != "" && known != a.storeID {
 		service.Notify(archiving.CauseLoss, "the archive's store was emptied or replaced; earlier moments may be lost")
 	}

@@ -110,6 +110,90 @@ func TestShareThatIsNotMounted(t *testing.T) {
 	})
 }
 
+// A node that has never seen the share begins an archive of its own under the bare mount point.
+func TestFirstStartWithoutTheShare(t *testing.T) {
+	t.Parallel()
+	const path, warning = "/mnt/archive", "different archives in \"/mnt/archive\""
+	t.Run("new node", func(t *testing.T) {
+		simulate(t, 2, func(t *testing.T, r *rig) {
+			for i := range 2 {
+				r.archiveOn(i, archive.Mounted{Store: r.store, Path: path}, archive.Options{})
+			}
+			time.Sleep(20 * second)
+			r.expectNoWarnings()
+			joined := r.Add(nil)
+			r.Restart(joined)
+			r.archiveOn(joined, archive.Mounted{Store: new(memstore.Store), Path: path}, archive.Options{})
+			time.Sleep(10 * second)
+			r.expectWarning(warning)
+		})
+	})
+	t.Run("new cluster", func(t *testing.T) {
+		simulate(t, 2, func(t *testing.T, r *rig) {
+			for i := range 2 {
+				r.archiveOn(i, archive.Mounted{Store: new(memstore.Store), Path: path}, archive.Options{})
+			}
+			time.Sleep(10 * second)
+			r.expectWarning(warning)
+		})
+	})
+	t.Run("two archives on purpose", func(t *testing.T) {
+		simulate(t, 2, func(t *testing.T, r *rig) {
+			r.archiveOn(0, archive.Mounted{Store: r.store, Path: path}, archive.Options{})
+			r.archiveOn(1, archive.Mounted{Store: new(memstore.Store), Path: "/mnt/second"}, archive.Options{})
+			time.Sleep(30 * second)
+			r.expectNoWarnings()
+		})
+	})
+}
+
+// A new cluster begins an archive under the bare mount point, and then the share is mounted over it.
+func TestShareIsMountedOverNewArchive(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	simulate(t, 2, func(t *testing.T, r *rig) {
+		mountPoint := filepath.Join(root, "mnt")
+		for i := range 2 {
+			r.archiveOn(i, archive.Dir(mountPoint), archive.Options{})
+		}
+		time.Sleep(10 * second)
+		r.must(errors.Join(os.Rename(mountPoint, filepath.Join(root, "hidden")), os.Mkdir(mountPoint, 0o700)))
+		time.Sleep(65 * second)
+		r.expectWarning("has had an archive")
+	})
+}
+
+// The only node that sees the real store fails. The archive of the others does not make up for it.
+func TestAnotherArchiveDoesNotHideAStaleOne(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, r *rig) {
+		other := new(memstore.Store)
+		r.archiveOn(0, other, archive.Options{})
+		r.archiveOn(1, other, archive.Options{})
+		stop := r.archiveOn(2, r.store, archive.Options{})
+		time.Sleep(5 * second)
+		r.Crash(2)
+		stop()
+		for _, wait := range []time.Duration{40 * second, 11 * time.Minute} {
+			time.Sleep(wait)
+			for i := range 2 {
+				if r.warning(i, copycat.ConditionArchiveLagging) == "" {
+					t.Errorf("node %d does not warn after %v", i, wait)
+				}
+			}
+		}
+
+		// The node returns with the others' store, which completes a move.
+		r.Restart(2)
+		r.archiveOn(2, other, archive.Options{})
+		time.Sleep(10 * second)
+		r.expectNoWarnings()
+		r.Crash(2)
+		time.Sleep(40 * second)
+		r.expectNoWarnings()
+	})
+}
+
 func TestLostQuorumDoesNotBlameTheStore(t *testing.T) {
 	long.Only(t)
 	t.Parallel()

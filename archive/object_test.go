@@ -87,3 +87,11 @@ func TestUnsealRefuses(t *testing.T) {
 		}
 	}
 }
+
+// Mounted is a store that a machine sees as a directory. Other machines can see another store under the same path.
+type Mounted struct {
+	Store
+	Path string
+}
+
+func (m Mounted) absolutePath() string { return m.Path }

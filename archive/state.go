@@ -115,8 +115,7 @@ type head struct {
 	Options        []byte
 	Bytes          int64 // of a fresh export, approximately
 	OldKeys        bool  `json:",omitempty"` // a fresh export could need more than one key
-	// Sum is the checksum of that entry, or zero if it is not known.
-	Sum uint64 `json:",omitempty"`
+	fingerprint
 }
 
 // base is an export, stored in parts.

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,9 @@ type writer struct {
 	stores   map[id.Structure]*shardedStore
 	bases    uploader
 	upkeep   upkeep
+
+	// coldStart says that this node has heard from no working archiver between its own start and the load.
+	coldStart bool
 
 	paused  error   // why it writes no rounds for now
 	through instant // the state is complete up to here, except for its stale structures
@@ -168,7 +172,9 @@ func (w *writer) loadTimeline(ctx context.Context, name string) error {
 		s, _, err = t.stateAt(ctx, latest)
 	}
 	damage := damageOf(err)
-	switch _, resume := w.candidate.Heard(); {
+	_, resume := w.candidate.Heard()
+	w.coldStart = resume == archiving.Resume{}
+	switch {
 	case err != nil && damage == nil:
 		return err
 	case s == nil || damage != nil:
@@ -307,17 +313,18 @@ func (s *state) checkGaps(now instant) error {
 	return fmt.Errorf("the archive has had %d gaps within %s: the store is too slow, or archiving is often interrupted", count, gapsWithin)
 }
 
-// needed returns the first index of a group's log that the archive still needs, or zero.
+// needed returns the first index of a group's log that the archive still needs, or zero. That includes the entries
+// of the fingerprint, without which no writer can continue the log.
 func (w *writer) needed(g id.Group) uint64 {
 	t := w.tracks[g.Structure]
 	if t == nil || t.group != g {
 		return 0
 	}
 	if s := w.state.Structures[g.Structure]; t.continues(s) {
-		return s.Head.Index + 1
+		return cmp.Or(s.Head.SumFrom, s.Head.Index+1)
 	}
 	if t.upload != nil {
-		return t.upload.next.Load()
+		return t.upload.last.Load()
 	}
 	return 0
 }

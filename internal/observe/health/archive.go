@@ -34,6 +34,10 @@ func archiveRemedy(cause archiving.Cause) string {
 		return "mount the share; if the directory was emptied on purpose, run copycat archive -end DIR to begin a new archive there"
 	case archiving.CauseLoss:
 		return "find out what has deleted the objects, such as an expiry rule, and check with copycat archive what is left; this warning ends after an hour"
+	case archiving.CauseSplit:
+		return "mount the same share on all nodes; this warning ends an hour later"
+	case archiving.CauseRollback:
+		return "if the disks were rolled back, the lost changes can be restored from an earlier time; this warning ends after an hour"
 	case archiving.CauseStep, archiving.CauseSeal:
 		return "check the nodes' clocks; copycat archive lists the times under which the moments were archived; this warning ends an hour after the last step"
 	default:

@@ -50,9 +50,10 @@ type pin struct {
 
 type poll struct {
 	Progress
-	Archive  string
-	From     standing
-	Interval time.Duration
+	Archive   string
+	Directory string `json:",omitempty"`
+	From      standing
+	Interval  time.Duration
 	// Survey asks for the reports that have changed since the answer with Token.
 	Survey bool
 	Token  uint64
@@ -90,6 +91,7 @@ func (s *Service) answer(from id.Node, p poll) answer {
 		}
 	}
 	s.learnNoticesLocked(p.Notices)
+	s.noticeSplitLocked(from, p)
 	s.learnAncestorsLocked(p.Ancestors)
 	if len(s.ancestors) > len(p.Ancestors) {
 		out.Ancestors = s.ancestors

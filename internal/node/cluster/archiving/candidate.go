@@ -58,10 +58,11 @@ type Candidate struct {
 	probes   sync.WaitGroup
 
 	// Guarded by the service's mutex.
-	archive string
-	rank    rank
-	active  time.Time
-	cause   Cause // of the failure that it has last reported
+	archive   string
+	directory string // the archive's path, or "" for another kind of store
+	rank      rank
+	active    time.Time
+	cause     Cause // of the failure that it has last reported
 }
 
 // polled is what a node's answers add up to.
@@ -129,11 +130,12 @@ func (c *Candidate) Close() {
 	delete(c.s.candidates, c)
 }
 
-// SetArchive sets the ID of the archive. Only candidates with the same one compete.
-func (c *Candidate) SetArchive(archive string) {
+// SetArchive sets the ID of the archive, and its path if it is a directory. Only candidates with the same ID compete.
+func (c *Candidate) SetArchive(archive, directory string) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
 	c.archive = archive
+	c.directory = directory
 }
 
 func (c *Candidate) standingLocked() standing {
@@ -187,7 +189,7 @@ func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
 	c.rank, c.active = r, time.Now()
 	c.cause = p.Cause
 	return poll{
-		Progress: p, Archive: c.archive, From: standing{r, c.name}, Interval: c.interval,
+		Progress: p, Archive: c.archive, Directory: c.directory, From: standing{r, c.name}, Interval: c.interval,
 		Notices: c.s.currentNoticesLocked(), Ancestors: c.s.ancestors,
 	}, nodes
 }

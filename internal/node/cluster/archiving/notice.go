@@ -1,10 +1,13 @@
 package archiving
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // Cause says what is to blame for a failure or a notice, and so selects the remedy.
@@ -16,6 +19,8 @@ const (
 	CauseQuorum    Cause = "quorum"    // the catalog or a structure cannot be read
 	CauseDirectory Cause = "directory" // the directory has lost its archive, as a bare mount point has
 	CauseLoss      Cause = "loss"      // objects are gone
+	CauseSplit     Cause = "split"     // the nodes find different archives under one path
+	CauseRollback  Cause = "rollback"  // a structure's log does not continue the archived one
 	CauseStep      Cause = "step"      // the cluster's clock has stepped
 	CauseSeal      Cause = "seal"      // a step back has ended a timeline
 )
@@ -84,5 +89,22 @@ func (s *Service) addNoticesLocked(st *Status) {
 			st.Cause = cause
 		}
 		st.Failure = strings.TrimPrefix(st.Failure+"; "+notices[cause].Text, "; ")
+	}
+}
+
+// noticeSplitLocked warns if an archiver of this node and the polling one write different archives under one path.
+// Then at least one of them lacks the share, and no restore from the share finds what that one writes.
+func (s *Service) noticeSplitLocked(from id.Node, p poll) {
+	if p.Directory == "" || p.From.Rank != established {
+		return
+	}
+	for c := range s.candidates {
+		writesThere := c.directory == p.Directory && c.standingLocked().Rank == established
+		if writesThere && c.archive != p.Archive {
+			nodes := []id.Node{s.Peers.Self, from}
+			slices.SortFunc(nodes, id.Node.Compare) // both nodes use the same text
+			text := fmt.Sprintf("nodes %s and %s have written different archives in %q, as if the share was not mounted on one", nodes[0], nodes[1], p.Directory)
+			s.notices[CauseSplit] = notice{Text: text, at: time.Now()}
+		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -73,6 +74,7 @@ type archive struct {
 	interval       time.Duration
 	worker         string // the established archiver, until it resigns
 	node           id.Node
+	orphaned       bool // its polls have stopped because that node is down, so nobody has chosen to end them
 	failure        string
 	cause          Cause
 	resume         Resume
@@ -108,8 +110,8 @@ type Status struct {
 	Cause    Cause  // of the failure, or else of the first notice
 }
 
-// Status describes the worst of the archives that are being polled, or else the one that was polled last. So an
-// archive that another has replaced raises no warning.
+// Status describes the worst of the archives that are being polled or are orphaned, or else the one that was polled
+// last. So an archive that another has replaced raises no warning.
 func (s *Service) Status() (st Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +122,7 @@ func (s *Service) Status() (st Status) {
 	st.Failure = s.refusal
 	var worst *archive
 	for name, a := range s.archives {
-		if a != last && a.isSilent(now) {
+		if a != last && a.isSilent(now) && !a.orphaned {
 			continue
 		}
 		if a.failure > st.Failure {
@@ -159,15 +161,19 @@ func (s *Service) lastPolledLocked() (last *archive) {
 
 // Tick lets pins lapse, and keeps the data directory's record current. The node calls it every second.
 func (s *Service) Tick() {
+	nodes := s.Nodes()
 	s.mu.Lock()
 	last := s.lastPolledLocked()
 	for _, a := range s.archives {
+		isDown := slices.ContainsFunc(nodes, func(n gossip.Node) bool { return n.ID == a.node && !n.Alive && !n.Left })
+		a.orphaned = isDown && (a.orphaned || !a.isSilent(time.Now()))
 		if len(a.pins) > 0 && time.Since(a.worked) > pinLifetime {
 			s.unpinLocked(a)
 		}
 	}
 	maps.DeleteFunc(s.archives, func(_ string, a *archive) bool {
-		return a != last && len(a.pins) == 0 && time.Since(a.polled) > pinLifetime
+		inUse := a == last || a.orphaned || len(a.pins) > 0
+		return !inUse && time.Since(a.polled) > pinLifetime
 	})
 	s.mu.Unlock()
 	st, recorded := s.Status(), s.Dir.Identity().Archived
