@@ -104,18 +104,22 @@ func (f *family) end() tip {
 func chooseByTime(all []*family, at instant) *family {
 	best := slices.MinFunc(all, func(a, b *family) int { return cmp.Compare(a.first(), b.first()) })
 	for _, f := range all {
-		if f.first() <= at && f.end().Ended >= best.end().Ended {
+		hasBegun := f.first() <= at
+		lastsLongest := f.end().Ended >= best.end().Ended
+		if hasBegun && lastsLongest {
 			best = f
 		}
 	}
-	if at != latest && at > best.end().live() {
+	isAfterAll := at != latest && at > best.end().live()
+	if isAfterAll {
 		return best
 	}
 	isRival := func(f *family) bool {
 		overlaps := f.first() <= at && f.end().Ended >= best.first()
 		inUse := f.end().live() >= min(at, best.end().Ended)
 		if at == latest {
-			return inUse || (overlaps && f.first() < best.first())
+			wasInterrupted := overlaps && f.first() < best.first()
+			return inUse || wasInterrupted
 		}
 		return overlaps && inUse
 	}
@@ -159,8 +163,10 @@ func (f *family) rivals(ctx context.Context, at instant) ([]*timeline, error) {
 			return nil, err
 		}
 		// A later timeline is a rival even without the time, if it follows a recovery or has yet to archive that time.
-		recovered := len(rivals) > 0 && incarnationOf(t.name).Recovery != incarnationOf(rivals[0].name).Recovery
-		pending := len(rivals) > 0 && !t.tip.sealed && at > t.tip.Ended && at <= t.tip.live()
+		isLater := len(rivals) > 0
+		beforeNextRound := at > t.tip.Ended && at <= t.tip.live()
+		recovered := isLater && incarnationOf(t.name).Recovery != incarnationOf(rivals[0].name).Recovery
+		pending := isLater && !t.tip.sealed && beforeNextRound
 		if covers || recovered || pending {
 			rivals = append(rivals, t)
 		}
@@ -178,7 +184,8 @@ func (f *family) latestRivals() []*timeline {
 	recovered := f.timelines[slices.IndexFunc(f.timelines, isCurrent)].first()
 	return slices.DeleteFunc(slices.Clone(f.timelines), func(t *timeline) bool {
 		// Only a seal begins a higher number, so an unsealed timeline of the same recovery was written after its seal.
-		wentOn := !t.tip.sealed && (isCurrent(t) || t.tip.Ended >= recovered)
+		wroteLater := isCurrent(t) || t.tip.Ended >= recovered
+		wentOn := !t.tip.sealed && wroteLater
 		return t != f.newest() && !wentOn
 	})
 }
@@ -189,7 +196,8 @@ func (t *timeline) hadBegun(ctx context.Context, at instant) (bool, error) {
 		return true, nil
 	}
 	s, err := t.newestCheckpoint(ctx)
-	return s != nil && s.Start != 0 && s.Start <= at, err
+	knowsStart := s != nil && s.Start != 0
+	return knowsStart && s.Start <= at, err
 }
 
 // mayCover reports whether the timeline covers a time that is not before its first, or corruption hides the answer.

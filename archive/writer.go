@@ -124,12 +124,15 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	// A structure could come and go unseen in a long pause between two polls, unless the catalog has stood still.
 	watched := r.Began <= w.through+r.Slack || w.commits == w.listing.commits
 	// The times that the clock has skipped must become a gap, even if nothing has changed.
-	quiet := len(r.Changes)+len(r.Deleted) == 0 && watched && !r.Jumped
+	unchanged := len(r.Changes)+len(r.Deleted) == 0
+	quiet := unchanged && watched && !r.Jumped
 	if quiet {
 		w.through, w.commits = r.Began, w.listing.commits
 	}
-	due := last || !w.wrote || w.upkeep.urgent || time.Since(w.upkeep.confirmed) >= heartbeat
-	if !quiet || due {
+	firstOrLast := !w.wrote || last
+	due := firstOrLast || w.upkeep.urgent || w.isHeartbeatDue()
+	mustWrite := !quiet || due
+	if mustWrite {
 		if err := w.write(ctx, r, entries); err != nil {
 			return err
 		}
@@ -138,8 +141,10 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	if last {
 		return nil
 	}
-	return w.maintain(ctx, !quiet || due)
+	return w.maintain(ctx, mustWrite)
 }
+
+func (w *writer) isHeartbeatDue() bool { return time.Since(w.upkeep.confirmed) >= heartbeat }
 
 // load continues the last timeline of the catalog's incarnation, or begins the next if that one is sealed.
 func (w *writer) load(ctx context.Context) error {
@@ -235,8 +240,9 @@ func (w *writer) restart(ctx context.Context, t *timeline, s *state) (*state, er
 func (w *writer) write(ctx context.Context, r *round, entries []byte) error {
 	// Retention frees old numbers, so a writer that has slept could create one again. The time of day counts too,
 	// because the monotonic clock stops while a machine is suspended.
-	slept := time.Since(w.wroteAt) > trustFor || (w.wrote && r.Ended > w.state.Ended+span(trustFor))
-	if slept || time.Since(w.upkeep.confirmed) >= heartbeat {
+	slept := time.Since(w.wroteAt) > trustFor
+	suspended := w.wrote && r.Ended > w.state.Ended+span(trustFor)
+	if slept || suspended || w.isHeartbeatDue() {
 		if err := w.confirmStore(ctx); err != nil {
 			return err
 		}
@@ -256,7 +262,11 @@ func (w *writer) write(ctx context.Context, r *round, entries []byte) error {
 		w.node.Archiving().Log.Info("this node archives the cluster", "timeline", w.timeline.name, "round", r.Seq)
 	}
 	w.state.apply(r)
-	w.through, w.commits, w.wrote, w.wroteAt, w.failure = r.Began, w.listing.commits, true, began, nil
+	w.through = r.Began
+	w.commits = w.listing.commits
+	w.wrote = true
+	w.wroteAt = began
+	w.failure = nil
 	w.clock.jumped = false
 	w.upkeep.changed = w.upkeep.changed || len(r.Changes)+len(r.Deleted) > 0
 	return nil

@@ -47,13 +47,16 @@ func restoreBackup(ctx context.Context, t *task) error {
 	if as != nil && (*verify || len(opt.Structures) > 1) {
 		return usageError(t.flags, "-as takes at most one -structure, and no -verify")
 	}
-	if *replace && (*verify || opt.AllowIncomplete || len(opt.Structures) != 1) {
+	restoresOneWhole := len(opt.Structures) == 1 && !*verify && !opt.AllowIncomplete
+	if *replace && !restoresOneWhole {
 		return usageError(t.flags, "-replace takes exactly one -structure, and neither -verify nor -allow-incomplete")
 	}
-	if *replace && operands[0] == "-" && !t.yes {
+	canConfirm := t.yes || operands[0] != "-" // the answer would come from standard input too
+	if *replace && !canConfirm {
 		return usageError(t.flags, "-replace needs -yes if the backup comes from standard input")
 	}
-	newCluster := as == nil && !*verify && !*replace
+	intoRunningCluster := as != nil || *replace
+	newCluster := !intoRunningCluster && !*verify
 	if newCluster && nodestatus.IsAddress(operands[1]) {
 		return usageError(t.flags, "without -as or -replace, DIR must be a directory, not a network address")
 	}
