@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"strings"
 	"sync"
@@ -84,8 +85,10 @@ func TestRestoreCostDoesNotGrowWithHistory(t *testing.T) {
 	})
 }
 
-// extraHeap returns by how much f raises the heap at its peak, including garbage.
+// extraHeap returns by how much f raises the heap at its peak. The collector runs often meanwhile: at its default pace,
+// a cycle that a busy machine delays doubles the garbage, and that would hide what f itself holds.
 func extraHeap(f func()) int64 {
+	defer debug.SetGCPercent(debug.SetGCPercent(10))
 	read := func() int64 {
 		sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 		metrics.Read(sample)
