@@ -207,6 +207,10 @@ func (r *archiveRun) watchStatus(ctx context.Context) {
 			if strings.Contains(warning, "\n") || strings.Contains(warning, copycat.ID{}.String()) {
 				r.violated("unreadable warning", "%q", warning)
 			}
+			// No event rolls a disk back, and all nodes always see the same store.
+			if strings.Contains(warning, "lacks changes") || strings.Contains(warning, "different archives") {
+				r.violated("false warning", "%q", warning)
+			}
 			h.change(func() {
 				if warning != "" {
 					h.warned[p.Index] = time.Now()
