@@ -27,6 +27,7 @@ func TestRemoteCommandsNeedMutualTLS(t *testing.T) {
 	expect(t, 0, ready["cluster"], "status", strings.TrimPrefix(ready["http"], "http://"))
 
 	expect(t, 1, "needs mutual TLS", "wait", ready["copycat"])
+	expect(t, 1, "needs mutual TLS", "status", ready["copycat"])
 	expect(t, 2, "only copycat status", "leave", ready["http"])
 	expect(t, 1, "-cluster-key-file must", "wait", ready["copycat"], "-tls-dir", c.dir("certs/app"))
 	expect(t, 0, "created", "certs", c.dir("other"), "x=127.0.0.1")

@@ -5,9 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/url"
 	"time"
-
-	"github.com/dustin/go-humanize/english"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -28,7 +27,7 @@ func status(ctx context.Context, t *task) error {
 	showPage := func(address string) error {
 		c, err := fetchCluster(ctx, address)
 		if err != nil {
-			return errors.New(printable(err.Error())) // it may quote the server
+			return printableError{err} // it may quote the server
 		}
 		describe := func(out *printer, c clusterstatus.Cluster) { printCluster(out, c, *verbose) }
 		if err := show(t.out, t.json, c, describe); err != nil || !*check {
@@ -41,7 +40,11 @@ func status(ctx context.Context, t *task) error {
 	}
 	s, err := nodestatus.Ask(ctx, t.dir)
 	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, errNoTLS) { // host:port of a status page
-		return showPage("http://" + t.dir)
+		pageErr := showPage("http://" + t.dir)
+		if _, noHTTP := errors.AsType[*url.Error](pageErr); noHTTP {
+			return fmt.Errorf("%w (nor is it a status page: %.120v)", err, pageErr)
+		}
+		return pageErr
 	}
 	if err != nil {
 		return err
@@ -61,7 +64,7 @@ func status(ctx context.Context, t *task) error {
 
 // verdict returns an error with the first cause and exitUnhealthy, or nil.
 func verdict(c clusterstatus.Cluster) error {
-	why := fmt.Sprintf("%s unavailable and %d degraded; the status page has the details", english.Plural(c.Totals.Unavailable, "structure is", "structures are"), c.Totals.Degraded)
+	why := findings(c) + "; the status page has the details"
 	switch {
 	case c.Health == clusterstatus.Healthy:
 		return nil

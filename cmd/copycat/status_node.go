@@ -20,7 +20,7 @@ const (
 
 // printNode prints the status of a node. view is the cluster as that node sees it.
 func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, verbose bool) {
-	s := all.Status
+	s := withSurvey(all.Status, view)
 	labels := labelNodes(gossipedNodes(s))
 	unexplained := printVerdict(out, view)
 	if verbose {
@@ -97,7 +97,7 @@ func printPeers(out *printer, s nodestatus.Status, upgrading bool) {
 		if upgrading {
 			state += ", feature level " + levelText(n.Level)
 		}
-		out.row(nodeCell(n.NodeID, n.Name, unique), known(n.DataCenter), n.Address, state)
+		out.row(nodeCell(n.NodeID, n.Name, unique), known(n.DataCenter), known(n.Address), state)
 	}
 }
 
@@ -134,7 +134,11 @@ func printReplicas(out *printer, s nodestatus.Status, labels nodeLabels) {
 			leader = "NO LEADER"
 		}
 		voters, dead := countVoters(g)
-		out.row(subjectName(g.ID, g.Name), g.Role, leader, fmt.Sprintf("%d/%d", voters-dead, voters), lag)
+		name := subjectName(g.ID, g.Name)
+		if g.Deleted { // its successor may have the same name
+			name += " (deleted)"
+		}
+		out.row(name, g.Role, leader, fmt.Sprintf("%d/%d", voters-dead, voters), lag)
 	}
 	if more := len(s.Structures) - len(structures); more > 0 {
 		out.line("and %d more; copycat status -verbose lists all", more)
@@ -188,8 +192,8 @@ func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes 
 	if g.Leader == "" && !explained {
 		notes = append(notes, unled(g))
 	}
-	// The catalog asks for five voters, but three are enough.
-	enoughVoters := g.Catalog && voters-dead >= 3 && strings.HasSuffix(g.Waits, "too few nodes")
+	// The catalog asks for five voters, but three are enough. Those that are down are reported as that.
+	enoughVoters := g.Catalog && voters >= 3 && strings.HasSuffix(g.Waits, "too few nodes")
 	if g.Waits != "" && !explained && !enoughVoters {
 		notes = append(notes, "waits: "+labels.shorten(g.Waits))
 	}

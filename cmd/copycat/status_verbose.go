@@ -23,10 +23,10 @@ func printStatus(out *printer, s nodestatus.Status) {
 		out.line("name     %s", printable(s.Name))
 	}
 	if s.Storage != "" {
-		out.line("storage  %s", s.Storage)
+		out.line("storage  %s", printable(s.Storage))
 	}
 	if s.WrongCluster != "" {
-		out.line("peers    %s", s.WrongCluster)
+		out.line("peers    %s", printable(s.WrongCluster))
 	}
 	if s.Archive != nil {
 		out.line("archive  %.0fs behind, written by %s", s.Archive.Lag, cmp.Or(printable(s.Archive.Archiver), "no node"))
@@ -34,7 +34,7 @@ func printStatus(out *printer, s nodestatus.Status) {
 	if s.Leaving {
 		out.line("leaving  %d replicas are still here", len(s.Structures))
 		if s.LeaveWaits != "" {
-			out.line("leaving  %s", s.LeaveWaits)
+			out.line("leaving  %s", printable(s.LeaveWaits))
 		}
 	}
 	out.line("")
@@ -51,7 +51,7 @@ func printStatus(out *printer, s nodestatus.Status) {
 		out.line("\nunused replicas; copycat purge removes them")
 	}
 	for _, k := range s.SetAside {
-		out.line("  quarantined  %s replica %d: %s", cmp.Or(groupName(k.ID), unknownName), k.Replica, k.Why)
+		out.line("  quarantined  %s replica %d: %s", cmp.Or(groupName(k.ID), unknownName), k.Replica, printable(k.Why))
 	}
 	for _, k := range s.Superseded {
 		out.line("  superseded   %s@%s", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)

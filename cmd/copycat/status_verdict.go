@@ -123,31 +123,60 @@ func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error)
 	return c
 }
 
-// printVerdict prints the cluster's health and its cause. It returns the conditions that the cause does not explain.
-func printVerdict(out *printer, c clusterstatus.Cluster) (others []clusterstatus.Condition) {
-	outage := clusterstatus.FindOutage(c.Nodes, c.Conditions)
-	var findings []string
-	if len(outage.Sites) > 0 {
-		findings = append(findings, english.PluralWord(len(outage.Sites), "data center", "")+" "+someOf(outage.Sites)+" unreachable")
+// withSurvey corrects a node's status by its survey. Gossip notices a stopped node seconds later than a survey
+// does, and forgets it after some minutes.
+func withSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status {
+	s.Nodes = slices.Clone(s.Nodes)
+	silent := make(map[string]bool)
+	for _, n := range c.Nodes {
+		if n.Reason != clusterstatus.ErrDown.Error() {
+			continue
+		}
+		silent[n.ID] = true
+		if i := slices.IndexFunc(s.Nodes, func(o nodestatus.Node) bool { return o.NodeID == n.ID }); i >= 0 {
+			s.Nodes[i].Silent = s.Nodes[i].Alive
+			continue
+		}
+		s.Nodes = append(s.Nodes, nodestatus.Node{
+			NodeID: n.ID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, Leaving: n.Leaving, NonVoting: n.NonVoting, Level: n.Level,
+		})
+	}
+	s.Structures = slices.Clone(s.Structures)
+	for i := range s.Structures {
+		members := slices.Clone(s.Structures[i].Members)
+		for j, m := range members {
+			members[j].Alive = m.Alive && !silent[m.NodeID]
+		}
+		s.Structures[i].Members = members
+	}
+	return s
+}
+
+// findings sums up what is unreachable, unavailable or degraded. It is empty if nothing is.
+func findings(c clusterstatus.Cluster) string {
+	var all []string
+	if sites := clusterstatus.FindOutage(c.Nodes, c.Conditions).Sites; len(sites) > 0 {
+		all = append(all, english.PluralWord(len(sites), "data center", "")+" "+someOf(sites)+" unreachable")
 	}
 	if c.Totals.Unavailable > 0 {
-		findings = append(findings, fmt.Sprintf("%d of %d structures unavailable", c.Totals.Unavailable, c.Totals.Structures))
+		all = append(all, fmt.Sprintf("%d of %d structures unavailable", c.Totals.Unavailable, c.Totals.Structures))
 	}
 	if c.Totals.Degraded > 0 {
-		findings = append(findings, fmt.Sprintf("%d of %d structures degraded", c.Totals.Degraded, c.Totals.Structures))
+		all = append(all, fmt.Sprintf("%d of %d structures degraded", c.Totals.Degraded, c.Totals.Structures))
 	}
 	for _, n := range c.Nodes {
 		if n.State == clusterstatus.Unreachable && c.Cause == nil {
-			findings = append(findings, labelNodes(c.Nodes).of(n.ID)+" unreachable ("+n.Reason+")")
+			all = append(all, labelNodes(c.Nodes).of(n.ID)+" unreachable ("+n.Reason+")")
 			break
 		}
 	}
-	if len(findings) == 0 {
-		out.row("health", c.Health)
-	} else {
-		out.row("health", string(c.Health)+": "+strings.Join(findings, "; "))
-	}
-	return printCause(out, c.Cause, outage, c.Conditions, labelNodes(c.Nodes))
+	return strings.Join(all, "; ")
+}
+
+// printVerdict prints the cluster's health and its cause. It returns the conditions that the cause does not explain.
+func printVerdict(out *printer, c clusterstatus.Cluster) (others []clusterstatus.Condition) {
+	out.row("health", strings.TrimSuffix(string(c.Health)+": "+findings(c), ": "))
+	return printCause(out, c.Cause, clusterstatus.FindOutage(c.Nodes, c.Conditions), c.Conditions, labelNodes(c.Nodes))
 }
 
 // printCause prints a cause, which may be nil, and names its effects. It returns the other conditions.

@@ -58,8 +58,7 @@ func wait(ctx context.Context, t *task) error {
 		case err != nil:
 			now = err.Error()
 		default:
-			s, _ := nodestatus.Ask(ctx, t.dir) // without an answer, the nodes appear by their IDs
-			now = missing(h, gossipedNodes(s))
+			now = missing(h, knownNodes(ctx, t.dir))
 		}
 		if now != said {
 			_, _ = fmt.Fprintln(t.out, now)
@@ -73,6 +72,15 @@ func wait(ctx context.Context, t *task) error {
 			}
 		}
 	}
+}
+
+// knownNodes includes the nodes that gossip has forgotten. Without an answer, the nodes appear by their IDs.
+func knownNodes(ctx context.Context, dir string) []clusterstatus.Node {
+	s, _ := nodestatus.Ask(ctx, dir)
+	ctx, cancel := context.WithTimeout(ctx, waitPause) // a survey waits for seconds if a node has just stopped
+	defer cancel()
+	c, _ := nodestatus.GetCluster.Call(ctx, dir, struct{}{})
+	return gossipedNodes(withSurvey(s, c))
 }
 
 // warn says what healthy does not: the warning conditions, and how many
