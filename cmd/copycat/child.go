@@ -28,6 +28,11 @@ func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal,
 	if checked, ok := t.out.(*checkedOutput); ok {
 		cmd.Stdout = checked.Writer // a file is inherited, so that a terminal stays one
 	}
+	messages := make(chan os.Signal, 4)
+	defer signal.Stop(messages)
+	for _, s := range userSignals() { // Notify would take an empty list for all signals
+		signal.Notify(messages, s)
+	}
 	c, err := startChild(cmd, commandOnly)
 	if err != nil {
 		return err
@@ -38,6 +43,8 @@ func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal,
 		select {
 		case s := <-signals:
 			c.signal(s.(syscall.Signal))
+		case s := <-messages:
+			c.signal(s.(syscall.Signal))
 		case <-terminate:
 			terminate = nil
 			c.terminate()
@@ -46,11 +53,19 @@ func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal,
 			c.signal(syscall.SIGKILL)
 		case err := <-exited:
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-				return exitError{err, shellCode(exit.Sys().(syscall.WaitStatus))}
+				return exitError{err, endCode(exit.Sys().(syscall.WaitStatus))}
 			}
 			return err
 		}
 	}
+}
+
+// endCode is shellCode, or exitInterrupted for a process that has died of SIGINT.
+func endCode(status syscall.WaitStatus) int {
+	if status.Signaled() && status.Signal() == syscall.SIGINT {
+		return exitInterrupted
+	}
+	return shellCode(status)
 }
 
 // shellCode returns the exit code that a shell would report.

@@ -3,11 +3,27 @@ package main
 import (
 	"os"
 	"os/exec"
+	"os/signal"
+	"runtime"
 	"strconv"
 	"syscall"
 )
 
 const supervisorName = "lock-supervisor"
+
+// userSignals returns the signals that are messages for the command, and no requests to stop.
+func userSignals() []os.Signal { return []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2} }
+
+// raiseInterrupt ends this process by SIGINT. It returns if that signal was ignored from the start, or in the
+// first process of a container, which cannot die of it.
+func raiseInterrupt() {
+	if os.Getpid() == 1 {
+		return
+	}
+	signal.Reset(syscall.SIGINT)
+	runtime.LockOSThread() // a signal for the calling thread is handled before the call returns
+	_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGINT)
+}
 
 // child is a running command with all its descendants, under a supervisor process.
 type child struct {

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os"
 	"os/exec"
 	"syscall"
 )
@@ -26,3 +27,7 @@ func (c child) terminate() { c.signal(syscall.SIGTERM) }
 func isKeyboardSignal(s syscall.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }
 
 func superviseIfAsked() {}
+
+func userSignals() []os.Signal { return nil }
+
+func raiseInterrupt() {}

@@ -91,7 +91,11 @@ func (t *task) runUnderLock(ctx context.Context, r lockRequest, command []string
 		return err
 	}
 	s := (<-signals).(syscall.Signal)
-	return exitError{fmt.Errorf("the command has not run: %v", s), signalCode(s)}
+	code := signalCode(s)
+	if s == syscall.SIGINT && hasTerminal() {
+		code = exitInterrupted
+	}
+	return exitError{fmt.Errorf("the command has not run: %v", s), code}
 }
 
 // openLock creates a missing lock, or a lock set for a key.

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"runtime"
@@ -32,6 +33,8 @@ const (
 	// signalMemory is how long a signal that has reached the witness waits for copycat lock to report it too.
 	// That takes seconds on an overloaded machine.
 	signalMemory = 30 * time.Second
+	// flushInterval is the pause between two requests for the reports, and flushLimit is how long they are awaited.
+	flushInterval, flushLimit = 10 * time.Millisecond, signalMemory / 2
 	// killInterval is the pause between two rounds of SIGKILL. A process can fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
 	// explainAfter is how long descendants may outlive the command before they are named.
@@ -52,11 +55,12 @@ func superviseIfAsked() {
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "copycat lock: %q: %v\n", os.Args[4], err)
 	}
-	os.Exit(code)
+	exitProcess(code)
 }
 
 // supervisor is the state of that process.
 type supervisor struct {
+	command     int // its process ID
 	commandOnly bool
 	witness     witness
 	// sharedGroup is the process group of copycat lock, if the command is in it too so that it can read the terminal.
@@ -69,6 +73,8 @@ type supervisor struct {
 	last       syscall.Signal   // that the command has had, or zero
 	terminated bool             // all descendants have had SIGTERM
 	ended      bool             // the command has
+	// sentInterrupt says that a SIGINT was meant for copycat lock alone. Its sender expects an exit code.
+	sentInterrupt bool
 
 	hadTerm map[int]bool // the descendants that have had a SIGTERM of their own
 }
@@ -86,8 +92,8 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 	runtime.LockOSThread() // a child dies with the thread that has started it
 	s := supervisor{commandOnly: scope == scopeCommand, reachedSelf: map[syscall.Signal]time.Time{}, reachedWitness: map[syscall.Signal]time.Time{}}
 	s.hadTerm = map[int]bool{}
-	direct := make(chan os.Signal, 4)
-	signal.Notify(direct, exitSignals()...)
+	direct := make(chan os.Signal, signalQueue)
+	signal.Notify(direct, watchedSignals()...)
 	if s.witness, err = startWitness(args); err != nil {
 		return 1, err
 	}
@@ -95,7 +101,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 		<-direct
 	}
 	terminal := hasTerminal()
-	command, err := syscall.ForkExec(path, args, &syscall.ProcAttr{
+	s.command, err = syscall.ForkExec(path, args, &syscall.ProcAttr{
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: !terminal},
 	})
 	if err != nil {
@@ -106,12 +112,13 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 		s.sharedGroup = syscall.Getpgrp()
 		_, _ = syscall.Setsid() // it fails only for the leader of a group
 	}
-	return s.run(command, readOrders(os.NewFile(uintptr(fd), "orders")), direct), nil
+	return s.run(readOrders(os.NewFile(uintptr(fd), "orders")), direct), nil
 }
 
-func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-chan os.Signal) (code int) {
+func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) (code int) {
 	exits := reap()
-	var window, killing, explaining, releasing <-chan time.Time
+	var window, flushing, killing, explaining <-chan time.Time
+	var windowEnd time.Time
 	for {
 		select {
 		case received := <-direct:
@@ -128,18 +135,26 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 				s.terminate()
 			case !slices.Contains(s.pending, order): // timeout(1) signals its child, and then its group
 				s.pending = append(s.pending, order)
-				window = s.witness.afterWindow()
+				window = afterWindow()
+				flushing = nil
 			}
-		case <-window:
+		case windowEnd = <-window:
+			flushing = time.Tick(flushInterval)
+		case <-flushing:
+			if !s.hasReportsUntil(windowEnd) && time.Since(windowEnd) < flushLimit {
+				_ = syscall.Kill(os.Getpid(), flushSignal) // a process may always signal itself
+				s.witness.signal(flushSignal)
+				continue
+			}
+			flushing = nil
 			s.passOn()
+			if s.commandOnly && s.ended && !s.isStopping() {
+				return code
+			}
 		case <-killing:
 			s.descendants().kill()
 		case <-explaining:
 			s.explain()
-		case <-releasing:
-			if !s.isStopping() {
-				return code
-			}
 		case exit, more := <-exits:
 			if !more {
 				return code
@@ -147,25 +162,40 @@ func (s *supervisor) run(command int, orders <-chan syscall.Signal, direct <-cha
 			if exit.pid == s.witness.pid {
 				s.witness.pid = 0 // its number may be reused
 			}
-			if exit.pid == command && !s.ended {
+			if exit.pid == s.command && !s.ended {
 				s.ended = true
 				code = shellCode(exit.status)
+				if s.sharedGroup != 0 && !s.sentInterrupt { // Ctrl-C may have ended it
+					code = endCode(exit.status)
+				}
 				explaining = time.After(explainAfter)
 				s.stopIgnorers()
 				if s.commandOnly { // a signal may have reached the command before the others
-					releasing = s.witness.afterWindow()
+					window = afterWindow()
+					flushing = nil
 				}
 			}
 			if s.ended && len(s.descendants()) == 0 {
-				s.witness.stop()
+				s.witness.signal(syscall.SIGKILL)
 			}
 		}
 	}
 }
 
+// hasReportsUntil reports whether all signals are known that had reached the supervisor and the witness by then.
+func (s *supervisor) hasReportsUntil(then time.Time) bool {
+	witnessDone := s.witness.pid == 0 || s.reachedWitness[flushSignal].After(then)
+	return witnessDone && s.reachedSelf[flushSignal].After(then)
+}
+
+func asksToStop(s syscall.Signal) bool {
+	return s != flushSignal && !slices.Contains(userSignals(), os.Signal(s))
+}
+
 // isStopping reports whether anybody has asked the command to stop.
 func (s *supervisor) isStopping() bool {
-	return s.last != 0 || len(s.pending) > 0 || len(s.reachedWitness) > 0
+	witnessed := slices.Collect(maps.Keys(s.reachedWitness))
+	return s.last != 0 || slices.ContainsFunc(s.pending, asksToStop) || slices.ContainsFunc(witnessed, asksToStop)
 }
 
 // passOn sends the pending signals to the descendants that their senders have missed. Many programs end abruptly
@@ -174,6 +204,16 @@ func (s *supervisor) passOn() {
 	for _, received := range s.pending {
 		witnessed := time.Since(s.reachedWitness[received]) < signalMemory
 		reachedAll := witnessed && time.Since(s.reachedSelf[received]) < signalMemory
+		delete(s.reachedWitness, received)
+		delete(s.reachedSelf, received)
+		if !asksToStop(received) {
+			group, _ := syscall.Getpgid(s.command)
+			reachedCommand := reachedAll || (witnessed && group == s.sharedGroup)
+			if !reachedCommand && !s.ended { // only the command gets it, since it kills a descendant that has no handler
+				_ = syscall.Kill(s.command, received) // it may just have ended
+			}
+			continue
+		}
 		switch all := s.descendants(); {
 		case reachedAll: // as systemd stops a unit
 			all.resume()
@@ -181,9 +221,8 @@ func (s *supervisor) passOn() {
 			all.signal(received, s.sharedGroup)
 		default:
 			all.signal(received, 0)
+			s.sentInterrupt = s.sentInterrupt || received == syscall.SIGINT
 		}
-		delete(s.reachedWitness, received)
-		delete(s.reachedSelf, received)
 		s.last = received
 		s.terminated = s.terminated || received == syscall.SIGTERM
 	}

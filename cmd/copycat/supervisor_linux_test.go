@@ -44,6 +44,21 @@ func (j lockJob) expectSignals(want string) {
 	}
 }
 
+// suspendWitness returns once the witness has stopped.
+func (j lockJob) suspendWitness() {
+	for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
+		if args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(string(args), "\x00witness\x00") {
+			noError(j.T, syscall.Kill(pid, syscall.SIGSTOP))
+			pollUntil(j.T, "the witness stops", func() bool {
+				p, _ := readProcess(strconv.Itoa(pid))
+				return p.stopped
+			})
+			return
+		}
+	}
+	j.Fatal("there is no witness")
+}
+
 func TestLockPassesOneRequestOnOnce(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
@@ -101,6 +116,14 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 		time.Sleep(4 * signalWindow) // stands for an overloaded machine
 		noError(t, j.cmd.Process.Signal(syscall.SIGCONT))
 		time.Sleep(2 * signalWindow) // signals that are pending together have no order
+		j.expectSignals("TERM")
+	})
+	t.Run("the witness gets no CPU", func(t *testing.T) {
+		t.Parallel()
+		j := startLockJob(t, dir, "starved", false, lockedService)
+		j.await("service")
+		j.suspendWitness()
+		senders["unit"](j)
 		j.expectSignals("TERM")
 	})
 	t.Run("the script dies before its service", func(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strconv"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -20,6 +20,18 @@ import (
 
 // witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
+
+// flushSignal asks a process for all its reports. Pending signals are handled in the order of their numbers, and
+// this one has the highest of those watched. So its report proves that each earlier signal has been reported.
+const flushSignal = syscall.SIGCONT
+
+// signalQueue is the capacity of a channel for the watched signals.
+const signalQueue = 16
+
+// watchedSignals returns the signals that the witness and the supervisor note.
+func watchedSignals() []os.Signal {
+	return slices.Concat(exitSignals(), userSignals(), []os.Signal{flushSignal})
+}
 
 type witness struct {
 	pid     int // zero once it has ended
@@ -50,42 +62,38 @@ func startWitness(command []string) (witness, error) {
 	return witness{pid, signals}, nil
 }
 
-// afterWindow is time.After(signalWindow), without the time for which this process or the witness waits for a CPU.
-// So a report that an overloaded machine has delayed still comes first.
-func (w witness) afterWindow() <-chan time.Time {
+// afterWindow is time.After(signalWindow), without the time for which this process waits for a CPU. On an
+// overloaded machine, the sender of a signal waits as well.
+func afterWindow() <-chan time.Time {
 	const steps = 10
 	over := make(chan time.Time, 1)
 	go func() {
-		began := time.Now()
-		for step := 0; step < steps && time.Since(began) < signalMemory/2; {
+		for range steps {
 			time.Sleep(signalWindow / steps)
-			if p, _ := readProcess(strconv.Itoa(w.pid)); !p.runnable {
-				step++
-			}
 		}
 		over <- time.Now()
 	}()
 	return over
 }
 
-func (w witness) stop() {
+func (w witness) signal(s syscall.Signal) {
 	if w.pid != 0 {
-		_ = syscall.Kill(w.pid, syscall.SIGKILL) // it may just have ended
+		_ = syscall.Kill(w.pid, s) // it may just have ended
 	}
 }
 
 // witnessScript returns reportSignals as a shell script. A signal interrupts its read.
 func witnessScript() (script string) {
-	for _, s := range exitSignals() {
+	for _, s := range watchedSignals() {
 		script += fmt.Sprintf(`trap 'printf "\%03o"' %[1]d; `, int(s.(syscall.Signal)))
 	}
-	return script + "echo; while :; do read -r line; done"
+	return script + "printf .; while :; do read -r line; done"
 }
 
 // reportSignals is the witness's program where there is no shell. It writes a byte when it is ready, and one for each signal.
 func reportSignals() {
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, exitSignals()...)
+	signals := make(chan os.Signal, signalQueue)
+	signal.Notify(signals, watchedSignals()...)
 	for number := byte(0); ; number = byte((<-signals).(syscall.Signal)) {
 		if _, err := os.Stdout.Write([]byte{number}); err != nil {
 			os.Exit(1)
