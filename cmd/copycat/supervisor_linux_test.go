@@ -123,7 +123,9 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 		j := startLockJob(t, dir, "starved", false, lockedService)
 		j.await("service")
 		j.suspendWitness()
-		senders["unit"](j)
+		for _, pid := range slices.Backward(withDescendants(t, j.cmd.Process.Pid)) { // in this order, the sender's speed does not matter
+			_ = syscall.Kill(pid, syscall.SIGTERM) // a sleep may have ended
+		}
 		j.expectSignals("TERM")
 	})
 	t.Run("the script dies before its service", func(t *testing.T) {

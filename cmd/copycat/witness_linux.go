@@ -21,8 +21,9 @@ import (
 // witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
 
-// flushSignal asks a process for all its reports. Pending signals are handled in the order of their numbers, and
-// this one has the highest of those watched. So its report proves that each earlier signal has been reported.
+// flushSignal asks a process for all its reports. Pending signals are delivered in the order of their numbers, and
+// this one has the highest of those watched, so a shell reports it last. A Go process can swap two signals that
+// its threads handle at the same moment, but this one is sent a whole window after the others.
 const flushSignal = syscall.SIGCONT
 
 // signalQueue is the capacity of a channel for the watched signals.
