@@ -59,10 +59,14 @@ func (n *Node) adopt(cluster id.Cluster) error {
 
 // watchTakeOver checks once before it returns, so that a node which replaces no other is ready when it has started.
 func (n *Node) watchTakeOver() {
-	r := takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log, Pause: &n.takeOver}
+	r := n.readiness()
 	if !r.Check(n.ctx) {
 		n.running.Go(func() { r.Run(n.ctx) })
 	}
+}
+
+func (n *Node) readiness() takeover.Readiness {
+	return takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log, Pause: &n.takeOver}
 }
 
 func (n *Node) takeOverGate() takeover.Gate {

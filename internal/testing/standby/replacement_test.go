@@ -1,8 +1,10 @@
 package standby_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,6 +141,26 @@ func TestReplacementTakesOverOneOfFiveVoters(t *testing.T) {
 		if _, held := s.Node(node).DataStructureStatus(copycat.NamedID("m")); !held {
 			t.Error("it is ready without a replica")
 		}
+	})
+}
+
+// Four of five voters can lose a node, but not a data center with two.
+func TestWaitOnAReplacementCoversOneOfFiveVoters(t *testing.T) {
+	long.Only(t)
+	oneSite(t, 5, func(t *testing.T, s sites) {
+		s.eventually("the catalog has five voters", 5*time.Minute, func() bool {
+			hasFive := func(g copycat.StructureStatus) bool { return g.Catalog && len(g.Voters) == 5 }
+			return slices.ContainsFunc(s.Node(0).Status().Structures, hasFive)
+		})
+		s.renew(4)
+		var unhealthy *copycat.UnhealthyError
+		if err := s.Node(4).WaitHealthy(s.within(5 * time.Second)); !errors.As(err, &unhealthy) || !strings.Contains(err.Error(), "take over") {
+			t.Fatalf("before the replacement votes, the wait returns %v", err)
+		}
+		s.ok(s.Node(4).WaitHealthy(s.within(15 * time.Minute)))
+		s.Crash(0)
+		s.Crash(1)
+		s.put(s.open(4, "new", kv.WithPlacement(copycat.WithVoters(1))), "k", 1)
 	})
 }
 

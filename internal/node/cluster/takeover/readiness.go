@@ -2,6 +2,7 @@ package takeover
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -41,15 +42,33 @@ type Readiness struct {
 // Run calls Check until it passes or ctx ends.
 func (r Readiness) Run(ctx context.Context) {
 	r.Log.Info("this node is not ready until it has taken over the voters of lost nodes")
+	if r.poll(ctx) {
+		r.Log.Info("no structure waits for this node any more")
+	}
+}
+
+// Await returns once Check passes, and reports whether it had to wait. Its error is a *raftgroup.UnhealthyError.
+// Gate.Await does not cover a group of five voters, which can lose a node beside a lost one.
+func (r Readiness) Await(ctx context.Context) (waited bool, _ error) {
+	if r.Check(ctx) {
+		return false, nil
+	}
+	if r.poll(ctx) {
+		return true, nil
+	}
+	return true, &raftgroup.UnhealthyError{Err: fmt.Errorf("this node has yet to take over the voters of lost nodes: %w", context.Cause(ctx))}
+}
+
+// poll repeats a Check that has just failed. It returns false if ctx ends first.
+func (r Readiness) poll(ctx context.Context) bool {
 	for pause := checkPause; ; pause = min(2*pause, maxCheckPause) {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return
+			return false
 		}
 		if r.Check(ctx) {
-			r.Log.Info("no structure waits for this node any more")
-			return
+			return true
 		}
 	}
 }
