@@ -90,8 +90,8 @@ func TestNamedFileIsNotPassedOver(t *testing.T) {
 		"missing credentials, a region": {[]string{credentials + "=~/typo", onlyRegion}, "", credentials},
 		"keys in the other file":        {[]string{config + "=~/typo", "~/.aws/credentials=" + keys}, toBucket + "file", ""},
 		"null device":                   {[]string{config + "=" + os.DevNull, credentials + "=" + os.DevNull}, byAgent, ""},
-		"empty files":                   {[]string{config + "=~/empty", credentials + "=~/empty", "~/empty="}, byAgent, ""},
-		"empty file, no role":           {[]string{credentials + "=~/empty", "~/empty=", "AWS_CONTAINER_CREDENTIALS_FULL_URI="}, "", credentials},
+		"empty config":                  {[]string{config + "=~/empty", "~/empty="}, byAgent, ""},
+		"empty credentials":             {[]string{credentials + "=~/empty", "~/empty="}, "", credentials},
 		"empty file, named profile":     {[]string{credentials + "=~/empty", "~/empty=", "AWS_PROFILE=backups"}, "", credentials},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -225,6 +225,8 @@ func TestFailuresThatAreNoRefusals(t *testing.T) {
 func TestCredentialsFileOfAnAgent(t *testing.T) {
 	aws := newCloud(t, withAgent, "AWS_SHARED_CREDENTIALS_FILE=~/vault/keys")
 	store := aws.open(Config{})
+	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
+	aws.set("~/vault/keys=")
 	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
 	accept := func(key string, refusal *answer) {
 		aws.intercept(func(r *http.Request) (*answer, error) {

@@ -40,10 +40,9 @@ func (s *sources) fromProfile(ctx context.Context, files profileFiles, chain []s
 	p, exists := files.profiles[name]
 	// A source profile that has keys lends them, so a profile with a role and keys can be its own source.
 	lendsKeys := len(chain) > 1 && p.hasKeys()
-	awaited := cmp.Or(files.missing, files.empty)
 	switch {
-	case !p.hasSource() && awaited != nil:
-		err = awaited
+	case !p.hasSource() && files.awaited != nil:
+		err = files.awaited
 	case !exists:
 		err = refuse("it is not in the AWS credentials file or configuration file")
 	case p["role_arn"] != "" && !lendsKeys:

@@ -20,8 +20,8 @@ type profile map[string]string
 type profileFiles struct {
 	profiles, services map[string]profile
 	hasCredentials     bool // the credentials file has some profile
-	// A variable names a file that is missing, or a credentials file that is empty. An agent may write either later.
-	missing, empty error
+	// awaited says that a variable names a missing file, or an empty credentials file. An agent may write it later.
+	awaited error
 }
 
 // profileName returns the profile to use, and whether the user has chosen it.
@@ -41,8 +41,10 @@ func readProfiles() (profileFiles, error) {
 		return files, err
 	}
 	files.hasCredentials = !areEmpty(secrets)
-	if !files.hasCredentials && isSet("AWS_SHARED_CREDENTIALS_FILE") {
-		files.empty = errors.New("the file that AWS_SHARED_CREDENTIALS_FILE names is empty")
+	named := os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
+	namesFile := named != "" && named != os.DevNull // the null device is the usual way to say that there is none
+	if namesFile && !files.hasCredentials && files.awaited == nil {
+		files.awaited = errors.New("the file that AWS_SHARED_CREDENTIALS_FILE names is empty")
 	}
 	if p, exists := config["default"]; exists {
 		files.profiles["default"] = p
@@ -92,7 +94,7 @@ func (f *profileFiles) readSections(variable, base string) (map[string]profile, 
 	}
 	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true, SpaceBeforeInlineComment: true}, path)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.missing = fmt.Errorf("the file %q, which %s names, is missing", path, variable)
+		f.awaited = fmt.Errorf("the file %q, which %s names, is missing", path, variable)
 		return nil, nil
 	}
 	if err != nil { // the parser's error can quote a line with a secret

@@ -61,7 +61,7 @@ func (s *sources) find(ctx context.Context) (credentials.Value, error) {
 	name, chosen := profileName()
 	p, exists := files.profiles[name]
 	expected := chosen || files.hasCredentials
-	lacksProfile := files.missing != nil || (expected && !exists)
+	lacksProfile := files.awaited != nil || (expected && !exists)
 	isSetUp := p.hasSource() || s.hadProfile
 	if isSetUp || lacksProfile {
 		keys, err := s.fromProfile(ctx, files, []string{name})
@@ -77,9 +77,6 @@ func (s *sources) find(ctx context.Context) (credentials.Value, error) {
 		return credentials.Value{}, refuse("AWS_ROLE_ARN is set without AWS_WEB_IDENTITY_TOKEN_FILE")
 	}
 	keys, err := s.fromAgent(ctx)
-	if err != nil && files.empty != nil { // this is no refusal, because the keys may still arrive in that file
-		return keys, fmt.Errorf("%w, and %s", files.empty, err.Error())
-	}
 	return keys, within("there are none in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or in ~/.aws", err)
 }
 
