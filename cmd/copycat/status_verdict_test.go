@@ -20,6 +20,10 @@ func TestStatusOfALostSite(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		healthy := c.expect(0, "orders", "status")
+		for deadline := time.Now().Add(10 * time.Minute); strings.Contains(healthy, "balancing") && time.Now().Before(deadline); {
+			time.Sleep(5 * time.Second)
+			healthy = c.expect(0, "orders", "status")
+		}
 		c.Log("\n" + healthy)
 		if first, _, _ := strings.Cut(healthy, "\n"); !strings.HasSuffix(first, "  healthy") || strings.Count(healthy, "\n") > 22 {
 			c.Error("the status does not begin with its verdict, or is too long")
