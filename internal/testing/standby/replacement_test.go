@@ -207,6 +207,26 @@ func TestReplacementIsReadyWithoutAQuorum(t *testing.T) {
 	})
 }
 
+func TestExpiredWaitLeavesANodeReadyWithoutAQuorum(t *testing.T) {
+	oneSite(t, 3, func(t *testing.T, s sites) {
+		s.Crash(1)
+		s.Crash(2)
+		time.Sleep(30 * time.Second)
+		// At least one of three is neither the newest node nor the catalog's choice, so its wait gets to the last check.
+		added := []int{s.addTo("a"), s.addTo("a"), s.addTo("a")}
+		for _, node := range added {
+			s.SetLatency(0, node, 10*time.Millisecond)
+			s.eventually("the added node is ready", time.Minute, func() bool { return s.isReady(node) })
+			for patience := 10 * time.Millisecond; patience < 200*time.Millisecond; patience += 10 * time.Millisecond {
+				_ = s.Node(node).WaitHealthy(s.within(patience)) // only its effect on readiness matters
+				if !s.isReady(node) {
+					t.Fatalf("node %d is unready after a wait of %v", node, patience)
+				}
+			}
+		}
+	})
+}
+
 func TestPinnedCreationBesideTheFormerSelvesOfANode(t *testing.T) {
 	oneSite(t, 3, func(t *testing.T, s sites) {
 		edge := s.addTo("edge")

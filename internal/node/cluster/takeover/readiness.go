@@ -81,7 +81,11 @@ func (r Readiness) Check(ctx context.Context) bool {
 	}
 	if self, _ := r.Peers.Known(r.Peers.Self); peers.MayVote(self) {
 		c := r.survey(ctx)
-		if r.isAwaited(ctx, c) || ctx.Err() != nil {
+		awaited := r.isAwaited(ctx, c)
+		if ctx.Err() != nil {
+			return false // a survey that was cut short must not end the pause
+		}
+		if awaited {
 			r.Pause.absence.Store(nil)
 			return false
 		}
