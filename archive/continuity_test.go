@@ -186,3 +186,34 @@ func TestRolledBackLogIsCompacted(t *testing.T) {
 		})
 	}
 }
+
+// The other nodes have run all along, so the compacted log is no sign of a rollback.
+func TestLongOutageOfTheOnlyArchiverIsNoRollback(t *testing.T) {
+	t.Parallel()
+	opt := virtual.Options{Nodes: 3, Configure: func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 100 }}
+	simulateWith(t, opt, func(t *testing.T, r *rig) {
+		stop := r.archiveOn(2, r.store, archive.Options{})
+		r.put("old", 1)
+		time.Sleep(3 * second)
+		group, archived := r.lastIndex("orders")
+		stop()
+		r.Stop(2)
+		isCompacted := func(i int) bool {
+			n, err := node.Of(r.Node(i))
+			r.must(err)
+			_, err = n.Host().ReadLog(t.Context(), group, archived, 0, 1)
+			return errors.Is(err, wal.ErrCompacted)
+		}
+		time.Sleep(10 * time.Minute) // the nodes keep the log for so long
+		r.Within(10*time.Minute, "the compaction", func() {
+			for !isCompacted(0) || !isCompacted(1) {
+				r.put("new", 100)
+				time.Sleep(second)
+			}
+		})
+		r.Restart(2)
+		r.archiveOn(2, r.store, archive.Options{})
+		time.Sleep(25 * second)
+		r.expectNoWarnings()
+	})
+}

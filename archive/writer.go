@@ -39,7 +39,8 @@ type writer struct {
 	bases    uploader
 	upkeep   upkeep
 
-	// coldStart says that this node has heard from no working archiver between its own start and the load.
+	// coldStart says that neither this node nor most voting nodes have heard from a working archiver between their
+	// own start and the load.
 	coldStart bool
 
 	paused  error   // why it writes no rounds for now
@@ -101,6 +102,8 @@ func (w *writer) round(ctx context.Context, last bool) error {
 		return err
 	}
 	if w.timeline == nil {
+		_, resume := w.candidate.Heard()
+		w.coldStart = resume == archiving.Resume{} && !v.Witnessed
 		return w.load(ctx)
 	}
 	if incarnationOf(w.timeline.name).Recovery != w.listing.group.Incarnation.Recovery {
@@ -177,9 +180,7 @@ func (w *writer) loadTimeline(ctx context.Context, name string) error {
 		s, _, err = t.stateAt(ctx, latest)
 	}
 	damage := damageOf(err)
-	_, resume := w.candidate.Heard()
-	w.coldStart = resume == archiving.Resume{}
-	switch {
+	switch _, resume := w.candidate.Heard(); {
 	case err != nil && damage == nil:
 		return err
 	case s == nil || damage != nil:

@@ -75,6 +75,8 @@ type answer struct {
 	Ancestors []string      `json:",omitempty"`
 	// Promotion is the last one that the node has followed, or zero. An earlier release sends none.
 	Promotion *uint32 `json:",omitempty"`
+	// Witness says that the node has heard from a working archiver since its own start.
+	Witness bool `json:",omitzero"`
 }
 
 func (s *Service) answer(from id.Node, p poll) answer {
@@ -108,6 +110,7 @@ func (s *Service) answer(from id.Node, p poll) answer {
 		s.archives[p.Archive] = a
 	}
 	a.note(from, p)
+	out.Witness = a.resume != Resume{}
 	if p.Survey {
 		s.surveyLocked(a, p, &out)
 	}

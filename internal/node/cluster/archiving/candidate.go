@@ -94,6 +94,8 @@ type Survey struct {
 	Keep     time.Duration
 	Outdone  bool // another candidate has a better claim
 	Repeated bool // Nodes and Replicas are those of the previous poll
+	// Witnessed says that most voting nodes have heard from a working archiver since their own start.
+	Witnessed bool
 }
 
 // EndsAt reports whether a group had committed nothing after an index when the poll began. That is certain if a
@@ -265,7 +267,7 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 	})
 	v := Survey{Replicas: c.survey.Replicas, Began: began, Keep: c.keep, Repeated: true}
 	promotion, _ := c.s.Peers.Timeline()
-	var timed []id.Node
+	var timed, witnesses []id.Node
 	for i, a := range answers {
 		n := c.nodes[asked[i]]
 		if a == nil {
@@ -281,6 +283,9 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 			timed = append(timed, asked[i])
 			v.Clocks = append(v.Clocks, time.Unix(0, a.Wall))
 		}
+		if a.Witness {
+			witnesses = append(witnesses, asked[i])
+		}
 		v.Keep = max(v.Keep, a.Keep)
 		c.s.LearnAncestors(a.Ancestors)
 		v.Outdone = v.Outdone || a.Rival.beats(p.From)
@@ -290,7 +295,9 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 		v.Clocks = []time.Time{own}
 	}
 	slices.SortFunc(v.Clocks, time.Time.Compare)
-	v.countSilent(c.s.Nodes(), timed)
+	expected := c.s.Nodes()
+	v.countSilent(expected, timed)
+	v.Witnessed = areMostVoters(witnesses, expected)
 	v.Repeated = v.Repeated && slices.Equal(v.Nodes, c.survey.Nodes)
 	if !v.Repeated {
 		v.Replicas = make(map[id.Group][]Holding, len(v.Replicas))
@@ -321,6 +328,21 @@ func (v *Survey) countSilent(expected []gossip.Node, timed []id.Node) {
 			v.SilentVoters++
 		}
 	}
+}
+
+// areMostVoters reports whether some nodes include a majority of the expected voting ones.
+func areMostVoters(some []id.Node, expected []gossip.Node) bool {
+	var voters, included int
+	for _, n := range expected {
+		if n.NonVoting || n.Left {
+			continue
+		}
+		voters++
+		if slices.Contains(some, n.ID) {
+			included++
+		}
+	}
+	return included > voters/2
 }
 
 func (c *Candidate) probe(ctx context.Context, node id.Node, n *polled, p poll) {
