@@ -164,6 +164,22 @@ func TestWaitOnAReplacementCoversOneOfFiveVoters(t *testing.T) {
 	})
 }
 
+func TestTwoReplacementsAtOnceBothWait(t *testing.T) {
+	long.Only(t)
+	oneSite(t, 3, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.Wipe(1)
+		s.Wipe(2)
+		s.startAll(1, 2)
+		time.Sleep(2 * time.Second)
+		for node := 1; node <= 2; node++ {
+			if s.Node(node).WaitHealthy(s.within(30*time.Second)) == nil {
+				t.Errorf("wait passes on node %d, although no structure has a quorum", node)
+			}
+		}
+	})
+}
+
 func TestSurvivorsOutageDoesNotEndTheTakeOver(t *testing.T) {
 	long.Only(t)
 	for _, outage := range []time.Duration{6 * time.Second, 30 * time.Second} {

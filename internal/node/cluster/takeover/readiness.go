@@ -112,7 +112,8 @@ func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 		if options == nil {
 			options = r.options(ctx)
 		}
-		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, live) {
+		lacking := len(votersOf(g)) - len(keep)
+		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, lacking, live) {
 			return true
 		}
 	}

@@ -75,7 +75,7 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 			!r.Options.Placement().Allows(g.Peers.DataCenter)
 	})
 	// The catalog has no record of its voters, so its leader is asked in any case.
-	if holders := g.Peers.Holders(catalog.ID); !g.holds(catalog.ID) && len(holders) > 0 && g.isNext(catalog.ID, raftgroup.Options{}, holders, live) {
+	if holders := g.Peers.Holders(catalog.ID); !g.holds(catalog.ID) && len(holders) > 0 && g.isNext(catalog.ID, raftgroup.Options{}, holders, 1, live) {
 		groups = append(groups, id.Group{Structure: catalog.ID, Incarnation: g.Peers.Incarnations(catalog.ID)[holders[0]]})
 	}
 	if len(records) == 0 {
@@ -88,7 +88,8 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 		keep := slices.DeleteFunc(slices.Clone(members), func(n id.Node) bool { return !running[n] })
 		// A record can be some seconds old. If a member holds no replica, the voter may have moved to a lost node.
 		whole := len(keep) == len(members) && !slices.ContainsFunc(keep, func(n id.Node) bool { return !slices.Contains(holders, n) })
-		if !whole && len(keep) > 0 && g.isNext(r.Structure, r.Options, keep, live) {
+		lacking := max(len(members)-len(keep), 1)
+		if !whole && len(keep) > 0 && g.isNext(r.Structure, r.Options, keep, lacking, live) {
 			groups = append(groups, r.Group())
 		}
 	}
@@ -122,14 +123,25 @@ func (g Gate) running(ctx context.Context) map[id.Node]bool {
 	return running
 }
 
-// isNext reports whether this node is the best place for a voter beside those on keep. The newest node always counts
-// as that: an operator takes its wait for the sign that the cluster has got over the loss.
-func (g Gate) isNext(s id.Structure, opt raftgroup.Options, keep []id.Node, live []placement.Node) bool {
+// isNext reports whether this node is one of the best places for the voters that are lacking beside those on keep.
+// The newest node always counts as that: an operator takes its wait for the sign that the cluster has got over the loss.
+func (g Gate) isNext(s id.Structure, opt raftgroup.Options, keep []id.Node, lacking int, live []placement.Node) bool {
 	if !slices.ContainsFunc(live, func(n placement.Node) bool { return n.ID.Compare(g.Peers.Self) > 0 }) {
 		return true
 	}
 	_, ranked := placement.Rank(s, live, g.Peers.Preference().Placement(s, opt))
-	ranked = slices.DeleteFunc(ranked, func(n id.Node) bool { return slices.Contains(keep, n) })
+	keep = slices.Clone(keep)
 	spread := func(n id.Node) placement.Spread { return placement.SpreadOf(append(slices.Clone(keep), n), live) }
-	return len(ranked) > 0 && slices.MaxFunc(ranked, func(a, b id.Node) int { return spread(a).Compare(spread(b)) }) == g.Peers.Self
+	for range lacking {
+		ranked = slices.DeleteFunc(ranked, func(n id.Node) bool { return slices.Contains(keep, n) })
+		if len(ranked) == 0 {
+			break
+		}
+		best := slices.MaxFunc(ranked, func(a, b id.Node) int { return spread(a).Compare(spread(b)) })
+		if best == g.Peers.Self {
+			return true
+		}
+		keep = append(keep, best)
+	}
+	return false
 }
