@@ -40,7 +40,8 @@ func (s *Service) follow(ctx context.Context, peer id.Node, told timeline.Histor
 	var req listRequest
 	for g := range s.Host.Statuses() {
 		isOurs := isHomebound(g.Options) && g.Options.Placement().Allows(s.Peers.DataCenter)
-		if g.Group.Structure != catalog.ID && isOurs && len(g.Voters) > 0 && !g.Deleted {
+		isRunning := len(g.Voters) > 0 && !g.Deleted
+		if g.Group.Structure != catalog.ID && isOurs && isRunning {
 			req.Homebound = append(req.Homebound, homebound{g.Group, g.Applied, g.Voters, g.Options})
 		}
 	}

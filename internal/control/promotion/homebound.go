@@ -79,7 +79,8 @@ func (s *Service) reportDeletions(ctx context.Context, peer id.Node, l *listing)
 // left, so its record would block its name, and fail every backup.
 func (s *Service) unregister(ctx context.Context, site string, g id.Group) error {
 	record, err := s.Catalog.Record(ctx, g.Structure)
-	if err != nil || !record.Lives() || record.Group() != g || !isHomebound(record.Options) {
+	isNamed := record.Lives() && record.Group() == g
+	if err != nil || !isNamed || !isHomebound(record.Options) {
 		return err
 	}
 	mayVoteElsewhere := slices.ContainsFunc(record.Nodes(), func(node id.Node) bool {

@@ -99,7 +99,8 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 		from := r.census.answers[c.Node].Timeline
 		isBehind := from.Known && from.History.Last() < latest && from.Joined != latest
 		unrecordedHomebound := isHomebound(c.Options) && !record.Lives()
-		if canJudge && isBehind && !unrecordedHomebound && record.Abandons(c.Group.Incarnation, from.History.Last(), latest) {
+		isJudged := canJudge && isBehind && !unrecordedHomebound
+		if isJudged && record.Abandons(c.Group.Incarnation, from.History.Last(), latest) {
 			e.abandoned = append(e.abandoned, c)
 		} else {
 			e.copies = append(e.copies, c)
@@ -131,7 +132,8 @@ func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) boo
 		a := c.answers[node]
 		wasReplaced := record.Hint != nil && record.Hint[replica] != node
 		isDeferred := record.DefersTo(node) && a.Claims.IsOpen(record.Incarnation.Birth)
-		if a.Timeline.Known && !wasReplaced && (isDeferred || slices.Contains(a.Prepared, record.Token)) {
+		awaitsStart := isDeferred || slices.Contains(a.Prepared, record.Token)
+		if a.Timeline.Known && !wasReplaced && awaitsStart {
 			return true // this first voter has never started
 		}
 	}
