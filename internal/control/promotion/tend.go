@@ -37,7 +37,8 @@ func (s *Service) Watch(ctx context.Context) {
 	hinted := s.asked
 	for _, h := range s.Peers.Gossip().Holders(catalog.ID) {
 		number := h.Group.Incarnation.Recovery
-		isNews := number >= catalog.FirstTimeline && number > s.Timelines.Current() && (number != s.asked || s.Timelines.Behind())
+		isLater := number >= catalog.FirstTimeline && number > s.Timelines.Current()
+		isNews := isLater && (number != s.asked || s.Timelines.Behind())
 		if holder, _ := s.Peers.Known(h.Node); isNews && holder.Alive && !slices.Contains(nodes, h.Node) {
 			nodes = append(nodes, h.Node)
 			hinted = number
@@ -72,7 +73,8 @@ func (s *Service) Watch(ctx context.Context) {
 // votingPeers returns the other voting nodes that should exist.
 func (s *Service) votingPeers() (nodes []id.Node) {
 	for _, o := range s.Nodes() {
-		if o.ID != s.Peers.Self && !o.NonVoting && (o.Alive || !o.Left) {
+		isExpected := o.Alive || !o.Left
+		if o.ID != s.Peers.Self && !o.NonVoting && isExpected {
 			nodes = append(nodes, o.ID)
 		}
 	}

@@ -109,7 +109,8 @@ func (v *View) improveSpread(d *Decision) bool {
 	now := v.nodesOf(v.Voters)
 	// With two nodes, the only voter moves for nothing but a switch-over between two sites.
 	ofTwoNodes := len(now) == 1 && wishedVoters(v.Options) > 1
-	if ofTwoNodes && (v.Sites == nil || v.Options.PreferredDataCenter == "" || v.isPreferred(now[0])) {
+	hasPrimarySite := v.Sites != nil && v.Options.PreferredDataCenter != ""
+	if ofTwoNodes && (!hasPrimarySite || v.isPreferred(now[0])) {
 		return false
 	}
 	for _, n := range now {
