@@ -1,12 +1,15 @@
 package archive_test
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/memstore"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -107,4 +110,39 @@ func TestAbandonedReplicasAreNotArchived(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The main site has the lower node ID. Its writer waits for the store, so it still claims the work when the link heals.
+func TestAbandonedWriterDoesNotDisplaceThePromotedOne(t *testing.T) {
+	t.Parallel()
+	simulateSites(t, func(t *testing.T, r *rig) {
+		old := r.counter(r.Node(mainSite), "orders")
+		r.archive(archive.Options{})
+		r.count(old, 5*second)
+		abandoned := r.timeline().Name
+		heal := r.Isolate(standbySite)
+		time.Sleep(15 * second)
+		r.promote(standbySite)
+		c := r.counter(r.Node(standbySite), "orders")
+		r.count(c, 10*second)
+
+		r.store.SetHook(func(_ context.Context, _ memstore.Op, name string, do func() error) error {
+			if strings.HasPrefix(name, abandoned+"/") {
+				time.Sleep(10 * second)
+			}
+			return do()
+		})
+		r.count(old, second)
+		heal()
+		r.count(c, 20*second)
+		r.store.SetHook(nil)
+
+		all := r.timelines()
+		if gaps := all[len(all)-1].Gaps; len(gaps) > 0 {
+			t.Errorf("the promoted timeline has the gaps %v", gaps)
+		}
+		if r.archiver() != standbySite {
+			t.Error("the promoted site has lost the work")
+		}
+	})
 }

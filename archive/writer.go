@@ -203,6 +203,7 @@ func (w *writer) loadTimeline(ctx context.Context, name string) error {
 		s.Keep = s.Ended - t.first()
 	}
 	w.node.Archiving().LearnAncestors(s.Descent.ancestors())
+	w.candidate.SetRecovery(incarnationOf(name).Recovery)
 	w.timeline = t
 	w.state = s
 	w.wroteAt = time.Now()

@@ -41,9 +41,16 @@ const (
 type standing struct {
 	Rank rank
 	Name string // starts with the node's ID
+	// Recovery is that of the catalog whose timeline the candidate has last loaded. An earlier release sends none.
+	Recovery uint32 `json:",omitzero"`
 }
 
 func (s standing) beats(other standing) bool {
+	// When two sites meet after a promotion, the writer of the abandoned timeline can write no further round.
+	bothWrite := s.Rank == established && other.Rank == established
+	if bothWrite && s.Recovery != other.Recovery {
+		return s.Recovery > other.Recovery
+	}
 	return s.Rank > other.Rank || s.Rank == other.Rank && s.Rank != waiting && s.Name < other.Name
 }
 
@@ -61,6 +68,7 @@ type Candidate struct {
 	archive   string
 	directory string // the archive's path, or "" for another kind of store
 	rank      rank
+	recovery  uint32
 	active    time.Time
 	cause     Cause // of the failure that it has last reported
 }
@@ -140,11 +148,18 @@ func (c *Candidate) SetArchive(archive, directory string) {
 	c.directory = directory
 }
 
+// SetRecovery sets the recovery number of the catalog whose timeline the candidate is about to write.
+func (c *Candidate) SetRecovery(recovery uint32) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.recovery = recovery
+}
+
 func (c *Candidate) standingLocked() standing {
 	if time.Since(c.active) > stuckAfter+c.interval {
-		return standing{waiting, c.name}
+		return standing{waiting, c.name, c.recovery}
 	}
-	return standing{c.rank, c.name}
+	return standing{c.rank, c.name, c.recovery}
 }
 
 // Heard reports whether another archiver has polled this node recently, and returns what the last one has passed on.
@@ -191,7 +206,7 @@ func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
 	c.rank, c.active = r, time.Now()
 	c.cause = p.Cause
 	return poll{
-		Progress: p, Archive: c.archive, Directory: c.directory, From: standing{r, c.name}, Interval: c.interval,
+		Progress: p, Archive: c.archive, Directory: c.directory, From: standing{r, c.name, c.recovery}, Interval: c.interval,
 		Notices: c.s.currentNoticesLocked(), Ancestors: c.s.ancestors,
 	}, nodes
 }
