@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/node"
+	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
@@ -35,6 +37,29 @@ func (c *cluster) expectCopy(backup []byte, name string, names []string, entries
 	modelrig.Must(s.AddShard(c.ctx))(c.t)
 	modelrig.Equal(c.t, modelrig.Must(s.List(c.ctx, Query{}))(c.t).Entries, entries)
 	modelrig.Must(s.Put(c.ctx, testKey(0), "only in the copy"))(c.t)
+}
+
+// The first shard is copied before any key has left it, and the second after it has passed keys on to a third.
+func TestBackupFollowsKeysBeyondAnEmptyShard(t *testing.T) {
+	simulate(t, 1, 1, func(t *testing.T, c *cluster) {
+		s, entries := c.stores[0], c.fill(0, 30)
+		for range maxMoves {
+			s.host.moves <- struct{}{}
+		}
+		modelrig.Is(t, s.member.update(c.ctx, func(m *pb.Map) error { m.Target = 3; return nil }), nil)
+		c.settle(0, 1)
+		grow := sync.OnceFunc(func() {
+			<-s.host.moves
+			modelrig.Is(t, s.Grow(c.ctx, 3), nil)
+		})
+		var file bytes.Buffer
+		modelrig.Must(copycat.Backup(c.ctx, c.Nodes[0], &file, copycat.BackupOptions{Progress: func(p copycat.BackupProgress) {
+			if p.Structures >= 2 { // the map and the first shard
+				grow()
+			}
+		}}))(t)
+		c.expectCopy(file.Bytes(), "copy", nil, entries)
+	}, WithShards(1))
 }
 
 // The store grows by a shard after its map is copied, and again after its first shard.

@@ -131,8 +131,9 @@ func (s *Store) Needed() uint32 {
 	if s.Map.Encrypted() && !s.Map.inconsistent {
 		return s.Map.Settled
 	}
-	for i := uint32(0); i < n && !s.Map.inconsistent; i++ {
-		if g := s.Shards[i]; g != nil {
+	// A shard counts even if the copies before it have given it nothing yet, because a restore prefers its later copy.
+	for _, g := range s.Shards {
+		if g != nil && !s.Map.inconsistent {
 			n = max(n, g.shard.reach())
 		}
 	}
