@@ -87,3 +87,33 @@ func TestOnlyTheHighestBallotGivesOrders(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Programs create structures as soon as the catalog is rebuilt, so a later survey sees creations at every step.
+func TestCreationDuringThePromotionIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	promotion := timeline.Promotion{Number: catalog.FirstTimeline + 53}
+	judgeBirth := func(birth uint64, started, force bool) nodestatus.Action {
+		record := catalog.Record{Structure: id.Structure{1}, Incarnation: id.Incarnation{Birth: birth}}
+		e := evidence{structure: record.Structure, record: record, uncopied: true, promotion: promotion}
+		if started {
+			first := operator.Running{Node: id.Node{1}}
+			first.Group = record.Group()
+			first.Replica = 1
+			first.Voters = map[id.Replica]id.Node{1: {1}, 2: {2}, 3: {3}}
+			e.copies = []operator.Running{first}
+			e.record = catalog.Record{} // the survey of the catalog came first
+		}
+		return judge(e, "b", force).action
+	}
+	const before, during = 7, 53<<32 + 69
+	for _, started := range []bool{false, true} {
+		for _, force := range []bool{false, true} {
+			if got := judgeBirth(before, started, force); got != nodestatus.ActionRebuild {
+				t.Errorf("started %t, force %t: a creation before the promotion gets %q", started, force, got)
+			}
+			if got := judgeBirth(during, started, force); got != "" {
+				t.Errorf("started %t, force %t: a creation during the promotion gets %q", started, force, got)
+			}
+		}
+	}
+}
