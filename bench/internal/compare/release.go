@@ -10,10 +10,10 @@ import (
 // The released commits.
 const (
 	firstRelease = "67dcd3a"
-	lastRelease  = "ed47a612"
+	lastRelease  = "ded5c97d"
 )
 
-var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", lastRelease}
+var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", "ed47a612", lastRelease}
 
 // driverCommit has a driver that uses only the first release's API, except for its map and locks.
 const driverCommit = "2634e33e"
