@@ -12,7 +12,6 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/smoke"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
 // TestWANSmoke measures three nodes in three data centers, each in a process of
@@ -48,7 +47,7 @@ func TestWANSmoke(t *testing.T) {
 func needEmulation(t *testing.T, mode wan.Mode) {
 	t.Helper()
 	probe, err := wan.New(wan.Config{Centers: []wan.Center{{Name: "probe", Hosts: 1}}, Mode: mode})
-	if errors.Is(err, wan.ErrUnsupported) || errors.Is(err, netproxy.ErrUnsupported) {
+	if errors.Is(err, wan.ErrUnsupported) {
 		t.Skipf("not on this machine: %v", err)
 	}
 	if err != nil {

@@ -156,7 +156,7 @@ func available(congestion string) error {
 func lacking(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
-		return fmt.Errorf("%w: they need root: %w", ErrUnsupported, err)
+		return fmt.Errorf("%w: network namespaces need root: %w", ErrUnsupported, err)
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
 		return fmt.Errorf("%w: the kernel has no TUN devices, or shows none here: %w", ErrUnsupported, err)
 	case errors.Is(err, unix.ENOSYS), errors.Is(err, unix.EINVAL):

@@ -9,7 +9,7 @@ import (
 )
 
 func newNamespaces(*Net) (backend, error) {
-	return nil, fmt.Errorf("%w: this is %s, they are Linux's", ErrUnsupported, runtime.GOOS)
+	return nil, fmt.Errorf("%w: network namespaces need Linux, and this is %s", ErrUnsupported, runtime.GOOS)
 }
 
 // Do runs f: there are no namespaces here.

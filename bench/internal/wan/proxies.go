@@ -32,7 +32,7 @@ type proxies struct {
 
 func newProxies(n *Net) (_ backend, err error) {
 	if err := netproxy.Supported(); err != nil {
-		return nil, fmt.Errorf("proxies: %w", err)
+		return nil, fmt.Errorf("proxies: %w: %w", ErrUnsupported, err)
 	}
 	b := &proxies{net: n, who: &netproxy.Processes{}, tie: newTie(), late: newPunctuality()}
 	b.proxy = netproxy.New(netproxy.Config{Owner: b.who.Owner, Seed: n.cfg.Seed, Delivered: b.note})

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// ErrUnsupported says that this system, or this user, cannot have network
-// namespaces; it comes wrapped with the reason.
-var ErrUnsupported = errors.New("network namespaces cannot be had here")
+// ErrUnsupported says that this system, or this user, cannot emulate a network in the requested mode.
+// It is wrapped with the reason.
+var ErrUnsupported = errors.New("not supported here")
 
 // ErrClosed: the network has ended.
 var ErrClosed = errors.New("network is closed")
