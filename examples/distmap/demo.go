@@ -200,13 +200,20 @@ func (d *demo) compare(ctx context.Context) error {
 		if n.m == nil {
 			continue
 		}
-		if err := n.m.WaitFor(ctx, func(have map[string]string) bool { return maps.Equal(have, d.want) }); err != nil {
-			have, _ := n.m.All()
-			return fmt.Errorf("node %s has %d keys, not the %d that were put: %w", n.name, len(have), len(d.want), err)
+		if err := d.awaitCopy(ctx, n); err != nil {
+			return err
 		}
 		d.say("  copy on %s            %d keys, as put", n.name, len(d.want))
 	}
 	return nil
+}
+
+// awaitCopy waits until one node's copy is the map that was put.
+func (d *demo) awaitCopy(ctx context.Context, n *demoNode) error {
+	return d.until(ctx, fmt.Sprintf("node %s has the %d keys that were put", n.name, len(d.want)), func() bool {
+		have, err := n.m.All()
+		return err == nil && maps.Equal(have, d.want)
+	})
 }
 
 // snapshot waits until one was made, which is due by now, and is on all nodes: one
@@ -220,7 +227,7 @@ func (d *demo) snapshot(ctx context.Context) error {
 			if s, ok := n.structure(); !ok || s.Snapshot == 0 {
 				return false
 			}
-			if snapshots, _ := n.m.Received(); snapshots > 0 {
+			if n.m.snapshots.Load() > 0 {
 				maker = n.name
 			}
 		}
@@ -283,11 +290,10 @@ func (d *demo) bringBack(ctx context.Context) error {
 		if n.m, err = Subscribe(n.cc, mapID, n.config.Logger); err != nil {
 			return err
 		}
-		err = n.m.WaitFor(ctx, func(have map[string]string) bool { return len(have) == len(d.want) })
-		if err != nil {
-			return fmt.Errorf("node %s does not catch up: %w", n.name, err)
+		if err := d.awaitCopy(ctx, n); err != nil {
+			return err
 		}
-		snapshots, changes := n.m.Received()
+		snapshots, changes := n.m.snapshots.Load(), n.m.changes.Load()
 		d.say("  cc.Subscribe…        its map started empty; the commit channel brought %s (nil) and %d changes", plural(snapshots, "snapshot"), changes)
 	}
 	if err := d.compare(ctx); err != nil {
@@ -308,7 +314,7 @@ func (d *demo) stopAll() {
 	}
 }
 
-// until waits for what only Status can tell.
+// until polls a condition.
 func (d *demo) until(ctx context.Context, what string, ok func() bool) error {
 	t := time.NewTicker(20 * time.Millisecond)
 	defer t.Stop()
@@ -346,7 +352,7 @@ func short(nodeID string) string {
 	return "…" + nodeID[max(0, len(nodeID)-6):]
 }
 
-func plural(n int, what string) string {
+func plural(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}

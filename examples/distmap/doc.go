@@ -26,7 +26,6 @@
 // not made, or its outcome is not known and it may still be made. A 503 to a GET
 // says that this node's copy is of no use at present: after a start, for example, until it is filled.
 //
-// Where to read: map.go is the data structure and all that it has to do with
-// CopyCat; http.go the interface; node.go one node with its ports; demo.go the
-// demonstration.
+// Start reading at map.go, the data structure: subscribe, apply, snapshot and load. writer.go makes
+// a write wait for its commit, http.go has the routes, node.go runs one node, and demo.go the demonstration.
 package main

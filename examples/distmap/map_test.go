@@ -166,8 +166,8 @@ func TestPutTimesOut(t *testing.T) {
 		if err := m.Delete(ctx, "k"); !errors.Is(err, copycat.ErrOutcomeUnknown) || errors.Is(err, ErrNotMade) {
 			t.Fatalf("without a commit: %v", err)
 		}
-		if len(m.waiting) != 0 {
-			t.Fatalf("%d are still waited for", len(m.waiting))
+		if len(m.writer.waiting) != 0 {
+			t.Fatalf("%d are still waited for", len(m.writer.waiting))
 		}
 		f.end()
 	})

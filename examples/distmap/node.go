@@ -13,7 +13,8 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// mapID names the map: every node subscribes to the same ID.
+// mapID names the map: every node subscribes to the same ID. Stored maps have this one, so it must not change.
+// In a new program, use copycat.NamedID and copycat.RecordName, and the status shows a name instead.
 const mapID = "01CFR5R4JJE9KNRAJFFEAQ2SAJ"
 
 // patience is how long a node that ends waits for requests and changes under way.
