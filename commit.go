@@ -8,13 +8,21 @@ import (
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
 // log entry, and the call within that entry. That of a FeedEvent, or of a TypedMachine's change, may be
-// inside a call. It is comparable, and has the methods IsZero, Index, Compare,
-// String, MarshalBinary, UnmarshalBinary, MarshalText and UnmarshalText.
+// inside a call. It is comparable.
 //
 // Keep only its Index in replicated state: after copycat recover, old entries are replayed under the
 // new incarnation.
 //
-// See [github.com/copycat-replication/copycat/raftgroup/api.Position].
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.Position], with these methods:
+//
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.IsZero]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.Index] returns the index of the log entry.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.Compare] orders two positions.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.String] describes the position for logs.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.MarshalText] encodes it for URLs, headers and cookies.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalText]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.MarshalBinary]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalBinary]
 type Position = raftgroup.Position
 
 // Commit is the context of one call to a state machine. It is the same on every replica.
@@ -23,9 +31,12 @@ type Position = raftgroup.Position
 //   - Time is the log time, in UTC. It never decreases.
 //   - Session proposed the changes, or is the subject of a session event.
 //   - Position increases with every call.
-//   - Epoch and the method Serial give numbers that never repeat. See EpochObserver.
+//   - Epoch gives a floor for counters that must never repeat. See EpochObserver.
 //
-// See [github.com/copycat-replication/copycat/raftgroup/api.Commit].
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.Commit], with one method:
+//
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Commit.Serial] is like First, but never repeats after
+//     a restore or a recovery. Use it as a fencing token.
 type Commit = raftgroup.Commit
 
 // CommitApplier is a StateMachine that needs the time, proposer or position of its changes.
@@ -40,7 +51,8 @@ type CommitApplier interface {
 type SessionID = raftgroup.SessionID
 
 // SessionChange says what happened to a session.
-// See [github.com/copycat-replication/copycat/raftgroup/api.SessionChange].
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.SessionChange], with the method
+// [github.com/copycat-replication/copycat/raftgroup/api.SessionChange.String].
 type SessionChange = raftgroup.SessionChange
 
 // A session opens once and ends once, as closed or as expired.

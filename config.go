@@ -15,7 +15,8 @@ import (
 	"github.com/copycat-replication/copycat/security"
 )
 
-// Profile is a named set of time-outs for a kind of network. See [gossip.Profile].
+// Profile is a named set of time-outs for a kind of network. It is an alias of [gossip.Profile], with the method
+// [gossip.Profile.String].
 type Profile = gossip.Profile
 
 // The profiles.
@@ -28,7 +29,8 @@ const (
 	Local = gossip.Local
 )
 
-// SecurityMode says whether a node that has a ClusterKey or TLS still accepts or sends plain traffic. See [security.Mode].
+// SecurityMode says whether a node that has a ClusterKey or TLS still accepts or sends plain traffic. It is an alias of
+// [security.Mode], with the methods [security.Mode.Check], [security.Mode.Posture] and [security.Mode.Resolve].
 type SecurityMode = security.Mode
 
 // The security modes. Package security also has modes that apply only to the key, or only to TLS.

@@ -60,7 +60,8 @@ import (
 	"github.com/copycat-replication/copycat/id"
 )
 
-// ID names a data structure: a ULID, printed as 26 characters. See [id.Structure].
+// ID names a data structure: a ULID, printed as 26 characters. It is an alias of [id.Structure], with the methods
+// [id.Structure.String], [id.Structure.IsZero], [id.Structure.CompareTo], [id.Structure.MarshalText] and [id.Structure.UnmarshalText].
 type ID = id.Structure
 
 // ParseID reads the 26 characters of a data structure's ID, strictly: anything
@@ -73,46 +74,43 @@ func ParseID(s string) (*ID, error) {
 	return &structure, nil
 }
 
-// SnapshotProvider serializes the subscriber's data structure. CopyCat calls it
+// SnapshotProvider is your function that encodes your copy of a data structure. New and lagging subscribers
+// load its bytes, and CopyCat then drops the log that they replace. A nil result means the empty state, as does an empty slice.
 //
-//   - once at the start of the very first subscription of a structure, from a
-//     goroutine of its own, before anything is delivered: what the program had
-//     before becomes the base that everybody starts from, 32 MiB at most
-//     (ErrBaseTooLarge: it is asked again);
-//   - once at the start of another subscription, in the same way, as long as the
-//     structure has no snapshot, or an empty one: if the program holds something,
-//     it has to be replaced by what everybody starts from, even if that is
-//     nothing, and only the provider can tell. Its bytes are not used. One that
-//     fails counts as one that holds something;
-//   - inside a call of the SnapshotConsumer, on the goroutine that called: by
-//     then the consumer has applied exactly the commits before the nil.
+// # When it is called
 //
-// Never two calls at a time for one subscription. So it may read the data
-// without a lock, as long as nobody but the receiving goroutine changes them, and
-// it must not want a lock that the goroutine holds while it calls the
-// SnapshotConsumer. A nil is no bytes, like an empty slice.
+//   - At the start of a subscription, before anything is delivered, from a goroutine of CopyCat. This happens only while
+//     the structure has no snapshot, or an empty one. The first subscriber's result becomes the base, the state from
+//     which every subscriber starts. A base has at most 32 MiB ([ErrBaseTooLarge]). The result of a later subscriber
+//     only tells CopyCat whether that copy has state that must be replaced.
+//   - Inside your call of the [SnapshotConsumer], on your goroutine. Your copy then has exactly the changes before the nil.
 //
-// The bytes belong to CopyCat from then on, and must not be changed: those of the
-// first two kinds of calls permanently; those of the third are what the call of the
-// SnapshotConsumer returns, to whose caller they belong then.
+// Calls for one subscription never overlap. If only the goroutine that reads the commit channel changes your copy,
+// the provider needs no lock. It deadlocks if it takes a lock that you hold while you call the SnapshotConsumer.
 //
-// An error, or a panic, goes to the error channel as [ErrProvider]. Who was to
-// bring the base is asked again, as long as there is none. Inside a
-// SnapshotConsumer, that returns the newest snapshot that exists, and the commits
-// after it are delivered again. A provider that does not return holds up this
-// subscription alone: see [ErrProviderSlow].
+// # Who owns the bytes
+//
+// Do not change the bytes after returning them. Inside a SnapshotConsumer call, they are yours again once that call returns them.
+//
+// # Errors and blocking
+//
+// An error or a panic reaches the error channel as [ErrProvider]. CopyCat asks for the base again every second, until
+// the structure has one. Inside a SnapshotConsumer call, that call returns the newest stored snapshot instead, and the
+// changes after that snapshot are delivered again. So return an error if your copy is incomplete.
+//
+// A provider that blocks stalls only its own subscription, which reports [ErrProviderSlow] after 30 s.
 type SnapshotProvider func() ([]byte, error)
 
-// SnapshotConsumer returns the bytes to load: to be called once for each nil
-// on the commit channel, by the goroutine that received it, when all commits
-// before the nil are applied and before it receives anything else. Nothing
-// follows a nil until the call has returned. The bytes belong to the caller; none
-// is an empty slice. It waits for the provider, or for the disk, or until the
-// snapshot has come from another node.
+// SnapshotConsumer is CopyCat's function that returns the snapshot to load. A nil on the commit channel means:
+// call it once, and replace your copy with the result. An empty result is the empty state. The caller owns the bytes.
 //
-// Before the nil has been received, and for the second time, it returns
-// [ErrNoSnapshotDue], and changes nothing. After the subscription has ended it
-// returns [ErrClosed], perhaps also for a nil that was received before.
+// Call it from the goroutine that received the nil, after applying all earlier changes. CopyCat delivers nothing more
+// until the call has returned. The call blocks while CopyCat reads the snapshot from disk or fetches it from another node.
+// When CopyCat needs a new snapshot, the call runs your [SnapshotProvider] and returns those bytes, so hold no lock
+// that the provider takes.
+//
+// Without a received nil, or on a second call for one nil, the error is [ErrNoSnapshotDue] and nothing changes.
+// Once the subscription has ended, the error is [ErrClosed], even for a nil that you received earlier.
 type SnapshotConsumer func() ([]byte, error)
 
 // CopyCat is one node of a cluster. All methods are safe for concurrent use.
@@ -173,53 +171,44 @@ type CopyCat interface {
 	// ends (ErrCatalogUnavailable); everything else goes on without one.
 	DataStructures(ctx context.Context) ([]DataStructure, error)
 
-	// SubscribeToDataStructure subscribes to a data structure, and creates it
-	// if there never was one of that ID; one that was deleted is ErrDeleted. It
-	// returns at once where this node knows the structure, whether or not it has a
-	// quorum; a structure that nobody knows is created, with the defaults of all
-	// options, which waits up to Config.JoinTimeout (ErrCatalogUnavailable,
-	// ErrNoNodes). A node that has not heard of a deletion yet may return no error,
-	// and say ErrDeleted on the error channel. Other errors: ErrNoProvider,
-	// ErrMalformedID (nil, zero, or that of CopyCat's own catalog), ErrLeaving,
-	// ErrClosed. After an error all else that it returns is nil.
+	// SubscribeToDataStructure subscribes to a data structure. It returns the propose channel, the commit channel,
+	// the error channel and a [SnapshotConsumer]. Send changes on the first, and apply what arrives on the second. A program
+	// may subscribe to one structure several times, and each subscription receives every change.
 	//
-	// A program may subscribe several times to one structure: each subscription has
-	// channels, and a provider, of its own, and gets everything.
+	// If this node knows the structure, the call returns at once, even without a quorum. If the structure has never existed,
+	// the call creates it with default options, and blocks for up to Config.JoinTimeout (ErrCatalogUnavailable,
+	// ErrNoNodes). A deleted structure is ErrDeleted, which arrives on the error channel if this node learns of the
+	// deletion later. The other errors are ErrNoProvider (provider is nil), ErrMalformedID (id is nil, zero or the catalog's),
+	// ErrLeaving and ErrClosed. After an error, all other results are nil.
 	//
-	// The propose channel takes changes, from any number of goroutines. The bytes
-	// belong to CopyCat from then on: do not change them. An empty change is
-	// delivered as an empty one; a nil is refused (ErrNilProposal). Sending blocks
-	// while more than Config.WindowBytes are pending and 256 more changes
-	// wait in the channel; without a quorum, until there is one.
+	// The propose channel takes changes from any number of goroutines:
 	//
-	// Closing the propose channel unsubscribes. As with any channel, nobody may send
-	// on it any more, and it is closed once. The commit channel closes when all that
-	// was sent is settled, for which it needs a quorum, and what is committed of it
-	// was received, or else with ErrUndelivered. So go on receiving, from both
-	// channels, until they are closed, and go on applying and answering a nil: where a
-	// snapshot is due, this subscription may be the one to make it before it ends.
+	//   - CopyCat owns the bytes once they are sent. Do not change them.
+	//   - An empty slice is a valid change. A nil is refused with ErrNilProposal.
+	//   - A send blocks while more than Config.WindowBytes are pending and the channel's 256 slots are full. Pending
+	//     changes need a quorum to commit.
 	//
-	// After Shutdown (and Leave) nobody receives from the propose channel: what
-	// still fits into it is lost silently, and then sending blocks forever.
-	// So stop sending before, or when the commit channel closes.
+	// The commit channel delivers the changes of all subscribers, in one order:
 	//
-	// The commit channel hands out all changes in their order; the slices belong to the
-	// receiver, who copies what is to stay for long: small ones share allocations of up to 14 KiB.
-	// A nil is no change: see SnapshotConsumer. Not reading it delays this
-	// subscription alone, and gives a warning (ErrSlowConsumer) on the error channel after a
-	// while; 64 changes of together 4 MiB wait in it, or one that is larger.
+	//   - The receiver owns the bytes. Small changes share allocations of up to 14 KiB, so copy what you keep for long.
+	//   - A nil is not a change. It means: call the SnapshotConsumer, and replace your copy with its result.
+	//   - The channel buffers 64 changes or 4 MiB, and at least one change. A slow reader delays only its own
+	//     subscription, which reports ErrSlowConsumer after 10 s.
 	//
-	// The error channel hands out *ProposalError for proposals that were not
-	// committed, or may not have been, and warnings. It is closed after the
-	// commit channel. When it is not read, the oldest warnings are dropped;
-	// errors about proposals are kept, and fill the propose channel's window, so that
-	// the goroutine which reads them must not wait to propose them again. Kept is also why the subscription ended (ErrDeleted, ErrRebuilt,
-	// ErrReplicaStopped after a failed disk), and that not all was delivered
-	// (ErrUndelivered). Shutdown waits for no reader.
+	// The error channel delivers warnings, and a *ProposalError for each change that did not commit or may not have:
 	//
-	// When the structure is deleted, the error channel says ErrDeleted, and both
-	// close, the error channel last; what is sent until the commit channel closes is
-	// reported, and sending after that blocks forever, as after Shutdown.
+	//   - Always read it. Unread proposal errors count against Config.WindowBytes, and finally block the propose
+	//     channel. So do not send a change again from the goroutine that reads the errors.
+	//   - CopyCat drops the oldest unread warnings. It keeps proposal errors, ErrUndelivered, and the reason why the
+	//     subscription ended, such as ErrDeleted, ErrRebuilt or ErrReplicaStopped.
+	//
+	// To unsubscribe, close the propose channel, once, when no goroutine sends on it any more. Keep reading both other
+	// channels, and keep answering each nil. CopyCat delivers or reports every change that you sent, which needs a quorum.
+	// It reports ErrUndelivered if it could not deliver a committed change. It then closes the commit channel, and last the error channel.
+	//
+	// The channels close in the same order if the structure is deleted or rebuilt, and at Shutdown or Leave. Stop sending
+	// when the commit channel closes, and before you call Shutdown or Leave. Nothing reads the propose channel
+	// afterwards: changes that fit into it are lost silently, and further sends block forever.
 	SubscribeToDataStructure(id *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
 	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with

@@ -11,7 +11,8 @@ import (
 )
 
 // EventKind says what an Event is about.
-// See [github.com/copycat-replication/copycat/raftgroup/api.EventKind].
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.EventKind], with the method
+// [github.com/copycat-replication/copycat/raftgroup/api.EventKind.String].
 type EventKind = raftgroup.EventKind
 
 // The kinds of events.

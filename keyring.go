@@ -10,7 +10,18 @@ import (
 
 // Keyring holds the keys of encrypted structures. To rotate, Add the new key in every program, then Use it, and
 // Remove the old one when copycat status no longer lists it for the cluster. docs/operations/encryption.md is the manual.
-// See [github.com/copycat-replication/copycat/raftgroup/api.Keyring].
+//
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.Keyring], with these methods:
+//
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Add] copies a key into the keyring.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Use] makes a key the primary one. Each structure
+//     rotates to that key once all its subscribers have it.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Force] is Use without the wait for other subscribers.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Remove] drops a key.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Primary] returns the primary key's ID.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.String] lists the keys' IDs, without their secrets.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.Format] prints String for every verb.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Keyring.LogValue] logs String.
 type Keyring = engine.Keyring
 
 // KeyID numbers the keys of a Keyring, from 1. A newer key has a greater ID.

@@ -18,6 +18,9 @@ var ErrCodec = errors.New("codec failed")
 
 // TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
 // A snapshot encodes the whole state while changes wait, so implement StateMachine for a large one.
+//
+// It has no timers and receives no session events: Apply runs only when a change commits. To act at a deadline,
+// or when a session ends, implement StateMachine with [TimerHandler] or [SessionObserver].
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
 	Apply func(state *S, change C, c Commit) R

@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-// EventType says how a key changed. See [kv.EventType].
+// EventType says how a key changed. It is an alias of [kv.EventType], with the method [kv.EventType.String].
 type EventType = kv.EventType
 
 // The types of events.

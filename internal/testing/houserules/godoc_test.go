@@ -22,8 +22,13 @@ func publicSources(t *testing.T) []source {
 }
 
 // TestAliasesLinkToTheirTargets: go doc shows no fields or methods of an alias, so its comment must lead to them.
+// In the packages that programs import, the comment also links to each method.
 func TestAliasesLinkToTheirTargets(t *testing.T) {
 	t.Parallel()
+	scopes := make(map[string]*types.Scope)
+	for _, pkg := range publicPackages(t) {
+		scopes[pkg.Path()] = pkg.Scope()
+	}
 	for _, s := range publicSources(t) {
 		for _, d := range s.file.Decls {
 			decl, ok := d.(*ast.GenDecl)
@@ -36,13 +41,31 @@ func TestAliasesLinkToTheirTargets(t *testing.T) {
 				if !named || !alias.Assign.IsValid() || !alias.Name.IsExported() {
 					continue
 				}
-				if !strings.Contains(decl.Doc.Text()+alias.Doc.Text(), "."+target.Sel.Name+"]") {
-					t.Errorf("%s: the comment of %s has no link [%s]", s.fset.Position(alias.Pos()), alias.Name, types.ExprString(target))
+				links := []string{target.Sel.Name}
+				if scope := scopes[importPath(s)]; scope != nil && !slices.Contains(layers, s.pkg) {
+					links = append(links, methodLinks(target.Sel.Name, scope.Lookup(alias.Name.Name).Type())...)
+				}
+				for _, link := range links {
+					if !strings.Contains(decl.Doc.Text()+alias.Doc.Text(), "."+link+"]") {
+						t.Errorf("%s: the comment of %s has no link [%s.%s]", s.fset.Position(alias.Pos()), alias.Name, target.X, link)
+					}
 				}
 			}
 		}
 	}
 }
+
+// methodLinks returns Type.Method for each exported method, except those that only make the type an error.
+func methodLinks(name string, typ types.Type) (links []string) {
+	for m := range types.NewMethodSet(types.NewPointer(typ)).Methods() {
+		if method := m.Obj(); method.Exported() && !slices.Contains([]string{"Error", "Unwrap"}, method.Name()) {
+			links = append(links, name+"."+method.Name())
+		}
+	}
+	return links
+}
+
+func importPath(s source) string { return strings.TrimSuffix(module+"/"+s.pkg, "/.") }
 
 // TestGoDocShowsAllThatUsersReach: an internal or unexported type that has exported fields or methods
 // is not aliased, embedded, the underlying type of an exported type, or part of an exported signature.
@@ -64,7 +87,7 @@ func publicPackages(t *testing.T) (pkgs []*types.Package) {
 	t.Helper()
 	var paths []string
 	for _, s := range publicSources(t) {
-		if path := strings.TrimSuffix(module+"/"+s.pkg, "/."); !slices.Contains(paths, path) && s.pkg != "hashiraft" { // another module
+		if path := importPath(s); !slices.Contains(paths, path) && s.pkg != "hashiraft" { // another module
 			paths = append(paths, path)
 		}
 	}
