@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -14,7 +15,8 @@ import (
 // the other has not read yet. All waiting is on channels and timers, so that a
 // synctest bubble can tell that nobody has anything to do.
 type pipe struct {
-	from, to string // hosts
+	from, to string        // hosts
+	sent     *atomic.Int64 // bytes on that link
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced when anything below changes
@@ -201,6 +203,7 @@ func (c *conn) TryWrite(b []byte) (int, error) { return c.write(b, false) }
 func (c *conn) write(b []byte, wait bool) (int, error) {
 	n, err := c.out.write(b, wait)
 	c.network.sent.Add(int64(n))
+	c.out.sent.Add(int64(n))
 	return n, err
 }
 

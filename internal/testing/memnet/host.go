@@ -123,6 +123,7 @@ func (h *Host) connect(to, address string, small bool) (net.Conn, error) {
 	for _, p := range []*pipe{out, back} {
 		link := n.stateLocked(p.from, p.to)
 		p.held, p.latency, p.quality, p.dice, p.small = link.cut, link.latency, link.quality, link.dice, small || l.small.Load()
+		p.sent = link.sent
 	}
 	near := &conn{network: n, local: local, remote: l.address, in: back, out: out}
 	far := &conn{network: n, local: l.address, remote: local, in: out, out: back}

@@ -39,6 +39,7 @@ type linkState struct {
 	latency time.Duration
 	quality Quality
 	dice    *dice
+	sent    *atomic.Int64 // bytes
 }
 
 const (
@@ -70,6 +71,13 @@ func (n *Network) Host(name string) *Host { return &Host{network: n, name: name}
 
 // Sent returns the bytes that all hosts have written, in streams and datagrams.
 func (n *Network) Sent() int64 { return n.sent.Load() }
+
+// SentTo returns the part of Sent that one host has written to another.
+func (n *Network) SentTo(from, to string) int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.linkLocked(from, to).sent.Load()
+}
 
 // Open counts the open ends of connections, and the listeners.
 func (n *Network) Open() (conns, listeners int) {
@@ -208,7 +216,7 @@ func (n *Network) stateLocked(from, to string) linkState {
 func (n *Network) linkLocked(from, to string) *linkState {
 	l := n.links[link{from, to}]
 	if l == nil {
-		l = &linkState{dice: newDice(n.seed, link{from, to})}
+		l = &linkState{dice: newDice(n.seed, link{from, to}), sent: new(atomic.Int64)}
 		n.links[link{from, to}] = l
 	}
 	return l

@@ -63,6 +63,7 @@ func (s *socket) WriteTo(b []byte, address net.Addr) (int, error) {
 	n.mu.Lock()
 	link, receiver := n.stateLocked(s.host.name, to.Addr().String()), n.sockets[to.String()]
 	n.mu.Unlock()
+	link.sent.Add(int64(len(b)))
 	if receiver != nil && !link.cut && !link.quality.NoDatagrams && !link.quality.loses(len(b)) && !link.dice.drops(link.quality) {
 		p := packet{s.address, slices.Clone(b)}
 		time.AfterFunc(link.latency, func() {

@@ -130,7 +130,9 @@ func (r *routes) viaRelay(g *Replica, m *raftpb.Message) bool {
 	if x == nil {
 		return false
 	}
-	x.last = g.isLeader() && g.now.Sub(r.heard[x.via]) < g.silenceLimit() && !x.paused(g.now) && x.send(g, m)
+	// A quiesced leader sends its first append before it wakes: see resume.
+	trusted := g.quietness.quiet || g.now.Sub(r.heard[x.via]) < g.silenceLimit()
+	x.last = g.isLeader() && trusted && !x.paused(g.now) && x.send(g, m)
 	if x.last {
 		x.relayed = g.now
 	}
@@ -188,6 +190,16 @@ func (r *routes) onAnswer(m *raftpb.Message, now time.Time) {
 	}
 	if x := r.to[from]; x != nil && m.GetType() == raftpb.MsgAppResp {
 		x.moved = now
+	}
+}
+
+// resume is for a leader that wakes. Its relays agreed to quiesce, and the host has watched their nodes since, so
+// their silence counts from now. The exception is a relay on the node whose failure woke the leader.
+func (r *routes) resume(members map[id.Replica]id.Node, suspect id.Node, now time.Time) {
+	for via := range r.heard {
+		if members[via] != suspect {
+			r.heard[via] = now
+		}
 	}
 }
 
