@@ -136,6 +136,7 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 		skipped := skipNeighbours && g.host.SameDataCenter(node, g.state.Members[id.Replica(v)])
 		if v < uint64(g.self) && v != uint64(c.leader) && !skipped {
 			rank++
+			g.tellReplica(id.Replica(v), encodeQuiet(grouppb.Quiet_WAKE, 0, 0)) // a quiesced voter would miss its turn
 		}
 	}
 	c.start, c.end = g.now.Add(time.Duration(rank)*wait), g.now.Add(g.election())

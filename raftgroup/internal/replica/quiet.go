@@ -383,6 +383,7 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 	case grouppb.Quiet_WAKE:
 		q.wakeUp(g, id.Node{})
 		g.slow.cutPause(g)
+		g.earlyCampaign.suspectLeader(g) // the sender may be waiting for this replica's turn
 	case grouppb.Quiet_NOT_LEADING:
 		if q.quiet && g.lead == uint64(from) && m.Term == g.rn.term() {
 			q.wakeUp(g, node)
