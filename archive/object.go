@@ -21,8 +21,29 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// Every object is the magic, a checksum, the format's version, and an S2 block. The checksum covers the object's
-// name and all that follows it. docs/design/formats.md has the rest.
+// An archive has these objects:
+//
+//	id                            Random text, by which archivers recognize the store. Readers ignore it.
+//	TIMELINE/round/SEQ            A round, and then the entries that it holds itself
+//	TIMELINE/checkpoint/SEQ-TIME  The state after that round
+//	TIMELINE/data/SEQ-RANDOM-N    Part N of a base, or a pack of entries. No round before SEQ refers to it.
+//
+// TIMELINE is the cluster's ID, a hyphen and the catalog's incarnation, with underscores for its punctuation. So a server
+// that lists folder by folder returns the timelines in byte order too. The incarnation's first number rises with each
+// step back of the clock. SEQ is a round's number and TIME its end in Unix milliseconds, each as 16 decimal digits.
+//
+// Every object is the magic, a 64-bit checksum, a 32-bit version and one S2 block with the content. Integers are
+// little-endian. The checksum is the XXH64 of the version and the block, seeded with the XXH64 of the object's name, so
+// it also detects a renamed object. Later versions keep these first 20 bytes. An object has at most 64 MiB.
+//
+// A round and a state are JSON, preceded by a 32-bit length; state.go defines their fields. Each round has the checksum
+// of the one before. A base is a structure's data as in a backup, of at most 1 TiB, in parts of 4 MiB. Entries are
+// stored as they are there.
+//
+// A state's Keep, Start and Descent, a head's Sum and SumFrom, a gap's Step and a round's Jumped are optional, and
+// ed47a612 drops them. A Sealed round has no checksum of the one before, so that release reports corruption there, and
+// never takes a sealed timeline's end for the latest moment. TestGoldenArchive restores an archive of version 1, and
+// FuzzArchive alters it.
 const (
 	magic         = "\x89CCARCH\n"
 	formatVersion = 1

@@ -36,6 +36,47 @@
 //   - Balancing: host_balance.go, host_load.go.
 //   - For simulations: manual.go.
 //
+// # Corner cases
+//
+// Replication and time:
+//
+//   - With only two clocks to compare, a new structure's log time follows the earlier one.
+//   - A structure that is restored, recovered or re-created while a clock step is held back takes the step at once. A
+//     forward jump from before a structure first used log time is not undone either.
+//   - While a leader's disk is far behind, other nodes' subscriptions get one batch through every two seconds.
+//   - A group does not quiesce while a running node's replica has stopped, or has no space for a snapshot.
+//   - A leader that crashes and is elected again counts a session's silence from its last checkpoint, so that session
+//     expires later.
+//   - A replica keeps up to 16 kB for ended sessions, and its subscriptions as much together.
+//   - A subscription that ends before its session opens adds two log entries and produces no snapshot.
+//
+// Storage:
+//
+//   - A running node checks 256 replicas per second for missing snapshot files. It finds a corrupt file only by reading
+//     it.
+//   - A failed write can make Badger lose entries, which other replicas repair, delay Shutdown, or disable it until a
+//     restart.
+//   - Badger frees the space of deleted entries only when at most 64 MiB are left in it, or when more is written to it.
+//   - Startup reads each replica's snapshot header in turn, and one entry per term of each uncompacted log.
+//   - A leader change or an interrupted transfer can make a lagging replica start over, a learner after up to five
+//     minutes.
+//   - A state machine that needs more than 30 s for a snapshot misses the snapshot requests that arrive meanwhile.
+//
+// Membership:
+//
+//   - Creating a structure takes 3 to 6 s longer when a chosen node's disk hangs.
+//   - Voters that change data centers move only when all target nodes have a copy.
+//   - A conflicting history is overwritten without a report if the group has compacted it and has had 64 further terms.
+//     So is a conflict in a batch that a replica committed within about a second before a crash.
+//   - Structures created in a lost part of the catalog's history have no record until their leaders register them
+//     again. If such an ID is created again meanwhile, both incarnations are kept.
+//   - A replica that stopped on a full disk is superseded by a recovery only after its node restarts.
+//   - A node that reaches no copy of the catalog at startup shows deleted structures until it reaches one.
+//   - A quarantined replica is replaced at every start, even outside the pinned data centers, until copycat purge.
+//   - A consumer that unsubscribes and stops reading makes its node fetch a learner repeatedly.
+//   - If a structure is deleted and re-created while a subscription without a replica is cut off, that subscription
+//     attaches to the new incarnation without ErrDeleted.
+//
 // # What is not here
 //
 // Package catalog decides the creation of a group. This package only prepares, starts and discards

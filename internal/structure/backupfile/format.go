@@ -1,5 +1,3 @@
-// Package backupfile reads and writes the container of a backup: a checksummed stream with one
-// section for each structure. It does not interpret the sections. docs/design/formats.md has the layout.
 package backupfile
 
 import (
