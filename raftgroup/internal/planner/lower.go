@@ -139,7 +139,7 @@ func (v *View) lower(d *Decision, want int, why string) bool {
 		case slices.Contains(v.good, r):
 			d.Change = append(d.Change, SingleChange(raftpb.ConfChangeAddLearnerNode, r))
 		default:
-			d.Change = append(d.Change, v.dismiss(r))
+			d.Change = append(d.Change, v.dismiss(r, keep))
 		}
 	}
 	d.Why, d.Waits = why, why

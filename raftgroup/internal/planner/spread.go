@@ -291,6 +291,7 @@ func (v *View) removeLearners(d *Decision) {
 			why = "it has to begin anew, behind the snapshot"
 		case live && n.Leaving:
 			why = "its node leaves"
+		case n.Drained && v.isLastCopy(r):
 		case live && !allowed && !v.Avoided[n.ID]:
 			if !v.InUse[n.ID] {
 				d.Surplus = append(d.Surplus, r)

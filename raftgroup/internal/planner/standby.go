@@ -49,9 +49,13 @@ func (v *View) isLastCopy(r id.Replica) bool {
 	return true
 }
 
-// dismiss is the change that takes the vote from a voter that has to go.
-func (v *View) dismiss(r id.Replica) *raftpb.ConfChangeSingle {
-	if v.Lost[r] && v.isLastCopy(r) {
+// dismiss is the change that takes the vote from a voter that has to go. next are the voters after that change.
+// A site's last copy becomes a learner, whether its node is lost or drained.
+func (v *View) dismiss(r id.Replica, next []id.Replica) *raftpb.ConfChangeSingle {
+	takesOver := func(other id.Replica) bool {
+		return !slices.Contains(v.Voters, other) && v.Sites[v.Members[other]] == v.Sites[v.Members[r]]
+	}
+	if v.isLastCopy(r) && !slices.ContainsFunc(next, takesOver) {
 		return SingleChange(raftpb.ConfChangeAddLearnerNode, r)
 	}
 	return SingleChange(raftpb.ConfChangeRemoveNode, r)

@@ -338,7 +338,8 @@ func (v *View) replace(d *Decision) bool {
 	}
 	if !v.waitsForWrite(d, what, next) {
 		d.replaceVoter(old, l, what)
-		d.Change[1] = v.dismiss(old)
+		d.Change[1] = v.dismiss(old, next)
+		d.StayJoint = old == v.Self && d.Change[1].GetType() == raftpb.ConfChangeAddLearnerNode
 	}
 	return true
 }
