@@ -38,7 +38,7 @@ func (s *Service) RecordPairing(ctx context.Context) {
 }
 
 // AwaitCopies waits, on a voting node of the standby site, until that site has a copy of the catalog and of every
-// structure that can have one. It reports whether any was missing.
+// structure that can have one. It reports whether any was missing. A drained site gets no new copies, so it does not wait.
 //
 // It asks only about the groups of which gossip shows no replica in this site, so that it wakes no quiesced group
 // without need. A node that has a replica waits for that one itself.
@@ -53,6 +53,9 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 		return false, nil
 	}
 	s.RecordPairing(ctx)
+	if s.isDrainedHere() {
+		return false, nil
+	}
 	records, err := s.Catalog.ListStale(ctx)
 	if err != nil {
 		return false, err
@@ -68,6 +71,11 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 		}
 	}
 	return len(records) > 0, nil
+}
+
+// isDrainedHere reports whether no live node of this site takes new replicas.
+func (s *Service) isDrainedHere() bool {
+	return !slices.ContainsFunc(s.Peers.LiveVoters(), func(n placement.Node) bool { return placement.SameDataCenter(n.DataCenter, s.Peers.DataCenter) })
 }
 
 func describe(s id.Structure) string {
