@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -60,6 +61,7 @@ func (a *api) serveStatus(context.Context, struct{}) (nodestatus.Status, error) 
 	monitor := a.node.Health()
 	conditions := monitor.Conditions()
 	s := wireStatus(a.status(conditions), conditions)
+	s.Starting = a.node.Stage()
 	silent := make(map[string]bool)
 	for i, o := range s.Nodes {
 		peer, _ := id.ParseNode(o.NodeID) // it was printed from one
@@ -81,11 +83,16 @@ func (a *api) serveHealth(ctx context.Context, _ time.Duration) (nodestatus.Heal
 	if !ok || ctx.Err() == nil {
 		return nodestatus.Health{Healthy: err == nil}, a.unhealthy(conditions, err)
 	}
-	out := nodestatus.Health{Conditions: health.Wire(conditions)}
+	out := nodestatus.Health{Conditions: health.Wire(conditions), Starting: a.node.Stage(), Waits: withoutCause(left.Err, context.Cause(ctx))}
 	for _, s := range a.structureStatuses(left.Left) {
 		out.Left = append(out.Left, nodestatus.Lack{ID: s.ID.String(), Name: s.Name, Catalog: s.Catalog, Role: s.Role, Lacks: s.Waits})
 	}
 	return out, nil
+}
+
+// withoutCause returns what an error says beyond the cause that ends its text.
+func withoutCause(err, cause error) string {
+	return strings.TrimRight(strings.TrimSuffix(nodestatus.Text(err), cause.Error()), ": \n")
 }
 
 // serveLeave is Leave for copycat leave. Shutdown waits for the answer to that request, so it

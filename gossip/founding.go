@@ -24,6 +24,8 @@ type Founding struct {
 	Promise string
 	// Store makes a promise durable.
 	Store func(promise string) error
+	// Waiting, unless nil, is told what AwaitFounding waits for, as a text for people. It must not block.
+	Waiting func(awaited string)
 }
 
 // stance is what a node tells others about founding. Builds before BootstrapExpect send the zero value.
@@ -134,6 +136,9 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
 		case waiting != logged || time.Since(loggedAt) > remindWaiting:
 			g.log.Info("waiting for a cluster", "expected_voters", b.expect, "waiting_for", waiting)
 			logged, loggedAt = waiting, time.Now()
+		}
+		if tell := g.config.Founding.Waiting; tell != nil {
+			tell(waiting)
 		}
 		_ = g.pause(ctx, g.timing.pause/2) // the next poll ends with ctx
 	}

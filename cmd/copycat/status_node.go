@@ -23,6 +23,9 @@ func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, ver
 	s := withSurvey(all.Status, view)
 	labels := labelNodes(gossipedNodes(s))
 	unexplained := printVerdict(out, view)
+	if s.Starting != "" {
+		out.row("starting", s.Starting)
+	}
 	if verbose {
 		printFeatures(out, &all.Keys, view, verbose)
 		printEveryCondition(out, view.Conditions, labels)

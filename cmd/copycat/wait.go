@@ -53,10 +53,14 @@ func wait(ctx context.Context, t *task) error {
 			return context.Cause(ctx)
 		case errors.Is(err, fs.ErrPermission), errors.Is(err, errCredentials): // waiting does not help
 			return err
+		case errors.As(err, new(*nodestatus.StartingError)):
+			now = printable(err.Error())
 		case errors.Is(err, nodestatus.ErrNotRunning):
 			now = "waiting for a node to start on " + printable(t.dir)
 		case err != nil:
 			now = err.Error()
+		case h.Starting != "": // the rest follows from that
+			now = describeStart(t.dir, h.Starting)
 		default:
 			now = missing(h, knownNodes(ctx, t.dir))
 		}
@@ -72,6 +76,12 @@ func wait(ctx context.Context, t *task) error {
 			}
 		}
 	}
+}
+
+// describeStart says what a node that already answers still waits for, in the words for one that does not.
+func describeStart(dir, stage string) string {
+	starting := nodestatus.StartingError{Dir: dir, Stage: stage}
+	return printable(starting.Error())
 }
 
 // knownNodes includes the nodes that gossip has forgotten. Without an answer, the nodes appear by their IDs.
@@ -91,6 +101,9 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 		return // what was waited for is true all the same
 	}
 	_, _ = fmt.Fprint(out, describeConditions(s.Conditions, gossipedNodes(s)))
+	if s.Starting != "" {
+		_, _ = fmt.Fprintln(out, describeStart(dir, s.Starting))
+	}
 	if s.WrongCluster != "" {
 		fmt.Fprintln(out, s.WrongCluster)
 	}
@@ -117,9 +130,12 @@ func describeConditions(own []condition.Condition, nodes []clusterstatus.Node) s
 	return strings.TrimPrefix(out.String(), "\n")
 }
 
-// missing lists the critical conditions, and says what the structures lack.
+// missing lists the critical conditions, and says what the node waits for and what the structures lack.
 func missing(h nodestatus.Health, nodes []clusterstatus.Node) string {
 	text := describeConditions(h.Conditions, nodes)
+	if h.Waits != "" {
+		text += printable(labelNodes(nodes).shorten(h.Waits)) + "\n"
+	}
 	if len(h.Left) == 0 && text != "" {
 		return strings.TrimSuffix(text, "\n")
 	}

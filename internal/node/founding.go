@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/copycat-replication/copycat/catalog"
@@ -19,7 +20,7 @@ const charterVersion = 4
 // founding tells gossip this node's part in founding a cluster.
 func (n *Node) founding(self datadir.Identity) gossip.Founding {
 	return gossip.Founding{
-		Alone: n.config.Bootstrap, Expect: n.config.BootstrapExpect, Promise: self.Promise,
+		Alone: n.config.Bootstrap, Expect: n.config.BootstrapExpect, Promise: self.Promise, Waiting: n.setStageWithoutCluster,
 		Store: func(promise string) error {
 			return n.stores.Dir.Change(func(i *datadir.Identity) { i.Promise = promise })
 		},
@@ -88,6 +89,7 @@ func (n *Node) awaitFounders(first []id.Node) error {
 		if complete && n.catalogIsComplete() || timeout == nil && (voters > 1 || len(first) == 0) {
 			return nil
 		}
+		n.setStage(fmt.Sprintf("it waits for the other founders to join the new cluster and its catalog; %d of %d voting nodes have joined", voters, n.config.BootstrapExpect))
 		select {
 		case <-changed:
 		case <-timeout:

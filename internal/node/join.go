@@ -111,6 +111,7 @@ const joinOverrun = time.Second
 func (n *Node) askPeers() (id.Cluster, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.config.JoinTimeout)
 	defer cancel()
+	n.setStageWithoutCluster(fmt.Sprintf("a member among its peers, for up to %s: %s", n.config.JoinTimeout, strings.Join(n.config.PeersToContact, " ")))
 	n.log.Info("looking for the cluster", "peers", n.config.PeersToContact, "within", n.config.JoinTimeout)
 	return n.peers.Gossip().Join(ctx)
 }

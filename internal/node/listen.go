@@ -87,21 +87,31 @@ func (n *Node) purger() operator.Purger {
 	return operator.Purger{Dir: n.stores.Dir, Log: n.stores.Log, Snapshots: n.stores.Snapshots, Host: n.host, NameOf: n.NameOf}
 }
 
-// serveControl starts to answer the CLI.
-func (n *Node) serveControl(self datadir.Identity) {
+// serveControl starts to answer all commands of the CLI.
+func (n *Node) serveControl() {
 	answers := n.owner.Control(n, control.Answers(&control.Node{
 		Owner: n, Log: n.log, Dir: n.stores.Dir, Transport: n.transport, Peers: &n.peers, Host: n.host, Catalog: n.catalog,
 		Groups: n.Groups(), Names: &n.names, Removal: &n.removal, Services: &n.services, Offers: &n.offers, MaxProposalBytes: n.config.MaxProposalBytes,
 		Purger: n.purger(),
 	}))
-	if n.env.Control != nil {
-		n.socket.Store(nodestatus.ServeOn(n.env.Control, n.log, answers))
-		return
-	}
-	socket, err := nodestatus.Serve(n.config.CopyCatDataDir, self.NodeID, n.log, answers)
-	if n.socket.Store(socket); err != nil {
+	if err := n.serve(answers); err != nil {
 		n.log.Warn("copycat status will not reach this node", "error", err)
 	}
+}
+
+// serve sets the answers of the CLI's socket, and opens the socket if necessary.
+func (n *Node) serve(answers nodestatus.Answers) (err error) {
+	socket := n.socket.Load()
+	switch {
+	case socket != nil:
+		socket.SetAnswers(answers)
+	case n.env.Control != nil:
+		socket = nodestatus.ServeOn(n.env.Control, n.log, answers)
+	default:
+		socket, err = nodestatus.Serve(n.config.CopyCatDataDir, n.stores.Dir.Identity().NodeID, n.log, answers)
+	}
+	n.socket.Store(socket)
+	return err
 }
 
 // serveOperator gives an authenticated remote command what the socket gives a local one.

@@ -19,7 +19,8 @@ import (
 // ErrNoAnswer says that a request may have reached the node, and that no answer has come.
 var ErrNoAnswer = errors.New("does not answer")
 
-// Ask asks the node that runs on a data directory. ErrNotRunning says that there is none.
+// Ask asks the node that runs on a data directory. ErrNotRunning says that there is none, or that it is
+// still starting: then the error is a *StartingError.
 func Ask(ctx context.Context, dir string) (Status, error) {
 	s, err := GetStatus.Call(ctx, dir, struct{}{})
 	if err != nil {
@@ -58,7 +59,10 @@ func open(ctx context.Context, method, dir, what string, body io.Reader) (io.Rea
 	}
 	text, err := io.ReadAll(resp.Body)
 	var cause error = Refusal(strings.TrimSpace(string(text)))
-	if resp.StatusCode != http.StatusBadRequest {
+	switch {
+	case resp.Header.Get(startingHeader) != "":
+		cause = parseStarting(dir, string(text))
+	case resp.StatusCode != http.StatusBadRequest:
 		cause = fmt.Errorf("node on %s: %v", dir, cause)
 	}
 	return nil, errors.Join(cause, err, resp.Body.Close())

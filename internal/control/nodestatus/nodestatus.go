@@ -34,6 +34,7 @@ type Status struct {
 	Name         string                `json:"name,omitempty"`
 	DataCenter   string                `json:"data_center"`
 	Rack         string                `json:"rack"`
+	Starting     string                `json:"starting,omitempty"` // what a node that already answers still waits for
 	Conditions   []condition.Condition `json:"conditions,omitempty"`
 	Storage      string                `json:"storage_error,omitempty"`
 	WrongCluster string                `json:"wrong_cluster,omitempty"` // of a peer that the node is to contact
@@ -87,6 +88,10 @@ type Health struct {
 	Healthy    bool                  `json:"healthy"`
 	Left       []Lack                `json:"left,omitempty"`
 	Conditions []condition.Condition `json:"conditions,omitempty"` // the critical ones
+	// Starting is Status.Starting.
+	Starting string `json:"starting,omitempty"`
+	// Waits is what the node waits for besides Left and Conditions.
+	Waits string `json:"waits,omitempty"`
 }
 
 // Lack is a structure that could not.

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,6 +27,7 @@ const (
 // Server answers on the socket of a data directory.
 type Server struct {
 	http   *http.Server
+	routes atomic.Pointer[http.ServeMux]
 	served chan struct{}
 	extra  string   // DIR/status.addr, if it was written
 	dir    *os.File // keeps the socket's short path valid; nil if it needs none
@@ -70,16 +73,12 @@ func Serve(dir, name string, log *slog.Logger, answers Answers) (_ *Server, err 
 
 // ServeOn answers on a listener, which the server closes.
 func ServeOn(l net.Listener, log *slog.Logger, answers Answers) *Server {
-	mux := http.NewServeMux()
-	for _, r := range answers {
-		mux.Handle(r.pattern, r.handler)
-	}
-	s := &Server{
-		http: &http.Server{
-			Handler: mux, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: writeTimeout, MaxHeaderBytes: 1 << 14,
-			ErrorLog: slog.NewLogLogger(log.With("socket", l.Addr().String()).Handler(), slog.LevelWarn),
-		},
-		served: make(chan struct{}),
+	s := &Server{served: make(chan struct{})}
+	s.SetAnswers(answers)
+	s.http = &http.Server{
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.routes.Load().ServeHTTP(w, r) }),
+		ReadHeaderTimeout: 5 * time.Second, WriteTimeout: writeTimeout, MaxHeaderBytes: 1 << 14,
+		ErrorLog: slog.NewLogLogger(log.With("socket", l.Addr().String()).Handler(), slog.LevelWarn),
 	}
 	s.http.SetKeepAlivesEnabled(false)
 	go func() {
@@ -87,6 +86,15 @@ func ServeOn(l net.Listener, log *slog.Logger, answers Answers) *Server {
 		_ = s.http.Serve(l) // ends with Close
 	}()
 	return s
+}
+
+// SetAnswers replaces the routes for all later requests.
+func (s *Server) SetAnswers(answers Answers) {
+	mux := http.NewServeMux()
+	for _, r := range answers {
+		mux.Handle(r.pattern, r.handler)
+	}
+	s.routes.Store(mux)
 }
 
 // place returns the path on which to listen. If that is not the plain path in the directory, it has to be
@@ -100,7 +108,8 @@ func place(dir, name string) (path, extra string, opened *os.File, err error) {
 		return path, "", nil, nil
 	}
 	if path, opened = shortPath(abs); opened == nil {
-		path = filepath.Join(os.TempDir(), "copycat-"+name+".sock")
+		// A copy of the directory has the same name, and must not take the original's socket.
+		path = filepath.Join(os.TempDir(), fmt.Sprintf("copycat-%s-%08x.sock", name, crc32.ChecksumIEEE([]byte(abs))))
 	}
 	return path, filepath.Join(abs, addressName), opened, nil
 }
