@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,6 +121,10 @@ type healthTarget struct {
 	turn      int         // of the holders of a group whose replica here was set aside
 	obsolete  bool        // that one is of an earlier life of its structure
 	foreign   bool        // it is waited for even without a replica here
+
+	// As its leader has last said.
+	voterCount int
+	importing  bool
 }
 
 // healthCheck asks leaders about the groups of a host's replicas, for AwaitHealthy.
@@ -421,6 +426,7 @@ func (c healthCheck) askHealth(ctx context.Context, node id.Node, some []*health
 // onAnswer takes the answer of a node about a group.
 func (t *healthTarget) onAnswer(h *Host, node id.Node, a *grouppb.HealthResponse_Group) {
 	t.lacks, t.checkedAt, t.obsolete = a.Lacks, h.env.Clock.Now(), a.Over
+	t.voterCount, t.importing = cmp.Or(int(a.Voters), len(t.status.Voters)), a.Importing // older builds do not count them
 	if leader, err := id.NodeFromBytes(a.Leader); err == nil {
 		t.leader = leader
 	} else if a.Index > 0 {

@@ -79,7 +79,7 @@ func (srv rpcServer) health(ctx context.Context, req *grouppb.HealthRequest) *gr
 				asked[i] = replica.Begin(g, replica.Health{Goal: req.Groups[i].Goal, Unwritable: unwritable})
 			case unheard.IsZero():
 				st := g.SharedStatus()
-				resp.Groups[i] = &grouppb.HealthResponse_Group{Index: st.Applied, Lacks: replica.LacksWriters(st, unwritable)}
+				resp.Groups[i] = &grouppb.HealthResponse_Group{Index: st.Applied, Lacks: replica.LacksWriters(st, unwritable), Voters: uint32(len(st.Voters))}
 			case ctx.Err() != nil:
 				resp.Groups[i] = &grouppb.HealthResponse_Group{Lacks: fmt.Sprintf("node %s, which has a replica of it, does not answer", unheard)}
 			default:

@@ -26,6 +26,8 @@ type Succession struct {
 	Shared uint64
 	// Leases is nil if no owner can still rely on a lease of the replaced history.
 	Leases *Leases
+	// Imported marks an import into a running cluster. Its leader opens no session until the group has its voters.
+	Imported bool
 }
 
 // Leases describes the sessions whose owners may not know yet that their history has ended.
@@ -41,7 +43,7 @@ func (s *Succession) Encode() *grouppb.Succession {
 	if s == nil {
 		return nil
 	}
-	return &grouppb.Succession{Shared: s.Shared, Leases: s.Leases.Encode()}
+	return &grouppb.Succession{Shared: s.Shared, Leases: s.Leases.Encode(), Imported: s.Imported}
 }
 
 // DecodeSuccession reverses Succession.Encode.
@@ -49,7 +51,7 @@ func DecodeSuccession(m *grouppb.Succession) *Succession {
 	if m == nil {
 		return nil
 	}
-	return &Succession{Shared: m.Shared, Leases: DecodeLeases(m.Leases)}
+	return &Succession{Shared: m.Shared, Leases: DecodeLeases(m.Leases), Imported: m.Imported}
 }
 
 // Encode converts l, which may be nil, to its protobuf form.

@@ -125,15 +125,21 @@ func (o *Opening) seal() (subscribed bool) {
 	return len(o.members) > 0
 }
 
-// catchUp waits until the state machines have applied all that was committed. Channels have no read barrier.
+// catchUp waits until the state machines have applied all that was committed, and the channels' consumers have received it.
 // It returns nil if the opening ends meanwhile, since the context then has the cause.
 func (o *Opening) catchUp() error {
+	var channels sync.WaitGroup // concurrently, so that the waits for absent readers do not add up
+	ctx, cancel := context.WithCancel(o.ctx)
+	defer cancel()
+	defer channels.Wait()
 	for _, m := range o.members {
 		if m.machine == nil {
+			channels.Go(func() { awaitReceived(ctx, m.sub) })
 			continue
 		}
 		err := m.sub.ReadBarrier(o.ctx)
 		if ended := o.ctx.Err() != nil || ending.Of(m.sub) != nil; err != nil && !ended {
+			cancel()
 			return err
 		}
 	}

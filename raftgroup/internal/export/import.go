@@ -22,6 +22,8 @@ import (
 type Builder struct {
 	Genesis api.Genesis
 	LocalID uint64
+	// OriginalVoters is how many voters an imported group had when it was exported.
+	OriginalVoters int
 
 	env          *hostenv.Env
 	record       grouppb.Replica
@@ -88,7 +90,8 @@ func (b *Builder) Discard() error {
 }
 
 // Import builds and commits a replica of group from a stream. After an error nothing is left.
-func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, api.ExportInfo, error) {
+// online says that the node runs, and may have peers that can take voters.
+func Import(env *hostenv.Env, from io.Reader, group id.Group, online bool) (*Builder, api.ExportInfo, error) {
 	d, err := newDecoder(from, group, env.Node)
 	if err != nil {
 		return nil, api.ExportInfo{}, err
@@ -97,7 +100,7 @@ func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, api.Exp
 	if err != nil {
 		return nil, api.ExportInfo{}, err
 	}
-	genesis := api.Genesis{Group: group, Members: base.Members, Options: base.Options, Succession: &api.Succession{Shared: d.head.LastIndex}}
+	genesis := api.Genesis{Group: group, Members: base.Members, Options: base.Options, Succession: &api.Succession{Shared: d.head.LastIndex, Imported: online}}
 	if err := env.ReadRandom(genesis.Token[:]); err != nil {
 		return nil, api.ExportInfo{}, err
 	}
@@ -108,6 +111,7 @@ func Import(env *hostenv.Env, from io.Reader, group id.Group) (*Builder, api.Exp
 	if err := b.load(d, base); err != nil {
 		return nil, api.ExportInfo{}, errors.Join(err, b.Discard())
 	}
+	b.OriginalVoters = len(d.fork.Original.Conf.GetVoters())
 	return b, d.info(), nil
 }
 

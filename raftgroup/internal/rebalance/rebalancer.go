@@ -276,6 +276,11 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 			lazymap.Put(&v.InUse, s.Node, true)
 		}
 	}
+	if g.SessionsHeld {
+		for _, node := range st.Members {
+			lazymap.Put(&v.InUse, node, true)
+		}
+	}
 	return v
 }
 

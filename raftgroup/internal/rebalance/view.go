@@ -39,6 +39,7 @@ type View struct {
 	SlowClock       bool // the node has so many active groups that heartbeats are stretched
 	Passive         bool // no subscription keeps a learner on its node
 	SessionsMissing bool // a session's grace period is running
+	SessionsHeld    bool // no session may open yet, so any member may have a subscriber
 }
 
 // preferred returns the data center that the group's options prefer, or else the cluster does.

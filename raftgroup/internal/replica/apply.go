@@ -59,6 +59,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 			g.sessions.onOwnBatch(g, sub, o)
 		}
 	case grouplog.KindSessionOpen:
+		g.noteSessionOpened(o.Index)
 		g.sessions.onSessionOpen(g, o)
 		if g.timing != nil {
 			g.timing.leases.Opened()

@@ -38,6 +38,7 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 		return
 	}
 	g.statusDirty, g.leader.changeProposedAt = true, time.Time{}
+	g.followImport()
 	ended, replaced := g.replacement.follow(g.state, o.Conf)
 	if g.isLeader() {
 		g.leader.changeIndex = g.lastIndex

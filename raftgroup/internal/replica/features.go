@@ -122,6 +122,11 @@ func isAwayLearner(env *hostenv.Env, st *grouplog.State, node id.Node) bool {
 // admitEntry decides whether a proposal goes to Raft, and stamps it if this replica leads.
 func (d *leaderDuties) admitEntry(g *Replica, data []byte) bool {
 	kind, _, _ := grouplog.EntryKind(data) // proposals were checked on arrival
+	if kind == grouplog.KindSessionOpen {
+		if g.followImport(); g.holdsSessions() {
+			return false
+		}
+	}
 	switch {
 	case !g.isLeader(): // Raft forwards it, unless this step has just won an election
 		return kind < grouplog.KindFeatureLevel || g.rn.BasicStatus().RaftState != raft.StateLeader

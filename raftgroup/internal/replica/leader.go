@@ -114,6 +114,7 @@ func (d *leaderDuties) tick(g *Replica) {
 	if g.now.Sub(d.recentAt) >= g.election() {
 		d.earlierIndex, d.recentIndex, d.recentAt = d.recentIndex, g.state.Index, g.now
 	}
+	g.followImport()
 	nodes := g.host.LiveNodes()
 	d.repeatOffers(g.rn, g.now)
 	d.requestSnapshot(g, nodes)

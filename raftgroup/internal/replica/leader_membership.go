@@ -24,6 +24,7 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.Level, g.health.withoutFull(g.state, nodes)),
 		Sites: g.pairedSites(), TransferredAt: d.transferredAt, Transferring: st.LeadTransferee != raft.None, ChangePending: d.changePending(g.now),
 		Writing: g.disk.isWritingEntries(), SlowClock: g.slow.pause > 0, Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
+		SessionsHeld: g.holdsSessions(),
 	}
 	g.rn.WithProgress(func(member uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(member)

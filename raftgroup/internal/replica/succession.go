@@ -23,6 +23,7 @@ const (
 type succession struct {
 	since        time.Time     // when this replica started, which is after the replaced history ended
 	ttl          time.Duration // the longest that is known of that history
+	importWait   *importWait   // nil unless the group is an import that may still have to wait for its voters
 	level2Record               // the epoch
 }
 
@@ -33,6 +34,9 @@ func newSuccession(replaced *api.Succession, now time.Time) *succession {
 	s := &succession{since: now}
 	if replaced.Leases != nil {
 		s.ttl = replaced.Leases.TTL
+	}
+	if replaced.Imported {
+		s.importWait = new(importWait)
 	}
 	return s
 }

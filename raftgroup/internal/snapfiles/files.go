@@ -34,7 +34,7 @@ type Files struct {
 	mu      sync.Mutex           // guards what follows, and is held over no I/O
 	named   [2]snapshot.Ref      // held and previous
 	pinned  map[snapshot.Ref]int // being fetched, or made and not announced: how many want it
-	sending map[transfer]int     // how many are under way
+	sending map[transfer]sending
 }
 
 // Pin keeps a file that no frame names yet; unpin lets it go.

@@ -3,8 +3,10 @@ package subscription
 import (
 	"fmt"
 	"runtime"
+	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -42,7 +44,7 @@ func (d *deliverer) applyShare() {
 type channelBytes struct {
 	ch     chan []byte           // of at most commitBuffer places
 	limit  uint64                // at most maxCommitBytes
-	count  uint                  // of commits sent
+	count  atomic.Uint64         // of commits sent; anyone may read it
 	total  uint64                // of their bytes
 	before *[commitBuffer]uint64 // total as it was before each of the last commits; a ring
 }
@@ -63,13 +65,12 @@ func (c *channelBytes) fits(size int) bool {
 
 // ofLast returns the bytes of the last n commits, from 1 to commitBuffer.
 func (c *channelBytes) ofLast(n int) uint64 {
-	return c.total - c.before[(c.count-uint(n))%commitBuffer]
+	return c.total - c.before[(c.count.Load()-uint64(n))%commitBuffer]
 }
 
 // sent notes that a commit was sent.
 func (c *channelBytes) sent(size int) {
-	c.before[c.count%commitBuffer] = c.total
-	c.count++
+	c.before[(c.count.Add(1)-1)%commitBuffer] = c.total
 	c.total += uint64(size)
 }
 
@@ -133,4 +134,13 @@ func (c *commitChannel) startSlowTimer() *time.Timer {
 		c.slowTimer.Reset(c.cfg.SlowConsumerAfter)
 	}
 	return c.slowTimer
+}
+
+// receipt describes the commit channel, for any goroutine. Delivery reaches the entry that opened the session only after
+// it has sent all earlier commits. The order of the reads keeps Sent from being too low, and Received from being too high.
+func (dl *delivery) receipt() receipt.State {
+	session := dl.session.Load()
+	current := session != 0 && dl.deliveredIndex.Load() >= session
+	sent := int64(dl.commits.count.Load())
+	return receipt.State{Current: current, Sent: sent, Received: max(sent-int64(len(dl.commits.ch)), 0), SnapshotDue: dl.outstanding() != nil}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
@@ -16,6 +17,8 @@ import (
 type link struct {
 	//lint:ignore U1000 package ending uses its promoted method
 	endingSignal
+	//lint:ignore U1000 package receipt uses its promoted method
+	receiptProbe
 
 	env    *hostenv.Env
 	owner  Owner
@@ -43,6 +46,11 @@ type link struct {
 //
 //lint:ignore U1000 see link
 type endingSignal = ending.Signal
+
+// receiptProbe is embedded without exporting a field.
+//
+//lint:ignore U1000 see link
+type receiptProbe = receipt.Probe
 
 // source returns the replica that the subscription is attached to, or nil.
 func (l *link) source() Source {

@@ -19,7 +19,7 @@ type Manual struct {
 	base    []byte
 	based   bool
 	ended   bool
-	noted   uint // commits that steps had delivered directly at the last News
+	noted   uint64 // commits that steps had delivered directly at the last News
 }
 
 // NewManual drives a subscription in place of Start.
@@ -148,8 +148,8 @@ func (m *Manual) Begin() bool {
 
 // News implements raftgroup.Manual.News, which has the contract.
 func (m *Manual) News() bool {
-	delivered := m.noted != m.s.delivery.commits.count
-	m.noted = m.s.delivery.commits.count
+	delivered := m.noted != m.s.delivery.commits.count.Load()
+	m.noted = m.s.delivery.commits.count.Load()
 	select {
 	case <-m.s.delivery.news:
 		return true

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
@@ -68,6 +69,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		s.proposals.proposeCh = make(chan []byte, proposeBuffer)
 		s.proposals.unsubscribing = make(chan struct{}, 1)
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
+		receipt.Provide(s, s.delivery.receipt)
 	}
 	return s, Port{s}
 }
