@@ -43,10 +43,12 @@ func newCloud(t *testing.T, settings ...string) *cloud {
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
 			t.Setenv(name, "")
+			_ = os.Unsetenv(name) // the SDK tells an empty variable from a missing one; t.Setenv restores it
 		}
 	}
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	t.Setenv("AWS_MAX_ATTEMPTS", "1")
 	t.Setenv("AWS_REGION", "eu-west-1")
 	c := &cloud{t: t}
 	c.set(settings...)
@@ -75,7 +77,7 @@ func (c *cloud) must(err error) {
 func (c *cloud) open(config Config) archive.Store {
 	c.t.Helper()
 	config.Bucket = cmp.Or(config.Bucket, "bucket")
-	store, err := newStore(config, func(*http.Transport) http.RoundTripper { return c })
+	store, err := newStore(config, func(*http.Transport) http.RoundTripper { return c }, &http.Client{Transport: c, Timeout: roleTimeout})
 	c.must(err)
 	return store
 }
@@ -104,7 +106,7 @@ func signingKey(r *http.Request) string {
 
 func (c *cloud) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	c.mu.Lock()
-	c.requests = append(c.requests, strings.TrimSpace(r.Method+" "+r.URL.Host+" "+signingKey(r)))
+	c.requests = append(c.requests, strings.TrimSpace(cmp.Or(r.Method, http.MethodGet)+" "+r.URL.Host+" "+signingKey(r)))
 	hook := c.hook
 	c.mu.Unlock()
 	var a *answer

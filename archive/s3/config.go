@@ -2,16 +2,13 @@ package s3
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/copycat-replication/copycat"
@@ -26,7 +23,8 @@ type Config struct {
 	// Endpoint is the URL of the server, which is used as given. Default: AWS_ENDPOINT_URL_S3, then AWS_ENDPOINT_URL,
 	// then the profile's endpoint_url, then AWS itself.
 	Endpoint string
-	// Region defaults to AWS_REGION, then AWS_DEFAULT_REGION. Without one, the store asks the server.
+	// Region defaults to AWS_REGION, then AWS_DEFAULT_REGION, then the profile's region, which the server may correct.
+	// Without one, the store asks the server.
 	Region string
 	// PathStyle says whether the bucket is part of the path or of the host name. By default it is part of the
 	// host name only for AWS and the providers that require that.
@@ -75,76 +73,28 @@ func Open(location string) (archive.Store, error) {
 }
 
 // New returns the store that c describes. It sends no request. Its error is [copycat.ErrConfig].
-func New(c Config) (archive.Store, error) { return newStore(c, systemNetwork) }
+func New(c Config) (archive.Store, error) { return newStore(c, systemNetwork, nil) }
 
-func newStore(c Config, network network) (archive.Store, error) {
+// newStore sends the requests for S3 to network, and those for credentials to sdkClient unless that is nil.
+func newStore(c Config, network network, sdkClient aws.HTTPClient) (archive.Store, error) {
 	if err := s3utils.CheckValidBucketName(c.Bucket); err != nil {
 		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
 	}
 	if (c.AccessKeyID == "") != (c.SecretAccessKey == "") {
 		return nil, fmt.Errorf("%w: set both AccessKeyID and SecretAccessKey, or neither", copycat.ErrConfig)
 	}
-	s := &store{bucket: c.Bucket, sources: &sources{config: c, network: network}}
-	s.keys = &keyCache{fetch: s.sources.fetch}
+	s := &store{bucket: c.Bucket, network: network, sources: &sources{config: c, client: sdkClient}}
+	s.keys = &keyCache{fetch: s.fetchKeys, haveChanged: s.sources.haveChanged}
 	if prefix := strings.Trim(c.Prefix, "/"); prefix != "" {
 		if !fs.ValidPath(prefix) || prefix == "." {
 			return nil, fmt.Errorf("%w: a part of the prefix is empty, or only one or two dots", copycat.ErrConfig)
 		}
 		s.prefix = prefix + "/"
 	}
-	if err := s.connect(c, network); err != nil {
+	first, err := s.connect(readSettings(), nil)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
 	}
+	s.connection.Store(first)
 	return s, nil
-}
-
-// connect creates the client. It sends no request.
-func (s *store) connect(c Config, network network) error {
-	files, _ := readProfiles() // a request reports the error if it needs the profile's credentials
-	given := cmp.Or(c.Endpoint, files.endpoint("s3"))
-	endpoint, ok := parseEndpoint(cmp.Or(given, "s3.amazonaws.com"))
-	if !ok || strings.Trim(endpoint.Path, "/") != "" {
-		return errors.New("write the endpoint as https://HOST[:PORT] or http://HOST[:PORT]")
-	}
-	transport, err := newTransport(false, cmp.Or(c.CAFile, files.caBundle()))
-	if err != nil {
-		return fmt.Errorf("the CA file: %w", err)
-	}
-	options := &minio.Options{
-		Creds: credentials.New(s.keys), Secure: endpoint.Scheme == "https", MaxRetries: attempts,
-		Region: cmp.Or(c.Region, regionFromEnvironment()), Transport: watchStalls(network(transport)),
-	}
-	// minio signs the requests for a directory bucket with session keys of its own, and derives the host from its name.
-	if given != "" && s3utils.IsAmazonEndpoint(*endpoint) && !s3utils.IsS3ExpressBucket(c.Bucket) {
-		options.Transport = s.pinHost(endpoint, options.Transport)
-	}
-	if c.PathStyle != nil {
-		options.BucketLookup = minio.BucketLookupDNS
-		if *c.PathStyle {
-			options.BucketLookup = minio.BucketLookupPath
-		}
-	}
-	if s.client, err = minio.NewCore(endpoint.Host, options); err != nil {
-		return err
-	}
-	s.client.SetS3EnableDualstack(isTrue("AWS_USE_DUALSTACK_ENDPOINT") || strings.Contains(given, ".dualstack."))
-	return nil
-}
-
-func regionFromEnvironment() string {
-	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-}
-
-// parseEndpoint takes a bare host for an HTTPS URL.
-func parseEndpoint(text string) (_ *url.URL, ok bool) {
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
-	u, err := url.Parse(text)
-	if err != nil {
-		return nil, false
-	}
-	isHTTP := u.Scheme == "https" || u.Scheme == "http"
-	hasExtras := u.User != nil || u.RawQuery != ""
-	return u, isHTTP && u.Host != "" && !hasExtras
 }

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// rereadAfter is how soon the store notices that keys without an expiry were replaced.
+	// rereadAfter is how soon the store notices a changed file, or that keys without an expiry were replaced.
 	rereadAfter = time.Minute
 	// refreshBefore is how long before their expiry temporary keys are replaced.
 	refreshBefore = 5 * time.Minute
@@ -25,17 +25,20 @@ const (
 // keyCache holds the keys that sign requests. It replaces them before they expire, and keeps them for as long as
 // they are valid if that fails. It implements minio's credentials.Provider, which only reads what ensure has fetched.
 type keyCache struct {
-	fetch func(context.Context) (credentials.Value, error) // called by one goroutine at a time
+	// One goroutine at a time calls these. haveChanged reports whether the settings differ from those of the last keys.
+	fetch       func(ctx context.Context, hasValidKeys bool) (credentials.Value, error)
+	haveChanged func() bool
 
 	mu       sync.Mutex
 	current  credentials.Value
 	previous credentials.Value // a request in flight may be signed with these
 	rejected bool              // the server no longer knows the current keys
+	renewal  time.Time         // when to fetch keys even if no setting has changed
 	due      time.Time         // of the next refresh
 	running  *refresh          // or nil
 }
 
-// refresh is one call of fetch. It outlives the request that has started it, by refreshTimeout at most.
+// refresh is one look at the settings, and a call of fetch if that is needed. It outlives the request that has started it, by refreshTimeout at most.
 type refresh struct {
 	done chan struct{}
 	err  error // set before done is closed
@@ -51,7 +54,7 @@ func (c *keyCache) ensure(ctx context.Context) error {
 	}
 	if c.running == nil {
 		c.running = &refresh{done: make(chan struct{})}
-		go c.run(c.running)
+		go c.run(c.running, valid, !time.Now().Before(c.renewal))
 	}
 	r := c.running
 	c.mu.Unlock()
@@ -77,11 +80,14 @@ func (c *keyCache) isValidLocked() bool {
 	return c.current.AccessKeyID != "" && !expired && !c.rejected
 }
 
-func (c *keyCache) run(r *refresh) {
+func (c *keyCache) run(r *refresh, valid, renewalDue bool) {
 	defer close(r.done)
+	if valid && !renewalDue && !c.haveChanged() && c.postpone() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 	defer cancel()
-	keys, err := c.fetch(ctx)
+	keys, err := c.fetch(ctx, valid)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,7 +108,24 @@ func (c *keyCache) run(r *refresh) {
 	default:
 		pause = min(pause, left/2)
 	}
-	c.due = time.Now().Add(pause)
+	c.renewal = time.Now().Add(pause)
+	c.scheduleLocked()
+}
+
+// postpone ends a refresh without new keys, unless the server has rejected the current ones meanwhile.
+func (c *keyCache) postpone() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.isValidLocked() {
+		return false
+	}
+	c.running = nil
+	c.scheduleLocked()
+	return true
+}
+
+func (c *keyCache) scheduleLocked() {
+	c.due = time.Now().Add(min(time.Until(c.renewal), rereadAfter))
 }
 
 // replace fetches keys in place of those that the server has rejected, unless another request has done so. It

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -42,15 +43,12 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 		"only a region":  {"region = us-west-2", "GET 127.0.0.1, " + toBucket + "agent1", ""},
 		"endpoints": {"role_arn = r\nsource_profile = base\nendpoint_url = https://all.test\nservices = s\n[services s]\nsts =\n  endpoint_url = https://sts.test",
 			"POST sts.test base, PUT all.test r", ""},
-		"no source":      {"role_arn = r", "", "exactly one of"},
-		"missing source": {"role_arn = r\nsource_profile = typo", "", `"typo"`},
-		"circle":         {"role_arn = r\nsource_profile = backups", "", "circle"},
+		"login":          {"sso_role_name = r\nsso_account_id = 1\nsso_region = eu-west-1\nsso_start_url = https://sso.test", "", "aws sso login"},
+		"missing source": {"role_arn = r\nsource_profile = typo", "", "typo"},
+		"circle":         {"role_arn = r\nsource_profile = backups", "", "failed to load assume role"},
 		"mfa":            {"role_arn = r\nsource_profile = base\nmfa_serial = m", "", "MFA"},
-		"other agent":    {"role_arn = r\ncredential_source = Ec2InstanceMetadata", "", "credential_source"},
-		"login":          {"login_session = arn", "", "no keys"},
-		"half":           {"aws_secret_access_key = " + secret, "", "only one of"},
-		"no SSO login":   {"sso_role_name = r\nsso_account_id = 1\nsso_start_url = https://sso.test", "", "aws sso login"},
-		"corrupt":        {secret, "", "cannot be read"},
+		"other agent":    {"role_arn = r\ncredential_source = Ec2InstanceMetadata", "", "AWS_EC2_METADATA_DISABLED"},
+		"half":           {"aws_secret_access_key = " + secret, "", "partial credentials"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			aws := newCloud(t, withAgent, baseKeys, "~/token=t", "AWS_PROFILE=backups", "~/.aws/config=[profile backups]\n"+c.profile+"\n")
@@ -72,40 +70,111 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 	}
 }
 
-func TestNamedFileIsNotPassedOver(t *testing.T) {
+// Settings that name no credentials must not keep the store from those that it has.
+func TestLeftoversAreIgnored(t *testing.T) {
 	const (
 		config, credentials = "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"
-		onlyRegion          = "~/.aws/config=[default]\nregion = us-west-2"
-		keys                = "[default]\naws_access_key_id = file\naws_secret_access_key = s"
 		byAgent             = "GET 127.0.0.1, " + toBucket + "agent1"
 	)
+	webIdentity := []string{"AWS_WEB_IDENTITY_TOKEN_FILE=~/token", "~/token=t", "AWS_ROLE_ARN=r"}
 	for name, c := range map[string]struct {
-		settings          []string
-		requests, failure string
+		settings []string
+		requests string
 	}{
-		"missing config":                {[]string{config + "=~/typo"}, "", config},
-		"missing config, web identity":  {[]string{config + "=~/typo", "AWS_WEB_IDENTITY_TOKEN_FILE=~/token", "~/token=t", "AWS_ROLE_ARN=r"}, "", config},
-		"missing config, named profile": {[]string{config + "=~/typo", "AWS_PROFILE=backups"}, "", config},
-		"missing credentials":           {[]string{credentials + "=~/typo"}, "", credentials},
-		"missing credentials, a region": {[]string{credentials + "=~/typo", onlyRegion}, "", credentials},
-		"keys in the other file":        {[]string{config + "=~/typo", "~/.aws/credentials=" + keys}, toBucket + "file", ""},
-		"null device":                   {[]string{config + "=" + os.DevNull, credentials + "=" + os.DevNull}, byAgent, ""},
-		"empty config":                  {[]string{config + "=~/empty", "~/empty="}, byAgent, ""},
-		"empty credentials":             {[]string{credentials + "=~/empty", "~/empty="}, "", credentials},
-		"empty file, named profile":     {[]string{credentials + "=~/empty", "~/empty=", "AWS_PROFILE=backups"}, "", credentials},
+		"missing config":                {[]string{config + "=~/typo"}, byAgent},
+		"missing credentials":           {[]string{credentials + "=~/typo"}, byAgent},
+		"null device":                   {[]string{config + "=" + os.DevNull, credentials + "=" + os.DevNull}, byAgent},
+		"empty files":                   {[]string{config + "=~/empty", credentials + "=~/empty", "~/empty="}, byAgent},
+		"other profiles":                {[]string{baseKeys}, byAgent},
+		"blank keys":                    {[]string{"~/.aws/credentials=[default]\naws_access_key_id =\naws_secret_access_key ="}, byAgent},
+		"stray line":                    {[]string{"~/.aws/config=[default]\nno setting"}, byAgent},
+		"role without token":            {[]string{"AWS_ROLE_ARN=r"}, byAgent},
+		"half a pair":                   {[]string{"AWS_ACCESS_KEY_ID=id"}, byAgent},
+		"comment after a tab":           {[]string{"~/.aws/credentials=[default]\naws_access_key_id = file\t; old\naws_secret_access_key = s"}, toBucket + "file"},
+		"web identity":                  {append(webIdentity, config+"=~/typo"), toSTS + ", " + toBucket + "r"},
+		"dual stack beside an endpoint": {append(webIdentity, "AWS_USE_DUALSTACK_ENDPOINT=true", "AWS_ENDPOINT_URL=https://all.test"), "POST all.test, PUT all.test r"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			aws := newCloud(t, append([]string{withAgent}, c.settings...)...)
 			err := aws.open(Config{}).Create(t.Context(), "x", nil)
-			if got := aws.seen(); got != c.requests {
-				t.Errorf("the requests are %q, want %q", got, c.requests)
-			}
-			if c.failure == "" {
-				aws.must(err)
-			} else {
-				expectPassing(t, err, c.failure)
+			if got := aws.seen(); err != nil || got != c.requests {
+				t.Errorf("the requests are %q, want %q: %v", got, c.requests, err)
 			}
 		})
+	}
+}
+
+func TestWebIdentityNeedsNoRegion(t *testing.T) {
+	aws := newCloud(t, "AWS_REGION=", "AWS_WEB_IDENTITY_TOKEN_FILE=~/token", "~/token=t", "AWS_ROLE_ARN=r")
+	for want, config := range map[string]Config{
+		"POST sts.us-east-1.amazonaws.com, PUT other.test r": {Endpoint: "other.test", Region: "here"},
+		toSTS + ", " + toBucket + "r":                        {Region: "eu-west-1"},
+	} {
+		err := aws.open(config).Create(t.Context(), "x", nil)
+		if got := aws.seen(); err != nil || got != want {
+			t.Errorf("the requests are %q, want %q: %v", got, want, err)
+		}
+	}
+}
+
+func TestCredentialProcess(t *testing.T) {
+	echo, err := exec.LookPath("echo")
+	if err != nil {
+		t.Skip("this system has no echo")
+	}
+	aws := newCloud(t, "~/.aws/config=[default]\ncredential_process = echo "+secret)
+	expectPassing(t, aws.open(Config{}).Create(t.Context(), "x", nil), "credential_process")
+
+	aws.set("PATH=~/no-shell", "~/.aws/config=[default]\ncredential_process = "+echo+` {"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}`)
+	err = aws.open(Config{}).Create(t.Context(), "x", nil)
+	if got := aws.seen(); err != nil || got != toBucket+"process" {
+		t.Errorf("without a shell, the requests are %q: %v", got, err)
+	}
+}
+
+// The keys are valid for an hour, so only the look at the files can replace them.
+func TestFilesTakeEffectWithinAMinute(t *testing.T) {
+	aws := newCloud(t, withAgent, "AWS_CONFIG_FILE=~/late")
+	synctest.Test(t, func(t *testing.T) {
+		store := aws.open(Config{})
+		expectRequests := func(want string) {
+			t.Helper()
+			err := store.Create(t.Context(), "x", nil)
+			if got := aws.seen(); err != nil || got != want {
+				t.Errorf("the requests are %q, want %q: %v", got, want, err)
+			}
+			time.Sleep(time.Minute)
+		}
+		expectRequests("GET 127.0.0.1, " + toBucket + "agent1")
+		expectRequests(toBucket + "agent1")
+		for _, role := range []string{"first", "second"} {
+			aws.set(baseKeys, "~/late=[default]\nendpoint_url = https://late.test\nsource_profile = base\nrole_arn = "+role)
+			expectRequests("POST late.test base, PUT late.test " + role)
+			expectRequests("PUT late.test " + role)
+		}
+	})
+}
+
+func TestNoRefusalIsFinalWhileAFileIsAwaited(t *testing.T) {
+	for _, setting := range []string{"AWS_PROFILE=backups", "AWS_PROFILE=", withAgent} {
+		t.Run(setting, func(t *testing.T) {
+			aws := newCloud(t, "AWS_SHARED_CREDENTIALS_FILE=~/late", setting)
+			aws.intercept(func(r *http.Request) (*answer, error) {
+				if r.Method == http.MethodPut {
+					return errorAnswer(http.StatusForbidden, "AccessDenied"), nil
+				}
+				return nil, nil
+			})
+			expectPassing(t, aws.open(Config{}).Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
+		})
+	}
+}
+
+func TestAgentsAreAskedWithoutAProxy(t *testing.T) {
+	for host, want := range map[string]bool{"169.254.0.1": true, "fd00:ec2::1": true, "10.0.0.1": false, "sts.test": false} {
+		if got := isAgentAddress(host); got != want {
+			t.Errorf("%s: got %v", host, got)
+		}
 	}
 }
 
@@ -124,7 +193,7 @@ func TestOnlyARefusalBySTSIsFinal(t *testing.T) {
 	}
 	expectPassing(t, read(400, "InvalidIdentityToken", secret), "InvalidIdentityToken")
 	expectPassing(t, read(403, "SignatureDoesNotMatch", "Signature expired"), "expired")
-	expectPassing(t, read(200, "", ""), "no keys")
+	expectPassing(t, read(200, "", ""), "AWS_WEB_IDENTITY_TOKEN_FILE")
 	if err := read(403, "AccessDenied", ""); !errors.Is(err, ErrCredentials) {
 		t.Errorf("after AccessDenied: %v", err)
 	}
@@ -223,7 +292,7 @@ func TestFailuresThatAreNoRefusals(t *testing.T) {
 
 // An agent writes the credentials file after the start, and later revokes each key as soon as it has written the next.
 func TestCredentialsFileOfAnAgent(t *testing.T) {
-	aws := newCloud(t, withAgent, "AWS_SHARED_CREDENTIALS_FILE=~/vault/keys")
+	aws := newCloud(t, "AWS_SHARED_CREDENTIALS_FILE=~/vault/keys")
 	store := aws.open(Config{})
 	expectPassing(t, store.Create(t.Context(), "x", nil), "AWS_SHARED_CREDENTIALS_FILE")
 	aws.set("~/vault/keys=")

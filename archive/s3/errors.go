@@ -70,9 +70,13 @@ func (s *store) interpret(op string, answer minio.ErrorResponse) error {
 		return fmt.Errorf("%s; %s", notRefusals[code], said)
 	case expired && !s.sources.areFixed():
 		return fmt.Errorf("the keys have expired, and will be fetched again; %s", said)
-	case status == http.StatusMovedPermanently || code == minio.AuthorizationHeaderMalformed || code == minio.InvalidRegion:
+	case isWrongRegion(answer) && status != http.StatusTemporaryRedirect:
 		return fmt.Errorf("%w in this region: %s", ErrNoBucket, said)
 	case status == http.StatusForbidden || status == http.StatusUnauthorized || strings.HasSuffix(code, "Token"):
+		// Until an agent has written its file, the SDK signs with the machine's role, which may have no access.
+		if awaited := readSettings().awaitedFile(); awaited != "" && !s.sources.areFixed() {
+			return fmt.Errorf("%s, and %s", awaited, said)
+		}
 		return fmt.Errorf("%w: %s", ErrCredentials, said)
 	case status == http.StatusNotImplemented && op == "create":
 		return fmt.Errorf("%w: the archive needs conditional writes (If-None-Match), and %s", copycat.ErrConfig, said)

@@ -18,5 +18,5 @@ func NewPatient(c Config) (archive.Store, error) {
 			}
 			return next.RoundTrip(r.WithContext(context.WithoutCancel(r.Context())))
 		})
-	})
+	}, nil)
 }

@@ -27,6 +27,7 @@ func isolate(t *testing.T) {
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
 			t.Setenv(name, "")
+			_ = os.Unsetenv(name) // the SDK tells an empty variable from a missing one; t.Setenv restores it
 		}
 	}
 	t.Setenv("HOME", t.TempDir())
@@ -160,7 +161,8 @@ func TestSTSUsesTheCABundleAndTheEndpoint(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			_, _ = fmt.Fprint(w, "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>web</AccessKeyId>"+
-				"<SecretAccessKey>s</SecretAccessKey></Credentials></AssumeRoleWithWebIdentityResult></R>")
+				"<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>"+
+				"</Credentials></AssumeRoleWithWebIdentityResult></R>")
 		} else if got := r.Header.Get("Authorization"); !strings.Contains(got, "Credential=web/") {
 			t.Errorf("the request is signed with %q", got)
 		}
@@ -169,6 +171,7 @@ func TestSTSUsesTheCABundleAndTheEndpoint(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL", server.URL)
 	t.Setenv("AWS_ENDPOINT_URL_STS", server.URL)
 	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", write(t, "token"))
+	t.Setenv("AWS_ROLE_ARN", "r")
 	t.Setenv("AWS_CA_BUNDLE", write(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))))
 	if err := open(t, "s3://bucket").Create(t.Context(), "x", nil); err != nil {
 		t.Error(err)
@@ -176,11 +179,7 @@ func TestSTSUsesTheCABundleAndTheEndpoint(t *testing.T) {
 }
 
 func TestSourcesOfCredentials(t *testing.T) {
-	role := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/token") || strings.HasSuffix(r.URL.Path, "security-credentials/") {
-			_, _ = fmt.Fprint(w, "name")
-			return
-		}
+	role := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintf(w, `{"Code":"Success","AccessKeyId":"role","SecretAccessKey":%q,"Token":"t","Expiration":%q}`, secret, time.Now().Add(time.Hour).Format(time.RFC3339))
 	})
 	file := write(t, "[other]\naws_access_key_id = file\naws_secret_access_key = "+secret+"\n")
@@ -189,14 +188,14 @@ func TestSourcesOfCredentials(t *testing.T) {
 		set          variables
 		key, failure string
 	}{
-		"environment":  {variables{"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": secret, "AWS_SHARED_CREDENTIALS_FILE": file}, "env", ""},
-		"half":         {variables{"AWS_SECRET_ACCESS_KEY": secret}, "", "only one of"},
-		"profile":      {variables{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "other"}, "file", ""},
-		"no profile":   {variables{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "typo"}, "", `"typo"`},
-		"corrupt file": {variables{"AWS_SHARED_CREDENTIALS_FILE": write(t, "[default]\n"+secret+"\n")}, "", "cannot be read"},
-		"container":    {variables{"AWS_CONTAINER_CREDENTIALS_FULL_URI": role + "/role"}, "role", ""},
-		"machine":      {variables{"AWS_EC2_METADATA_SERVICE_ENDPOINT": role, "AWS_EC2_METADATA_DISABLED": "false"}, "role", ""},
-		"disabled":     {variables{"AWS_EC2_METADATA_SERVICE_ENDPOINT": role}, "", "AWS_EC2_METADATA_DISABLED"},
+		"environment":                   {variables{"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": secret, "AWS_SHARED_CREDENTIALS_FILE": file}, "env", ""},
+		"keys beside a missing profile": {variables{"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": secret, "AWS_PROFILE": "typo"}, "env", ""},
+		"half":                          {variables{"AWS_SECRET_ACCESS_KEY": secret}, "", "AWS_ACCESS_KEY_ID"},
+		"profile":                       {variables{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "other"}, "file", ""},
+		"no profile":                    {variables{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "typo"}, "", `"typo"`},
+		"corrupt file":                  {variables{"AWS_SHARED_CREDENTIALS_FILE": write(t, "[default]\n"+secret+"\n")}, "", "no keys"},
+		"container":                     {variables{"AWS_CONTAINER_CREDENTIALS_FULL_URI": role + "/role"}, "role", ""},
+		"disabled":                      {variables{"AWS_EC2_METADATA_SERVICE_ENDPOINT": role}, "", "AWS_EC2_METADATA_DISABLED"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			isolate(t)

@@ -1,138 +1,212 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
+	"net/netip"
+	"net/url"
+	"os/exec"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go/logging"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 const (
 	// roleTimeout bounds one request for keys.
 	roleTimeout = 5 * time.Second
-	// agentDialTimeout is short because a machine outside AWS may never answer at the metadata address.
-	agentDialTimeout = time.Second
+	// defaultRegion is where to ask if no region is set.
+	defaultRegion = "us-east-1"
 )
 
-// sources finds the credentials. It uses the first source that is set up, or fails with that source's name. Unlike
-// minio's chain it never passes on to the next source, and never falls back to anonymous requests.
+// sources gets keys from AWS's SDK, which decides where they come from. Each fetch loads the SDK's configuration
+// anew, because the SDK never reads a file twice. Only areFixed may be called concurrently.
 type sources struct {
-	config  Config
-	network network
-	// hadProfile keeps the machine's role from taking over while a credentials file is being replaced.
-	hadProfile bool
+	config Config
+	// client sends the SDK's requests. Nil means the system's network.
+	client aws.HTTPClient
+
+	used        settings // by the last successful fetch
+	fromProfile bool     // that fetch did not fall back to the role of the container or machine
 }
 
-// refusal is an error of a source that a retry would only repeat. All others may pass.
-type refusal struct{ error }
-
-func refuse(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
-
-// fetch wraps no cause, because a token file that is missing must not pass for a missing object.
-func (s *sources) fetch(ctx context.Context) (credentials.Value, error) {
-	keys, err := s.find(ctx)
-	if err == nil {
-		return keys, nil
-	}
-	if _, final := errors.AsType[refusal](err); final {
-		return keys, fmt.Errorf("%w: %s", ErrCredentials, err.Error())
-	}
-	return keys, errors.New("the S3 credentials are not available: " + err.Error())
-}
-
-func (s *sources) find(ctx context.Context) (credentials.Value, error) {
+// fixedKeys returns the keys of the Config or the environment, which may be empty. They work whatever the files say.
+func (s *sources) fixedKeys() aws.Credentials {
 	if c := s.config; c.AccessKeyID != "" {
-		return credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken}, nil
+		return aws.Credentials{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken}
 	}
-	if keys, found, err := keysFromEnvironment(); found {
-		return keys, err
-	}
-	files, err := readProfiles()
-	if err != nil {
-		return credentials.Value{}, err
-	}
-	name, chosen := profileName()
-	p, exists := files.profiles[name]
-	expected := chosen || files.hasCredentials
-	lacksProfile := files.awaited != nil || (expected && !exists)
-	isSetUp := p.hasSource() || s.hadProfile
-	if isSetUp || lacksProfile {
-		keys, err := s.fromProfile(ctx, files, []string{name})
-		s.hadProfile = s.hadProfile || err == nil
-		return keys, err
-	}
-	switch {
-	case isSet("AWS_WEB_IDENTITY_TOKEN_FILE"):
-		r := role{arn: os.Getenv("AWS_ROLE_ARN"), session: os.Getenv("AWS_ROLE_SESSION_NAME")}
-		keys, err := s.assumeWithToken(ctx, files, r, os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"))
-		return keys, within("AWS_WEB_IDENTITY_TOKEN_FILE", err)
-	case isSet("AWS_ROLE_ARN"):
-		return credentials.Value{}, refuse("AWS_ROLE_ARN is set without AWS_WEB_IDENTITY_TOKEN_FILE")
-	}
-	keys, err := s.fromAgent(ctx)
-	return keys, within("there are none in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or in ~/.aws", err)
+	env, _ := config.NewEnvConfig() // an error concerns another variable
+	return env.Credentials
 }
 
 // areFixed reports whether the keys are of a kind that this process can never renew.
-func (s *sources) areFixed() bool {
-	_, found, _ := keysFromEnvironment() // half a pair has signed no request
-	return found || s.config.AccessKeyID != ""
-}
+func (s *sources) areFixed() bool { return s.fixedKeys().HasKeys() }
 
-// within puts the name of a source before its error, which may be nil.
-func within(source string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", source, err)
-}
+// haveChanged reports whether a fetch would use other settings than the last successful one.
+func (s *sources) haveChanged() bool { return !reflect.DeepEqual(readSettings(), s.used) }
 
-func isSet(variable string) bool { return os.Getenv(variable) != "" }
-
-func isTrue(variable string) bool { return strings.EqualFold(os.Getenv(variable), "true") }
-
-func keysFromEnvironment() (keys credentials.Value, found bool, _ error) {
-	keys.AccessKeyID = cmp.Or(os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_ACCESS_KEY"))
-	keys.SecretAccessKey = cmp.Or(os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SECRET_KEY"))
-	keys.SessionToken = os.Getenv("AWS_SESSION_TOKEN")
-	if (keys.AccessKeyID == "") != (keys.SecretAccessKey == "") {
-		return keys, true, refuse("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set")
-	}
-	return keys, keys.AccessKeyID != "", nil
-}
-
-func hasContainerAgent() bool {
-	return isSet("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") || isSet("AWS_CONTAINER_CREDENTIALS_FULL_URI")
-}
-
-// fromAgent asks the container's agent if there is one, and otherwise the virtual machine's metadata service.
-// No failure of theirs is final, because both may start, or learn of the role, later than this process.
-func (s *sources) fromAgent(ctx context.Context) (credentials.Value, error) {
-	// This transport uses no proxy, which must not see the answers of a link-local address.
-	direct := &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: agentDialTimeout}).DialContext}
-	agent := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout, Transport: s.network(direct)}}
-	name := "the container's credentials agent"
-	if !hasContainerAgent() {
-		if isTrue("AWS_EC2_METADATA_DISABLED") { // minio ignores this variable
-			return credentials.Value{}, refuse("AWS_EC2_METADATA_DISABLED rules the machine's role out")
+// fetch returns new keys. hasValidKeys says that the caller can do without them for now.
+func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (credentials.Value, error) {
+	keys := s.fixedKeys()
+	if !keys.HasKeys() {
+		var err error
+		if keys, err = s.askSDK(ctx, set, hasValidKeys); err != nil {
+			return credentials.Value{}, explainSource(set, err)
 		}
-		name = "the machine's role"
-		agent.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
 	}
-	keys, err := agent.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
-	return keys, within(name, cmp.Or(err, checkAnswer(keys)))
+	s.used = set
+	value := credentials.Value{AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken}
+	// The SDK cuts the life of a machine's keys to an hour. So they count as valid until the server rejects them.
+	if keys.CanExpire && keys.Source != ec2rolecreds.ProviderName {
+		value.Expiration = keys.Expires
+	}
+	return value, nil
 }
 
-func checkAnswer(keys credentials.Value) error {
-	if keys.AccessKeyID == "" || keys.SecretAccessKey == "" {
-		return errors.New("its answer has no keys")
+func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (none aws.Credentials, _ error) {
+	sdk, err := s.loadSDK(ctx, set)
+	if err != nil {
+		return none, refusal{fmt.Errorf("the AWS settings, with the profile %q: %w", set.profileName(), err)}
+	}
+	var chain []aws.CredentialSource
+	if described, ok := sdk.Credentials.(aws.CredentialProviderSource); ok {
+		chain = described.ProviderSources()
+	}
+	ofMachine := slices.Equal(chain, []aws.CredentialSource{aws.CredentialSourceIMDS})
+	ofContainer := slices.Equal(chain, []aws.CredentialSource{aws.CredentialSourceHTTP})
+	isFallback := ofMachine || ofContainer
+	const noKeys = "there are no keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or in the profile"
+	source := fmt.Sprintf("the profile %q", set.profileName())
+	switch {
+	case isFallback && s.fromProfile && hasValidKeys: // a role must not take over while a file is being replaced
+		return none, errors.New(source + " has lost its keys")
+	case slices.Contains(chain, aws.CredentialSourceIMDS) && set.env.EC2IMDSClientEnableState == imds.ClientDisabled:
+		return none, refusal{fmt.Errorf("%s %q, and AWS_EC2_METADATA_DISABLED rules the machine's role out", noKeys, set.profileName())}
+	case ofMachine:
+		source = noKeys + "; the machine's role"
+	case ofContainer:
+		source = noKeys + "; the container's credentials agent"
+	case slices.Contains(chain, aws.CredentialSourceEnvVarsSTSWebIDToken):
+		source = "AWS_WEB_IDENTITY_TOKEN_FILE"
+	}
+	keys, err := sdk.Credentials.Retrieve(ctx)
+	lacksShell := errors.Is(err, exec.ErrNotFound)
+	if lacksShell && set.profile.RoleARN == "" {
+		keys, err = runWithoutShell(ctx, set.profile.CredentialProcess)
+	}
+	if err == nil && !keys.HasKeys() {
+		err = errors.New("its answer has no keys")
+	}
+	if err != nil {
+		return none, fmt.Errorf("%s: %w", source, judgeSourceError(err))
+	}
+	s.fromProfile = !isFallback
+	return keys, nil
+}
+
+// loadSDK has the SDK choose the source of the keys.
+func (s *sources) loadSDK(ctx context.Context, set settings) (_ aws.Config, err error) {
+	client := s.client
+	if client == nil {
+		if client, err = s.systemClient(set); err != nil {
+			return aws.Config{}, err
+		}
+	}
+	return config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
+		o.SharedConfigFiles, o.SharedCredentialsFiles = set.files()
+		o.HTTPClient = client
+		o.EndpointCredentialOptions = func(agent *endpointcreds.Options) {
+			agent.HTTPClient = client
+			agent.Retryer = aws.NopRetryer{} // keyCache paces the retries
+		}
+		o.Logger = logging.Nop{}
+		// keyCache needs the true expiry, to use the keys until then.
+		o.CredentialsCacheOptions = func(cache *aws.CredentialsCacheOptions) { cache.ExpiryWindow = 0 }
+		o.DefaultRegion = defaultRegion
+		isAWS := s.config.Endpoint == "" && set.endpoint("S3") == ""
+		if isAWS && s.config.Region != "" { // another server's region means nothing to STS
+			o.DefaultRegion = s.config.Region
+		}
+		if given := set.endpoint("STS"); given != "" {
+			return useSTSEndpoint(o, given)
+		}
+		return nil
+	})
+}
+
+// useSTSEndpoint has roles assumed at an endpoint as it was given. When the SDK looks for credentials, it ignores the
+// endpoint for all services, and would send a private server's token to AWS.
+func useSTSEndpoint(o *config.LoadOptions, given string) error {
+	endpoint, ok := parseEndpoint(given)
+	if !ok {
+		return errors.New("write the endpoint of STS as https://HOST[:PORT]")
+	}
+	redirect := func(client *sts.Client) *sts.Client {
+		return sts.New(client.Options(), func(o *sts.Options) {
+			o.BaseEndpoint = new(endpoint.String())
+			o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled // the SDK refuses both beside an endpoint
+			o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
+		})
+	}
+	// The SDK calls each of these twice, the first time without a client.
+	o.AssumeRoleCredentialOptions = func(role *stscreds.AssumeRoleOptions) {
+		if client, ok := role.Client.(*sts.Client); ok {
+			role.Client = redirect(client)
+		}
+	}
+	o.WebIdentityRoleCredentialOptions = func(role *stscreds.WebIdentityRoleOptions) {
+		if client, ok := role.Client.(*sts.Client); ok {
+			role.Client = redirect(client)
+		}
 	}
 	return nil
+}
+
+// systemClient trusts the configured CAs beside the system's, because a private S3 server may be used with AWS's own STS.
+func (s *sources) systemClient(set settings) (aws.HTTPClient, error) {
+	trusting, err := newTransport(true, s.config.CAFile, set.caBundle())
+	if err != nil {
+		return nil, fmt.Errorf("the CA file: %w", err)
+	}
+	return awshttp.NewBuildableClient().WithTimeout(roleTimeout).WithTransportOptions(func(t *http.Transport) {
+		t.TLSClientConfig.RootCAs = trusting.TLSClientConfig.RootCAs
+		t.DisableKeepAlives = true
+		t.Proxy = func(request *http.Request) (*url.URL, error) {
+			if isAgentAddress(request.URL.Hostname()) {
+				return nil, nil
+			}
+			return http.ProxyFromEnvironment(request)
+		}
+	}), nil
+}
+
+// isAgentAddress reports whether a host is in the ranges of AWS's credentials agents. A proxy cannot reach this
+// machine's agent, and must not see its answers.
+func isAgentAddress(host string) bool {
+	address, _ := netip.ParseAddr(host) // a name is in no range
+	return address.IsLinkLocalUnicast() || netip.MustParsePrefix("fd00:ec2::/32").Contains(address)
+}
+
+// runWithoutShell runs a credential_process in a minimal image. The SDK needs sh for that.
+func runWithoutShell(ctx context.Context, line string) (aws.Credentials, error) {
+	program, arguments, _ := strings.Cut(line, " ")
+	return processcreds.NewProviderCommand(processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
+		command := exec.CommandContext(ctx, program, strings.Fields(arguments)...)
+		command.WaitDelay = time.Second
+		return command, nil
+	})).Retrieve(ctx)
 }

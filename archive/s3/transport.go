@@ -16,7 +16,7 @@ import (
 // idleTimeout ends the goroutines of a store that is no longer used, since it has no Close.
 const idleTimeout = 10 * time.Second
 
-// network turns the settings of a transport into what sends the requests. Every request of this package passes it.
+// network turns the settings of a transport into what sends the requests. Every request for S3 passes it.
 type network func(*http.Transport) http.RoundTripper
 
 func systemNetwork(t *http.Transport) http.RoundTripper { return t }

@@ -138,6 +138,9 @@ func TestImportsRunDownwards(t *testing.T) {
 			if strings.HasPrefix(path, "github.com/prometheus/") && s.pkg != "copycatprom" {
 				t.Errorf("%s imports %s, which only copycatprom may", s.name, path)
 			}
+			if strings.HasPrefix(path, "github.com/aws/") && s.pkg != "archive/s3" {
+				t.Errorf("%s imports %s, which only archive/s3 may", s.name, path)
+			}
 			if path == "log" && s.name != memberlistLog {
 				t.Errorf("%s imports log: logging goes through the user's slog.Logger", s.name)
 			}

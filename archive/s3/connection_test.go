@@ -1,0 +1,59 @@
+package s3
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestRegionAndHostFollowTheSettingsAndTheServer(t *testing.T) {
+	const (
+		profile = "~/.aws/config=[default]\n"
+		inWest  = profile + "region = us-west-2\n"
+	)
+	for name, c := range map[string]struct {
+		config  Config
+		setting string
+		hosts   string // of two writes
+	}{
+		"profile":           {Config{}, profile + "region = us-east-2", "s3.us-east-2 s3.us-east-2"},
+		"another region":    {Config{}, inWest, "s3.us-west-2 s3.us-east-2 s3.us-east-2"},
+		"parameter":         {Config{Region: "us-east-2"}, inWest, "s3.us-east-2 s3.us-east-2"},
+		"regional endpoint": {Config{Endpoint: "s3.us-east-2.amazonaws.com"}, inWest, "s3.us-east-2 s3.us-east-2"},
+		"global endpoint":   {Config{Endpoint: "s3.amazonaws.com", Region: "us-east-2"}, inWest, "s3 s3.us-east-2 s3.us-east-2"},
+		"FIPS":              {Config{}, inWest + "use_fips_endpoint = true", "s3-fips.us-west-2 s3-fips.us-east-2 s3-fips.us-east-2"},
+		"FIPS, no region":   {Config{}, "AWS_USE_FIPS_ENDPOINT=true", "s3-fips.us-east-1 s3-fips.us-east-2 s3-fips.us-east-2"},
+		"FIPS, dual stack": {Config{Region: "us-east-2"}, profile + "use_fips_endpoint = true\nuse_dualstack_endpoint = true",
+			"s3-fips.dualstack.us-east-2 s3-fips.dualstack.us-east-2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, "AWS_REGION=", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=s", c.setting)
+			aws.intercept(onlyInRegion("us-east-2"))
+			store := aws.open(c.config)
+			err := errors.Join(store.Create(t.Context(), "x", nil), store.Create(t.Context(), "y", nil))
+			hosts := strings.NewReplacer("PUT bucket.", "", ".amazonaws.com id", "", ",", "").Replace(aws.seen())
+			if err != nil || hosts != c.hosts {
+				t.Errorf("the hosts are %q, want %q: %v", hosts, c.hosts, err)
+			}
+		})
+	}
+}
+
+func TestGivenRegionIsNotCorrected(t *testing.T) {
+	aws := newCloud(t, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=s")
+	aws.intercept(onlyInRegion("us-east-2"))
+	if err := aws.open(Config{}).Create(t.Context(), "x", nil); !errors.Is(err, ErrNoBucket) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// onlyInRegion redirects the requests whose host or signature has another region.
+func onlyInRegion(region string) func(*http.Request) (*answer, error) {
+	return func(r *http.Request) (*answer, error) {
+		if strings.Contains(r.URL.Host, region) && strings.Contains(r.Header.Get("Authorization"), region) {
+			return nil, nil
+		}
+		return &answer{http.StatusMovedPermanently, "<Error><Code>PermanentRedirect</Code><Region>" + region + "</Region></Error>"}, nil
+	}
+}

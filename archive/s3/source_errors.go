@@ -1,0 +1,74 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
+	"github.com/aws/smithy-go"
+
+	"github.com/copycat-replication/copycat/internal/text/usertext"
+)
+
+// maxSourceError bounds the text of an error, which may quote a server's answer.
+const maxSourceError = 700
+
+// refusalCodes are those by which STS and the SSO portal say that the caller will not get the role.
+var refusalCodes = []string{
+	"AccessDenied", "IDPRejectedClaim", "InvalidClientTokenId", "RegionDisabledException", "SignatureDoesNotMatch", "ValidationError",
+	"UnauthorizedException", "ForbiddenException",
+}
+
+// refusal is an error of a source that a retry would only repeat. All others may pass.
+type refusal struct{ error }
+
+// judgeSourceError marks those errors of the SDK that are refusals. No failure of an agent is one, because the agent may
+// start, or learn of the role, later than this process.
+func judgeSourceError(err error) error {
+	if process, ok := errors.AsType[*processcreds.ProviderError](err); ok {
+		_, exited := errors.AsType[*exec.ExitError](process)
+		_, notFound := errors.AsType[*exec.Error](process)
+		if exited || notFound {
+			return process
+		}
+		// The SDK's error quotes the output, which may hold a secret.
+		return errors.New("credential_process has not printed JSON with Version 1, AccessKeyId and SecretAccessKey")
+	}
+	if _, ok := errors.AsType[*ssocreds.InvalidTokenError](err); ok {
+		return refusal{fmt.Errorf("%w; run aws sso login", err)}
+	}
+	operation, ok := errors.AsType[*smithy.OperationError](err)
+	if !ok || (operation.ServiceID != "STS" && operation.ServiceID != "SSO") {
+		return err
+	}
+	answer, ok := errors.AsType[smithy.APIError](operation)
+	if !ok {
+		return err
+	}
+	// STS has no code of its own for a wrong clock.
+	message := answer.ErrorMessage()
+	skewed := strings.Contains(message, "Signature expired") || strings.Contains(message, "Signature not yet current")
+	if slices.Contains(refusalCodes, answer.ErrorCode()) && !skewed {
+		return refusal{operation}
+	}
+	return operation
+}
+
+// explainSource turns a failed fetch into a documented error. It wraps no cause, because a token file that is missing
+// must not pass for a missing object.
+func explainSource(set settings, err error) error {
+	text := usertext.Shorten(redact(err.Error(), set.secrets()...), maxSourceError)
+	text = strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
+	if awaited := set.awaitedFile(); awaited != "" {
+		return fmt.Errorf("the S3 credentials are not available: %s, and %s", awaited, text)
+	}
+	if _, final := errors.AsType[refusal](err); final {
+		return fmt.Errorf("%w: %s", ErrCredentials, text)
+	}
+	return errors.New("the S3 credentials are not available: " + text)
+}
