@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// choose returns the only timeline that can be meant, or an *AmbiguousError. It picks the cluster first, and then one
-// of its timelines. If none covers the time, it returns one for which the caller will find that out.
+// choose returns the only timeline that can be meant, or an *AmbiguousError. If none covers the time, it returns one
+// for which the caller will find that out.
 func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error) {
 	founded := slices.DeleteFunc(families(all), func(f *family) bool { return min(foundingOf(f.cluster), f.first()) > at })
 	if len(founded) == 0 || len(all) == 1 {
@@ -19,26 +19,36 @@ func choose(ctx context.Context, all []*timeline, at instant) (*timeline, error)
 				return nil, err
 			}
 		}
-		if err := f.readDescent(ctx); err != nil {
-			return nil, err
-		}
 	}
-	f := chooseCluster(founded, at)
-	if f == nil {
-		return nil, ambiguous(ctx, founded, func(*timeline) bool { return true })
-	}
-	rivals, err := f.rivals(ctx, at)
+	rivals, err := candidates(ctx, founded, at)
 	if err != nil {
 		return nil, err
 	}
 	if len(rivals) > 1 {
-		return nil, ambiguous(ctx, []*family{f}, func(t *timeline) bool { return slices.Contains(rivals, t) })
+		return nil, ambiguous(ctx, founded, rivals)
 	}
 	return rivals[0], nil
 }
 
+// candidates returns the timelines that could be meant by a time. It picks the cluster first, and then among its
+// timelines. Their tips must have been read.
+func candidates(ctx context.Context, all []*family, at instant) ([]*timeline, error) {
+	var timelines []*timeline
+	for _, f := range all {
+		if err := f.readDescent(ctx); err != nil {
+			return nil, err
+		}
+		timelines = append(timelines, f.timelines...)
+	}
+	f, err := chooseCluster(ctx, all, at)
+	if f == nil {
+		return timelines, err
+	}
+	return f.rivals(ctx, at)
+}
+
 // chooseCluster returns the cluster that succeeds all others, or nil.
-func chooseCluster(all []*family, at instant) *family {
+func chooseCluster(ctx context.Context, all []*family, at instant) (*family, error) {
 	var recorded, unrecorded []*family
 	for _, f := range all {
 		if f.descent != nil {
@@ -50,42 +60,19 @@ func chooseCluster(all []*family, at instant) *family {
 	if len(unrecorded) > 0 {
 		last := chooseByTime(unrecorded, at)
 		if last == nil {
-			return nil
+			return nil, nil
 		}
 		recorded = append(recorded, last)
 	}
 	for _, f := range recorded {
-		if !slices.ContainsFunc(recorded, func(other *family) bool { return other != f && !f.succeeds(other) }) {
-			return f
+		switch succeeds, err := f.succeedsAll(ctx, recorded, at); {
+		case err != nil:
+			return nil, err
+		case succeeds:
+			return f, nil
 		}
 	}
-	return nil
-}
-
-// succeeds reports whether the cluster has replaced another. It must descend from that one, which must have ended
-// before the restore. Otherwise it is a drill or a copy, and the other has changes that it lacks.
-func (f *family) succeeds(old *family) bool {
-	line := append([]string{f.cluster}, f.descent.ancestors()...)
-	generation := slices.Index(line, old.cluster)
-	if generation < 1 {
-		return false
-	}
-	end := old.end()
-	wroteAfterRestore := end.Ended > foundingOf(line[generation-1]) || f.descent.hasGoneOn(old)
-	// An idle cluster writes once a minute. Until its next round is overdue, it may still run beside its copy.
-	hasStopped := end.final || f.end().Ended > end.live()
-	return hasStopped && !wroteAfterRestore
-}
-
-// hasGoneOn reports whether an ancestor has written since its descendant first looked. That depends on no clock.
-func (d *descent) hasGoneOn(ancestor *family) bool {
-	var seen, changed bool
-	for _, t := range ancestor.timelines {
-		last, known := d.Seen[t.name]
-		seen = seen || known
-		changed = changed || t.tip.Seq > last
-	}
-	return seen && changed
+	return nil, nil
 }
 
 // end returns the cluster's last round. The times of a sealed timeline say nothing about that, if another follows it.
@@ -213,11 +200,11 @@ func (t *timeline) mayCover(ctx context.Context, at instant) (bool, error) {
 }
 
 // ambiguous describes the selected timelines.
-func ambiguous(ctx context.Context, all []*family, selected func(*timeline) bool) *AmbiguousError {
+func ambiguous(ctx context.Context, all []*family, selected []*timeline) *AmbiguousError {
 	e := new(AmbiguousError)
 	for _, f := range all {
 		for _, t := range f.timelines {
-			if !selected(t) {
+			if !slices.Contains(selected, t) {
 				continue
 			}
 			c := Candidate{Timeline: t.name, Range: Range{t.first().time(), t.tip.Ended.time()}, Origin: f.origin(t)}

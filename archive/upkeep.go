@@ -31,6 +31,7 @@ type upkeep struct {
 	vote      keepVote
 	confirmed time.Time // when the store was last found to be the same
 	probing   probing
+	watch     latestWatch
 
 	chore    chan outcome // of the sweep or audit that runs beside the rounds, or nil
 	sweeping uint64       // the rounds before this one may be deleted
@@ -54,8 +55,8 @@ func (w *writer) reportDamage(d *DamageError) {
 	w.node.Archiving().Notify(archiving.CauseLoss, text)
 }
 
-// maintain writes a checkpoint, and starts a probe and a chore, if they are due. wrote says whether this poll has
-// written a round.
+// maintain writes a checkpoint, and starts the background checks and a chore, if they are due. wrote says whether
+// this poll has written a round.
 func (w *writer) maintain(ctx context.Context, wrote bool) error {
 	u, t := &w.upkeep, w.timeline
 	if w.isCheckpointDue() {
@@ -75,6 +76,7 @@ func (w *writer) maintain(ctx context.Context, wrote bool) error {
 	if wrote {
 		w.startProbe()
 	}
+	w.watchLatest()
 	select {
 	case o := <-u.chore:
 		w.finishChore(o)

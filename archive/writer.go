@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -299,6 +300,10 @@ func (w *writer) progress() archiving.Progress {
 			p.Cause = archiving.CauseQuorum
 		}
 		err = errors.Join(err, fmt.Errorf("structure %s: %w", failed.record.Structure, failed.err))
+	}
+	if rivals := w.upkeep.watch.last.rivals; err == nil && len(rivals) > 1 {
+		p.Cause = archiving.CauseAmbiguous
+		err = fmt.Errorf("a restore of the latest moment must name a timeline, because several could be meant: %s", strings.Join(rivals, ", "))
 	}
 	p.Failure = failureText(err)
 	return p

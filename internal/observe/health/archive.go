@@ -40,6 +40,8 @@ func archiveRemedy(cause archiving.Cause) string {
 		return "if the disks were rolled back, the lost changes can be restored from an earlier time; this warning ends after an hour"
 	case archiving.CauseStep, archiving.CauseSeal:
 		return "check the nodes' clocks; copycat archive lists the times under which the moments were archived; this warning ends an hour after the last step"
+	case archiving.CauseAmbiguous:
+		return "copycat archive describes the timelines; stop any other cluster that archives there, and move the folders of the timelines that you have abandoned out of the archive; until then, restore with -timeline"
 	default:
 		return "check the store, its speed, its permissions and its expiry rules; the archiver retries by itself"
 	}

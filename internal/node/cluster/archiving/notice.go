@@ -23,6 +23,7 @@ const (
 	CauseRollback  Cause = "rollback"  // a structure's log does not continue the archived one
 	CauseStep      Cause = "step"      // the cluster's clock has stepped
 	CauseSeal      Cause = "seal"      // a step back has ended a timeline
+	CauseAmbiguous Cause = "ambiguous" // several timelines could be the latest
 )
 
 // noticeLifetime is how long the nodes report an event.
