@@ -251,6 +251,9 @@ func (n *joiner) seed(h *Host) error {
 	}
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
+	if delegate, ok := h.rt.Files.DelegateFor(p.snapshot.Ref, n.hint, p.members); ok {
+		h.rt.Files.AwaitDelegate(p.genesis.Group, p.snapshot.Ref, delegate)
+	}
 	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, p.members, nil)
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {

@@ -47,6 +47,10 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveDisowned(request)
 	case wire.MethodSharedPrefix:
 		body, err = srv.serveSharedPrefix(ctx, request)
+	case wire.MethodPrefetch:
+		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.FetchRequest) (wire.ProtoMessage, error) {
+			return g.Prefetch(ctx, req)
+		})
 	case wire.MethodEntries:
 		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:

@@ -130,9 +130,39 @@ func (e *Env) ForgetNodes() { e.nodes.Store(nil) }
 // NoteStalled makes Sources list a node last for a while, after a transfer from it has stalled.
 func (e *Env) NoteStalled(node id.Node, now time.Time) { e.stalled.Store(node, now) }
 
+// LiveNode returns what gossip knows of a node, if it is live.
+func (e *Env) LiveNode(node id.Node) (_ api.Node, live bool) {
+	nodes := e.LiveNodes()
+	i, live := slices.BinarySearchFunc(nodes, node, func(n api.Node, want id.Node) int { return slices.Compare(n.ID[:], want[:]) })
+	if !live {
+		return api.Node{}, false
+	}
+	return nodes[i], true
+}
+
 // SameDataCenter reports whether two nodes are live and in one data center.
 func (e *Env) SameDataCenter(a, b id.Node) bool {
-	nodes := e.LiveNodes()
-	i := slices.IndexFunc(nodes, func(n api.Node) bool { return n.ID == a })
-	return i >= 0 && slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == b && n.DataCenter == nodes[i].DataCenter })
+	first, firstLive := e.LiveNode(a)
+	second, secondLive := e.LiveNode(b)
+	return firstLive && secondLive && first.DataCenter == second.DataCenter
+}
+
+// Delegate returns the member through which this node gets what holder has in another data center. That is the oldest
+// member in this node's data center, and a NonVoting one only if there is no other. members must be ordered by
+// replica ID. ok is false if the holder is in this data center, or this node has to ask across the WAN itself.
+func (e *Env) Delegate(holder id.Node, members []id.Node) (delegate id.Node, ok bool) {
+	if e.SameDataCenter(holder, e.Node) {
+		return id.Node{}, false
+	}
+	for _, node := range members {
+		if !e.SameDataCenter(node, e.Node) {
+			continue
+		}
+		if n, _ := e.LiveNode(node); !n.NonVoting {
+			delegate = node
+			break
+		}
+		delegate = cmp.Or(delegate, node)
+	}
+	return delegate, !delegate.IsZero() && delegate != e.Node
 }

@@ -1,13 +1,16 @@
 package replica
 
 import (
+	"context"
 	"errors"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -26,7 +29,42 @@ func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, do
 			g.Post(snapshotFetched{done, s, err})
 		}
 	}
-	h.Jobs.Transfers.Add(job)
+	delegate, ok := h.Files.DelegateFor(ref, holder, members)
+	if !ok {
+		h.Jobs.Transfers.Add(job)
+		return
+	}
+	key := g.key
+	h.Spawn(func() { // without a worker: this node may be the delegate of other groups
+		h.Files.AwaitDelegate(key, ref, delegate)
+		h.Jobs.Transfers.Add(job)
+	})
+}
+
+// Prefetch answers a neighbor that waits for this replica to fetch a snapshot. It runs outside the step.
+func (g *Replica) Prefetch(ctx context.Context, req *grouppb.FetchRequest) (wire.ProtoMessage, error) {
+	ref, err := grouplog.DecodeRef(req.Ref)
+	if err != nil {
+		return nil, err
+	}
+	resp := &grouppb.PrefetchResponse{Received: g.host.Files.Received()}
+	if !g.host.Snapshots.Has(g.localID, ref) {
+		resp.Pending, err = Ask(ctx, g, prefetch{ref})
+	}
+	return resp, err
+}
+
+// prefetch answers whether the replica is getting a snapshot, or is about to.
+type prefetch struct{ ref snapshot.Ref }
+
+func (p prefetch) serve(g *Replica, reply func(bool, error)) {
+	k := &g.snaps
+	if !g.isRunning() || k.failed != nil && k.failed.ref == p.ref {
+		reply(false, nil)
+		return
+	}
+	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index && p.ref.Index <= g.lastIndex
+	reply(notAnnouncedYet || g.files.IsPinned(p.ref), nil)
 }
 
 // loadPoint opens what a delivery starts from: the newest snapshot held, with

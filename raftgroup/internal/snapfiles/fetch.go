@@ -123,7 +123,8 @@ func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, no
 			<-closed
 		}
 	}()
-	moved := func() error {
+	moved := func(n int) error {
+		st.received.Add(uint64(n))
 		dir.Files.Lost.Store(false)
 		if dir.Files.Gone.Load() {
 			return fmt.Errorf("group %s: %w", key, errReplicaRemoved)
@@ -146,7 +147,7 @@ func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, no
 type movingReader struct {
 	io.Reader
 	stall *time.Timer
-	moved func() error
+	moved func(n int) error
 }
 
 func (m *movingReader) Read(p []byte) (int, error) {
@@ -154,7 +155,7 @@ func (m *movingReader) Read(p []byte) (int, error) {
 	n, err := m.Reader.Read(p)
 	m.stall.Stop()
 	if n > 0 {
-		if merr := m.moved(); merr != nil {
+		if merr := m.moved(n); merr != nil {
 			return n, merr
 		}
 	}

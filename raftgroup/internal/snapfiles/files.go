@@ -53,6 +53,13 @@ func (f *Files) Unpin(ref snapshot.Ref) {
 	}
 }
 
+// IsPinned reports whether a file is pinned.
+func (f *Files) IsPinned(ref snapshot.Ref) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.pinned[ref] > 0
+}
+
 // SetNamed notes what a durable frame names from now on.
 func (f *Files) SetNamed(held, previous snapshot.Ref) {
 	f.mu.Lock()

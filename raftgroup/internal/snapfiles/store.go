@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -21,6 +22,7 @@ type Store struct {
 	snapshotWrites    writePacer
 	makes             makes
 	slots             sourceSlots
+	received          atomic.Uint64
 }
 
 // NewStore returns the store of a host.

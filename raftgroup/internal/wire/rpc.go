@@ -24,6 +24,8 @@ const (
 	MethodDisowned uint16 = 10
 	// MethodSharedPrefix asks a leader how much of a superseded replica's log its group has committed.
 	MethodSharedPrefix uint16 = 11
+	// MethodPrefetch asks a data center's delegate to fetch a snapshot, and how far it is.
+	MethodPrefetch uint16 = 12
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure
