@@ -242,6 +242,12 @@ func (n *joiner) seed(h *Host) error {
 		}
 		n.localID = local
 	}
+	if delegate, ok := h.env.Delegate(n.hint, p.members); ok {
+		// The leader may have skipped the snapshot that this data center has made.
+		if nearby := h.rt.NearbySnapshot(p.genesis.Group, delegate); nearby.Index > p.snapshot.Index {
+			p.snapshot = nearby
+		}
+	}
 	if p.snapshot.Index == 0 {
 		return nil
 	}

@@ -60,6 +60,7 @@ func (c wanCase) run(t *testing.T) {
 // quickCases are the part of the table that runs in every test run.
 var quickCases = []wanCase{
 	{structures: 70, subscribers: 2, api: "channels"},
+	{structures: 1, subscribers: 2, api: "map"},
 }
 
 func TestWANCost(t *testing.T) {
@@ -70,7 +71,7 @@ func TestWANCost(t *testing.T) {
 
 func TestWANCostTable(t *testing.T) {
 	long.Only(t)
-	for _, structures := range []int{100} {
+	for _, structures := range []int{1, 100} {
 		for _, busy := range []bool{false, true} {
 			for _, subscribers := range []int{1, 4} {
 				for _, api := range []string{"channels", "map"} {

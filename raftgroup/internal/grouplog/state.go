@@ -85,7 +85,9 @@ type Outcome struct {
 	Conf     *raftpb.ConfChangeV2 // to be handed to raft; nil if refused
 	Removed  []MemberAt           // by it, in order
 	Announce SnapshotRef
-	Rebuilt  []*raftpb.ConfChangeV2 // how raft gets to the membership of a rebuilt group
+	Optional *grouppb.OptionalSnapshot // nil unless other data centers may skip the announced snapshot
+	Required bool                      // the requested snapshot must not be optional
+	Rebuilt  []*raftpb.ConfChangeV2    // how raft gets to the membership of a rebuilt group
 }
 
 // NewState is the state before the first entry. It shares members, which nobody
@@ -260,7 +262,7 @@ func (s *State) applyBase(m *grouppb.Base, o *Outcome) {
 
 // applyRequest notes that a snapshot is due here.
 func (s *State) applyRequest(m *grouppb.SnapshotRequest, o *Outcome) {
-	o.Session = m.Session
+	o.Session, o.Required = m.Session, m.Required
 	if o.OK = s.IsLive(m.Session) && !s.Deleted; o.OK {
 		s.Request = &SnapshotRequest{Index: o.Index, commits: s.Commits, bytes: s.bytes, Session: m.Session, Attempt: m.Attempt, clock: s.Clock}
 	}
@@ -284,7 +286,7 @@ func (s *State) applyAnnounce(m *grouppb.SnapshotAnnounce, o *Outcome) error {
 	if s.Digests.Rejects(ref.Maker, ref.Index) {
 		return nil
 	}
-	o.OK, o.Announce, o.Node = true, ref, node
+	o.OK, o.Announce, o.Node, o.Optional = true, ref, node, m.Optional
 	s.Announced = Announcement{Ref: ref, Node: node, bytes: s.bytes}
 	if s.Request != nil && s.Request.Index == ref.Index {
 		s.Announced.bytes = s.Request.bytes

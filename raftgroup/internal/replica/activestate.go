@@ -16,6 +16,7 @@ type activeState struct {
 	records       pendingRecords
 	reads         readIndex
 	snaps         snapshotKeeper
+	optional      optionalSnapshots
 	senders       senderNodes
 	relay         relayQueue
 	prompts       standingPrompts
@@ -43,7 +44,7 @@ func (a *activeState) isSettled() bool {
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
 	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.isIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
-		a.earlyCampaign.isRestorable(lead, term) && a.snaps.isRestorable(named)
+		a.earlyCampaign.isRestorable(lead, term) && a.snaps.isRestorable(named) && a.optional == optionalSnapshots{}
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

@@ -72,6 +72,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 			g.sessions.onSessionEnd(g, o.Session)
 		}
 	case grouplog.KindSnapshotRequest:
+		g.optional.required = g.optional.required || o.Required
 		if o.Index > g.rn.startCommit { // else the file that it asked for may be here, and not named yet
 			g.snaps.makeRoom(g, g.snaps.held.Size)
 			g.reclaim.onRequest(g, o.Session)
@@ -79,6 +80,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
 			g.record.History = historyRecord(g.store.history, o.Index)
+			g.optional.onAnnounced(g, o.Optional)
 			g.snaps.onAnnounced(g, o.Announce, o.Node)
 			g.leader.onAnnounced(g.state, g.now, g.host.SnapshotTimeout)
 		}

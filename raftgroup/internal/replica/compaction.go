@@ -97,7 +97,7 @@ func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	if short > to {
 		to = max(to, min(short, slowestReader(g)))
 	}
-	return t.markAt(g, t.neededByJoiners(g, to))
+	return t.markAt(g, t.neededByJoiners(g, g.optional.neededForFallback(g, to)))
 }
 
 // slowestReader returns the index that all subscriptions here have passed, and on a leader all members too.

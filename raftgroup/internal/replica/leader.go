@@ -249,8 +249,9 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		return
 	}
 	g.host.Files.NoteRequest(g.now)
+	request := &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt, Required: d.isSnapshotLacked(g)}
 	d.requestedAt, d.requestedBehind, d.snapshotWanted = g.now, g.lastIndex, false
-	proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: maker, Attempt: turn.attempt})
+	proposeOrRetry(g, grouplog.KindSnapshotRequest, request)
 }
 
 // makerTimeout is how long the maker has that a request names. To be paced is not its fault. What
@@ -405,8 +406,12 @@ func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 
 // awaitsLongerLog reports whether a snapshot that is due is postponed. One that a member lacks never is.
 func (d *leaderDuties) awaitsLongerLog(g *Replica) bool {
-	lacked := d.snapshotWanted || g.snaps.givenUp > 0
-	return !lacked && g.reclaim.postponesSnapshot(g, g.state.Announced.Ref.Size)
+	return !d.isSnapshotLacked(g) && g.reclaim.postponesSnapshot(g, g.state.Announced.Ref.Size)
+}
+
+// isSnapshotLacked reports whether the next snapshot is needed for another reason than the length of the log.
+func (d *leaderDuties) isSnapshotLacked(g *Replica) bool {
+	return d.snapshotWanted || g.snaps.givenUp > 0
 }
 
 // waitsInLine reports whether a leader puts off a snapshot that is due. Most are made on the leader's node.

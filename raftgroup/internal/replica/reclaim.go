@@ -166,13 +166,7 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if !busy || g.health.hasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
-	if !allMembersSubscribe(g.state) {
-		return false
-	}
-	// Other groups may be postponing too. A snapshot is due after a log of half its size, so twice the
-	// node's whole log covers them all.
-	need := max(postponeRoom*uint64(size), 2*g.host.logBytes(g.now))
-	return g.host.Snapshots.HasRoom(need)
+	return allMembersSubscribe(g.state) && g.host.Snapshots.HasRoom(g.spaceForLog(size))
 }
 
 // allMembersSubscribe reports whether every member's node has a subscriber. Only a member knows its free space, and
@@ -266,7 +260,10 @@ func (r *reclaimer) trim(g *Replica) {
 	}
 	first, err := g.store.FirstIndex()
 	want, serr := log.TailStart(g.localID, k.held.Index, tailBytes(slack(&g.host.Config, g.state), k.held.Size))
-	if err != nil || serr != nil || want < first {
+	if err != nil || serr != nil {
+		return
+	}
+	if want = g.optional.neededForFallback(g, want); want < first {
 		return
 	}
 	mark := g.tail.markAt(g, neededByReaders(g, want, first))
@@ -314,6 +311,7 @@ func neededByReaders(g *Replica, index, first uint64) uint64 {
 type WantSnapshot struct{}
 
 func (WantSnapshot) handle(g *Replica) {
+	g.optional.takeNewest(g)
 	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.mayWrite() {
 		g.compactAt(g.tail.markAt(g, neededByReaders(g, g.snaps.held.Index, first)))
 	}

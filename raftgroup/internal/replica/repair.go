@@ -145,8 +145,8 @@ func (g *Replica) repairEntryLater(index uint64) bool {
 }
 
 // awaitNewerSnapshot has a replica that waits for its snapshot, which it did not get,
-// start behind a newer one: its holders may have done with that one long since. If all
-// other replicas answer, and have neither, it is lost.
+// start behind a newer one: its holders may have done with that one long since. If the others have only
+// older ones, it falls back to one of those. If that fails too, and all of them have answered, it is lost.
 func (h *Runtime) awaitNewerSnapshot(g *Replica, gone snapshot.Ref) {
 	began := h.Spawn(func() {
 		var newest wire.ToldSnapshot
@@ -161,7 +161,11 @@ func (h *Runtime) awaitNewerSnapshot(g *Replica, gone snapshot.Ref) {
 				}
 			}
 		}
-		g.files.Lost.Store(answers > 0 && answers == len(nodes) && newest.Index < gone.Index)
+		onlyOlder := answers > 0 && newest.Index < gone.Index
+		if onlyOlder && h.fallBack(g, gone, newest.Ref) {
+			return
+		}
+		g.files.Lost.Store(onlyOlder && answers == len(nodes))
 		if newest.Index > gone.Index {
 			if err := h.resumeReplica(g, newest); err != nil {
 				g.log.Warn("replica still waits for a snapshot", "snapshot", newest.Index, "error", err)
@@ -364,6 +368,7 @@ func (r logRepaired) serve(g *Replica, reply func(bool, error)) {
 	g.sessions.notify()
 	runs := !g.health.hasFailed() && !g.health.awaitsSnapshot()
 	if runs && r.behind.Index <= g.state.Index && r.behind.Index > max(g.snaps.wanted.Index, g.snaps.held.Index) { // it had given that one up
+		g.optional.takeNewest(g) // or skipped it
 		g.quietness.wakeUp(g, id.Node{})
 		g.snaps.onAnnounced(g, r.behind.Ref, g.snaps.wantedBy)
 	}

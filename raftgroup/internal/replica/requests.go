@@ -249,6 +249,7 @@ func (g *Replica) onRebuilt(o *grouplog.Outcome) {
 		return
 	}
 	g.snaps.setWanted(g, snapshot.Ref{}) // who has what was announced may be lost
+	g.optional = optionalSnapshots{}
 	g.statusDirty, g.leader.changeProposedAt = true, time.Time{}
 	g.log.Warn("group was rebuilt from one replica", "index", o.Index, "node", o.Node.String())
 }

@@ -212,8 +212,11 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 }
 
 // isOnlyHolder reports whether the newest snapshot was made on this node, behind an index, and no other
-// member has fetched it yet.
+// member has fetched it yet. A voter need not wait for an optional snapshot, which perhaps nobody fetches.
 func (ss *sessions) isOnlyHolder(g *Replica, behind uint64) bool {
+	if g.optional.isNewestOptional() && votes(g.state.Conf, uint64(g.self)) {
+		return false
+	}
 	newest := g.state.Announced
 	return newest.Node == g.host.Node && newest.Ref.Index > behind && len(g.state.Members) > 1 && g.files.Sent.Load() != newest.Ref.Index
 }

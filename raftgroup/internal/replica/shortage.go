@@ -29,6 +29,7 @@ func (g *Replica) followShortage(ticked bool) {
 	if h.endShortage() {
 		return
 	}
+	g.optional.takeNewest(g) // a member with a full disk may need it from this replica
 	if h.takeNotice(g.now) {
 		g.sendDiskNotices()
 	}

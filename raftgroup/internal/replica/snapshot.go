@@ -120,6 +120,11 @@ func (k *snapshotKeeper) fetchWanted(g *Replica) {
 	if ref.Index == 0 || k.fetching || g.now.Before(k.nextFetch) || k.offered != nil { // what is offered is newer
 		return
 	}
+	if g.optional.trySkip(g) {
+		k.setWanted(g, snapshot.Ref{})
+		k.failed = nil
+		return
+	}
 	if ref.Index > k.held.Index && g.now.Before(k.logUntil) && g.tail.mayKeepLog(g, k.held.Index) {
 		return // both may share a narrow link, and the log would fall behind further
 	}
@@ -138,6 +143,7 @@ func (k *snapshotKeeper) fetchWanted(g *Replica) {
 			}
 		case k.wanted == ref:
 			g.host.WarnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
+			failedBefore := k.failed != nil && k.failed.ref == ref
 			k.noteFailure(g, ref, err)
 			switch {
 			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
@@ -147,6 +153,7 @@ func (k *snapshotKeeper) fetchWanted(g *Replica) {
 				}
 			case ref == k.held:
 				g.leader.snapshotWanted = true // if nobody has it any more, members that lag need another one
+				k.replaceLost(g, failedBefore)
 			case !errors.Is(err, snapfiles.ErrNothingCame):
 				k.misses = 0
 			case errors.Is(err, api.ErrBusy): // that node may have it, and all of a large group want it
@@ -252,7 +259,9 @@ func (k *snapshotKeeper) announce(g *Replica) {
 		return
 	}
 	k.announcedAt = g.now
-	err := g.proposeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:]})
+	err := g.proposeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{
+		Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:], Optional: g.optional.offer(g, k.made.Size),
+	})
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) {
 		g.log.Warn("snapshot not announced, will try again", "snapshot", k.made.Index, "error", err)
 	}

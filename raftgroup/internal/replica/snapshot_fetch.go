@@ -54,7 +54,20 @@ func (g *Replica) Prefetch(ctx context.Context, req *grouppb.FetchRequest) (wire
 	return resp, err
 }
 
-// prefetch answers whether the replica is getting a snapshot, or is about to.
+// NearbySnapshot returns the snapshot that a delegate holds, or none if it does not answer.
+func (h *Runtime) NearbySnapshot(key id.Group, delegate id.Node) wire.ToldSnapshot {
+	resp, err := h.askEntries(h.Ctx, snapfiles.DelegateTimeout, delegate, &key, 0)
+	if err != nil {
+		return wire.ToldSnapshot{}
+	}
+	told, err := wire.DecodeTold(resp.Snapshot, resp.Term)
+	if err != nil {
+		return wire.ToldSnapshot{}
+	}
+	return told
+}
+
+// prefetch has the replica fetch a snapshot that it has skipped, and answers whether it is getting that one or is about to.
 type prefetch struct{ ref snapshot.Ref }
 
 func (p prefetch) serve(g *Replica, reply func(bool, error)) {
@@ -62,6 +75,9 @@ func (p prefetch) serve(g *Replica, reply func(bool, error)) {
 	if !g.isRunning() || k.failed != nil && k.failed.ref == p.ref {
 		reply(false, nil)
 		return
+	}
+	if p.ref == g.state.Announced.Ref && p.ref.Index > k.held.Index {
+		g.optional.takeNewest(g)
 	}
 	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index && p.ref.Index <= g.lastIndex
 	reply(notAnnouncedYet || g.files.IsPinned(p.ref), nil)
@@ -104,6 +120,19 @@ func (k *snapshotKeeper) refetch(g *Replica, ref snapshot.Ref, cause error) {
 	}
 	k.makeRoom(g, ref.Size) // the file stays until another copy is here
 	k.fetchWanted(g)
+}
+
+// replaceLost follows a failed attempt to get the held snapshot again. Where snapshots are optional, no other node need
+// have it. The replica then takes the newest one or, if that is the lost one and the failure repeats, an older one.
+func (k *snapshotKeeper) replaceLost(g *Replica, failedBefore bool) {
+	switch {
+	case !g.isRunning() || !g.optional.isNewestOptional():
+	case g.state.Announced.Ref.Index > k.held.Index:
+		g.optional.takeNewest(g)
+	case failedBefore:
+		k.fetching = true
+		g.host.awaitNewerSnapshot(g, k.held)
+	}
 }
 
 // retainSnapshots removes the files that no frame names any more.
