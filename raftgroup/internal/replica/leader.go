@@ -121,18 +121,24 @@ func (d *leaderDuties) tick(g *Replica) {
 	d.expireSessions(g, nodes)
 	d.ownerChecks.tick(g, nodes)
 	if !g.state.Deleted {
-		centers := make(map[id.Node]string, len(nodes)) // who is in which data center, of nodes that stay
-		for _, n := range nodes {
-			if !n.Leaving || n.ID == g.host.Node {
-				centers[n.ID] = n.DataCenter
-			}
-		}
+		centers := dataCenters(nodes, g.host.Node)
 		d.routes.tick(g.state, g.host.Node, centers, d.rebalancer.IsUnwell, g.now)
 		g.hints.tick(g.state, g.host.Node, centers)
 		v := d.view(g, nodes)
 		v.Centers = centers
 		d.act(g, d.rebalancer.Tick(v))
 	}
+}
+
+// dataCenters says who is in which data center, of this node and the others that stay.
+func dataCenters(nodes []api.Node, self id.Node) map[id.Node]string {
+	centers := make(map[id.Node]string, len(nodes))
+	for _, n := range nodes {
+		if !n.Leaving || n.ID == self {
+			centers[n.ID] = n.DataCenter
+		}
+	}
+	return centers
 }
 
 // hasCaughtUp reports whether a member has the log but for the last entries, or for what

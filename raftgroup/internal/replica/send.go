@@ -47,6 +47,7 @@ func (g *Replica) send(m *raftpb.Message) {
 		if g.rn.isLargeProbe(m) {
 			m.Entries = nil
 		}
+		g.leader.shortenProbe(g, m)
 		g.slow.repeatPause(g, m)
 	case raftpb.MsgPreVote:
 		if g.lastIndex < g.guard.hasLostUpTo(g.now) {
