@@ -32,7 +32,7 @@ func (pg pinger) tickWatch() []liveness.Ping {
 		return nil
 	}
 	for _, node := range w.WithoutLimit() {
-		w.SetLimit(node, pg.silenceLimit(node))
+		w.SetLimit(node, pg.silenceLimit(node), h.rt.Silence.IsDistant(node))
 	}
 	pings, wakes := w.Next()
 	for _, p := range pings {
@@ -51,7 +51,9 @@ func (pg pinger) tickWatch() []liveness.Ping {
 func (pg pinger) tickSilence(sent []liveness.Ping) {
 	h := pg.host
 	for _, p := range sent {
-		h.rt.Silence.Follow(p.To)
+		if p.Voter {
+			h.rt.Silence.Follow(p.To)
+		}
 	}
 	found := h.rt.Silence.Tick(h.env.Clock.Now())
 	for _, node := range found.Ping {

@@ -1,16 +1,18 @@
 package scale
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 func TestNewPodsCatchUpInTheirOwnSite(t *testing.T) {
 	long.Only(t)
 	for _, size := range []int{1 << 20, 30 << 20} {
-		simulateWAN(t, 3, continent, nil, func(w wan) {
+		simulateWAN(t, 3, roundTrips{20 * time.Millisecond, 20 * time.Millisecond, 20 * time.Millisecond}, nil, func(w wan) {
 			const change = 128 << 10
 			tables := w.open(home, 1, openChannels)
 			w.write(tables, load{period: 20 * time.Millisecond, size: change, slots: 256}, size/change)
@@ -41,4 +43,39 @@ func TestNewPodCatchesUpPastAFailedDelegate(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestIdlePodsAreCheapAndFindANewLeader(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 3, continent, nil, func(w wan) {
+		pods := []int{near + sites, near + 2*sites, far + sites, far + 2*sites}
+		withLeader := func() (bytes int64) {
+			for _, pod := range pods {
+				bytes += w.Net.SentTo(virtual.Host(home), virtual.Host(pod)) + w.Net.SentTo(virtual.Host(pod), virtual.Host(home))
+			}
+			return bytes
+		}
+		idle := func() float64 { // long enough to even out gossip
+			time.Sleep(15 * time.Second)
+			before := withLeader()
+			time.Sleep(2 * time.Minute)
+			return float64(withLeader()-before) / 120
+		}
+		w.open(home, 1, openMap)
+		without := idle()
+		for _, pod := range pods {
+			w.open(pod, 1, openMap)
+		}
+		each := (idle() - without) / float64(len(pods))
+		w.t.Logf("%.0f bytes a second for each pod", each)
+		if each > 650 {
+			w.t.Errorf("each idle pod adds %.0f bytes a second between the sites", each)
+		}
+
+		term := w.status(far).Term
+		w.Crash(home)
+		w.await(3*time.Second, "every pod follows a new leader", func() bool {
+			return !slices.ContainsFunc(pods, func(pod int) bool { return w.status(pod).Term == term })
+		})
+	})
 }

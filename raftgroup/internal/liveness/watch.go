@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,9 @@ const (
 // silent for an election time-out, which follows the round trip to it ,
 // that answers as another process, or whose connection breaks wakes all groups
 // that rely on it, some hundred with each tick. Pings also carry the audit (audit.go).
+//
+// No election depends on a learner, and traffic between data centers is paid for. So a distant node that is
+// relied on only by learners, or only for its learners, gets two pings in that time-out.
 //
 // It has a lock of its own, which is held over no call of anybody else's.
 type Watch[T comparable] struct {
@@ -64,7 +68,7 @@ type Watcher[T comparable] interface {
 	Heard(node id.Node, incarnation uint64)
 	Contacted(node id.Node)
 	WithoutLimit() (nodes []id.Node)
-	SetLimit(node id.Node, limit int)
+	SetLimit(node id.Node, limit int, distant bool)
 	Next() (pings []Ping, wakes []PendingWake[T])
 	WakeLeaders(ordered []T)
 	AllWoken() bool
@@ -78,11 +82,19 @@ type Watcher[T comparable] interface {
 type watchedPeer[T comparable] struct {
 	node        id.Node
 	groups      []dependent[T]
-	silent      int    // pings since it was last heard
+	voters      int    // of those relations, the ones whose follower is a voter
+	silent      int    // ticks since it was last heard
 	maxSilent   int    // as many silent ones are too many; 0: to be set
 	incarnation uint64 // of its process; 0: not heard yet
 	heardAt     int64  // tick
+	nextPing    int64  // tick, while pings are sparse
+	distant     bool
 	audit
+}
+
+// hasSparsePings reports whether the node is pinged less often than with every tick. An audit needs every ping.
+func (p *watchedPeer[T]) hasSparsePings() bool {
+	return p.distant && p.voters == 0 && p.compared && p.mismatch == 0
 }
 
 // quietGroup is one quiet group. What an audit says of it stands here: with ten
@@ -100,6 +112,7 @@ type quietGroup[T comparable] struct {
 type ReliedNode struct {
 	Node    id.Node
 	Replica id.Replica // the group's there
+	Voter   bool       // the follower, which is either end, is a voter
 	at      int        // place in the groups of the watched peer
 }
 
@@ -167,6 +180,9 @@ func (w *Watch[T]) Add(g T, relies []ReliedNode, down []DownNode, by Quiesced) b
 		p := w.peer(relies[i].Node, true)
 		relies[i].at = len(p.groups)
 		p.groups, p.listed = append(p.groups, dependent[T]{r, i}), 0
+		if relies[i].Voter {
+			p.voters++
+		}
 	}
 	for _, d := range down {
 		w.down[d]++
@@ -202,6 +218,9 @@ func (w *Watch[T]) Wake(g T) (suspect id.Node) {
 	}
 	for _, on := range r.relies {
 		p := w.peer(on.Node, false)
+		if on.Voter {
+			p.voters--
+		}
 		last := len(p.groups) - 1
 		moved := p.groups[last]
 		p.groups[on.at] = moved
@@ -301,12 +320,12 @@ func (w *Watch[T]) WithoutLimit() (nodes []id.Node) {
 	return nodes
 }
 
-// SetLimit sets how many pings a node may leave without an answer.
-func (w *Watch[T]) SetLimit(node id.Node, limit int) {
+// SetLimit sets for how many ticks a node may be silent, and whether it is across a WAN link.
+func (w *Watch[T]) SetLimit(node id.Node, limit int, distant bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.peer(node, false); p != nil {
-		p.maxSilent = limit
+		p.maxSilent, p.distant = limit, distant
 	}
 }
 
@@ -320,7 +339,11 @@ func (w *Watch[T]) Next() (pings []Ping, wakes []PendingWake[T]) {
 			w.wakeAllLocked(p.quiet(), p.node)
 		}
 		p.silent++
-		pings = append(pings, Ping{To: p.node, Asks: w.auditLocked(p)})
+		if p.hasSparsePings() && w.ticks < p.nextPing {
+			continue
+		}
+		p.nextPing = w.ticks + int64(p.maxSilent/2)
+		pings = append(pings, Ping{To: p.node, Asks: w.auditLocked(p), Voter: p.voters > 0})
 	}
 	n := min(len(w.wakeQueue), wakesPerTick)
 	wakes = slices.Clone(w.wakeQueue[:n])
@@ -369,6 +392,7 @@ func (w *Watch[T]) SuspectGroup(g T) {
 
 // RestsAndHeard reports whether a group rests that is led here, and whom of the nodes that
 // it relies on has not been heard since a tick: until all have, it may be about to be woken.
+// Those nodes are pinged with the next tick.
 func (w *Watch[T]) RestsAndHeard(g T, since int64) (rests bool, unheard id.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -377,15 +401,16 @@ func (w *Watch[T]) RestsAndHeard(g T, since int64) (rests bool, unheard id.Node)
 		return false, id.Node{}
 	}
 	for _, on := range r.relies {
-		if w.peer(on.Node, false).heardAt <= since {
-			return true, on.Node
+		if p := w.peer(on.Node, false); p.heardAt <= since {
+			p.nextPing, unheard = 0, cmp.Or(unheard, on.Node)
 		}
 	}
-	return true, id.Node{}
+	return true, unheard
 }
 
 // Ping is a ping that is to be sent.
 type Ping struct {
-	To   id.Node
-	Asks grouppb.NodePing
+	To    id.Node
+	Asks  grouppb.NodePing
+	Voter bool // a voter relies on that node, or is relied on there
 }

@@ -255,14 +255,14 @@ func (q *quietness) fallQuiet(g *Replica, early bool) {
 			if !offer.agreed[r] {
 				return
 			}
-			relies = append(relies, liveness.ReliedNode{Node: g.state.Members[r], Replica: r})
+			relies = append(relies, liveness.ReliedNode{Node: g.state.Members[r], Replica: r, Voter: votes(g.state.Conf, uint64(r))})
 		}
 	} else {
 		node, ok := g.nodeOf(id.Replica(g.lead))
 		if !ok {
 			return
 		}
-		relies = append(relies, liveness.ReliedNode{Node: node, Replica: id.Replica(g.lead)})
+		relies = append(relies, liveness.ReliedNode{Node: node, Replica: id.Replica(g.lead), Voter: votes(g.state.Conf, uint64(g.self))})
 	}
 	by := liveness.Quiesced{Key: &g.key, Self: g.self, Term: g.rn.term(), Led: !g.isLeader(), Nodes: offer.nodes}
 	if g.isLeader() {
