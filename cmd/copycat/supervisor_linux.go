@@ -94,7 +94,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 	s.hadTerm = map[int]bool{}
 	direct := make(chan os.Signal, signalQueue)
 	signal.Notify(direct, watchedSignals()...)
-	if s.witness, err = startWitness(args); err != nil {
+	if s.witness, err = startWitness(); err != nil {
 		return 1, err
 	}
 	for len(direct) > 0 { // the command has missed these

@@ -29,6 +29,12 @@ func withDescendants(t *testing.T, pid int) []int {
 	return all
 }
 
+// commandLine is empty for a process that has ended.
+func commandLine(pid int) string {
+	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	return string(args)
+}
+
 func (j lockJob) pid(file string) int { return result(strconv.Atoi(j.await(file)))(j.T) }
 
 // expectSignals lets the service go once it has had the signals, and checks that it gets no more than those.
@@ -47,7 +53,7 @@ func (j lockJob) expectSignals(want string) {
 // suspendWitness returns once the witness has stopped.
 func (j lockJob) suspendWitness() {
 	for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
-		if args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(string(args), "\x00witness\x00") {
+		if commandLine(pid) == "sh\x00" {
 			noError(j.T, syscall.Kill(pid, syscall.SIGSTOP))
 			pollUntil(j.T, "the witness stops", func() bool {
 				p, _ := readProcess(strconv.Itoa(pid))
@@ -135,6 +141,38 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 		noError(t, j.cmd.Process.Signal(syscall.SIGHUP))
 		j.expectSignals("HUP")
 	})
+}
+
+// TestJobEndsWhenItIsStoppedByName signals the job's processes whose command lines have a word, as pkill -f does.
+func TestJobEndsWhenItIsStoppedByName(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	cfg := config(t, "a")
+	start(t, cfg)
+	dir := cfg.CopyCatDataDir
+	const step = `sh -c 'echo $$ >step; exec sleep 600'`
+	for name, c := range map[string]struct{ word, script string }{
+		"in-a-step":    {"nightly", step + "; true"},
+		"after-exec":   {"nightly", "exec " + step},
+		"a-shell-word": {"read", "exec " + step},
+	} {
+		for _, terminal := range []bool{false, true} {
+			name := fmt.Sprint(name, "-terminal-", terminal)
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				j := startLockJob(t, dir, name, terminal, c.script+" # "+c.word)
+				pid := j.await("step")
+				for _, pid := range withDescendants(t, j.cmd.Process.Pid) {
+					if strings.Contains(commandLine(pid), c.word) {
+						noError(t, syscall.Kill(pid, syscall.SIGTERM))
+					}
+				}
+				pollUntil(t, "the end of the step", func() bool { return !processRuns(pid) })
+				j.exitsWith(128 + int(syscall.SIGTERM))
+				expect(t, 0, "free", "holders", dir, name)
+			})
+		}
+	}
 }
 
 func TestLockAndProcessesOutsideItsJob(t *testing.T) {

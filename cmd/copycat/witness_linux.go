@@ -15,8 +15,10 @@ import (
 // terminal, it is in the command's process group.
 //
 // The witness is a shell, because pidof, killall and start-stop-daemon select processes by their program, and must
-// miss the witness when they miss the command. Only where there is no shell is it this program. The command is
-// among its arguments, so that pkill -f finds both or neither.
+// miss the witness when they miss the command. Only where there is no shell is it this program.
+//
+// Its command line has neither the command nor its own script, so that pkill -f misses it too. A pattern can match
+// the command's arguments and yet miss the job: its present step, or a program that has replaced it by exec.
 
 // witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
@@ -40,7 +42,7 @@ type witness struct {
 }
 
 // startWitness returns when the witness catches the signals, or has died of an early one.
-func startWitness(command []string) (witness, error) {
+func startWitness() (witness, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return witness{}, err
@@ -49,10 +51,13 @@ func startWitness(command []string) (witness, error) {
 	if err != nil {
 		return witness{}, err
 	}
+	if _, err := idleEnd.WriteString(witnessScript()); err != nil {
+		return witness{}, err
+	}
 	attributes := &syscall.ProcAttr{Files: []uintptr{idle.Fd(), w.Fd(), idleEnd.Fd()}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
-	pid, err := syscall.ForkExec("/bin/sh", append([]string{"sh", "-c", witnessScript(), "witness"}, command...), attributes)
+	pid, err := syscall.ForkExec("/bin/sh", []string{"sh"}, attributes)
 	if err != nil {
-		pid, err = syscall.ForkExec("/proc/self/exe", append([]string{"witness", witnessWord}, command...), attributes)
+		pid, err = syscall.ForkExec("/proc/self/exe", []string{"witness", witnessWord}, attributes)
 	}
 	if err = errors.Join(err, w.Close(), idle.Close(), idleEnd.Close()); err != nil {
 		return witness{}, err
@@ -83,12 +88,12 @@ func (w witness) signal(s syscall.Signal) {
 	}
 }
 
-// witnessScript returns reportSignals as a shell script. A signal interrupts its read.
+// witnessScript returns reportSignals as one line for the input of a shell. A signal interrupts its read.
 func witnessScript() (script string) {
 	for _, s := range watchedSignals() {
 		script += fmt.Sprintf(`trap 'printf "\%03o"' %[1]d; `, int(s.(syscall.Signal)))
 	}
-	return script + "printf .; while :; do read -r line; done"
+	return script + "printf .; while :; do read -r line; done\n"
 }
 
 // reportSignals is the witness's program where there is no shell. It writes a byte when it is ready, and one for each signal.
