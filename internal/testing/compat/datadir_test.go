@@ -27,7 +27,7 @@ import (
 // forEachRelease runs a test on each release's fixture, which it names without an extension.
 func forEachRelease(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"67dcd3a", "2634e33e", "1ee76937", "81b5c418", "ed47a612"} {
+	for _, release := range []string{"67dcd3a", "2634e33e", "1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, "testdata/"+release)

@@ -7,7 +7,8 @@
 // From 81b5c418 on, RELEASE-level3.* has PutOnce keys, committed offsets and kept-alive leases, on a node
 // that was founded by BootstrapExpect.
 // From ed47a612 on, RELEASE-sites.* has the archive and the four nodes of a cluster that holds an open
-// upgrade, and whose standby site has been promoted.
+// upgrade, and whose standby site has been promoted. From ded5c97d on, those nodes have a roster and a
+// timeline, and RELEASE-sealed.* has a node and its archive, which a step back of the clock has sealed.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //

@@ -17,7 +17,7 @@ import (
 // forEachLevel2Fixture runs a test on the features of level 2 of each release that has them.
 func forEachLevel2Fixture(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"1ee76937", "81b5c418", "ed47a612"} {
+	for _, release := range []string{"1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, "testdata/"+release+"-level2")

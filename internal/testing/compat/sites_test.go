@@ -14,14 +14,24 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/value"
 )
 
-const sitesFixture = "testdata/ed47a612-sites"
+func forEachSitesFixture(t *testing.T, test func(t *testing.T, s *storedSites)) {
+	t.Parallel()
+	for _, release := range []string{"ed47a612", "ded5c97d"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, unpackSites(t, "testdata/"+release+"-sites"))
+		})
+	}
+}
 
 // sitesManifest is what testdata/sites has printed.
 type sitesManifest struct {
@@ -36,34 +46,44 @@ type archivedMoment struct {
 	Contents specimen.Contents
 }
 
-// storedSites runs the nodes of the fixture. Their network is in memory, because they dial their stored peers.
-type storedSites struct {
-	sitesManifest
+// storedCluster runs the nodes of a fixture with an archive. Their network is in memory, because they dial their stored peers.
+type storedCluster struct {
 	t       *testing.T
 	ctx     context.Context
 	dir     string
 	store   archive.Store
 	network *memnet.Network
+	written time.Time // when the fixture was
 	began   time.Time
 }
 
-func unpackSites(t *testing.T) *storedSites {
+type storedSites struct {
+	*storedCluster
+	sitesManifest
+}
+
+func unpackSites(t *testing.T, fixture string) *storedSites {
+	m := reported[sitesManifest](t, fixture)
+	return &storedSites{unpackCluster(t, fixture, m.AfterPromotion.Time), m}
+}
+
+func unpackCluster(t *testing.T, fixture string, written time.Time) *storedCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	dir := unpack(t, sitesFixture)
-	return &storedSites{
-		sitesManifest: reported[sitesManifest](t, sitesFixture), t: t, ctx: ctx, dir: dir,
+	dir := unpack(t, fixture)
+	return &storedCluster{
+		t: t, ctx: ctx, dir: dir, written: written,
 		store: archive.Dir(filepath.Join(dir, "archive")), network: memnet.New(), began: time.Now(),
 	}
 }
 
 // now is the nodes' time of day. It starts an hour after the fixture was written, whenever the test runs.
-func (s *storedSites) now() time.Time {
-	return s.AfterPromotion.Time.Add(time.Hour + time.Since(s.began))
+func (s *storedCluster) now() time.Time {
+	return s.written.Add(time.Hour + time.Since(s.began))
 }
 
 // start starts the nodes of a site at once.
-func (s *storedSites) start(site string, names ...string) []copycat.CopyCat {
+func (s *storedCluster) start(site string, names ...string) []copycat.CopyCat {
 	s.t.Helper()
 	hosts := map[string]string{"a1": "127.0.0.1", "a2": "127.0.0.2", "b1": "127.0.0.3", "b2": "127.0.0.4"}
 	nodes := make([]copycat.CopyCat, len(names))
@@ -85,7 +105,7 @@ func (s *storedSites) start(site string, names ...string) []copycat.CopyCat {
 }
 
 // eventually repeats try until it succeeds.
-func (s *storedSites) eventually(what string, try func() error) {
+func (s *storedCluster) eventually(what string, try func() error) {
 	s.t.Helper()
 	poll := time.Tick(200 * time.Millisecond)
 	for err := try(); err != nil; err = try() {
@@ -98,7 +118,7 @@ func (s *storedSites) eventually(what string, try func() error) {
 }
 
 // expectContents opens the structures on a node, and compares them with want.
-func (s *storedSites) expectContents(cc copycat.CopyCat, want specimen.Contents) *specimen.Set {
+func (s *storedCluster) expectContents(cc copycat.CopyCat, want specimen.Contents) *specimen.Set {
 	s.t.Helper()
 	set := modelrig.Must(specimen.Open(s.ctx, cc, time.Minute))(s.t)
 	if diff := cmp.Diff(want, modelrig.Must(set.Read(s.ctx))(s.t)); diff != "" {
@@ -108,7 +128,7 @@ func (s *storedSites) expectContents(cc copycat.CopyCat, want specimen.Contents)
 }
 
 // expectRestore restores a moment of the archive, and compares it with want. The zero time means the latest moment.
-func (s *storedSites) expectRestore(at time.Time, want specimen.Contents) {
+func (s *storedCluster) expectRestore(at time.Time, want specimen.Contents) {
 	s.t.Helper()
 	backup := modelrig.Must(archive.Open(s.ctx, s.store, archive.Point{Time: at}))(s.t)
 	dir := s.t.TempDir()
@@ -134,9 +154,9 @@ func (s *storedSites) expectRecords(cc copycat.CopyCat) {
 	}
 }
 
-func TestReleasedArchiveRestoresWhole(t *testing.T) {
-	t.Parallel()
-	s := unpackSites(t)
+func TestReleasedArchiveRestoresWhole(t *testing.T) { forEachSitesFixture(t, archiveRestoresWhole) }
+
+func archiveRestoresWhole(_ *testing.T, s *storedSites) {
 	s.expectRestore(s.BeforePromotion.Time, s.BeforePromotion.Contents)
 	s.expectRestore(s.AfterPromotion.Time, s.AfterPromotion.Contents)
 	s.expectRestore(time.Time{}, s.AfterPromotion.Contents)
@@ -146,8 +166,10 @@ func TestReleasedArchiveRestoresWhole(t *testing.T) {
 // That one has a write that never crossed the link, and must give way.
 func TestReleasedPromotionHolds(t *testing.T) {
 	long.Only(t)
-	t.Parallel()
-	s := unpackSites(t)
+	forEachSitesFixture(t, promotionHolds)
+}
+
+func promotionHolds(t *testing.T, s *storedSites) {
 	promoted := s.start("Rome", "b1", "b2")
 	s.expectRecords(promoted[0])
 	set := s.expectContents(promoted[0], s.AfterPromotion.Contents)
@@ -173,13 +195,29 @@ func TestReleasedPromotionHolds(t *testing.T) {
 	must(t, copycat.FinalizeUpgrade(s.ctx, promoted[0]))
 }
 
-// TestReleasedArchiveContinues has this build write to the release's archive. Old and new moments must restore.
+// TestReleasedRosterAndTimelineAreRead checks the records of node.json, whose loss the running nodes would repair.
+func TestReleasedRosterAndTimelineAreRead(t *testing.T) {
+	t.Parallel()
+	dir := unpack(t, "testdata/ded5c97d-sites")
+	for name, promotions := range map[string]int{"a1": 0, "a2": 0, "b1": 1, "b2": 1} {
+		stored := modelrig.Must(datadir.ReadIdentity(vfs.OS{}, filepath.Join(dir, name)))(t)
+		if len(stored.Roster) != 3 || len(stored.Timelines) != promotions {
+			t.Errorf("%s has the roster %+v and the timelines %v, want three peers and %d", name, stored.Roster, stored.Timelines, promotions)
+		}
+	}
+}
+
 func TestReleasedArchiveContinues(t *testing.T) {
 	long.Only(t)
-	t.Parallel()
-	s := unpackSites(t)
-	cc := s.start("Rome", "b1", "b2")[0]
-	set := s.expectContents(cc, s.AfterPromotion.Contents)
+	forEachSitesFixture(t, func(_ *testing.T, s *storedSites) {
+		s.continueArchive(s.start("Rome", "b1", "b2")[0], s.BeforePromotion, s.AfterPromotion)
+	})
+}
+
+// continueArchive has this build write to the release's archive. Old and new moments must restore.
+func (s *storedCluster) continueArchive(cc copycat.CopyCat, first, last archivedMoment) {
+	t := s.t
+	set := s.expectContents(cc, last.Contents)
 	running, stop := context.WithCancel(s.ctx)
 	defer stop()
 	ended := make(chan error, 1)
@@ -204,6 +242,6 @@ func TestReleasedArchiveContinues(t *testing.T) {
 	modelrig.Is(t, <-ended, context.Canceled)
 
 	s.expectRestore(time.Time{}, want)
-	s.expectRestore(s.BeforePromotion.Time, s.BeforePromotion.Contents)
-	s.expectRestore(s.AfterPromotion.Time, s.AfterPromotion.Contents)
+	s.expectRestore(first.Time, first.Contents)
+	s.expectRestore(last.Time, last.Contents)
 }

@@ -18,7 +18,7 @@ import (
 // forEachStructuresFixture runs a test on the ready-made structures of each release that has them.
 func forEachStructuresFixture(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"2634e33e", "1ee76937", "81b5c418", "ed47a612"} {
+	for _, release := range []string{"2634e33e", "1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			test(t, "testdata/"+release+"-structures")

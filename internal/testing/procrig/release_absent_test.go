@@ -8,12 +8,15 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// TestReleaseBesideALostNode loses one of three nodes permanently in the middle of an upgrade from ed47a612, and then
+// TestReleaseBesideALostNode loses one of three nodes permanently in the middle of an upgrade, and then
 // restarts the others. The upgraded node must still create, write, delete and back up structures.
 func TestReleaseBesideALostNode(t *testing.T) {
 	long.Only(t)
+	forEachOf(t, recentReleases, upgradeBesideALostNode)
+}
+
+func upgradeBesideALostNode(t *testing.T, old string) {
 	t.Parallel()
-	old := releaseBinary(t, fifthRelease)
 	for _, c := range []struct {
 		name string
 		// upgradedBefore are the nodes that run this build before the last node is lost.

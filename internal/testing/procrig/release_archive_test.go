@@ -21,7 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-// archiveRollback is one node and its archive, which this build and the command of ed47a612 use in turn.
+// archiveRollback is one node and its archive, which this build and the command of a release use in turn.
 type archiveRollback struct {
 	t          *testing.T
 	ctx        context.Context
@@ -35,7 +35,13 @@ type archiveRollback struct {
 func TestReleaseArchiveRollback(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	command := &variant{commit: fifthRelease.commit, pkg: "cmd/copycat"}
+	t.Run("ed47a612", func(t *testing.T) { sealAndRollBack(t, fifthRelease, false) })
+	t.Run("ded5c97d", func(t *testing.T) { sealAndRollBack(t, sixthRelease, true) })
+}
+
+func sealAndRollBack(t *testing.T, release *variant, knowsSeals bool) {
+	t.Parallel()
+	command := &variant{commit: release.commit, pkg: "cmd/copycat"}
 	t.Cleanup(func() { _ = os.RemoveAll(command.dir) })
 	r := &archiveRollback{t: t, release: releaseBinary(t, command), dir: filepath.Join(t.TempDir(), "node"), store: t.TempDir()}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -47,11 +53,11 @@ func TestReleaseArchiveRollback(t *testing.T) {
 	r.serveThisBuild("upgraded", 0)
 	r.expectLatest("upgraded", true, true)
 	r.serveThisBuild("corrected", 8*time.Hour)
-	r.expectLatest("corrected", false, true)
+	r.expectLatest("corrected", knowsSeals, true)
 	r.serveRelease("rolled back")
-	r.expectLatest("rolled back", false, false)
+	r.expectLatest("rolled back", knowsSeals, knowsSeals)
 	r.serveThisBuild("upgraded again", 0)
-	r.expectLatest("upgraded again", false, true)
+	r.expectLatest("upgraded again", knowsSeals, true)
 }
 
 func (r *archiveRollback) must(err error) {

@@ -42,7 +42,10 @@ var (
 		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
 	}
 	fifthRelease = &variant{commit: "ed47a612125eed46677d973ad521804ef8435ea1", pkg: "internal/testing/procrig"}
-	releases     = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
+	sixthRelease = &variant{commit: "ded5c97d8d57f33086cde215b2cf59b747647b8d", pkg: "internal/testing/procrig"}
+	releases     = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
+	// recentReleases can promote a site and keep an archive.
+	recentReleases = []*variant{fifthRelease, sixthRelease}
 )
 
 // forEachRelease runs a subtest with each release's binary.

@@ -7,11 +7,11 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// TestReleaseUpgradeWithManyGroups upgrades the last release under sparse writes to so many groups that this
-// build's leaders offer to quiesce early, and campaign early after a restart. The release does neither.
+// TestReleaseUpgradeWithManyGroups upgrades a release under sparse writes to so many groups that this
+// build's leaders offer to quiesce early, and campaign early after a restart. ed47a612 does neither.
 func TestReleaseUpgradeWithManyGroups(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []*variant{fifthRelease}, upgradeWithManyGroups)
+	forEachOf(t, recentReleases, upgradeWithManyGroups)
 }
 
 func upgradeWithManyGroups(t *testing.T, old string) {

@@ -51,12 +51,15 @@ func TestReleasePromotion(t *testing.T) {
 	})
 }
 
-// TestReleaseReturnsAfterAPromotion has this build promote its site. The lost site runs ed47a612, which can promote
+// TestReleaseReturnsAfterAPromotion has this build promote its site. The lost site runs a release that can promote
 // too, and has a write that never crossed the link. When it returns, that write must vanish and the later ones stay.
 func TestReleaseReturnsAfterAPromotion(t *testing.T) {
 	long.Only(t)
+	forEachOf(t, recentReleases, returnAfterAPromotion)
+}
+
+func returnAfterAPromotion(t *testing.T, old string) {
 	t.Parallel()
-	old := releaseBinary(t, fifthRelease)
 	r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
 	primary, standby := r.Nodes[:2], r.Nodes[2:]

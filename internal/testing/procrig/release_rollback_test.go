@@ -25,6 +25,7 @@ func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 	t.Run("1ee76937", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
 	t.Run("81b5c418", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
 	t.Run("ed47a612", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
+	t.Run("ded5c97d", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
 }
 
 func replaceAndRollBack(t *testing.T, old string, level uint32) {

@@ -25,6 +25,7 @@ func TestReleaseStructures(t *testing.T) {
 	t.Run("1ee76937", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
 	t.Run("81b5c418", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
 	t.Run("ed47a612", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
+	t.Run("ded5c97d", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
 }
 
 func upgradeAndRollBack(t *testing.T, old string, level int) {

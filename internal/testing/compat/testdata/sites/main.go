@@ -1,17 +1,20 @@
 // Command sites writes the data directories and the archive of a cluster with two sites, and prints what they hold.
 // The script ../generate builds it against a release.
 //
-//	sites DIR
+//	sites [-sealed] DIR
 //
 // DIR/a1 must be a directory that the writer "structures" of release 1ee76937 has filled, so that an upgrade is
 // open. The command holds that upgrade, and adds the nodes a2, b1 and b2. Site a then commits a write that site b
 // never gets, and stops. Site b is promoted, and site a does not learn of it.
+//
+// With -sealed, it writes one new node instead, and an archive that a step back of the clock has sealed.
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"os"
@@ -37,12 +40,21 @@ type manifest struct {
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: sites DIR")
+	sealed := flag.Bool("sealed", false, "write one node and a sealed archive")
+	flag.Parse()
+	if flag.NArg() != 1 {
+		log.Fatal("usage: sites [-sealed] DIR")
 	}
-	dir := os.Args[1]
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
+	if *sealed {
+		writeSealed(ctx, flag.Arg(0))
+	} else {
+		writeSites(ctx, flag.Arg(0))
+	}
+}
+
+func writeSites(ctx context.Context, dir string) {
 	store := archive.Dir(filepath.Join(dir, "archive"))
 
 	a1 := start(ctx, dir, "a1", "127.0.0.1", "Berlin")
@@ -56,7 +68,7 @@ func main() {
 	check(err)
 	awaitCopies(ctx, a1, a2, b1, b2)
 	m := manifest{ClusterID: a1.Status().ClusterID}
-	m.BeforePromotion = writeAndArchive(ctx, a1, set, store, "before the promotion")
+	m.BeforePromotion = writeAndArchive(ctx, a1, set, store, "before the promotion", time.Now)
 	awaitCopies(ctx, a1, a2, b1, b2)
 
 	b1.Shutdown()
@@ -73,7 +85,7 @@ func main() {
 	})
 	set, err = specimen.Open(ctx, b1, time.Second)
 	check(err)
-	m.AfterPromotion = writeAndArchive(ctx, b1, set, store, "after the promotion")
+	m.AfterPromotion = writeAndArchive(ctx, b1, set, store, "after the promotion", time.Now)
 	check(b1.WaitHealthy(ctx))
 	check(b2.WaitHealthy(ctx))
 	if u := b1.Status().Upgrade; !u.Open || !u.Held {
@@ -106,16 +118,16 @@ func awaitCopies(ctx context.Context, nodes ...copycat.CopyCat) {
 }
 
 // writeAndArchive writes a label after the archive has taken its bases, so that a restore needs both bases and changes.
-func writeAndArchive(ctx context.Context, cc copycat.CopyCat, set *specimen.Set, store archive.Store, label string) moment {
+func writeAndArchive(ctx context.Context, cc copycat.CopyCat, set *specimen.Set, store archive.Store, label string, now func() time.Time) moment {
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- archive.Run(running, cc, store, archive.Options{}) }()
-	awaitArchive(ctx, store, time.Now())
+	awaitArchive(ctx, store, now())
 
 	check(set.Write(ctx, label))
 	contents, err := set.Read(ctx)
 	check(err)
-	at := time.Now().Add(4 * time.Second) // a restore holds what was acknowledged three seconds earlier
+	at := now().Add(4 * time.Second) // a restore holds what was acknowledged three seconds earlier
 	awaitArchive(ctx, store, at)
 	stop()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
@@ -127,8 +139,10 @@ func writeAndArchive(ctx context.Context, cc copycat.CopyCat, set *specimen.Set,
 func awaitArchive(ctx context.Context, store archive.Store, at time.Time) {
 	await(ctx, "the archive", func() error {
 		timelines, err := archive.Describe(ctx, store)
+		// The times of a sealed timeline are hours ahead.
+		hasJustPassed := func(r archive.Range) bool { return r.To.After(at) && r.To.Before(at.Add(time.Hour)) }
 		for _, timeline := range timelines {
-			if slices.ContainsFunc(timeline.Ranges, func(r archive.Range) bool { return r.To.After(at) }) {
+			if slices.ContainsFunc(timeline.Ranges, hasJustPassed) {
 				return nil
 			}
 		}
