@@ -40,22 +40,23 @@ services:
   a:
     <<: *node
     command: [serve, -name, a, -host, a, -tls-dir, /etc/copycat/certs/a]
-    volumes: [a:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes: [data-a:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8081:8080"]
   b:
     <<: *node
     command: [serve, -name, b, -host, b, -tls-dir, /etc/copycat/certs/b]
-    volumes: [b:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes: [data-b:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8082:8080"]
   c:
     <<: *node
     command: [serve, -name, c, -host, c, -tls-dir, /etc/copycat/certs/c]
-    volumes: [c:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes: [data-c:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
     ports: ["127.0.0.1:8083:8080"]
 
+# Compose would read a name of one letter as a Windows drive.
 volumes:
   secrets:
   archive:
-  a:
-  b:
-  c:
+  data-a:
+  data-b:
+  data-c:

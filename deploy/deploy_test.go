@@ -58,6 +58,9 @@ func TestFilesFormClusters(t *testing.T) {
 	for _, name := range []string{"systemd", "compose", "kubernetes"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if _, err := exec.LookPath("docker-compose"); name == "compose" && err != nil && os.Getenv("CI") == "" {
+				t.Skipf("needs Compose, which .ci/deploy installs: %v", err)
+			}
 			var script strings.Builder
 			must(t, scripts.ExecuteTemplate(&script, "prelude.sh", nil))
 			must(t, scripts.ExecuteTemplate(&script, name+".sh", nil))

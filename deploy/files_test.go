@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -45,20 +48,34 @@ func (c container) on(machine string) (string, error) {
 	return "on " + strings.Join(words, " "), err
 }
 
+// composeMount is a volume of a service, as Compose has understood it.
+type composeMount struct {
+	Type, Source, Target string
+	ReadOnly             bool `json:"read_only"`
+}
+
+// composeModel returns Compose's own reading of the file, which can differ from what the YAML seems to say.
+var composeModel = sync.OnceValues(func() ([]byte, error) {
+	cmd := exec.Command("docker-compose", "-f", "compose.yaml", "config", "--format", "json")
+	cmd.Stderr = os.Stderr
+	return cmd.Output()
+})
+
 // compose returns the "command" or the "healthcheck" of a service.
 func compose(name, what string) (string, error) {
 	var file struct {
 		Services map[string]struct {
-			Entrypoint, Command, Volumes []string
-			Environment                  map[string]string
-			Healthcheck                  struct{ Test []string }
+			Entrypoint, Command []string
+			Volumes             []composeMount
+			Environment         map[string]string
+			Healthcheck         struct{ Test []string }
 		}
 	}
-	text, err := os.ReadFile("compose.yaml")
+	text, err := composeModel()
 	if err != nil {
 		return "", err
 	}
-	if err := yaml.Unmarshal(text, &file); err != nil {
+	if err := json.Unmarshal(text, &file); err != nil {
 		return "", err
 	}
 	s := file.Services[name]
@@ -71,7 +88,18 @@ func compose(name, what string) (string, error) {
 			return "", err
 		}
 	}
-	c := container{mounts: s.Volumes, command: slices.Concat(s.Entrypoint, s.Command)}
+	c := container{command: slices.Concat(s.Entrypoint, s.Command)}
+	for _, m := range s.Volumes {
+		isNamedVolume := m.Type == "volume" && m.Source != ""
+		if !isNamedVolume || !path.IsAbs(m.Target) {
+			return "", fmt.Errorf("service %s: Compose reads %+v, want a named volume at an absolute path", name, m)
+		}
+		mode := "rw"
+		if m.ReadOnly {
+			mode = "ro"
+		}
+		c.mounts = append(c.mounts, m.Source+":"+m.Target+":"+mode)
+	}
 	for _, variable := range slices.Sorted(maps.Keys(s.Environment)) {
 		c.env = append(c.env, variable+"="+s.Environment[variable])
 	}
