@@ -19,12 +19,35 @@ import (
 // service keeps the store open through promotions, recoveries and undos.
 type service struct{ stores *copycat.Keeper[*store] }
 
-func newService(ctx context.Context, cc copycat.CopyCat, create bool) (_ *service, err error) {
-	if !create { // in the wrong cluster, fail instead of serving an empty store
-		if cc, err = copycat.Existing(cc); err != nil {
-			return nil, err
+// creationWait is how long a node without -create waits for another node to create the store.
+const creationWait = time.Minute
+
+func newService(ctx context.Context, cc copycat.CopyCat, create bool) (*service, error) {
+	if create {
+		return openService(ctx, cc)
+	}
+	cc, err := copycat.Existing(cc) // in the wrong cluster, fail instead of serving an empty store
+	if err != nil {
+		return nil, err
+	}
+	for began := time.Now(); ; {
+		s, err := openService(ctx, cc)
+		if !errors.Is(err, copycat.ErrUnknownStructure) {
+			return s, err
+		}
+		if time.Since(began) > creationWait {
+			return nil, fmt.Errorf("check -peers, or start one node with -create: %w", err)
+		}
+		slog.Info("waiting for the node with -create")
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
 		}
 	}
+}
+
+func openService(ctx context.Context, cc copycat.CopyCat) (*service, error) {
 	stores, err := copycat.KeepOpen(ctx, cc, func(ctx context.Context, cc copycat.CopyCat) (*store, error) {
 		s, err := open(ctx, cc) // a new, empty store at each call
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,9 +28,6 @@ func TestServiceThroughAPromotionAndAnUndo(t *testing.T) {
 		must(t, flags.Parse([]string{"-archive", location}))
 		must(t, startArchive(operator))
 
-		if _, err := newService(ctx, cc, false); !errors.Is(err, copycat.ErrUnknownStructure) {
-			t.Fatalf("without -create, a cluster without the store gives %v", err)
-		}
 		s, err := newService(ctx, cc, true)
 		must(t, err)
 		request := func(method, body string) string {
@@ -80,6 +78,25 @@ func TestServiceThroughAPromotionAndAnUndo(t *testing.T) {
 		put("awake")
 		expect("awake")
 	}, func(cfg *copycat.Config) { cfg.DataCenter = sites[cfg.DataCenter] })
+}
+
+func TestServiceWaitsForTheNodeThatCreatesTheStore(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		ctx := t.Context()
+		if _, err := newService(ctx, c.Node(1), false); !errors.Is(err, copycat.ErrUnknownStructure) {
+			t.Fatalf("without -create, a cluster without the store gives %v", err)
+		}
+		var starts sync.WaitGroup
+		for i, delay := range []time.Duration{5 * time.Second, 0, 5 * time.Second} {
+			starts.Go(func() {
+				time.Sleep(delay)
+				if _, err := newService(ctx, c.Node(i), i == 0); err != nil {
+					t.Errorf("node %d: %v", i, err)
+				}
+			})
+		}
+		starts.Wait()
+	})
 }
 
 func TestServeArchivesUntilItStops(t *testing.T) {

@@ -41,12 +41,3 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
-
-func Example() {
-	main()
-	// Output:
-	// put cat
-	// put mouse
-	// expire mouse
-	// cat is asleep
-}

@@ -1,0 +1,12 @@
+//go:build !service
+
+package main
+
+func Example() {
+	main()
+	// Output:
+	// put cat
+	// put mouse
+	// expire mouse
+	// cat is asleep
+}
