@@ -29,7 +29,7 @@ func backUp(ctx context.Context, t *task) error {
 		return appendStructure(&req.Exclude, &req.Names)(text)
 	})
 	storeFlags(t.flags, &req.Names, &req.AllowIncomplete)
-	t.flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for the quorum of the catalog and of each structure")
+	t.flags.DurationVar(&req.QuorumTimeout, "quorum-timeout", 30*time.Second, "how long to wait for a starting node, and for the quorum of the catalog and of each structure")
 	force := t.flags.Bool("force", false, "replace FILE if it exists")
 	superseded := t.flags.Bool("superseded", false, "back up this node's superseded replicas, which hold what a promotion or a recovery lost; the node may be stopped")
 	var locals []uint64
@@ -54,10 +54,14 @@ func backUp(ctx context.Context, t *task) error {
 	if len(locals) > 0 {
 		return usageError(t.flags, "-log-number needs -superseded")
 	}
-	if err := errors.Join(checkNames(ctx, t.dir, req.Structures, req.Names), checkNames(ctx, t.dir, req.Exclude, bare)); err != nil {
+	var info copycat.BackupInfo
+	err = t.onceStarted(ctx, req.QuorumTimeout, func() (err error) {
+		if err := errors.Join(checkNames(ctx, t.dir, req.Structures, req.Names), checkNames(ctx, t.dir, req.Exclude, bare)); err != nil {
+			return err
+		}
+		info, err = target.save(ctx, t, func(ctx context.Context) (io.ReadCloser, error) { return nodestatus.Backup.Open(ctx, t.dir, req, nil) })
 		return err
-	}
-	info, err := target.save(ctx, t, func(ctx context.Context) (io.ReadCloser, error) { return nodestatus.Backup.Open(ctx, t.dir, req, nil) })
+	})
 	if err != nil {
 		return err
 	}

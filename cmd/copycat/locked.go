@@ -26,7 +26,7 @@ import (
 // The exit codes of copycat lock are high, to differ from those of most commands.
 const exitLocked, exitLost = 124, 125
 
-// restartPoll is the pause between two requests for a session to a node that has just restarted.
+// restartPoll is the pause between two requests to a node that is starting, or has just restarted.
 const restartPoll = 250 * time.Millisecond
 
 type lockRequest struct {
@@ -130,7 +130,11 @@ func (t *task) openLock(ctx context.Context, key string) (*mirror.Node, error) {
 
 // holdLock calls work under the lock, and then releases it. ctx bounds only the wait.
 func (t *task) holdLock(ctx context.Context, r lockRequest, work lockedWork) error {
-	node, err := t.openLock(ctx, r.key)
+	var node *mirror.Node
+	err := t.onceStarted(ctx, t.timeout, func() (err error) {
+		node, err = t.openLock(ctx, r.key)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -43,4 +43,10 @@ touch volumes/backups/copycat-20200101T000000Z.backup
 if backup; then exit 1; fi
 test -e volumes/backups/copycat-20200101T000000Z.backup
 start 1
+MAINPID=$!
 await has_metric "$recorded" metrics
+
+# At boot, a unit that is ordered after the node starts as soon as the node's process exists.
+stop $MAINPID
+start 1
+backup
