@@ -99,7 +99,7 @@ func (r *archiveRollback) serveRelease(value string) {
 	r.must(serve.Start())
 	r.await("the release archives", func() bool {
 		status, err := r.run("status", r.dir)
-		return err == nil && strings.Contains(status, "written by 0")
+		return err == nil && strings.Contains(status, "written by ") && !strings.Contains(status, "written by no node")
 	})
 	_, _ = r.run("create", r.dir, "map", "orders") // it may exist
 	_, err := r.run("put", r.dir, "orders", "key", value)
