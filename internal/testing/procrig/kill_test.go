@@ -3,7 +3,6 @@ package procrig
 import (
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -105,12 +104,12 @@ func stopAmidSnapshot(r *Rig, n *Node) (file string) {
 		if half() == "" {
 			continue
 		}
-		n.signal(syscall.SIGSTOP)
+		n.signal(stopSignal)
 		n.stopped = true
 		if file = half(); file != "" {
 			return file
 		}
-		n.signal(syscall.SIGCONT)
+		n.signal(continueSignal)
 		n.stopped = false
 	}
 	r.dump()

@@ -281,7 +281,7 @@ func (n *Node) end() {
 // Stop stops the process with SIGSTOP.
 func (n *Node) Stop() {
 	n.rig.t.Helper()
-	n.signal(syscall.SIGSTOP)
+	n.signal(stopSignal)
 	n.stopped = true
 	n.rig.recorder.FaultStart(fmt.Sprintf("SIGSTOP of node %d", n.Number))
 }
@@ -292,7 +292,7 @@ func (n *Node) Continue() {
 	if !n.stopped {
 		return
 	}
-	n.signal(syscall.SIGCONT)
+	n.signal(continueSignal)
 	n.stopped = false
 	n.rig.recorder.FaultStop(fmt.Sprintf("SIGSTOP of node %d", n.Number))
 }
