@@ -64,6 +64,8 @@ const (
 	StandbyBehind          = "standby_behind"
 	StandbyMissing         = "standby_missing"
 	PromotionFork          = "promotion_fork"
+	PromotionPending       = "promotion_pending"
+	ThirdSite              = "third_site"
 	PartlyAltered          = "partly_altered"
 	ArchiveLagging         = "archive_lagging"
 	ArchiveFailed          = "archive_failed"

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
@@ -26,5 +27,20 @@ func (f *Facts) forkConditions() []Condition {
 	return []Condition{{
 		Kind: condition.PromotionFork, Severity: condition.Warning, Cause: errors.New(cause),
 		Remedy: "save the lost changes with copycat backup -superseded, then remove them with copycat purge",
+	}}
+}
+
+// pendingPromotionConditions reports that the node serves nothing, because it has heard of a promotion and has not
+// reached the promoted catalog. It keeps that news only in memory, so a restart ends the wait.
+func (f *Facts) pendingPromotionConditions() []Condition {
+	if f.PromotedPeer.IsZero() {
+		return nil
+	}
+	return []Condition{{
+		Kind: condition.PromotionPending, Severity: condition.Critical,
+		Cause: fmt.Errorf("%w: node %s has followed a promotion, and this node serves nothing until it has reached the promoted site's catalog",
+			catalog.ErrCatalogUnavailable, f.PromotedPeer),
+		Remedy: "start or reconnect the promoted site's voting nodes; if the promotion was a rehearsal and they are gone, " +
+			"stop every process that took part in it, delete its data directory, and then restart this node",
 	}}
 }

@@ -57,6 +57,7 @@ type Facts struct {
 	Nodes              []gossip.Node // all that gossip knows
 	Peers              []gossip.Node // the others that are alive and not leaving
 	Fork               *datadir.Fork
+	PromotedPeer       id.Node          // it has told of a promotion that this node has yet to follow
 	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
 	Voters             []placement.Node // the live nodes that may vote
 	Preference         peers.Preference
@@ -111,7 +112,9 @@ func (f *Facts) Conditions() []Condition {
 		f.placementConditions(),
 		f.siteConditions(),
 		f.standbyConditions(),
+		f.thirdSiteConditions(),
 		f.forkConditions(),
+		f.pendingPromotionConditions(),
 		f.storeConditions(),
 		f.archiveConditions(),
 		f.replicaConditions(),

@@ -53,6 +53,19 @@ func (f *Facts) standbyConditions() (found []Condition) {
 	return found
 }
 
+// thirdSiteConditions reports a lost site that has returned after another one took its place.
+func (f *Facts) thirdSiteConditions() []Condition {
+	if len(f.Pair.Returned) == 0 {
+		return nil
+	}
+	return []Condition{{
+		Kind: condition.ThirdSite, Severity: condition.Warning,
+		Cause: fmt.Errorf("%w: data center %q has returned after another one took its place, so there are more than two, and AwaitStandby fails",
+			raftgroup.ErrNoStandby, f.Pair.Returned[0]),
+		Remedy: `retire the nodes of one site with copycat leave, or with copycat remove-node if they are down; to keep all sites, run copycat primary -clear`,
+	}}
+}
+
 func (f *Facts) hasCopyInBothSites(g *raftgroup.GroupStatus) bool {
 	nodes := slices.AppendSeq(slices.Collect(maps.Values(g.Voters)), maps.Values(g.Learners))
 	return slices.ContainsFunc(nodes, f.isInOtherSite)

@@ -95,9 +95,9 @@ func (v *View) expectedVoters(opt raftgroup.Options, outlook roster.Outlook) []g
 	var nodes []gossip.Node
 	switch {
 	case len(outlook.Voters) >= FirstVoters, outlook.Live >= FirstVoters:
-		nodes = v.Expected()
+		nodes = v.Counted()
 	case opt.Voters >= FirstVoters:
-		nodes = v.Gossip().Nodes()
+		nodes = Without(v.Gossip().Nodes(), v.Roster.WrittenOff(v.Expected()))
 	}
 	return slices.DeleteFunc(nodes, func(o gossip.Node) bool {
 		return o.Left || o.NonVoting || !opt.Placement().Allows(o.DataCenter)

@@ -5,6 +5,9 @@
 // version. A node stays until it leaves, is removed, or has been replaced in its site. Level checks, dialing, the
 // pair of sites, the upgrade's census and promotion all read this list.
 //
+// A node that is down and in no group of the whole cluster is unused (review.go). It stays in the list, but it may be
+// written off until it returns: it then gets no vote, and neither a promotion nor an upgrade waits for it (unused.go).
+//
 // A node copies a peer's list whenever it meets nodes again, since it may have missed arrivals and departures.
 // Each record carries the incarnation that it describes, so an old copy never revives a node that is gone.
 package roster

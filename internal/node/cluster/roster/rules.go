@@ -84,6 +84,8 @@ func (all records) observe(o gossip.Node, now time.Time) {
 		p = departed(p, now)
 	case old.Gone && old.Incarnation == o.Incarnation && o.Since.Unix() >= old.Down:
 		p.Returns++ // it was only cut off, and the nodes that miss its return must not remove it again
+	case !o.Alive && old.Incarnation == o.Incarnation && (old.Unused || hasLossTime(old)):
+		p.Down, p.Unused = old.Down, old.Unused // gossip counts anew after this node's restart
 	case !o.Alive && now.Sub(o.Since) >= downAfter:
 		p.Down = o.Since.Unix()
 	}

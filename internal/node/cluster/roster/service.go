@@ -39,13 +39,16 @@ type Service struct {
 	Log       *slog.Logger
 
 	copied atomic.Pointer[report] // from a holder of the catalog, the latest
+	// unopposed has the nodes that the last review has found in no group, even if earlier releases could not confirm it.
+	unopposed atomic.Pointer[[]id.Node]
 
 	updating iolock.Mutex
 	met      map[id.Node]bool // see evidence; guarded by updating
 
 	// Owned by Sync.
-	live     map[id.Node]uint64 // the incarnations of the live voting peers at the last copy
-	copiedAt time.Time
+	live       map[id.Node]uint64 // the incarnations of the live voting peers at the last copy
+	copiedAt   time.Time
+	reviewedAt time.Time
 }
 
 // Outlook is what the catalog says about the voters that a new structure can expect.
@@ -131,9 +134,14 @@ func (s *Service) noteMoved(all records) {
 	}
 }
 
-// isNeeded implements evidence.isNeeded. A node sees only its own groups, so one without the catalog defers to
-// a node that has it. Without a quorum of the catalog, a site may be lost, and its groups have replaced nobody.
+// isNeeded implements evidence.isNeeded. Beside earlier releases a review proves little, so a node without the catalog
+// also defers to a node that has it. Without a quorum of the catalog, a site may be lost, and its groups have replaced nobody.
 func (s *Service) isNeeded(node id.Node) bool {
+	p, unopposed := s.Roster.records()[node], s.unopposed.Load()
+	isFree := p.Unused || p.Replaced || (unopposed != nil && slices.Contains(*unopposed, node))
+	if !isFree {
+		return true
+	}
 	g, held := s.Host.Group(catalog.ID)
 	if held && g.Status().QuorumLost {
 		return true
@@ -142,20 +150,11 @@ func (s *Service) isNeeded(node id.Node) bool {
 	if copied := s.copied.Load(); !held && copied != nil && slices.ContainsFunc(copied.Peers, expects) {
 		return true
 	}
-	for g := range s.Host.Statuses() {
-		for _, members := range [...]map[id.Replica]id.Node{g.Voters, g.Outgoing, g.Learners} {
-			for _, member := range members {
-				if member == node {
-					return true
-				}
-			}
-		}
-	}
-	return false
+	return len(s.NonMembers([]id.Node{node})) == 0
 }
 
 // Sync copies a peer's list if a voting node has appeared since the last copy, because this node may have been away or
-// cut off. Calls must not overlap.
+// cut off. It also looks for unused nodes. Calls must not overlap.
 func (s *Service) Sync(ctx context.Context) {
 	live := map[id.Node]uint64{}
 	var appeared []id.Node
@@ -178,6 +177,10 @@ func (s *Service) Sync(ctx context.Context) {
 	s.live = live
 	if outdated && s.Refresh(ctx) == nil {
 		s.copiedAt = time.Now()
+	}
+	if time.Since(s.reviewedAt) >= reviewInterval {
+		s.reviewedAt = time.Now()
+		s.review(ctx, slices.SortedFunc(maps.Keys(live), id.Node.Compare))
 	}
 }
 
@@ -220,7 +223,14 @@ func (s *Service) ask(ctx context.Context, node id.Node) (a report) {
 }
 
 // Serve answers a call of rpc.MethodRoster.
-func (s *Service) Serve() ([]byte, error) {
+func (s *Service) Serve(request []byte) ([]byte, error) {
+	if len(request) > 0 {
+		var req usageRequest
+		if err := json.Unmarshal(request, &req); err != nil {
+			return nil, err
+		}
+		return json.Marshal(s.usageOf(req.Nodes))
+	}
 	s.Update()
 	all := maps.Clone(s.Roster.records())
 	if self, _ := s.Gossip.Node(s.Roster.self); !self.NonVoting {

@@ -43,7 +43,7 @@ type Service struct {
 	Catalog   *catalog.Service
 	Transport *transport.Transport
 	Peers     *peers.View
-	// Nodes returns the known nodes, including those that are down and have not been removed.
+	// Nodes returns the known nodes, including those that are down and have been neither removed nor written off.
 	Nodes func() []gossip.Node
 	// Paired is where the service keeps its Pair. The engine starts earlier, and reads it there.
 	Paired *atomic.Pointer[Pair]
@@ -75,7 +75,7 @@ type message struct {
 
 // Refresh updates the node's peers.Preference and its Pair. Calls must not overlap.
 func (s *Service) Refresh(ctx context.Context) {
-	defer s.refreshPair()
+	defer func() { s.recordFormerSites(s.refreshPair()) }()
 	if s.readCatalog() || time.Since(s.askedAt) < askInterval {
 		return
 	}

@@ -90,7 +90,8 @@ type Tracker struct {
 
 	entering iolock.Mutex // held while current is stored
 	current  atomic.Uint32
-	heard    atomic.Uint32 // the highest timeline that another node has claimed
+	heard    atomic.Uint32           // the highest timeline that another node has claimed
+	teller   atomic.Pointer[id.Node] // the last node that has claimed it
 	part     atomic.Pointer[participation]
 
 	mu       sync.Mutex
@@ -141,7 +142,18 @@ func (t *Tracker) Hear(from id.Node, number uint32) {
 	for heard := t.heard.Load(); number > heard && !t.heard.CompareAndSwap(heard, number); {
 		heard = t.heard.Load()
 	}
+	if number == t.heard.Load() {
+		t.teller.Store(&from)
+	}
 	t.Suspect(from)
+}
+
+// Teller returns the last node that has claimed the timeline which this one has yet to follow. It is zero unless Behind.
+func (t *Tracker) Teller() id.Node {
+	if teller := t.teller.Load(); teller != nil && t.Behind() {
+		return *teller
+	}
+	return id.Node{}
 }
 
 // Suspect has a node asked for its timeline soon. It does not block.

@@ -22,7 +22,7 @@ type Service struct {
 	Dir   *datadir.Dir
 	Peers *peers.View
 	Host  *raftgroup.Host // set after Prepare
-	// Nodes returns the known nodes, including those that are down and have not been removed.
+	// Nodes returns the known nodes, including those that are down and have been neither removed nor written off.
 	Nodes func() []gossip.Node
 	Wall  func() time.Time
 	Log   *slog.Logger

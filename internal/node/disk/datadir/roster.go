@@ -16,6 +16,8 @@ type Peer struct {
 	Down int64 `json:"down,omitempty"`
 	// Gone says that the peer has left, was removed, or no longer votes. The record stays to tell the nodes that missed that.
 	Gone bool `json:"gone,omitempty"`
+	// Unused says that the peer is down, and that all live voting nodes have confirmed that it is in no group.
+	Unused bool `json:"unused,omitempty"`
 	// Replaced says that this node no longer needs the peer. The record stays so that an old copy does not revive it.
 	Replaced bool `json:"replaced,omitempty"`
 }
