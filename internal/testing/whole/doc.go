@@ -26,6 +26,9 @@
 //
 // The flags whole.liveness and whole.sites set their numbers of seeds, and whole.seed the first one.
 //
+// TestMachines (machines_test.go) drains, replaces, adds and retires the machines of two sites, and destroys a node or
+// the primary site after each command. The flag whole.machines sets its number of seeds.
+//
 // TestArchive (archive_mode_test.go) steps the clocks of an archived cluster, and empties, swaps, slows or shares its store.
 //
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every
