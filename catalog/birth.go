@@ -176,7 +176,10 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		// its maker would: it is safe to discard without asking.
 		for n, err := range silent {
 			b.silent = append(b.silent, n)
-			s.log.Warn("node does not prepare a replica", "structure", b.structure.String(), "peer", n.String(), "error", err)
+			// A caller cancels its creation when another node's has succeeded. That is no fault of the peer.
+			if canceled := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled); !canceled {
+				s.log.Warn("node does not prepare a replica", "structure", b.structure.String(), "peer", n.String(), "error", err)
+			}
 		}
 		s.discardAll(genesis)
 		if ctx.Err() != nil {

@@ -27,6 +27,7 @@ type world struct {
 	directories map[id.Node]raftgroup.Directory
 	deferrals   map[id.Node]catalog.Deferral
 	distances   map[id.Node]catalog.Distances
+	log         *slog.Logger // of all services, if it is set before they start
 
 	mu        sync.Mutex
 	processes map[id.Node]*process
@@ -87,8 +88,8 @@ func (w *world) newProcess(n *rig.Node) *process {
 
 // logger is for those who look: a test's log costs more than the test.
 func (w *world) logger(n *rig.Node) *slog.Logger {
-	if !testing.Verbose() {
-		return nil
+	if w.log != nil || !testing.Verbose() {
+		return w.log
 	}
 	return w.c.Logger().With("node", n.DataCenter)
 }
