@@ -50,8 +50,9 @@ func status(ctx context.Context, t *task) error {
 		return err
 	}
 	c, surveyErr := nodestatus.GetCluster.Call(ctx, t.dir, struct{}{})
-	err = show(t.out, t.json, withClusterKeys(s, c, surveyErr), func(out *printer, all statusWithKeys) {
-		printNode(out, all, viewFromNode(s, c, surveyErr), *verbose)
+	view := viewFromNode(s, c, surveyErr)
+	err = show(t.out, t.json, withClusterKeys(withSurvey(s, view), c, surveyErr), func(out *printer, all statusWithKeys) {
+		printNode(out, all, view, *verbose)
 	})
 	if err != nil || !*check {
 		return err

@@ -20,7 +20,7 @@ const (
 
 // printNode prints the status of a node. view is the cluster as that node sees it.
 func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, verbose bool) {
-	s := withSurvey(all.Status, view)
+	s := all.Status
 	labels := labelNodes(gossipedNodes(s))
 	unexplained := printVerdict(out, view)
 	if s.Starting != "" {

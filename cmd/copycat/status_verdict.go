@@ -138,7 +138,8 @@ func withSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status 
 			continue
 		}
 		s.Nodes = append(s.Nodes, nodestatus.Node{
-			NodeID: n.ID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, Leaving: n.Leaving, NonVoting: n.NonVoting, Level: n.Level,
+			NodeID: n.ID, Name: n.Name, DataCenter: n.DataCenter, Rack: n.Rack, Address: n.Address,
+			Leaving: n.Leaving, NonVoting: n.NonVoting, Drained: n.Drained, Level: n.Level,
 		})
 	}
 	s.Structures = slices.Clone(s.Structures)
