@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,8 @@ func removeNode(ctx context.Context, t *task) error {
 	timeout := t.flags.Duration("timeout", time.Minute, "how long to wait for the membership changes")
 	t.destructive()
 	if err := t.parseDir("-node NAME|ID [FLAGS] DIR", "Removes a node that is permanently gone, through the node that runs on DIR. Its replicas are replaced\n"+
-		"without waiting for ReplaceAfter. It refuses while any node sees that node alive."); err != nil {
+		"without waiting for ReplaceAfter. It refuses while any node sees that node alive.\n"+
+		"Add a replacement first: without one, a structure with three voters keeps only one."); err != nil {
 		return err
 	}
 	if *which == "" {
@@ -33,19 +35,23 @@ func removeNode(ctx context.Context, t *task) error {
 	}
 	t.timeout = removalCallTimeout
 	if !t.yes {
-		if _, err := request(ctx, t, nodestatus.GetRemoval, gone.String()); err != nil {
+		plan, err := request(ctx, t, nodestatus.GetRemoval, gone.String())
+		if err != nil {
 			return err
 		}
-		if err := t.prompt(t.out, fmt.Sprintf("Node %s is down. Where no other node can take its place, five voters become\n"+
-			"three, and three become one voter and one learner.\n\nTo remove it, type the name or ID of the node: ", gone), gone.String(), *which); err != nil {
+		effect := cmp.Or(describeRemaining(plan), "Where no other node can take its place, five voters become\nthree, and three become one voter and one learner.\n")
+		if err := t.prompt(t.out, fmt.Sprintf("Node %s is down. %s\nTo remove it, type the name or ID of the node: ", gone, effect), gone.String(), *which); err != nil {
 			return err
 		}
 	}
 	deadline := time.Now().Add(*timeout)
-	for {
+	for told := !t.yes; ; told = true {
 		left, err := request(ctx, t, nodestatus.RemoveNode, gone.String()) // repeating it reaches nodes that were restarting
 		if err != nil {
 			return err
+		}
+		if !told {
+			_, _ = fmt.Fprint(t.out, describeRemaining(left))
 		}
 		if err = unfinishedRemoval(left); err == nil {
 			_, err = fmt.Fprintf(t.out, "removed node %s\n", gone)
@@ -60,6 +66,18 @@ func removeNode(ctx context.Context, t *task) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// describeRemaining says in whole lines how many voters a removal leaves, or nothing if the nodes have not told.
+func describeRemaining(r nodestatus.Removal) string {
+	switch r.FewestVoters {
+	case 0:
+		return ""
+	case 1:
+		return "Without it, some structures will keep only 1 voter, because no other node can take its place.\n" +
+			"One disk alone then acknowledges their writes. Add a node to keep three voters.\n"
+	}
+	return fmt.Sprintf("Without it, each structure in which it votes will keep at least %d voters.\n", r.FewestVoters)
 }
 
 // unfinishedRemoval says what a removal waits for, or returns nil.

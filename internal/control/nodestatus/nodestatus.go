@@ -193,4 +193,7 @@ type Removal struct {
 	Listed     int      `json:"listed"`              // replicas that list it as a member
 	Leaderless int      `json:"leaderless"`          // of those, how many know no leader
 	Unreached  []string `json:"unreached,omitempty"` // live nodes that did not answer, and why
+	// FewestVoters is the smallest number of voters that a group in which it votes will have without it.
+	// It is zero if there is no such group with a quorum, and from an earlier release.
+	FewestVoters int `json:"fewest_voters,omitempty"`
 }

@@ -44,7 +44,7 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 	if quorumLost {
 		c.Remedy += " Only if their disks are lost, see copycat recover -h."
 	} else {
-		c.Remedy += " For a node that is permanently gone, run copycat remove-node."
+		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."
 	}
 	return c
 }

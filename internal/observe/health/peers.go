@@ -94,7 +94,7 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 		found = append(found, Condition{
 			Kind: condition.VoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
 			Cause:  fmt.Errorf("%w: node %s %s; it votes in %d groups here, of which %d cannot lose another voter", fault.ErrUnderReplicated, node, state, i.groups, i.atRisk),
-			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, add a node to take its place, or see copycat remove-node -h",
+			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, first add a node to take its place, and then see copycat remove-node -h",
 		})
 	}
 	return found

@@ -15,7 +15,7 @@ func (f *Facts) siteConditions() []Condition {
 	c := SiteDependency(id.Node{}, f.Sites.String())
 	if !f.Sites.Avoidable {
 		c.Severity = condition.Warning
-		c.Remedy = "start or undrain the nodes that are down or drained, or see copycat remove-node -h if they are gone; the preferred one of two data centers needs nodes for a majority"
+		c.Remedy = "start or undrain the nodes that are down or drained; if they are gone, first add nodes to replace them, and then see copycat remove-node -h; the preferred one of two data centers needs nodes for a majority"
 	}
 	return []Condition{c}
 }

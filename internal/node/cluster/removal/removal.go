@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 )
@@ -59,6 +60,8 @@ type removalAnswer struct {
 	Places     []string `json:"places,omitempty"`
 	Listed     int      `json:"listed,omitempty"`     // replicas here that list it as a member
 	Leaderless int      `json:"leaderless,omitempty"` // of those
+	// FewestVoters is nodestatus.Removal.FewestVoters for the replicas here.
+	FewestVoters int `json:"fewest_voters,omitempty"`
 
 	from id.Node
 	err  error
@@ -68,15 +71,18 @@ type removalAnswer struct {
 func (s *Service) Remove(ctx context.Context, name string, apply bool) (nodestatus.Removal, error) {
 	req := removalRequest{Node: name}
 	answers := s.askRemoval(ctx, req)
-	if out, err := sumRemoval(name, answers); err != nil || !apply {
-		return out, err
+	before, err := sumRemoval(name, answers)
+	if err != nil || !apply {
+		return before, err
 	}
 	for _, a := range answers {
 		req.Places = append(req.Places, a.Places...)
 	}
 	slices.Sort(req.Places)
 	req.Apply, req.Places = true, slices.Compact(req.Places)
-	return sumRemoval(name, s.askRemoval(ctx, req))
+	after, err := sumRemoval(name, s.askRemoval(ctx, req))
+	after.FewestVoters = before.FewestVoters // some groups may have changed their voters by now
+	return after, err
 }
 
 // sumRemoval combines the answers of askRemoval.
@@ -95,6 +101,7 @@ func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, e
 		known = known || a.Known
 		out.Listed += a.Listed
 		out.Leaderless += a.Leaderless
+		out.FewestVoters = fewest(out.FewestVoters, a.FewestVoters)
 	}
 	if !known {
 		return out, fmt.Errorf("%s: %w: it is neither in gossip nor a member of any structure", name, errUnknownNode)
@@ -149,6 +156,8 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	if err != nil {
 		return a, err
 	}
+	live := s.Peers.LiveVoters()
+	isGone := func(n id.Node) bool { return n == gone || IsRemoved(s.Dir, n) }
 	for st := range s.Host.Statuses() {
 		members := slices.AppendSeq(slices.Collect(maps.Values(st.Voters)), maps.Values(st.Learners))
 		if st.Failed || st.Deleted || !slices.Contains(members, gone) {
@@ -156,6 +165,9 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 		}
 		if a.Listed++; st.Leader == 0 {
 			a.Leaderless++
+		}
+		if voters := slices.Collect(maps.Values(st.Voters)); slices.Contains(voters, gone) {
+			a.FewestVoters = fewest(a.FewestVoters, remainingVoters(voters, isGone, live, st.Options.Placement()))
 		}
 	}
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
@@ -174,6 +186,29 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	return a, s.Dir.Change(func(i *datadir.Identity) {
 		i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
 	})
+}
+
+// remainingVoters predicts how many voters a group has once its leader has replaced or dropped those that are gone.
+// It returns zero if the others are no quorum, so that the group cannot change.
+func remainingVoters(voters []id.Node, isGone func(id.Node) bool, live []placement.Node, opt placement.Options) int {
+	available := len(slices.DeleteFunc(slices.Clone(voters), isGone))
+	if available <= len(voters)/2 {
+		return 0
+	}
+	for _, n := range live {
+		if opt.Allows(n.DataCenter) && !slices.Contains(voters, n.ID) {
+			available++
+		}
+	}
+	return placement.VoterTarget(available, len(voters))
+}
+
+// fewest returns the smaller of two counts, of which zero stands for none.
+func fewest(a, b int) int {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // IsRemoved reports whether an operator has removed another node.

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+)
+
+// loseNode creates a map, crashes a node and returns its ID once the others see it down.
+func (c console) loseNode(node int) string {
+	c.Helper()
+	c.healthy()
+	c.expect(0, "", "create", "map", "orders")
+	c.healthy()
+	lost := c.nodeID(node)
+	c.Wipe(node)
+	time.Sleep(30 * time.Second)
+	return lost
+}
+
+func TestRemoveNodeSaysHowManyVotersRemain(t *testing.T) {
+	for _, test := range []struct {
+		name, says string
+		replaced   bool
+		voters     int
+	}{
+		{name: "no replacement", says: "will keep only 1 voter", voters: 1},
+		{name: "a replacement", says: "will keep at least 3 voters", replaced: true, voters: 3},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			simulate(t, "a b c", func(c console) {
+				for _, p := range c.Running() {
+					c.Stop(p.Index)
+					c.Config(p.Index).ReplaceAfter = time.Hour
+					noError(c, c.Start(p.Index))
+				}
+				lost := c.loseNode(2)
+				c.expect(0, "first add a new node to replace it", "status")
+				if test.replaced {
+					noError(c, c.Start(2))
+					time.Sleep(5 * time.Second)
+				}
+				c.expect(1, test.says, "remove-node", "-node", lost, "DIR") // it is not confirmed
+				c.expect(0, test.says, "remove-node", "-yes", "-timeout", "5m", "-node", lost, "DIR")
+				if voters := c.status(0, "orders").Voters; len(voters) != test.voters {
+					c.Errorf("the voters are %v, want %d", voters, test.voters)
+				}
+			})
+		})
+	}
+}
+
+func TestStatusJSONListsAForgottenNode(t *testing.T) {
+	simulate(t, "a b c", func(c console) {
+		lost := c.loseNode(2)
+		c.Stop(0) // gossip does not tell a node that starts of the dead ones
+		noError(c, c.Start(0))
+		if slices.ContainsFunc(c.Node(0).Status().Nodes, func(n copycat.NodeStatus) bool { return n.NodeID == lost }) {
+			c.Fatal("gossip still knows the node")
+		}
+		var s nodestatus.Status
+		noError(c, json.Unmarshal([]byte(c.expect(0, "", "status", "-json")), &s))
+		if !slices.ContainsFunc(s.Nodes, func(n nodestatus.Node) bool { return n.NodeID == lost && n.DataCenter == "c" && !n.Alive }) {
+			c.Errorf("node %s is not listed as down: %+v", lost, s.Nodes)
+		}
+	})
+}
+
+func TestReplacementAtTheOldAddressIsNoWrongNode(t *testing.T) {
+	simulate(t, "a b c", func(c console) {
+		c.healthy()
+		c.Wipe(2)
+		noError(c, c.Start(2))
+		for range 24 {
+			time.Sleep(5 * time.Second)
+			for _, p := range c.Running() {
+				for _, condition := range p.Node.Status().Conditions {
+					if condition.Kind == copycat.ConditionWrongNode {
+						c.Fatalf("node %d: %v", p.Index, condition)
+					}
+				}
+			}
+		}
+		c.healthy()
+	})
+}
