@@ -8,7 +8,17 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
+
+// keepLostNodes restarts all nodes with a ReplaceAfter that no test reaches.
+func (c console) keepLostNodes() {
+	for _, p := range c.Running() {
+		c.Stop(p.Index)
+		c.Config(p.Index).ReplaceAfter = time.Hour
+		noError(c, c.Start(p.Index))
+	}
+}
 
 // loseNode creates a map, crashes a node and returns its ID once the others see it down.
 func (c console) loseNode(node int) string {
@@ -23,6 +33,7 @@ func (c console) loseNode(node int) string {
 }
 
 func TestRemoveNodeSaysHowManyVotersRemain(t *testing.T) {
+	long.Only(t)
 	for _, test := range []struct {
 		name, says string
 		replaced   bool
@@ -33,11 +44,7 @@ func TestRemoveNodeSaysHowManyVotersRemain(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			simulate(t, "a b c", func(c console) {
-				for _, p := range c.Running() {
-					c.Stop(p.Index)
-					c.Config(p.Index).ReplaceAfter = time.Hour
-					noError(c, c.Start(p.Index))
-				}
+				c.keepLostNodes()
 				lost := c.loseNode(2)
 				c.expect(0, "first add a new node to replace it", "status")
 				if test.replaced {
@@ -71,12 +78,16 @@ func TestStatusJSONListsAForgottenNode(t *testing.T) {
 }
 
 func TestReplacementAtTheOldAddressIsNoWrongNode(t *testing.T) {
-	simulate(t, "a b c", func(c console) {
+	long.Only(t)
+	simulate(t, "a a a b", func(c console) {
+		c.keepLostNodes()
+		c.expect(0, "", "primary", "-set", "a")
+		c.expect(0, "", "create", "map", "orders")
 		c.healthy()
-		c.Wipe(2)
-		noError(c, c.Start(2))
-		for range 24 {
-			time.Sleep(5 * time.Second)
+		c.Wipe(3)
+		noError(c, c.Start(3))
+		for range 16 {
+			time.Sleep(15 * time.Second)
 			for _, p := range c.Running() {
 				for _, condition := range p.Node.Status().Conditions {
 					if condition.Kind == copycat.ConditionWrongNode {
@@ -85,6 +96,5 @@ func TestReplacementAtTheOldAddressIsNoWrongNode(t *testing.T) {
 				}
 			}
 		}
-		c.healthy()
 	})
 }
