@@ -46,6 +46,9 @@ type BackupInfo struct {
 	Bytes      int64
 	Structures []BackupStructure
 	Deleted    []ID // left out because they were deleted during the backup
+	// Shortfall is set only by ReplaceStructure. Unless it is empty, it says why the replaced structure cannot lose
+	// a node yet, as the former one could. Do not repeat the call: keep the node running, and use WaitHealthy.
+	Shortfall string
 }
 
 // BackupStructure describes one structure in a backup.
@@ -63,7 +66,7 @@ type BackupStructure struct {
 
 // Backup streams the cluster's structures to w, from whichever nodes hold them. Each includes everything
 // acknowledged before the call. Different structures are copied at different moments. A sharded store is
-// whole, also while it adds shards.
+// whole, also while it adds shards. A structure that ReplaceStructure replaces meanwhile is included, in either state.
 //
 // If a structure cannot be copied, the error is ErrBackupIncomplete together with the cause, such as
 // ErrNoQuorum or ErrUpgradeRequired. After any error, Restore refuses what was written.
@@ -97,6 +100,9 @@ type RestoreOptions struct {
 	Names []string
 	// AllowIncomplete accepts a sharded store that lacks keys or shards. Structures then selects single Raft groups.
 	AllowIncomplete bool
+	// AllowFewerVoters lets ReplaceStructure go on although too few nodes answer. The structure then has one voter until
+	// they return, and losing that node loses acknowledged writes.
+	AllowFewerVoters bool
 }
 
 // VerifyBackup makes the checks of Restore and writes nothing. A bad stream is ErrBackupCorrupt,
@@ -129,8 +135,9 @@ func Restore(ctx context.Context, r io.Reader, dir string, opt RestoreOptions) (
 // structure in a backup. opt.Structures must select that one, unless the backup has no other. as must be
 // unused or deleted, or the error is ErrExists. A sharded store counts as one structure.
 //
-// The structure appears only after the whole stream is verified. It starts with one voter on this node;
-// WaitHealthy waits for the others. After an error it does not exist, except perhaps after ErrOutcomeUnknown.
+// The structure appears only after the whole stream is verified. It starts with one voter on this node, and accepts writes once it
+// has the others, unless the cluster has too few nodes or the copying stalls for 30 s. WaitHealthy waits for the voters.
+// After an error it does not exist, except perhaps after ErrOutcomeUnknown.
 func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt RestoreOptions) (BackupInfo, error) {
 	n, err := node.Of(cc)
 	if err != nil {
@@ -145,12 +152,14 @@ func RestoreStructure(ctx context.Context, cc CopyCat, r io.Reader, as *ID, opt 
 // restore, sessions have expired, keys whose TTL has passed expire at once, and serial numbers and fencing tokens rise.
 //
 // It stores and verifies the whole stream first. Then it deletes the structure and adopts the stored copy, and ignores
-// ctx while it does so. The copy starts with one voter on this node; WaitHealthy waits for the others.
+// ctx while it does so. In between, CreateDataStructure returns ErrExists. Last it waits until the copy has its voters, and
+// writes wait too. If ctx ends or a node fails during that wait, it still returns nil, so check [BackupInfo.Shortfall].
 //
 // After ErrOutcomeUnknown or a crash, the structure may be deleted: repeat the call. After any other error this call
 // has restored nothing, and has deleted nothing unless another call has taken the name since.
 // That is ErrUnknownStructure if the backup lacks the structure or the cluster never had it, ErrExists
-// if another call has replaced or created it meanwhile, errors.ErrUnsupported for a sharded store, and ErrKeyMissing if cc is a result
+// if another call has replaced or created it meanwhile, errors.ErrUnsupported for a sharded store, ErrNoNodes if the structure has several
+// voters and fewer than three eligible nodes answer (see AllowFewerVoters), and ErrKeyMissing if cc is a result
 // of [Encrypted] whose keyring lacks a key of the backup.
 func ReplaceStructure(ctx context.Context, cc CopyCat, r io.Reader, id *ID, opt RestoreOptions) (BackupInfo, error) {
 	n, err := node.Of(cc)
@@ -161,7 +170,10 @@ func ReplaceStructure(ctx context.Context, cc CopyCat, r io.Reader, id *ID, opt 
 }
 
 func (o RestoreOptions) internal() backup.RestoreOptions {
-	return backup.RestoreOptions{Structures: o.Structures, Names: o.Names, AllowIncomplete: o.AllowIncomplete, Progress: fileProgress(o.Progress)}
+	return backup.RestoreOptions{
+		Structures: o.Structures, Names: o.Names, AllowIncomplete: o.AllowIncomplete, AllowFewerVoters: o.AllowFewerVoters,
+		Progress: fileProgress(o.Progress),
+	}
 }
 
 func fileProgress(report func(BackupProgress)) func(backupfile.Progress) {
@@ -172,7 +184,7 @@ func fileProgress(report func(BackupProgress)) func(backupfile.Progress) {
 }
 
 func backupInfo(b backup.Info, err error) (BackupInfo, error) {
-	info := BackupInfo{ClusterID: b.ClusterID, Began: b.Began, Bytes: b.Bytes, Deleted: b.Deleted}
+	info := BackupInfo{ClusterID: b.ClusterID, Began: b.Began, Bytes: b.Bytes, Deleted: b.Deleted, Shortfall: b.Shortfall}
 	for _, s := range b.Structures {
 		info.Structures = append(info.Structures, BackupStructure{
 			ID: s.ID, Commits: s.Commits, Options: publicOptions(s.Options), Bytes: s.Bytes, Name: s.Name, Kind: s.Kind, Parent: s.Parent, Keys: s.Keys,

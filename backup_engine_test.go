@@ -69,7 +69,7 @@ func TestBackupRefusesAStaleReplica(t *testing.T) {
 func TestBackupOptionsArePassedOn(t *testing.T) {
 	t.Parallel()
 	ids, names, progress := []ID{{1}}, []string{"a"}, func(BackupProgress) {}
-	write, read := BackupOptions{ids, []ID{{2}}, 3, progress, names, true}, RestoreOptions{ids, progress, names, true} // unkeyed: a new field fails to compile
+	write, read := BackupOptions{ids, []ID{{2}}, 3, progress, names, true}, RestoreOptions{ids, progress, names, true, true} // unkeyed: a new field fails to compile
 	for _, pair := range [][2]any{{write, write.internal()}, {read, read.internal()}} {
 		public, internal := reflect.ValueOf(pair[0]), reflect.ValueOf(pair[1])
 		for field, want := range public.Fields() {

@@ -116,8 +116,11 @@ func (a *api) serveRestore(ctx context.Context, req nodestatus.RestoreRequest, r
 }
 
 // serveReplace answers copycat restore -replace.
-func (a *api) serveReplace(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader, _ io.Writer) error {
-	_, err := ReplaceStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures, Names: req.Names})
+func (a *api) serveReplace(ctx context.Context, req nodestatus.RestoreRequest, r io.Reader, answer io.Writer) error {
+	info, err := ReplaceStructure(ctx, a, r, &req.As, RestoreOptions{Structures: req.Structures, Names: req.Names, AllowFewerVoters: req.AllowFewerVoters})
+	if err == nil && info.Shortfall != "" {
+		_, err = io.WriteString(answer, info.Shortfall)
+	}
 	return err
 }
 

@@ -27,7 +27,8 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // the handle's Close method if it has one, and ends the other subscriptions. Close may take a context, and may
 // return an error. The keeper then calls open until that succeeds, with pauses of up to 2 s. These calls create no
 // structure, not even by CreateDataStructure, so they fail while a structure stays deleted. The new handle is published
-// once its state machines have passed a ReadBarrier. Calls on the old one fail with the cause, or with ErrClosed.
+// once its state machines have passed a ReadBarrier, and its channel loops have received the state. The keeper waits only
+// 1 s for a loop that reads nothing. A reopening that takes 5 s raises ConditionKeeperStuck. Calls on the old one fail with the cause, or with ErrClosed.
 //
 // ctx bounds only the first opening, which is repeated if a rebuild interrupts it. KeepOpen returns its other
 // errors, including ErrDeleted. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
@@ -40,7 +41,7 @@ func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context,
 		return nil, fault.Config("KeepOpen needs a function")
 	}
 	k, err := keeper.Start(ctx, keeper.Config[H]{
-		Node: v.node.Context(), Log: node.Logger(v), Explain: v.node.Explain,
+		Node: v.node.Context(), Log: node.Logger(v), Explain: v.node.Explain, Stuck: v.node.Health().Keepers.Add,
 		Open: func(ctx context.Context, o *keeper.Opening) (H, error) {
 			watched := v
 			watched.rules.opening = o

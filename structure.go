@@ -247,7 +247,7 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 // structure exists, the error is ErrExists. A wrong size is ErrConfig.
 //
 // The structure appears only when the snapshot is stored. It starts with one voter on this node, so keep
-// the original data until WaitHealthy returns. The other errors are those of RestoreStructure.
+// the original data until WaitHealthy returns. Writes wait for the other voters as after RestoreStructure, whose errors also apply.
 // To create an encrypted structure, pass the result of [Encrypted] as cc.
 func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Reader, size int64, opts ...AllocationOption) error {
 	n, err := node.Of(cc)

@@ -30,6 +30,7 @@ func restoreBackup(ctx context.Context, t *task) error {
 		return err
 	})
 	replace := t.flags.Bool("replace", false, "replace the live -structure in the cluster that runs on DIR, which discards its later writes")
+	t.flags.BoolVar(&opt.AllowFewerVoters, "allow-fewer-voters", false, "with -replace, go on although too few nodes answer; one disk then acknowledges the writes")
 	t.destructive()
 	verify := t.flags.Bool("verify", false, "only check FILE and list its structures; takes no DIR")
 	explain(t.flags, "[FLAGS] FILE DIR", "Restores a backup into the missing or empty directory DIR, as the first node of a new cluster.\n"+
@@ -50,6 +51,9 @@ func restoreBackup(ctx context.Context, t *task) error {
 	restoresOneWhole := len(opt.Structures) == 1 && !*verify && !opt.AllowIncomplete
 	if *replace && !restoresOneWhole {
 		return usageError(t.flags, "-replace takes exactly one -structure, and neither -verify nor -allow-incomplete")
+	}
+	if opt.AllowFewerVoters && !*replace {
+		return usageError(t.flags, "-allow-fewer-voters needs -replace")
 	}
 	canConfirm := t.yes || operands[0] != "-" // the answer would come from standard input too
 	if *replace && !canConfirm {
@@ -115,14 +119,21 @@ func parseRestoreTarget(text string, typed *[]string) (*copycat.ID, error) {
 	return &s, err
 }
 
+// maxShortfall bounds the text that upload reads from the node.
+const maxShortfall = 4 << 10
+
 // upload sends a backup to a running node. Verifying it on the way gives the progress and the summary.
 func upload(ctx context.Context, to nodestatus.Stream[nodestatus.RestoreRequest], backup io.Reader, dir string, as copycat.ID, opt copycat.RestoreOptions) (copycat.BackupInfo, error) {
 	r, w := io.Pipe()
 	answer := make(chan error, 1)
+	var shortfall []byte // set before answer has its error
 	go func() {
-		done, err := to.Open(ctx, dir, nodestatus.RestoreRequest{Structures: opt.Structures, As: as, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete}, r)
+		done, err := to.Open(ctx, dir, nodestatus.RestoreRequest{
+			Structures: opt.Structures, As: as, Names: opt.Names, AllowIncomplete: opt.AllowIncomplete, AllowFewerVoters: opt.AllowFewerVoters,
+		}, r)
 		if err == nil {
-			err = done.Close()
+			shortfall, err = io.ReadAll(io.LimitReader(done, maxShortfall))
+			err = errors.Join(err, done.Close())
 		}
 		answer <- errors.Join(err, r.Close())
 	}()
@@ -132,5 +143,6 @@ func upload(ctx context.Context, to nodestatus.Stream[nodestatus.RestoreRequest]
 	if refused := <-answer; refused != nil && (err == nil || sent.err != nil) {
 		err = refused
 	}
+	info.Shortfall = string(shortfall)
 	return info, err
 }

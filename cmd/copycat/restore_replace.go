@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -53,7 +54,7 @@ func (r replacement) run(ctx context.Context) error {
 	info, err := upload(ctx, nodestatus.Replace, r.backup, t.dir, r.target, r.opt)
 	bar.erase()
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("%w; if the node has received the whole backup, it still replaces %s", err, name)
+		return fmt.Errorf("%w; if the node has received the whole backup, it still replaces %s, whose state of %s is then discarded", err, name, exactTime(began))
 	}
 	if err != nil {
 		return err
@@ -62,17 +63,42 @@ func (r replacement) run(ctx context.Context) error {
 		return err
 	}
 	if undoable {
-		if _, err := fmt.Fprintf(t.out, "to undo this, run the command again with -at %s\n", exactTime(began)); err != nil {
+		if _, err := io.WriteString(t.out, r.wayBack(ctx, began, info.ClusterID)); err != nil {
 			return err
 		}
 	}
+	return r.reportVoters(ctx, name, info.Shortfall)
+}
 
+// wayBack says how to restore the state from before the replacement. Repeating the command does that only if it has
+// read the target itself, from the present timeline of this cluster.
+func (r replacement) wayBack(ctx context.Context, before time.Time, sourceCluster string) string {
+	status, err := nodestatus.Ask(ctx, r.task.dir)
+	ownCluster := err == nil && status.ClusterID == sourceCluster
+	if ownCluster && r.opt.Structures[0] == r.target && r.source.point.Timeline == "" {
+		return fmt.Sprintf("to undo this, run the command again with -at %s\n", exactTime(before))
+	}
+	return fmt.Sprintf("to undo this, run with this cluster's own archive: copycat restore -replace -structure %s -at %s ARCHIVE DIR\n", r.target, exactTime(before))
+}
+
+// reportVoters fails unless the replaced structure has its voters, or the operator has accepted fewer.
+func (r replacement) reportVoters(ctx context.Context, name, shortfall string) error {
+	t := r.task
+	if shortfall != "" {
+		warning := fmt.Sprintf("%s is replaced, but %s; do not repeat the command, and keep all nodes running until it has its voters", name, printable(shortfall))
+		if !r.opt.AllowFewerVoters {
+			return errors.New(warning)
+		}
+		_, err := fmt.Fprintln(t.out, "warning:", warning)
+		return err
+	}
+	// A node of an earlier release answers before the structure has its voters.
 	waiting, cancel := context.WithTimeout(ctx, redundancyPatience)
 	defer cancel()
 	if _, err := nodestatus.AwaitRedundant.Call(waiting, t.dir, r.target); err != nil {
 		return fmt.Errorf("%s is replaced, but does not have its voters yet; keep this node running until copycat wait returns: %w", name, err)
 	}
-	_, err = fmt.Fprintf(t.out, "%s is replaced, and has its voters\n", name)
+	_, err := fmt.Fprintf(t.out, "%s is replaced, and has its voters\n", name)
 	return err
 }
 

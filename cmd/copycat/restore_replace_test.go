@@ -55,6 +55,7 @@ func TestReplaceFromABackupFile(t *testing.T) {
 	orders.put("bad")
 
 	expectCommand(t, "", 2, "exactly one -structure", "restore", "-replace", file, dir)
+	expectCommand(t, "", 2, "needs -replace", "restore", "-allow-fewer-voters", file, dir)
 	expectCommand(t, whole, 2, "needs -yes", "restore", "-structure", "orders", "-replace", "-", dir)
 	expectCommand(t, "", 1, "add -replace, or -as", "restore", "-structure", "orders", file, dir)
 	expectCommand(t, "", 1, "(-as), or replace it (-replace", "restore", "-structure", "orders", "-as", "orders", file, dir)
@@ -127,9 +128,35 @@ func TestReplaceFromAnArchiveAndUndoThat(t *testing.T) {
 	replaceAt(undo[1], 0, "is replaced")
 	orders.expectKeys("bad good")
 
+	// After -as, the same command would restore the other structure again.
+	out = expectCommand(t, "", 0, "is replaced", "restore", "-at", archivedMoment(), "-structure", "noise", "-as", "orders", "-replace", "-yes", location, orders.dir)
+	orders.expectKeys("key")
+	if undo = regexp.MustCompile(`own archive: copycat (.*) ARCHIVE DIR`).FindStringSubmatch(out); undo == nil {
+		t.Fatalf("%q does not say how to undo it", out)
+	}
+	archivedMoment()
+	expectCommand(t, "", 0, "is replaced", append(strings.Fields(undo[1]), "-yes", location, orders.dir)...)
+	orders.expectKeys("bad good")
+
 	stop()
 	archiver.Wait()
 	noError(t, archive.End(t.Context(), orders.cc))
 	out = replaceAt(good, 0, "the cluster has no current archive")
 	modelrig.Equal(t, strings.Contains(out, "to undo this"), false)
+}
+
+func TestReplaceWithANodeDown(t *testing.T) {
+	t.Parallel()
+	simulate(t, "a b c", func(c console) {
+		var backup strings.Builder
+		c.expect(0, "", "create", "map", "orders")
+		modelrig.Is(c.T, c.Node(0).WaitHealthy(c.Context()), nil)
+		modelrig.Must(copycat.Backup(c.Context(), c.Node(0), &backup, copycat.BackupOptions{}))(c.T)
+		c.input = backup.String()
+		c.expect(0, "has its voters", "restore", "-structure", "orders", "-replace", "-yes", "-", "DIR")
+		c.Crash(2)
+		c.expect(1, "nothing was changed", "restore", "-structure", "orders", "-replace", "-yes", "-", "DIR")
+		out := c.expect(0, "warning: orders is replaced, but", "restore", "-structure", "orders", "-replace", "-allow-fewer-voters", "-yes", "-", "DIR")
+		modelrig.Equal(c.T, strings.Contains(out, "and has its voters"), false)
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -89,7 +90,17 @@ func (n *Node) backups() backup.Node {
 	return backup.Node{
 		Owner: n, Log: n.log, Host: n.host, Catalog: n.catalog, Groups: n.Groups(), Peers: &n.peers, Names: &n.names,
 		NonVoting: n.config.NonVoting, SpoolFS: n.stores.Files, SpoolDir: n.stores.Path,
+		Reservations: &n.structures.Reservations, Reserve: n.reserveOnPeers,
 	}
+}
+
+// reserveOnPeers ignores refusals and silence, because a reservation is best effort.
+func (n *Node) reserveOnPeers(ctx context.Context, request []byte) {
+	const timeout = 2 * time.Second
+	rpc.AskAll(ctx, timeout, n.peers.Live(), func(ctx context.Context, peer gossip.Node) error {
+		_, err := n.transport.Call(ctx, peer.ID, rpc.MethodReserve, request)
+		return err
+	})
 }
 
 // Backup streams the cluster's structures to w. With record, it calls RecordBackup after a success.

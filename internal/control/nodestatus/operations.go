@@ -76,7 +76,7 @@ const (
 	Backup Stream[BackupRequest] = "/backup"
 	// Restore restores one structure from the backup that follows the request.
 	Restore Stream[RestoreRequest] = "/restore"
-	// Replace is Restore in place of a structure that exists.
+	// Replace is Restore in place of a structure that exists. Its answer is copycat.BackupInfo.Shortfall.
 	Replace Stream[RestoreRequest] = "/replace"
 	// Export answers with a group's snapshot and log.
 	Export Stream[ExportRequest] = "/export"
@@ -274,8 +274,9 @@ type BackupRequest struct {
 
 // RestoreRequest has the arguments of copycat.RestoreStructure. The backup follows it in the body.
 type RestoreRequest struct {
-	Structures      []id.Structure `json:"structures"`
-	As              id.Structure   `json:"as"`
-	Names           []string       `json:"names"`
-	AllowIncomplete bool           `json:"allow_incomplete"`
+	Structures       []id.Structure `json:"structures"`
+	As               id.Structure   `json:"as"`
+	Names            []string       `json:"names"`
+	AllowIncomplete  bool           `json:"allow_incomplete"`
+	AllowFewerVoters bool           `json:"allow_fewer_voters,omitempty"`
 }

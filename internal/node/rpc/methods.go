@@ -30,6 +30,8 @@ const (
 	MethodSyncTime uint16 = 89
 	// MethodDegraded has neither. It says that the caller's link to this node is degraded. Older builds refuse it.
 	MethodDegraded uint16 = 91
+	// MethodReserve carries a request of package reservation as JSON, and has an empty answer. Older builds refuse it.
+	MethodReserve uint16 = 93
 	// MethodService carries a service name, preceded by its length as a uvarint, and the request.
 	MethodService uint16 = 95
 )

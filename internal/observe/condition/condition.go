@@ -82,6 +82,7 @@ const (
 	NoSession              = "no_session"
 	StateMachineFailed     = "state_machine_failed"
 	FrozenReads            = "frozen_reads"
+	KeeperStuck            = "keeper_stuck"
 	ProviderFailed         = "provider_failed"
 	SlowConsumer           = "slow_consumer"
 	SnapshotLoop           = "snapshot_loop"

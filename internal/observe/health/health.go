@@ -76,17 +76,18 @@ type Facts struct {
 	NoCatalog  bool                        // no live node has a replica of it
 	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
 
-	Groups      []*raftgroup.GroupStatus
-	Leaderless  map[id.Structure]string       // why, for the groups that have lost their quorum
-	Stores      map[id.Structure]id.Structure // by shard
-	Conflicts   []raftgroup.Conflict
-	Quarantined []raftgroup.Quarantine
-	Aside       []raftgroup.Aside
-	Superseded  []id.Group            // except those that are known to hold no lost changes
-	Joining     map[id.Structure]bool // a replica that is quarantined or aside is being replaced
-	Obstacles   raftgroup.SubscriptionObstacles
-	FrozenReads map[id.Structure]error // why the subscriptions ended that are still read
-	Holders     map[id.Structure]int   // live ones, for Obstacles.NoReplica
+	Groups       []*raftgroup.GroupStatus
+	Leaderless   map[id.Structure]string       // why, for the groups that have lost their quorum
+	Stores       map[id.Structure]id.Structure // by shard
+	Conflicts    []raftgroup.Conflict
+	Quarantined  []raftgroup.Quarantine
+	Aside        []raftgroup.Aside
+	Superseded   []id.Group            // except those that are known to hold no lost changes
+	Joining      map[id.Structure]bool // a replica that is quarantined or aside is being replaced
+	Obstacles    raftgroup.SubscriptionObstacles
+	FrozenReads  map[id.Structure]error // why the subscriptions ended that are still read
+	StuckKeepers map[id.Structure]error // why they cannot reopen
+	Holders      map[id.Structure]int   // live ones, for Obstacles.NoReplica
 }
 
 // Conditions applies every rule. A rule neither blocks nor logs, and leaves Condition.Since zero. Kind,
@@ -121,6 +122,7 @@ func (f *Facts) Conditions() []Condition {
 		f.quarantineConditions(),
 		f.subscriptionConditions(),
 		f.frozenConditions(),
+		f.keeperConditions(),
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)

@@ -16,6 +16,7 @@ type Monitor struct {
 
 	Rotations Rotations
 	Frozen    FrozenReads
+	Keepers   StuckKeepers
 
 	facts      func() (f *Facts, current bool)
 	tracker    conditionTracker
@@ -38,6 +39,7 @@ func (m *Monitor) Observe() []Condition {
 	return m.tracker.observe(time.Now(), func() ([]Condition, bool) {
 		f, current := m.facts()
 		m.Rotations.addTo(f)
+		f.StuckKeepers = m.Keepers.causes()
 		return m.complete(f).Conditions(), current
 	})
 }

@@ -73,7 +73,10 @@ func (n Node) checkTarget(ctx context.Context, as *id.Structure) error {
 	if err == nil && record.Lives() {
 		return &catalog.ExistsError{Record: record}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return n.Reservations.RefuseCreation(ctx, n.Catalog, *as)
 }
 
 // hasShard reports whether a structure is a shard with exactly the backup's commits. A program that

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
+	"github.com/copycat-replication/copycat/internal/structure/reservation"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -35,6 +36,10 @@ type Node struct {
 	NonVoting bool
 	SpoolFS   vfs.FS
 	SpoolDir  string
+
+	Reservations *reservation.Table
+	// Reserve gives a reservation.Request to the other live nodes, and waits briefly for their answers.
+	Reserve func(ctx context.Context, request []byte)
 }
 
 // Owner is what this package asks of node.Node itself.
@@ -62,6 +67,7 @@ type Info struct {
 	Bytes      int64
 	Structures []Structure
 	Deleted    []id.Structure
+	Shortfall  string
 }
 
 // Structure describes one structure in a backup.

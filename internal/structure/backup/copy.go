@@ -103,7 +103,7 @@ func (b *copier) copyEach(ctx context.Context, records []catalog.Record, now fun
 				groups[i], err = b.node.Groups.Scan(ctx, r, shardset.DepthKind)
 			}
 			if err != nil {
-				err = b.failed(r, err)
+				err = b.failed(ctx, r, err)
 			} else if now(r, groups[i].Kind) {
 				_, err = b.copy(ctx, r, small[i])
 			}
@@ -201,7 +201,7 @@ func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Ex
 		g, err = b.stream(ctx, r)
 	}
 	if err != nil {
-		return nil, b.failed(r, fmt.Errorf("structure %s: %w", r.Structure, err))
+		return nil, b.failed(ctx, r, fmt.Errorf("structure %s: %w", r.Structure, err))
 	}
 	delete(b.pending, r.Structure)
 	b.info.add(r.Structure, r.Label, g.Info)
@@ -209,17 +209,6 @@ func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Ex
 		b.groups = append(b.groups, g)
 	}
 	return g, nil
-}
-
-// failed returns err, unless it says that a structure which nobody selected was deleted.
-func (b *copier) failed(r catalog.Record, err error) error {
-	if !errors.Is(err, raftgroup.ErrDeleted) || len(b.opt.Structures) > 0 {
-		return err
-	}
-	delete(b.pending, r.Structure)
-	b.out.Deleted(r.Structure)
-	b.info.Deleted = append(b.info.Deleted, r.Structure)
-	return nil
 }
 
 func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, error) {

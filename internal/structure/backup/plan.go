@@ -58,9 +58,10 @@ func (n Node) locate(ctx context.Context, listed []catalog.Record, opt Options) 
 	for _, r := range listed {
 		known[r.Structure] = r
 	}
-	if all { // a recovered catalog lacks some structures until their leaders have registered them again
+	if all { // a recovered catalog lacks some structures until their leaders have registered them again, and an undo briefly deletes one
 		records = slices.Clone(listed)
-		wanted = slices.DeleteFunc(n.Peers.Gossip().Structures(), func(s id.Structure) bool { return s == catalog.ID || known[s].Lives() })
+		unlisted := slices.Concat(n.Peers.Gossip().Structures(), n.Reservations.Structures())
+		wanted = slices.DeleteFunc(unlisted, func(s id.Structure) bool { return s == catalog.ID || known[s].Lives() })
 	}
 	for _, s := range wanted {
 		if slices.Contains(opt.Exclude, s) {
@@ -68,7 +69,7 @@ func (n Node) locate(ctx context.Context, listed []catalog.Record, opt Options) 
 		}
 		r, ok := known[s]
 		if err = n.CheckID(&s); err == nil && !ok {
-			r, err = n.Catalog.Locate(ctx, s)
+			r, err = n.locateAfterUndo(ctx, s)
 		}
 		switch {
 		case err == nil:

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/crypt/keys"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/structure/reservation"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -46,23 +48,55 @@ func ReplaceStructure(ctx context.Context, n Node, from io.Reader, s *id.Structu
 	if err == nil {
 		err = n.checkStillReplaceable(ctx, *s, live)
 	}
+	var needed int
+	if err == nil {
+		needed, err = a.checkVoters(ctx, live, opt.AllowFewerVoters)
+	}
 	if err != nil {
 		return Info{}, n.Explain(a.finish(ctx, err))
 	}
 
-	ctx = context.WithoutCancel(ctx) // to stop now would leave the structure deleted
-	if live.Lives() {
-		err = bounded(ctx, func(ctx context.Context) error { return n.Catalog.DeleteRecord(ctx, live) })
-	}
-	switch err = a.finish(ctx, err); {
-	case errors.Is(err, catalog.ErrExists):
-		return Info{}, n.Explain(errOvertaken(err))
-	case err != nil:
-		err = fmt.Errorf("%w; the structure may be deleted now: repeat the replacement", err)
-		return Info{}, n.Explain(fault.Also(err, raftgroup.ErrOutcomeUnknown))
+	if err := a.swap(context.WithoutCancel(ctx), live); err != nil { // to stop now would leave the structure deleted
+		return Info{}, n.Explain(err)
 	}
 	a.recordLabels()
+	// No error may follow the adoption. The caller would repeat the call, and so discard acknowledged writes.
+	if shortfall := a.awaitVoters(ctx, needed); shortfall != nil {
+		info.Shortfall = n.Explain(shortfall).Error()
+		n.Log.Warn("a replaced structure cannot lose a node", "structure", s.String(), "cause", info.Shortfall)
+	}
 	return info, nil
+}
+
+// swap reserves the name, deletes the live structure if there is one, and adopts the import.
+func (a *adoption) swap(ctx context.Context, live catalog.Record) (err error) {
+	began := time.Now()
+	if live.Lives() {
+		a.node.reserve(ctx, live.Group())
+		err = bounded(ctx, func(ctx context.Context) error { return a.node.Catalog.DeleteRecord(ctx, live) })
+	}
+	switch err = a.finish(ctx, err); {
+	case errors.Is(err, catalog.ErrExists) && live.Lives():
+		return fmt.Errorf("%w, and its former state is deleted; if the cluster has an archive, get that state with: copycat restore -at %s -structure %s -as new ARCHIVE DIR",
+			errOvertaken(err), began.UTC().Format(time.RFC3339Nano), a.as)
+	case errors.Is(err, catalog.ErrExists):
+		return errOvertaken(err)
+	case err != nil:
+		return fault.Also(fmt.Errorf("%w; the structure may be deleted now: repeat the replacement", err), raftgroup.ErrOutcomeUnknown)
+	}
+	return nil
+}
+
+// reserve asks all live nodes to refuse the creation of a structure that is about to be deleted.
+func (n Node) reserve(ctx context.Context, g id.Group) {
+	request, err := reservation.Request(g)
+	if err == nil {
+		n.Reserve(ctx, request)
+		err = n.Reservations.Serve(request)
+	}
+	if err != nil {
+		n.Log.Warn("a name is not reserved during its undo", "structure", g.Structure.String(), "cause", err)
+	}
 }
 
 func errOvertaken(exists error) error {

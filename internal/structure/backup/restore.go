@@ -22,10 +22,11 @@ import (
 
 // RestoreOptions configures the functions that read a backup. See copycat.RestoreOptions.
 type RestoreOptions struct {
-	Structures      []id.Structure
-	Names           []string
-	AllowIncomplete bool
-	Progress        func(backupfile.Progress)
+	Structures       []id.Structure
+	Names            []string
+	AllowIncomplete  bool
+	Progress         func(backupfile.Progress)
+	AllowFewerVoters bool
 }
 
 // Verify makes the checks of Restore and writes nothing.

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -36,6 +37,8 @@ type Config[H any] struct {
 	Node    context.Context // ends when the node shuts down
 	Log     *slog.Logger
 	Explain func(error) error // adds the names of structures
+	// Stuck reports a reopening that takes long, until the returned function is called.
+	Stuck func(s id.Structure, cause func() error) (resolved func())
 	// Open must pass each of its subscriptions to the Opening's Record.
 	Open func(context.Context, *Opening) (H, error)
 }
@@ -180,18 +183,21 @@ func (k *Keeper[H]) reopen(old *opened[H], cause error) *opened[H] {
 	return nil
 }
 
-// watchReopening reports a reopening that takes long, to the log and to callers that require a quorum.
+// watchReopening reports a reopening that takes long, to the log, to the node's health and to callers that require a quorum.
 func (k *Keeper[H]) watchReopening(old *opened[H]) (stop func()) {
 	fired := make(chan struct{})
+	var resolved func() // set before fired closes
 	timer := time.AfterFunc(reopenPatience, func() {
 		defer close(fired)
 		k.overdue.Set(true)
+		resolved = k.cfg.Stuck(old.replacedStructure(), func() error { return k.lastCause(old) })
 		k.cfg.Log.Warn("a handle is not open again yet, and calls wait for it", "cause", k.lastCause(old))
 	})
 	return func() {
 		if !timer.Stop() {
 			<-fired
 			k.overdue.Set(false)
+			resolved()
 		}
 	}
 }

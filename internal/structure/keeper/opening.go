@@ -146,6 +146,16 @@ func (o *Opening) catchUp() error {
 	return nil
 }
 
+// replacedStructure returns a structure whose replacement has ended the opening.
+func (o *Opening) replacedStructure() id.Structure {
+	for _, m := range o.members {
+		if e := ending.Of(m.sub); e != nil && IsReplacement(m.explain(e.Cause)) {
+			return m.structure
+		}
+	}
+	return id.Structure{}
+}
+
 // awaitStopped lets the ready-made structures that were replaced stop by themselves. Their pending calls then fail
 // with the real cause, and not with the ErrClosed of the handle's Close.
 func (o *Opening) awaitStopped(ctx context.Context) {

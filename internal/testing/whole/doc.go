@@ -31,6 +31,8 @@
 //
 // TestArchive (archive_mode_test.go) steps the clocks of an archived cluster, and empties, swaps, slows or shares its store.
 //
+// TestUndo (undo_test.go) undoes writes beside programs and backups, and then destroys a node. whole.undos sets its seeds.
+//
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every
 // choice is derived from the seed and its name, so the other choices of a seed stay as they are.
 package whole

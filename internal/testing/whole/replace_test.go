@@ -58,7 +58,7 @@ func (c *client) replaceUntilSettled(name string, backup []byte) bool {
 			calm++
 		}
 		ctx, cancel := context.WithTimeout(on.ctx, 40*second)
-		_, err := copycat.ReplaceStructure(ctx, on.p.Node, bytes.NewReader(backup), copycat.NamedID(name), copycat.RestoreOptions{})
+		_, err := copycat.ReplaceStructure(ctx, on.p.Node, bytes.NewReader(backup), copycat.NamedID(name), copycat.RestoreOptions{AllowFewerVoters: mayBeDeleted})
 		cancel()
 		c.logf("%s replace %s: %v", on.name, name, err)
 		switch {
