@@ -51,6 +51,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.FetchRequest) (wire.ProtoMessage, error) {
 			return g.Prefetch(ctx, req)
 		})
+	case wire.MethodRoundTrips:
+		body, err = h.rt.RoundTrips.Measure(ctx)
 	case wire.MethodEntries:
 		body, err = serveReplica(srv, request, (*replica.Replica).Entries)
 	case wire.MethodLives:

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // stopPatience is how long a Shutdown, or a program whose context has ended, may take.
@@ -40,6 +41,9 @@ type Process struct {
 
 // Crashed reports whether the process has crashed. Its goroutines go on for a moment, but nothing that they learn counts.
 func (p *Process) Crashed() bool { return p.crashed.Load() }
+
+// Engine returns the process's Raft host.
+func (p *Process) Engine() *raftgroup.Host { return p.inner.Host() }
 
 // Up reports whether the process runs. p may be nil.
 func (p *Process) Up() bool { return p != nil && !p.Crashed() && !p.inner.Closed() }

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/placement"
@@ -9,19 +10,35 @@ import (
 
 // successor picks who should lead instead of this replica: one of those voters,
 // which has what has been committed. It waits for a healthy voter rather than pick a degraded one.
+// The preferred data center comes first, then the writers' waits, and then placement's order.
 func (v *View) successor(of []id.Replica) id.Replica {
 	if slices.ContainsFunc(of, func(r id.Replica) bool { return r != v.Self && v.isFitToLead(r) }) {
 		of = slices.DeleteFunc(slices.Clone(of), v.isDegraded)
 	}
+	var waits map[id.Replica]time.Duration
+	if v.WriteWaits != nil {
+		waits = v.WriteWaits()
+	}
+	var best id.Replica
+	isBetter := func(r id.Replica) bool {
+		wait, known := waits[r]
+		return known && IsFaster(wait, waits[best]) && v.isPreferred(v.Members[r]) == v.isPreferred(v.Members[best])
+	}
 	for _, node := range placement.Leaders(v.Structure, v.nodesOf(of), v.usable, v.Options.Placement()) {
 		for _, r := range of {
-			if r != v.Self && v.Members[r] == node && v.CaughtUp[r] {
-				return r
+			if r != v.Self && v.Members[r] == node && v.CaughtUp[r] && (best == 0 || isBetter(r)) {
+				best = r
 			}
 		}
 	}
-	return 0
+	return best
 }
+
+// minGain is the least that writers must gain from another leader. Smaller differences are jitter.
+const minGain = 5 * time.Millisecond
+
+// IsFaster reports whether a wait is so much shorter than another that it decides who leads: by a fifth, and by minGain.
+func IsFaster(wait, than time.Duration) bool { return than-wait >= max(than/5, minGain) }
 
 func (v *View) isDegraded(r id.Replica) bool { return slices.Contains(v.Degraded, v.Members[r]) }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -54,6 +55,10 @@ type View struct {
 	HasWritten        map[id.Replica]bool // since a Decision named it as Sole
 	Degraded          []id.Node           // their links work badly: they get the lead only if the leader must go and nobody else can take it
 	Move              Move                // requested for balancing; zero: none
+
+	// WriteWaits estimates how long writers would wait with each other voter as the leader. It is called only to choose
+	// a successor. It may be nil, and may leave voters out.
+	WriteWaits func() map[id.Replica]time.Duration
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay

@@ -91,6 +91,8 @@ func TestNoRestBeforeTheGracePeriodHasBegun(t *testing.T) {
 // idleNode probes a node with nothing else to do.
 type idleNode struct{}
 
+func (idleNode) RoundTrip(id.Node, string) (time.Duration, bool) { return 0, false }
+
 func (idleNode) LogClock() int64         { return 0 }
 func (idleNode) DiskWait() time.Duration { return 0 }
 func (idleNode) MayPlace() bool          { return true }

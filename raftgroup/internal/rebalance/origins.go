@@ -1,12 +1,15 @@
 package rebalance
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 )
 
 const (
@@ -32,12 +35,14 @@ const (
 // commit takes a round trip from the leader to the nearest other data center, and one that
 // is proposed elsewhere a round trip to the leader, which may be farther, and its payload
 // travels twice: so the lead goes to the data center from which most of them come, to a
-// voter that has the whole log. It stays where an option says where it is to be.
+// voter that has the whole log. The estimates of latency.go take precedence over that rule.
+// The lead stays where an option or an operator has put it.
 type originTracker struct {
 	fresh   map[id.Node]uint64 // proposals since the last look
 	weights map[id.Node]uint64
 	center  string // where most of them come from, not the leader's own; empty: nowhere
 	looks   int    // in a row
+	gain    gainTracker
 }
 
 // count notes that changes of a session of that node were committed.
@@ -75,15 +80,12 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 		p.weights[node] += n * originUnit
 	}
 	clear(p.fresh)
-	sums, all := make(map[string]uint64), uint64(0)
-	for node, w := range p.weights {
+	all := uint64(0)
+	for _, w := range p.weights {
 		all += w
-		if center, known := centers[node]; known {
-			sums[center] += w
-		}
 	}
 	most := ""
-	for center, sum := range sums {
+	for center, sum := range p.weightsBySite(centers) {
 		if 100*sum >= originPercent*all { // more than half: there is one at most
 			most = center
 		}
@@ -101,41 +103,90 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 	return most, p.looks >= originLooks
 }
 
-// tick hands the lead over, if it is time.
-func (p *originTracker) tick(g *pass, b *Rebalancer, centers map[id.Node]string) {
-	to, move := p.observe(centers, centers[g.Config.Node])
-	switch preferred, _ := g.preferred(); {
-	case !move || preferred != "":
-	case grouplog.IsJoint(g.State.Conf) || g.ChangePending:
-	case !b.betterSince.IsZero():
-		// The voters are to be moved, perhaps the one over there: who leads hands
-		// over before it is, and must not be handed the lead for that again.
-	case b.repairing || g.SessionsMissing:
-		// Each leader begins the grace periods anew: with a lead that swings none would end.
-	case !g.State.Options.Placement().Allows(to):
-		// A voter that nobody can replace would only hand it back (see handOverLead).
-	case g.Now.Sub(g.TransferredAt) < originRetry:
-	default:
-		if r := p.successor(g, b, to, centers); r != 0 { // else with the next look, perhaps
-			g.transferLead(r, "most proposals come from data center "+to)
+// weightsBySite adds up the weights of the known nodes by data center.
+func (p *originTracker) weightsBySite(centers map[id.Node]string) map[string]uint64 {
+	sums := make(map[string]uint64)
+	for node, w := range p.weights {
+		if center, known := centers[node]; known {
+			sums[center] += w
 		}
+	}
+	return sums
+}
+
+// tick hands the lead over, if it is time. A look without writes changes nothing.
+func (p *originTracker) tick(g *pass, b *Rebalancer) {
+	if len(p.fresh) == 0 {
+		return
+	}
+	busiest, mostlyThere := p.observe(g.Centers, g.Centers[g.Config.Node])
+	if preferred, _ := g.preferred(); preferred != "" || g.ChosenByOperator {
+		return
+	}
+	waits := g.estimateWaits(b.workingVoters(g), p.weightsBySite(g.Centers))
+	fasterElsewhere := p.gain.observe(waits, g.Self, g.Now)
+	if !fasterElsewhere && !mostlyThere || !b.mayMoveLead(g) {
+		return
+	}
+	candidates := p.candidates(g, b) // if none fits, one may at the next look
+	if r := fastest(candidates, waits, g.Self); fasterElsewhere && r != 0 {
+		g.transferLead(r, fmt.Sprintf("writes would wait %v instead of %v with the leader in data center %s",
+			waits[r].Round(time.Millisecond), waits[g.Self].Round(time.Millisecond), g.Centers[g.State.Members[r]]))
+		return
+	}
+	i := slices.IndexFunc(candidates, func(r id.Replica) bool { return g.Centers[g.State.Members[r]] == busiest })
+	if mostlyThere && i >= 0 && !waits.isSlower(candidates[i], g.Self) {
+		g.transferLead(candidates[i], "most proposals come from data center "+busiest)
 	}
 }
 
-// successor picks the voter to lead: of those in the data center that are live and have
-// the log, the one from whose node most proposals come; 0: there is none.
-func (p *originTracker) successor(g *pass, b *Rebalancer, center string, centers map[id.Node]string) (best id.Replica) {
+// mayMoveLead reports whether nothing else is going on that a move for the writers' sake would disturb.
+func (b *Rebalancer) mayMoveLead(g *pass) bool {
+	switch {
+	case grouplog.IsJoint(g.State.Conf) || g.ChangePending:
+		return false
+	case !b.betterSince.IsZero():
+		// The voters are to be moved, perhaps the one over there: who leads hands
+		// over before it is, and must not be handed the lead for that again.
+		return false
+	case b.repairing || g.SessionsMissing:
+		// Each leader begins the grace periods anew: with a lead that swings none would end.
+		return false
+	}
+	return g.Now.Sub(g.TransferredAt) >= originRetry
+}
+
+// candidates lists the other voters that are fit to lead, those from whose nodes most proposals come first.
+func (p *originTracker) candidates(g *pass, b *Rebalancer) (fit []id.Replica) {
 	degraded := g.degradedNodes()
 	for _, pr := range g.Progress {
 		r := pr.Replica
 		node := g.State.Members[r]
-		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained }) // it would hand the lead back
-		if drained || slices.Contains(degraded, node) || pr.IsLearner || centers[node] != center || !pr.Active || !b.hasCaughtUp(g.Now, &pr) || b.lag.isSlow(g, r) {
-			continue
+		center, stays := g.Centers[node]
+		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained })
+		wouldHandBack := !stays || drained || !g.State.Options.Placement().Allows(center) // see handOverLead
+		slow := slices.Contains(degraded, node) || b.lag.isSlow(g, r)
+		current := pr.Active && b.hasCaughtUp(g.Now, &pr)
+		if r != g.Self && !pr.IsLearner && current && !wouldHandBack && !slow {
+			fit = append(fit, r)
 		}
-		if best == 0 || p.weights[node] > p.weights[g.State.Members[best]] {
+	}
+	slices.SortStableFunc(fit, func(x, y id.Replica) int {
+		return cmp.Compare(p.weights[g.State.Members[y]], p.weights[g.State.Members[x]])
+	})
+	return fit
+}
+
+// fastest returns the first candidate that is clearly faster than self, and than which no other one clearly is, or 0.
+func fastest(candidates []id.Replica, waits writeWaits, self id.Replica) id.Replica {
+	best := self
+	for _, r := range candidates {
+		if wait, known := waits[r]; known && planner.IsFaster(wait, waits[best]) {
 			best = r
 		}
+	}
+	if best == self {
+		return 0
 	}
 	return best
 }

@@ -77,7 +77,7 @@ func (b *Rebalancer) Tick(v View) []Action {
 	g := pass{View: v}
 	b.lag.observe(&g)
 	b.crashLoops.observe(&g)
-	b.origins.tick(&g, b, v.Centers)
+	b.origins.tick(&g, b)
 	b.rebalance(&g)
 	return g.actions
 }
@@ -216,6 +216,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
 		Move:              b.wantedMove(g),
 		Degraded:          g.degradedNodes(),
+		WriteWaits:        func() map[id.Replica]time.Duration { return b.successorWaits(g) },
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),

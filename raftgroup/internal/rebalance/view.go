@@ -29,7 +29,7 @@ type View struct {
 	Progress     []Progress // of all members, by ascending ID
 
 	Nodes   []api.Node         // that gossip sees
-	Centers map[id.Node]string // data centers of the nodes that stay; only Tick needs them
+	Centers map[id.Node]string // data centers of the nodes that stay; only the choice of a leader needs them
 	Sites   map[id.Node]string // see planner.View.Sites
 
 	TransferredAt   time.Time // when the last leadership transfer began
@@ -39,7 +39,9 @@ type View struct {
 	SlowClock       bool // the node has so many active groups that heartbeats are stretched
 	Passive         bool // no subscription keeps a learner on its node
 	SessionsMissing bool // a session's grace period is running
-	SessionsHeld    bool // no session may open yet, so any member may have a subscriber
+
+	ChosenByOperator bool // an operator has moved the leadership here in this term
+	SessionsHeld     bool // no session may open yet, so any member may have a subscriber
 }
 
 // preferred returns the data center that the group's options prefer, or else the cluster does.
@@ -75,6 +77,8 @@ type Probes interface {
 	DiskWait() time.Duration
 	// MayPlace takes a token from the node's limit on new placements.
 	MayPlace() bool
+	// RoundTrip returns the round trip from a node to another data center. One that is not known may be known later.
+	RoundTrip(from id.Node, dataCenter string) (_ time.Duration, known bool)
 }
 
 // Action is something that the leader has to do. It may fail: a later Tick repeats what is still needed.

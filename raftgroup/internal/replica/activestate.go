@@ -31,8 +31,9 @@ type activeState struct {
 	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns
 	reelection      reelection
-	campaignTicks   uint8 // ticks for which this replica, of a group just born, asks to lead
-	awaitsTurn      bool  // in this step: see turns.go
+	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
+	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead
+	awaitsTurn      bool   // in this step: see turns.go
 }
 
 // isSettled reports whether nothing here keeps the replica from quiescing.

@@ -42,39 +42,41 @@ const (
 // decides from the applied state and from gossip's hints; what it decides
 // takes effect through the log alone.
 type leaderDuties struct {
-	leading          bool
-	lookedAt         time.Time
-	thaws            uint32 // Host.thaws at that look
-	snapshotWanted   bool
-	requestedAt      time.Time
-	requestedBehind  uint64 // the end of the log then
-	requestIndex     uint64 // index of the request that waits for its maker
-	requestSince     time.Time
-	requestWaited    time.Duration // for the requests before that one, since the last announcement
-	lateMake         time.Duration // how long a snapshot has taken that came after its time-out
-	failedRequest    uint64        // index of the last one whose maker, on this node, could not store it, or whose digest lost
-	changeIndex      uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
-	lastConfEntry    uint64        // this leader has appended no membership change after it
-	confirmPending   bool          // the end of a joint change is to be written by a majority: see confirmEnd
-	changeProposedAt time.Time     // a membership change was proposed then, and nothing was heard of it
-	transferredAt    time.Time     // when it last began to hand over the lead
-	refusedAt        time.Time     // when raft last took no more proposals
-	clockBase        int64         // the log's clock as of clockBaseAt: see clock
-	clockBaseAt      time.Time
-	recentIndex      uint64 // applied as of recentAt
-	recentAt         time.Time
-	earlierIndex     uint64 // applied at least an election time-out before that; 0: not known
-	rebalancer       rebalance.Rebalancer
-	missingSessions  map[uint64]missingSession
-	ownerChecks      ownerChecks
-	snapshotOffers   map[uint64]time.Time // followers that are to take a snapshot, since when
-	offered          map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
-	admission        admission
-	routes           routes
-	backlogs         backlogs
-	pauses           pauses
-	pace             writePace
-	standby          *standbyLag // nil unless the group should have a copy in two sites
+	leading             bool
+	lookedAt            time.Time
+	thaws               uint32 // Host.thaws at that look
+	snapshotWanted      bool
+	requestedAt         time.Time
+	requestedBehind     uint64 // the end of the log then
+	requestIndex        uint64 // index of the request that waits for its maker
+	requestSince        time.Time
+	requestWaited       time.Duration // for the requests before that one, since the last announcement
+	lateMake            time.Duration // how long a snapshot has taken that came after its time-out
+	failedRequest       uint64        // index of the last one whose maker, on this node, could not store it, or whose digest lost
+	changeIndex         uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
+	lastConfEntry       uint64        // this leader has appended no membership change after it
+	confirmPending      bool          // the end of a joint change is to be written by a majority: see confirmEnd
+	changeProposedAt    time.Time     // a membership change was proposed then, and nothing was heard of it
+	transferredAt       time.Time     // when it last began to hand over the lead
+	refusedAt           time.Time     // when raft last took no more proposals
+	clockBase           int64         // the log's clock as of clockBaseAt: see clock
+	clockBaseAt         time.Time
+	recentIndex         uint64 // applied as of recentAt
+	recentAt            time.Time
+	earlierIndex        uint64 // applied at least an election time-out before that; 0: not known
+	rebalancer          rebalance.Rebalancer
+	missingSessions     map[uint64]missingSession
+	ownerChecks         ownerChecks
+	snapshotOffers      map[uint64]time.Time // followers that are to take a snapshot, since when
+	offered             map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
+	transferIsOperators bool                 // an operator has asked for the last transfer
+	chosenByOperator    bool                 // this replica leads by such a transfer
+	admission           admission
+	routes              routes
+	backlogs            backlogs
+	pauses              pauses
+	pace                writePace
+	standby             *standbyLag // nil unless the group should have a copy in two sites
 }
 
 // isIdle reports whether the replica neither leads nor has a membership change to follow up.
@@ -91,6 +93,7 @@ func (d *leaderDuties) onRole(g *Replica, leading bool) {
 	// A maker's time runs on: with a lead that swings, one that has failed would never be passed over.
 	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}, requestIndex: d.requestIndex, requestSince: d.requestSince, rebalancer: d.rebalancer.Next()}
 	if leading {
+		d.chosenByOperator = g.operatorsTerm == g.rn.term()
 		g.log.Info("leading", "term", g.rn.term())
 	}
 }

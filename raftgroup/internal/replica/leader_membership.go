@@ -24,7 +24,8 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.Level, g.health.withoutFull(g.state, nodes)),
 		Sites: g.pairedSites(), TransferredAt: d.transferredAt, Transferring: st.LeadTransferee != raft.None, ChangePending: d.changePending(g.now),
 		Writing: g.disk.isWritingEntries(), SlowClock: g.slow.pause > 0, Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
-		SessionsHeld: g.holdsSessions(),
+		ChosenByOperator: d.chosenByOperator,
+		SessionsHeld:     g.holdsSessions(),
 	}
 	g.rn.WithProgress(func(member uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(member)
@@ -42,6 +43,10 @@ type probes struct{ g *Replica }
 func (p probes) LogClock() int64         { return p.g.leader.clock(p.g) }
 func (p probes) DiskWait() time.Duration { return p.g.now.Sub(p.g.host.ProbeLog().At) }
 func (p probes) MayPlace() bool          { return p.g.host.placements.AllowN(p.g.now, 1) }
+
+func (p probes) RoundTrip(from id.Node, dataCenter string) (time.Duration, bool) {
+	return p.g.host.RoundTrips.Between(from, dataCenter, p.g.now)
+}
 
 // act carries out what the rebalancer has decided.
 func (d *leaderDuties) act(g *Replica, actions []rebalance.Action) {
@@ -107,7 +112,7 @@ func (r hostingAnswer) handle(g *Replica) {
 // transferLead hands over the lead. Raft takes no proposals meanwhile, and gives up after an
 // election time-out; what is dropped is proposed again when the new leader is known.
 func (d *leaderDuties) transferLead(g *Replica, to id.Replica, why string) {
-	d.transferredAt = g.now
+	d.transferredAt, d.transferIsOperators = g.now, false
 	g.log.Info("handing over the lead", "to", uint64(to), "why", why)
 	g.rn.TransferLeader(uint64(to))
 }

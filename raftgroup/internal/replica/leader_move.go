@@ -24,6 +24,10 @@ func (ask Move) serve(g *Replica, reply func(rebalance.Moved, error)) {
 	g.quietness.wakeUp(g, id.Node{})
 }
 
+// operatorsTransfer is the context of a MsgTimeoutNow that an operator has asked for. The new leader then stays for
+// its term, wherever the writes come from. Raft and older releases ignore it.
+const operatorsTransfer = "operator"
+
 // Transfer asks the leader to begin a leadership transfer, for an operator.
 type Transfer struct{ To id.Node }
 
@@ -44,6 +48,7 @@ func (ask Transfer) serve(g *Replica, reply func(struct{}, error)) {
 		err = fmt.Errorf("%w: the voter has not caught up", api.ErrBusy)
 	case !v.Transferring:
 		g.leader.transferLead(g, r, "an operator asks for it")
+		g.leader.transferIsOperators = true
 	}
 	reply(struct{}{}, err)
 }

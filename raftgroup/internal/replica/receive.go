@@ -160,6 +160,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		if g.catchingUp || !g.health.mayWrite() {
 			return // the leader goes on after an election time-out, and may hand over the lead again
 		}
+		if string(m.GetContext()) == operatorsTransfer {
+			g.operatorsTerm = m.GetTerm() + 1
+		}
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		g.earlyCampaign.onVoteRequest(g, m)
 		if g.earlyCampaign.winsTie(g, m) {

@@ -53,6 +53,10 @@ func (g *Replica) send(m *raftpb.Message) {
 		if g.lastIndex < g.guard.hasLostUpTo(g.now) {
 			return // as the leader, it would overwrite committed entries
 		}
+	case raftpb.MsgTimeoutNow:
+		if g.leader.transferIsOperators {
+			m.Context = []byte(operatorsTransfer)
+		}
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetTo()))

@@ -26,6 +26,8 @@ const (
 	MethodSharedPrefix uint16 = 11
 	// MethodPrefetch asks a data center's delegate to fetch a snapshot, and how far it is.
 	MethodPrefetch uint16 = 12
+	// MethodRoundTrips asks a node for its round trips to the other data centers.
+	MethodRoundTrips uint16 = 13
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure
