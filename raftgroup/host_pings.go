@@ -100,6 +100,11 @@ func (pg pinger) handleNode(from id.Node, payload []byte) error {
 			return err
 		}
 		h.rt.Watch.Contacted(from)
+		if m.Stopping {
+			h.env.NoteStopping(from)
+			peers, _ := pg.electionPeers(from)
+			pg.connect(peers)
+		}
 		return pg.answerPing(from, &m)
 	case wire.KindPong:
 		var m grouppb.NodePong

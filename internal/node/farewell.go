@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,6 +14,8 @@ const farewellLimit = 4 * time.Second
 
 // farewells holds the tasks that finish their work while the node still runs.
 type farewells struct {
+	skipped atomic.Bool
+
 	mu    sync.Mutex
 	begun bool
 	tasks map[*farewell]bool
@@ -48,8 +51,12 @@ func (n *Node) UntilShutdown(ctx context.Context) (_ context.Context, done func(
 	}
 }
 
-// SkipFarewells makes Shutdown end the tasks of UntilShutdown together with the node, as a crash would.
-func (n *Node) SkipFarewells() { n.farewells.take() }
+// SkipFarewells makes Shutdown end the tasks of UntilShutdown together with the node, and transfer no leadership,
+// as a crash would.
+func (n *Node) SkipFarewells() {
+	n.farewells.skipped.Store(true)
+	n.farewells.take()
+}
 
 // take returns the tasks that are running, and admits no more.
 func (f *farewells) take() []*farewell {

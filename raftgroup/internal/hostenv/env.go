@@ -25,6 +25,7 @@ type Env struct {
 	KeyPolls      atomic.Int32 // in flight before key rotations
 	DiskFull      atomic.Bool  // as of the last tick or refused append
 	Leaving       atomic.Bool  // this node must not hold replicas any more
+	Stopping      atomic.Bool  // this node is shutting down, and must not become a leader
 
 	LocalReads, RemoteReads atomic.Uint64 // read barriers under a read delay, without and with a round trip
 
@@ -33,8 +34,9 @@ type Env struct {
 	nodes        atomic.Pointer[[]api.Node] // nil since a tick: see liveNodes
 	stalled      sync.Map                   // id.Node to time.Time: when a snapshot last did not come from there
 	stalledCalls sync.Map                   // the same, for the answer to a question that goes round
-	logProbe     atomic.Pointer[LogProbe]   // to which the log owes an answer; nil: it owes none
-	randMu       sync.Mutex                 // guards Random
+	stopping     stoppingNodes
+	logProbe     atomic.Pointer[LogProbe] // to which the log owes an answer; nil: it owes none
+	randMu       sync.Mutex               // guards Random
 
 	running sync.WaitGroup // the tasks, if they are goroutines
 	mu      sync.Mutex     // guards closed

@@ -34,6 +34,12 @@ func (v *View) successor(of []id.Replica) id.Replica {
 	return best
 }
 
+// Successor picks who of some voters should lead instead of this replica, or 0, without a Decision.
+func (v *View) Successor(of []id.Replica) id.Replica {
+	v.derive()
+	return v.successor(of)
+}
+
 // minGain is the least that writers must gain from another leader. Smaller differences are jitter.
 const minGain = 5 * time.Millisecond
 

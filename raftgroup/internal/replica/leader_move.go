@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"go.etcd.io/raft/v3"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -51,6 +53,33 @@ func (ask Transfer) serve(g *Replica, reply func(struct{}, error)) {
 		g.leader.transferIsOperators = true
 	}
 	reply(struct{}{}, err)
+}
+
+// HandOver asks a leader whose node shuts down to begin or continue a leadership transfer. It answers whether one
+// is still to be awaited.
+type HandOver struct{}
+
+func (HandOver) serve(g *Replica, reply func(bool, error)) {
+	if !g.leadsNow() || g.state.Deleted {
+		reply(false, nil)
+		return
+	}
+	isAway := func(node id.Node) bool {
+		return g.host.IsStopping(node, g.now) || g.host.Refusals.Refuses(node) || g.host.Silence.Suspects(node)
+	}
+	if to := g.rn.BasicStatus().LeadTransferee; to != raft.None && !isAway(g.state.Members[id.Replica(to)]) {
+		reply(true, nil)
+		return
+	}
+	v := g.leader.view(g, g.host.LiveNodes())
+	v.Centers = dataCenters(v.Nodes, g.host.Node)
+	to, possible := g.leader.rebalancer.SuccessorAtShutdown(v, isAway)
+	if to != 0 && !v.ChangePending { // Raft does not campaign with a membership change pending
+		g.quietness.offer = nil
+		g.quietness.wakeUp(g, id.Node{})
+		g.leader.transferLead(g, to, "this node shuts down")
+	}
+	reply(possible, nil)
 }
 
 // IsInternal reports whether this is a replica of the catalog.

@@ -153,6 +153,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}
 	case raftpb.MsgTimeoutNow:
+		if g.host.Stopping.Load() {
+			return
+		}
 		// Raft does not campaign before a change of the members is applied, which may have come in this step.
 		// And where much is written, a little is always left.
 		g.commitHinted()

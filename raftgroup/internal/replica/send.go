@@ -53,6 +53,9 @@ func (g *Replica) send(m *raftpb.Message) {
 		if g.lastIndex < g.guard.hasLostUpTo(g.now) {
 			return // as the leader, it would overwrite committed entries
 		}
+		if g.host.Stopping.Load() {
+			return
+		}
 	case raftpb.MsgTimeoutNow:
 		if g.leader.transferIsOperators {
 			m.Context = []byte(operatorsTransfer)

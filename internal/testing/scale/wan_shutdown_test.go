@@ -1,0 +1,98 @@
+package scale
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+var continents = roundTrips{80 * time.Millisecond, 180 * time.Millisecond, 250 * time.Millisecond}
+
+func timed(f func()) time.Duration {
+	began := time.Now()
+	f()
+	return time.Since(began)
+}
+
+func TestShutdownHandsOver(t *testing.T) {
+	long.Only(t)
+	pause := func(end func(wan)) (longest time.Duration) {
+		simulateWAN(t, 1, continents, nil, func(w wan) {
+			w.open(home, 1, openChannels)
+			tables := w.open(near, 1, openChannels)
+			w.write(tables, small(20*time.Millisecond), 100)
+			var ending sync.WaitGroup
+			ending.Go(func() { end(w) })
+			longest = w.write(tables, small(20*time.Millisecond), 200).percentile(100)
+			ending.Wait()
+		})
+		return longest
+	}
+	planned, crashed := pause(func(w wan) { w.Stop(home) }), pause(func(w wan) { w.Crash(home) })
+	t.Logf("the longest write takes %v during a shutdown, and %v after a crash", planned, crashed)
+	if planned > 3*continents.nearFar || crashed < time.Second {
+		t.Error("a shutdown must cost less than three round trips, and a crash must hand nothing over")
+	}
+}
+
+func TestShutdownHandsQuiescedGroupsToANeighbor(t *testing.T) {
+	long.Only(t)
+	const structures = 70
+	// Node 3 is the neighbor. With five voters, both nodes of the first site vote in every group.
+	fiveVoters := func(i int, cfg *copycat.Config) { cfg.NonVoting, cfg.DisableBalancing = i == 5, true }
+	simulateWAN(t, 2, continents, fiveVoters, func(w wan) {
+		var creating errgroup.Group
+		for range structures {
+			creating.Go(func() error { _, err := w.Node(home).AllocateNewDataStructure(copycat.WithVoters(5)); return err })
+		}
+		check(w.t, creating.Wait())
+		w.await(2*time.Minute, "all groups have five voters and are quiesced", func() bool {
+			time.Sleep(time.Second)
+			return !slices.ContainsFunc(w.Node(home).Status().Structures, func(s copycat.StructureStatus) bool {
+				return !s.Catalog && (len(s.Members) < 5 || !s.Quiet)
+			})
+		})
+		if w.leads(home) != structures {
+			w.t.Fatalf("the creator leads %d structures", w.leads(home))
+		}
+		if took := timed(func() { w.Stop(home) }); took > 1100*time.Millisecond || w.leads(home+sites) != structures {
+			w.t.Errorf("after a shutdown of %v, the neighbor leads %d of %d structures", took, w.leads(home+sites), structures)
+		}
+	})
+}
+
+func TestShutdownWaitsASecondAtMost(t *testing.T) {
+	long.Only(t)
+	t.Run("cut off", func(t *testing.T) {
+		simulateWAN(t, 1, continents, nil, func(w wan) {
+			w.open(home, 3, openChannels)
+			w.Isolate(home)
+			if took := timed(func() { w.Process(home).Engine().HandOver() }); took > time.Second {
+				w.t.Errorf("the transfers take %v", took)
+			}
+		})
+	})
+	t.Run("all nodes together", func(t *testing.T) {
+		simulateWAN(t, 1, continents, nil, func(w wan) {
+			w.open(home, 3, openChannels)
+			term := w.status(home).Term
+			var stopping sync.WaitGroup
+			took := timed(func() {
+				for node := range sites {
+					stopping.Go(func() { w.Stop(node) })
+				}
+				stopping.Wait()
+			})
+			check(w.t, w.Start(near))
+			if now := w.status(near).Term; took > 500*time.Millisecond || now != term {
+				w.t.Errorf("the shutdown takes %v, and the term goes from %d to %d", took, term, now)
+			}
+		})
+	})
+}

@@ -1,0 +1,107 @@
+package raftgroup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+const (
+	// handOverLimit bounds HandOver, whatever the number of groups and the state of the network.
+	handOverLimit = 950 * time.Millisecond
+	// handOverBatch is how many groups are woken at a time, so that few are left to step when the time is over.
+	handOverBatch = 256
+	// handOverPoll is the pause between two looks at the transfers.
+	handOverPoll = 10 * time.Millisecond
+	// followRoundTrips is how long the node goes on voting and acknowledging after its last transfer. The new
+	// leaders need that long to stream to their other followers.
+	followRoundTrips = 4
+)
+
+// HandOver prepares for Close. It transfers the leadership of each group that has a distant voter, which spares the
+// others an election across the WAN. It returns within a second. From then on, this host does not seek to lead.
+func (h *Host) HandOver() {
+	ctx, cancel := h.env.Tasks.Within(h.env.Ctx, handOverLimit)
+	defer cancel()
+	led, peers, farthest := h.surveyForHandOver()
+	if farthest == 0 {
+		return // without a distant voter, an election is as fast
+	}
+	h.env.Stopping.Store(true)
+	for _, node := range peers {
+		h.env.SendNode(node, wire.KindPing, &grouppb.NodePing{Stopping: true})
+	}
+	h.env.Network.Flush()
+	// Nodes that stop at the same moment hear of one another before any of them transfers a group.
+	if len(led) == 0 || h.env.Sleep(ctx, farthest/2+handOverPoll) != nil {
+		return
+	}
+	transferred := false
+	for len(led) > 0 && ctx.Err() == nil {
+		var pending []*replica.Replica
+		for batch := range slices.Chunk(led, handOverBatch) {
+			pending = append(pending, h.handOverBatch(ctx, batch)...)
+		}
+		if led = pending; len(led) > 0 {
+			transferred = true
+			_ = h.env.Sleep(ctx, handOverPoll) // the loop checks ctx
+		}
+	}
+	if transferred {
+		_ = h.env.Sleep(ctx, followRoundTrips*farthest) // or until the limit
+	}
+}
+
+// surveyForHandOver returns the groups with a distant voter that this node leads, those in use first. peers must hear
+// that this node stops. farthest is the longest round trip to a distant voter, or 0 if there is none.
+func (h *Host) surveyForHandOver() (led []*replica.Replica, peers []id.Node, farthest time.Duration) {
+	var idle []*replica.Replica
+	told := make(map[id.Node]bool)
+	for _, g := range h.registry.replicas() {
+		st, distant := g.SharedStatus(), false
+		for _, node := range st.Voters {
+			if st.Voter && node != h.env.Node && h.rt.Silence.IsDistant(node) {
+				trip, _ := h.env.RTT(node)
+				farthest, distant = max(farthest, trip), true
+			}
+			told[node] = told[node] || st.Voter
+		}
+		if !distant || !st.IsLeader {
+			continue
+		}
+		for _, node := range st.Learners {
+			told[node] = true
+		}
+		if st.Quiet {
+			idle = append(idle, g)
+		} else {
+			led = append(led, g)
+		}
+	}
+	maps.DeleteFunc(told, func(node id.Node, tell bool) bool { return !tell || node == h.env.Node })
+	return append(led, idle...), slices.SortedFunc(maps.Keys(told), id.Node.Compare), farthest
+}
+
+// handOverBatch has leaders begin or continue their transfers, and returns those that are not done.
+func (h *Host) handOverBatch(ctx context.Context, batch []*replica.Replica) (pending []*replica.Replica) {
+	if ctx.Err() != nil {
+		return nil
+	}
+	answers := make([]*sched.Promise[bool], len(batch))
+	for i, g := range batch {
+		answers[i] = replica.Begin(g, replica.HandOver{})
+	}
+	for i, answer := range answers {
+		if goesOn, err := answer.Await(ctx, h.env.Tasks); goesOn && err == nil {
+			pending = append(pending, batch[i])
+		}
+	}
+	return pending
+}

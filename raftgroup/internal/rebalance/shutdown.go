@@ -1,0 +1,32 @@
+package rebalance
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// SuccessorAtShutdown picks the voter that should lead while this node restarts: one in this data center, or else the
+// planner's choice. It returns 0 if none has the log yet. possible is false if the voters that stay are no majority.
+func (b *Rebalancer) SuccessorAtShutdown(v View, isAway func(id.Node) bool) (_ id.Replica, possible bool) {
+	g := &pass{View: v}
+	staying := slices.DeleteFunc(b.workingVoters(g), func(s voterSite) bool { return s.replica == g.Self || isAway(g.State.Members[s.replica]) })
+	if len(staying) <= len(g.State.Conf.GetVoters())/2 {
+		return 0, false
+	}
+	plan := b.view(g)
+	for _, pr := range g.Progress { // Raft clears Active once in each election timeout, and there is no time to wait
+		plan.CaughtUp[pr.Replica] = b.hasCaughtUp(g.Now, &pr)
+	}
+	b.lag.passOverSlow(g, plan)
+	var neighbors, all []id.Replica
+	for _, s := range staying {
+		if all = append(all, s.replica); s.site == g.Centers[g.Config.Node] {
+			neighbors = append(neighbors, s.replica)
+		}
+	}
+	if r := plan.Successor(neighbors); r != 0 {
+		return r, true
+	}
+	return plan.Successor(all), true
+}
