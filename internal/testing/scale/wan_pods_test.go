@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
@@ -77,5 +79,30 @@ func TestIdlePodsAreCheapAndFindANewLeader(t *testing.T) {
 		w.await(3*time.Second, "every pod follows a new leader", func() bool {
 			return !slices.ContainsFunc(pods, func(pod int) bool { return w.status(pod).Term == term })
 		})
+	})
+}
+
+func TestPodsOpenTogether(t *testing.T) {
+	long.Only(t)
+	const trip = 100 * time.Millisecond
+	perSite := long.Size(8, 51)
+	simulateWAN(t, perSite, roundTrips{trip, trip, trip}, nil, func(w wan) {
+		w.open(home, 1, openMap)
+		time.Sleep(5 * time.Second)
+		var pods errgroup.Group
+		took := timed(func() {
+			for pod := sites; pod < w.Len(); pod++ {
+				pods.Go(func() error { _, err := openMap(w.t.Context(), w.Node(pod), "table0"); return err })
+			}
+			check(w.t, pods.Wait())
+		})
+		time.Sleep(20 * time.Second)
+		before := w.sentBy(home)
+		time.Sleep(10 * time.Second)
+		w.t.Logf("%d pods open the map in %v, and the idle leader sends %.0f bytes a second", w.Len()-sites, took, (w.sentBy(home)-before)/10)
+		waves := time.Duration(1 + (w.Len()-sites)/64) // a group has 64 open replica IDs
+		if st := w.status(home); took > waves*15*trip || len(st.Members) != w.Len() || st.Joint {
+			w.t.Errorf("after %v, the group has %d members of %d, joint: %t", took, len(st.Members), w.Len(), st.Joint)
+		}
 	})
 }

@@ -73,6 +73,14 @@ func (w wan) sentTo(site int) (bytes float64) {
 	return bytes
 }
 
+// sentBy returns all bytes that a node has sent.
+func (w wan) sentBy(node int) (bytes float64) {
+	for to := range w.Len() {
+		bytes += float64(w.Net.SentTo(virtual.Host(node), virtual.Host(to)))
+	}
+	return bytes
+}
+
 // crossed returns the bytes that have gone from any site to another.
 func (w wan) crossed() float64 { return w.sentTo(home) + w.sentTo(near) + w.sentTo(far) }
 

@@ -52,6 +52,9 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 		g.leader.confirmPending = true
 		g.leader.confirmEnd(g)
 	}
+	if len(g.leader.ready) > 0 {
+		g.Post(membershipSettled{})
+	}
 	if g.isLeader() && len(o.Removed) > 0 && !o.Conf.AsV2().LeaveJoint() {
 		g.Post(memberRemoved{}) // raft takes the next change once it knows that this one is applied
 	}

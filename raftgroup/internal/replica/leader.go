@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 const (
@@ -71,6 +72,7 @@ type leaderDuties struct {
 	offered             map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
 	transferIsOperators bool                 // an operator has asked for the last transfer
 	chosenByOperator    bool                 // this replica leads by such a transfer
+	ready               []readyReplica       // see leader_learners.go
 	admission           admission
 	routes              routes
 	backlogs            backlogs
@@ -90,6 +92,7 @@ func (d *leaderDuties) onRole(g *Replica, leading bool) {
 		return
 	}
 	d.rebalancer.EndMove()
+	d.refuseReady(&wire.NotLeader{Leader: g.state.Members[id.Replica(g.lead)]})
 	// A maker's time runs on: with a lead that swings, one that has failed would never be passed over.
 	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}, requestIndex: d.requestIndex, requestSince: d.requestSince, rebalancer: d.rebalancer.Next()}
 	if leading {
@@ -102,6 +105,7 @@ func (d *leaderDuties) onRole(g *Replica, leading bool) {
 func (d *leaderDuties) tick(g *Replica) {
 	d.confirmEnd(g)
 	d.sendBacklogs(g)
+	d.addLearners(g)
 	if !g.isLeader() || g.now.Sub(d.lookedAt) < dutyInterval || !g.leadsNow() { // raft would forward what a deposed one proposes
 		return
 	}

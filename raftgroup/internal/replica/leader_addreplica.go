@@ -4,13 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -92,50 +89,6 @@ func (d *leaderDuties) admitsJoiner(g *Replica, node id.Node, nonce [16]byte) bo
 		return true
 	}
 	return d.rebalancer.HasAsked(node)
-}
-
-// AddLearner asks the leader to add a replica that has joined.
-type AddLearner struct{ Request *grouppb.ReadyRequest }
-
-// serve makes a replica that exists and is seeded a learner of its group.
-func (ask AddLearner) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
-	if err := g.requireLeader(); err != nil {
-		reply(nil, err)
-		return
-	}
-	if grouplog.InConf(g.state.Conf, ask.Request.Replica) {
-		reply(&grouppb.ReadyResponse{}, nil)
-		return
-	}
-	if !g.state.MayAdd(ask.Request.Replica) {
-		g.leader.refuseReplica(g, ask.Request.Replica, "its ID was abandoned", reply)
-		return
-	}
-	if g.leader.changePending(g.now) || grouplog.IsJoint(g.state.Conf) {
-		reply(nil, fmt.Errorf("group %s: %w: another membership change is under way", g.key, api.ErrBusy))
-		return
-	}
-	first, err := g.store.FirstIndex()
-	if err != nil {
-		reply(nil, err)
-		return
-	}
-	if first > ask.Request.Index+1 {
-		g.leader.refuseReplica(g, ask.Request.Replica, fmt.Sprintf("the log begins at %d, it needs it from %d", first, ask.Request.Index+1), reply)
-		return
-	}
-	var nonce [16]byte
-	if err := g.host.ReadRandom(nonce[:]); err != nil {
-		reply(nil, err)
-		return
-	}
-	cc := &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{planner.SingleChange(raftpb.ConfChangeAddLearnerNode, id.Replica(ask.Request.Replica))}}
-	g.records.awaitRecord(g, nonce, func() error { return g.leader.proposeConf(g, cc, nonce) }, func(o grouplog.Outcome, err error) {
-		if err == nil && !o.OK {
-			err = fmt.Errorf("group %s: membership change for replica %d had no effect", g.key, ask.Request.Replica)
-		}
-		reply(&grouppb.ReadyResponse{}, err)
-	})
 }
 
 // refuseReplica gives up a ReplicaID, by a committed record, and then says so:

@@ -175,6 +175,7 @@ func (g *Replica) refuseWaiting() {
 	g.records.abandon(func(recordWaiter) error { return g.health.err() })
 	g.reads.answerConfirmations(g)
 	g.leader.rebalancer.EndMove()
+	g.leader.refuseReady(g.health.err())
 }
 
 // isRunning reports whether Raft has started and the replica has not stopped.
