@@ -135,7 +135,7 @@ type Config struct {
 	// on all nodes. Default 64 MiB.
 	MaxFrame int
 	// QueueBytes bounds what waits for one node: messages and calls, each.
-	// Urgent messages have a quarter of it. At least
+	// Urgent messages have a quarter of it, and groups that send bulk across a WAN as much again. At least
 	// MaxFrame plus a little. Default 64 MiB, more if MaxFrame asks for it.
 	QueueBytes int
 	// TotalQueueBytes bounds the messages that wait for all nodes together, beyond 64 KiB plus one message

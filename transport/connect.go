@@ -144,7 +144,7 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("dial node %s: %w", p.node, context.Cause(ctx)) // says nothing about the peer
 	}
-	if use != purposeSecuredCalls { // plain connections may still work
+	if use != purposeSecuredCalls && use != purposeBulk { // the other connections may still work
 		p.unreachable(err)
 	}
 	if !errors.Is(err, ErrNotReady) {

@@ -23,7 +23,7 @@
 // # Parts
 //
 // Each connection has one direction of use, from the node that dialed, and one
-// purpose: messages, urgent messages, calls, or a single fetch. A node dials when
+// purpose: messages, urgent messages, bulk messages, calls, or a single fetch. A node dials when
 // it has something to send, with growing, random pauses after failures (backoff),
 // and closes after Config.IdleTimeout (liveness), with a goodbye, so that the other
 // side can tell rest from death. While a connection is in use it is probed by
@@ -41,7 +41,8 @@
 // arrives during the write makes the next frame; so frames grow with the load, and
 // no timer delays anything. Queue and Flush let one who sends much at a time say so.
 // A larger message goes in pieces, one large message at a time, between which other
-// groups' messages pass; its own group's wait behind it.
+// groups' messages pass; its own group's wait behind it. A group that sends much to a distant peer moves
+// to a third connection, so that the others do not wait behind what the kernel has taken of it (bulk.go).
 //
 // # Broken links
 //
@@ -76,7 +77,7 @@
 // retries with less. Each connection keeps the key and the certificates that authenticated it, so that
 // ReplaceCredentials can close it when they are revoked (credentials.go). TLS sessions are never resumed.
 //
-// # Wire format, version 1.2
+// # Wire format, version 1.3
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
 // CRC-32C. A connection, after TLS if there is TLS, begins with records
@@ -104,6 +105,8 @@
 // A fetch whose request is the probe of blackhole.go is answered with the same bytes, without the handler.
 //
 // Purpose 7 is for calls, like 2. Only a node that sends plain traffic otherwise uses it (secured.go).
+//
+// Purpose 8 is for messages, like 1. It is dialed only to a listener whose welcome has version 1.3 or later.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the

@@ -39,6 +39,7 @@ type remoteNode struct {
 	instance    uint64 // 0: it did not say
 	purpose     purpose
 	idle        time.Duration
+	minor       byte // a listener's version
 
 	address, floor, candidate uint64   // from a dialer's hello
 	at                        endpoint // where it was dialed; zero: it dialed
@@ -80,7 +81,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	if err != nil {
 		return remote, err
 	}
-	remote.incarnation, remote.instance = w.incarnation, w.instance
+	remote.incarnation, remote.instance, remote.minor = w.incarnation, w.instance, r.minor()
 	switch {
 	case h.keyed && (challenge == nil || !hmac.Equal(w.mac[:], me.proof(me.key, "listener", sent, challenge, w.appendProven(nil)))):
 		return remote, fmt.Errorf("%w: node %s did not prove that it knows the key", ErrBadKey, w.node)

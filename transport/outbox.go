@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// outbox is one of the two streams of messages to a peer: the urgent ones have
+// outbox is one of the streams of messages to a peer: the urgent ones have
 // a connection of their own, so that they wait neither behind what the kernel
-// has taken of the others nor for what a lossy line has to send again.
+// has taken of the others nor for what a lossy line has to send again. bulk.go has a third.
 type outbox struct {
 	peer    *peer
 	purpose purpose
@@ -31,7 +31,7 @@ func (o *outbox) init(p *peer, use purpose, limit int) {
 	o.wake = make(chan struct{}, 1)
 }
 
-// outbox returns the one that a message goes into.
+// outbox returns the one that a message goes into, unless its group sends bulk.
 func (p *peer) outbox(m *Message) *outbox {
 	if m.Urgent {
 		return &p.urgent
@@ -43,16 +43,9 @@ func (p *peer) outbox(m *Message) *outbox {
 func (o *outbox) send(m Message, later bool) error {
 	t := o.peer.t
 	o.mu.Lock()
-	if !o.hasWriter.Load() {
-		if err := o.peer.mayDial(o.purpose); err != nil {
-			o.mu.Unlock()
-			return err
-		}
-		if !t.spawn(o.write) {
-			o.mu.Unlock()
-			return ErrClosed
-		}
-		o.hasWriter.Store(true)
+	if err := o.startWriterLocked(); err != nil {
+		o.mu.Unlock()
+		return err
 	}
 	ok := o.queue.push(m)
 	later = later && o.queue.bytes <= directBytes // more is worth a write, beside what the caller does
@@ -73,6 +66,39 @@ func (o *outbox) send(m Message, later bool) error {
 	return nil
 }
 
+// startWriterLocked starts the writer, unless it runs.
+func (o *outbox) startWriterLocked() error {
+	if o.hasWriter.Load() {
+		return nil
+	}
+	if err := o.peer.mayDial(o.purpose); err != nil {
+		return err
+	}
+	if !o.peer.t.spawn(o.write) {
+		return ErrClosed
+	}
+	o.hasWriter.Store(true)
+	return nil
+}
+
+// sendAccepted queues messages that Send has accepted earlier, whatever the limit. After an error they are lost.
+func (o *outbox) sendAccepted(messages []Message) error {
+	if len(messages) == 0 {
+		return nil
+	}
+	defer o.flush()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err := o.startWriterLocked(); err != nil {
+		o.peer.t.counters.messagesDropped.Add(uint64(len(messages)))
+		return err
+	}
+	for _, m := range messages {
+		o.queue.add(m)
+	}
+	return nil
+}
+
 // write is the writer: it connects, packs what waits into one write after the
 // other, and ends when the connection breaks or has been idle for long. What waits
 // is dropped when the connection breaks: raft sends anew what matters, and does it
@@ -81,15 +107,19 @@ func (o *outbox) write() {
 	p := o.peer
 	c, err := p.t.dial(p.t.ctx, p, o.purpose)
 	if err != nil {
-		o.dropWaiting(0)
-		p.dialFailed(err)
+		if dropped := o.dropWaiting(0); dropped > 0 || o.purpose != purposeBulk {
+			p.dialFailed(err)
+		}
 		return
+	}
+	if o.purpose == purposeMessages {
+		p.bulk.offered.Store(c.remote.minor >= bulkSince)
 	}
 	started := time.Now()
 	s := &sender{out: o, conn: c, try: tryWrite(c), live: newLiveness(&p.t.cfg, started), broken: make(chan struct{})}
 	c.live = s.live
 	l := p.attach(c)
-	s.packer.piece = p.t.cfg.PieceBytes
+	s.packer.piece, s.packer.hasFences = p.t.cfg.PieceBytes, o.purpose.carriesOrdinary()
 	s.packer.compress = p.t.cfg.Compress != nil && p.t.cfg.Compress(p.node)
 	var reader sync.WaitGroup
 	reader.Go(s.readPongs) // until the connection is closed, which detach does
@@ -113,12 +143,14 @@ func (o *outbox) write() {
 
 // dropWaiting empties the queue and lets the next Send start a new writer.
 // left is what the writer had taken out already. The caller owns the sender, if
-// there is one.
-func (o *outbox) dropWaiting(left int) {
+// there is one. It returns how many messages are lost.
+func (o *outbox) dropWaiting(left int) int {
 	o.mu.Lock()
 	n := o.queue.clear()
 	o.sender, o.busy = nil, false
 	o.hasWriter.Store(false)
 	o.mu.Unlock()
-	o.peer.t.counters.messagesDropped.Add(uint64(n + left))
+	n += left + o.peer.bulk.onBroken(o)
+	o.peer.t.counters.messagesDropped.Add(uint64(n))
+	return n
 }

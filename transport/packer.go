@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"encoding/binary"
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
@@ -62,17 +63,22 @@ func (q *sendQueue) addPatient(group id.Group, n int) {
 
 // push takes m, unless that is too much.
 func (q *sendQueue) push(m Message) bool {
-	size := messageSize(&m)
-	if !q.hasRoom(m.Group, size, m.Patient) {
+	if !q.hasRoom(m.Group, messageSize(&m), m.Patient) {
 		return false
 	}
+	q.add(m)
+	return true
+}
+
+// add takes m, whatever the limit.
+func (q *sendQueue) add(m Message) {
+	size := messageSize(&m)
 	q.bytes += size
 	q.pool.Add(int64(size))
 	if m.Patient {
 		q.addPatient(m.Group, size)
 	}
 	q.list = append(q.list, m)
-	return true
 }
 
 // clear drops everything and returns how many messages that were.
@@ -104,8 +110,9 @@ type packer struct {
 	packedPatient []groupBytes
 	packed        int // messages, since they were last counted
 
-	compress bool
-	scratch  []byte
+	hasFences bool // see isFence
+	compress  bool
+	scratch   []byte
 }
 
 // groupBytes is the size of a group's message.
@@ -184,9 +191,14 @@ func (p *packer) pack(buf []byte) []byte {
 	body := len(buf)
 	var previous Message
 	var last *Message
+	var fences []uint64
 	for limit := body + p.piece; !p.queue.empty() && len(buf) < limit; {
 		m := p.queue.pop()
 		if p.waits(&m) {
+			continue
+		}
+		if p.hasFences && isFence(&m) {
+			fences, p.packedBytes = append(fences, uint64(m.To)), p.packedBytes+messageSize(&m)
 			continue
 		}
 		buf = append(appendMessageHead(buf, &m, last), m.Payload...)
@@ -201,6 +213,9 @@ func (p *packer) pack(buf []byte) []byte {
 		buf = buf[:start]
 	} else {
 		buf = p.seal(buf, start, frameMessages)
+	}
+	for _, number := range fences {
+		buf = appendFrame(buf, framePing, binary.LittleEndian.AppendUint64(nil, number))
 	}
 	if p.active {
 		buf = p.packPiece(buf)

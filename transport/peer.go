@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
 )
 
 // peer is another node, as this one knows it. It stays until it is forgotten;
@@ -19,6 +20,8 @@ type peer struct {
 	node id.Node
 
 	urgent, ordinary outbox
+	bulk             bulkLane
+	delivering       iolock.Mutex // held while the handler has ordinary messages, which come on two connections
 
 	rtt  atomic.Int64 // nanoseconds, smoothed; zero: never measured
 	used atomic.Int64 // when it was last looked up to be used, or lost a connection; Unix nanoseconds
@@ -74,6 +77,8 @@ func newPeer(t *Transport, node id.Node) *peer {
 	p.route.current, p.route.change = context.WithCancel(context.Background())
 	p.ordinary.init(p, purposeMessages, t.cfg.QueueBytes)
 	p.ordinary.queue.pool = t.queuePool
+	p.bulk.out.init(p, purposeBulk, t.cfg.QueueBytes)
+	p.bulk.out.queue.pool, p.bulk.flows = t.queuePool, make(map[id.Group]*flow)
 	p.urgent.init(p, purposeUrgent, t.cfg.QueueBytes/4)
 	return p
 }
@@ -256,7 +261,7 @@ func (p *peer) attach(c *conn) *link {
 	if rerouted || p.outdated(c) {
 		closeQuietly(c.raw)
 	}
-	if len(olds) > 0 && c.remote.purpose == purposeMessages {
+	if len(olds) > 0 && c.remote.purpose.carriesOrdinary() {
 		p.checkPaths() // its dialer gave a connection up, and even the close was lost
 	}
 	for _, old := range olds {
@@ -282,7 +287,7 @@ func (p *peer) detach(l *link) bool {
 // nothing is under way. It does not wait for locks: the caller holds the
 // transport's, which others take under these; and a lock that is held is use.
 func (p *peer) restsSince(then time.Time) bool {
-	if p.used.Load() > then.UnixNano() || p.urgent.hasWriter.Load() || p.ordinary.hasWriter.Load() {
+	if p.used.Load() > then.UnixNano() || p.urgent.hasWriter.Load() || p.ordinary.hasWriter.Load() || p.bulk.out.hasWriter.Load() {
 		return false
 	}
 	if !p.calls.mu.TryLock() {

@@ -68,7 +68,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 		return nil
 	}
 	switch c.remote.purpose {
-	case purposeMessages, purposeUrgent:
+	case purposeMessages, purposeUrgent, purposeBulk:
 		err = p.receiveMessages(c)
 	case purposeCalls, purposeSecuredCalls:
 		err = p.serveCalls(c)
@@ -109,14 +109,14 @@ func (p *peer) receiveMessages(c *conn) error {
 		t.counters.bytesReceived.Add(uint64(len(f.body) + frameHeader))
 		switch f.kind {
 		case frameMessages:
-			batch, err = p.deliverFrame(f.body, batch)
+			batch, err = p.deliverFrame(c.remote.purpose, f.body, batch)
 		case framePiece:
 			err = large.first(f.body)
 		case framePieceMore:
 			var m Message
 			var whole bool
 			if m, whole, err = large.more(f.body); whole {
-				batch = p.deliver(append(batch, m))
+				batch = p.deliver(c.remote.purpose, append(batch, m))
 			}
 		case framePing:
 			err = c.receipts.answer(time.Now(), f.body)
@@ -133,19 +133,23 @@ func (p *peer) receiveMessages(c *conn) error {
 
 // deliverFrame hands the messages in a frame's body to the handler. batch is
 // empty, and used again.
-func (p *peer) deliverFrame(body []byte, batch []Message) ([]Message, error) {
+func (p *peer) deliverFrame(on purpose, body []byte, batch []Message) ([]Message, error) {
 	d := newMessageDecoder(body)
 	for {
 		var err error
 		if batch, err = d.next(batch, maxBatch); len(batch) == 0 || err != nil {
 			return batch[:0], err
 		}
-		batch = p.deliver(batch)
+		batch = p.deliver(on, batch)
 	}
 }
 
 // deliver hands a batch to the handler, and returns it empty.
-func (p *peer) deliver(batch []Message) []Message {
+func (p *peer) deliver(on purpose, batch []Message) []Message {
+	if on.carriesOrdinary() {
+		p.delivering.Lock()
+		defer p.delivering.Unlock()
+	}
 	p.t.counters.messagesReceived.Add(uint64(len(batch)))
 	p.t.cfg.Handler.HandleMessages(p.node, batch)
 	clear(batch)

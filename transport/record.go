@@ -18,7 +18,7 @@ import (
 const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
-	versionMinor = 2
+	versionMinor = 3
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )
@@ -44,12 +44,15 @@ const (
 	purposeOperator     purpose = 5 // see DialOperator; the hello names no cluster and no nodes
 	purposeRelay        purpose = 6 // see relay.go
 	purposeSecuredCalls purpose = 7 // calls of a node whose other connections are plain; see Secured
+	purposeBulk         purpose = 8 // the ordinary messages of groups that send much; see bulk.go
 )
 
 // singleUse reports whether a node may have many such connections to another, whose ends say nothing about it.
 func (p purpose) singleUse() bool { return p == purposeFetch || p == purposeRelay }
 
-func (p purpose) carriesMessages() bool { return p == purposeMessages || p == purposeUrgent }
+func (p purpose) carriesMessages() bool { return p.carriesOrdinary() || p == purposeUrgent }
+
+func (p purpose) carriesOrdinary() bool { return p == purposeMessages || p == purposeBulk }
 
 func (p purpose) String() string {
 	switch p {
@@ -57,6 +60,8 @@ func (p purpose) String() string {
 		return "messages"
 	case purposeUrgent:
 		return "urgent messages"
+	case purposeBulk:
+		return "bulk messages"
 	case purposeCalls:
 		return "calls"
 	case purposeSecuredCalls:
@@ -123,7 +128,7 @@ func parseHello(body []byte) (h hello, err error) {
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
 	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
-	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeSecuredCalls {
+	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeBulk {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil
@@ -237,6 +242,9 @@ type record struct {
 	body []byte
 	raw  []byte
 }
+
+// minor returns the minor version of the record's writer.
+func (r *record) minor() byte { return r.raw[5] }
 
 // readRecord reads a record. Of a newer major version it reads the first six
 // bytes only.

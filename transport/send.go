@@ -34,19 +34,17 @@ func (t *Transport) send(to id.Node, m Message, later bool) error {
 			return err
 		}
 	}
-	return p.outbox(&m).send(m, later)
+	if m.Urgent {
+		return p.urgent.send(m, later)
+	}
+	return p.bulk.send(m, later)
 }
 
 // HasRoom tells whether the node's queue would take a group's message that is not urgent, with a payload of
 // that size, for a caller to whom it costs much to make one. It never blocks.
 func (t *Transport) HasRoom(to id.Node, group id.Group, size int, patient bool) bool {
 	p := t.findPeer(to)
-	if p == nil {
-		return true
-	}
-	p.ordinary.mu.Lock()
-	defer p.ordinary.mu.Unlock()
-	return p.ordinary.queue.hasRoom(group, size+messageOverhead, patient)
+	return p == nil || p.bulk.hasRoom(group, size+messageOverhead, patient)
 }
 
 // locate returns the peer of a node that can be resolved.

@@ -180,7 +180,7 @@ func (s *sender) run() error {
 		case giveUp:
 			return fmt.Errorf("%w: no answer for %s", ErrStalled, t.cfg.StallTimeout)
 		case shutIdle:
-			if o.purpose != purposeUrgent && o.peer.hearsHeartbeats() {
+			if o.purpose == purposeMessages && o.peer.hearsHeartbeats() {
 				s.live.use(now)
 			} else if o.endIfIdle() {
 				o.peer.bye(s.conn)
@@ -315,7 +315,9 @@ func (s *sender) readPongs() {
 			s.readErr = err
 			return
 		}
-		if rtt, ok := s.live.pong(now, binary.LittleEndian.Uint64(f.body)); ok {
+		if number := binary.LittleEndian.Uint64(f.body); number&fenceBit != 0 {
+			s.out.peer.bulk.onFence(number)
+		} else if rtt, ok := s.live.pong(now, number); ok {
 			s.out.peer.measured(rtt, s.conn, s.out.purpose)
 			s.out.wakeWriter() // it waits for another time now
 		}

@@ -61,7 +61,7 @@ func (p *peer) delayLocked() error {
 	}
 	limit := p.t.cfg.StallTimeout / 2
 	for l := range p.links {
-		if l.c.live != nil && l.c.remote.purpose == purposeMessages {
+		if l.c.live != nil && l.c.remote.purpose.carriesOrdinary() {
 			if delay := l.c.live.delay(time.Now(), limit); delay >= limit {
 				return fmt.Errorf("its connection is slow: messages take %s to arrive", delay.Round(time.Second))
 			}
@@ -92,6 +92,7 @@ func (t *Transport) watchStalls() {
 		for _, p := range *t.peers.Load() {
 			if round%checksPerPing == 0 {
 				p.measureDelays(t.cfg.PingInterval)
+				p.bulk.sweep(time.Now())
 			}
 			if now, _ := p.path(); now.remedy == suspended || p.hasStalled(time.Now(), anyPurpose) {
 				p.checkPaths()
@@ -133,10 +134,11 @@ func (c *conn) waitsSince(then time.Time) bool {
 	return c.inbound == 0 && began != nil && began.Before(then)
 }
 
-// onlyHeartbeatsPass reports whether the peer is heard while nothing arrives on the connection for ordinary messages.
+// onlyHeartbeatsPass reports whether the peer is heard while nothing arrives on a connection for ordinary messages.
 func (p *peer) onlyHeartbeatsPass() bool {
 	now := time.Now()
-	return p.hasStalled(now.Add(-p.patience()), purposeMessages) && p.heardSince(now.Add(-p.t.cfg.PingInterval-p.patience()))
+	stalled := p.hasStalled(now.Add(-p.patience()), purposeMessages) || p.hasStalled(now.Add(-p.patience()), purposeBulk)
+	return stalled && p.heardSince(now.Add(-p.t.cfg.PingInterval-p.patience()))
 }
 
 // closeStalled closes the connections for messages that had stalled by the given time.

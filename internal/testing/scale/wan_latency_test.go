@@ -118,3 +118,27 @@ func TestLeavingLeaderChoosesTheNearestSuccessor(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallWritesBesideAnImport(t *testing.T) {
+	long.Only(t)
+	const trip = 100 * time.Millisecond
+	simulateWAN(t, 1, roundTrips{trip, trip, trip}, nil, func(w wan) {
+		tables := w.open(home, 2, openChannels)
+		// The import offers more than the 20 MB/s that a simulated connection carries, and ends before a snapshot is due.
+		bulk := load{period: 5 * time.Millisecond, size: 128 << 10, slots: 1}
+		const changes = 450
+		before := w.sentTo(far)
+		var importing sync.WaitGroup
+		var took time.Duration
+		importing.Go(func() { took = timed(func() { w.write(tables[:1], bulk, changes) }) })
+		time.Sleep(time.Second)
+		p95 := w.write(tables[1:], small(50*time.Millisecond), 30).percentile(95)
+		importing.Wait()
+		written := float64(changes * bulk.size)
+		rate, copies := written/1e6/took.Seconds(), (w.sentTo(far)-before)/written
+		w.t.Logf("a small write takes %v beside an import of %.1f MB/s, which crosses %.2f times", p95, rate, copies)
+		if p95 > trip*12/10 || rate < 15 || copies > 1.05 {
+			w.t.Fail()
+		}
+	})
+}
