@@ -21,5 +21,6 @@
 // share.go lets the cursors of one replica share their session tables.
 // readdelay.go has the read delay that is in force, and share.go the tables that cursors share.
 // proxy.go marks the sessions that a node holds for the copycat command.
+// optional.go says which snapshots other data centers may skip.
 // keys.go has the keys of an encrypted structure, and cipher.go encrypts and decrypts its entries.
 package grouplog

@@ -28,11 +28,12 @@
 //   - sessions and endingSessions (sessions*.go): attached subscriptions and their proposals.
 //   - pendingRecords (apply.go) and readIndex (readindex.go): callers that wait for the group.
 //   - snapshotKeeper (snapshot*.go), tail (compaction.go) and reclaimer (reclaim.go): snapshots and disk space.
+//   - optionalSnapshots (snapshot_optional.go): which snapshots cross the WAN.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - slowClock, earlyCampaign and quietness: slow heartbeats, elections and quiescence.
-//   - routes and relayQueue (relay.go), heldNotices (turns.go): appends that are relayed or held back.
+//   - routes and relayQueue (relay*.go), heldNotices (turns.go): appends that are relayed or held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.
 //
 // A replica quiesces when its parts are idle. It then releases those in activeState and leaderState
