@@ -40,7 +40,8 @@ type conn struct {
 
 	reading atomic.Pointer[time.Time] // since when a fetch has waited for its next frame
 
-	congestion congestion // for messages and fetched streams
+	t          *Transport // nil during the handshake
+	congestion congestion
 
 	// Set before the connection is used, by its one reader.
 	readTimeout time.Duration // how long it may be silent; 0: forever
@@ -96,7 +97,7 @@ func (c *conn) write(b []byte, stall time.Duration) error {
 			return err
 		}
 		n, err := c.Conn.Write(b[:min(len(b), writeChunk)])
-		c.traffic.addSent(n)
+		c.sent(n)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return fmt.Errorf("%w: too little was taken in %s: %w", ErrStalled, stall, err)
 		}
@@ -137,7 +138,7 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	switch {
 	case err == nil:
 		p.reachable()
-		c.traffic = &p.traffic
+		c.t, c.traffic = t, &p.traffic
 		return c, nil
 	case t.ctx.Err() != nil:
 		return nil, fmt.Errorf("dial node %s: %w", p.node, ErrClosed)

@@ -231,7 +231,6 @@ func (w *streamWriter) Write(b []byte) (int, error) {
 			sealFrame(w.buf, start, frameData, flags)
 		}
 		if w.err = w.conn.write(w.buf, w.stall); w.err == nil {
-			w.conn.congestion.wrote(w.conn.raw, len(w.buf))
 			written += len(part)
 			w.sent += uint64(len(part))
 		}

@@ -59,7 +59,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 		return err
 	}
 	p.reachable()
-	c.traffic = &p.traffic
+	c.t, c.traffic = t, &p.traffic
 	made := time.Now()
 	l := p.attach(c)
 	if p.outdated(c) {

@@ -93,7 +93,7 @@ func (p *peer) serveRelay(c *conn) error {
 		return err
 	}
 	defer t.release(onward)
-	out := &conn{Conn: onward, traffic: &destination.traffic}
+	out := &conn{Conn: onward, raw: onward, t: t, traffic: &destination.traffic}
 	pump := func(to *conn, from io.Reader) {
 		// The reader of a fetch may pause for FetchTimeout.
 		_, _ = io.CopyBuffer(stallWriter{to, t.cfg.FetchTimeout}, from, make([]byte, tunnelBuffer))

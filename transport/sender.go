@@ -118,7 +118,7 @@ func (s *sender) writeDirect() {
 	s.open()
 	s.buf = s.packer.pack(s.buf)
 	n, err := s.try(s.buf)
-	s.out.peer.traffic.addSent(n)
+	s.conn.sent(n)
 	s.rest, s.failed = s.buf[n:], err
 	if s.live.use(time.Now()) {
 		s.out.wakeWriter() // to send a ping in time
@@ -134,7 +134,6 @@ func (s *sender) written() {
 	c.bytesSent.Add(uint64(len(s.buf)))
 	c.messagesSent.Add(uint64(s.packer.packed))
 	s.packer.packed = 0
-	s.conn.congestion.wrote(s.conn.raw, len(s.buf))
 	if cap(s.buf) <= keepBuffer {
 		*s.box = s.buf
 		buffers.Put(s.box)
@@ -224,7 +223,7 @@ func (s *sender) finish() error {
 	}
 	if s.try != nil { // saves the timers of a deadline
 		n, err := s.try(s.rest)
-		s.out.peer.traffic.addSent(n)
+		s.conn.sent(n)
 		if err != nil {
 			return err
 		}

@@ -169,7 +169,7 @@ func TestFlushBehindAPartialWrite(t *testing.T) {
 	o.hasWriter.Store(true)
 	var wire bytes.Buffer
 	room := 10
-	s := &sender{out: o, live: newLiveness(&Config{PingInterval: time.Hour, StallTimeout: time.Hour, IdleTimeout: time.Hour}, time.Now())}
+	s := &sender{out: o, conn: new(conn), live: newLiveness(&Config{PingInterval: time.Hour, StallTimeout: time.Hour, IdleTimeout: time.Hour}, time.Now())}
 	s.packer.piece = 256 << 10
 	s.try = func(b []byte) (int, error) {
 		n := min(room, len(b))

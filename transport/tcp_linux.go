@@ -37,17 +37,19 @@ func sampleTCP(c net.Conn) (s tcpSample, ok bool) {
 		if ok = err == nil; ok {
 			s.rtt, s.minRTT = time.Duration(info.Rtt)*time.Microsecond, time.Duration(info.Min_rtt)*time.Microsecond
 			s.packets, s.retransmits, s.threshold = info.Data_segs_out, info.Total_retrans, info.Snd_ssthresh
+			s.window, s.inFlight, s.segment, s.unsent = info.Snd_cwnd, info.Unacked, info.Snd_mss, info.Notsent_bytes
 		}
 	})
 	return s, ok
 }
 
-// useBBR replaces the kernel's stock algorithms, but no other one that an operator has chosen.
-// Where BBR is missing or not allowed, the connection stays as it is.
-func useBBR(c net.Conn) {
-	withSocket(c, func(fd int) {
-		if name, _ := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); name == "cubic" || name == "reno" {
-			_ = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr")
-		}
-	})
+// algorithmOf returns the name of a socket's congestion control, or "".
+func algorithmOf(c net.Conn) (name string) {
+	withSocket(c, func(fd int) { name, _ = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION) })
+	return name
+}
+
+func setAlgorithm(c net.Conn, name string) (err error) {
+	withSocket(c, func(fd int) { err = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, name) })
+	return err
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"log/slog"
 	"net"
 	"testing"
 
@@ -90,9 +91,18 @@ func TestBBRWhereAllowed(t *testing.T) {
 	if _, ok := sampleTCP(c); !ok || err != nil {
 		t.Fatalf("sampled: %t; selecting reno: %v", ok, err)
 	}
-	useBBR(c)
-	withSocket(c, func(fd int) { got, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION) })
-	if got != want {
-		t.Errorf("congestion control %q, %v; want %q", got, err, want)
+	relayed := &conn{raw: tunnel{&conn{Conn: c, raw: c}}, t: &Transport{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}}
+	if _, ok := relayed.sample(); !ok {
+		t.Error("no sample through a relay")
+	}
+	replaced := relayed.useBBR()
+	if got = algorithmOf(c); got != want || (replaced == "reno") != (want == "bbr") {
+		t.Errorf("congestion control %q in place of %q; want %q", got, replaced, want)
+	}
+	if again := relayed.useBBR(); again != "" {
+		t.Errorf("%q is replaced although BBR runs or is refused", again)
+	}
+	if relayed.useAlgorithm("reno"); algorithmOf(c) != "reno" {
+		t.Errorf("%q after the move back", algorithmOf(c))
 	}
 }

@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"errors"
 	"net"
 	"syscall"
 )
@@ -12,4 +13,6 @@ func tuneSocket(_, _ string, _ syscall.RawConn) error { return nil }
 
 func sampleTCP(net.Conn) (tcpSample, bool) { return tcpSample{}, false }
 
-func useBBR(net.Conn) {}
+func algorithmOf(net.Conn) string { return "" }
+
+func setAlgorithm(net.Conn, string) error { return errors.ErrUnsupported }

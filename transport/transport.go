@@ -26,6 +26,7 @@ type Transport struct {
 	cfg      Config
 	instance uint64 // tells this process from another one of the same incarnation
 	warnings warnings
+	lacksBBR sync.Once // logs that
 	listener net.Listener
 
 	incarnation incarnation
