@@ -92,6 +92,11 @@ func serveLarge(_ byte, c *Config) {
 }
 
 func TestBlackHoleGetsSmallSegments(t *testing.T) {
+	t.Run("ordinary frames", func(t *testing.T) { testBlackHole(t, memnet.Quality{MaxPayload: 1360}) })
+	t.Run("jumbo frames", func(t *testing.T) { testBlackHole(t, memnet.Quality{MaxPayload: 8448, Segment: 8949}) })
+}
+
+func testBlackHole(t *testing.T, hole memnet.Quality) {
 	for name, c := range map[string]struct {
 		transfer string
 		hole     []string
@@ -111,7 +116,7 @@ func TestBlackHoleGetsSmallSegments(t *testing.T) {
 				}
 			}, func(m *mesh) {
 				m.talk(3 * time.Second)
-				m.degrade(memnet.Quality{MaxPayload: 1360}, c.hole...)
+				m.degrade(hole, c.hole...)
 				m.transfer(c.transfer, 7*time.Second)
 				if pause := m.talk(2 * time.Minute); pause > time.Second {
 					m.Errorf("messages paused for %v", pause)

@@ -31,7 +31,8 @@ func newCredentials(c security.Credentials, posture security.Posture) *credentia
 		out.outbound = c.TLS.Clone()
 		out.outbound.Renegotiation = tls.RenegotiateNever // any other value disables the channel binding
 		out.outbound.MinVersion = cmp.Or(c.TLS.MinVersion, tls.VersionTLS13)
-		out.outbound.ClientSessionCache = nil // a resumed session could outlive its CA
+		out.outbound.ClientSessionCache = nil           // a resumed session could outlive its CA
+		out.outbound.DynamicRecordSizingDisabled = true // or the probe of blackhole.go would never fill a jumbo frame
 		out.inbound = serverTLS(out.outbound, posture.Key == security.Required)
 	}
 	return out

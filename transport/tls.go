@@ -54,7 +54,8 @@ func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
 func authenticating(c *tls.Config, optional bool) *tls.Config {
 	c = c.Clone()
 	c.Renegotiation = tls.RenegotiateNever
-	c.SessionTicketsDisabled = true // a resumed session could outlive its CA
+	c.SessionTicketsDisabled = true      // a resumed session could outlive its CA
+	c.DynamicRecordSizingDisabled = true // see newCredentials
 	if c.ClientCAs == nil && c.ClientAuth >= tls.VerifyClientCertIfGiven {
 		c.ClientCAs = c.RootCAs // nil would mean the system's roots
 	}

@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -21,6 +22,8 @@ type Quality struct {
 	// MaxPayload is an MTU black hole: larger segments and datagrams vanish. A connection delivers nothing
 	// past such a segment until the hole is gone.
 	MaxPayload int
+	// Segment is the payload of a full TCP packet. Default: that of Ethernet without jumbo frames.
+	Segment int
 	// Rate is the bytes per second of each connection.
 	Rate int
 	// Loss is the share of segments and datagrams that are lost. A segment is sent again after 200 ms, and then
@@ -74,7 +77,7 @@ func (c *conn) Packets() (sent, retransmitted uint32) {
 func (p *pipe) queueLocked(now time.Time, b []byte) {
 	segment := len(b)
 	if p.quality != (Quality{}) {
-		if segment = fullSegment; p.small {
+		if segment = cmp.Or(p.quality.Segment, fullSegment); p.small {
 			segment = vnet.SmallSegment
 		}
 	}
