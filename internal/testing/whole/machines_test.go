@@ -48,6 +48,7 @@ type machinesRun struct {
 	primary, standby string // standby is empty once it has been retired or promoted
 	machines         []int  // that belong to the cluster
 	down             int    // one of them that is stopped for this round, or -1
+	destroyed        []int  // without a Leave, so the cluster may still wait for them
 	// confirmed are the acknowledged keys that a promotion must keep.
 	acknowledged, confirmed liveKeys
 }
@@ -60,13 +61,18 @@ func (m *machinesRun) run() {
 	for range machinesRounds {
 		m.write()
 		m.settle()
+		time.Sleep(15 * time.Second) // a machine that starts together with another one is not its successor
 		m.draw(liveStep{3, m.drain}, liveStep{3, m.replace}, liveStep{2, m.stray}, liveStep{2, m.retireStandby}, liveStep{2, m.moveStandby})
 		if m.chance(0.5) {
 			m.write()
 		}
 		// Without a standby, two nodes have one voter.
 		hasThreeVoters := len(m.machines) >= 3
-		m.draw(liveStep{liveIf(hasThreeVoters, 1), m.destroyNode}, liveStep{liveIf(m.standby != "", 2), m.destroyPrimary}, liveStep{liveIf(!hasThreeVoters, 1), func() {}})
+		m.draw(
+			liveStep{liveIf(hasThreeVoters, 1), m.destroyNode},
+			liveStep{liveIf(m.standby != "", 2), m.destroyPrimary},
+			liveStep{liveIf(!hasThreeVoters, 1), m.restartStopped},
+		)
 		m.audit()
 		if m.standby == "" {
 			m.standby = m.addSite()
@@ -166,6 +172,11 @@ func (m *machinesRun) addSite() string {
 }
 
 func (m *machinesRun) destroy(nodes ...int) {
+	m.destroyed = append(m.destroyed, nodes...)
+	m.wipe(nodes...)
+}
+
+func (m *machinesRun) wipe(nodes ...int) {
 	for _, node := range nodes {
 		m.c.Wipe(node)
 	}
@@ -254,7 +265,7 @@ func (m *machinesRun) leave(site string) {
 			m.restartStopped()
 			m.do("a node leaves", m.c.Node(node).Leave)
 		}
-		m.destroy(node)
+		m.wipe(node)
 	}
 }
 
@@ -262,7 +273,8 @@ func (m *machinesRun) retireStandby() {
 	m.mayStopOne()
 	m.leave(m.standby)
 	m.standby = ""
-	if m.down >= 0 || m.chance(0.5) {
+	mayBeAwaited := func(node int) bool { return m.siteOf(node) != m.primary }
+	if m.down >= 0 || slices.ContainsFunc(m.destroyed, mayBeAwaited) || m.chance(0.5) {
 		return
 	}
 	m.pause(10*time.Second, time.Minute)
