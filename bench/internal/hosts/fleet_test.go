@@ -1,0 +1,80 @@
+package hosts
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/copycat-replication/copycat/bench/internal/agent"
+	"github.com/copycat-replication/copycat/bench/internal/remote"
+)
+
+// TestMain also serves as the agent, and as a node that prints its flags and then echoes its input.
+func TestMain(m *testing.M) {
+	switch os.Getenv(remote.Variable) {
+	case "":
+		os.Exit(m.Run())
+	case agent.Role:
+		os.Exit(agent.Main())
+	}
+	fmt.Printf("%q\n", os.Args[1:])
+	_, _ = io.Copy(os.Stdout, os.Stdin)
+}
+
+// openHere has a local shell in the place of ssh. The tests with a real sshd need root, and are in package scenario.
+func openHere(t *testing.T, dir string) (*Fleet, error) {
+	c := &Config{SSH: `sh -c 'echo Welcome; exec sh -c "$2"' ssh`, Dir: dir}
+	if err := c.add("berlin=127.0.0.1"); err != nil {
+		t.Fatal(err)
+	}
+	return Open(t.Context(), c, func(context.Context, string, string, string) (string, error) { return os.Executable() }, io.Discard)
+}
+
+func TestSession(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir() + `/it's "$(exit 1)" * \ ;`
+	if _, err := openHere(t, dir); err == nil || !strings.HasPrefix(err.Error(), "host berlin-1 (127.0.0.1): ") || !strings.Contains(err.Error(), dir) {
+		t.Errorf("without the directory: %v", err)
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	f, err := openHere(t, dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := func() *remote.Child {
+		node, err := f.Start(f.Context(), 0, []string{"$HOME", "a b"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(node.In, "request\n")
+		lines := bufio.NewReader(node.Out)
+		for _, want := range []string{`["$HOME" "a b"]` + "\n", "request\n"} {
+			if got, err := lines.ReadString('\n'); got != want {
+				t.Fatalf("the node said %q, %v; want %q", got, err, want)
+			}
+		}
+		return node
+	}
+	node := start()
+	if err := errors.Join(node.In.Close(), node.Wait()); err != nil {
+		t.Errorf("a node whose input ended: %v", err)
+	}
+	node = start()
+	if err := errors.Join(node.Kill(), node.Wait()); err == nil || !strings.Contains(err.Error(), "killed") {
+		t.Errorf("a node that was killed: %v", err)
+	}
+	start() // and left running
+	if err := f.Close(); err != nil {
+		t.Error(err)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
