@@ -4,7 +4,7 @@
 //	go run ./bench            # one load on three nodes in one process
 //	go run ./bench cluster    # the same with a process for each node
 //	go run ./bench failover   # the pause after the leader's process is killed
-//	go run ./bench wan        # three data centers on an emulated network
+//	go run ./bench wan        # data centers on an emulated network, or on your own hosts
 //	go run ./bench standby    # two sites: the cost of the second, and its promotion
 //	go run ./bench compare    # those, beside peers or releases, in alternating rounds
 //	go run ./bench report     # tables and plots from the results that compare saved
@@ -17,6 +17,7 @@
 //   - load and calls generate the load, measure reads the machine, and report writes results, tables and plots.
 //   - cli is a system's command line, and remote runs one of its nodes in a process of its own.
 //   - scenario starts such processes for cluster, failover and wan. Package wan emulates the network.
+//   - hosts reaches real machines through ssh, and agent is what runs there.
 //   - compare has the named scenarios, builds the systems, and runs the rounds.
 //
 // Only driver and standby import CopyCat's API. Each peer has a driver in a module under peers, so that it is measured

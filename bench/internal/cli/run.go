@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/copycat-replication/copycat/bench/internal/agent"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
@@ -18,12 +19,16 @@ import (
 
 // Main measures a system as the process's command line says, and returns the
 // process's exit code: 1 if a run failed or lost something, 2 for a command
-// line that cannot be used. With remote.Variable set, the process is one node instead.
+// line that cannot be used. With remote.Variable set, the process is one node instead,
+// or the agent that starts nodes on a real host.
 func (c *Command) Main() int {
-	if os.Getenv(remote.Variable) != "" {
-		return c.serve(os.Args[1:])
+	switch os.Getenv(remote.Variable) {
+	case "":
+		return Main(c.Run, os.Args[1:])
+	case agent.Role:
+		return agent.Main()
 	}
-	return Main(c.Run, os.Args[1:])
+	return c.serve(os.Args[1:])
 }
 
 // serve is one node, until the process's input ends.
@@ -52,7 +57,7 @@ func (c *Command) Server(args []string) (*remote.Server, error) {
 	if _, done := Flags(f, c.About, args, &said); done {
 		return nil, fmt.Errorf("%s: %s", c.Name, &said)
 	}
-	s := &remote.Server{System: c.Name, Join: c.Join, Profile: profileNode}
+	s := &remote.Server{System: c.Name, Join: c.Join, Subscribers: c.Subscribers, Profile: profileNode}
 	if c.Settings != nil {
 		s.Settings = c.Settings()
 	}

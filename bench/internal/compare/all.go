@@ -12,7 +12,7 @@ import (
 )
 
 const allUsage = `bench all measures everything that docs/performance.md shows, and writes the tables and
-plots in bench/results. It needs an idle machine, 35 minutes on two cores, 12 GB of disk,
+plots in bench/results. It needs an idle machine, 80 minutes on two cores, 12 GB of disk,
 8 GB of memory and the git history. As root it emulates the WAN with network namespaces.
 
 Results are saved after each case. A run that fails is shown as failed, and the rest goes on.
@@ -30,7 +30,7 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		"scenario": "`names` of scenarios, with commas; bench compare -h lists them (default all)",
 		"match":    matchUsage,
 		"systems":  "`names` of the systems, with commas (default: all)",
-		"rounds":   fmt.Sprintf("`number` of rounds (default %d)", defaultRounds),
+		"rounds":   roundsUsage,
 		"programs": programsUsage,
 	}
 	for name, usage := range passed {
@@ -40,7 +40,7 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	results := f.String("results", ".", "`directory` for "+resultsFile)
 	doc := f.String("doc", "bench/results/tables.md", "`file` whose tables are to be replaced")
 	plots := f.String("plots", "bench/results/plots", "`directory` for plots; empty: none")
-	thorough := f.Bool("thorough", false, "windows of 20 s after 10 s of warm-up: about two hours")
+	thorough := f.Bool("thorough", false, "windows of 20 s after 10 s of warm-up: about two and a half hours")
 	quick := f.Bool("quick", false, "see that everything works, and keep nothing")
 	redraw := f.Bool("redraw", false, "measure nothing")
 	if code, done := cli.Flags(f, allUsage, args, stderr); done {

@@ -29,8 +29,27 @@ func source(ctx context.Context) (string, error) {
 	return root, nil
 }
 
+// Platform is what a program is built for, as GOOS and GOARCH name it. The zero value is this machine.
+type Platform struct{ OS, Arch string }
+
+// goBuild builds the main package in dir. A program for another machine is static, and has no debug information to copy.
+func (p Platform) goBuild(ctx context.Context, dir, program string, flags ...string) error {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-o", program}, flags...)...)
+	if p != (Platform{}) {
+		cmd.Args = append(cmd.Args, "-ldflags=-s -w")
+		cmd.Env = append(os.Environ(), "GOOS="+p.OS, "GOARCH="+p.Arch, "CGO_ENABLED=0")
+	}
+	return runIn(dir, cmd)
+}
+
+// IsCopyCat reports whether a system's name, or the path that Build has returned for it, is that of CopyCat or a release.
+func IsCopyCat(system string) bool {
+	name := filepath.Base(system)
+	return name == copycat || slices.Contains(releases, name)
+}
+
 // Build makes a system's program, from the source tree that the current directory is in, and returns its path.
-func Build(ctx context.Context, into, system string) (string, error) {
+func Build(ctx context.Context, into, system string, target Platform) (string, error) {
 	if !slices.Contains(systems, system) {
 		return "", fmt.Errorf("system: %q is none of %s", system, strings.Join(systems, ", "))
 	}
@@ -41,19 +60,19 @@ func Build(ctx context.Context, into, system string) (string, error) {
 	if into, err = filepath.Abs(into); err != nil {
 		return "", err
 	}
-	return build(ctx, root, into, system)
+	return build(ctx, root, into, system, target)
 }
 
 // build makes a system's program, and returns its path.
-func build(ctx context.Context, root, into, system string) (program string, err error) {
+func build(ctx context.Context, root, into, system string, target Platform) (program string, err error) {
 	program = filepath.Join(into, system)
 	switch {
 	case slices.Contains(releases, system):
-		err = buildRelease(ctx, root, system, program)
+		err = buildRelease(ctx, root, system, program, target)
 	case system == copycat:
-		err = runTool(ctx, filepath.Join(root, "bench"), "go", "build", "-o", program, ".")
+		err = target.goBuild(ctx, filepath.Join(root, "bench"), program)
 	default:
-		err = runTool(ctx, filepath.Join(root, "bench", "peers", system), "go", "build", "-o", program, ".")
+		err = target.goBuild(ctx, filepath.Join(root, "bench", "peers", system), program)
 	}
 	if err != nil {
 		return "", fmt.Errorf("build %s: %w", system, err)
@@ -62,10 +81,13 @@ func build(ctx context.Context, root, into, system string) (program string, err 
 }
 
 func runTool(ctx context.Context, dir, name string, args ...string) error {
-	cmd := exec.CommandContext(ctx, name, args...)
+	return runIn(dir, exec.CommandContext(ctx, name, args...))
+}
+
+func runIn(dir string, cmd *exec.Cmd) error {
 	cmd.Dir = dir
 	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, why(string(said), dir))
+		return fmt.Errorf("%s: %w: %s", cmd.Args[0], err, why(string(said), dir))
 	}
 	return nil
 }

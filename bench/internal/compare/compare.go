@@ -40,8 +40,8 @@ func exitCode(err error, stderr io.Writer) int {
 func compare(ctx context.Context, o *options, stdout, stderr io.Writer) (finished []report.Comparison, err error) {
 	if why := needNamespaces(); why != nil {
 		all := plan(o)
-		if o.lossless = true; plan(o) < all {
-			fmt.Fprintln(stderr, "left out: cases that lose packets:", why)
+		if o.proxies = true; plan(o) < all {
+			fmt.Fprintln(stderr, "left out: cases that lose or count packets, or need real TCP:", why)
 		}
 	}
 	saved, err := openResults(o)
@@ -107,7 +107,7 @@ func (r *runner) buildAll(ctx context.Context, o *options) error {
 					continue
 				}
 				_, _ = fmt.Fprintf(r.stderr, "building %s\n", e.system)
-				if r.programs[e.system], err = build(ctx, root, into, e.system); err != nil {
+				if r.programs[e.system], err = build(ctx, root, into, e.system, Platform{}); err != nil {
 					_, _ = fmt.Fprintln(r.stderr, err)
 					r.broken[e.system] = err.Error()
 				}
@@ -161,7 +161,7 @@ func Telling(args []string) (out []string) {
 func plan(o *options) (n int) {
 	for i := range o.scenarios {
 		for _, p := range chosen(o, &o.scenarios[i]) {
-			n += o.rounds * len(p.among(o.systems))
+			n += o.roundsOf(&o.scenarios[i]) * len(p.among(o.systems))
 		}
 	}
 	return n
@@ -179,7 +179,7 @@ func chosen(o *options, s *scenario) (out []preset) {
 
 // scenario runs the cases of one, and keeps what there is after each of them.
 func (r *runner) scenario(ctx context.Context, o *options, s *scenario, stdout io.Writer, keep func(report.Comparison) error) (_ *report.Comparison, err error) {
-	c := report.Comparison{Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.rounds, Command: o.command}
+	c := report.Comparison{Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.roundsOf(s), Command: o.command}
 	r.dir = cmp.Or(s.dir, o.dir)
 	if c.Machine, err = measure.ReadMachine(r.dir); err != nil {
 		return nil, err

@@ -185,7 +185,7 @@ func TestBuildFails(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := build(t.Context(), root, t.TempDir(), "etcd"); err == nil || !strings.Contains(err.Error(), "x/absent") {
+	if _, err := build(t.Context(), root, t.TempDir(), "etcd", Platform{}); err == nil || !strings.Contains(err.Error(), "x/absent") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -303,7 +303,7 @@ func TestReleasesRun(t *testing.T) {
 		if err := runTool(t.Context(), root, "git", "cat-file", "-e", commit); err != nil {
 			t.Skipf("the git history lacks %s: %v", commit, err)
 		}
-		program, err := build(t.Context(), root, t.TempDir(), commit)
+		program, err := build(t.Context(), root, t.TempDir(), commit, Platform{})
 		if err != nil {
 			t.Fatal(err)
 		}

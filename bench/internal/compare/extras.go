@@ -102,16 +102,14 @@ func backpressure(o *options) []preset {
 const defaultRTT = "30ms,70ms,100ms"
 
 func centers(o *options) []preset {
-	// More requests in flight may help where latency is high, say the authors of hashicorp/raft.
-	piped := variant(hashicorp, "130 in flight", "-in-flight", "130")
 	row := func(name string, flags []string) preset {
 		return preset{
 			name: name, command: "wan", flags: append([]string{"-rtt", o.rtt, "-nodes", "1"}, flags...),
-			entrants: []entrant{ours, piped, etcdUnwatched, natsAcked, plain(dragonboat)},
+			entrants: []entrant{ours, hashicorpPiped, etcdUnwatched, natsAcked, plain(dragonboat)},
 		}
 	}
 	lossy := row("1,000 outstanding, 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s", outstanding(1000, "-loss", "0.001", "-jitter", "1ms", "-rate", "100000000"))
-	lossy.losesPackets = true
+	lossy.needsNamespaces = true
 	killed := row("the leader's process is killed, 100 operations a second in each other data center", append([]string{"-fault", "killed"}, amidFault...))
 	killed.kind, killed.seconds, killed.fixed = report.KindFailover, 16, true
 	return []preset{

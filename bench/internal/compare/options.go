@@ -16,7 +16,7 @@ import (
 type options struct {
 	scenarios []scenario
 	systems   []string
-	rounds    int
+	rounds    int // 0: each scenario's own
 	seconds   float64
 	warmup    float64
 	match     string
@@ -28,7 +28,7 @@ type options struct {
 	programs  string
 	command   string // as results name it
 	rtt       string
-	lossless  bool // no packets can be lost here
+	proxies   bool // there are no network namespaces here
 
 	logBytes, snapshotBytes int64
 }
@@ -51,6 +51,7 @@ Scenarios (those with * are no part of all):
 const (
 	resultsFile   = "bench-results.json"
 	matchUsage    = "only cases whose name contains this `text`, or one of several with | between them"
+	roundsUsage   = "`number` of rounds (default 3, and 1 for the long runs of wan-costs and wan-tcp)"
 	programsUsage = "`directory` that keeps the systems' programs, which saves linking them again; empty: a temporary one"
 )
 
@@ -61,7 +62,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	f := flag.NewFlagSet("bench compare", flag.ContinueOnError)
 	names := f.String("scenario", "lan", "`names` of scenarios, with commas, or all")
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
-	f.IntVar(&o.rounds, "rounds", defaultRounds, "`number` of rounds")
+	f.IntVar(&o.rounds, "rounds", 0, roundsUsage)
 	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: the case's own")
 	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: the case's own")
 	f.StringVar(&o.match, "match", "", matchUsage)
@@ -110,7 +111,9 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 		}
 		check(known, "scenario: %q is not known; -h lists them", name)
 	}
-	check(o.rounds >= 1, "rounds: %d, need 1 or more", o.rounds)
+	f.Visit(func(given *flag.Flag) {
+		check(given.Name != "rounds" || o.rounds >= 1, "rounds: %d, need 1 or more", o.rounds)
+	})
 	check(o.seconds >= 0 && o.warmup >= 0, "seconds: %g, warmup: %g, need 0 or more", o.seconds, o.warmup)
 	check(o.logBytes >= 1<<20 && o.snapshotBytes >= 1<<20, "log-bytes and snapshot-bytes: need 1 MB or more")
 	// A scenario of which nothing is measured keeps its tables.
@@ -124,6 +127,8 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 }
 
 const defaultRounds = 3
+
+func (o *options) roundsOf(s *scenario) int { return cmp.Or(o.rounds, s.rounds, defaultRounds) }
 
 // lengths are the window and the warm-up of a case's runs.
 func (o *options) lengths(s *scenario, p *preset) (seconds, warmup float64) {
@@ -141,7 +146,7 @@ const (
 
 // takes reports whether a case takes part.
 func (o *options) takes(p *preset) bool {
-	if o.most > 0 && float64(p.structures) > o.most || o.lossless && p.losesPackets {
+	if o.most > 0 && float64(p.structures) > o.most || o.proxies && p.needsNamespaces {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(p.name, text) })

@@ -6,7 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// published are the scenarios of docs/performance.md. Three rounds of all must fit into 35 minutes on two cores.
+// published are the scenarios of docs/performance.md. All but the last two must fit into 35 minutes on two cores.
 func published() []scenario {
 	return []scenario{
 		{
@@ -99,6 +99,14 @@ func published() []scenario {
 		{
 			name: "site-faults", cases: siteFaults(), seconds: 3, warmup: 1,
 			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
+		},
+		{
+			name: "wan-costs", cases: wanCosts(), seconds: 12, warmup: 4, rounds: 1, plot: report.CostPlot,
+			about: "Three emulated data centers with one node each; with four subscribers, CopyCat has four nodes in each. Bytes are counted on the lines between them, in both directions and with IP headers. `go run ./bench wan -h` describes the cases.",
+		},
+		{
+			name: "wan-tcp", cases: wanTCP(), seconds: 24, warmup: 8, rounds: 1,
+			about: "Loads that depend on TCP's congestion window, with CUBIC and Linux's slow start after a pause. The proposer is at the leader, 100 ms from its nearest follower.",
 		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // The released commits.
@@ -16,11 +17,12 @@ const (
 var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", "ed47a612", lastRelease}
 
 // driverCommit has a driver that uses only the first release's API, except for its map and locks.
+// The last release gets the working tree's driver instead, so that it can run every case.
 const driverCommit = "2634e33e"
 
 // harnessPackages know nothing of CopyCat. A release gets those of the working tree, so that a change to the load
 // generator counts for both sides of a comparison.
-var harnessPackages = []string{"calls", "cli", "load", "measure", "ports", "remote", "report"}
+var harnessPackages = []string{"agent", "calls", "cli", "load", "measure", "ports", "remote", "report"}
 
 const releaseMain = `package main
 
@@ -49,13 +51,19 @@ func (*cluster) startCalls(context.Context, calls.Kind) (load.System, error) {
 `
 
 // buildRelease builds the benchmark program around a commit's library, which it takes from the git history.
-func buildRelease(ctx context.Context, root, commit, program string) (err error) {
+func buildRelease(ctx context.Context, root, commit, program string, target Platform) (err error) {
 	tree, err := os.MkdirTemp("", "copycat-release-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tree)) }()
-	for _, part := range [][]string{{commit, ":!bench"}, {driverCommit, "bench/internal/driver"}} {
+	parts, current := [][]string{{commit, ":!bench"}}, slices.Clone(harnessPackages)
+	if commit == lastRelease {
+		current = append(current, "driver")
+	} else {
+		parts = append(parts, []string{driverCommit, "bench/internal/driver"})
+	}
+	for _, part := range parts {
 		archive := filepath.Join(tree, "part.tar")
 		if err := runTool(ctx, root, "git", append([]string{"archive", "-o", archive}, part...)...); err != nil {
 			return err
@@ -65,7 +73,7 @@ func buildRelease(ctx context.Context, root, commit, program string) (err error)
 		}
 	}
 	bench := filepath.Join(tree, "bench")
-	for _, name := range harnessPackages {
+	for _, name := range current {
 		if err := os.CopyFS(filepath.Join(bench, "internal", name), os.DirFS(filepath.Join(root, "bench", "internal", name))); err != nil {
 			return err
 		}
@@ -80,5 +88,5 @@ func buildRelease(ctx context.Context, root, commit, program string) (err error)
 		}
 	}
 	// With -trimpath the build cache serves every temporary directory.
-	return runTool(ctx, bench, "go", "build", "-trimpath", "-buildvcs=false", "-o", program, ".")
+	return target.goBuild(ctx, bench, program, "-trimpath", "-buildvcs=false")
 }

@@ -24,6 +24,7 @@ type scenario struct {
 	name, about     string
 	cases           []preset
 	seconds, warmup float64 // defaults for its cases
+	rounds          int     // unless the command line says; 0: defaultRounds
 	dir             string  // for the nodes' files; empty: where -dir says
 	extra           bool    // it is no part of "all"
 	plot            func(*report.Comparison) *report.Plot
@@ -41,7 +42,7 @@ type preset struct {
 	fixed           bool          // its window is needed in full, whatever the command line says
 	structures      int           // for -most; 0: few
 	setup           time.Duration // time limit for starting and stopping; 0: defaultSetup
-	losesPackets    bool          // which needs namespaces
+	needsNamespaces bool          // it loses or counts packets, or depends on TCP's congestion window
 }
 
 // entrant is a system with its own flags. A variant's name is that of the system, a comma, and the difference.
@@ -61,6 +62,8 @@ var (
 	// By default hashicorp/raft checks its snapshot threshold every two minutes, so never inside the window.
 	hashicorpSnapshots = variant(hashicorp, "with snapshots", "-snapshot-interval", "2s")
 	etcdUnwatched      = variant(etcd, "no watchers", "-watch=false")
+	// More requests in flight may help where latency is high, say the authors of hashicorp/raft.
+	hashicorpPiped = variant(hashicorp, "130 in flight", "-in-flight", "130")
 	// The servers choose where a consumer is served from, which may be a round trip away.
 	natsAcked = variant(nats, "acknowledged", "-settle", "ack")
 	// By default raft-wal and Tan reserve 64 MiB of disk for each replica.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/calls"
+	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
@@ -17,7 +19,11 @@ type member struct {
 	*cluster
 	self      int // among the plan's nodes
 	readDelay copycat.AllocationOption
+	protected bool
 }
+
+// Protected implements remote.Protector.
+func (m member) Protected() bool { return m.protected }
 
 // Leader fails unless this node leads.
 func (m member) Leader(structure int) (int, error) {
@@ -59,17 +65,41 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 		if c.ids[structure], err = structureID(structure); err != nil {
 			return err
 		}
+		if first := place.FirstLeader; first != "" && first != place.Nodes[place.Self].Center {
+			// The first leader is in the creator's data center.
+			if err := awaitCreation(ctx, node, c.ids[structure]); err != nil {
+				return err
+			}
+		}
 		// All create it: one that only subscribed might be the first, and give it other options.
 		err = node.CreateDataStructure(ctx, c.ids[structure], copycat.WithPreferredDataCenter(place.LeaderCenter), readDelay)
 		if err != nil && !errors.Is(err, copycat.ErrExists) {
 			return err
 		}
-		return c.subscribe(place.Self, structure)
+		for seat := place.Self; seat < l.Plan().Seats(); seat += l.Plan().Nodes {
+			if err := c.subscribe(seat, structure); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return member{c, place.Self, readDelay}, c.awaitVoters(ctx, false)
+	return member{c, place.Self, readDelay, place.Credentials != nil}, c.awaitVoters(ctx, false)
+}
+
+// awaitCreation waits until another node has created a structure.
+func awaitCreation(ctx context.Context, node copycat.CopyCat, id *copycat.ID) error {
+	for {
+		all, err := node.DataStructures(ctx)
+		if slices.ContainsFunc(all, func(s copycat.DataStructure) bool { return s.ID == *id }) {
+			return nil
+		}
+		if late := cli.Pause(ctx, look.Seconds()); late != nil {
+			return fmt.Errorf("wait for the creation of %s: %w", id, errors.Join(late, err))
+		}
+	}
 }
 
 // startAt starts a node that finds the others by the first one.
@@ -94,6 +124,12 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 	}
 	if place.Self > 0 {
 		cfg.PeersToContact = []string{place.Nodes[0].Side.Address}
+	}
+	if place.Credentials != nil {
+		cfg.ClusterKey = place.Credentials.ClusterKey
+		if cfg.TLS, err = place.Credentials.TLS(); err != nil {
+			return nil, err
+		}
 	}
 	return s.newNode(cfg)
 }

@@ -81,7 +81,7 @@ func (c *Consumer) Applied(payload []byte) {
 	}
 	header := binary.LittleEndian.Uint64(payload)
 	node, seq := header>>sequenceBits-c.base, header&sequenceMask
-	if node >= uint64(len(c.last)) || len(payload) != c.load.plan.Payload {
+	if node >= uint64(len(c.last)) || len(payload) != c.load.plan.payloadOf(c.structure) {
 		c.breach(node, seq)
 		return
 	}

@@ -51,10 +51,10 @@ func laneTag(p Plan, node, structure int) uint64 {
 	return uint64(structure*p.Nodes+node) << sequenceBits
 }
 
-// pace gives the lane, the i-th of n, its share of the plan's rate, between those of
+// pace gives the lane, the i-th of n, its share of a rate, between those of
 // the others.
-func (ln *lane) pace(began int64, i, n int) {
-	if rate := ln.load.plan.Rate; rate > 0 {
+func (ln *lane) pace(began int64, rate float64, i, n int) {
+	if rate > 0 {
 		each := 1e9 / rate
 		ln.begin, ln.interval = began+int64(each*float64(i)), max(1, int64(each*float64(n)))
 	}
@@ -85,7 +85,7 @@ func (ln *lane) due(seq uint64, timer *time.Timer) (at int64, ok bool) {
 // propose keeps the window full, or the rate, until the measuring ends.
 func (ln *lane) propose(sys System) {
 	defer ln.ended.Store(true)
-	cut := slab{template: ln.load.template, size: ln.load.plan.Payload, most: max(int(ln.window), minSlab)}
+	cut := slab{template: ln.load.template, size: ln.load.plan.payloadOf(ln.structure), most: max(int(ln.window), minSlab)}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for seq := ln.first; ln.await(seq); seq++ {

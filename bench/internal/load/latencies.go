@@ -32,6 +32,14 @@ func (l *latencies) record(nanoseconds int64) {
 	l.mu.Unlock()
 }
 
+// latenciesOf is nextLatencies, except that no figure includes an import's histogram.
+func (l *Load) latenciesOf(last *lane) *latencies {
+	if l.plan.isImport(last.structure) {
+		return &latencies{hist: newHistogram()}
+	}
+	return l.nextLatencies()
+}
+
 // nextLatencies returns the histogram of the lane that was added last.
 func (l *Load) nextLatencies() *latencies {
 	if len(l.latencies) < maxHistograms {

@@ -77,6 +77,22 @@ type Plan struct {
 	Blocking bool `json:"blocking,omitempty"`
 	// State is the size of a consumer's snapshot; 0: a few bytes.
 	State int64 `json:"state_bytes,omitempty"`
+	// ImportPayload, unless 0, makes the last structure an import with changes of this size. It has its share of
+	// Outstanding, and ImportRate in place of Rate. Its changes count in Outcome.Imported, and in no other figure.
+	ImportPayload int     `json:"import_payload_bytes,omitempty"`
+	ImportRate    float64 `json:"import_rate,omitempty"`
+}
+
+func (p *Plan) isImport(structure int) bool {
+	return p.ImportPayload > 0 && structure == p.Structures-1
+}
+
+// payloadOf is the size of a structure's changes.
+func (p *Plan) payloadOf(structure int) int {
+	if p.isImport(structure) {
+		return p.ImportPayload
+	}
+	return p.Payload
 }
 
 // Seats is the number of subscribers of each structure.
@@ -131,6 +147,11 @@ func (p Plan) Validate() error {
 	check(!p.Blocking || p.Rate == 0 && p.Overload == 0, "blocking: callers set their own pace; omit rate and overload")
 	check(p.Seconds > 0, "seconds: %v, need more than 0", p.Seconds)
 	check(p.Warmup >= 0, "warmup: %v, need 0 or more", p.Warmup)
+	if p.ImportPayload != 0 {
+		check(p.ImportPayload >= HeaderBytes && p.ImportPayload <= 8<<20, "import: %d bytes, need %d to %d", p.ImportPayload, HeaderBytes, 8<<20)
+		check(p.Structures > 1 && p.Outstanding >= p.Structures, "import: need another structure, and an outstanding proposal for each")
+		check(p.Proposers != AtAll && !p.Blocking && p.Overload == 0, "import: need one proposer for each structure, without blocking or overload")
+	}
 	switch p.Proposers {
 	case AtLeader, AtAll:
 	case AtFollower:
@@ -191,7 +212,7 @@ func template(plan Plan) []byte {
 	var seed [32]byte
 	copy(seed[:], "payloads of the load generator")
 	source := rand.NewChaCha8(seed)
-	t := make([]byte, max(templateBytes, slabBytes(plan.Payload)))
+	t := make([]byte, max(templateBytes, slabBytes(plan.Payload), plan.ImportPayload))
 	if !plan.Words {
 		_, _ = source.Read(t) // it never fails
 		return t
@@ -250,6 +271,20 @@ func (l *Load) Continue(earlier *Load) {
 	}
 }
 
+// Restarted tells a node's new process how many proposals its predecessor has Sent, because the system may replay them.
+// Call it before the system is opened.
+func (l *Load) Restarted(node int, sent uint64) {
+	l.sentBefore = map[uint64]uint64{laneTag(l.plan, node, 0): sent}
+}
+
+// Sent is the number of the last proposal that this process has made to the first structure.
+func (l *Load) Sent() uint64 {
+	if len(l.lanes) == 0 {
+		return 0
+	}
+	return l.lanes[0].sent.Load()
+}
+
 // Warn counts something that the system complained about, beside proposals
 // that failed. It may be called from any goroutine.
 func (l *Load) Warn(err error) {
@@ -284,8 +319,12 @@ func (l *Load) Run(ctx context.Context, sys System, hooks Hooks) error {
 	began := l.now()
 	l.start = began + int64(l.plan.Warmup*float64(time.Second))
 	l.end = l.start + int64(l.plan.Seconds*float64(time.Second))
-	for i, ln := range l.lanes {
-		ln.pace(began, i, len(l.lanes))
+	measured := slices.DeleteFunc(slices.Clone(l.lanes), func(ln *lane) bool { return l.plan.isImport(ln.structure) })
+	for i, ln := range measured {
+		ln.pace(began, l.plan.Rate, i, len(measured))
+	}
+	for _, ln := range l.lanes[len(measured):] {
+		ln.pace(began, l.plan.ImportRate, 0, 1)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -364,7 +403,7 @@ func (l *Load) place(ctx context.Context, sys System) error {
 		}
 		ln := newLane(l, seats[i].node, seats[i].structure, window)
 		l.lanes = append(l.lanes, ln)
-		l.Consumer(ln.node, ln.structure).take(ln, l.nextLatencies())
+		l.Consumer(ln.node, ln.structure).take(ln, l.latenciesOf(ln))
 	}
 	return nil
 }

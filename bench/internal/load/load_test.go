@@ -455,3 +455,35 @@ func TestOutstandingIsDealt(t *testing.T) {
 		}
 	}
 }
+
+// TestImportIsNotMeasured: an import has its own size and rate, and its slow changes are in no latency.
+func TestImportIsNotMeasured(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := testPlan()
+		p.Seconds, p.Warmup, p.Rate, p.ImportPayload, p.ImportRate = 2, 0, 100, 100_000, 10
+		o := run(t, p, func(node int, payload []byte) [][]byte {
+			if node == 0 && len(payload) == p.ImportPayload {
+				time.Sleep(50 * time.Millisecond)
+			}
+			return slowly(node, payload)
+		})
+		if o.Errors() > 0 || o.Ops != 200 || o.Imported != 20 || o.Latency.Max() > int64(time.Millisecond) || o.Silence > 11*time.Millisecond {
+			t.Errorf("%+v, slowest in the histogram %v", o, time.Duration(o.Latency.Max()))
+		}
+	})
+}
+
+// TestRestartedNodeReplaysItsProposals: only those beyond its predecessor's last are foreign.
+func TestRestartedNodeReplaysItsProposals(t *testing.T) {
+	t.Parallel()
+	l := New(testPlan())
+	l.Restarted(1, 2)
+	for seq, broken := range []uint64{0, 0, 1} {
+		payload := make([]byte, l.plan.Payload)
+		binary.LittleEndian.PutUint64(payload, laneTag(l.plan, 1, 0)|uint64(seq+1))
+		if l.Consumer(1, 0).Applied(payload); l.Outcome().Broken != broken {
+			t.Errorf("number %d: %+v", seq+1, l.Outcome())
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 // Unfinished and Skipped are of the window of measuring.
 type Outcome struct {
 	Ops       uint64
+	Imported  uint64                  // changes of Plan.ImportPayload
 	Offered   float64                 // proposals that were due in a second, with Plan.Overload
 	PerSecond []uint64                // operations in each second
 	Latency   *hdrhistogram.Histogram // in nanoseconds
@@ -47,6 +48,10 @@ func (l *Load) Outcome() Outcome {
 			l.note(fmt.Errorf("%w: structure %d at seat %d missed %d numbers, and %d proposals failed or did not come back", errOrder, c.structure, c.seat, c.missing, may))
 		}
 		if c.own.Load() == nil {
+			continue
+		}
+		if l.plan.isImport(c.structure) {
+			o.Imported += c.applied
 			continue
 		}
 		o.Ops += c.applied

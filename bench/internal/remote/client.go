@@ -20,7 +20,7 @@ const (
 	OpOpen Op = "open" // creates a map with the key as its name
 )
 
-// Call is one operation. The harness sends them one by one, so that a single clock times those of all nodes.
+// Call is one operation. The harness sends them one by one, so that a single clock orders those of all nodes.
 type Call struct {
 	Op         Op
 	Key, Value string
@@ -32,6 +32,7 @@ type Reply struct {
 	Value       string
 	Failure     string // empty: it succeeded
 	Unsupported bool
+	Took        time.Duration // by the node's clock, so without the way to the harness
 }
 
 // Client runs a call at its node. It returns load.ErrUnsupported for one that the system lacks.
@@ -60,9 +61,11 @@ func (s *Server) call(ctx context.Context, c *Call) (Reply, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+	began := time.Now()
 	value, err := s.client(ctx, c)
+	took := time.Since(began)
 	if err != nil {
-		return Reply{Failure: err.Error(), Unsupported: errors.Is(err, load.ErrUnsupported)}, nil
+		return Reply{Failure: err.Error(), Unsupported: errors.Is(err, load.ErrUnsupported), Took: took}, nil
 	}
-	return Reply{Value: value}, nil
+	return Reply{Value: value, Took: took}, nil
 }

@@ -16,8 +16,14 @@ type Join func(ctx context.Context, place *Place, l *load.Load) (load.System, er
 
 // Handover is a system that does not bring the lead to Place.LeaderCenter by itself.
 type Handover interface {
-	// HandOver asks this node, which leads, to let another one lead. It need not wait for that.
-	HandOver(ctx context.Context, to int) error
+	// HandOver asks this node, which leads a structure, to let another one lead. It need not wait for that.
+	HandOver(ctx context.Context, structure, to int) error
+}
+
+// Protector is a system that can use Place.Credentials.
+type Protector interface {
+	// Protected reports whether the node's ports accept only nodes with the same credentials.
+	Protected() bool
 }
 
 // Termed is a system that reports its Raft term.
@@ -28,10 +34,14 @@ type Termed interface {
 // Place is where a node stands in its cluster.
 type Place struct {
 	Self  int    // among Nodes
-	Dir   string // its own, and empty
+	Dir   string // its own; empty unless the node is restarted
 	Nodes []Node
 	// LeaderCenter is the data center that is to lead; empty: any.
 	LeaderCenter string
+	// FirstLeader is the data center that is to lead at first, while the system remains free to move the leader.
+	FirstLeader string
+	// Credentials are nil on a network that nobody else can reach.
+	Credentials *Credentials
 }
 
 // Node is what all know of each node.

@@ -10,14 +10,17 @@ import (
 // ScheduledCall is a call that a node begins at a given time, whether or not earlier ones have returned.
 type ScheduledCall struct {
 	Call
-	At time.Time
+	At time.Duration // on the node's clock: see Answer.Clock
 }
 
-// TimedReply is the outcome of a ScheduledCall. Its times are of the wall clock, which the nodes of one machine share.
+// TimedReply is the outcome of a ScheduledCall. Its times are of the node's clock.
 type TimedReply struct {
 	Reply
-	Began, Ended time.Time
+	Began, Ended time.Duration
 }
+
+// clock is monotonic, and unrelated to the clock of any other process.
+func (s *Server) clock() time.Duration { return time.Since(s.joined) }
 
 // schedule makes calls that are sorted by time, and returns a reply for each.
 func (s *Server) schedule(ctx context.Context, calls []ScheduledCall) ([]TimedReply, error) {
@@ -28,13 +31,13 @@ func (s *Server) schedule(ctx context.Context, calls []ScheduledCall) ([]TimedRe
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(time.Until(calls[i].At)):
+		case <-time.After(calls[i].At - s.clock()):
 		}
 		running.Go(func() {
 			r := &replies[i]
-			r.Began = time.Now()
+			r.Began = s.clock()
 			r.Reply, errs[i] = s.call(ctx, &calls[i].Call)
-			r.Ended = time.Now()
+			r.Ended = s.clock()
 		})
 	}
 	running.Wait()

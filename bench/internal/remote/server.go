@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
@@ -28,6 +29,7 @@ const (
 	DoAwait    Verb = "await" // that end
 	DoOpen     Verb = "open"  // a Client, instead of a load
 	DoCall     Verb = "call"
+	DoClock    Verb = "clock"
 	DoSchedule Verb = "schedule" // calls that may overlap
 	DoStop     Verb = "stop"
 )
@@ -40,6 +42,10 @@ type Request struct {
 	To    int       // DoHandOver
 	Call  Call      // DoCall
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
+	// Structure is the one that DoHandOver is about.
+	Structure int
+	// Sent is for the DoJoin of a restarted node: its predecessor's answer to DoAwait.
+	Sent uint64
 	// Schedule is for DoSchedule, sorted by time.
 	Schedule []ScheduledCall
 	// Leaders, by structure, makes DoLoad run only this node's share of the plan. Nil: all of it.
@@ -56,6 +62,11 @@ type Answer struct {
 	Lost   uint64        // DoAwait: proposals that failed, or did not come back
 	Result report.Result // DoStop; without a load, only its Errors
 	Part   *report.Part  // DoStop, after a load
+	// Unsupported says that Error is a load.ErrUnsupported.
+	Unsupported bool
+	Protected   bool          // DoJoin: see Protector
+	Sent        uint64        // DoAwait: see load.Load.Sent
+	Clock       time.Duration // DoClock: the time since the node began to join
 	// Replies has one for each call of DoSchedule.
 	Replies []TimedReply
 }
@@ -72,10 +83,12 @@ type Status struct {
 type Server struct {
 	System, Settings string // for the result
 	Join             Join
+	Subscribers      bool // a node can have several for a structure
 	// Profile starts a CPU profile. Its stop function also writes a heap profile.
 	Profile func(prefix string) (stop func() error)
 
 	self   int
+	joined time.Time
 	center string // that is to lead
 	client Client // nil before DoOpen
 	load   *load.Load
@@ -110,7 +123,7 @@ func (s *Server) Serve(ctx context.Context, in io.Reader, out io.Writer) (err er
 		}
 		a, err := s.Do(ctx, &r)
 		if err != nil {
-			a.Error = err.Error()
+			a.Error, a.Unsupported = err.Error(), errors.Is(err, load.ErrUnsupported)
 		}
 		if err := json.NewEncoder(out).Encode(&a); err != nil {
 			return fmt.Errorf("answer: %w", err)
@@ -127,12 +140,17 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 	switch r.Do {
 	case DoJoin:
 		err = s.join(ctx, r)
+		if p, ok := s.sys.(Protector); ok {
+			a.Protected = p.Protected()
+		}
 	case DoStatus:
 		a.Status = s.status()
 	case DoHandOver:
-		if h, ok := s.sys.(Handover); ok {
-			err = h.HandOver(ctx, r.To)
+		h, ok := s.sys.(Handover)
+		if !ok {
+			return a, load.ErrUnsupported
 		}
+		err = h.HandOver(ctx, r.Structure, r.To)
 	case DoLoad:
 		s.ended = make(chan struct{})
 		if r.Leaders != nil {
@@ -147,11 +165,13 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 		for structure := range s.load.Plan().Structures {
 			a.Lost += s.load.Lost(structure)
 		}
-		err = s.failed
+		a.Sent, err = s.load.Sent(), s.failed
 	case DoOpen:
 		err = s.open(ctx)
 	case DoCall:
 		a.Reply, err = s.call(ctx, &r.Call)
+	case DoClock:
+		a.Clock = s.clock()
 	case DoSchedule:
 		a.Replies, err = s.schedule(ctx, r.Schedule)
 	case DoStop:
@@ -163,9 +183,14 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 }
 
 func (s *Server) join(ctx context.Context, r *Request) error {
+	if r.Plan.Subscribers != 0 && !s.Subscribers {
+		return fmt.Errorf("subscribers: %w: %s has one on each node", load.ErrUnsupported, s.System)
+	}
+	s.joined = time.Now()
 	s.self, s.center, s.load = r.Place.Self, r.Place.LeaderCenter, load.New(r.Plan)
 	s.load.Unwatched()
 	s.load.ProposeAt(s.self)
+	s.load.Restarted(s.self, r.Sent)
 	sys, err := s.Join(ctx, r.Place, s.load)
 	if err == nil {
 		s.sys = sys
@@ -178,13 +203,23 @@ func (s *Server) status() (st Status) {
 		if leader, err := s.sys.Leader(structure); err == nil && leader == s.self {
 			st.Led = append(st.Led, structure)
 		}
-		st.Handed += s.load.Consumer(s.self, structure).Handed()
+		st.Handed += s.handed(structure)
 	}
 	st.Leads = slices.Contains(st.Led, 0)
 	if t, ok := s.sys.(Termed); ok {
 		st.Term = t.Term(0)
 	}
 	return st
+}
+
+// handed counts the changes that all subscribers of this node have.
+func (s *Server) handed(structure int) uint64 {
+	plan := s.load.Plan()
+	least := s.load.Consumer(s.self, structure).Handed()
+	for seat := s.self + plan.Nodes; seat < plan.Seats(); seat += plan.Nodes {
+		least = min(least, s.load.Consumer(seat, structure).Handed())
+	}
+	return least
 }
 
 // run loads the structure from this node.

@@ -60,6 +60,14 @@ func (c *Case) Metrics() (out []Metric) {
 			}
 		}
 		return out
+	case KindLatency:
+		return []Metric{p50, p99}
+	case KindImport:
+		return []Metric{p50, p99, imported}
+	case KindTraffic:
+		return []Metric{perByte}
+	case KindUpkeep:
+		return []Metric{perMonth}
 	case KindRate:
 		return []Metric{p99, p50, given, cpu, rss, anonymous}
 	case KindMixed:
@@ -78,6 +86,16 @@ func (c *Case) Metrics() (out []Metric) {
 		return []Metric{nodeDisk}
 	}
 	return []Metric{rate, p50, p99, p999, cpu, rss, anonymous}
+}
+
+// limits are those of the first run that has any, or nil.
+func (c *Case) limits() *Limits {
+	for _, k := range c.Contenders {
+		if len(k.Runs) > 0 && k.Runs[0].Limits != nil {
+			return k.Runs[0].Limits
+		}
+	}
+	return nil
 }
 
 // siteRows has the first row of each figure that any run measured.

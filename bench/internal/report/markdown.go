@@ -32,6 +32,10 @@ func (c *Case) Markdown() string {
 	for _, k := range c.Contenders {
 		rows[0] = append(rows[0], k.Name)
 	}
+	limits := c.limits()
+	if limits != nil {
+		rows[0] = append(rows[0], "limit")
+	}
 	if len(c.Contenders) > 1 {
 		rows[0] = append(rows[0], "ratio to the best peer")
 	}
@@ -39,6 +43,9 @@ func (c *Case) Markdown() string {
 		row := []string{m.Name}
 		for i := range c.Contenders {
 			row = append(row, c.Contenders[i].cell(m))
+		}
+		if limits != nil {
+			row = append(row, limits.cell(m))
 		}
 		if len(c.Contenders) > 1 {
 			row = append(row, c.ratioCell(m))
@@ -57,6 +64,13 @@ func (k *Contender) cell(m Metric) string {
 		return failedCell
 	}
 	return k.Summary[m.Key].Text(m.Show)
+}
+
+func (l *Limits) cell(m Metric) string {
+	if limit := l.of(m); limit > 0 {
+		return m.Show(limit)
+	}
+	return "-"
 }
 
 const failedCell = "failed"

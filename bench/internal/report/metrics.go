@@ -52,6 +52,9 @@ var (
 	disk1     = Metric{"disk_most_1st_half", "disk, 1st half", ofSamples(firstHalf, sampleDisk), Size, 0}
 	disk2     = Metric{"disk_most_2nd_half", "disk, 2nd half", ofSamples(secondHalf, sampleDisk), Size, -1}
 	nodeDisk  = Metric{"disk_bytes_per_node", "disk per node", func(r *Result) float64 { return float64(r.NodeDisk) }, Size, -1}
+	perByte   = Metric{"wan_bytes_per_byte", "WAN bytes per byte and site", func(r *Result) float64 { return r.Traffic.PerByte }, digits, -1}
+	perMonth  = Metric{"wan_gigabytes_per_month", "WAN GB a month", func(r *Result) float64 { return r.Traffic.PerMonth }, digits, -1}
+	imported  = Metric{"imported_megabytes_per_second", "import, MB/s", func(r *Result) float64 { return r.Imported / 1e6 }, digits, +1}
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
 )
 
@@ -131,6 +134,10 @@ const (
 	KindOverload = "overload" // more is offered than the system takes
 	KindMixed    = "mixed"    // reads and updates in turn
 	KindSites    = "sites"    // a client in each data center
+	KindLatency  = "latency"  // only the latency is compared
+	KindImport   = "import"   // the latency beside an import, and the import's throughput
+	KindTraffic  = "traffic"  // bytes between data centers for each written byte
+	KindUpkeep   = "upkeep"   // bytes between data centers while nothing is written
 )
 
 // Metrics are the figures in the table of a single run.

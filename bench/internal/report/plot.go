@@ -98,6 +98,29 @@ func SitesPlot(c *Comparison) *Plot {
 	return p
 }
 
+// CostPlot has a panel for each figure of which less is better, with a scale of its own.
+func CostPlot(c *Comparison) *Plot {
+	p := &Plot{Title: "What a WAN costs (less is better)", Subtitle: "Three emulated data centers. " + c.method()}
+	for _, one := range c.Cases {
+		for _, m := range one.Metrics() {
+			if m.Ratio >= 0 {
+				continue
+			}
+			chart := panel{Title: one.Name + ": " + m.Name}
+			for i, k := range one.Contenders {
+				b := one.bar(i, m)
+				if release, ok := strings.CutPrefix(k.Name, one.Contenders[0].Name+", "); ok {
+					b.Label = release
+				}
+				chart.Bars = append(chart.Bars, b)
+			}
+			chart.scale(chart.most())
+			p.Panels = append(p.Panels, chart)
+		}
+	}
+	return p
+}
+
 func (c *Comparison) method() string {
 	return fmt.Sprintf("Median and range of %s on %s (%s).", plural(c.Rounds, "round"), plural(c.Machine.Cores, "core"), c.Machine.Processor)
 }

@@ -72,6 +72,36 @@ type Result struct {
 	Sites    []SiteRow `json:"sites,omitempty"`
 	// Emulation is nil for plain loopback.
 	Emulation *Emulation `json:"emulation,omitempty"`
+	// Imported is what an import committed beside the measured load, in payload bytes per second.
+	Imported float64 `json:"imported_bytes_per_second,omitempty"`
+	Traffic  Traffic `json:"wan_traffic,omitzero"`
+	Limits   *Limits `json:"limits,omitempty"`
+}
+
+// Traffic is what crossed the emulated lines between data centers, in both directions and with IP headers.
+type Traffic struct {
+	Bytes uint64 `json:"bytes"`
+	// PerByte divides Bytes by the written bytes, and by the number of data centers other than the writer's.
+	PerByte float64 `json:"per_written_byte_and_site,omitempty"`
+	// PerMonth extends an idle cluster's Bytes to 30 days, in units of 10^9 bytes.
+	PerMonth float64 `json:"gigabytes_per_month,omitempty"`
+}
+
+// Limits are the best figures that the links and disks of a run allow. Zero means that a figure has none.
+type Limits struct {
+	Latency      float64   `json:"latency_us,omitempty"`
+	OpsPerSecond float64   `json:"ops_per_second,omitempty"`
+	Silence      float64   `json:"silence_ms,omitempty"`
+	PerByte      float64   `json:"per_written_byte_and_site,omitempty"`
+	Sites        []SiteRow `json:"sites,omitempty"`
+}
+
+// of reads a metric as from a run that reached all limits.
+func (l *Limits) of(m Metric) float64 {
+	return m.Of(&Result{
+		Latency: Latency{P50: l.Latency, P99: l.Latency, P999: l.Latency}, OpsPerSecond: l.OpsPerSecond,
+		Silence: l.Silence, Traffic: Traffic{PerByte: l.PerByte}, Sites: l.Sites,
+	})
 }
 
 // SiteRow is one figure of a WAN case with clients, for each data center.
@@ -180,6 +210,7 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 	r.Ops = o.Ops
 	r.OpsPerSecond = float64(o.Ops) / r.Plan.Seconds
 	r.Offered, r.PerSecond = o.Offered, o.PerSecond
+	r.Imported = float64(o.Imported) * float64(r.Plan.ImportPayload) / r.Plan.Seconds
 	r.Latency = latencyOf(o.Latency, o.Slowest)
 	r.AddUsage(used, took, peak)
 	r.Collections = used.Collections

@@ -111,5 +111,6 @@ func (c *processes) launchOnLoopback(ctx context.Context, command []string, plan
 	if err != nil {
 		return nil, err
 	}
-	return c.launch(ctx, launch{command: command, plan: plan, dir: dir, nodes: nodes, start: func(_ int, cmd *exec.Cmd) error { return cmd.Start() }})
+	start := startHere(command, dir, c.stderr, func(_ int, cmd *exec.Cmd) error { return cmd.Start() })
+	return c.launch(ctx, launch{plan: plan, place: remote.Place{Nodes: nodes}, start: start})
 }

@@ -2,12 +2,12 @@ package scenario
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -25,7 +25,7 @@ import (
 type process struct {
 	name   string
 	center string
-	cmd    *exec.Cmd
+	child  *remote.Child
 	in     io.WriteCloser
 	lines  *bufio.Scanner
 	asking sync.Mutex // held from a request to its answer
@@ -34,7 +34,11 @@ type process struct {
 // processes are the nodes of a cluster.
 type processes struct {
 	nodes  []*process
-	stderr io.Writer // theirs
+	stderr io.Writer // for progress
+
+	launched  launch
+	protected bool   // all nodes have said that they use the credentials
+	lost      uint64 // proposals of processes that were restarted since
 }
 
 var (
@@ -57,54 +61,58 @@ const askTimeout = 2 * time.Minute
 // look is the pause between two polls of the nodes' status.
 const look = 20 * time.Millisecond
 
+// starter starts the process of a node. Starting a node again keeps its files.
+type starter func(ctx context.Context, node int) (*remote.Child, error)
+
+// startHere starts nodes on this machine, with their files under dir. It calls start in place of exec.Cmd.Start.
+func startHere(command []string, dir string, stderr io.Writer, start func(node int, _ *exec.Cmd) error) starter {
+	return func(ctx context.Context, node int) (*remote.Child, error) {
+		own := filepath.Join(dir, fmt.Sprint("node", node))
+		return remote.StartChild(ctx, command, own, stderr, func(cmd *exec.Cmd) error { return start(node, cmd) })
+	}
+}
+
 // launch says how a cluster is started.
 type launch struct {
-	command      []string
-	plan         load.Plan
-	dir          string
-	nodes        []remote.Node
-	leaderCenter string                            // empty: any
-	start        func(node int, _ *exec.Cmd) error // as exec.Cmd.Start
+	plan  load.Plan
+	place remote.Place // without Self and Dir
+	start starter
 }
 
 // launch starts all nodes, and returns the one that leads.
 func (c *processes) launch(ctx context.Context, l launch) (leader *process, err error) {
-	for i, n := range l.nodes {
-		if err := os.Mkdir(filepath.Join(l.dir, n.Name), 0o750); err != nil {
+	c.launched = l
+	for i := range l.place.Nodes {
+		n, err := c.start(ctx, i)
+		if err != nil {
 			return nil, err
 		}
-		if err := c.start(ctx, &l, i); err != nil {
-			return nil, fmt.Errorf("node %s: %w", n.Name, err)
-		}
+		c.nodes = append(c.nodes, n)
 	}
-	_, err = c.askAll(func(i int) *remote.Request {
-		place := remote.Place{Self: i, Dir: filepath.Join(l.dir, l.nodes[i].Name), Nodes: l.nodes, LeaderCenter: l.leaderCenter}
-		return &remote.Request{Do: remote.DoJoin, Plan: l.plan, Place: &place}
-	})
+	answers, err := c.askAll(c.joinRequest)
 	if err != nil {
 		return nil, err
 	}
-	return c.bringLead(ctx, l.leaderCenter)
+	c.protected = !slices.ContainsFunc(answers, func(a remote.Answer) bool { return !a.Protected })
+	return c.bringLead(ctx, cmp.Or(l.place.LeaderCenter, l.place.FirstLeader))
 }
 
 // start starts the process of a node.
-func (c *processes) start(ctx context.Context, l *launch, i int) (err error) {
-	n := &process{name: l.nodes[i].Name, center: l.nodes[i].Center, cmd: exec.CommandContext(ctx, l.command[0], l.command[1:]...)}
-	n.cmd.Env, n.cmd.Stderr = append(os.Environ(), remote.Variable+"=1"), c.stderr
-	if n.in, err = n.cmd.StdinPipe(); err != nil {
-		return err
-	}
-	out, err := n.cmd.StdoutPipe()
+func (c *processes) start(ctx context.Context, i int) (*process, error) {
+	node := c.launched.place.Nodes[i]
+	child, err := c.launched.start(ctx, i)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("node %s: %w", node.Name, err)
 	}
-	if err := l.start(i, n.cmd); err != nil {
-		return err
-	}
-	c.nodes = append(c.nodes, n)
-	n.lines = bufio.NewScanner(out)
+	n := &process{name: node.Name, center: node.Center, child: child, in: child.In, lines: bufio.NewScanner(child.Out)}
 	n.lines.Buffer(nil, 16<<20)
-	return nil
+	return n, nil
+}
+
+func (c *processes) joinRequest(i int) *remote.Request {
+	place := c.launched.place
+	place.Self, place.Dir = i, c.nodes[i].child.Dir
+	return &remote.Request{Do: remote.DoJoin, Plan: c.launched.plan, Place: &place}
 }
 
 // ask sends a request and waits for its answer.
@@ -121,11 +129,20 @@ func (n *process) ask(r *remote.Request) (*remote.Answer, error) {
 	if err := json.Unmarshal(n.lines.Bytes(), &a); err != nil {
 		return nil, fmt.Errorf("node %s: %s: answer %q: %w", n.name, r.Do, n.lines.Text(), err)
 	}
+	if a.Unsupported {
+		return nil, fmt.Errorf("node %s: %s: %w", n.name, r.Do, unsupportedError(a.Error))
+	}
 	if a.Error != "" {
 		return nil, fmt.Errorf("node %s: %s: %s", n.name, r.Do, a.Error)
 	}
 	return &a, nil
 }
+
+// unsupportedError is a load.ErrUnsupported that has come from another process, with its text.
+type unsupportedError string
+
+func (e unsupportedError) Error() string { return string(e) }
+func (e unsupportedError) Unwrap() error { return load.ErrUnsupported }
 
 // askAll asks all nodes at the same moment. If one fails, all are killed: the others may be waiting for it.
 func (c *processes) askAll(request func(i int) *remote.Request) ([]remote.Answer, error) {
@@ -149,7 +166,7 @@ func (c *processes) askAll(request func(i int) *remote.Request) ([]remote.Answer
 
 func (c *processes) killAll() {
 	for _, n := range c.nodes {
-		_ = n.cmd.Process.Kill() // an error says that it has ended
+		_ = n.child.Kill() // an error says that it has ended
 	}
 }
 
@@ -201,7 +218,7 @@ type outcome struct {
 // finish waits until the proposers' loads are over and every node's subscriber has all changes, and then stops
 // all nodes: none before, since a quorum is needed until then.
 func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome, error) {
-	lost, allLost := make(map[*process]uint64), uint64(0)
+	lost, allLost := make(map[*process]uint64), c.lost
 	for _, n := range proposers {
 		a, err := n.ask(&remote.Request{Do: remote.DoAwait})
 		if err != nil {
@@ -284,25 +301,28 @@ func (c *processes) leader() (*process, error) {
 // handOverTime is how long a leader gets to hand over before it is asked again: an election time-out of most systems.
 const handOverTime = time.Second
 
-// bringLead waits for a leader: in a data center, if one is given.
+// bringLead waits until each structure has a leader: in a data center, if one is given. It returns that of the first.
 func (c *processes) bringLead(ctx context.Context, center string) (*process, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	to := slices.IndexFunc(c.nodes, func(n *process) bool { return n.center == center })
 	var asked time.Time
 	var refused error // as by one that has just ceased to lead: it matters only if nothing comes of it all
 	for {
-		leader, err := c.leader()
+		leaders, err := c.leaders(ctx, c.launched.plan.Structures)
 		if err != nil {
-			return nil, err
+			return nil, errors.Join(err, refused)
 		}
-		if leader != nil && (center == "" || leader.center == center) {
+		astray := slices.IndexFunc(leaders, func(node int) bool { return center != "" && c.nodes[node].center != center })
+		if astray < 0 {
 			// Not every system tells when the others know of it, and takes proposals only then.
-			return leader, cli.Pause(ctx, time.Until(asked.Add(handOverTime)).Seconds())
+			return c.nodes[leaders[0]], cli.Pause(ctx, time.Until(asked.Add(handOverTime)).Seconds())
 		}
-		if leader != nil && time.Since(asked) >= handOverTime {
-			to := slices.IndexFunc(c.nodes, func(n *process) bool { return n.center == center })
-			_, refused = leader.ask(&remote.Request{Do: remote.DoHandOver, To: to})
-			asked = time.Now()
+		if time.Since(asked) >= handOverTime {
+			_, err := c.nodes[leaders[astray]].ask(&remote.Request{Do: remote.DoHandOver, Structure: astray, To: to})
+			if !errors.Is(err, load.ErrUnsupported) { // else the system moves its leaders by itself
+				refused, asked = err, time.Now()
+			}
 		}
 		if err := cli.Pause(ctx, look.Seconds()); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w %s: %w", errNoLeader, center, err), refused)
@@ -321,7 +341,7 @@ func (n *process) leads() error {
 
 // kill ends the leader's process with SIGKILL.
 func (n *process) kill() error {
-	if err := n.cmd.Process.Kill(); err != nil {
+	if err := n.child.Kill(); err != nil {
 		return fmt.Errorf("kill the leader: %w", err)
 	}
 	return nil
@@ -336,6 +356,6 @@ func (c *processes) close() {
 	late := time.AfterFunc(askTimeout, c.killAll)
 	defer late.Stop()
 	for _, n := range c.nodes {
-		_ = n.cmd.Wait() // how it ended shows in its answers
+		_ = n.child.Wait() // how it ended shows in its answers
 	}
 }

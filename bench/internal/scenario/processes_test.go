@@ -65,22 +65,21 @@ func TestFinishWithAFollowerBehind(t *testing.T) {
 // TestOneNodeDoesNotStart: its reason is told, and not that the others have waited for it for minutes.
 func TestOneNodeDoesNotStart(t *testing.T) {
 	t.Parallel()
-	l := launch{
-		plan: load.Plan{Nodes: 2, Structures: 1, Payload: 8}, dir: t.TempDir(),
-		start: func(_ int, cmd *exec.Cmd) error { return cmd.Start() },
-	}
-	var err error
-	if l.command, err = (&system{name: ownSystem}).command(t.Context(), l.dir); err != nil {
+	dir, plan := t.TempDir(), load.Plan{Nodes: 2, Structures: 1, Payload: 8}
+	command, err := (&system{name: ownSystem}).command(t.Context(), dir)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if l.nodes, err = remote.OnLoopback(l.dir, load.Plan{Nodes: 2, Structures: 1}); err != nil {
+	nodes, err := remote.OnLoopback(dir, plan)
+	if err != nil {
 		t.Fatal(err)
 	}
-	l.nodes[1].Main.Address = "nowhere"
+	nodes[1].Main.Address = "nowhere"
 	c := &processes{stderr: io.Discard}
-	_, err = c.launch(t.Context(), l)
+	start := startHere(command, dir, io.Discard, func(_ int, cmd *exec.Cmd) error { return cmd.Start() })
+	_, err = c.launch(t.Context(), launch{plan: plan, place: remote.Place{Nodes: nodes}, start: start})
 	c.close()
-	if err == nil || !strings.HasPrefix(err.Error(), "node node1: join: address for streams") || c.nodes[0].cmd.ProcessState.Success() {
-		t.Errorf("got %v, and the other node ended with %v", err, c.nodes[0].cmd.ProcessState)
+	if ended := c.nodes[0].child.Wait(); err == nil || !strings.HasPrefix(err.Error(), "node node1: join: address for streams") || ended == nil {
+		t.Errorf("got %v, and the other node ended with %v", err, ended)
 	}
 }

@@ -23,13 +23,18 @@ func (s *system) addFlags(f *flag.FlagSet) {
 }
 
 // command is the command line of a node. What has to be built for it goes into dir.
-func (s *system) command(ctx context.Context, dir string) (_ []string, err error) {
-	program := s.name
-	switch {
-	case s.name == ownSystem:
-		program, err = os.Executable()
-	case !strings.ContainsRune(s.name, os.PathSeparator):
-		program, err = compare.Build(ctx, dir, s.name)
-	}
+func (s *system) command(ctx context.Context, dir string) ([]string, error) {
+	program, err := s.program(ctx, dir, compare.Platform{})
 	return append([]string{program}, strings.Fields(s.flags)...), err
+}
+
+// program is the path of the system's program for a platform. One that the user has named is taken as it is.
+func (s *system) program(ctx context.Context, dir string, target compare.Platform) (string, error) {
+	switch {
+	case strings.ContainsRune(s.name, os.PathSeparator):
+		return s.name, nil
+	case s.name == ownSystem && target == compare.Platform{}:
+		return os.Executable()
+	}
+	return compare.Build(ctx, dir, s.name, target)
 }

@@ -78,6 +78,14 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashicorp"},
 		{[]string{"-system", "etcd", "-doc", "x"}, 2, "doc"},
 		{[]string{"-system", "etcd", "-rtt", "1ms,2ms,3ms", "-nodes", "2"}, 2, "nodes"},
+		{[]string{"-quick", "-case", "matrix"}, 2, "-quick has its own"},
+		{[]string{"-ports", "1,2"}, 2, "ports: need -host"},
+		{[]string{"-ports", "1"}, 2, "two different ports"},
+		{[]string{"-host", "a=x", "-host", "b=y"}, 2, "need 3 or more"},
+		{strings.Fields("-ssh false -host a=x -host b=y -host c=z -loss 0.1"), 2, "loss: is of the emulated network"},
+		{strings.Fields("-ssh false -host a=x -host b=y -host b=z -proposer 3"), 2, "2 data centers"},
+		{strings.Fields("-ssh false -host a=x -host b=y -host c=z -case cut-off"), 1, "skipped cut-off: it needs a link that can be cut"},
+		{strings.Fields("-ssh false -host a=x -host b=y -host c=z"), 1, "log in: exit status 1"},
 		{[]string{"stray"}, 2, "stray"},
 	} {
 		var out, progress bytes.Buffer
@@ -91,6 +99,7 @@ func TestWANCommandLine(t *testing.T) {
 // runs: the others each took seconds to fail.
 func TestWANInterrupted(t *testing.T) {
 	t.Parallel()
+	needEmulation(t, wan.Proxies)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("somebody was in a hurry"))
 	var out, progress bytes.Buffer

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,8 @@ type client struct {
 	history []operation
 }
 
-// operation is a call that was made. Its times count from the clients' epoch.
+// operation is a call that was made. It took place between began and ended, which count from the clients'
+// epoch. Those include the way to the node, so its latency is Took.
 type operation struct {
 	remote.Call
 	remote.Reply
@@ -67,7 +69,7 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 	if _, err := r.nodes.askAll(func(int) *remote.Request { return &remote.Request{Do: remote.DoOpen} }); err != nil {
 		return err
 	}
-	if _, err := r.nodes.bringLead(ctx, centerName(0)); err != nil {
+	if _, err := r.nodes.bringLead(ctx, r.bed.layout[0].name); err != nil {
 		return err
 	}
 	if r.term, err = r.nodes.term(); err != nil {
@@ -75,10 +77,10 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 	}
 	var clients []*client
 	epoch := time.Now()
-	for i := range r.rtt {
-		clients = append(clients, &client{node: r.nodes.nodes[i*r.perCenter], epoch: epoch})
+	for center := range r.bed.layout {
+		clients = append(clients, &client{node: r.firstIn(center), epoch: epoch})
 	}
-	r.net.ResetCounters()
+	r.bed.resetCounters()
 	measure := r.latencies
 	if len(r.steps) > 0 {
 		measure = r.pauses
@@ -105,8 +107,13 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 // latencies measures each kind of call from one data center at a time. The window is shared among them.
 func (r *wanRun) latencies(ctx context.Context, clients []*client) error {
 	ops := []remote.Op{remote.OpPut, remote.OpGet, remote.OpLock, remote.OpOpen}
-	share := time.Duration(r.plan.Seconds * float64(time.Second) / float64(len(clients)*(len(ops)-1)))
+	timed := len(ops) - 1 // names are opened a fixed number of times
+	if r.quick {
+		ops, timed = ops[:2], 2
+	}
+	share := time.Duration(r.plan.Seconds * float64(time.Second) / float64(len(clients)*timed))
 	for _, op := range ops {
+		_, _ = fmt.Fprintf(r.stderr, "timing %s in each data center\n", op)
 		row := siteRow{Figure: string(op) + ", median"}
 		for _, c := range clients {
 			took, err := c.repeat(ctx, op, share)
@@ -118,10 +125,30 @@ func (r *wanRun) latencies(ctx context.Context, clients []*client) error {
 			}
 		}
 		if len(row.Milliseconds) == len(clients) {
-			r.result.Sites = append(r.result.Sites, row)
+			r.addLatencies(op, row)
 		}
 	}
 	return nil
+}
+
+// addLatencies adds a row to the result, with its limits. The leader is in the first data center.
+func (r *wanRun) addLatencies(op remote.Op, row siteRow) {
+	sites, limits := r.bed.layout, siteRow{Figure: row.Figure}
+	for center := range sites {
+		var least time.Duration
+		switch {
+		case op == remote.OpPut:
+			least = sites.commit(center, 0)
+		case op == remote.OpLock:
+			least = 2 * sites.commit(center, 0)
+		case op == remote.OpGet && r.readDelay == 0:
+			least = sites.read(center, 0)
+		}
+		limits.Milliseconds = append(limits.Milliseconds, milliseconds(least))
+	}
+	w := r.result
+	w.Limits = cmp.Or(w.Limits, &report.Limits{})
+	w.Sites, w.Limits.Sites = append(w.Sites, row), append(w.Limits.Sites, limits)
 }
 
 // repeat makes newNames calls, and but for OpOpen more until d has passed. It returns their sorted
@@ -135,7 +162,7 @@ func (c *client) repeat(ctx context.Context, op remote.Op, d time.Duration) (too
 		case o.Failure != "":
 			return nil, fmt.Errorf("%s in %s: %s", op, c.node.center, o.Failure)
 		}
-		took = append(took, milliseconds(o.ended-o.began))
+		took = append(took, milliseconds(o.Took))
 	}
 	slices.Sort(took)
 	return took, context.Cause(ctx)
@@ -192,7 +219,7 @@ func (r *wanRun) play(ctx context.Context, epoch time.Time) (marks []time.Durati
 			for to := range r.rtt {
 				link := links(from, to)
 				link.Cut = slices.Contains(s.cut, [2]int{from, to})
-				r.net.Set(from, to, link)
+				r.bed.net.Set(from, to, link)
 			}
 		}
 		if err := cli.Pause(ctx, r.plan.Seconds); err != nil {
@@ -213,3 +240,4 @@ func longestPause(history []operation, op remote.Op, from, to time.Duration) (lo
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1e3 }
+func microseconds(d time.Duration) float64 { return d.Seconds() * 1e6 }

@@ -26,7 +26,7 @@ const (
 	// Seconds of a measurement with a fault. It strikes before the lead has gone to where
 	// most proposals come from, which takes ten.
 	faultWarmup  = 2
-	faultAfter   = 4  // into the window
+	faultAfter   = 4  // into the window, or after a third of a shorter one
 	cutSeconds   = 4  // at least
 	faultSeconds = 12 // of the window, at least
 
@@ -41,8 +41,7 @@ const (
 )
 
 // election is the shortest election time-out over the longest round trip.
-func (c *wanCase) election() time.Duration {
-	longest := slices.Max(c.rtt[:])
+func election(longest time.Duration) time.Duration {
 	need := time.Duration(electionRoundTrips * measuredExcess * float64(longest))
 	return shortElection * min(max(1, (need+shortElection-1)/shortElection), maxStretch)
 }
@@ -53,18 +52,15 @@ func (c *wanCase) election() time.Duration {
 // the longest.
 func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	var proposers []*process
-	for i, n := range r.nodes.nodes {
-		if n.center != leader.center && i%r.perCenter == 0 {
-			proposers = append(proposers, n)
+	for center := range r.bed.layout {
+		if center != r.centerOf(leader) {
+			proposers = append(proposers, r.firstIn(center))
 		}
 	}
-	r.net.ResetCounters()
-	for _, n := range proposers {
-		if _, err := n.ask(&remote.Request{Do: remote.DoLoad}); err != nil {
-			return err
-		}
+	if err := r.startLoad(proposers...); err != nil {
+		return err
 	}
-	if err := cli.Pause(ctx, r.plan.Warmup+faultAfter); err != nil {
+	if err := cli.Pause(ctx, r.plan.Warmup+min(faultAfter, r.plan.Seconds/3)); err != nil {
 		return err
 	}
 	err := leader.leads()
@@ -92,8 +88,9 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 	w := r.result
 	w.Measure, w.Fault = "failover", r.fault
 	w.Place, w.Leader = longest.proposer.center, leader.center
-	w.Nearest = slices.Min(r.rtt[:]).Microseconds()
-	w.Election = float64(r.election().Milliseconds())
+	trips := r.bed.layout.roundTrips()
+	w.Nearest, w.Election = slices.Min(trips).Microseconds(), float64(election(slices.Max(trips)).Milliseconds())
+	w.Limits = &report.Limits{Silence: milliseconds(r.bed.layout.failover(r.centerOf(leader)))}
 	return nil
 }
 
@@ -102,7 +99,7 @@ func (r *wanRun) loadAndBreak(ctx context.Context, leader *process) error {
 func (r *wanRun) cutOff(ctx context.Context, center int) error {
 	inside := r.nodes.without(func(n *process) bool { return r.centerOf(n) != center })
 	outside := r.nodes.without(func(n *process) bool { return r.centerOf(n) == center })
-	r.net.Partition([]int{center}, []int{(center + 1) % len(r.rtt), (center + 2) % len(r.rtt)})
+	r.bed.net.Partition([]int{center}, []int{(center + 1) % len(r.rtt), (center + 2) % len(r.rtt)})
 	if err := cli.Pause(ctx, cutSeconds); err != nil {
 		return err
 	}
@@ -117,7 +114,7 @@ func (r *wanRun) cutOff(ctx context.Context, center int) error {
 	if err := outside.await(ctx, "commits without "+centerName(center), func(s *remote.Status) bool { return s.Handed > reached }); err != nil {
 		return err
 	}
-	r.net.Heal()
+	r.bed.net.Heal()
 	healed := time.Now()
 	if err := inside.await(ctx, centerName(center)+" to catch up", func(s *remote.Status) bool { return s.Handed > reached }); err != nil {
 		return err

@@ -43,8 +43,7 @@ func TestElectionTimeouts(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for _, c := range []struct{ rtt, want time.Duration }{{0, time.Second}, {100 * ms, time.Second}, {190 * ms, time.Second}, {300 * ms, 2 * time.Second}, {500 * ms, 3 * time.Second}, {3 * time.Second, 5 * time.Second}} {
-		w := wanCase{rtt: [3]time.Duration{ms, c.rtt, ms}}
-		if got := w.election(); got != c.want {
+		if got := election(c.rtt); got != c.want {
 			t.Errorf("round trip %v: %v, want %v", c.rtt, got, c.want)
 		}
 	}

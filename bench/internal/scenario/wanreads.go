@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 )
 
@@ -17,16 +19,18 @@ const (
 	readInterval = 10 * time.Millisecond
 	// readsPerWrite makes one put a second. The clients take turns.
 	readsPerWrite = int(time.Second / readInterval)
+	// scheduleTrips is how many round trips a schedule may need to reach a node, in TCP's slow start.
+	scheduleTrips = 8
 )
 
 // readSchedule returns the calls of one of n clients.
-func readSchedule(client, n int, start time.Time, length time.Duration) (calls []remote.ScheduledCall) {
-	add := func(at time.Time, op remote.Op, key int, value string) {
+func readSchedule(client, n int, start, length time.Duration) (calls []remote.ScheduledCall) {
+	add := func(at time.Duration, op remote.Op, key int, value string) {
 		call := remote.Call{Op: op, Key: fmt.Sprint("shared/", key%sharedKeys), Value: value, Timeout: askTimeout}
 		calls = append(calls, remote.ScheduledCall{Call: call, At: at})
 	}
 	for i := range int(length / readInterval) {
-		at := start.Add(time.Duration(i) * readInterval)
+		at := start + time.Duration(i)*readInterval
 		add(at, remote.OpGet, i, "")
 		if write := i / readsPerWrite; i%readsPerWrite == readsPerWrite/4 && write%n == client {
 			add(at, remote.OpPut, write/n, fmt.Sprint(write))
@@ -35,37 +39,77 @@ func readSchedule(client, n int, start time.Time, length time.Duration) (calls [
 	return calls
 }
 
-// fixedRate has all clients get at a fixed rate, while they put in turn. The nodes time the calls
-// themselves, because the pipe to the harness takes longer than a local read.
-func (r *wanRun) fixedRate(_ context.Context, clients []*client) error {
-	start := time.Now().Add(100 * time.Millisecond) // when all nodes have their schedules
-	warmup := time.Duration(r.plan.Warmup * float64(time.Second))
-	window := max(time.Duration(r.plan.Seconds*float64(time.Second)), time.Duration(len(clients))*time.Second) // a put for each
-	callers, schedules := &processes{}, make([][]remote.ScheduledCall, len(clients))
-	for i, c := range clients {
-		callers.nodes, schedules[i] = append(callers.nodes, c.node), readSchedule(i, len(clients), start, warmup+window)
+// clockOffset bounds what must be added to a node's clock to get the time since the clients' epoch.
+type clockOffset struct{ least, most time.Duration }
+
+// readClock asks the node for its time, which it reads between the request and the answer.
+func (c *client) readClock() (clockOffset, error) {
+	offset := clockOffset{math.MinInt64, math.MaxInt64}
+	for range 3 {
+		asked := time.Since(c.epoch)
+		a, err := c.node.ask(&remote.Request{Do: remote.DoClock})
+		if err != nil {
+			return offset, err
+		}
+		offset = clockOffset{max(offset.least, asked-a.Clock), min(offset.most, time.Since(c.epoch)-a.Clock)}
 	}
-	answers, err := callers.askAll(func(i int) *remote.Request { return &remote.Request{Do: remote.DoSchedule, Schedule: schedules[i]} })
+	return offset, nil
+}
+
+// runSchedule has the node make calls, and adds them to the history. The offset is from before them. Since clocks
+// drift, it is read again afterwards, and each operation is widened to cover both.
+func (c *client) runSchedule(calls []remote.ScheduledCall, before clockOffset) error {
+	a, err := c.node.ask(&remote.Request{Do: remote.DoSchedule, Schedule: calls})
 	if err != nil {
 		return err
 	}
-	measured := make([][]operation, len(clients))
-	for i, c := range clients {
-		for k, reply := range answers[i].Replies {
-			call := schedules[i][k]
-			if reply.Failure != "" {
-				return fmt.Errorf("%s in %s: %s", call.Op, c.node.center, reply.Failure)
-			}
-			o := operation{call.Call, reply.Reply, reply.Began.Sub(c.epoch), reply.Ended.Sub(c.epoch)}
-			if c.history = append(c.history, o); call.At.Sub(start) >= warmup {
-				measured[i] = append(measured[i], o)
-			}
+	after, err := c.readClock()
+	if err != nil {
+		return err
+	}
+	least, most := min(before.least, after.least), max(before.most, after.most)
+	for i, reply := range a.Replies {
+		if reply.Failure != "" {
+			return fmt.Errorf("%s in %s: %s", calls[i].Op, c.node.center, reply.Failure)
 		}
+		c.history = append(c.history, operation{calls[i].Call, reply.Reply, reply.Began + least, reply.Ended + most})
 	}
-	r.result.Sites = []siteRow{
-		percentileRow(measured, remote.OpGet, 50), percentileRow(measured, remote.OpGet, 99),
-		percentileRow(measured, remote.OpPut, 50), percentileRow(measured, remote.OpPut, 100),
+	return nil
+}
+
+// fixedRate has all clients get at a fixed rate, while they put in turn. The nodes start the calls
+// themselves, because the way to the harness takes longer than a local read.
+func (r *wanRun) fixedRate(_ context.Context, clients []*client) (err error) {
+	offsets, farthest := make([]clockOffset, len(clients)), time.Duration(0)
+	for i, c := range clients {
+		if offsets[i], err = c.readClock(); err != nil {
+			return err
+		}
+		farthest = max(farthest, offsets[i].most-offsets[i].least)
 	}
+	start := time.Since(clients[0].epoch) + 100*time.Millisecond + scheduleTrips*farthest // when all nodes have their schedules
+	warmup := time.Duration(r.plan.Warmup * float64(time.Second))
+	window := max(time.Duration(r.plan.Seconds*float64(time.Second)), time.Duration(len(clients))*time.Second) // a put for each
+	measured := make([][]operation, len(clients))
+	var running errgroup.Group
+	for i, c := range clients {
+		running.Go(func() error {
+			ownStart := start - (offsets[i].least+offsets[i].most)/2
+			calls := readSchedule(i, len(clients), ownStart, warmup+window)
+			if err := c.runSchedule(calls, offsets[i]); err != nil {
+				return err
+			}
+			measured[i] = c.history[slices.IndexFunc(calls, func(call remote.ScheduledCall) bool { return call.At >= ownStart+warmup }):]
+			return nil
+		})
+	}
+	if err := running.Wait(); err != nil {
+		return err
+	}
+	r.addLatencies(remote.OpGet, percentileRow(measured, remote.OpGet, 50))
+	r.addLatencies(remote.OpGet, percentileRow(measured, remote.OpGet, 99))
+	r.addLatencies(remote.OpPut, percentileRow(measured, remote.OpPut, 50))
+	r.addLatencies(remote.OpPut, percentileRow(measured, remote.OpPut, 100))
 	return nil
 }
 
@@ -76,7 +120,7 @@ func percentileRow(histories [][]operation, op remote.Op, percent float64) siteR
 		var took []time.Duration
 		for _, o := range history {
 			if o.Op == op {
-				took = append(took, o.ended-o.began)
+				took = append(took, o.Took)
 			}
 		}
 		slices.Sort(took)

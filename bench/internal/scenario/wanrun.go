@@ -5,152 +5,159 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
-	"os"
-	"os/exec"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
-	"github.com/copycat-replication/copycat/bench/internal/ports"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 )
 
-// errLossless says that a case with losses would be measured without them.
-var errLossless = errors.New("proxies lose no packets of TCP: this case needs namespaces, and so root")
+// testbed is where the nodes of one run stand: on an emulated network, or on real hosts.
+type testbed struct {
+	layout      layout
+	nodes       []remote.Node // data center by data center
+	start       starter
+	credentials *remote.Credentials
+	machine     measure.Machine // of the first node
+	stream      float64         // bytes per second of a plain TCP connection from the first node; 0: not measured
+	close       func() error
+
+	net    *wan.Net    // nil on real hosts
+	before *wan.Report // its links at rest
+}
+
+func (b *testbed) resetCounters() {
+	if b.net != nil {
+		b.net.ResetCounters()
+	}
+}
 
 // wanRun is one run of a case.
 type wanRun struct {
 	wanCase
 	o      *wanOptions
 	plan   load.Plan
-	net    *wan.Net
-	before *wan.Report // the links at rest
+	bed    *testbed
 	nodes  *processes
 	term   uint64 // before the load
 	result *wanResult
 	stderr io.Writer
 }
 
-// once measures a case on a new network with new nodes.
-func (o *wanOptions) once(ctx context.Context, c wanCase, stderr io.Writer) (_ *wanResult, err error) {
-	dir, err := os.MkdirTemp(o.dir, "copycat-bench-wan-")
-	if err != nil {
-		return nil, fmt.Errorf("directory for the nodes: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	command, err := o.system.command(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	if c.readDelay > 0 {
-		command = append(command, "-read-delay", c.readDelay.String())
-	}
-	machine, err := measure.ReadMachine(dir)
-	if err != nil {
-		return nil, err
-	}
+// once measures a case with new nodes.
+func (o *wanOptions) once(ctx context.Context, c wanCase, prepare preparer, stderr io.Writer) (_ *wanResult, err error) {
 	began := time.Now().UTC()
-	r := &wanRun{wanCase: c, o: o, plan: o.plan(c), nodes: &processes{stderr: stderr}, result: &wanResult{Case: c.name}, stderr: stderr}
-	if r.net, err = wan.New(c.network(o.mode, o.realtime)); err != nil {
+	bed, err := prepare(ctx, c, stderr)
+	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.net.Close()) }()
-	if c.link.Loss > 0 && r.net.Mode() == wan.Proxies {
-		return nil, errLossless
-	}
-	if r.before, err = r.net.Report(3); err != nil {
-		return nil, err
-	}
-	if c.stream && r.net.Mode() == wan.Namespaces {
-		if r.result.Stream, err = plainStream(r.net.Hosts()[0], r.net.Hosts()[len(r.net.Hosts())-1]); err != nil {
-			return nil, err
-		}
-		fmt.Fprintf(stderr, "a plain TCP connection: %.1f MB/s\n", r.result.Stream/1e6)
-	}
+	defer func() { err = errors.Join(err, bed.close()) }()
+	r := &wanRun{wanCase: c, o: o, plan: o.plan(c, len(bed.nodes)), bed: bed, nodes: &processes{stderr: stderr}, result: &wanResult{Case: c.name}, stderr: stderr}
 	whole := r.plan
-	whole.Seconds *= float64(max(len(c.steps), 1))
+	whole.Seconds *= float64(r.windows())
 	ctx, cancel := limit(ctx, whole)
 	defer cancel()
 	defer r.nodes.close()
-	leader, err := r.launch(ctx, command, dir)
+	leader, err := r.launch(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if r.term, err = r.nodes.term(); err != nil {
 		return nil, err
 	}
-	switch {
-	case c.clients:
-		err = r.runClients(ctx)
-	case c.fault == noFault:
-		err = r.load(ctx, leader)
-	default:
-		err = r.loadAndBreak(ctx, leader)
+	if r.result.Protected = r.nodes.protected; bed.net == nil {
+		_, _ = fmt.Fprintln(stderr, r.result.protection(o.system.name))
 	}
-	r.result.Machine, r.result.Began = machine, began
+	err = r.measure(ctx, leader)
+	r.result.Machine, r.result.Began, r.result.Centers = bed.machine, began, bed.layout.names()
 	return r.result, err
 }
 
-func (c *wanCase) network(mode wan.Mode, realtime bool) wan.Config {
-	cfg := wan.Config{Mode: mode, Seed: 1, Realtime: realtime, Link: func(from, to int) wan.Link {
-		if from == to {
-			return wan.Link{}
-		}
-		l := c.link
-		l.Delay = c.between(from, to) / 2
-		return l
-	}}
-	for i := range c.rtt {
-		cfg.Centers = append(cfg.Centers, wan.Center{Name: centerName(i), Hosts: c.perCenter})
+// preparer makes the testbed of one run. The caller closes it.
+type preparer func(ctx context.Context, c wanCase, stderr io.Writer) (*testbed, error)
+
+// windows is how many times a run lasts for its plan's seconds.
+func (r *wanRun) windows() int {
+	if r.cost == restarts {
+		return r.plan.Nodes
 	}
-	return cfg
+	return max(len(r.steps), 1)
 }
 
-func centerName(i int) string { return fmt.Sprintf("center%d", i+1) }
-
-// between is the round trip between two data centers.
-func (c *wanCase) between(a, b int) time.Duration { return c.rtt[a+b-1] } // 0+1, 0+2, 1+2
-
-// nearest is the shortest round trip from a data center to another.
-func (c *wanCase) nearest(from int) time.Duration {
-	return min(c.between(from, (from+1)%3), c.between(from, (from+2)%3))
+// nodeFlags are those that the case adds to the system's own.
+func (c *wanCase) nodeFlags() []string {
+	if c.readDelay > 0 {
+		return []string{"-read-delay", c.readDelay.String()}
+	}
+	return nil
 }
 
-// launch starts a node on each host, and returns the one that leads.
-func (r *wanRun) launch(ctx context.Context, command []string, dir string) (*process, error) {
-	hosts := r.net.Hosts()
-	l := launch{command: command, plan: r.plan, dir: dir, start: func(i int, cmd *exec.Cmd) error { return hosts[i].Start(cmd) }}
-	if r.o.place == atLeader || r.clients { // else the lead is to follow the changes
-		l.leaderCenter = centerName(0) // in all runs, so that their latencies are of the same links
+// launch starts the nodes, and returns the one that leads.
+func (r *wanRun) launch(ctx context.Context) (*process, error) {
+	place, sites := remote.Place{Nodes: r.bed.nodes, Credentials: r.bed.credentials}, r.bed.layout
+	switch {
+	case r.cost == farLeader:
+		place.FirstLeader = sites[2].name
+	case r.cost == restarts:
+		place.FirstLeader = sites[0].name
+	case r.o.place == atLeader || r.clients: // else the lead is to follow the changes
+		place.LeaderCenter = sites[0].name // in all runs, so that their latencies are of the same links
 	}
-	for _, h := range hosts {
-		at := func(port uint16) ports.Endpoint {
-			return ports.Endpoint{Address: netip.AddrPortFrom(h.Address, port).String(), Listen: netip.AddrPortFrom(h.Bind, port).String()}
-		}
-		l.nodes = append(l.nodes, remote.Node{Name: h.Name, Center: centerName(h.Center), Main: at(h.StreamPort), Side: at(h.GossipPort)})
+	_, _ = fmt.Fprintf(r.stderr, "starting %d nodes\n", len(place.Nodes))
+	return r.nodes.launch(ctx, launch{plan: r.plan, place: place, start: r.bed.start})
+}
+
+// measure runs the case on nodes that have started, and fills the result.
+func (r *wanRun) measure(ctx context.Context, leader *process) error {
+	switch {
+	case r.clients:
+		return r.runClients(ctx)
+	case r.fault != noFault:
+		return r.loadAndBreak(ctx, leader)
+	case r.cost == overwrites:
+		return r.overwrite(ctx, leader)
+	case r.cost == idleTraffic:
+		return r.idle(ctx)
+	case r.cost == farLeader:
+		return r.loadNearSites(ctx)
+	case r.cost == restarts:
+		return r.restartAll(ctx)
 	}
-	return r.nodes.launch(ctx, l)
+	return r.load(ctx, leader)
 }
 
 // centerOf is the index of a node's data center.
-func (r *wanRun) centerOf(n *process) int { return slices.Index(r.nodes.nodes, n) / r.perCenter }
+func (r *wanRun) centerOf(n *process) int { return r.bed.layout.index(n.center) }
+
+// firstIn is the first node of a data center.
+func (r *wanRun) firstIn(center int) *process {
+	return r.nodes.nodes[slices.IndexFunc(r.nodes.nodes, func(n *process) bool { return r.centerOf(n) == center })]
+}
+
+// startLoad begins the load at some nodes, and counts packets from then on.
+func (r *wanRun) startLoad(proposers ...*process) error {
+	r.bed.resetCounters()
+	for _, n := range proposers {
+		_, _ = fmt.Fprintf(r.stderr, "proposing at %s for %.0f s\n", n.name, r.plan.Warmup+r.plan.Seconds)
+		if _, err := n.ask(&remote.Request{Do: remote.DoLoad}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // load puts the load on, and fills the result.
 func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	switch {
 	case r.o.place != atLeader:
-		proposer = r.nodes.nodes[int(r.o.place[0]-'1')*r.perCenter]
+		proposer = r.firstIn(int(r.o.place[0] - '1'))
 	case r.elsewhere:
-		proposer = r.nodes.nodes[r.perCenter]
+		proposer = r.firstIn(1)
 	}
-	fmt.Fprintf(r.stderr, "proposing at %s for %.0f s\n", proposer.name, r.plan.Warmup+r.plan.Seconds)
-	r.net.ResetCounters()
-	if _, err := proposer.ask(&remote.Request{Do: remote.DoLoad}); err != nil {
+	if err := r.startLoad(proposer); err != nil {
 		return err
 	}
 	a, err := r.nodes.finish(ctx, proposer)
@@ -160,15 +167,44 @@ func (r *wanRun) load(ctx context.Context, proposer *process) error {
 	if err := r.take(a); err != nil {
 		return err
 	}
-	w := r.result
+	w, sites, from := r.result, r.bed.layout, r.centerOf(proposer)
 	w.Place, w.Leader = proposer.center, a.leaderCenter
-	if r.o.place == atLeader && w.Leader != centerName(0) {
-		w.Errors.Merge(report.Errors{Warnings: 1, First: "the lead has left the first data center"})
+	leader := from
+	if r.o.place == atLeader {
+		if leader = 0; w.Leader != sites[0].name {
+			w.Errors.Merge(report.Errors{Warnings: 1, First: "the lead has left the first data center"})
+		}
 	}
-	w.Nearest = r.nearest(r.centerOf(proposer)).Microseconds()
-	if r.stream && r.net.Mode() == wan.Namespaces {
-		w.compareWithStream(r.link)
+	w.Nearest, w.Limits = sites.nearest(from).Microseconds(), sites.loadLimits(r.plan, from, leader)
+	if r.cost == besideImport {
+		w.Kind = report.KindImport
 	}
+	if w.Stream = r.bed.stream; w.Stream > 0 {
+		link := r.link
+		if r.bed.net == nil {
+			link = wan.Link{} // nobody has set its rate
+		}
+		w.compareWithStream(link)
+	}
+	return nil
+}
+
+// loadNearSites has the first two data centers write equally much.
+func (r *wanRun) loadNearSites(ctx context.Context) error {
+	writers := []*process{r.firstIn(0), r.firstIn(1)}
+	if err := r.startLoad(writers...); err != nil {
+		return err
+	}
+	a, err := r.nodes.finish(ctx, writers...)
+	if err != nil {
+		return err
+	}
+	a.AddParts(a.parts)
+	if err := r.take(a); err != nil {
+		return err
+	}
+	best := min(r.bed.layout.commit(0, 0), r.bed.layout.commit(1, 1))
+	r.result.Kind, r.result.Leader, r.result.Limits = report.KindLatency, a.leaderCenter, &report.Limits{Latency: microseconds(best)}
 	return nil
 }
 
@@ -185,92 +221,13 @@ func (w *wanResult) compareWithStream(link wan.Link) {
 	}
 }
 
-// take fills in what was measured, and what the links were like before and meanwhile.
+// take fills in what was measured.
 func (r *wanRun) take(measured *outcome) error {
-	after, err := r.net.Report(0)
-	if err != nil {
-		return err
-	}
-	for i := range after.Links {
-		l, b := &after.Links[i], &r.before.Links[i]
-		l.Wanted, l.Measured, l.Worst, l.Probes, l.Answers = b.Wanted, b.Measured, b.Worst, b.Probes, b.Answers
-	}
-	measured.Sites = r.result.Sites
-	r.result.Result, r.result.Network = measured.Result, after
+	measured.Sites, measured.Limits = r.result.Sites, r.result.Limits
+	r.result.Result = measured.Result
 	if r.term > 0 {
 		changes := measured.term - r.term
 		r.result.LeaderChanges = &changes
 	}
-	r.result.Emulation, err = emulation(r.before, after)
-	return err
-}
-
-// emulation says in short how a network held, by its reports before a run, with probes, and after it. The
-// round trip is that of its first link that has a delay. The error is the relay's.
-func emulation(before, after *wan.Report) (*report.Emulation, error) {
-	if after.Failure != "" {
-		return nil, errors.New(after.Failure)
-	}
-	const us = float64(time.Microsecond)
-	e := &report.Emulation{
-		Mode: string(after.Mode), Congestion: after.Congestion, LateP99: float64(after.LateP99) / us,
-		Dropped: after.Overrun + after.Refused + after.Strange,
-	}
-	first := max(0, slices.IndexFunc(before.Links, func(l wan.LinkReport) bool { return l.Link.Delay > 0 }))
-	e.RoundTrip = float64(before.Links[first].Measured) / us
-	for _, l := range after.Links {
-		e.Lost, e.Dropped = e.Lost+l.Traffic.Lost, e.Dropped+l.Traffic.Overflowed
-	}
-	return e, nil
-}
-
-// plainStream sends for some seconds over one TCP connection, and returns
-// payload bytes per second in the second half of them.
-func plainStream(from, to *wan.Host) (rate float64, err error) {
-	var l net.Listener
-	err = to.Do(func() (err error) {
-		l, err = net.Listen("tcp", fmt.Sprintf("%s:%d", to.Bind, to.StreamPort))
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, l.Close()) }()
-	var out net.Conn
-	err = from.Do(func() (err error) {
-		out, err = net.DialTimeout("tcp", fmt.Sprintf("%s:%d", to.Address, to.StreamPort), askTimeout)
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	in, err := l.Accept()
-	if err != nil {
-		return 0, errors.Join(err, out.Close())
-	}
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		buf := make([]byte, 1<<20)
-		for { // until the other end is closed
-			if _, err := out.Write(buf); err != nil {
-				return
-			}
-		}
-	}()
-	defer func() { err = errors.Join(err, in.Close(), out.Close()); <-sent }()
-	buf := make([]byte, 1<<20)
-	var n int
-	began := time.Now()
-	half, end := began.Add(streamSeconds*time.Second/2), began.Add(streamSeconds*time.Second)
-	for now := began; now.Before(end); now = time.Now() {
-		k, err := in.Read(buf)
-		if err != nil {
-			return 0, err
-		}
-		if now.After(half) {
-			n += k
-		}
-	}
-	return float64(n) / (streamSeconds / 2.0), nil
+	return r.bed.takeNetwork(r.result)
 }

@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -11,10 +12,10 @@ import (
 
 type siteRow = report.SiteRow
 
-// splitResults separates the cases with a load from those with clients.
+// splitResults separates the cases with a load from those with clients or a Kind, which have tables of their own.
 func splitResults(all []wanResult) (loads, clients []wanResult) {
 	for _, r := range all {
-		if r.Sites == nil {
+		if r.Sites == nil && r.Kind == "" {
 			loads = append(loads, r)
 		} else {
 			clients = append(clients, r)
@@ -23,14 +24,29 @@ func splitResults(all []wanResult) (loads, clients []wanResult) {
 	return loads, clients
 }
 
-// siteTable writes a table for each case with clients, with a column for each system.
+// facts is what a table of a run's case does not show.
+func (r *wanResult) facts() string {
+	var all []string
+	if r.Sites != nil {
+		all = append(all, fmt.Sprintf("%d linearizable operations", r.Checked))
+	}
+	if r.LeaderChanges != nil {
+		all = append(all, fmt.Sprintf("%d leader changes", *r.LeaderChanges))
+	}
+	if r.Leader != "" {
+		all = append(all, r.Leader+" led at the end")
+	}
+	return strings.Join(all, ", ")
+}
+
+// siteTable writes a table for each case with clients or a Kind, with a column for each system.
 func siteTable(w io.Writer, results []wanResult) error {
 	var b strings.Builder
 	for i, first := range results {
 		if slices.IndexFunc(results, func(r wanResult) bool { return r.Case == first.Case }) < i {
 			continue
 		}
-		c := report.Case{Name: first.Case, Flags: []string{"-case", first.Case}, Measure: report.KindSites}
+		c := report.Case{Name: first.Case, Flags: []string{"-case", first.Case}, Measure: cmp.Or(first.Kind, report.KindSites)}
 		var notes strings.Builder
 		for _, r := range results {
 			if r.Case != first.Case {
@@ -41,9 +57,8 @@ func siteTable(w io.Writer, results []wanResult) error {
 				at, c.Contenders = len(c.Contenders), append(c.Contenders, report.Contender{Name: r.System})
 			}
 			c.Contenders[at].Runs = append(c.Contenders[at].Runs, r.Result)
-			fmt.Fprintf(&notes, "\n%s, run %d: %d linearizable operations", r.System, r.Run, r.Checked)
-			if r.LeaderChanges != nil {
-				fmt.Fprintf(&notes, ", %d leader changes", *r.LeaderChanges)
+			if facts := r.facts(); facts != "" {
+				fmt.Fprintf(&notes, "\n%s, run %d: %s", r.System, r.Run, facts)
 			}
 		}
 		c.Sum()

@@ -238,9 +238,9 @@ func reason(r *dragonboat.RequestResult) string {
 }
 
 // HandOver implements remote.Handover.
-func (c *cluster) HandOver(_ context.Context, to int) (err error) {
+func (c *cluster) HandOver(_ context.Context, structure, to int) (err error) {
 	for _, host := range c.hosts {
-		err = errors.Join(err, host.RequestLeaderTransfer(shardOf(0), replicaOf(to)))
+		err = errors.Join(err, host.RequestLeaderTransfer(shardOf(structure), replicaOf(to)))
 	}
 	return err
 }

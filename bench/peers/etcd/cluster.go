@@ -65,6 +65,7 @@ type member struct {
 type watcher struct {
 	seat      int
 	structure int          // or all
+	first     bool         // of this process
 	revision  atomic.Int64 // seen
 }
 
@@ -187,6 +188,9 @@ func (c *cluster) watchAll(ctx context.Context) error {
 		}
 	}
 	for seat := p.Nodes; seat < p.Seats(); seat++ { // they only look on
+		if c.members[seat%p.Nodes] == nil {
+			continue // in another process
+		}
 		for st := range p.Structures {
 			first := keyOf(st, 0)
 			events := c.members[seat%p.Nodes].client.Watch(c.ctx, first, clientv3.WithRange(keyOf(st+1, 0)), clientv3.WithRev(1), clientv3.WithCreatedNotify())
@@ -209,7 +213,7 @@ func created(ctx context.Context, events clientv3.WatchChan) error {
 }
 
 func (c *cluster) watch(events clientv3.WatchChan, seat, structure int) {
-	w := &watcher{seat: seat, structure: structure}
+	w := &watcher{seat: seat, structure: structure, first: len(c.watchers) == 0}
 	c.watchers = append(c.watchers, w)
 	c.watching.Go(func() { c.serve(w, events) })
 }
@@ -220,7 +224,7 @@ func (c *cluster) serve(w *watcher, events clientv3.WatchChan) {
 			if len(e.Kv.Key) == keyBytes {
 				st := int(binary.BigEndian.Uint32(e.Kv.Key))
 				c.load.Consumer(w.seat, st).Applied(e.Kv.Value)
-				if w.seat == 0 {
+				if w.first {
 					c.latest[st].Store(e.Kv.ModRevision)
 				}
 			}
@@ -336,7 +340,7 @@ func (c *cluster) put(client *clientv3.Client, consumer *load.Consumer, key stri
 }
 
 // HandOver implements remote.Handover.
-func (c *cluster) HandOver(ctx context.Context, to int) (err error) {
+func (c *cluster) HandOver(ctx context.Context, _, to int) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
 	for _, m := range c.members {

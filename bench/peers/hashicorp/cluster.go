@@ -258,12 +258,12 @@ func (m *member) settle(done <-chan struct{}) {
 }
 
 // HandOver implements remote.Handover.
-func (c *cluster) HandOver(_ context.Context, to int) error {
-	from, err := c.Leader(0)
+func (c *cluster) HandOver(_ context.Context, structure, to int) error {
+	from, err := c.Leader(structure)
 	if err != nil {
 		return err
 	}
-	r := c.member(from, 0).raft
+	r := c.member(from, structure).raft
 	next := r.GetConfiguration().Configuration().Servers[to]
 	return r.LeadershipTransferToServer(next.ID, next.Address).Error()
 }

@@ -323,13 +323,13 @@ func (c *cluster) Leader(structure int) (int, error) {
 func (c *cluster) isApart() bool { return len(c.servers) < c.nodes }
 
 // HandOver implements remote.Handover.
-func (c *cluster) HandOver(_ context.Context, to int) error {
+func (c *cluster) HandOver(_ context.Context, structure, to int) error {
 	request, err := json.Marshal(server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: serverName(to)}})
 	if err != nil {
 		return err
 	}
 	for _, conn := range c.conns {
-		msg, err := conn.Request(fmt.Sprintf(server.JSApiStreamLeaderStepDownT, nameOf(0)), request, askAgain)
+		msg, err := conn.Request(fmt.Sprintf(server.JSApiStreamLeaderStepDownT, nameOf(structure)), request, askAgain)
 		if err != nil {
 			return err
 		}
