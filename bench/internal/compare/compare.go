@@ -41,7 +41,7 @@ func compare(ctx context.Context, o *options, stdout, stderr io.Writer) (finishe
 	if why := needNamespaces(); why != nil {
 		all := plan(o)
 		if o.proxies = true; plan(o) < all {
-			fmt.Fprintln(stderr, "left out: cases that lose or count packets, or need real TCP:", why)
+			_, _ = fmt.Fprintln(stderr, "left out: cases that lose or count packets, or need real TCP:", why)
 		}
 	}
 	saved, err := openResults(o)
