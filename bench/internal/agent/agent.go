@@ -171,7 +171,7 @@ func (a *agent) obey(ctx context.Context, o *Order) {
 	case DoPing:
 		m.RoundTrips, err = pingAll(ctx, o.Peers)
 	case DoStream:
-		m.Rate, err = stream(ctx, o.Peers[0])
+		m.Rate, err = stream(ctx, o.Peers[0], o.RoundTrip)
 	case DoRelease:
 		a.release()
 	case DoStart:

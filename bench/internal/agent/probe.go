@@ -117,13 +117,15 @@ func echoPacket(ctx context.Context, p Peer) error {
 }
 
 // stream sends random bytes over one TCP connection, and returns the rate at which the peer has received them.
-func stream(ctx context.Context, p Peer) (rate float64, err error) {
-	conn, end, err := dial(ctx, p, p.Ports.Main, probeStream, streamTime+probeTimeout)
+func stream(ctx context.Context, p Peer, roundTrip time.Duration) (rate float64, err error) {
+	lasts := min(max(streamTrips*roundTrip, shortestStream), longestStream)
+	conn, end, err := dial(ctx, p, p.Ports.Main, probeStream, lasts+probeTimeout)
 	if err == nil {
 		var sending sync.WaitGroup
 		sending.Go(func() {
 			noise := make([]byte, 1<<20)
-			_, err := rand.Read(noise)
+			_, _ = rand.Read(noise) // it never fails
+			err := binary.Write(conn, binary.BigEndian, lasts)
 			for err == nil { // until the connection is closed
 				_, err = conn.Write(noise)
 			}

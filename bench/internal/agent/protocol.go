@@ -45,6 +45,8 @@ type Order struct {
 	Peers []Peer   `json:",omitempty"`
 	Flags []string `json:",omitempty"`
 	Data  []byte   `json:",omitempty"`
+	// RoundTrip is that of DoStream's peer.
+	RoundTrip time.Duration `json:",omitempty"`
 }
 
 // Peer is a host as the others reach it.

@@ -17,14 +17,15 @@ import (
 // A probe over TCP begins with the host's token and one of these bytes.
 const (
 	probeEcho   = 'e' // the host returns what it gets
-	probeStream = 's' // the host reads for streamTime, and answers with the rate in 8 bytes
+	probeStream = 's' // a duration follows; the host reads for so long, and answers with the rate
 )
 
 const (
 	// probeTimeout bounds each wait for another host.
 	probeTimeout = 5 * time.Second
-	// streamTime leaves its first half to TCP's slow start.
-	streamTime = 3 * time.Second
+	// A stream lasts for streamTrips, within these bounds, and leaves its first half to TCP's slow start.
+	streamTrips                   = 24
+	shortestStream, longestStream = 3 * time.Second, 10 * time.Second
 
 	// Free ports are chosen below those that Linux gives to outgoing connections, so that they stay free between two nodes.
 	lowestPort, highestPort = 20000, 32000
@@ -124,7 +125,7 @@ func (r *responder) accept(ctx context.Context, l net.Listener) {
 
 func (r *responder) answer(conn net.Conn) error {
 	head := make([]byte, len(r.token)+1)
-	if err := conn.SetDeadline(time.Now().Add(streamTime + 2*probeTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(longestStream + 2*probeTimeout)); err != nil {
 		return err
 	}
 	if _, err := io.ReadFull(conn, head); err != nil {
@@ -140,17 +141,21 @@ func (r *responder) answer(conn net.Conn) error {
 	return fmt.Errorf("no probe from %s", conn.RemoteAddr())
 }
 
-// timeStream answers with the rate in the second half of streamTime, by this host's clock alone.
+// timeStream answers with the rate in the second half of a stream, by this host's clock alone.
 func timeStream(conn net.Conn) error {
+	var lasts time.Duration
+	if err := binary.Read(conn, binary.BigEndian, &lasts); err != nil {
+		return err
+	}
 	began, buf := time.Now(), make([]byte, 1<<20)
 	var counted int
 	var since, last time.Duration // counted has arrived between them
-	for last < streamTime {
+	for last < lasts {
 		n, err := conn.Read(buf)
 		if err != nil {
 			return err
 		}
-		if last = time.Since(began); last < streamTime/2 {
+		if last = time.Since(began); last < lasts/2 {
 			since = last
 		} else {
 			counted += n

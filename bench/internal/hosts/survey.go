@@ -69,7 +69,7 @@ func (f *Fleet) Survey() (*Survey, error) {
 		link := Link{From: f.sessions[from].Center, To: f.sessions[to].Center, RoundTrip: min(trips[from][to], trips[to][from])}
 		if link.From != link.To { // one at a time, because links share the hosts' own
 			f.tell("measuring the bandwidth from %s to %s", link.From, link.To)
-			m, err := f.sessions[from].call(agent.Order{Do: agent.DoStream, Peers: peers[to : to+1]})
+			m, err := f.sessions[from].call(agent.Order{Do: agent.DoStream, Peers: peers[to : to+1], RoundTrip: link.RoundTrip})
 			if err != nil {
 				return nil, err
 			}
