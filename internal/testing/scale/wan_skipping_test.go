@@ -17,35 +17,40 @@ import (
 // skipping is a map that is written in the first site, whose newest snapshot the other sites have skipped.
 type skipping struct {
 	wan
+	opener opener
 	tables []table
 	last   []byte // the value of key "last"
 }
 
-// simulateSkipping writes until the far site holds a snapshot if shared is set, and then until it has skipped one.
-// Only the first node subscribes.
+// simulateSkipping runs a test in three sites after writeUntilSkipped.
 func simulateSkipping(t *testing.T, perSite int, shared bool, test func(skipping)) {
 	long.Only(t)
-	simulateWAN(t, perSite, continent, nil, func(w wan) {
-		s := skipping{wan: w, tables: w.open(home, 1, openMap), last: noise(100)}
-		check(w.t, s.tables[0].(mapTable).SetHistory(w.t.Context(), 1, 1)) // or the state would grow with the log
-		for rounds := 0; w.status(home).Snapshot <= w.status(far).Snapshot || shared && w.status(far).Snapshot == 0; rounds++ {
-			if rounds == 20 {
-				w.t.Fatal("the far site skips no snapshot")
-			}
-			w.write(s.tables, overwriting, overwriting.slots)
-			time.Sleep(5 * time.Second)
+	simulateWAN(t, perSite, continent, nil, func(w wan) { test(w.writeUntilSkipped(openMap, shared)) })
+}
+
+// writeUntilSkipped writes until the far site holds a snapshot if shared is set, and then until it has skipped one.
+// Only the first node subscribes.
+func (w wan) writeUntilSkipped(open opener, shared bool) skipping {
+	w.t.Helper()
+	s := skipping{wan: w, opener: open, tables: w.open(home, 1, open), last: noise(100)}
+	check(w.t, s.tables[0].(mapTable).SetHistory(w.t.Context(), 1, 1)) // or the state would grow with the log
+	for rounds := 0; w.status(home).Snapshot <= w.status(far).Snapshot || shared && w.status(far).Snapshot == 0; rounds++ {
+		if rounds == 20 {
+			w.t.Fatal("the far site skips no snapshot")
 		}
-		_, err := s.tables[0].(mapTable).Put(w.t.Context(), "last", s.last)
-		check(w.t, err)
-		w.await(time.Minute, "the group quiesces", func() bool { return w.status(home).Quiet && w.status(far).Quiet })
-		test(s)
-	})
+		w.write(s.tables, overwriting, overwriting.slots)
+		time.Sleep(5 * time.Second)
+	}
+	_, err := s.tables[0].(mapTable).Put(w.t.Context(), "last", s.last)
+	check(w.t, err)
+	w.await(time.Minute, "the group quiesces", func() bool { return w.status(home).Quiet && w.status(far).Quiet })
+	return s
 }
 
 // checkState opens the map anew on a node, and checks that it is whole.
 func (s skipping) checkState(node int) table {
 	s.t.Helper()
-	m := s.open(node, 1, openMap)[0].(mapTable)
+	m := s.open(node, 1, s.opener)[0].(mapTable)
 	last, err := m.Get(s.t.Context(), "last")
 	check(s.t, err)
 	keys := 0
