@@ -31,6 +31,8 @@
 //
 // TestArchive (archive_mode_test.go) steps the clocks of an archived cluster, and empties, swaps, slows or shares its store.
 //
+// TestBulk (bulk_test.go) has pods in every site, and a state whose snapshots the other sites skip. Its flag is whole.bulk.
+//
 // TestUndo (undo_test.go) undoes writes beside programs and backups, and then destroys a node. whole.undos sets its seeds.
 //
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every

@@ -10,7 +10,7 @@ import (
 )
 
 // costlyWorkloads are chosen by no seed. -whole.with adds them.
-var costlyWorkloads = []workload{{name: "many", begin: manyWorkload}}
+var costlyWorkloads = []workload{{name: "many", begin: manyWorkload}, {name: "bulk", begin: bulkWorkload}}
 
 // manyCounters is a little more than the number of groups from which a node quiesces them early.
 const manyCounters = 70

@@ -141,10 +141,18 @@ func (p *plan) force(on bool, names ...string) {
 }
 
 func (p *plan) nodes() int {
-	if p.on["non-voter"] {
-		return p.voters + 1
+	return p.voters + p.nonVoters()
+}
+
+// nonVoters counts the NonVoting nodes, which follow the others.
+func (p *plan) nonVoters() int {
+	switch {
+	case p.on["pods"]:
+		return dataCenters
+	case p.on["non-voter"]:
+		return 1
 	}
-	return p.voters
+	return 0
 }
 
 func (p *plan) String() string {
@@ -157,9 +165,12 @@ func dataCenter(node int) string { return fmt.Sprint("dc", node%dataCenters) }
 
 func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
-	cfg.NonVoting = p.on["non-voter"] && node == p.voters
+	cfg.NonVoting = node >= p.voters && node < p.nodes()
 	cfg.ReplaceAfter = virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), 10, 40, 200, 0)
+	if p.on["bulk"] { // with a lower count, no snapshot is optional
+		cfg.SnapshotEntries = 0
+	}
 	if p.on["bootstrap-expect"] {
 		cfg.BootstrapExpect = p.voters
 	}
