@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 func TestNewPodsCatchUpInTheirOwnSite(t *testing.T) {
@@ -51,26 +50,22 @@ func TestIdlePodsAreCheapAndFindANewLeader(t *testing.T) {
 	long.Only(t)
 	simulateWAN(t, 3, continent, nil, func(w wan) {
 		pods := []int{near + sites, near + 2*sites, far + sites, far + 2*sites}
-		withLeader := func() (bytes int64) {
-			for _, pod := range pods {
-				bytes += w.Net.SentTo(virtual.Host(home), virtual.Host(pod)) + w.Net.SentTo(virtual.Host(pod), virtual.Host(home))
-			}
-			return bytes
-		}
-		idle := func() float64 { // long enough to even out gossip
+		idle := func() float64 { // without gossip, which does not follow the maps
 			time.Sleep(15 * time.Second)
-			before := withLeader()
-			time.Sleep(2 * time.Minute)
-			return float64(withLeader()-before) / 120
+			before := w.messagesCrossed()
+			time.Sleep(30 * time.Second)
+			return (w.messagesCrossed() - before) / 30
 		}
-		w.open(home, 1, openMap)
+		for site := range sites {
+			w.open(site, 1, openMap)
+		}
 		without := idle()
 		for _, pod := range pods {
 			w.open(pod, 1, openMap)
 		}
 		each := (idle() - without) / float64(len(pods))
 		w.t.Logf("%.0f bytes a second for each pod", each)
-		if each > 650 {
+		if each < 100 || each > 600 {
 			w.t.Errorf("each idle pod adds %.0f bytes a second between the sites", each)
 		}
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -83,6 +85,24 @@ func (w wan) sentBy(node int) (bytes float64) {
 
 // crossed returns the bytes that have gone from any site to another.
 func (w wan) crossed() float64 { return w.sentTo(home) + w.sentTo(near) + w.sentTo(far) }
+
+// messagesCrossed is crossed without gossip and handshakes, by the nodes' metrics.
+func (w wan) messagesCrossed() (sum float64) {
+	for node := range w.Len() {
+		var metrics strings.Builder
+		check(w.t, w.Node(node).WriteMetrics(&metrics))
+		for line := range strings.Lines(metrics.String()) {
+			peer, value, found := strings.Cut(strings.TrimSpace(line), `"} `)
+			peer, counts := strings.CutPrefix(peer, `copycat_dc_sent_bytes_total{peer_dc="`)
+			if found && counts && peer != w.Config(node).DataCenter {
+				n, err := strconv.ParseFloat(value, 64)
+				check(w.t, err)
+				sum += n
+			}
+		}
+	}
+	return sum
+}
 
 // leads counts the users' structures that a node leads.
 func (w wan) leads(node int) (n int) {

@@ -17,6 +17,8 @@ const (
 	// maxPeers is how many peers are probed: those with the lowest IDs, so that all hosts use the same clocks.
 	maxPeers      = 6
 	probeInterval = 2 * time.Second
+	// clientProbeInterval replaces that between a NonVoting node, which never stamps an entry, and distant clocks.
+	clientProbeInterval = 10 * time.Second
 	// settleTime is how long a host waits at first for clocks that would break a tie.
 	settleTime = time.Second
 	// maxLeap is how far a host without peers advances a log before settleTime has passed.
@@ -66,7 +68,7 @@ func (c *Clock) Start() {
 	}
 	c.mu.Unlock()
 	if first {
-		c.probe(now)
+		c.probe(now, false)
 	}
 }
 
@@ -238,17 +240,20 @@ func (c *Clock) Tick() (stepped bool) {
 		c.reported = reading{at: now, lo: lower, hi: upper}
 	}
 	jump := c.jumps.observe(c.steps.at, lower-int64(c.advance), c.steps.steppedAt)
-	due := now.Sub(c.probedAt) >= probeInterval || len(c.consult) > 0 || !c.hasPeers ||
-		!c.heldAt.IsZero() && now.Sub(c.heldAt) < settleTime // so that the last clock's step is noticed at once
+	justHeld := !c.heldAt.IsZero() && now.Sub(c.heldAt) < settleTime // the last clock's step is to be noticed at once
+	urgent := len(c.consult) > 0 || !c.hasPeers || justHeld
+	due := urgent || now.Sub(c.probedAt) >= probeInterval
 	c.mu.Unlock()
 	c.logJump(jump)
 	if due {
-		c.probe(now)
+		c.probe(now, !urgent)
 	}
 	return stepped
 }
 
-func (c *Clock) probe(now time.Time) {
+// probe asks the peers for their time. A routine probe of a NonVoting node leaves out distant peers that have answered lately.
+func (c *Clock) probe(now time.Time, routine bool) {
+	self, _ := c.env.LiveNode(c.env.Node)
 	var peers []id.Node
 	for _, n := range c.env.LiveNodes() {
 		if level, _ := c.env.LevelOf(n.ID); n.ID != c.env.Node && level >= grouplog.LevelExtended && len(peers) < maxPeers {
@@ -264,8 +269,17 @@ func (c *Clock) probe(now time.Time) {
 	c.probedAt, c.consult, c.peers, c.hasPeers = now, nil, peers, len(peers) > 0
 	c.readings = slices.DeleteFunc(c.readings, func(r reading) bool { return now.Sub(r.at) > maxAge })
 	request := grouppb.ClockProbe{Incarnation: c.env.Incarnation, Sent: int64(now.Sub(c.startedAt))}
+	var recent []id.Node
+	for _, r := range c.readings {
+		if routine && self.NonVoting && now.Sub(r.at) < clientProbeInterval-probeInterval {
+			recent = append(recent, r.node)
+		}
+	}
 	c.mu.Unlock()
 	for _, node := range peers {
+		if slices.Contains(recent, node) && c.env.Distant != nil && c.env.Distant(node) {
+			continue
+		}
 		c.env.SendNode(node, wire.KindClockProbe, &request)
 	}
 	c.env.Network.Flush()
