@@ -92,6 +92,12 @@ func (k *snapshotKeeper) noteFailure(g *Replica, ref snapshot.Ref, err error) {
 	g.noteError(err)
 }
 
+// foundNoHolder reports whether the last attempt to fetch a snapshot has brought nothing, although no node was busy.
+func (k *snapshotKeeper) foundNoHolder(ref snapshot.Ref) bool {
+	f := k.failed
+	return f != nil && f.ref == ref && errors.Is(f.err, snapfiles.ErrNothingCame) && !errors.Is(f.err, api.ErrBusy)
+}
+
 // fetchError returns the last failure, as long as that snapshot or a newer one is still missing.
 func (k *snapshotKeeper) fetchError() error {
 	if f := k.failed; f != nil && (k.held.Index < f.ref.Index || k.wanted == f.ref) {
@@ -144,7 +150,9 @@ func (k *snapshotKeeper) fetchWanted(g *Replica) {
 		case k.wanted == ref:
 			g.host.WarnPeer(g.log, k.wantedBy, "snapshot not fetched, will try again", "snapshot", ref.Index, "error", err)
 			failedBefore := k.failed != nil && k.failed.ref == ref
-			k.noteFailure(g, ref, err)
+			if k.noteFailure(g, ref, err); failedBefore && k.foundNoHolder(ref) {
+				g.optional.requestShared(g)
+			}
 			switch {
 			case errors.Is(err, snapshot.ErrNoSpace) || errors.Is(err, snapshot.ErrReceiving):
 				k.misses = 0 // that is up to this node: others may have it

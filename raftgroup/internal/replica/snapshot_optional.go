@@ -10,6 +10,8 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // A replica that is current has every change in its log, so a snapshot only saves it disk space. Across a WAN that is
@@ -104,8 +106,8 @@ func (o *optionalSnapshots) trySkip(g *Replica) bool {
 	if o.newest == announcedShared || !hasShared || k.wanted != newest.Ref || k.wanted == k.held {
 		return false
 	}
-	lostOwn := newest.Node == g.host.Node && k.failed != nil && k.failed.ref == newest.Ref // after a fallback
-	return (o.newest == announcedRemote || lostOwn) && g.keepLongLog()
+	// The only holder in this data center may have been replaced, or have lost the file.
+	return (o.newest == announcedRemote || k.foundNoHolder(newest.Ref)) && g.keepLongLog()
 }
 
 // neededForFallback lowers a compaction index to the shared snapshot, if no other voter holds the newest one.
@@ -113,16 +115,58 @@ func (o *optionalSnapshots) neededForFallback(g *Replica, index uint64) uint64 {
 	if o.newest != announcedLocal || index <= o.mark.SharedIndex {
 		return index
 	}
-	if votes(g.state.Conf, uint64(g.self)) && g.localVoters() <= 1 && g.keepLongLog() {
-		return o.mark.SharedIndex
+	if !g.isOnlyLocalVoter() {
+		return index
 	}
-	return index
+	if !g.keepLongLog() {
+		g.askVotersToFetch()
+		return index
+	}
+	return o.mark.SharedIndex
+}
+
+func (g *Replica) isOnlyLocalVoter() bool {
+	return votes(g.state.Conf, uint64(g.self)) && g.localVoters() <= 1
+}
+
+// prefetchRequest names the call that asks a voter to fetch a group's newest snapshot.
+type prefetchRequest struct {
+	g    *Replica
+	node id.Node
+}
+
+// askVotersToFetch has the other voters take the newest snapshot, because this one gives up the log for a fallback.
+func (g *Replica) askVotersToFetch() {
+	h, req := g.host, snapfiles.FetchRequest(g.key, g.state.Announced.Ref)
+	for _, voter := range g.state.Conf.GetVoters() {
+		if node := g.state.Members[id.Replica(voter)]; node != h.Node {
+			h.Jobs.Inquiries.AddAlone(prefetchRequest{g, node}, func() {
+				if err := h.Ask(h.Ctx, node, wire.MethodPrefetch, req, &grouppb.PrefetchResponse{}); err != nil {
+					g.log.Debug("voter is not told to fetch the snapshot", "node", node.String(), "error", err)
+				}
+			})
+		}
+	}
+}
+
+// requestShared asks for a new snapshot, because an optional one is needed here and nobody has it. The leader would not
+// notice: it may be content to skip that one.
+func (o *optionalSnapshots) requestShared(g *Replica) {
+	if !o.isNewestOptional() || !g.isRunning() || g.state.Request != nil {
+		return
+	}
+	if producer, ok := g.leader.maker(g, g.host.LiveNodes(), makerTurn{}); ok {
+		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: true})
+	}
 }
 
 // takeNewest treats the newest snapshot as a shared one: the replica fetches it, or drops the log before it.
 func (o *optionalSnapshots) takeNewest(g *Replica) {
 	if o.newest == announcedShared || !g.isRunning() {
 		return
+	}
+	if o.newest == announcedLocal && g.isOnlyLocalVoter() {
+		g.askVotersToFetch()
 	}
 	o.newest = announcedShared
 	if newest := g.state.Announced; newest.Ref.Index > max(g.snaps.held.Index, g.snaps.adopting.Index) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -37,14 +36,11 @@ func (st *Store) DelegateFor(ref snapshot.Ref, holder id.Node, members []id.Node
 
 // AwaitDelegate asks a delegate to fetch a snapshot, and returns when it has the file or waiting is in vain.
 func (st *Store) AwaitDelegate(key id.Group, ref snapshot.Ref, delegate id.Node) {
-	env := st.env
-	req := grouppb.FetchRequest{
-		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery, Ref: grouplog.EncodeRef(ref),
-	}
+	env, req := st.env, FetchRequest(key, ref)
 	received, progressedAt := uint64(0), env.Clock.Now()
 	for pause := minDelegatePoll; env.Clock.Now().Sub(progressedAt) < delegatePatience; pause = min(2*pause, maxDelegatePoll) {
 		var resp grouppb.PrefetchResponse
-		err := env.AskWithin(env.Ctx, DelegateTimeout, delegate, wire.MethodPrefetch, &req, &resp)
+		err := env.AskWithin(env.Ctx, DelegateTimeout, delegate, wire.MethodPrefetch, req, &resp)
 		if errors.Is(err, context.DeadlineExceeded) {
 			env.NoteStalled(delegate, env.Clock.Now())
 		}

@@ -98,19 +98,23 @@ func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node, impatient bo
 	return received, errors.Join(dir.Files.change(r.Commit), r.Close())
 }
 
+// FetchRequest names a snapshot of a group.
+func FetchRequest(key id.Group, ref snapshot.Ref) *grouppb.FetchRequest {
+	return &grouppb.FetchRequest{
+		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery, Ref: grouplog.EncodeRef(ref),
+	}
+}
+
 // receiveFrom copies what another node streams, from where the file here ends. It gives up
 // when nothing has come for fetchStall.
 func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node, impatient bool) (received int64, err error) {
-	key := dir.Key
-	req := grouppb.FetchRequest{
-		Structure: key.Structure[:], Birth: key.Incarnation.Birth, Recovery: key.Incarnation.Recovery,
-		Ref: grouplog.EncodeRef(ref), Offset: r.Offset(),
-	}
+	key, req := dir.Key, FetchRequest(dir.Key, ref)
+	req.Offset = r.Offset()
 	ctx, cancel := context.WithCancelCause(st.env.Ctx)
 	defer cancel(nil)
 	stall := time.AfterFunc(fetchStall, func() { cancel(fmt.Errorf("%w for %s", errStalled, fetchStall)) })
 	defer stall.Stop()
-	in, err := st.env.Network.Fetch(ctx, node, grouplog.Marshal(&req))
+	in, err := st.env.Network.Fetch(ctx, node, grouplog.Marshal(req))
 	if err != nil {
 		return 0, errors.Join(err, context.Cause(ctx))
 	}

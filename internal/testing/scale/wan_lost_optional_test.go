@@ -1,0 +1,66 @@
+package scale
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// An optional snapshot may have a single holder. The tests here lose that copy.
+
+// reports says whether a node has a condition of a kind.
+func (w wan) reports(node int, kind string) bool {
+	return slices.ContainsFunc(w.Node(node).Status().Conditions, func(c copycat.Condition) bool { return string(c.Kind) == kind })
+}
+
+// runLowOnSpace fills a disk step by step, as another program would, until enough or the disk counts as full.
+func (w wan) runLowOnSpace(node int, enough func() bool) {
+	for free := int64(400 << 20); !enough() && w.Node(node).Status().Storage == nil; free -= 4 << 20 {
+		w.FillDisk(node, free)
+		time.Sleep(time.Second)
+	}
+}
+
+func TestReplacementOfTheSoleHolder(t *testing.T) {
+	simulateSkipping(t, 1, false, func(s skipping) {
+		s.Wipe(home)
+		check(s.t, s.Start(home))
+		s.checkState(home)
+		time.Sleep(3 * time.Minute)
+		if s.reports(home, string(copycat.ConditionSnapshotNotFetched)) {
+			s.t.Error("the new node still misses a snapshot that nobody has")
+		}
+	})
+}
+
+func TestLowSpaceAfterTheSoleHolderIsLost(t *testing.T) {
+	simulateSkipping(t, 1, false, func(s skipping) {
+		s.Wipe(home)
+		s.checkState(near)
+		follower := far
+		if s.leads(far) == 1 {
+			follower = near
+		}
+		s.runLowOnSpace(follower, func() bool { return s.status(follower).LastError != nil })
+		s.await(5*time.Minute, "the follower gets a snapshot", func() bool { return s.status(follower).Snapshot > 0 })
+	})
+}
+
+func TestSoleHolderLosesItsFileAfterLowSpace(t *testing.T) {
+	simulateSkipping(t, 1, true, func(s skipping) {
+		check(s.t, s.tables[0].(mapTable).Close(s.t.Context()))
+		s.runLowOnSpace(home, func() bool { return false })
+		time.Sleep(20 * time.Second)
+		s.FreeDisk(home)
+		time.Sleep(20 * time.Second)
+		s.loseSnapshot(home)
+		ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Minute)
+		defer cancel()
+		_, err := openMap(ctx, s.Node(home), "table0")
+		check(s.t, err)
+		s.checkState(home)
+	})
+}
