@@ -17,12 +17,13 @@ import (
 )
 
 // shellCommand finds the commands in a page's indented blocks, with their continuation lines.
-var shellCommand = regexp.MustCompile(`(?m)^    ((?:go|copycat|kvstore|curl|kubectl|docker|systemctl|sysctl|modprobe|ssh|mkdir|set|gunzip|COPYCAT_\w+=\S+) (?:.*\\\n)*.*)$`)
+var shellCommand = regexp.MustCompile(`(?m)^    ((?:go|copycat|kvstore|\./distmap|curl|kubectl|docker|systemctl|sysctl|modprobe|ssh|mkdir|set|gunzip|COPYCAT_\w+=\S+) (?:.*\\\n)*.*)$`)
 
 // notRun has the beginnings of the commands that no script runs, and why.
 var notRun = map[string]string{
 	"go test":        "it is a part of the test suite",
 	"COPYCAT_LONG=1": "it is a part of the test suite",
+	"go get":         "it needs the published module, not this tree",
 	"go run ./bench": "the benchmarks have their own tests",
 	"kubectl":        "it needs a Kubernetes cluster",
 	"docker":         "it needs a container engine",

@@ -1,6 +1,5 @@
 {{$page := "examples/kvstore/README.md"}}
-in_clone {{doc "README.md" "./examples/kvstore"}}
-: {{doc $page "go run ./examples/kvstore"}} # the same
+in_clone {{doc $page "go run ./examples/kvstore"}}
 in_clone {{doc $page "go install"}}
 
 {{doc $page "kvstore setup"}} &
