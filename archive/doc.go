@@ -17,3 +17,21 @@
 //
 // docs/operations/archive.md is the manual, and docs/design/archive.md the design.
 package archive
+
+// Design decisions about the archive:
+//
+//   - The working archiver keeps its work when a lower node ID returns. Each takeover costs a gap, and rereads up to
+//     600 rounds.
+//   - Host.ReadLog stands beside Host.Tail. An export's head needs the commits and options at its last entry. Tail
+//     cannot tell them, reads only from the leader, and waits out a read delay, which would stall every other
+//     structure's round.
+//   - A new base depends on the size of a fresh export, not on that of the old base. It gains nothing for a structure
+//     that only grows.
+//   - A checkpoint lists the uploads in flight. Retention is then exact. A grace period would keep garbage, or delete a
+//     slow upload.
+//   - A timeline's first writer decides that a cluster has no ancestors. A record made at the founding would leave the
+//     clusters of earlier releases to be told apart by time, even if they are first archived now.
+//   - A step back is measured from the last quiet poll, not from the last round. Otherwise a restore of an idle minute
+//     could hold changes made after the step.
+//   - Bases have parts of 4 MiB, compressed with S2. Several parts are in memory at once, and the archiver shares its
+//     CPU with commits.

@@ -10,3 +10,15 @@
 //
 // An [Origin] ties [Credentials] to the [Files] that a running node reads again.
 package security
+
+// Design decisions about credentials and encryption:
+//
+//   - The data directory records which protection came first. accept must not send plain gossip to a cluster that
+//     already requires the key, and asking peers would fail after a full stop.
+//   - Credential files are polled. That works with swapped symbolic links, as in Kubernetes.
+//   - copycat certs -renew keeps the private key. One file can be replaced atomically, and two cannot.
+//   - Whole batches are encrypted as they are proposed. That takes one tag per batch, and a repeated batch gets the
+//     current key.
+//   - Keys are numbered. Programs with different primary keys would otherwise rotate back and forth.
+//   - A rotation rewrites the data instead of rewrapping a data key. An old key and an old backup would reveal that
+//     data key, and with it all later data.

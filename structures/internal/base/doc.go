@@ -26,3 +26,16 @@
 // nothing more and offers no snapshot, digest or deadline, so it cannot affect other subscribers. All
 // replicas skip a command that lacks their kind's header.
 package base
+
+// Design decisions about the ready-made structures:
+//
+//   - A backup copies shards in order, and the restored store drops duplicates. Pausing moves would need a lease, which
+//     older servers ignore. Starting over may never finish.
+//   - The shard map records the store's name outside its digest, because older servers drop the field.
+//   - A large change is kept for watchers outside the replicated history. Other trimming would change digests, and so
+//     end rollback.
+//   - The last event of a call keeps the call's Position. Programs that compare the two keep working.
+//   - Each watcher of a sharded store fetches its own events. Passing values on would need a buffer for slow watchers,
+//     which the shard's history already is.
+//   - A map watcher's progress is read, not sent as an event. Existing loops get no new event type, and storing the
+//     progress in the same map causes no feedback.
