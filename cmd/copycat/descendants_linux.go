@@ -41,9 +41,14 @@ func readProcess(entry string) (p descendant, _ bool) {
 
 func (p descendant) ignores(s syscall.Signal) bool { return p.ignored&(1<<(s-1)) != 0 }
 
+// commandLine returns the arguments of a process, each ended by a zero byte. It is empty once the process has ended.
+func commandLine(pid int) string {
+	args, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+	return string(args)
+}
+
 func (p descendant) isSupervisor() bool {
-	args, _ := os.ReadFile("/proc/" + strconv.Itoa(p.pid) + "/cmdline") // it may have ended
-	return bytes.HasPrefix(args, []byte(supervisorName+"\x00"+superviseWord+"\x00"))
+	return strings.HasPrefix(commandLine(p.pid), supervisorName+"\x00"+superviseWord+"\x00")
 }
 
 // signal also resumes the process, which could not act on the signal while it is suspended.
@@ -55,12 +60,12 @@ func (p descendant) signal(s syscall.Signal) {
 // family lists processes, parents before their children.
 type family []descendant
 
-// findDescendants returns those of this process, but for one child.
-func findDescendants(except int) (all family) {
+// findDescendants returns those of this process, but for some children.
+func findDescendants(except ...int) (all family) {
 	children := map[int][]descendant{}
 	entries, _ := os.ReadDir("/proc") // this program was started from there
 	for _, entry := range entries {
-		if p, ok := readProcess(entry.Name()); ok && p.pid != except {
+		if p, ok := readProcess(entry.Name()); ok && !slices.Contains(except, p.pid) {
 			children[p.parent] = append(children[p.parent], p)
 		}
 	}

@@ -63,11 +63,13 @@ type supervisor struct {
 	command     int // its process ID
 	commandOnly bool
 	witness     witness
+	namesake    witness
+	name        string // the command line that the namesake repeats
 	// sharedGroup is the process group of copycat lock, if the command is in it too so that it can read the terminal.
 	sharedGroup int
 
-	// These say when a signal last reached the supervisor itself, and the witness.
-	reachedSelf, reachedWitness map[syscall.Signal]time.Time
+	// These say when a signal last reached the supervisor itself, the witness, and the namesake.
+	reachedSelf, reachedWitness, reachedNamesake map[syscall.Signal]time.Time
 
 	pending    []syscall.Signal // that copycat lock has received in the present window
 	last       syscall.Signal   // that the command has had, or zero
@@ -91,6 +93,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 	syscall.CloseOnExec(fd)
 	runtime.LockOSThread() // a child dies with the thread that has started it
 	s := supervisor{commandOnly: scope == scopeCommand, reachedSelf: map[syscall.Signal]time.Time{}, reachedWitness: map[syscall.Signal]time.Time{}}
+	s.reachedNamesake = map[syscall.Signal]time.Time{}
 	s.hadTerm = map[int]bool{}
 	direct := make(chan os.Signal, signalQueue)
 	signal.Notify(direct, watchedSignals()...)
@@ -119,12 +122,17 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 	exits := reap()
 	var window, flushing, killing, explaining <-chan time.Time
 	var windowEnd time.Time
+	naming := time.After(namesakeDelay)
 	for {
 		select {
 		case received := <-direct:
 			s.reachedSelf[received.(syscall.Signal)] = time.Now()
 		case received := <-s.witness.signals:
 			s.reachedWitness[received] = time.Now()
+		case received := <-s.namesake.signals:
+			s.reachedNamesake[received] = time.Now()
+		case <-naming:
+			s.nameCommand()
 		case order := <-orders:
 			switch {
 			case order == syscall.SIGKILL:
@@ -144,6 +152,7 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 			if !s.hasReportsUntil(windowEnd) && time.Since(windowEnd) < flushLimit {
 				_ = syscall.Kill(os.Getpid(), flushSignal) // a process may always signal itself
 				s.witness.signal(flushSignal)
+				s.namesake.signal(flushSignal)
 				continue
 			}
 			flushing = nil
@@ -159,8 +168,11 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 			if !more {
 				return code
 			}
-			if exit.pid == s.witness.pid {
-				s.witness.pid = 0 // its number may be reused
+			switch exit.pid { // its number may be reused
+			case s.witness.pid:
+				s.witness.pid = 0
+			case s.namesake.pid:
+				s.namesake.pid = 0
 			}
 			if exit.pid == s.command && !s.ended {
 				s.ended = true
@@ -177,15 +189,27 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 			}
 			if s.ended && len(s.descendants()) == 0 {
 				s.witness.signal(syscall.SIGKILL)
+				s.namesake.signal(syscall.SIGKILL)
 			}
 		}
 	}
 }
 
-// hasReportsUntil reports whether all signals are known that had reached the supervisor and the witness by then.
+// nameCommand starts the namesake with the command's present command line.
+func (s *supervisor) nameCommand() {
+	if s.name = strings.TrimRight(commandLine(s.command), "\x00"); s.name != "" && !s.ended {
+		s.namesake = startNamesake(strings.Split(s.name, "\x00"))
+	}
+}
+
+// hasName reports whether every pattern that matches the namesake's arguments matches that process too.
+func (s *supervisor) hasName(pid int) bool { return strings.Contains(commandLine(pid), s.name) }
+
+// hasReportsUntil reports whether all signals are known that had reached the supervisor and the witnesses by then.
 func (s *supervisor) hasReportsUntil(then time.Time) bool {
 	witnessDone := s.witness.pid == 0 || s.reachedWitness[flushSignal].After(then)
-	return witnessDone && s.reachedSelf[flushSignal].After(then)
+	namesakeDone := s.namesake.pid == 0 || s.reachedNamesake[flushSignal].After(then)
+	return witnessDone && namesakeDone && s.reachedSelf[flushSignal].After(then)
 }
 
 func asksToStop(s syscall.Signal) bool {
@@ -203,12 +227,15 @@ func (s *supervisor) isStopping() bool {
 func (s *supervisor) passOn() {
 	for _, received := range s.pending {
 		witnessed := time.Since(s.reachedWitness[received]) < signalMemory
-		reachedAll := witnessed && time.Since(s.reachedSelf[received]) < signalMemory
+		reachedSelf := time.Since(s.reachedSelf[received]) < signalMemory
+		reachedAll := witnessed && reachedSelf
+		byName := reachedSelf && time.Since(s.reachedNamesake[received]) < signalMemory
+		delete(s.reachedNamesake, received)
 		delete(s.reachedWitness, received)
 		delete(s.reachedSelf, received)
 		if !asksToStop(received) {
 			group, _ := syscall.Getpgid(s.command)
-			reachedCommand := reachedAll || (witnessed && group == s.sharedGroup)
+			reachedCommand := reachedAll || (witnessed && group == s.sharedGroup) || (byName && s.hasName(s.command))
 			if !reachedCommand && !s.ended { // only the command gets it, since it kills a descendant that has no handler
 				_ = syscall.Kill(s.command, received) // it may just have ended
 			}
@@ -219,6 +246,8 @@ func (s *supervisor) passOn() {
 			all.resume()
 		case witnessed: // the keyboard, or a signal for the whole job
 			all.signal(received, s.sharedGroup)
+		case byName:
+			s.signalUnnamed(all, received)
 		default:
 			all.signal(received, 0)
 			s.sentInterrupt = s.sentInterrupt || received == syscall.SIGINT
@@ -230,6 +259,17 @@ func (s *supervisor) passOn() {
 	if s.ended {
 		s.stopIgnorers()
 	}
+}
+
+// signalUnnamed signals the descendants that a pattern such as that of pkill -f may have missed. A signal for a group
+// would reach the others again.
+func (s *supervisor) signalUnnamed(all family, received syscall.Signal) {
+	for _, p := range all {
+		if !p.nested && !s.hasName(p.pid) {
+			p.signal(received)
+		}
+	}
+	all.resume()
 }
 
 // terminate sends SIGTERM for a lost hold, unless the descendants are already stopping because of one.
@@ -268,7 +308,7 @@ func (s *supervisor) terminateOnce(p descendant) {
 	}
 }
 
-func (s *supervisor) descendants() family { return findDescendants(s.witness.pid) }
+func (s *supervisor) descendants() family { return findDescendants(s.witness.pid, s.namesake.pid) }
 
 // explain names the processes for which the lock is kept.
 func (s *supervisor) explain() {

@@ -29,10 +29,34 @@ func withDescendants(t *testing.T, pid int) []int {
 	return all
 }
 
-// commandLine is empty for a process that has ended.
-func commandLine(pid int) string {
-	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	return string(args)
+// signalByName signals the job's processes whose command lines have a word, as pkill -f does.
+// It first waits until each supervisor has a namesake that waits for signals.
+func (j lockJob) signalByName(word string, s syscall.Signal) {
+	pollUntil(j.T, "the namesakes", func() bool {
+		missing := 0
+		for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
+			switch p, _ := readProcess(strconv.Itoa(pid)); {
+			case p.isSupervisor():
+				missing++
+			case strings.HasPrefix(commandLine(pid), "sh\x00-s\x00") && catches(pid, flushSignal):
+				missing--
+			}
+		}
+		return missing == 0
+	})
+	named := slices.DeleteFunc(withDescendants(j.T, j.cmd.Process.Pid), func(pid int) bool { return !strings.Contains(commandLine(pid), word) })
+	for _, pid := range named {
+		_ = syscall.Kill(pid, s) // a fork of the script may have ended
+	}
+}
+
+// catches reports whether a process has a handler for a signal.
+func catches(pid int, s syscall.Signal) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut(string(status), "SigCgt:")
+	var mask uint64
+	_, _ = fmt.Sscanf(rest, "%x", &mask) // a process that has ended catches nothing
+	return mask&(1<<(s-1)) != 0
 }
 
 func (j lockJob) pid(file string) int { return result(strconv.Atoi(j.await(file)))(j.T) }
@@ -79,6 +103,7 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 				_ = syscall.Kill(pid, syscall.SIGTERM) // a sleep may have ended
 			}
 		},
+		"name": func(j lockJob) { j.signalByName(">service", syscall.SIGTERM) },
 		"suspended": func(j lockJob) {
 			noError(j.T, syscall.Kill(j.pid("service"), syscall.SIGSTOP))
 			noError(j.T, j.cmd.Process.Signal(syscall.SIGTERM))
@@ -113,6 +138,13 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 		}
 		j.expectSignals("TERM")
 	})
+	t.Run("a message is sent by name", func(t *testing.T) {
+		t.Parallel()
+		j := startLockJob(t, dir, "message", false, `trap "echo USR1 >>signals" USR1; `+lockedService)
+		j.await("service")
+		j.signalByName(">service", syscall.SIGUSR1)
+		j.expectSignals("USR1")
+	})
 	t.Run("copycat lock reports the signal late", func(t *testing.T) {
 		t.Parallel()
 		j := startLockJob(t, dir, "late", false, lockedService)
@@ -143,7 +175,6 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 	})
 }
 
-// TestJobEndsWhenItIsStoppedByName signals the job's processes whose command lines have a word, as pkill -f does.
 func TestJobEndsWhenItIsStoppedByName(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
@@ -162,11 +193,7 @@ func TestJobEndsWhenItIsStoppedByName(t *testing.T) {
 				t.Parallel()
 				j := startLockJob(t, dir, name, terminal, c.script+" # "+c.word)
 				pid := j.await("step")
-				for _, pid := range withDescendants(t, j.cmd.Process.Pid) {
-					if strings.Contains(commandLine(pid), c.word) {
-						noError(t, syscall.Kill(pid, syscall.SIGTERM))
-					}
-				}
+				j.signalByName(c.word, syscall.SIGTERM)
 				pollUntil(t, "the end of the step", func() bool { return !processRuns(pid) })
 				j.exitsWith(128 + int(syscall.SIGTERM))
 				expect(t, 0, "free", "holders", dir, name)

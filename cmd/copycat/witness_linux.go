@@ -19,6 +19,12 @@ import (
 //
 // Its command line has neither the command nor its own script, so that pkill -f misses it too. A pattern can match
 // the command's arguments and yet miss the job: its present step, or a program that has replaced it by exec.
+//
+// A second witness, the namesake, has the command's command line among its arguments. A pattern that finds the
+// namesake has also found every descendant whose command line contains that one.
+
+// namesakeDelay is how long wrappers such as env and nice have to replace themselves by the program that they run.
+const namesakeDelay = time.Second
 
 // witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
@@ -43,29 +49,48 @@ type witness struct {
 
 // startWitness returns when the witness catches the signals, or has died of an early one.
 func startWitness() (witness, error) {
-	r, w, err := os.Pipe()
+	pid, reports, err := forkWitness(nil)
 	if err != nil {
 		return witness{}, err
+	}
+	_, _ = reports.Read(make([]byte, 1)) // without a witness, every signal is passed on
+	return listenTo(pid, reports), nil
+}
+
+// startNamesake does not wait for the process, because that could delay an order. Its first report is no watched signal.
+func startNamesake(commandLine []string) witness {
+	pid, reports, err := forkWitness(append([]string{"-s", "--"}, commandLine...))
+	if err != nil {
+		return witness{} // without a namesake, a signal by name is passed on to every descendant
+	}
+	return listenTo(pid, reports)
+}
+
+// forkWitness starts a shell with these arguments, and returns the pipe of its reports.
+func forkWitness(args []string) (pid int, reports *os.File, _ error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return 0, nil, err
 	}
 	idle, idleEnd, err := os.Pipe() // the witness holds both ends, so its input never ends
 	if err != nil {
-		return witness{}, err
+		return 0, nil, err
 	}
 	if _, err := idleEnd.WriteString(witnessScript()); err != nil {
-		return witness{}, err
+		return 0, nil, err
 	}
 	attributes := &syscall.ProcAttr{Files: []uintptr{idle.Fd(), w.Fd(), idleEnd.Fd()}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}}
-	pid, err := syscall.ForkExec("/bin/sh", []string{"sh"}, attributes)
+	pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh"}, args...), attributes)
 	if err != nil {
-		pid, err = syscall.ForkExec("/proc/self/exe", []string{"witness", witnessWord}, attributes)
+		pid, err = syscall.ForkExec("/proc/self/exe", append([]string{"witness", witnessWord}, args...), attributes)
 	}
-	if err = errors.Join(err, w.Close(), idle.Close(), idleEnd.Close()); err != nil {
-		return witness{}, err
-	}
-	_, _ = r.Read(make([]byte, 1)) // without a witness, every signal is passed on
+	return pid, r, errors.Join(err, w.Close(), idle.Close(), idleEnd.Close())
+}
+
+func listenTo(pid int, reports *os.File) witness {
 	signals := make(chan syscall.Signal)
-	go copySignals(signals, r)
-	return witness{pid, signals}, nil
+	go copySignals(signals, reports)
+	return witness{pid, signals}
 }
 
 // afterWindow is time.After(signalWindow), without the time for which this process waits for a CPU. On an
