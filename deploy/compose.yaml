@@ -40,23 +40,32 @@ services:
   a:
     <<: *node
     command: [serve, -name, a, -host, a, -tls-dir, /etc/copycat/certs/a]
-    volumes: [data-a:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes:
+      - {type: volume, source: a, target: /var/lib/copycat}
+      - archive:/var/lib/copycat-archive
+      - secrets:/etc/copycat:ro
     ports: ["127.0.0.1:8081:8080"]
   b:
     <<: *node
     command: [serve, -name, b, -host, b, -tls-dir, /etc/copycat/certs/b]
-    volumes: [data-b:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes:
+      - {type: volume, source: b, target: /var/lib/copycat}
+      - archive:/var/lib/copycat-archive
+      - secrets:/etc/copycat:ro
     ports: ["127.0.0.1:8082:8080"]
   c:
     <<: *node
     command: [serve, -name, c, -host, c, -tls-dir, /etc/copycat/certs/c]
-    volumes: [data-c:/var/lib/copycat, archive:/var/lib/copycat-archive, secrets:/etc/copycat:ro]
+    volumes:
+      - {type: volume, source: c, target: /var/lib/copycat}
+      - archive:/var/lib/copycat-archive
+      - secrets:/etc/copycat:ro
     ports: ["127.0.0.1:8083:8080"]
 
-# Compose would read a name of one letter as a Windows drive.
+# Mount a, b and c in the long syntax. In the short one, Docker Compose reads a name of one letter as a Windows drive.
 volumes:
   secrets:
   archive:
-  data-a:
-  data-b:
-  data-c:
+  a:
+  b:
+  c:

@@ -11,6 +11,8 @@ import (
 	"text/template"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -35,6 +37,22 @@ func buildImage(t *testing.T) (bin string) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return bin
+}
+
+// TestComposeKeepsItsVolumes guards the names under which deployments have their data. With another name, a node starts empty.
+func TestComposeKeepsItsVolumes(t *testing.T) {
+	text, err := os.ReadFile("compose.yaml")
+	must(t, err)
+	var file struct {
+		Name    string
+		Volumes map[string]struct{}
+	}
+	must(t, yaml.Unmarshal(text, &file))
+	for _, volume := range []string{"a", "b", "c", "archive", "secrets"} {
+		if _, found := file.Volumes[volume]; !found || file.Name != "copycat" {
+			t.Errorf("the volume copycat_%s is no longer used", volume)
+		}
+	}
 }
 
 // TestFilesFormClusters runs each script in testdata. Linux namespaces stand in for machines and containers,
