@@ -48,6 +48,41 @@ func TestGivenRegionIsNotCorrected(t *testing.T) {
 	}
 }
 
+// The SDK drops further settings when it rejects one. A private server's requests must not go to AWS for that.
+func TestRejectedSettingDoesNotChangeTheServer(t *testing.T) {
+	const (
+		legacyVariable = "AWS_RETRY_MODE=legacy"
+		legacyProfile  = "~/.aws/config=[default]\nretry_mode = legacy\n"
+		endpoint       = "AWS_ENDPOINT_URL=https://all.test"
+		withEndpoint   = legacyProfile + "endpoint_url = https://other.test"
+	)
+	for name, c := range map[string]struct {
+		settings []string
+		requests string // none for a refusal
+	}{
+		"variable":             {[]string{legacyVariable, endpoint}, "PUT all.test id"},
+		"ignored endpoint":     {[]string{legacyVariable, endpoint, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true"}, toBucket + "id"},
+		"profile for AWS":      {[]string{legacyProfile}, toBucket + "id"},
+		"profile's endpoint":   {[]string{withEndpoint}, ""},
+		"overridden endpoint":  {[]string{withEndpoint, endpoint}, "PUT all.test id"},
+		"profile, but ignored": {[]string{withEndpoint, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true"}, toBucket + "id"},
+		"another profile":      {[]string{"~/.aws/config=[profile other]\nendpoint_url = https://other.test"}, toBucket + "id"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, append(c.settings, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY="+secret)...)
+			err := aws.open(Config{}).Create(t.Context(), "x", nil)
+			if got := aws.seen(); got != c.requests {
+				t.Errorf("the requests are %q, want %q", got, c.requests)
+			}
+			if c.requests != "" {
+				aws.must(err)
+			} else if !errors.Is(err, ErrCredentials) || !strings.Contains(err.Error(), "retry_mode") {
+				t.Errorf("got %v, want a refusal that names the setting", err)
+			}
+		})
+	}
+}
+
 // onlyInRegion redirects the requests whose host or signature has another region.
 func onlyInRegion(region string) func(*http.Request) (*answer, error) {
 	return func(r *http.Request) (*answer, error) {

@@ -1,10 +1,13 @@
 package s3
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -17,19 +20,44 @@ type settings struct {
 	profile config.SharedConfig // empty unless hasProfile
 	// hasProfile is false if the profile is missing or invalid.
 	hasProfile bool
+	// lostEndpoint is the SDK's objection to an invalid profile, if the files may give it an endpoint.
+	lostEndpoint string
 }
 
-// readSettings sends no request. It ignores errors: a store with fixed keys works despite them, and any other store
-// reports them when it looks for credentials.
+// readSettings sends no request. It ignores errors: a store with fixed keys works despite them unless they hide its
+// endpoint, and any other store reports them when it looks for credentials.
 func readSettings() (s settings) {
-	s.env, _ = config.NewEnvConfig()
+	var err error
+	if s.env, err = config.NewEnvConfig(); err != nil { // it stops at the first invalid variable, and reads these two late
+		s.env.BaseEndpoint = os.Getenv("AWS_ENDPOINT_URL")
+		s.env.IgnoreConfiguredEndpoints = new(strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true"))
+	}
 	profile, err := config.LoadSharedConfigProfile(context.Background(), s.profileName(), func(o *config.LoadSharedConfigOptions) {
 		o.ConfigFiles, o.CredentialsFiles = s.files()
 	})
-	if err == nil {
+	_, isMissing := errors.AsType[config.SharedConfigProfileNotExistError](err)
+	switch {
+	case err == nil:
 		s.profile, s.hasProfile = profile, true
+	case !isMissing && s.filesMentionEndpoint():
+		s.lostEndpoint = err.Error()
 	}
 	return s
+}
+
+func (s settings) filesMentionEndpoint() bool {
+	return slices.ContainsFunc(slices.Concat(s.files()), func(path string) bool {
+		text, _ := os.ReadFile(path) // the SDK too passes over a file that it cannot read
+		return bytes.Contains(bytes.ToLower(text), []byte("endpoint_url"))
+	})
+}
+
+// checkEndpoint keeps a store without an endpoint of its own from sending a private server's requests to AWS.
+func (s settings) checkEndpoint() error {
+	if s.lostEndpoint == "" || s.endpoint("S3") != "" || aws.ToBool(s.env.IgnoreConfiguredEndpoints) {
+		return nil
+	}
+	return refusal{fmt.Errorf("the profile %q is invalid, so its endpoint is unknown: %s", s.profileName(), s.lostEndpoint)}
 }
 
 func (s settings) profileName() string {

@@ -61,6 +61,9 @@ func (s *sources) haveChanged() bool { return !reflect.DeepEqual(readSettings(),
 
 // fetch returns new keys. hasValidKeys says that the caller can do without them for now.
 func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (credentials.Value, error) {
+	if err := set.checkEndpoint(); err != nil && s.config.Endpoint == "" {
+		return credentials.Value{}, explainSource(set, err)
+	}
 	keys := s.fixedKeys()
 	if !keys.HasKeys() {
 		var err error
