@@ -66,11 +66,11 @@ func (n *Node) watchTakeOver() {
 }
 
 func (n *Node) readiness() takeover.Readiness {
-	return takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Report: n.surveyor.Serve, Log: n.log, Pause: &n.takeOver}
+	return takeover.Readiness{Gate: n.takeOverGate(), Dir: n.stores.Dir, Log: n.log, Pause: &n.takeOver}
 }
 
 func (n *Node) takeOverGate() takeover.Gate {
-	return takeover.Gate{Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers}
+	return takeover.Gate{Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers, Report: n.surveyor.Serve}
 }
 
 // TakingOver reports whether the node joined empty, and has yet to take over the voters of lost nodes.

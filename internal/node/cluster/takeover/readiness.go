@@ -28,15 +28,12 @@ const (
 // Readiness keeps a voting node that joined empty unready while a structure that has a quorum waits for it to take
 // over a lost voter. An orchestrator takes readiness as the sign that it may stop the next node.
 //
-// Unlike Gate.Await it waits for nothing else, such as a structure without a quorum or a full disk elsewhere. It
-// reads the replicas' own lists of members from the nodes' status reports, which released builds send too.
+// Unlike Gate.Await it waits for nothing else, such as a structure without a quorum or a full disk elsewhere.
 type Readiness struct {
 	Gate
-	Dir *datadir.Dir
-	// Report returns this node's answer to rpc.MethodReport.
-	Report func(context.Context) ([]byte, error)
-	Log    *slog.Logger
-	Pause  *Pause
+	Dir   *datadir.Dir
+	Log   *slog.Logger
+	Pause *Pause
 }
 
 // Run calls Check until it passes or ctx ends.
@@ -102,18 +99,18 @@ func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 	if _, seen := c.groups[catalog.ID]; !seen && !c.hasFirstRelease {
 		return true // gossip has yet to tell of the other nodes
 	}
-	live := slices.DeleteFunc(r.Peers.LiveVoters(), func(n placement.Node) bool { return !c.running[n.ID] })
 	var options map[id.Structure]raftgroup.Options
 	for s, g := range c.groups {
-		keep, lacks := c.lacksVoter(g, r.Peers.Self)
-		if !lacks {
+		voters := votersOf(g)
+		keep, lacking := c.split(voters)
+		canTakeOver := lacking > 0 && !slices.Contains(keep, r.Peers.Self)
+		if !canTakeOver || !c.mayHaveQuorum(voters) || g.Deleted {
 			continue
 		}
 		if options == nil {
 			options = r.options(ctx)
 		}
-		lacking := len(votersOf(g)) - len(keep)
-		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, lacking, live) {
+		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, lacking, c.live) {
 			return true
 		}
 	}
@@ -136,17 +133,18 @@ func (r Readiness) options(ctx context.Context) map[id.Structure]raftgroup.Optio
 type census struct {
 	alive           map[id.Node]bool                       // to gossip
 	running         map[id.Node]bool                       // they have answered
+	live            []placement.Node                       // those that run, and may get a voter
 	groups          map[id.Structure]clusterstatus.Replica // the replica that knows its group's members best
 	hasFirstRelease bool                                   // such a node runs, but has no report
 }
 
-func (r Readiness) survey(ctx context.Context) census {
-	nodes := slices.DeleteFunc(r.Peers.Gossip().Nodes(), func(o gossip.Node) bool { return !o.Alive || o.NonVoting })
+func (g Gate) survey(ctx context.Context) census {
+	nodes := slices.DeleteFunc(g.Peers.Gossip().Nodes(), func(o gossip.Node) bool { return !o.Alive || o.NonVoting })
 	answers := rpc.AskAll(ctx, reportTimeout, nodes, func(ctx context.Context, o gossip.Node) (answer []byte) {
-		if o.ID == r.Peers.Self {
-			answer, _ = r.Report(ctx)
+		if o.ID == g.Peers.Self {
+			answer, _ = g.Report(ctx)
 		} else {
-			answer, _ = r.Transport.Call(ctx, o.ID, rpc.MethodReport, nil) // a node that does not answer counts as lost
+			answer, _ = g.Transport.Call(ctx, o.ID, rpc.MethodReport, nil) // a node that does not answer counts as lost
 		}
 		return answer
 	})
@@ -168,6 +166,7 @@ func (r Readiness) survey(ctx context.Context) census {
 			}
 		}
 	}
+	c.live = slices.DeleteFunc(g.Peers.LiveVoters(), func(n placement.Node) bool { return !c.running[n.ID] })
 	return c
 }
 
@@ -178,13 +177,10 @@ func knowsMore(a, b clusterstatus.Replica) bool {
 	return a.Applied > b.Applied
 }
 
-// lacksVoter reports whether a group has a quorum and a lost voter, and whether self could still replace that voter.
-// keep are the other nodes with a running voter.
-func (c census) lacksVoter(g clusterstatus.Replica, self id.Node) (keep []id.Node, lacks bool) {
-	voters := votersOf(g)
+// split returns those of the voters that run, and the number of the others.
+func (c census) split(voters []id.Node) (keep []id.Node, lacking int) {
 	keep = slices.DeleteFunc(slices.Clone(voters), func(n id.Node) bool { return !c.running[n] })
-	canTakeOver := len(keep) < len(voters) && !slices.Contains(keep, self)
-	return keep, canTakeOver && c.mayHaveQuorum(voters) && !g.Deleted
+	return keep, len(voters) - len(keep)
 }
 
 // mayHaveQuorum also counts a node that has not answered, until gossip gives it up. One late report must not end the wait.

@@ -1,8 +1,7 @@
 // Package takeover makes a replacement node wait for the structures that it is to take over.
 //
 // Such a node has no replica of them until their leaders give up the lost voter, and it may never have heard of the
-// lost node. So it compares the catalog's records with the nodes that answer, and asks the leaders about the
-// structures that seem to lack a voter. Nodes of every release answer those RPCs.
+// lost node. So it surveys the voting nodes, whose status reports list the members of each group.
 package takeover
 
 import (
@@ -13,21 +12,15 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
-	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
-	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 )
 
-const (
-	// pingTimeout is how long a node may take to show that it runs. Gossip notices a failure much later.
-	pingTimeout = 2 * time.Second
-	// relistAfter is how long one list of structures is waited for. Some may be deleted meanwhile.
-	relistAfter = 15 * time.Second
-)
+// relistAfter is how long one list of structures is waited for. Some may be deleted meanwhile.
+const relistAfter = 15 * time.Second
 
 // Gate is one node's wait.
 type Gate struct {
@@ -35,6 +28,8 @@ type Gate struct {
 	Catalog   *catalog.Service
 	Transport *transport.Transport
 	Peers     *peers.View
+	// Report returns this node's answer to rpc.MethodReport.
+	Report func(context.Context) ([]byte, error)
 }
 
 // Await returns when the structures that this node is to take over can lose a node, and reports whether there were
@@ -81,15 +76,17 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 	if len(records) == 0 {
 		return groups, nil
 	}
-	running := g.running(ctx)
-	live = slices.DeleteFunc(live, func(n placement.Node) bool { return !running[n.ID] })
+	c := g.survey(ctx)
 	for _, r := range records {
-		members, holders := membersOf(r), g.Peers.Holders(r.Structure)
-		keep := slices.DeleteFunc(slices.Clone(members), func(n id.Node) bool { return !running[n] })
-		// A record can be some seconds old. If a member holds no replica, the voter may have moved to a lost node.
-		whole := len(keep) == len(members) && !slices.ContainsFunc(keep, func(n id.Node) bool { return !slices.Contains(holders, n) })
-		lacking := max(len(members)-len(keep), 1)
-		if !whole && len(keep) > 0 && g.isNext(r.Structure, r.Options, keep, lacking, live) {
+		keep, lacking := c.split(votersOf(c.groups[r.Structure]))
+		if len(keep)+lacking == 0 { // release 0.1 sends no report
+			keep, lacking = c.split(membersOf(r))
+			// A record can be some seconds old. If a member holds no replica, the voter may have moved to a lost node.
+			if holders := g.Peers.Holders(r.Structure); slices.ContainsFunc(keep, func(n id.Node) bool { return !slices.Contains(holders, n) }) {
+				lacking = max(lacking, 1)
+			}
+		}
+		if lacking > 0 && len(keep) > 0 && g.isNext(r.Structure, r.Options, keep, lacking, c.live) {
 			groups = append(groups, r.Group())
 		}
 	}
@@ -107,20 +104,6 @@ func membersOf(r catalog.Record) []id.Node {
 		return slices.Collect(maps.Values(r.Hint))
 	}
 	return slices.Collect(maps.Values(r.Members))
-}
-
-// running returns this node and the voting peers that answer now.
-func (g Gate) running(ctx context.Context) map[id.Node]bool {
-	nodes := slices.DeleteFunc(g.Peers.Live(), func(o gossip.Node) bool { return o.NonVoting })
-	errs := rpc.AskAll(ctx, pingTimeout, nodes, func(ctx context.Context, o gossip.Node) error {
-		_, err := g.Transport.Call(ctx, o.ID, rpc.MethodPing, nil)
-		return err
-	})
-	running := map[id.Node]bool{g.Peers.Self: true}
-	for i, o := range nodes {
-		running[o.ID] = errs[i] == nil
-	}
-	return running
 }
 
 // isNext reports whether this node is one of the best places for the voters that are lacking beside those on keep.
