@@ -18,8 +18,9 @@ import (
 const (
 	// bulkSince is the minor version from which a listener takes purposeBulk.
 	bulkSince = 3
-	// A group moves when it has sent bulkBytes within a ping interval, in messages of largeMessage or more.
-	bulkBytes, largeMessage = 512 << 10, 8 << 10
+	// A group moves when it has sent bulkBytes within a ping interval, in messages of largeMessage or more. Only
+	// messages that add to a backlog count for that. Otherwise the group delays nobody, and a move would cost it a slow start.
+	bulkBytes, largeMessage, backlogBytes = 512 << 10, 8 << 10, 2 * directBytes
 	// bulkCalm is how long it must have sent less before it moves back.
 	bulkCalm = 10 * time.Second
 	// bulkRedial is the pause between two attempts to open the connection. The groups stay where they are meanwhile.
@@ -43,7 +44,7 @@ type bulkLane struct {
 // flow is the state of one group.
 type flow struct {
 	on     *outbox
-	bytes  int       // of large messages, since the last sweep
+	bytes  int       // that count, since the last sweep
 	busyAt time.Time // when that last reached bulkBytes
 	fence  uint64    // while the group leaves on; 0: it does not
 	held   sendQueue // until the fence is answered
@@ -76,7 +77,8 @@ func (l *bulkLane) send(m Message, later bool) error {
 		}
 		return nil
 	}
-	if err := f.on.send(m, later); err != nil || !large {
+	counts := large && (f.on == &l.out || m.size() >= bulkBytes || f.on.queued() >= backlogBytes)
+	if err := f.on.send(m, later); err != nil || !counts {
 		return err
 	}
 	if f.bytes += m.size(); f.bytes >= bulkBytes {

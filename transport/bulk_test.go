@@ -79,9 +79,10 @@ func TestGroupKeepsItsOrderAcrossMoves(t *testing.T) {
 		x := newImporter(m)
 		for range 2 {
 			m.degrade(memnet.Quality{Rate: 2 << 20}, "12")
-			if x.run(2*time.Second, 16); !x.isOnBulk() {
+			if x.run(3*time.Second, 48); !x.isOnBulk() {
 				m.Fatal("the group has not moved")
 			}
+			x.run(2*time.Second, 2)
 			m.degrade(memnet.Quality{Rate: 256 << 10}, "12")
 			if x.run(bulkCalm+5*time.Second, 2); x.isOnBulk() {
 				m.Fatal("the group has not moved back")
@@ -103,7 +104,7 @@ func TestBulkStaysWithANearOrOlderPeer(t *testing.T) {
 				x := newImporter(m)
 				x.run(time.Second, 0)
 				prepare(m)
-				if x.run(500*time.Millisecond, 8); x.isOnBulk() || m.nodes[1].findPeer(nodeID(2)).bulk.out.hasWriter.Load() {
+				if x.run(500*time.Millisecond, 64); x.isOnBulk() || m.nodes[1].findPeer(nodeID(2)).bulk.out.hasWriter.Load() {
 					m.Error("a connection for bulk was dialed")
 				}
 			})
@@ -111,10 +112,20 @@ func TestBulkStaysWithANearOrOlderPeer(t *testing.T) {
 	}
 }
 
+func TestGroupThatDelaysNobodyStays(t *testing.T) {
+	inMesh(t, 2, withoutTLS, func(m *mesh) {
+		x := newImporter(m)
+		x.run(time.Second, 0) // connects
+		if x.run(3*time.Second, 2); x.isOnBulk() || x.received < 100 || x.slowest > 35*time.Millisecond {
+			m.Errorf("after %d large messages, beside which a small one takes %v: moved: %t", x.received, x.slowest, x.isOnBulk())
+		}
+	})
+}
+
 func TestLostBulkIsReported(t *testing.T) {
 	inMesh(t, 2, withoutTLS, func(m *mesh) {
 		x := newImporter(m)
-		x.run(500*time.Millisecond, 16)
+		x.run(500*time.Millisecond, 64)
 		for len(m.handlers[1].events) > 0 {
 			<-m.handlers[1].events
 		}
@@ -133,10 +144,10 @@ func TestLostBulkIsReported(t *testing.T) {
 func TestBlackHoleOpensUnderBulk(t *testing.T) {
 	inMesh(t, 2, withoutTLS, func(m *mesh) {
 		x := newImporter(m)
-		if x.run(500*time.Millisecond, 16); !x.isOnBulk() {
+		if x.run(500*time.Millisecond, 64); !x.isOnBulk() {
 			m.Fatal("the group has not moved")
 		}
-		x.run(200*time.Millisecond, 0)
+		x.run(500*time.Millisecond, 0)
 		m.degrade(memnet.Quality{MaxPayload: 1360}, "12")
 		m.transfer("message", 8*time.Second)
 		m.wantDegraded("small TCP segments")

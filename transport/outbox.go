@@ -66,6 +66,13 @@ func (o *outbox) send(m Message, later bool) error {
 	return nil
 }
 
+// queued returns the bytes that wait for the socket.
+func (o *outbox) queued() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.queue.bytes
+}
+
 // startWriterLocked starts the writer, unless it runs.
 func (o *outbox) startWriterLocked() error {
 	if o.hasWriter.Load() {
