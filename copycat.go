@@ -276,7 +276,7 @@ type CopyCat interface {
 	// *LeaveError, when that came first.
 	Leave(ctx context.Context) error
 
-	// Shutdown ends the node, and moves nothing: it is for a restart (Leave is permanent),
+	// Shutdown ends the node, and moves no replica: it is for a restart (Leave is permanent),
 	// and for the last node of a cluster. Subscriptions end, with their unresolved proposals
 	// reported; when it returns, goroutines have ended and ports and files are free. It
 	// waits for unread errors to be read, a second if nobody reads and some seconds at most,
@@ -289,5 +289,6 @@ type CopyCat interface {
 	// It first waits up to five seconds for what the ready-made structures have promised to finish
 	// in the background, such as an Ack whose context had ended. Then sessions with a TTL expire,
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
+	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
 	Shutdown()
 }
