@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/archive/s3"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
 )
@@ -61,7 +62,7 @@ func describeArchive(ctx context.Context, t *task) error {
 	for i, timeline := range timelines {
 		views[i], damage = viewTimeline(timeline), cmp.Or(damage, timeline.Damage)
 	}
-	err = show(t.out, t.json, views, func(out *printer, views []timelineView) { printTimelines(out, store, views) })
+	err = display.Show(t.out, t.json, views, func(out *display.Printer, views []timelineView) { printTimelines(out, store, views) })
 	if err == nil && damage != nil {
 		return exitError{printableError{damage}, exitCorrupt}
 	}
@@ -116,44 +117,44 @@ func viewTimeline(t archive.Timeline) timelineView {
 // exactTime prints a time that -at reads back exactly.
 func exactTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
-func printTimelines(out *printer, store archive.Store, timelines []timelineView) {
+func printTimelines(out *display.Printer, store archive.Store, timelines []timelineView) {
 	const mostNames = 10
 	for i, t := range timelines {
 		if i > 0 {
-			out.line("")
+			out.Line("")
 		}
-		out.row("timeline", t.Name)
-		out.row("cluster", t.ClusterID)
-		out.row("origin", t.Origin)
+		out.Row("timeline", t.Name)
+		out.Row("cluster", t.ClusterID)
+		out.Row("origin", t.Origin)
 		for _, r := range t.Ranges {
-			out.row("restorable", exactTime(r.From)+" to "+exactTime(r.To))
+			out.Row("restorable", exactTime(r.From)+" to "+exactTime(r.To))
 		}
 		for _, g := range t.Gaps {
 			text := exactTime(g.From) + " to " + exactTime(g.To)
 			if g.Partial {
 				text += " (some structures are behind; the others restore)"
 			}
-			out.row("gap", text)
+			out.Row("gap", text)
 		}
 		names := strings.Join(t.Structures[:min(len(t.Structures), mostNames)], ", ")
 		if more := len(t.Structures) - mostNames; more > 0 {
 			names += fmt.Sprintf(" and %d more", more)
 		}
-		out.row("structures", cmp.Or(names, "none"))
-		out.row("size", fmt.Sprintf("about %s in %d objects", humanize.IBytes(uint64(t.Bytes)), t.Objects))
+		out.Row("structures", cmp.Or(names, "none"))
+		out.Row("size", fmt.Sprintf("about %s in %d objects", humanize.IBytes(uint64(t.Bytes)), t.Objects))
 		for _, k := range t.Keys {
 			if k.Until.IsZero() {
-				out.row("needs", fmt.Sprintf("key %d, which is in use", k.ID))
+				out.Row("needs", fmt.Sprintf("key %d, which is in use", k.ID))
 			} else {
-				out.row("needs", fmt.Sprintf("key %d for the moments up to %s", k.ID, exactTime(k.Until)))
+				out.Row("needs", fmt.Sprintf("key %d for the moments up to %s", k.ID, exactTime(k.Until)))
 			}
 		}
 		if t.Corruption != "" {
-			out.row("corrupt", t.Corruption)
+			out.Row("corrupt", t.Corruption)
 		}
 	}
 	if len(timelines) > 1 {
-		out.line("\nRetention covers only a timeline that is being written. To delete another, remove the folder of its name from %s.", printable(fmt.Sprint(store)))
+		out.Line("\nRetention covers only a timeline that is being written. To delete another, remove the folder of its name from %s.", display.Printable(fmt.Sprint(store)))
 	}
 }
 
@@ -164,10 +165,10 @@ type timelineChoice struct {
 }
 
 func (e timelineChoice) Error() string {
-	text := printable(fmt.Sprint(e.store)) + ": several timelines could be meant; choose one with -timeline"
+	text := display.Printable(fmt.Sprint(e.store)) + ": several timelines could be meant; choose one with -timeline"
 	for _, c := range e.cause.Candidates {
 		text += fmt.Sprintf("\n\n  timeline    %s\n  origin      %s\n  moments     %s to %s\n  structures  %d",
-			printable(c.Timeline), printable(c.Origin), exactTime(c.From), exactTime(c.To), c.Structures)
+			display.Printable(c.Timeline), display.Printable(c.Origin), exactTime(c.From), exactTime(c.To), c.Structures)
 	}
 	return text
 }

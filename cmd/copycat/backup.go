@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -153,4 +154,12 @@ func summarizeBackup(out io.Writer, verb string, info copycat.BackupInfo) error 
 	}
 	_, err := io.WriteString(out, text)
 	return err
+}
+
+// neededKeys continues a line about a structure in a backup.
+func neededKeys[Key ~uint32](keys []Key) (text string) {
+	for i, key := range keys {
+		text += fmt.Sprintf("%s key %d", strings.Repeat(",", min(i, 1)), key)
+	}
+	return text
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/vfs"
@@ -26,11 +27,11 @@ func backUpSuperseded(ctx context.Context, t *task, selection operator.ShelfSele
 	if err != nil {
 		return err
 	}
-	var out printer
+	var out display.Printer
 	for _, text := range plan.LeftOut {
-		out.line("not included: %s", printable(text))
+		out.Line("not included: %s", display.Printable(text))
 	}
-	out.line("these are superseded replicas; to open one beside the live structure, run: copycat restore -structure NAME -as NEW FILE DIR")
+	out.Line("these are superseded replicas; to open one beside the live structure, run: copycat restore -structure NAME -as NEW FILE DIR")
 	_, err = io.WriteString(t.out, out.String())
 	return err
 }

@@ -4,14 +4,10 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
 // panicking is a state machine whose Apply panics with a terminal escape sequence.
@@ -47,27 +43,5 @@ func TestStatusAndWaitShowConditions(t *testing.T) {
 	out := &watcher{text: want, seen: interrupt}
 	if code := run(ctx, []string{"wait", "-timeout", "2m", cfg.CopyCatDataDir}, nil, out, out); code != 1 || out.seen != nil || strings.Contains(out.printed.String(), "\x1b") {
 		t.Errorf("wait: %d: %q", code, &out.printed)
-	}
-}
-
-func TestManyConditionsAreSummarized(t *testing.T) {
-	t.Parallel()
-	same := slices.Repeat([]condition.Condition{{Kind: "no_quorum", Severity: "critical", Cause: "one"}}, 1000)
-	if got := describeConditions(same, nil); strings.Count(got, "\n") != 3 {
-		t.Error(got)
-	}
-	for i := range same {
-		same[i].Cause = strconv.Itoa(i)
-	}
-	if got := describeConditions(same, nil); strings.Count(got, "cause:") != maxShownPerKind || !strings.Contains(got, "and 990 more no_quorum") {
-		t.Error(got)
-	}
-}
-
-func TestLagIsUnknownWithoutALeader(t *testing.T) {
-	t.Parallel()
-	var out printer
-	if printStructure(&out, nodestatus.Structure{Role: "follower"}, 3); !strings.Contains(out.String(), "(lag unknown)") {
-		t.Error(out.String())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 )
@@ -28,5 +29,5 @@ func createStructure(ctx context.Context, t *task) error {
 	if err := t.loadCopy(ctx, &mirror.Node{Dir: t.dir, Name: t.structure.Name, ID: t.structure.ID, Timeout: t.timeout, Create: kind}, kind); err != nil {
 		return err
 	}
-	return emit(t, t.changed("created"), fmt.Sprintf("created %s", displayName(t.structure.Name)))
+	return emit(t, t.changed("created"), fmt.Sprintf("created %s", display.Name(t.structure.Name)))
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -96,42 +95,5 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 		t.Errorf("the leave: %v", err)
 	} else {
 		t.Logf("the leave: %v", err)
-	}
-}
-
-// TestHealth has each case of a member that is not well.
-func TestHealth(t *testing.T) {
-	t.Parallel()
-	leads := nodestatus.Structure{Role: "leader", Leader: "this"}
-	for _, c := range []struct {
-		m    nodestatus.Member
-		want string
-	}{
-		{nodestatus.Member{Alive: true, Voter: true}, ""},
-		{nodestatus.Member{Voter: true}, "DEAD"}, // the leader has not missed it for long enough
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2}, "DEAD, replaced in 34 s"},
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "no node can take its place"}, "DEAD, declared lost in 34 s: no node can take its place"},
-		{nodestatus.Member{Voter: true, Missing: 26, ReplacedIn: 33.2, Fate: "it is dropped, since fewer voters are desired"}, "DEAD, declared lost in 34 s: it is dropped, since fewer voters are desired"},
-		{nodestatus.Member{Missing: 26, ReplacedIn: 33.2}, "DEAD, removed in 34 s"},
-		{nodestatus.Member{Voter: true, Missing: 70, Lost: true, Fate: "it is being replaced"}, "DEAD, lost: it is being replaced"},
-		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Fate: "its node is alive, so it is not replaced"}, "silent for 7 s: its node is alive, so it is not replaced"},
-		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Lost: true, Fate: "it is being replaced"}, "silent for 7 s, lost: it is being replaced"},
-	} {
-		if got := health(leads, c.m); got != c.want {
-			t.Errorf("%+v: %q, want %q", c.m, got, c.want)
-		}
-	}
-	for _, c := range []struct {
-		g    nodestatus.Structure
-		m    nodestatus.Member
-		want string
-	}{
-		{nodestatus.Structure{Role: "follower", Leader: "other"}, nodestatus.Member{Alive: true}, ""},
-		{nodestatus.Structure{Role: "follower", Leader: "other"}, nodestatus.Member{}, "DEAD; the leader's status says when it is replaced"},
-		{nodestatus.Structure{Role: "learner"}, nodestatus.Member{}, "DEAD; it cannot be replaced without a leader"},
-	} {
-		if got := health(c.g, c.m); got != c.want {
-			t.Errorf("%s with leader %q: %q, want %q", c.g.Role, c.g.Leader, got, c.want)
-		}
 	}
 }

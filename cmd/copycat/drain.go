@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
@@ -63,7 +64,7 @@ func setDrain(ctx context.Context, t *task, undo bool, text string) (err error) 
 		return err
 	}
 	for _, d := range nodes {
-		if err := emit(t, d, "node "+d.NodeID+named(d.Name)+": "+describeDrain(d)); err != nil {
+		if err := emit(t, d, "node "+d.NodeID+display.Named(d.Name)+": "+describeDrain(d)); err != nil {
 			return err
 		}
 	}
@@ -87,7 +88,7 @@ func refuseEmpty(text string) error {
 func describeDrain(d nodestatus.Drained) string {
 	switch {
 	case d.Error != "":
-		return printable(d.Error)
+		return display.Printable(d.Error)
 	case !d.Drained:
 		return "in service"
 	case len(d.Lacking) > 0:

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/sharded"
@@ -185,8 +187,8 @@ func TestLeaveIsNoFailure(t *testing.T) {
 		c.on(3).expect(0, "has left", "leave", "-yes")
 		time.Sleep(5 * time.Second)
 		ctx, dir := c.Operator(c.Context(), 0)
-		var out printer
-		printCluster(&out, result(nodestatus.GetCluster.Call(ctx, dir, struct{}{}))(c), false)
+		var out display.Printer
+		statustext.PrintCluster(&out, result(nodestatus.GetCluster.Call(ctx, dir, struct{}{}))(c), false)
 		page := out.String()
 		if !regexp.MustCompile(`node left +retiree`).MatchString(page) {
 			c.Errorf("the status is\n%s", page)

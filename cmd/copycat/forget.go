@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
@@ -48,7 +49,7 @@ func forget(ctx context.Context, t *task) error {
 		_, _ = fmt.Fprintf(t.out, "%s@%s was deleted already\n", s, life)
 		return nil
 	}
-	_, _ = fmt.Fprintf(t.out, "%s@%s%s\n", s, life, named(found.Name))
+	_, _ = fmt.Fprintf(t.out, "%s@%s%s\n", s, life, display.Named(found.Name))
 	for _, n := range held.Nodes {
 		switch {
 		case n.Life != "":

@@ -19,6 +19,8 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
@@ -107,7 +109,7 @@ func TestCommandGolden(t *testing.T) {
 		requests = nil
 		mu.Unlock()
 	}
-	fmt.Fprintf(&all, "# wait, while unhealthy\n%s\n", missing(lacks, nil))
+	fmt.Fprintf(&all, "# wait, while unhealthy\n%s\n", statustext.Missing(lacks, nil))
 	golden.Compare(t, "commands.txt", all.String())
 }
 
@@ -119,7 +121,7 @@ func TestOfflineGolden(t *testing.T) {
 	r.Groups = append(r.Groups, operator.Group{Phase: raftgroup.PhaseSuperseded})
 	c := golden.Filled[operator.Case]()
 	c.Survivors = append(c.Survivors, operator.Survivor{Group: r.Groups[0]}, operator.Survivor{Group: r.Groups[1]})
-	var out printer
+	var out display.Printer
 	printReport(&out, r)
 	printReport(&out, operator.Report{})
 	printLeftover(&out, golden.Filled[operator.Leftover]())
@@ -127,7 +129,7 @@ func TestOfflineGolden(t *testing.T) {
 	printCase(&out, c)
 	r.Identity = nil // package datadir pins it
 	var asJSON strings.Builder
-	noError(t, writeJSON(&asJSON, r))
+	noError(t, display.WriteJSON(&asJSON, r))
 	golden.Compare(t, "offline.txt", out.String()+asJSON.String())
 }
 

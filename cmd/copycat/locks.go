@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 )
 
@@ -29,7 +30,7 @@ func (c claim) String() string {
 	if c.Shared {
 		text += "  shared"
 	}
-	if text += "  node " + c.NodeID + named(c.NodeName); c.Label != "" {
+	if text += "  node " + c.NodeID + display.Named(c.NodeName); c.Label != "" {
 		text += fmt.Sprintf("  label %q", string(c.Label))
 	}
 	return text

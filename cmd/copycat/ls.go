@@ -8,6 +8,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
@@ -42,11 +44,11 @@ func listStructures(ctx context.Context, t *task) error {
 	if err != nil {
 		return err
 	}
-	return show(t.out, t.json, listing(c), func(out *printer, all []listed) { printListing(out, all, c.Keys, *withIDs) })
+	return display.Show(t.out, t.json, listing(c), func(out *display.Printer, all []listed) { printListing(out, all, c.Keys, *withIDs) })
 }
 
 // printListing has a column for the keys only if the cluster needs some, or may.
-func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withIDs bool) {
+func printListing(out *display.Printer, all []listed, needed *clusterstatus.Keys, withIDs bool) {
 	needed = cmp.Or(needed, new(clusterstatus.Keys))
 	withKeys := needed.String() != ""
 	row := func(id, keys string, cells ...any) {
@@ -56,7 +58,7 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 		if withIDs {
 			cells = append(cells, id)
 		}
-		out.row(cells...)
+		out.Row(cells...)
 	}
 	row("ID", "KEYS", "NAME", "KIND", "SIZE", "LEADER", "HEALTH", "LEVEL")
 	for _, s := range all {
@@ -68,10 +70,10 @@ func printListing(out *printer, all []listed, needed *clusterstatus.Keys, withID
 			if l.Bytes > 0 {
 				size = humanize.IBytes(uint64(l.Bytes))
 			}
-			row(l.ID, keysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, l.leaderLabel, l.Health, levelText(l.Level))
+			row(l.ID, statustext.KeysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, l.leaderLabel, l.Health, display.Level(l.Level))
 		}
 	}
-	printKeys(out, *needed)
+	statustext.PrintKeys(out, *needed)
 }
 
 // listing returns the structures by name, without the catalog. A store's size and health include its shards.

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -99,29 +99,7 @@ func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
 	return id.ParseNode(found.ID)
 }
 
-// displayName quotes a name unless it is one printable word that cannot be taken for the catalog.
-func displayName(name string) string {
-	if quoted := strconv.Quote(name); len(quoted) != len(name)+2 || strings.Contains(name, " ") || name == "catalog" {
-		return quoted
-	}
-	return name
-}
-
-// groupName is a structure's ID, or "catalog".
-func groupName(structure string) string {
-	if structure == catalog.ID.String() {
-		return "catalog"
-	}
-	return structure
-}
-
 // nameOrID is a structure's name for a table.
-func nameOrID(structure, name string) string { return cmp.Or(displayName(name), groupName(structure)) }
-
-// named is a name as it follows an ID, or empty.
-func named(name string) string {
-	if name == "" {
-		return ""
-	}
-	return " (" + strconv.Quote(name) + ")"
+func nameOrID(structure, name string) string {
+	return cmp.Or(display.Name(name), display.GroupName(structure))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
@@ -18,5 +20,5 @@ func listNodes(ctx context.Context, t *task) error {
 	if err != nil {
 		return err
 	}
-	return show(t.out, t.json, c.Nodes, printClusterNodes)
+	return display.Show(t.out, t.json, c.Nodes, statustext.PrintClusterNodes)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
@@ -33,9 +34,9 @@ func promote(ctx context.Context, t *task) error {
 		if plan.Refusal != "" {
 			return showPromotion(t, plan, "")
 		}
-		var out printer
+		var out display.Printer
 		printPromotion(&out, plan)
-		out.line("\nChanges that had not reached these copies will be lost. If the other data center still runs, stop it first.")
+		out.Line("\nChanges that had not reached these copies will be lost. If the other data center still runs, stop it first.")
 		if err := t.confirm(ctx, out.String(), plan.DataCenter); err != nil {
 			return err
 		}
@@ -54,17 +55,17 @@ func promote(ctx context.Context, t *task) error {
 func nextSteps(dir string) string {
 	return "Next:\n" +
 		"1. Send your clients to this data center. Programs must open their structures again.\n" +
-		"2. Stop no node until this returns: copycat wait " + printable(dir) + "\n" +
+		"2. Stop no node until this returns: copycat wait " + display.Printable(dir) + "\n" +
 		"   Structures keep one voter while this data center has fewer than three voting nodes.\n" +
 		"3. Start the other data center only with its link. It becomes the standby, and copycat backup -superseded saves what it alone had."
 }
 
 // showPromotion prints a report, and then the outcome. It returns a refusal as an error.
 func showPromotion(t *task, p nodestatus.Promotion, outcome string) error {
-	var out printer
+	var out display.Printer
 	printPromotion(&out, p)
 	if p.Refusal == "" {
-		out.line("\n%s", outcome)
+		out.Line("\n%s", outcome)
 	}
 	err := emit(t, p, strings.TrimSuffix(out.String(), "\n"))
 	if err == nil && p.Refusal != "" {
@@ -73,8 +74,8 @@ func showPromotion(t *task, p nodestatus.Promotion, outcome string) error {
 	return err
 }
 
-func printPromotion(out *printer, p nodestatus.Promotion) {
-	out.row("STRUCTURE", "ACTION", "COPY ON", "LAST WRITE", "NOTE")
+func printPromotion(out *display.Printer, p nodestatus.Promotion) {
+	out.Row("STRUCTURE", "ACTION", "COPY ON", "LAST WRITE", "NOTE")
 	unavailable := 0
 	anyWritten := false
 	for _, s := range p.Structures {
@@ -83,15 +84,15 @@ func printPromotion(out *printer, p nodestatus.Promotion) {
 			written = s.Age.Round(time.Second).String() + " ago"
 			anyWritten = true
 		}
-		out.row(cmp.Or(s.Name, groupName(s.ID.String())), s.Action, cmp.Or(s.NodeName, s.NodeID, "-"), written, s.Note)
+		out.Row(cmp.Or(s.Name, display.GroupName(s.ID.String())), s.Action, cmp.Or(s.NodeName, s.NodeID, "-"), written, s.Note)
 		if s.Action == nodestatus.ActionNoCopy || s.Action == nodestatus.ActionNoStandby {
 			unavailable++
 		}
 	}
 	if anyWritten {
-		out.line("\nLAST WRITE does not measure a loss: the copy of an idle structure is old and yet complete.")
+		out.Line("\nLAST WRITE does not measure a loss: the copy of an idle structure is old and yet complete.")
 	}
 	if unavailable > 0 {
-		out.line("\n%d of these structures are unavailable without the other data center.", unavailable)
+		out.Line("\n%d of these structures are unavailable without the other data center.", unavailable)
 	}
 }

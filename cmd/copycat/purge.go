@@ -8,15 +8,13 @@ import (
 	"io"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
-
-// unknownName stands for the structure of a replica of which not even that is left.
-const unknownName = "unknown"
 
 // purgeTimeout bounds a request to a running node, which reads the logs of all its unused replicas.
 const purgeTimeout = 10 * time.Minute
@@ -107,7 +105,7 @@ func purgeTarget(ctx context.Context, dir, which string, running bool) (string, 
 	switch {
 	case which == "":
 		return "", errors.New("which structure? -structure ID, -structure catalog, -structure unknown, or -structure all")
-	case which == "all", which == "catalog", which == unknownName:
+	case which == "all", which == "catalog", which == display.UnknownName:
 		return which, nil
 	case running:
 		s, err := resolveStructure(ctx, dir, which)
@@ -128,7 +126,7 @@ func listLeftovers(ctx context.Context, t *task, which string, running, used boo
 	}
 	if !used {
 		which = ""
-	} else if which == "all" || which == "catalog" || which == unknownName {
+	} else if which == "all" || which == "catalog" || which == display.UnknownName {
 		return operator.Kept{}, errors.New("-used is about one structure: -structure ID")
 	}
 	all, report, err := operator.Leftovers(t.dir, which)
@@ -146,7 +144,7 @@ func chooseLeftovers(all []operator.Leftover, which, dir string, force bool, out
 			continue
 		}
 		found = true
-		_ = show(out, false, l, printLeftover) // run reports a failed write
+		_ = display.Show(out, false, l, printLeftover) // run reports a failed write
 		if err := l.Check(); err != nil && !force {
 			fmt.Fprintf(out, "  left alone: %v\n", err)
 			continue
@@ -159,27 +157,29 @@ func chooseLeftovers(all []operator.Leftover, which, dir string, force bool, out
 	return chosen, nil
 }
 
-func printLeftover(out *printer, l operator.Leftover) {
+func printLeftover(out *display.Printer, l operator.Leftover) {
 	g := l.Group
 	printGroupHeading(out, leftoverName(g), g)
 	if g.Quarantined != "" {
-		out.line("  QUARANTINED: %s", g.Quarantined)
+		out.Line("  QUARANTINED: %s", g.Quarantined)
 	}
 	if l.Used {
-		out.line("  IN USE: its group has %d members, and counts on it. What only this replica holds is lost by this.", len(g.Members))
+		out.Line("  IN USE: its group has %d members, and counts on it. What only this replica holds is lost by this.", len(g.Members))
 	}
 	if g.Last > 0 {
-		out.line("  index %d to %d (term %d), commit stored %d, changes %d", g.First, g.Last, g.LastTerm, g.Commit, g.Changes)
+		out.Line("  index %d to %d (term %d), commit stored %d, changes %d", g.First, g.Last, g.LastTerm, g.Commit, g.Changes)
 	}
 	if len(g.Snapshots) > 0 {
-		out.line("  %d snapshots, %d bytes", len(g.Snapshots), l.Bytes)
+		out.Line("  %d snapshots, %d bytes", len(g.Snapshots), l.Bytes)
 	}
 	for _, o := range l.Others {
-		out.line("  in use beside it: %s", o)
+		out.Line("  in use beside it: %s", o)
 	}
 	if len(l.Others) == 0 {
-		out.line("  no other replica of it is in this directory")
+		out.Line("  no other replica of it is in this directory")
 	}
 }
 
-func leftoverName(g operator.Group) string { return cmp.Or(groupName(g.Structure), unknownName) }
+func leftoverName(g operator.Group) string {
+	return cmp.Or(display.GroupName(g.Structure), display.UnknownName)
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -95,7 +96,7 @@ func rebuild(ctx context.Context, t *task) error {
 	rebuilt := false
 	err = operator.Rebuild(dirs[0], cases, *reason, time.Now(), func(r operator.Record) {
 		rebuilt = true
-		_, _ = fmt.Fprintf(t.out, "recovered %s: %s is now %s\n", groupName(r.Group), r.From, r.To)
+		_, _ = fmt.Fprintf(t.out, "recovered %s: %s is now %s\n", display.GroupName(r.Group), r.From, r.To)
 	})
 	if err != nil && !(rebuilt && errors.Is(err, operator.ErrRefused)) { // beside one that was refused, the others are done
 		return err
@@ -170,7 +171,7 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 	var refused error // the first: one structure may have several replicas here, of which one is to be used
 	for _, c := range all {
 		c.LearnLife(q.beyond)
-		_ = show(out, false, c, printCase) // run reports a failed write
+		_ = display.Show(out, false, c, printCase) // run reports a failed write
 		switch err := c.Check(q.over); {
 		case err == nil:
 			p.chosen = append(p.chosen, c)
@@ -194,17 +195,17 @@ func (q *question) choose(ctx context.Context, out io.Writer) (*recoveryPlan, er
 }
 
 func caseName(c operator.Case) string {
-	return groupName(c.Structure) + named(c.Survivors[0].Group.Name)
+	return display.GroupName(c.Structure) + display.Named(c.Survivors[0].Group.Name)
 }
 
-func printCase(out *printer, c operator.Case) {
-	out.line("\n%s@%s%s", groupName(c.Structure), c.Survivors[0].Group.Incarnation, named(c.Survivors[0].Group.Name))
-	out.row("  NODE", "REPLICA", "KIND", "LAST INDEX (TERM)", "CHANGES", "NEWEST ENTRY", "DIRECTORY")
+func printCase(out *display.Printer, c operator.Case) {
+	out.Line("\n%s@%s%s", display.GroupName(c.Structure), c.Survivors[0].Group.Incarnation, display.Named(c.Survivors[0].Group.Name))
+	out.Row("  NODE", "REPLICA", "KIND", "LAST INDEX (TERM)", "CHANGES", "NEWEST ENTRY", "DIRECTORY")
 	for i, s := range c.Survivors {
 		g, kind, mark := s.Group, "-", "  "
 		for _, m := range g.Members {
 			if m.Replica == g.Replica {
-				kind = memberKind(m.Voter)
+				kind = display.MemberKind(m.Voter)
 			}
 		}
 		if i == 0 {
@@ -216,18 +217,18 @@ func printCase(out *printer, c operator.Case) {
 		if s.Unfit != "" {
 			kind = "UNFIT"
 		}
-		changes, newest := strconv.FormatUint(g.Changes, 10), timestamp(g.LastWritten())
+		changes, newest := strconv.FormatUint(g.Changes, 10), display.Timestamp(g.LastWritten())
 		if g.Incomplete != "" || g.SetAside != "" {
 			changes, newest = "?", "?"
 		}
-		out.row(mark+s.NodeID, g.Replica, kind, fmt.Sprintf("%d (%d)", g.Last, g.LastTerm), changes, newest, s.Dir)
+		out.Row(mark+s.NodeID, g.Replica, kind, fmt.Sprintf("%d (%d)", g.Last, g.LastTerm), changes, newest, s.Dir)
 	}
 	for _, s := range c.Survivors {
 		switch {
 		case s.Unfit != "":
-			out.line("  unfit: %s: %s", s.Dir, s.Unfit)
+			out.Line("  unfit: %s: %s", s.Dir, s.Unfit)
 		case s.Group.Incomplete != "":
-			out.line("  %s: who the members are is known as of index %d only: %s", s.Dir, s.Group.MembersAsOf, s.Group.Incomplete)
+			out.Line("  %s: who the members are is known as of index %d only: %s", s.Dir, s.Group.MembersAsOf, s.Group.Incomplete)
 		}
 	}
 	for _, m := range c.Missing {
@@ -235,7 +236,7 @@ func printCase(out *printer, c operator.Case) {
 		if slices.Contains(c.Running, m.NodeID) {
 			runs = "; that node runs, and has it"
 		}
-		out.line("  missing: replica %d on %s, a voter%s", m.Replica, m.NodeID, runs)
+		out.Line("  missing: replica %d on %s, a voter%s", m.Replica, m.NodeID, runs)
 	}
 }
 

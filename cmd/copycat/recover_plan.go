@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 )
 
@@ -76,7 +77,7 @@ func (p *recoveryPlan) describeOrphans(b *strings.Builder) {
 			b.WriteString("NO REPLICA of the catalog was found. Run recover on a survivor that has one, or restore a backup.\n")
 		default:
 			structures = true
-			fmt.Fprintf(b, "NO REPLICA of %s was found that can be used. It was on %v.\n", o.Group.Structure.String()+named(labels[o.Group.Structure].Name), o.Nodes)
+			fmt.Fprintf(b, "NO REPLICA of %s was found that can be used. It was on %v.\n", o.Group.Structure.String()+display.Named(labels[o.Group.Structure].Name), o.Nodes)
 		}
 	}
 	if structures {

@@ -12,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
@@ -83,7 +84,7 @@ func restoreBackup(ctx context.Context, t *task) error {
 		info, err = copycat.VerifyBackup(ctx, t.in, opt)
 		verb = "verified"
 		for _, s := range info.Structures {
-			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s%s%s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)), named(s.Name), neededKeys(s.Keys))
+			details = fmt.Appendf(details, "%s  commits %d  voters %d  about %s%s%s\n", s.ID, s.Commits, s.Options.Voters, humanize.IBytes(uint64(s.Bytes)), display.Named(s.Name), neededKeys(s.Keys))
 		}
 	case as != nil:
 		info, err = upload(ctx, nodestatus.Restore, t.in, operands[1], *as, opt)

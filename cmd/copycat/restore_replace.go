@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 )
@@ -28,7 +29,7 @@ type replacement struct {
 // run prints what is going to be restored, asks, replaces the structure, and waits for its voters.
 func (r replacement) run(ctx context.Context) error {
 	t := r.task
-	name := displayName(cmp.Or(shardset.NameOf(r.target, r.opt.Names), r.target.String()))
+	name := display.Name(cmp.Or(shardset.NameOf(r.target, r.opt.Names), r.target.String()))
 	undoable, err := r.awaitArchived(ctx)
 	if err != nil {
 		return err
@@ -85,7 +86,7 @@ func (r replacement) wayBack(ctx context.Context, before time.Time, sourceCluste
 func (r replacement) reportVoters(ctx context.Context, name, shortfall string) error {
 	t := r.task
 	if shortfall != "" {
-		warning := fmt.Sprintf("%s is replaced, but %s; do not repeat the command, and keep all nodes running until it has its voters", name, printable(shortfall))
+		warning := fmt.Sprintf("%s is replaced, but %s; do not repeat the command, and keep all nodes running until it has its voters", name, display.Printable(shortfall))
 		if !r.opt.AllowFewerVoters {
 			return errors.New(warning)
 		}

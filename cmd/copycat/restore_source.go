@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
@@ -65,9 +66,9 @@ func (s *restoreSource) open(ctx context.Context, t *task, location string, opt 
 		return nil, printableError{fmt.Errorf("%s: %w", store, err)}
 	}
 	s.fixed = cmp.Or(s.point.Time, r.Time)
-	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", exactTime(r.Time), printable(r.Timeline))
+	s.chosen = fmt.Sprintf("the moment is %s of timeline %s\n", exactTime(r.Time), display.Printable(r.Timeline))
 	for _, stale := range r.Stale {
-		name := printable(cmp.Or(stale.Name, stale.ID.String()))
+		name := display.Printable(cmp.Or(stale.Name, stale.ID.String()))
 		if stale.Archived.IsZero() {
 			s.chosen += fmt.Sprintf("%s is left out: it had not been archived yet\n", name)
 		} else {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/testing/long"
@@ -39,7 +40,7 @@ func (c *servedCluster) awaitReplica(t *testing.T, name, what string, holds func
 }
 
 func hasThreeVoters(g nodestatus.Structure) bool {
-	voters, dead := countVoters(g)
+	voters, dead := statustext.CountVoters(g)
 	return voters == 3 && dead == 0 && !g.Joint
 }
 

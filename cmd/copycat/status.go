@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
@@ -29,8 +31,8 @@ func status(ctx context.Context, t *task) error {
 		if err != nil {
 			return printableError{err} // it may quote the server
 		}
-		describe := func(out *printer, c clusterstatus.Cluster) { printCluster(out, c, *verbose) }
-		if err := show(t.out, t.json, c, describe); err != nil || !*check {
+		describe := func(out *display.Printer, c clusterstatus.Cluster) { statustext.PrintCluster(out, c, *verbose) }
+		if err := display.Show(t.out, t.json, c, describe); err != nil || !*check {
 			return err
 		}
 		return verdict(c)
@@ -50,11 +52,7 @@ func status(ctx context.Context, t *task) error {
 		return err
 	}
 	c, surveyErr := nodestatus.GetCluster.Call(ctx, t.dir, struct{}{})
-	view := viewFromNode(s, c, surveyErr)
-	err = show(t.out, t.json, withClusterKeys(withSurvey(s, view), c, surveyErr), func(out *printer, all statusWithKeys) {
-		printNode(out, all, view, *verbose)
-	})
-	if err != nil || !*check {
+	if err := statustext.ShowNode(t.out, t.json, *verbose, s, c, surveyErr); err != nil || !*check {
 		return err
 	}
 	if surveyErr != nil {
@@ -65,15 +63,8 @@ func status(ctx context.Context, t *task) error {
 
 // verdict returns an error with the first cause and exitUnhealthy, or nil.
 func verdict(c clusterstatus.Cluster) error {
-	why := findings(c) + "; the status page has the details"
-	switch {
-	case c.Health == clusterstatus.Healthy:
+	if c.Health == clusterstatus.Healthy {
 		return nil
-	case c.Cause != nil:
-		why = c.Cause.Text + " " + c.Cause.Remedy
-	case len(c.Conditions) > 0:
-		first := c.Conditions[0]
-		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause, first.Remedy)
 	}
-	return exitError{errors.New("the cluster is not healthy: " + printable(string(c.Health)+": "+labelNodes(c.Nodes).shorten(why))), exitUnhealthy}
+	return exitError{errors.New("the cluster is not healthy: " + statustext.FirstCause(c)), exitUnhealthy}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
@@ -83,25 +82,5 @@ func TestCheckNamesANodeThatDoesNotReport(t *testing.T) {
 	err := verdict(clusterstatus.Cluster{Health: clusterstatus.Warning, Nodes: []clusterstatus.Node{slow}})
 	if err == nil || !strings.Contains(err.Error(), "bob unreachable (no answer within 4s)") {
 		t.Error(err)
-	}
-}
-
-// After restore -replace, a node has two replicas with one name.
-func TestStatusTellsADeletedReplicaFromItsSuccessor(t *testing.T) {
-	t.Parallel()
-	var out printer
-	printReplicas(&out, nodestatus.Status{Structures: []nodestatus.Structure{{ID: "S", Name: "orders", Deleted: true}, {ID: "S", Name: "orders"}}}, nil)
-	if strings.Count(out.String(), "orders (deleted)") != 1 {
-		t.Error(out.String())
-	}
-}
-
-func TestVerboseStatusEscapesMessages(t *testing.T) {
-	t.Parallel()
-	const text = "\x1b[2J"
-	var out printer
-	printStatus(&out, nodestatus.Status{Storage: text, WrongCluster: text, Leaving: true, LeaveWaits: text, SetAside: []nodestatus.Kept{{Why: text}}})
-	if got := out.String(); strings.Count(got, `\x1b[2J`) != 4 {
-		t.Errorf("%q", got)
 	}
 }

@@ -4,10 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
-	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
 func TestStatusOfALostSite(t *testing.T) {
@@ -53,35 +49,4 @@ func TestStatusOfALostSite(t *testing.T) {
 		rome.expect(0, "CRITICAL no_quorum of the catalog", "status", "-verbose")
 		rome.expect(4, "2 nodes are stopped or cut off", "status", "-check")
 	})
-}
-
-// A node that is down must not hide the faults that have another cause.
-func TestOutageHidesNoOtherFault(t *testing.T) {
-	t.Parallel()
-	nodes := gossipedNodes(nodestatus.Status{Nodes: []nodestatus.Node{
-		{NodeID: "UP", Name: "a", DataCenter: "oslo", Alive: true}, {NodeID: "DOWN", Name: "b", DataCenter: "oslo"},
-	}})
-	got := describeConditions([]condition.Condition{
-		{Kind: condition.VoterDown, Severity: condition.Critical, Peer: "DOWN", Cause: "explained"},
-		{Kind: condition.VoterDown, Severity: condition.Critical, Peer: "UP", Cause: "it runs"},
-		{Kind: condition.NoQuorum, Severity: condition.Critical, Cause: "replicas have stopped"},
-		{Kind: condition.DiskFull, Severity: condition.Critical, Cause: "no space"},
-	}, nodes)
-	for _, want := range []string{"Node b is stopped", "it runs", "replicas have stopped", "no space"} {
-		if !strings.Contains(got, want) || strings.Contains(got, "explained") {
-			t.Errorf("no %q, or the explained condition, in:\n%s", want, got)
-		}
-	}
-}
-
-func TestVerdictWithoutASurvey(t *testing.T) {
-	t.Parallel()
-	var s nodestatus.Status
-	if view := viewFromNode(s, clusterstatus.Cluster{}, nodestatus.ErrNotRunning); view.Health != unknownHealth {
-		t.Errorf("without evidence, the health is %s", view.Health)
-	}
-	s.Conditions = []condition.Condition{{Severity: condition.Critical}, {Severity: condition.Warning}}
-	if view := viewFromNode(s, clusterstatus.Cluster{Health: clusterstatus.Healthy}, nil); view.Health != clusterstatus.Critical {
-		t.Errorf("with a critical condition, the health is %s", view.Health)
-	}
 }

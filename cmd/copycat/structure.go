@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
@@ -43,7 +44,7 @@ func dropStructure(ctx context.Context, t *task) error {
 	if _, _, err := t.locate(ctx); err != nil {
 		return err
 	}
-	shown := displayName(t.name)
+	shown := display.Name(t.name)
 	if err := t.confirm(ctx, "This deletes "+shown+" and all its data on every node. Only a backup can bring it back.", shown); err != nil {
 		return err
 	}
@@ -109,7 +110,7 @@ func alterStructure(ctx context.Context, t *task) error {
 	case err != nil:
 		return err
 	}
-	text := "altered " + displayName(t.name)
+	text := "altered " + display.Name(t.name)
 	if a != (nodestatus.Alteration{Structure: a.Structure, Name: a.Name, ReadDelay: a.ReadDelay}) {
 		text += "; its replicas move in the background"
 	}
@@ -131,5 +132,5 @@ func moveLeader(ctx context.Context, t *task) error {
 	}
 	result := t.changed("moved")
 	result.Leader = to.String()
-	return emit(t, result, fmt.Sprintf("node %s leads %s", displayName(operands[0]), nameOrID(result.ID, result.Name)))
+	return emit(t, result, fmt.Sprintf("node %s leads %s", display.Name(operands[0]), nameOrID(result.ID, result.Name)))
 }

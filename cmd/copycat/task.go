@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
@@ -85,7 +86,7 @@ func (t *task) readKeyring() error {
 type printableError struct{ error }
 
 func (e printableError) Error() string {
-	return printable(strings.ReplaceAll(e.error.Error(), "\n", "; "))
+	return display.Printable(strings.ReplaceAll(e.error.Error(), "\n", "; "))
 }
 func (e printableError) Unwrap() error { return e.error }
 
@@ -111,7 +112,7 @@ func (t *task) parse(ctx context.Context, operands, text string) ([]string, erro
 		found, _ := request(ctx, t, nodestatus.ResolveStructure, got[0]) // the next request reports a failure
 		t.structure.Name, t.structure.Kind = found.Name, found.Kind
 	}
-	t.name = cmp.Or(t.structure.Name, groupName(t.structure.ID.String()))
+	t.name = cmp.Or(t.structure.Name, display.GroupName(t.structure.ID.String()))
 	return got[1:], nil
 }
 
@@ -170,7 +171,7 @@ func emit[Result any](t *task, result Result, text string) error {
 		if err != nil {
 			return err
 		}
-		text = printableJSON(data)
+		text = display.PrintableJSON(data)
 	}
 	_, err := fmt.Fprintln(t.out, text)
 	return err

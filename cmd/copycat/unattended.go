@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
@@ -32,7 +33,7 @@ func (t *task) onceStarted(ctx context.Context, limit time.Duration, try func() 
 			return err
 		}
 		if first {
-			_, _ = fmt.Fprintln(t.flags.Output(), "waiting for a node to start on", printable(t.dir))
+			_, _ = fmt.Fprintln(t.flags.Output(), "waiting for a node to start on", display.Printable(t.dir))
 		}
 		select {
 		case <-time.After(restartPoll):

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/transport"
 )
@@ -60,7 +61,7 @@ func TestWaitChecksThatTheNodeWouldStartAgain(t *testing.T) {
 	for _, name := range []string{c.dir("node.yaml"), c.dir("cluster.key")} {
 		good, err := os.ReadFile(name)
 		noError(t, err, os.WriteFile(name, []byte("rakc: r1"), 0o600))
-		if health, err := nodestatus.GetHealth.Call(t.Context(), c.dir("a"), time.Second); err != nil || health.Healthy || !strings.Contains(missing(health, nil), "would not return after a restart") {
+		if health, err := nodestatus.GetHealth.Call(t.Context(), c.dir("a"), time.Second); err != nil || health.Healthy || !strings.Contains(statustext.Missing(health, nil), "would not return after a restart") {
 			t.Errorf("with a broken %s: %+v, %v", name, health, err)
 		}
 		noError(t, os.WriteFile(name, good, 0o600))

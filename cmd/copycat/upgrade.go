@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
@@ -42,33 +42,25 @@ func upgrade(ctx context.Context, t *task) error {
 	if c.Upgrade == nil {
 		return fmt.Errorf("%w: this node runs an earlier release: ask a node that has been upgraded", errors.ErrUnsupported)
 	}
-	var out printer
+	var out display.Printer
 	printVersions(&out, c.Nodes)
-	out.line("")
+	out.Line("")
 	printUpgrade(&out, c.Upgrade)
 	text := out.String()
 	return emit(t, upgradeReport{*c.Upgrade, c.Nodes}, text[:len(text)-1])
 }
 
-func printVersions(out *printer, nodes []clusterstatus.Node) {
-	out.row("DATA CENTER", "NODE", "NAME", "LEVEL", "VERSION", "STATE")
+func printVersions(out *display.Printer, nodes []clusterstatus.Node) {
+	out.Row("DATA CENTER", "NODE", "NAME", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
-		out.row(known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), levelText(n.Level), cmp.Or(n.Version, "-"), n.State)
+		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Level(n.Level), cmp.Or(n.Version, "-"), n.State)
 	}
 }
 
 // printUpgrade prints nothing for a node of an earlier release.
-func printUpgrade(out *printer, u *clusterstatus.Upgrade) {
+func printUpgrade(out *display.Printer, u *clusterstatus.Upgrade) {
 	if u != nil {
-		out.row("rollback", u.Rollback)
-		out.row("upgrade", u.Next)
+		out.Row("rollback", u.Rollback)
+		out.Row("upgrade", u.Next)
 	}
-}
-
-// levelText returns "-" for an unknown feature level.
-func levelText(level *uint32) string {
-	if level == nil {
-		return "-"
-	}
-	return strconv.FormatUint(uint64(*level), 10)
 }

@@ -7,14 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
-	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
 const (
@@ -24,8 +24,6 @@ const (
 	// to see soon what is missing.
 	firstPatience = 3 * time.Second
 	lastPatience  = 24 * time.Second
-	// maxLacks bounds the lines that say what the structures lack.
-	maxLacks = 5
 )
 
 // wait returns when every structure of a running node can do without a node.
@@ -54,15 +52,15 @@ func wait(ctx context.Context, t *task) error {
 		case errors.Is(err, fs.ErrPermission), errors.Is(err, errCredentials): // waiting does not help
 			return err
 		case errors.As(err, new(*nodestatus.StartingError)):
-			now = printable(err.Error())
+			now = display.Printable(err.Error())
 		case errors.Is(err, nodestatus.ErrNotRunning):
-			now = "waiting for a node to start on " + printable(t.dir)
+			now = "waiting for a node to start on " + display.Printable(t.dir)
 		case err != nil:
 			now = err.Error()
 		case h.Starting != "": // the rest follows from that
 			now = describeStart(t.dir, h.Starting)
 		default:
-			now = missing(h, knownNodes(ctx, t.dir))
+			now = statustext.Missing(h, knownNodes(ctx, t.dir))
 		}
 		if now != said {
 			_, _ = fmt.Fprintln(t.out, now)
@@ -81,7 +79,7 @@ func wait(ctx context.Context, t *task) error {
 // describeStart says what a node that already answers still waits for, in the words for one that does not.
 func describeStart(dir, stage string) string {
 	starting := nodestatus.StartingError{Dir: dir, Stage: stage}
-	return printable(starting.Error())
+	return display.Printable(starting.Error())
 }
 
 // knownNodes includes the nodes that gossip has forgotten. Without an answer, the nodes appear by their IDs.
@@ -90,7 +88,7 @@ func knownNodes(ctx context.Context, dir string) []clusterstatus.Node {
 	ctx, cancel := context.WithTimeout(ctx, waitPause) // a survey waits for seconds if a node has just stopped
 	defer cancel()
 	c, _ := nodestatus.GetCluster.Call(ctx, dir, struct{}{})
-	return gossipedNodes(withSurvey(s, c))
+	return statustext.GossipedNodes(statustext.WithSurvey(s, c))
 }
 
 // warn says what healthy does not: the warning conditions, and how many
@@ -100,7 +98,7 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	if err != nil {
 		return // what was waited for is true all the same
 	}
-	_, _ = fmt.Fprint(out, describeConditions(s.Conditions, gossipedNodes(s)))
+	_, _ = fmt.Fprint(out, statustext.DescribeConditions(s.Conditions, statustext.GossipedNodes(s)))
 	if s.Starting != "" {
 		_, _ = fmt.Fprintln(out, describeStart(dir, s.Starting))
 	}
@@ -109,43 +107,11 @@ func warn(ctx context.Context, dir string, out io.Writer) {
 	}
 	lone := 0
 	for _, g := range s.Structures {
-		if voters, _ := countVoters(g); voters == 1 && slices.ContainsFunc(g.Members, func(m nodestatus.Member) bool { return m.Voter && m.NodeID == s.NodeID }) {
+		if voters, _ := statustext.CountVoters(g); voters == 1 && slices.ContainsFunc(g.Members, func(m nodestatus.Member) bool { return m.Voter && m.NodeID == s.NodeID }) {
 			lone++
 		}
 	}
 	if lone > 0 {
 		_, _ = fmt.Fprintf(out, "%s while this node is down\n", english.Plural(lone, "structure has its only voter here: it stops", "structures have their only voter here: they stop"))
 	}
-}
-
-// describeConditions returns a node's conditions as lines for a terminal, with the nodes that are down as one cause.
-func describeConditions(own []condition.Condition, nodes []clusterstatus.Node) string {
-	var out printer
-	labels := labelNodes(nodes)
-	conditions := onNode("", own)
-	if outage := clusterstatus.FindOutage(nodes, conditions); slices.ContainsFunc(conditions, outage.Explains) {
-		conditions = printCause(&out, outage.Cause, outage, conditions, labels)
-	}
-	printConditions(&out, conditions, labels)
-	return strings.TrimPrefix(out.String(), "\n")
-}
-
-// missing lists the critical conditions, and says what the node waits for and what the structures lack.
-func missing(h nodestatus.Health, nodes []clusterstatus.Node) string {
-	text := describeConditions(h.Conditions, nodes)
-	if h.Waits != "" {
-		text += printable(labelNodes(nodes).shorten(h.Waits)) + "\n"
-	}
-	if len(h.Left) == 0 && text != "" {
-		return strings.TrimSuffix(text, "\n")
-	}
-	text += english.Plural(len(h.Left), "structure is not healthy", "structures are not healthy")
-	for i, same := range groupBy(h.Left, func(l nodestatus.Lack) string { return l.Lacks }) {
-		if i == maxLacks {
-			return text + "\n  …"
-		}
-		subjects := distinct(same, func(l nodestatus.Lack) string { return subjectName(l.ID, l.Name) + " (" + l.Role + ")" })
-		text += "\n  " + printable(someOf(subjects)+": "+labelNodes(nodes).shorten(same[0].Lacks))
-	}
-	return text
 }

@@ -1,12 +1,14 @@
-package main
+package statustext
 
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
@@ -18,18 +20,26 @@ const (
 	maxShownNotes = 10
 )
 
+// ShowNode prints the status of a node with its survey c, which has failed if surveyErr is not nil.
+func ShowNode(w io.Writer, asJSON, verbose bool, s nodestatus.Status, c clusterstatus.Cluster, surveyErr error) error {
+	view := viewFromNode(s, c, surveyErr)
+	return display.Show(w, asJSON, withClusterKeys(WithSurvey(s, view), c, surveyErr), func(out *display.Printer, all statusWithKeys) {
+		printNode(out, all, view, verbose)
+	})
+}
+
 // printNode prints the status of a node. view is the cluster as that node sees it.
-func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, verbose bool) {
+func printNode(out *display.Printer, all statusWithKeys, view clusterstatus.Cluster, verbose bool) {
 	s := all.Status
-	labels := labelNodes(gossipedNodes(s))
+	labels := labelNodes(GossipedNodes(s))
 	unexplained := printVerdict(out, view)
 	if s.Starting != "" {
-		out.row("starting", s.Starting)
+		out.Row("starting", s.Starting)
 	}
 	if verbose {
 		printFeatures(out, &all.Keys, view, verbose)
 		printEveryCondition(out, view.Conditions, labels)
-		out.line("")
+		out.Line("")
 		printStatus(out, s)
 		return
 	}
@@ -42,32 +52,32 @@ func printNode(out *printer, all statusWithKeys, view clusterstatus.Cluster, ver
 	printReplicas(out, s, labels)
 	printNotes(out, s, labels, view.Cause != nil)
 	if view.Health != clusterstatus.Healthy {
-		out.line("\ncopycat status -verbose shows every condition and replica.")
+		out.Line("\ncopycat status -verbose shows every condition and replica.")
 	}
 }
 
-func printIdentity(out *printer, s nodestatus.Status, labels nodeLabels) {
-	out.row("node", strings.TrimSpace(s.Name+" "+s.NodeID)+" in "+known(s.DataCenter))
-	out.row("cluster", s.ClusterID)
+func printIdentity(out *display.Printer, s nodestatus.Status, labels nodeLabels) {
+	out.Row("node", strings.TrimSpace(s.Name+" "+s.NodeID)+" in "+display.Known(s.DataCenter))
+	out.Row("cluster", s.ClusterID)
 	if s.Storage != "" {
-		out.row("storage", s.Storage)
+		out.Row("storage", s.Storage)
 	}
 	if s.WrongCluster != "" {
-		out.row("peers", s.WrongCluster)
+		out.Row("peers", s.WrongCluster)
 	}
 	if s.Archive != nil {
-		out.row("archive", fmt.Sprintf("%.0fs behind, written by %s", s.Archive.Lag, labels.of(cmp.Or(s.Archive.Archiver, "no node"))))
+		out.Row("archive", fmt.Sprintf("%.0fs behind, written by %s", s.Archive.Lag, labels.of(cmp.Or(s.Archive.Archiver, "no node"))))
 	}
 	if s.Leaving {
-		out.row("leaving", fmt.Sprintf("%d replicas are still here", len(s.Structures)))
+		out.Row("leaving", fmt.Sprintf("%d replicas are still here", len(s.Structures)))
 	}
 	if s.Leaving && s.LeaveWaits != "" {
-		out.row("leaving", labels.shorten(s.LeaveWaits))
+		out.Row("leaving", labels.shorten(s.LeaveWaits))
 	}
 }
 
 // printUnused names the structures of which the node keeps an unused replica.
-func printUnused(out *printer, state string, kept []nodestatus.Kept, s nodestatus.Status, view clusterstatus.Cluster) {
+func printUnused(out *display.Printer, state string, kept []nodestatus.Kept, s nodestatus.Status, view clusterstatus.Cluster) {
 	if len(kept) == 0 {
 		return
 	}
@@ -78,17 +88,17 @@ func printUnused(out *printer, state string, kept []nodestatus.Kept, s nodestatu
 	for _, g := range s.Structures {
 		nameOf[g.ID] = cmp.Or(g.Name, nameOf[g.ID])
 	}
-	subjects := distinct(kept, func(k nodestatus.Kept) string { return cmp.Or(subjectName(k.ID, nameOf[k.ID]), unknownName) })
-	out.row("unused", state+" replicas of "+someOf(subjects)+"; copycat purge removes them")
+	subjects := distinct(kept, func(k nodestatus.Kept) string { return cmp.Or(subjectName(k.ID, nameOf[k.ID]), display.UnknownName) })
+	out.Row("unused", state+" replicas of "+someOf(subjects)+"; copycat purge removes them")
 }
 
 // printPeers shows each node by its name, or by its ID if commands cannot find it by a name.
-func printPeers(out *printer, s nodestatus.Status, upgrading bool) {
-	unique := clusterstatus.UniqueNames(gossipedNodes(s))
+func printPeers(out *display.Printer, s nodestatus.Status, upgrading bool) {
+	unique := clusterstatus.UniqueNames(GossipedNodes(s))
 	nodes := slices.SortedStableFunc(slices.Values(s.Nodes), func(a, b nodestatus.Node) int {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Name, b.Name), cmp.Compare(a.NodeID, b.NodeID))
 	})
-	out.heading("NODE", "DATA CENTER", "ADDRESS", "STATE")
+	out.Heading("NODE", "DATA CENTER", "ADDRESS", "STATE")
 	for _, n := range nodes {
 		state := strings.TrimSpace(remark(n))
 		switch {
@@ -98,9 +108,9 @@ func printPeers(out *printer, s nodestatus.Status, upgrading bool) {
 			state = "up"
 		}
 		if upgrading {
-			state += ", feature level " + levelText(n.Level)
+			state += ", feature level " + display.Level(n.Level)
 		}
-		out.row(nodeCell(n.NodeID, n.Name, unique), known(n.DataCenter), known(n.Address), state)
+		out.Row(nodeCell(n.NodeID, n.Name, unique), display.Known(n.DataCenter), display.Known(n.Address), state)
 	}
 }
 
@@ -116,9 +126,9 @@ func nodeCell(node, name string, unique clusterstatus.NodeNames) string {
 }
 
 // printReplicas prints a line for each replica on the node. If there are too many, those in trouble come first.
-func printReplicas(out *printer, s nodestatus.Status, labels nodeLabels) {
+func printReplicas(out *display.Printer, s nodestatus.Status, labels nodeLabels) {
 	if len(s.Structures) == 0 {
-		out.line("\nThis node has no replicas.")
+		out.Line("\nThis node has no replicas.")
 		return
 	}
 	structures := shardsUnderStores(s.Structures)
@@ -126,7 +136,7 @@ func printReplicas(out *printer, s nodestatus.Status, labels nodeLabels) {
 		troubled := slices.DeleteFunc(slices.Clone(structures), func(g nodestatus.Structure) bool { return !isTroubled(g) })
 		structures = slices.Concat(troubled, slices.DeleteFunc(structures, isTroubled))[:maxShownReplicas]
 	}
-	out.heading("STRUCTURE", "ROLE HERE", "LEADER", "VOTERS UP", "LAG")
+	out.Heading("STRUCTURE", "ROLE HERE", "LEADER", "VOTERS UP", "LAG")
 	for _, g := range structures {
 		leader := labels.of(g.Leader)
 		lag := strconv.FormatUint(worstLag(g), 10)
@@ -136,20 +146,20 @@ func printReplicas(out *printer, s nodestatus.Status, labels nodeLabels) {
 		if g.Leader == "" && runs(g) {
 			leader = "NO LEADER"
 		}
-		voters, dead := countVoters(g)
+		voters, dead := CountVoters(g)
 		name := subjectName(g.ID, g.Name)
 		if g.Deleted { // its successor may have the same name
 			name += " (deleted)"
 		}
-		out.row(name, g.Role, leader, fmt.Sprintf("%d/%d", voters-dead, voters), lag)
+		out.Row(name, g.Role, leader, fmt.Sprintf("%d/%d", voters-dead, voters), lag)
 	}
 	if more := len(s.Structures) - len(structures); more > 0 {
-		out.line("and %d more; copycat status -verbose lists all", more)
+		out.Line("and %d more; copycat status -verbose lists all", more)
 	}
 }
 
 func isTroubled(g nodestatus.Structure) bool {
-	_, dead := countVoters(g)
+	_, dead := CountVoters(g)
 	return g.Leader == "" || dead > 0 || g.LastError != ""
 }
 
@@ -165,7 +175,7 @@ func worstLag(g nodestatus.Structure) uint64 {
 }
 
 // printNotes prints each remark about the replicas once, with the structures to which it applies.
-func printNotes(out *printer, s nodestatus.Status, labels nodeLabels, causeShown bool) {
+func printNotes(out *display.Printer, s nodestatus.Status, labels nodeLabels, causeShown bool) {
 	type note struct{ subject, text string }
 	var notes []note
 	other := otherSite(s)
@@ -177,19 +187,19 @@ func printNotes(out *printer, s nodestatus.Status, labels nodeLabels, causeShown
 	}
 	groups := groupBy(notes, func(n note) string { return n.text })
 	if len(groups) > 0 {
-		out.line("")
+		out.Line("")
 	}
 	for _, same := range groups[:min(len(groups), maxShownNotes)] {
-		out.row(someOf(distinct(same, func(n note) string { return n.subject })) + ": " + same[0].text)
+		out.Row(someOf(distinct(same, func(n note) string { return n.subject })) + ": " + same[0].text)
 	}
 	if more := len(groups) - maxShownNotes; more > 0 {
-		out.line("and %d more; copycat status -verbose lists all", more)
+		out.Line("and %d more; copycat status -verbose lists all", more)
 	}
 }
 
 // notesOn returns what is unusual about a replica. It leaves out a lost quorum whose cause has been shown.
 func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes []string) {
-	voters, dead := countVoters(g)
+	voters, dead := CountVoters(g)
 	majorityDead := dead > 0 && 2*dead >= voters
 	explained := causeShown && majorityDead && runs(g)
 	if g.Leader == "" && !explained {

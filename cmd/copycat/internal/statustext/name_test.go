@@ -1,14 +1,15 @@
-package main
+package statustext
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 )
 
 func TestStatusShowsNamesAsText(t *testing.T) {
-	var out printer
+	var out display.Printer
 	printStatus(&out, nodestatus.Status{Name: "zürich-1", Nodes: []nodestatus.Node{{Name: "peer\x1b[2J"}}})
 	for _, want := range []string{"name     zürich-1\n", `"peer\x1b[2J"`} {
 		if !strings.Contains(out.String(), want) {
@@ -21,7 +22,7 @@ func TestStatusShowsNamesAsText(t *testing.T) {
 func TestStatusEscapesPlaces(t *testing.T) {
 	t.Parallel()
 	const place = "oslo\u202e"
-	var out printer
+	var out display.Printer
 	printStatus(&out, nodestatus.Status{
 		DataCenter: place, Rack: place, Nodes: []nodestatus.Node{{DataCenter: place, Rack: place}},
 		Structures: []nodestatus.Structure{{Leader: "a", LeaderDataCenter: place, Members: []nodestatus.Member{{DataCenter: place}}}},

@@ -1,9 +1,10 @@
-package main
+package statustext
 
 import (
 	"fmt"
 	"strings"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
@@ -28,15 +29,15 @@ func withClusterKeys(s nodestatus.Status, c clusterstatus.Cluster, err error) st
 	return statusWithKeys{s, keys, nil, nil}
 }
 
-// printKeys adds a line about the cluster's keys, unless it needs none.
-func printKeys(out *printer, k clusterstatus.Keys) {
+// PrintKeys adds a line about the cluster's keys, unless it needs none.
+func PrintKeys(out *display.Printer, k clusterstatus.Keys) {
 	if text := k.String(); text != "" {
-		out.line("\nkeys     %s", printable(text))
+		out.Line("\nkeys     %s", display.Printable(text))
 	}
 }
 
-// keysCell lists a structure's keys.
-func keysCell[Key ~uint32](keys []Key, unknown bool) string {
+// KeysCell lists a structure's keys.
+func KeysCell[Key ~uint32](keys []Key, unknown bool) string {
 	var words []string
 	for _, key := range keys {
 		words = append(words, fmt.Sprint(key))
@@ -48,12 +49,4 @@ func keysCell[Key ~uint32](keys []Key, unknown bool) string {
 		return "-"
 	}
 	return strings.Join(words, ",")
-}
-
-// neededKeys continues a line about a structure in a backup.
-func neededKeys[Key ~uint32](keys []Key) (text string) {
-	for i, key := range keys {
-		text += fmt.Sprintf("%s key %d", strings.Repeat(",", min(i, 1)), key)
-	}
-	return text
 }

@@ -1,4 +1,4 @@
-package main
+package statustext
 
 import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"

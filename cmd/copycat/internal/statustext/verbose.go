@@ -1,4 +1,4 @@
-package main
+package statustext
 
 import (
 	"cmp"
@@ -11,50 +11,51 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // printStatus prints everything that a node knows, for -verbose.
-func printStatus(out *printer, s nodestatus.Status) {
-	out.line("node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s, gossip %s", s.NodeID, s.Incarnation, s.ClusterID, printable(s.DataCenter), printable(s.Rack), s.Address, s.Gossip)
+func printStatus(out *display.Printer, s nodestatus.Status) {
+	out.Line("node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s, gossip %s", s.NodeID, s.Incarnation, s.ClusterID, display.Printable(s.DataCenter), display.Printable(s.Rack), s.Address, s.Gossip)
 	if s.Name != "" {
-		out.line("name     %s", printable(s.Name))
+		out.Line("name     %s", display.Printable(s.Name))
 	}
 	if s.Storage != "" {
-		out.line("storage  %s", printable(s.Storage))
+		out.Line("storage  %s", display.Printable(s.Storage))
 	}
 	if s.WrongCluster != "" {
-		out.line("peers    %s", printable(s.WrongCluster))
+		out.Line("peers    %s", display.Printable(s.WrongCluster))
 	}
 	if s.Archive != nil {
-		out.line("archive  %.0fs behind, written by %s", s.Archive.Lag, cmp.Or(printable(s.Archive.Archiver), "no node"))
+		out.Line("archive  %.0fs behind, written by %s", s.Archive.Lag, cmp.Or(display.Printable(s.Archive.Archiver), "no node"))
 	}
 	if s.Leaving {
-		out.line("leaving  %d replicas are still here", len(s.Structures))
+		out.Line("leaving  %d replicas are still here", len(s.Structures))
 		if s.LeaveWaits != "" {
-			out.line("leaving  %s", printable(s.LeaveWaits))
+			out.Line("leaving  %s", display.Printable(s.LeaveWaits))
 		}
 	}
-	out.line("")
-	out.row("DATA CENTER", "NODE", "RACK", "ALIVE", "LEVEL", "ADDRESS")
+	out.Line("")
+	out.Row("DATA CENTER", "NODE", "RACK", "ALIVE", "LEVEL", "ADDRESS")
 	nodes := slices.Clone(s.Nodes)
 	slices.SortStableFunc(nodes, func(a, b nodestatus.Node) int {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
-		out.row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), levelText(n.Level), n.Address+quotedName(n)+remark(n))
+		out.Row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), display.Level(n.Level), n.Address+quotedName(n)+remark(n))
 	}
 	printPlaces(out, s)
 	if len(s.SetAside)+len(s.Superseded) > 0 {
-		out.line("\nunused replicas; copycat purge removes them")
+		out.Line("\nunused replicas; copycat purge removes them")
 	}
 	for _, k := range s.SetAside {
-		out.line("  quarantined  %s replica %d: %s", cmp.Or(groupName(k.ID), unknownName), k.Replica, printable(k.Why))
+		out.Line("  quarantined  %s replica %d: %s", cmp.Or(display.GroupName(k.ID), display.UnknownName), k.Replica, display.Printable(k.Why))
 	}
 	for _, k := range s.Superseded {
-		out.line("  superseded   %s@%s", cmp.Or(groupName(k.ID), unknownName), k.Incarnation)
+		out.Line("  superseded   %s@%s", cmp.Or(display.GroupName(k.ID), display.UnknownName), k.Incarnation)
 	}
 	alive, hosts := 0, map[string]string{}
 	for _, n := range s.Nodes {
@@ -93,7 +94,7 @@ func remark(n nodestatus.Node) string {
 	case n.Leaving:
 		return "  has left"
 	case !n.Alive && !n.Since.IsZero():
-		return "  not seen since " + timestamp(n.Since)
+		return "  not seen since " + display.Timestamp(n.Since)
 	case n.Silent:
 		return "  does not answer"
 	case n.Drained:
@@ -114,7 +115,7 @@ type place struct {
 
 // printPlaces sums up, for each data center, the replicas of the structures that
 // have one on this node. Who leads a structure knows how far its others are behind.
-func printPlaces(out *printer, s nodestatus.Status) {
+func printPlaces(out *display.Printer, s nodestatus.Status) {
 	sums, led, unled, idle := make(map[string]*place), 0, 0, 0
 	for _, n := range s.Nodes {
 		sums[n.DataCenter] = &place{}
@@ -137,20 +138,20 @@ func printPlaces(out *printer, s nodestatus.Status) {
 			p.add(m)
 		}
 	}
-	out.line("\n%s a replica here. This node leads %d: it knows the lag only of those.", english.Plural(len(s.Structures), "structure has", "structures have"), led)
+	out.Line("\n%s a replica here. This node leads %d: it knows the lag only of those.", english.Plural(len(s.Structures), "structure has", "structures have"), led)
 	if unled > 0 {
-		out.line("%d of them have NO LEADER: changes to them wait.", unled)
+		out.Line("%d of them have NO LEADER: changes to them wait.", unled)
 	}
 	if idle > 0 {
-		out.line("%d of the replicas here DO NOT RUN: they have stopped, or wait for a snapshot.", idle)
+		out.Line("%d of the replicas here DO NOT RUN: they have stopped, or wait for a snapshot.", idle)
 	}
-	out.row("DATA CENTER", "VOTERS", "LEARNERS", "LEADERS", "ON DEAD NODES", "BEHIND", "WORST LAG")
+	out.Row("DATA CENTER", "VOTERS", "LEARNERS", "LEADERS", "ON DEAD NODES", "BEHIND", "WORST LAG")
 	for _, dc := range slices.Sorted(maps.Keys(sums)) {
 		p, behind, worst := sums[dc], "-", "-"
 		if p.known > 0 {
 			behind, worst = strconv.Itoa(p.behind), strconv.FormatUint(p.worst, 10)
 		}
-		out.row(known(dc), p.voters, p.learners, p.leaders, p.dead, behind, worst)
+		out.Row(display.Known(dc), p.voters, p.learners, p.leaders, p.dead, behind, worst)
 	}
 }
 
@@ -175,8 +176,8 @@ func (p *place) add(m nodestatus.Member) {
 	}
 }
 
-// countVoters counts the voters of a structure, and those whose nodes are not there.
-func countVoters(g nodestatus.Structure) (voters, dead int) {
+// CountVoters counts the voters of a structure, and those whose nodes are not there.
+func CountVoters(g nodestatus.Structure) (voters, dead int) {
 	for _, m := range g.Members {
 		if m.Voter {
 			voters++
@@ -195,12 +196,12 @@ func runs(g nodestatus.Structure) bool {
 
 // unled says how bad it is that a structure has no leader, and what to do.
 func unled(g nodestatus.Structure) string {
-	voters, dead := countVoters(g)
+	voters, dead := CountVoters(g)
 	switch {
 	case !runs(g):
 		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
 	case dead > 0 && 2*dead >= voters && g.NeedsSite != "":
-		return fmt.Sprintf("no leader, so changes wait: start or reconnect the nodes in %s. If that site is lost, take over here: copycat promote -h", printable(g.NeedsSite))
+		return fmt.Sprintf("no leader, so changes wait: start or reconnect the nodes in %s. If that site is lost, take over here: copycat promote -h", display.Printable(g.NeedsSite))
 	case dead > 0 && 2*dead >= voters:
 		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are permanently lost: copycat recover -h"
 	case g.QuorumLost:
@@ -211,58 +212,58 @@ func unled(g nodestatus.Structure) string {
 
 // everyNodeVotes reports whether g is the catalog, and waits only for more nodes than the cluster needs.
 func everyNodeVotes(g nodestatus.Structure, alive int) bool {
-	voters, dead := countVoters(g)
+	voters, dead := CountVoters(g)
 	complete := voters >= 3 && voters == alive && dead == 0
 	return g.Catalog && complete && strings.HasSuffix(g.Waits, "too few nodes")
 }
 
 // printStructure prints what is known of a structure. alive is how many nodes are.
-func printStructure(out *printer, g nodestatus.Structure, alive int) {
-	out.line("\n%s@%s%s  %s, replica %d, term %d", groupName(g.ID), g.Incarnation, named(g.Name), g.Role, g.Replica, g.Term)
+func printStructure(out *display.Printer, g nodestatus.Structure, alive int) {
+	out.Line("\n%s@%s%s  %s, replica %d, term %d", display.GroupName(g.ID), g.Incarnation, display.Named(g.Name), g.Role, g.Replica, g.Term)
 	if g.Leader == "" {
-		out.line("  %s", unled(g))
+		out.Line("  %s", unled(g))
 	} else {
-		out.line("  leader %s in %s", g.Leader+named(g.LeaderName), known(g.LeaderDataCenter))
+		out.Line("  leader %s in %s", g.Leader+display.Named(g.LeaderName), display.Known(g.LeaderDataCenter))
 	}
 	if g.Joint {
-		out.line("  the voters are changing: a majority of those before the change is needed too")
+		out.Line("  the voters are changing: a majority of those before the change is needed too")
 	}
 	if g.Deleted {
-		out.line("  deleted: this replica is about to be removed")
+		out.Line("  deleted: this replica is about to be removed")
 	}
 	lag := "unknown" // without a leader, the commit index here may be far behind
 	if g.Leader != "" {
 		lag = strconv.FormatUint(g.Lag, 10)
 	}
-	out.line("  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
+	out.Line("  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
 	if g.ReadDelay > 0 {
-		out.line("  read delay %s", g.ReadDelay)
+		out.Line("  read delay %s", g.ReadDelay)
 	}
 	if len(g.OldKeys) > 0 {
-		out.line("  encrypted with key %d; old keys %v are still needed on nodes %v", g.Key, g.OldKeys, g.OldKeysOn)
+		out.Line("  encrypted with key %d; old keys %v are still needed on nodes %v", g.Key, g.OldKeys, g.OldKeysOn)
 	} else if g.Key != 0 {
-		out.line("  encrypted with key %d", g.Key)
+		out.Line("  encrypted with key %d", g.Key)
 	}
 	if g.Waits != "" {
 		fine := ""
 		if everyNodeVotes(g, alive) {
 			fine = " (this is fine: every node votes)"
 		}
-		out.line("  waits: %s%s", printable(g.Waits), fine)
+		out.Line("  waits: %s%s", display.Printable(g.Waits), fine)
 	}
 	if g.LastError != "" {
-		out.line("  last error: %s", printable(g.LastError))
+		out.Line("  last error: %s", display.Printable(g.LastError))
 	}
 	for _, m := range slices.SortedStableFunc(slices.Values(g.Members), func(a, b nodestatus.Member) int { return cmp.Compare(a.DataCenter, b.DataCenter) }) {
-		kind := memberKind(m.Voter)
+		kind := display.MemberKind(m.Voter)
 		if m.Leader {
 			kind += ", leads"
 		}
-		cells := []any{"  " + known(m.DataCenter), fmt.Sprint("replica ", m.Replica), m.NodeID + named(m.NodeName), kind, "lag " + lagText(m.Lag)}
+		cells := []any{"  " + display.Known(m.DataCenter), fmt.Sprint("replica ", m.Replica), m.NodeID + display.Named(m.NodeName), kind, "lag " + lagText(m.Lag)}
 		if h := health(g, m); h != "" {
 			cells = append(cells, h)
 		}
-		out.row(cells...)
+		out.Row(cells...)
 	}
 }
 
@@ -298,8 +299,6 @@ func health(g nodestatus.Structure, m nodestatus.Member) string {
 
 // seconds rounds up: what is left is not over.
 func seconds(s float64) string { return fmt.Sprintf("%.0f s", math.Ceil(s)) }
-
-func known(place string) string { return cmp.Or(printable(place), "?") }
 
 func yes(b bool) string {
 	if b {

@@ -1,4 +1,4 @@
-package main
+package statustext
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -44,7 +45,7 @@ func subjectName(structure, name string) string {
 	if structure == catalog.ID.String() || structure == "catalog" {
 		return "the catalog"
 	}
-	return cmp.Or(displayName(name), structure)
+	return cmp.Or(display.Name(name), structure)
 }
 
 // someOf joins the first names, and counts the rest.
@@ -78,8 +79,8 @@ func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
 	return groups
 }
 
-// gossipedNodes describes the nodes as one node sees them, without a survey.
-func gossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
+// GossipedNodes describes the nodes as one node sees them, without a survey.
+func GossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
 	for _, n := range s.Nodes {
 		node := clusterstatus.Node{ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, NonVoting: n.NonVoting, State: clusterstatus.Up}
 		switch {
@@ -107,7 +108,7 @@ func onNode(node string, conditions []condition.Condition) (all []clusterstatus.
 func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error) clusterstatus.Cluster {
 	own := onNode(s.NodeID, s.Conditions)
 	if surveyErr != nil {
-		c = clusterstatus.Cluster{Health: unknownHealth, Nodes: gossipedNodes(s)}
+		c = clusterstatus.Cluster{Health: unknownHealth, Nodes: GossipedNodes(s)}
 		c.Cause = clusterstatus.FindOutage(c.Nodes, own).Cause
 	}
 	others := slices.DeleteFunc(slices.Clone(c.Conditions), func(o clusterstatus.Condition) bool { return o.Node == s.NodeID })
@@ -123,9 +124,9 @@ func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error)
 	return c
 }
 
-// withSurvey corrects a node's status by its survey. Gossip notices a stopped node seconds later than a survey
+// WithSurvey corrects a node's status by its survey. Gossip notices a stopped node seconds later than a survey
 // does, and forgets it after some minutes.
-func withSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status {
+func WithSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status {
 	s.Nodes = slices.Clone(s.Nodes)
 	silent := make(map[string]bool)
 	for _, n := range c.Nodes {
@@ -175,18 +176,18 @@ func findings(c clusterstatus.Cluster) string {
 }
 
 // printVerdict prints the cluster's health and its cause. It returns the conditions that the cause does not explain.
-func printVerdict(out *printer, c clusterstatus.Cluster) (others []clusterstatus.Condition) {
-	out.row("health", strings.TrimSuffix(string(c.Health)+": "+findings(c), ": "))
+func printVerdict(out *display.Printer, c clusterstatus.Cluster) (others []clusterstatus.Condition) {
+	out.Row("health", strings.TrimSuffix(string(c.Health)+": "+findings(c), ": "))
 	return printCause(out, c.Cause, clusterstatus.FindOutage(c.Nodes, c.Conditions), c.Conditions, labelNodes(c.Nodes))
 }
 
 // printCause prints a cause, which may be nil, and names its effects. It returns the other conditions.
-func printCause(out *printer, cause *clusterstatus.Cause, outage clusterstatus.Outage, conditions []clusterstatus.Condition, labels nodeLabels) []clusterstatus.Condition {
+func printCause(out *display.Printer, cause *clusterstatus.Cause, outage clusterstatus.Outage, conditions []clusterstatus.Condition, labels nodeLabels) []clusterstatus.Condition {
 	if cause == nil {
 		return conditions
 	}
-	out.row("cause", labels.shorten(cause.Text))
-	out.row("remedy", cause.Remedy)
+	out.Row("cause", labels.shorten(cause.Text))
+	out.Row("remedy", cause.Remedy)
 	var effects, others []clusterstatus.Condition
 	for _, c := range conditions {
 		if outage.Explains(c) {
@@ -200,7 +201,7 @@ func printCause(out *printer, cause *clusterstatus.Cause, outage clusterstatus.O
 		kinds = append(kinds, string(same[0].Kind)+ofSubjects(same))
 	}
 	if len(kinds) > 0 {
-		out.row("effects", strings.Join(kinds, "; "))
+		out.Row("effects", strings.Join(kinds, "; "))
 	}
 	return others
 }
@@ -214,16 +215,29 @@ func upgradeMatters(u *clusterstatus.Upgrade) bool {
 }
 
 // printFeatures prints the keys, the standby site and the upgrade, as far as the cluster has them.
-func printFeatures(out *printer, keys *clusterstatus.Keys, c clusterstatus.Cluster, verbose bool) {
+func printFeatures(out *display.Printer, keys *clusterstatus.Keys, c clusterstatus.Cluster, verbose bool) {
 	labels := labelNodes(c.Nodes)
 	if keys != nil && keys.String() != "" {
-		out.row("keys", labels.shorten(keys.String()))
+		out.Row("keys", labels.shorten(keys.String()))
 	}
 	for _, line := range c.Standby.Lines() {
-		out.row("standby", line)
+		out.Row("standby", line)
 	}
 	if c.Upgrade != nil && (verbose || upgradeMatters(c.Upgrade)) {
-		out.row("rollback", labels.shorten(c.Upgrade.Rollback))
-		out.row("upgrade", c.Upgrade.Next)
+		out.Row("rollback", labels.shorten(c.Upgrade.Rollback))
+		out.Row("upgrade", c.Upgrade.Next)
 	}
+}
+
+// FirstCause returns the health of an unhealthy cluster and its first cause, as one line.
+func FirstCause(c clusterstatus.Cluster) string {
+	why := findings(c) + "; the status page has the details"
+	switch {
+	case c.Cause != nil:
+		why = c.Cause.Text + " " + c.Cause.Remedy
+	case len(c.Conditions) > 0:
+		first := c.Conditions[0]
+		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause, first.Remedy)
+	}
+	return display.Printable(string(c.Health) + ": " + labelNodes(c.Nodes).shorten(why))
 }
