@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/supervisor"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
@@ -74,10 +75,10 @@ func runLocked(ctx context.Context, t *task) error {
 // the command has started ends the wait, and later ones go to the command.
 func (t *task) runUnderLock(ctx context.Context, r lockRequest, command []string) error {
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, exitSignals()...)
+	signal.Notify(signals, supervisor.ExitSignals()...)
 	defer signal.Stop(signals)
 	defer t.closeCopy(ctx)
-	waiting, stop := signal.NotifyContext(ctx, exitSignals()...)
+	waiting, stop := signal.NotifyContext(ctx, supervisor.ExitSignals()...)
 	started := false
 	err := t.holdLock(waiting, r, func(lost, expired context.Context, token uint64) error {
 		if len(signals) > 0 {
@@ -91,9 +92,9 @@ func (t *task) runUnderLock(ctx context.Context, r lockRequest, command []string
 		return err
 	}
 	s := (<-signals).(syscall.Signal)
-	code := signalCode(s)
-	if s == syscall.SIGINT && hasTerminal() {
-		code = exitInterrupted
+	code := supervisor.SignalCode(s)
+	if s == syscall.SIGINT && supervisor.HasTerminal() {
+		code = supervisor.ExitInterrupted
 	}
 	return exitError{fmt.Errorf("the command has not run: %v", s), code}
 }
@@ -195,4 +196,44 @@ func (t *task) holdLock(ctx context.Context, r lockRequest, work lockedWork) err
 		return exitError{err, exitLocked}
 	}
 	return err
+}
+
+// runChild runs a command as a lockedWork, and passes on signals and its exit code.
+func (t *task) runChild(lost, expired context.Context, signals <-chan os.Signal, token uint64, command []string, commandOnly bool) error {
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Env = append(os.Environ(), fmt.Sprint("COPYCAT_LOCK_TOKEN=", token))
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = t.in, t.out, t.flags.Output(), time.Second
+	if checked, ok := t.out.(*checkedOutput); ok {
+		cmd.Stdout = checked.Writer // a file is inherited, so that a terminal stays one
+	}
+	messages := make(chan os.Signal, 4)
+	defer signal.Stop(messages)
+	for _, s := range supervisor.UserSignals() { // Notify would take an empty list for all signals
+		signal.Notify(messages, s)
+	}
+	c, err := supervisor.Start(cmd, commandOnly)
+	if err != nil {
+		return err
+	}
+	exited := make(chan error, 1)
+	go func() { exited <- c.Wait() }()
+	for terminate, kill := lost.Done(), expired.Done(); ; {
+		select {
+		case s := <-signals:
+			c.Signal(s.(syscall.Signal))
+		case s := <-messages:
+			c.Signal(s.(syscall.Signal))
+		case <-terminate:
+			terminate = nil
+			c.Terminate()
+		case <-kill:
+			kill = nil
+			c.Signal(syscall.SIGKILL)
+		case err := <-exited:
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+				return exitError{err, supervisor.EndCode(exit.Sys().(syscall.WaitStatus))}
+			}
+			return err
+		}
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/supervisor"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -89,7 +90,7 @@ func TestLockOutlastsAllDescendants(t *testing.T) {
 		for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGKILL, 0} {
 			name := fmt.Sprint("terminal-", terminal, "-signal-", int(s))
 			t.Run(name, func(t *testing.T) {
-				script, code := worker+`echo $$ >script; exec sleep 600`, signalCode(s)
+				script, code := worker+`echo $$ >script; exec sleep 600`, supervisor.SignalCode(s)
 				if s == 0 {
 					script, code = worker+`echo $$ >script; exit 7`, 7
 				}
@@ -130,17 +131,17 @@ func TestLockOutlastsAllDescendants(t *testing.T) {
 		holder := startLockJob(t, dir, "busy", false, `echo yes >holds; exec sleep 600`)
 		holder.await("holds")
 		waits := func() bool { return strings.Contains(expect(t, 0, "holds", "holders", dir, "busy"), "waits") }
-		for _, s := range exitSignals() {
+		for _, s := range supervisor.ExitSignals() {
 			j := startLockJob(t, dir, "busy", false, "true")
 			pollUntil(t, "the waiter", waits)
 			noError(t, j.cmd.Process.Signal(s))
-			j.exitsWith(signalCode(s.(syscall.Signal)))
+			j.exitsWith(supervisor.SignalCode(s.(syscall.Signal)))
 			if waits() {
 				t.Fatalf("%v has left the claim", s)
 			}
 		}
 		noError(t, holder.cmd.Process.Signal(syscall.SIGTERM))
-		holder.exitsWith(signalCode(syscall.SIGTERM))
+		holder.exitsWith(supervisor.SignalCode(syscall.SIGTERM))
 	})
 }
 

@@ -31,10 +31,9 @@ func TestLockEndsAfterCtrlCAsItsCommandDoes(t *testing.T) {
 	const sleeper = `echo $$ >script; exec sleep 600`
 	startSleeper := func(t *testing.T, name, script string) lockJob {
 		j := startLockJob(t, dir, name, true, script)
-		pid := j.await("script")
+		pid := j.pid("script")
 		pollUntil(t, "sleep runs", func() bool { // a shell can lose a signal just before its exec
-			p, _ := readProcess(pid)
-			return p.name == "sleep"
+			return processField(pid, "Name") == "sleep"
 		})
 		return j
 	}

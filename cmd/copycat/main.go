@@ -12,30 +12,18 @@ import (
 	"os"
 	"os/signal"
 	"strings"
-	"syscall"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/supervisor"
 	"github.com/copycat-replication/copycat/internal/text/suggest"
 )
 
 func main() {
-	superviseIfAsked()
+	supervisor.RunIfAsked()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends what does not look at the context, such as a prompt
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
-	exitProcess(code)
-}
-
-// exitInterrupted stands for an end by SIGINT. A shell reports that as 130, but unlike the exit code 130 it also ends
-// the shell's loop or script.
-const exitInterrupted = -1
-
-func exitProcess(code int) {
-	if code == exitInterrupted {
-		raiseInterrupt()
-		code = signalCode(syscall.SIGINT)
-	}
-	os.Exit(code)
+	supervisor.Exit(code)
 }
 
 // errUsage says that the arguments make no sense; what is wrong was printed.

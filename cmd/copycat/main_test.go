@@ -10,11 +10,12 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/supervisor"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
 func TestMain(m *testing.M) {
-	superviseIfAsked()
+	supervisor.RunIfAsked()
 	caught := make(chan os.Signal, 1) // the first use of package signal must not be in virtual time
 	signal.Notify(caught, os.Interrupt)
 	signal.Stop(caught)

@@ -12,18 +12,33 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/supervisor"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // lockedService logs each signal, and runs until the file go exists. SIGQUIT marks the end of a test's signals.
 const lockedService = `for s in TERM INT HUP QUIT; do trap "echo $s >>signals" $s; done; echo $$ >service; until [ -e go ]; do sleep 0.05; done`
 
+// processField returns a value of /proc/PID/status. It is empty for a process that has ended.
+func processField(pid int, name string) string {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut("\n"+string(status), "\n"+name+":\t")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// commandLine is empty for a process that has ended.
+func commandLine(pid int) string {
+	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	return string(args)
+}
+
 // withDescendants returns a process and all that descend from it.
 func withDescendants(t *testing.T, pid int) []int {
 	all := []int{pid}
 	for _, entry := range result(os.ReadDir("/proc"))(t) {
-		if p, ok := readProcess(entry.Name()); ok && p.parent == pid {
-			all = append(all, withDescendants(t, p.pid)...)
+		if child, err := strconv.Atoi(entry.Name()); err == nil && processField(child, "PPid") == strconv.Itoa(pid) {
+			all = append(all, withDescendants(t, child)...)
 		}
 	}
 	return all
@@ -35,10 +50,10 @@ func (j lockJob) signalByName(word string, s syscall.Signal) {
 	pollUntil(j.T, "the namesakes", func() bool {
 		missing := 0
 		for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
-			switch p, _ := readProcess(strconv.Itoa(pid)); {
-			case p.isSupervisor():
+			switch {
+			case strings.HasPrefix(commandLine(pid), "lock-supervisor\x00"):
 				missing++
-			case strings.HasPrefix(commandLine(pid), "sh\x00-s\x00") && catches(pid, flushSignal):
+			case strings.HasPrefix(commandLine(pid), "sh\x00-s\x00") && catches(pid, supervisor.FlushSignal):
 				missing--
 			}
 		}
@@ -52,10 +67,7 @@ func (j lockJob) signalByName(word string, s syscall.Signal) {
 
 // catches reports whether a process has a handler for a signal.
 func catches(pid int, s syscall.Signal) bool {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	_, rest, _ := strings.Cut(string(status), "SigCgt:")
-	var mask uint64
-	_, _ = fmt.Sscanf(rest, "%x", &mask) // a process that has ended catches nothing
+	mask, _ := strconv.ParseUint(processField(pid, "SigCgt"), 16, 64) // a process that has ended catches nothing
 	return mask&(1<<(s-1)) != 0
 }
 
@@ -79,10 +91,7 @@ func (j lockJob) suspendWitness() {
 	for _, pid := range withDescendants(j.T, j.cmd.Process.Pid) {
 		if commandLine(pid) == "sh\x00" {
 			noError(j.T, syscall.Kill(pid, syscall.SIGSTOP))
-			pollUntil(j.T, "the witness stops", func() bool {
-				p, _ := readProcess(strconv.Itoa(pid))
-				return p.stopped
-			})
+			pollUntil(j.T, "the witness stops", func() bool { return processField(pid, "State") == "T (stopped)" })
 			return
 		}
 	}
@@ -151,9 +160,9 @@ func TestLockPassesOneRequestOnOnce(t *testing.T) {
 		j.await("service")
 		noError(t, j.cmd.Process.Signal(syscall.SIGSTOP))
 		senders["unit"](j)
-		time.Sleep(4 * signalWindow) // stands for an overloaded machine
+		time.Sleep(4 * supervisor.SignalWindow) // stands for an overloaded machine
 		noError(t, j.cmd.Process.Signal(syscall.SIGCONT))
-		time.Sleep(2 * signalWindow) // signals that are pending together have no order
+		time.Sleep(2 * supervisor.SignalWindow) // signals that are pending together have no order
 		j.expectSignals("TERM")
 	})
 	t.Run("the witness gets no CPU", func(t *testing.T) {
@@ -237,17 +246,17 @@ func TestLockAndProcessesOutsideItsJob(t *testing.T) {
 }
 
 // startSupervised runs a script under a supervisor, without a lock.
-func startSupervised(t *testing.T, script string, commandOnly bool, stderr *os.File) (lockJob, child) {
+func startSupervised(t *testing.T, script string, commandOnly bool, stderr *os.File) (lockJob, supervisor.Child) {
 	t.Helper()
 	j := lockJob{T: t, dir: t.TempDir(), cmd: exec.Command("sh", "-c", script)}
 	j.cmd.Dir = j.dir
 	if stderr != nil {
 		j.cmd.Stderr = stderr
 	}
-	c := result(startChild(j.cmd, commandOnly))(t)
+	c := result(supervisor.Start(j.cmd, commandOnly))(t)
 	t.Cleanup(func() {
-		c.signal(syscall.SIGKILL)
-		_ = c.wait() // it reports how the script has ended
+		c.Signal(syscall.SIGKILL)
+		_ = c.Wait() // it reports how the script has ended
 	})
 	return j, c
 }
@@ -259,10 +268,10 @@ func TestSupervisorKillsWhileItsStandardErrorIsFull(t *testing.T) {
 	noError(t, err)
 	defer func() { noError(t, r.Close(), w.Close()) }()
 	// The file appears after the supervisor has tried to name the daemon.
-	script := fmt.Sprintf(`yes >&2 & (sleep %.0f; echo $! >daemon) &`, 2*explainAfter.Seconds())
+	script := fmt.Sprintf(`yes >&2 & (sleep %.0f; echo $! >daemon) &`, 2*supervisor.ExplainAfter.Seconds())
 	j, c := startSupervised(t, script, false, w)
 	pid := j.await("daemon")
-	c.signal(syscall.SIGKILL)
+	c.Signal(syscall.SIGKILL)
 	pollUntil(t, "the end of the daemon", func() bool { return !processRuns(pid) })
 }
 
@@ -275,7 +284,7 @@ func TestCommandOnlyWaitsIfTheSignalReachesTheCommandFirst(t *testing.T) {
 	noError(t, syscall.Kill(script, syscall.SIGTERM))
 	defer func() { noError(t, os.WriteFile(filepath.Join(j.dir, "go"), nil, 0o600)) }()
 	pollUntil(t, "the end of the script", func() bool { return syscall.Kill(script, 0) != nil })
-	c.signal(syscall.SIGTERM)
+	c.Signal(syscall.SIGTERM)
 	j.await("signals")
 	if !processRuns(strconv.Itoa(j.cmd.Process.Pid)) {
 		t.Error("the supervisor has ended before the service")
@@ -287,22 +296,12 @@ func TestLostHoldSparesAProcessThatIsAlreadyStopping(t *testing.T) {
 	t.Parallel()
 	j, c := startSupervised(t, "sh -c '"+lockedService+"' & wait", false, nil) // a background job ignores SIGINT
 	j.await("service")
-	c.signal(syscall.SIGINT)
+	c.Signal(syscall.SIGINT)
 	j.await("signals")
-	c.terminate()
-	c.signal(syscall.SIGHUP)
+	c.Terminate()
+	c.Signal(syscall.SIGHUP)
 	pollUntil(t, "SIGHUP", func() bool { return strings.Contains(j.read("signals"), "HUP") })
 	if got := j.read("signals"); got != "TERM\nHUP" {
 		t.Errorf("the service has had %q, want SIGTERM once", got)
-	}
-}
-
-func TestGroupIsSignalledOnceWhereverItsLeaderStands(t *testing.T) {
-	orphan, leader := descendant{pid: 12, group: 11}, descendant{pid: 11, group: 11}
-	others := family{{pid: 20, group: 5}, {pid: 21, group: 6}, {pid: 22, group: 22, nested: true}}
-	for _, group := range []family{{orphan, leader}, {leader, orphan}} {
-		if got := slices.Concat(group, others).targets(6); !slices.Equal(got, []int{-11, 20}) {
-			t.Errorf("the targets of %v are %v", group, got)
-		}
 	}
 }

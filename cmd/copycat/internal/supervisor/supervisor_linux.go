@@ -1,4 +1,4 @@
-package main
+package supervisor
 
 import (
 	"errors"
@@ -28,8 +28,8 @@ const (
 	// orderTerminate is the order for a lost hold. Any other order is a signal that copycat lock has received, or SIGKILL.
 	orderTerminate syscall.Signal = 0
 
-	// signalWindow is the time within which one sender reaches all the processes that it signals.
-	signalWindow = 500 * time.Millisecond
+	// SignalWindow is the time within which one sender reaches all the processes that it signals.
+	SignalWindow = 500 * time.Millisecond
 	// signalMemory is how long a signal that has reached the witness waits for copycat lock to report it too.
 	// That takes seconds on an overloaded machine.
 	signalMemory = 30 * time.Second
@@ -37,14 +37,14 @@ const (
 	flushInterval, flushLimit = 10 * time.Millisecond, signalMemory / 2
 	// killInterval is the pause between two rounds of SIGKILL. A process can fork while a round is in progress.
 	killInterval = 10 * time.Millisecond
-	// explainAfter is how long descendants may outlive the command before they are named.
-	explainAfter = 2 * time.Second
+	// ExplainAfter is how long descendants may outlive the command before they are named.
+	ExplainAfter = 2 * time.Second
 	// maxNamed bounds the processes that a message names.
 	maxNamed = 10
 )
 
-// superviseIfAsked does not return if this process was started as a supervisor or its witness.
-func superviseIfAsked() {
+// RunIfAsked does not return if this process was started as a supervisor or its witness.
+func RunIfAsked() {
 	if len(os.Args) > 1 && os.Args[1] == witnessWord {
 		reportSignals()
 	}
@@ -55,7 +55,7 @@ func superviseIfAsked() {
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "copycat lock: %q: %v\n", os.Args[4], err)
 	}
-	exitProcess(code)
+	Exit(code)
 }
 
 // supervisor is the state of that process.
@@ -103,7 +103,7 @@ func supervise(descriptor, scope, path string, args []string) (code int, _ error
 	for len(direct) > 0 { // the command has missed these
 		<-direct
 	}
-	terminal := hasTerminal()
+	terminal := HasTerminal()
 	s.command, err = syscall.ForkExec(path, args, &syscall.ProcAttr{
 		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: !terminal},
 	})
@@ -150,9 +150,9 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 			flushing = time.Tick(flushInterval)
 		case <-flushing:
 			if !s.hasReportsUntil(windowEnd) && time.Since(windowEnd) < flushLimit {
-				_ = syscall.Kill(os.Getpid(), flushSignal) // a process may always signal itself
-				s.witness.signal(flushSignal)
-				s.namesake.signal(flushSignal)
+				_ = syscall.Kill(os.Getpid(), FlushSignal) // a process may always signal itself
+				s.witness.signal(FlushSignal)
+				s.namesake.signal(FlushSignal)
 				continue
 			}
 			flushing = nil
@@ -178,9 +178,9 @@ func (s *supervisor) run(orders <-chan syscall.Signal, direct <-chan os.Signal) 
 				s.ended = true
 				code = shellCode(exit.status)
 				if s.sharedGroup != 0 && !s.sentInterrupt { // Ctrl-C may have ended it
-					code = endCode(exit.status)
+					code = EndCode(exit.status)
 				}
-				explaining = time.After(explainAfter)
+				explaining = time.After(ExplainAfter)
 				s.stopIgnorers()
 				if s.commandOnly { // a signal may have reached the command before the others
 					window = afterWindow()
@@ -207,13 +207,13 @@ func (s *supervisor) hasName(pid int) bool { return strings.Contains(commandLine
 
 // hasReportsUntil reports whether all signals are known that had reached the supervisor and the witnesses by then.
 func (s *supervisor) hasReportsUntil(then time.Time) bool {
-	witnessDone := s.witness.pid == 0 || s.reachedWitness[flushSignal].After(then)
-	namesakeDone := s.namesake.pid == 0 || s.reachedNamesake[flushSignal].After(then)
-	return witnessDone && namesakeDone && s.reachedSelf[flushSignal].After(then)
+	witnessDone := s.witness.pid == 0 || s.reachedWitness[FlushSignal].After(then)
+	namesakeDone := s.namesake.pid == 0 || s.reachedNamesake[FlushSignal].After(then)
+	return witnessDone && namesakeDone && s.reachedSelf[FlushSignal].After(then)
 }
 
 func asksToStop(s syscall.Signal) bool {
-	return s != flushSignal && !slices.Contains(userSignals(), os.Signal(s))
+	return s != FlushSignal && !slices.Contains(UserSignals(), os.Signal(s))
 }
 
 // isStopping reports whether anybody has asked the command to stop.

@@ -1,4 +1,4 @@
-package main
+package supervisor
 
 import (
 	"os"
@@ -11,8 +11,8 @@ import (
 
 const supervisorName = "lock-supervisor"
 
-// userSignals returns the signals that are messages for the command, and no requests to stop.
-func userSignals() []os.Signal { return []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2} }
+// UserSignals returns the signals that are messages for the command, and no requests to stop.
+func UserSignals() []os.Signal { return []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2} }
 
 // raiseInterrupt ends this process by SIGINT. It returns if that signal was ignored from the start, or in the
 // first process of a container, which cannot die of it.
@@ -25,21 +25,21 @@ func raiseInterrupt() {
 	_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGINT)
 }
 
-// child is a running command with all its descendants, under a supervisor process.
-type child struct {
+// Child is a running command with all its descendants, under a supervisor process.
+type Child struct {
 	supervisor *exec.Cmd
 	orders     *os.File // each byte is an order; see orderTerminate
 }
 
-// startChild changes cmd to run under a supervisor, and starts it.
-func startChild(cmd *exec.Cmd, commandOnly bool) (child, error) {
+// Start changes cmd to run under a supervisor, and starts it.
+func Start(cmd *exec.Cmd, commandOnly bool) (Child, error) {
 	scope := scopeAll
 	if commandOnly {
 		scope = scopeCommand
 	}
 	r, w, err := os.Pipe()
 	if err != nil {
-		return child{}, err
+		return Child{}, err
 	}
 	defer func() { _ = r.Close() }() // the supervisor has its own copy
 	// The duplicate is inherited under its own number. ExtraFiles would replace a descriptor 3 that is meant for the command.
@@ -47,25 +47,26 @@ func startChild(cmd *exec.Cmd, commandOnly bool) (child, error) {
 	if err == nil {
 		cmd.Args = append([]string{supervisorName, superviseWord, strconv.Itoa(fd), scope, cmd.Path}, cmd.Args...)
 		cmd.Path = "/proc/self/exe"
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !hasTerminal()}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !HasTerminal()}
 		err = cmd.Start()
 		_ = syscall.Close(fd)
 	}
 	if err != nil {
 		_ = w.Close()
 	}
-	return child{cmd, w}, err
+	return Child{cmd, w}, err
 }
 
-// wait returns when the command and all its descendants have ended.
-func (c child) wait() error {
+// Wait returns when the command and all its descendants have ended.
+func (c Child) Wait() error {
 	defer func() { _ = c.orders.Close() }()
 	return c.supervisor.Wait()
 }
 
-func (c child) signal(s syscall.Signal) {
+// Signal passes on a signal that copycat lock has received, or kills all descendants.
+func (c Child) Signal(s syscall.Signal) {
 	_, _ = c.orders.Write([]byte{byte(s)}) // it fails if they have all ended
 }
 
-// terminate asks the command to stop, because the hold is lost.
-func (c child) terminate() { c.signal(orderTerminate) }
+// Terminate asks the command to stop, because the hold is lost.
+func (c Child) Terminate() { c.Signal(orderTerminate) }

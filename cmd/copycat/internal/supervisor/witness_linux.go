@@ -1,4 +1,4 @@
-package main
+package supervisor
 
 import (
 	"errors"
@@ -29,17 +29,17 @@ const namesakeDelay = time.Second
 // witnessWord is the first argument of this program as a witness.
 const witnessWord = "__witness"
 
-// flushSignal asks a process for all its reports. Pending signals are delivered in the order of their numbers, and
+// FlushSignal asks a process for all its reports. Pending signals are delivered in the order of their numbers, and
 // this one has the highest of those watched, so a shell reports it last. A Go process can swap two signals that
 // its threads handle at the same moment, but this one is sent a whole window after the others.
-const flushSignal = syscall.SIGCONT
+const FlushSignal = syscall.SIGCONT
 
 // signalQueue is the capacity of a channel for the watched signals.
 const signalQueue = 16
 
 // watchedSignals returns the signals that the witness and the supervisor note.
 func watchedSignals() []os.Signal {
-	return slices.Concat(exitSignals(), userSignals(), []os.Signal{flushSignal})
+	return slices.Concat(ExitSignals(), UserSignals(), []os.Signal{FlushSignal})
 }
 
 type witness struct {
@@ -93,14 +93,14 @@ func listenTo(pid int, reports *os.File) witness {
 	return witness{pid, signals}
 }
 
-// afterWindow is time.After(signalWindow), without the time for which this process waits for a CPU. On an
+// afterWindow is time.After(SignalWindow), without the time for which this process waits for a CPU. On an
 // overloaded machine, the sender of a signal waits as well.
 func afterWindow() <-chan time.Time {
 	const steps = 10
 	over := make(chan time.Time, 1)
 	go func() {
 		for range steps {
-			time.Sleep(signalWindow / steps)
+			time.Sleep(SignalWindow / steps)
 		}
 		over <- time.Now()
 	}()
