@@ -58,7 +58,8 @@ func newSSHNetwork(t *testing.T, c wanCase) *sshNetwork {
 	n.configure(t)
 	for _, h := range n.Hosts() {
 		cmd := exec.Command("sh", "-c", sshdScript, "sh", n.dir, sshd)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+		// As the first process of a PID namespace, sshd takes with it the sessions whose connections a test has cut.
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}
 		log, err := cmd.StderrPipe()
 		check(t, err)
 		check(t, h.Start(cmd))
