@@ -11,9 +11,10 @@ import (
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
-const releaseCommit = "67dcd3a831cba483302bf4ce626ef38fb10a1be2"
+var releaseCommit = released.Commit("0.1")
 
 // releasedDistmap builds the first release's example from the git history.
 func releasedDistmap(t *testing.T) string {

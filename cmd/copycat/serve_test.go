@@ -207,5 +207,6 @@ func TestHTTPAddress(t *testing.T) {
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	expect(t, 0, runtime.Version(), "version")
+	expect(t, 0, ", release "+release+"\n", "version")
 	expect(t, 0, "feature level", "--version")
 }

@@ -10,9 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
+// release is the number of this build. It ends in -dev between two releases.
+const release = "0.7-dev"
+
 // version prints what the Go toolchain recorded about this build.
 func version(_ context.Context, t *task) error {
-	explain(t.flags, "", "Prints the module version, the feature level and the Go version of this build.")
+	explain(t.flags, "", "Prints the module version, the feature level, the Go version and the release number of this build.")
 	if err := parseAtMost(t.flags, t.args, 0, "this command takes none"); err != nil {
 		return err
 	}
@@ -20,6 +23,6 @@ func version(_ context.Context, t *task) error {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		module = cmp.Or(info.Main.Version, module)
 	}
-	_, err := fmt.Fprintf(t.out, "copycat %s, feature level %d, %s %s/%s\n", module, raftgroup.FeatureLevel, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	_, err := fmt.Fprintf(t.out, "copycat %s, feature level %d, %s %s/%s, release %s\n", module, raftgroup.FeatureLevel, runtime.Version(), runtime.GOOS, runtime.GOARCH, release)
 	return err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -27,10 +28,10 @@ import (
 // forEachRelease runs a test on each release's fixture, which it names without an extension.
 func forEachRelease(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"67dcd3a", "2634e33e", "1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
-		t.Run(release, func(t *testing.T) {
+	for _, release := range released.Since("0.1") {
+		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, "testdata/"+release)
+			test(t, "testdata/"+release.Short)
 		})
 	}
 }

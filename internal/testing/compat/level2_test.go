@@ -11,16 +11,17 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
 // forEachLevel2Fixture runs a test on the features of level 2 of each release that has them.
 func forEachLevel2Fixture(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
-		t.Run(release, func(t *testing.T) {
+	for _, release := range released.Since("0.3") {
+		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, "testdata/"+release+"-level2")
+			test(t, "testdata/"+release.Short+"-level2")
 		})
 	}
 }

@@ -19,16 +19,17 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/value"
 )
 
 func forEachSitesFixture(t *testing.T, test func(t *testing.T, s *storedSites)) {
 	t.Parallel()
-	for _, release := range []string{"ed47a612", "ded5c97d"} {
-		t.Run(release, func(t *testing.T) {
+	for _, release := range released.Since("0.5") {
+		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, unpackSites(t, "testdata/"+release+"-sites"))
+			test(t, unpackSites(t, "testdata/"+release.Short+"-sites"))
 		})
 	}
 }

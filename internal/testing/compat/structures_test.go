@@ -13,15 +13,16 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // forEachStructuresFixture runs a test on the ready-made structures of each release that has them.
 func forEachStructuresFixture(t *testing.T, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range []string{"2634e33e", "1ee76937", "81b5c418", "ed47a612", "ded5c97d"} {
-		t.Run(release, func(t *testing.T) {
+	for _, release := range released.Since("0.2") {
+		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, "testdata/"+release+"-structures")
+			test(t, "testdata/"+release.Short+"-structures")
 		})
 	}
 }

@@ -35,8 +35,8 @@ type archiveRollback struct {
 func TestReleaseArchiveRollback(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("ed47a612", func(t *testing.T) { sealAndRollBack(t, fifthRelease, false) })
-	t.Run("ded5c97d", func(t *testing.T) { sealAndRollBack(t, sixthRelease, true) })
+	t.Run("0.5", func(t *testing.T) { sealAndRollBack(t, fifthRelease, false) })
+	t.Run("0.6", func(t *testing.T) { sealAndRollBack(t, sixthRelease, true) })
 }
 
 func sealAndRollBack(t *testing.T, release *variant, knowsSeals bool) {

@@ -9,9 +9,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/overlay"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // requireReleaseVariable, if set, makes a skipped mixed-version test fail. CI sets it.
@@ -21,28 +23,28 @@ const requireReleaseVariable = "COPYCAT_REQUIRE_RELEASE"
 // unchanged; their children gain the requests that the tests need.
 var (
 	firstRelease = &variant{
-		commit: "67dcd3a831cba483302bf4ce626ef38fb10a1be2", pkg: "internal/procrig", added: []string{"child_catalog.go"},
+		commit: released.Commit("0.1"), pkg: "internal/procrig", added: []string{"child_catalog.go"},
 		edits: []overlay.Edit{{File: "internal/procrig/child.go", Old: `	case "status":`, New: `	case "catalog":
 		return with(r, c.catalog)
 	case "status":`}},
 	}
 	secondRelease = &variant{
-		commit: "2634e33e2539e0c9d26f220352fc19a7cd0561c0", pkg: "internal/testing/procrig",
+		commit: released.Commit("0.2"), pkg: "internal/testing/procrig",
 		added: []string{"specimen_test.go", "../compat/specimen/specimen.go", "../compat/specimen/contents.go"},
 		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child()", New: "Child(specimenService())"}},
 	}
 	thirdRelease = &variant{
-		commit: "1ee76937112767b585f19497f36fff1be12b1d15", pkg: "internal/testing/procrig",
+		commit: released.Commit("0.3"), pkg: "internal/testing/procrig",
 		added: []string{"specimen_level2_test.go", "specimen_rollback_test.go", "../compat/specimen/level2.go"},
 		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child(specimenService(),", New: `Child(specimenService(), level2Service(), storeService(), NewService("restore", restoreLevel2),`}},
 	}
 	fourthRelease = &variant{
-		commit: "81b5c41892c1bb3371fcdd08b83b7eaed52d863d", pkg: "internal/testing/procrig",
+		commit: released.Commit("0.4"), pkg: "internal/testing/procrig",
 		added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
 		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
 	}
-	fifthRelease = &variant{commit: "ed47a612125eed46677d973ad521804ef8435ea1", pkg: "internal/testing/procrig"}
-	sixthRelease = &variant{commit: "ded5c97d8d57f33086cde215b2cf59b747647b8d", pkg: "internal/testing/procrig"}
+	fifthRelease = &variant{commit: released.Commit("0.5"), pkg: "internal/testing/procrig"}
+	sixthRelease = &variant{commit: released.Commit("0.6"), pkg: "internal/testing/procrig"}
 	releases     = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
 	// recentReleases can promote a site and keep an archive.
 	recentReleases = []*variant{fifthRelease, sixthRelease}
@@ -54,7 +56,8 @@ func forEachRelease(t *testing.T, test func(t *testing.T, old string)) { forEach
 func forEachOf(t *testing.T, some []*variant, test func(t *testing.T, old string)) {
 	t.Parallel()
 	for _, release := range some {
-		t.Run(release.commit[:8], func(t *testing.T) { test(t, releaseBinary(t, release)) })
+		i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == release.commit })
+		t.Run(released.All[i].Number, func(t *testing.T) { test(t, releaseBinary(t, release)) })
 	}
 }
 

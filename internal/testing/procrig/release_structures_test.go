@@ -21,11 +21,11 @@ import (
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("2634e33e", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, secondRelease), 1) })
-	t.Run("1ee76937", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
-	t.Run("81b5c418", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
-	t.Run("ed47a612", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
-	t.Run("ded5c97d", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
+	t.Run("0.2", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, secondRelease), 1) })
+	t.Run("0.3", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
+	t.Run("0.4", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
+	t.Run("0.5", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
+	t.Run("0.6", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
 }
 
 func upgradeAndRollBack(t *testing.T, old string, level int) {
