@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -365,7 +366,7 @@ func (cr *creator) prepareWithin(ctx context.Context, genesis raftgroup.Genesis)
 func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
 	var mu sync.Mutex // guards left and need
 	members := preparedMembers(genesis)
-	left, need := len(members), len(genesis.Members)/2+1
+	left, need := len(members), majority.Of(len(genesis.Members))
 	enough := make(chan struct{})
 	for _, r := range slices.Sorted(maps.Keys(members)) {
 		if !cr.spawn(func() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // DefaultVoters is the number of voters if Options does not say.
@@ -297,7 +298,7 @@ func (c *chooser) favor(used []*dataCenter, opt Options) {
 // voters takes the voters, in rank order.
 func (c *chooser) voters(opt Options) []id.Node {
 	want := VoterTarget(math.MaxInt, opt.Voters)
-	c.lacking = majority(want)
+	c.lacking = majority.Of(want)
 	allowed, used := anywhere, c.dcs
 	if dcs := c.confine(want, opt); dcs != nil {
 		used = dcs
@@ -335,7 +336,7 @@ func (c *chooser) confine(voters int, opt Options) []*dataCenter {
 		switch {
 		case dc.name == DataCenterKey(opt.PreferredDataCenter):
 			return 0
-		case dc.nodes >= share && dc.established >= majority(share):
+		case dc.nodes >= share && dc.established >= majority.Of(share):
 			return 1
 		case dc.nodes >= share:
 			return 2

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // Exposure ranks what the loss of one data center can do to a group. Lower is safer.
@@ -30,7 +31,7 @@ func Indispensable(voters []id.Node, nodes []Node) (keys []string) {
 		for next < len(up) && up[next] == up[first] {
 			next++
 		}
-		if len(up)-(next-first) < majority(len(voters)) {
+		if len(up)-(next-first) < majority.Of(len(voters)) {
 			keys = append(keys, up[first])
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 const (
@@ -39,7 +40,7 @@ func Newcomers(arrivals []Arrival, now time.Time, probation time.Duration) map[i
 		switch age, gap := now.Sub(a.At), a.At.Sub(latest); {
 		case age >= probation:
 			proven++
-		case i < DefaultVoters && proven < majority(DefaultVoters):
+		case i < DefaultVoters && proven < majority.Of(DefaultVoters):
 		case a.Alive && (gap <= together || age/gapFactor >= gap):
 		default:
 			newcomers[a.Node] = true
@@ -49,5 +50,3 @@ func Newcomers(arrivals []Arrival, now time.Time, probation time.Duration) map[i
 	}
 	return newcomers
 }
-
-func majority(voters int) int { return voters/2 + 1 }

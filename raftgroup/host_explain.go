@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // explainer says of the replicas on a node why their groups are not as they
@@ -79,7 +80,7 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	if st.Joint {
 		who += "; a membership change is in progress, which also needs a majority of the former voters"
 	}
-	if need := voters/2 + 1; there < need {
+	if need := majority.Of(voters); there < need {
 		return fmt.Sprintf("no leader: %d of %d voters are up, and %d needed%s", there, voters, need, who)
 	}
 	if e.leaving && st.Waits != "" {

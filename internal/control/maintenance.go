@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
@@ -201,11 +202,5 @@ func (m *maintenance) drainHere(ctx context.Context, order drainOrder) (nodestat
 }
 
 func hasQuorumAmong(g *raftgroup.GroupStatus, staying map[id.Node]bool) bool {
-	votes := 0
-	for _, voter := range g.Voters {
-		if staying[voter] {
-			votes++
-		}
-	}
-	return !g.Joint && votes > len(g.Voters)/2
+	return !g.Joint && majority.Joint(g.Voters, nil, func(_ id.Replica, voter id.Node) bool { return staying[voter] })
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -63,7 +64,7 @@ func (m *maintenance) confirmQuorums(ctx context.Context, groups []*raftgroup.Gr
 		}
 	}
 	for _, g := range groups {
-		if votes[g.Group] <= len(g.Voters)/2 {
+		if !majority.Is(votes[g.Group], len(g.Voters)) {
 			unconfirmed++
 		}
 	}

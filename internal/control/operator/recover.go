@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -230,18 +231,9 @@ func (c *Case) HasQuorum() bool {
 	if len(newest.view.Voters) == 1 && len(c.Running) == 0 && (newest.Incomplete != "" || len(newest.Members) > 1) {
 		return false
 	}
-	for _, voters := range []map[id.Replica]id.Node{newest.view.Voters, newest.view.Outgoing} {
-		missing := 0
-		for r, n := range voters {
-			if !c.holds(newest, r) && !slices.Contains(c.Running, n.String()) {
-				missing++
-			}
-		}
-		if len(voters) > 0 && len(voters)-missing <= len(voters)/2 {
-			return false
-		}
-	}
-	return len(newest.view.Voters) > 0
+	return majority.Joint(newest.view.Voters, newest.view.Outgoing, func(r id.Replica, n id.Node) bool {
+		return c.holds(newest, r) || slices.Contains(c.Running, n.String())
+	})
 }
 
 // holds reports whether a survivor is the replica r of the group that g is of.

@@ -5,7 +5,16 @@ import (
 	"iter"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/transport"
 )
+
+// Ping returns nil if a node answers an RPC, and otherwise the transport's error.
+func Ping(ctx context.Context, t *transport.Transport, node id.Node) error {
+	_, err := t.Call(ctx, node, MethodPing, nil)
+	return err
+}
 
 // Bounds limit a fan-out. Zero means no limit.
 type Bounds struct {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // structures lists the structures of all sources, the worst first.
@@ -163,18 +164,14 @@ func (m *merger) dependencies(members []Member) (names []string) {
 // hasQuorum reports whether the members that are up and survive are a majority of the voters, and in a
 // joint configuration also of the outgoing voters.
 func hasQuorum(members []Member, survives func(Member) bool) bool {
-	incoming, outgoing, joint := 0, 0, false // votes for, less votes against
-	for _, m := range members {
-		vote := -1
-		if !m.Down && survives(m) {
-			vote = 1
-		}
+	incoming, outgoing := make(map[int]Member), make(map[int]Member)
+	for i, m := range members {
 		if m.Voter {
-			incoming += vote
+			incoming[i] = m
 		}
 		if m.Outgoing {
-			outgoing, joint = outgoing+vote, true
+			outgoing[i] = m
 		}
 	}
-	return incoming > 0 && (!joint || outgoing > 0)
+	return majority.Joint(incoming, outgoing, func(_ int, m Member) bool { return !m.Down && survives(m) })
 }

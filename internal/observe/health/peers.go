@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -80,7 +81,7 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 		for _, node := range down {
 			i := impacts[node]
 			i.groups++
-			if len(g.Voters)-len(down) <= len(g.Voters)/2+1 {
+			if len(g.Voters)-len(down) <= majority.Of(len(g.Voters)) {
 				i.atRisk++
 			}
 			impacts[node] = i

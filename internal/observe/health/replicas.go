@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -57,7 +58,7 @@ func (f *Facts) blockedFromVoters(g *raftgroup.GroupStatus) (blocked bool) {
 			running, blocked = running+1, blocked || r.Err != nil
 		}
 	}
-	return blocked && running > len(g.Voters)/2
+	return blocked && majority.Is(running, len(g.Voters))
 }
 
 func (f *Facts) subscriptionConditions() (found []Condition) {

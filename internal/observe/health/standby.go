@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -115,7 +116,7 @@ func (f *Facts) dependsOnOtherSite(g *raftgroup.GroupStatus) bool {
 			there++
 		}
 	}
-	return own != "" && there > 0 && 2*there >= len(g.Voters)
+	return own != "" && there > 0 && !majority.Is(len(g.Voters)-there, len(g.Voters))
 }
 
 // isPrimaryDown reports whether this node is in the standby site, and sees no voting node of the primary one.

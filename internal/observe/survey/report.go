@@ -83,8 +83,7 @@ func (v *Surveyor) roundTrips(ctx context.Context) map[string]time.Duration {
 		}
 	}
 	rpc.AskAll(ctx, pingTimeout, targets, func(ctx context.Context, peer id.Node) error {
-		_, err := v.Transport.Call(ctx, peer, rpc.MethodPing, nil)
-		return err // the prober reports failures
+		return rpc.Ping(ctx, v.Transport, peer) // the prober reports failures
 	})
 	rtts := make(map[string]time.Duration)
 	for _, p := range live {

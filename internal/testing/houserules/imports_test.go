@@ -10,15 +10,16 @@ import (
 )
 
 // leaves know nothing of the product, so every package may import them.
-var leaves = []string{"id", "internal/sys/...", "internal/text/..."}
+var leaves = []string{"id", "internal/majority", "internal/sys/...", "internal/text/..."}
 
 // allowed lists, from the bottom up, what the packages in each folder may import. A package follows the rule of the
 // nearest folder that has one, and may import the other packages under that rule. An entry is a package, a whole
 // folder ("x/..."), or a sibling ("../x"). Any rule allows the root package where that makes no cycle.
 var allowed = map[string][]string{
-	"id":            {},
-	"internal/sys":  {},
-	"internal/text": {},
+	"id":                {},
+	"internal/majority": {},
+	"internal/sys":      {},
+	"internal/text":     {},
 
 	// The layers that the engine and the node are built on. They do not know one another.
 	"internal/vfs":   {},

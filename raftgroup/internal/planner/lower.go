@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/placement"
 )
 
@@ -56,7 +57,7 @@ func (v *View) lowerForLeaving(d *Decision) bool {
 	switch {
 	case len(stay) == len(v.Voters) || len(there) == 0:
 		return false
-	case missing && min(len(there), want) <= want/2+1:
+	case missing && min(len(there), want) <= majority.Of(want):
 		return v.waitsFor(d, why, cut)
 	}
 	// Whether somebody is heard at this very look has no say in it: raft counts anew

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/placement"
 )
 
@@ -41,7 +42,7 @@ func (v *View) plansPreferredMajority() bool {
 
 // lackOfMajority is how many more of the voters the preferred data center needs for a majority.
 func (v *View) lackOfMajority(voters []id.Node) int {
-	lack := len(voters)/2 + 1
+	lack := majority.Of(len(voters))
 	for _, n := range voters {
 		lack -= score(v.isPreferred(n))
 	}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -282,7 +283,7 @@ func (v *View) isSafe(next []id.Replica, fewer bool) bool {
 				n++
 			}
 		}
-		return n - (len(voters)/2 + 1)
+		return n - majority.Of(len(voters))
 	}
 	margin := slack(next)
 	return margin >= 0 && (fewer || margin >= slack(v.Voters))

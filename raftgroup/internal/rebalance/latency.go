@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 )
 
@@ -62,7 +63,7 @@ func (g *pass) estimateWaits(voters []voterSite, writers map[string]uint64) writ
 			return g.Probes.RoundTrip(g.State.Members[leader.replica], site)
 		}
 		followers := slices.DeleteFunc(slices.Clone(voters), func(v voterSite) bool { return v == leader })
-		if wait, known := meanWait(leader.site, followers, len(g.State.Conf.GetVoters())/2, writers, trip); known {
+		if wait, known := meanWait(leader.site, followers, majority.Of(len(g.State.Conf.GetVoters()))-1, writers, trip); known {
 			waits[leader.replica] = wait
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // A leader cannot know whether the links between its followers are better than its own. So it tries to hand
@@ -50,8 +51,7 @@ func (g *pass) needsLinks(poor func(id.Replica) bool) bool {
 			}
 		}
 	}
-	majority := voters/2 + 1
-	return prompt < majority && others >= majority
+	return !majority.Is(prompt, voters) && majority.Is(others, voters)
 }
 
 // shouldYield reports whether the leader should hand over because of its links.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // SuccessorAtShutdown picks the voter that should lead while this node restarts: one in this data center, or else the
@@ -11,7 +12,7 @@ import (
 func (b *Rebalancer) SuccessorAtShutdown(v View, isAway func(id.Node) bool) (_ id.Replica, possible bool) {
 	g := &pass{View: v}
 	staying := slices.DeleteFunc(b.workingVoters(g), func(s voterSite) bool { return s.replica == g.Self || isAway(g.State.Members[s.replica]) })
-	if len(staying) <= len(g.State.Conf.GetVoters())/2 {
+	if !majority.Is(len(staying), len(g.State.Conf.GetVoters())) {
 		return 0, false
 	}
 	plan := b.view(g)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -174,7 +175,7 @@ func (v *voterProgress) hintFor(follower uint64) uint64 {
 	slices.Sort(others[:n])
 	// n/2 others have it: with this one they are a majority. Of what was not sent, a hint would be of
 	// no use, and isRedundant would keep the appends back by which raft finds out that a stream is lost.
-	return min(others[n-n/2], v.sent[at])
+	return min(others[n-(majority.Of(n)-1)], v.sent[at])
 }
 
 // followHint returns the index that a hint commits on a replica, and the hint that the replica relays.

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -178,5 +179,5 @@ func yieldsTo(resp *grouppb.StandingResponse, voters uint32, leads bool) bool {
 	if leads {
 		return resp.Voters > voters
 	}
-	return resp.Voters > voters/2 || resp.Standing == grouppb.StandingResponse_REMOVED
+	return majority.Is(int(resp.Voters), int(voters)) || resp.Standing == grouppb.StandingResponse_REMOVED
 }

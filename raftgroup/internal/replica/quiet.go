@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -96,7 +97,7 @@ func (d *leaderDuties) downNodes(g *Replica) (down downNodes) {
 			up--
 		}
 	}
-	if up <= len(voters)/2 {
+	if !majority.Is(up, len(voters)) {
 		return nil
 	}
 	return down

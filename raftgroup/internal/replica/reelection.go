@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // After a whole cluster has restarted, no replica knows a leader, and each group would wait for an election timeout.
@@ -50,15 +51,8 @@ func (r *reelection) tick(g *Replica) {
 
 // seesMajority reports whether gossip lists the nodes of a majority of the voters.
 func (g *Replica) seesMajority() bool {
-	voters := g.state.Conf.GetVoters()
 	nodes := g.host.LiveNodes()
-	live := 0
-	for _, r := range voters {
-		if isLive(g.state.Members[id.Replica(r)], nodes) {
-			live++
-		}
-	}
-	return live > len(voters)/2
+	return majority.Among(g.state.Conf.GetVoters(), func(r uint64) bool { return isLive(g.state.Members[id.Replica(r)], nodes) })
 }
 
 // openWaitingSessions lets the subscriptions that have waited for a leader open their sessions before the next tick.

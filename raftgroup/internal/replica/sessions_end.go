@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
@@ -127,13 +128,7 @@ func (g *Replica) mayCommit() bool {
 	if !g.mayStep() || g.quorumLost || g.retired || g.state.Deleted {
 		return false
 	}
-	voters, refusing := g.state.Conf.GetVoters(), 0
-	for _, voter := range voters {
-		if g.host.Refusals.Refuses(g.state.Members[id.Replica(voter)]) {
-			refusing++
-		}
-	}
-	return 2*refusing < len(voters)
+	return majority.Among(g.state.Conf.GetVoters(), func(r uint64) bool { return !g.host.Refusals.Refuses(g.state.Members[id.Replica(r)]) })
 }
 
 // anySession selects all sessions that a replica is closing.

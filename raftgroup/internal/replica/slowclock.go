@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 )
 
 // Where many groups are awake, their clocks alone would keep the node busy: of each tick of a leader come
@@ -82,7 +83,7 @@ func (p *pauses) noteHeard(from uint64, voters []uint64, now time.Time) {
 	if i := slices.Index(voters, from); i >= 0 {
 		p.heard |= 1 << i
 	}
-	if 1+bits.OnesCount64(p.heard) > len(voters)/2 {
+	if majority.Is(1+bits.OnesCount64(p.heard), len(voters)) {
 		p.quorumAt, p.heard = now, 0
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
@@ -242,15 +243,9 @@ func (s *shortage) isFull(r id.Replica) bool {
 
 // lacksMajority reports whether some voters' disks are full, and the other live voters are no majority.
 func (s *shortage) lacksMajority(voters []uint64, members map[id.Replica]id.Node, live func() []api.Node) bool {
-	full, healthy := 0, 0
-	for _, voter := range voters {
-		if r := id.Replica(voter); s.isFull(r) {
-			full++
-		} else if isLive(members[r], live()) {
-			healthy++
-		}
-	}
-	return full > 0 && healthy <= len(voters)/2
+	isFull := func(r uint64) bool { return s.isFull(id.Replica(r)) }
+	isHealthy := func(r uint64) bool { return !isFull(r) && isLive(members[id.Replica(r)], live()) }
+	return slices.ContainsFunc(voters, isFull) && !majority.Among(voters, isHealthy)
 }
 
 func (s *shortage) seeksSmaller(now time.Time, held uint64) bool {

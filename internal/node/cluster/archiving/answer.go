@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -160,7 +161,7 @@ func (s *Service) surveyLocked(a *archive, p poll, out *answer) {
 		}
 		r := Report{Group: g.Group, Applied: g.Applied, Leads: g.IsLeader, Led: g.Leader != 0, Deleted: g.Deleted, Bytes: g.Bytes, Pin: a.pins[g.Group]}
 		if g.Voter && !g.Joint && last == g.Applied {
-			r.Quorum = len(g.Voters)/2 + 1
+			r.Quorum = majority.Of(len(g.Voters))
 		}
 		here[g.Group] = true
 		if a.sent[g.Group] != r {

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 )
 
@@ -347,17 +348,8 @@ func (v *Survey) countSilent(expected []gossip.Node, timed []id.Node) {
 
 // areMostVoters reports whether some nodes include a majority of the expected voting ones.
 func areMostVoters(some []id.Node, expected []gossip.Node) bool {
-	var voters, included int
-	for _, n := range expected {
-		if n.NonVoting || n.Left {
-			continue
-		}
-		voters++
-		if slices.Contains(some, n.ID) {
-			included++
-		}
-	}
-	return included > voters/2
+	voters := slices.DeleteFunc(slices.Clone(expected), func(n gossip.Node) bool { return n.NonVoting || n.Left })
+	return majority.Among(voters, func(n gossip.Node) bool { return slices.Contains(some, n.ID) })
 }
 
 func (c *Candidate) probe(ctx context.Context, node id.Node, n *polled, p poll) {

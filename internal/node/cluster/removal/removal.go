@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
@@ -192,7 +193,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 // It returns zero if the others are no quorum, so that the group cannot change.
 func remainingVoters(voters []id.Node, isGone func(id.Node) bool, live []placement.Node, opt placement.Options) int {
 	available := len(slices.DeleteFunc(slices.Clone(voters), isGone))
-	if available <= len(voters)/2 {
+	if !majority.Is(available, len(voters)) {
 		return 0
 	}
 	for _, n := range live {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 )
 
@@ -103,13 +104,7 @@ func (s *Service) findFree(ctx context.Context, nodes, peers []id.Node) (free []
 
 // hasMajority reports whether this node and the peers are a majority of the voters.
 func (s *Service) hasMajority(voters, peers []id.Node) bool {
-	present := 0
-	for _, voter := range voters {
-		if voter == s.Roster.self || slices.Contains(peers, voter) {
-			present++
-		}
-	}
-	return present > len(voters)/2
+	return majority.Among(voters, func(voter id.Node) bool { return voter == s.Roster.self || slices.Contains(peers, voter) })
 }
 
 func (s *Service) usageOf(nodes []id.Node) usage {

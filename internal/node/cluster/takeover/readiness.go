@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
@@ -185,13 +186,7 @@ func (c census) split(voters []id.Node) (keep []id.Node, lacking int) {
 
 // mayHaveQuorum also counts a node that has not answered, until gossip gives it up. One late report must not end the wait.
 func (c census) mayHaveQuorum(voters []id.Node) bool {
-	alive := 0
-	for _, node := range voters {
-		if c.alive[node] {
-			alive++
-		}
-	}
-	return alive > len(voters)/2
+	return majority.Among(voters, func(node id.Node) bool { return c.alive[node] })
 }
 
 // missingVoters returns the nodes that vote in some group, and are down.
