@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
@@ -155,6 +156,8 @@ func (v view) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 func (v view) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
 	return v.bound().SubscribeToDataStructureWithStringID(text, provider)
 }
+
+var _ ability.View[CopyCat] = view{}
 
 // Unwrap returns the view without its keyring, for the shard map of a sharded store.
 func (v view) Unwrap() CopyCat {

@@ -40,6 +40,11 @@ type dirStore string
 // String returns the directory's path.
 func (d dirStore) String() string { return string(d) }
 
+// localStore is a Store in a directory.
+type localStore interface{ absolutePath() string }
+
+var _ localStore = dirStore("")
+
 func (d dirStore) absolutePath() string {
 	if path, err := filepath.Abs(string(d)); err == nil {
 		return path

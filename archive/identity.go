@@ -35,7 +35,7 @@ func directoryOf(store Store) string {
 		return directoryOf(s.Store)
 	case *interruptible:
 		return directoryOf(s.store)
-	case interface{ absolutePath() string }:
+	case localStore:
 		return s.absolutePath()
 	}
 	return ""

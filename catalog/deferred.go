@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -21,9 +22,6 @@ type Deferral interface {
 
 // deferredReplica is the first member that can be deferred.
 const deferredReplica id.Replica = 3
-
-// oldNodes is what a Deferral may know beside: which nodes run the first release, which creates no deferred voter.
-type oldNodes interface{ CannotDefer(id.Node) bool }
 
 // geneses is what an Engine may know beside. See raftgroup.Host.Genesis.
 type geneses interface {
@@ -41,7 +39,7 @@ func (b *birth) deferFarthest(members map[id.Replica]id.Node) (_ map[id.Replica]
 	if cfg.distance(near) > cfg.distance(far) {
 		near, far = far, near
 	}
-	old, ok := cfg.Deferral.(oldNodes)
+	old, ok := cfg.Deferral.(ability.OldNodes)
 	if cfg.distance(far) <= cfg.distance(members[1]) || ok && old.CannotDefer(far) {
 		return members, false
 	}

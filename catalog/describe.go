@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -116,7 +117,7 @@ func (f *follower) recordHere(structure id.Structure) Record {
 
 // catalogElsewhere is the newest life of the catalog that other nodes tell of.
 func (sw *sweeper) catalogElsewhere() (newest id.Incarnation) {
-	if d, ok := sw.cfg.Directory.(incarnations); ok {
+	if d, ok := sw.cfg.Directory.(ability.Rebuilds); ok {
 		for _, life := range d.Incarnations(ID) {
 			if newest.Less(life) {
 				newest = life

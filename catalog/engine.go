@@ -76,19 +76,19 @@ type Directory interface {
 	Holders(id.Structure) []id.Node
 }
 
-// incarnations is what a Directory may know beside: which incarnation of a
-// structure its holders say that they have. A hint, like the rest.
-type incarnations interface {
-	Incarnations(id.Structure) map[id.Node]id.Incarnation
-	// Rebuilt returns the structures of which a holder says that its incarnation has a
-	// recovery number, each with the newest incarnation of any holder.
-	Rebuilt() map[id.Structure]id.Incarnation
-}
-
 // ForHost makes a host the catalog's engine.
 func ForHost(h *raftgroup.Host) Engine { return hostEngine{h} }
 
 type hostEngine struct{ *raftgroup.Host }
+
+var _ interface {
+	diskReporter
+	geneses
+	leaseReporter
+} = hostEngine{}
+
+// diskReporter is an Engine that tells whether its disk is full.
+type diskReporter interface{ DiskFull() error }
 
 func (e hostEngine) Subscribe(cfg raftgroup.SubscriptionConfig) (Subscription, error) {
 	s, err := e.Host.Subscribe(cfg)

@@ -308,7 +308,7 @@ func (f *follower) follows() bool {
 // from the disk's reserve, which is for deleting.
 func (f *follower) lacksSpaceFor(c command) error {
 	create, creates := c.(createCommand)
-	disk, known := f.cfg.Engine.(interface{ DiskFull() error })
+	disk, known := f.cfg.Engine.(diskReporter)
 	if creates && known && len(create.members) == 1 && create.members[1] == f.cfg.Node {
 		return disk.DiskFull()
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // ErrHeld says that a structure is not given up, since a node has a replica of it.
@@ -64,7 +65,7 @@ func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	}
 	var life id.Incarnation
 	for _, h := range cl.askHolders(ctx, structure, nodes) {
-		if d, ok := cl.cfg.Directory.(incarnations); ok && h.Err != nil {
+		if d, ok := cl.cfg.Directory.(ability.Rebuilds); ok && h.Err != nil {
 			h.Life = d.Incarnations(structure)[h.Node] // what it has said last
 		}
 		if life.Less(h.Life) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -92,7 +93,7 @@ func (d *livesDirectory) Rebuilt() map[id.Structure]id.Incarnation {
 	return map[id.Structure]id.Incarnation{ID: d.life}
 }
 
-var _ incarnations = (*livesDirectory)(nil)
+var _ ability.Rebuilds = (*livesDirectory)(nil)
 
 // trio is a node without the catalog (node 1), and two holders that know
 // nothing of each other (2 and 3): one that is behind, or of an old life of the

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // How a replica gives way when an operator has rebuilt its group from another one.
@@ -18,7 +19,7 @@ import (
 // the old life, and take changes until then: so this waits neither for the catalog nor
 // for a turn.
 func (sw *sweeper) yieldToRebuilt() {
-	d, ok := sw.cfg.Directory.(incarnations)
+	d, ok := sw.cfg.Directory.(ability.Rebuilds)
 	if !ok {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // A promotion draws one number, its timeline. That becomes the recovery number of the catalog and of every group
@@ -17,15 +18,8 @@ const FirstTimeline = 1 << 31
 
 var errOtherTimeline = errors.New("this node has followed a promotion since the request began")
 
-// timelines is what a Directory may know beside.
-type timelines interface {
-	// Timeline returns this node's timeline, which is zero if the cluster was never promoted. settled is false
-	// while the node has yet to follow a later one, or takes part in a promotion.
-	Timeline() (number uint32, settled bool)
-}
-
 func (e *env) timeline() (number uint32, settled bool) {
-	if d, ok := e.cfg.Directory.(timelines); ok {
+	if d, ok := e.cfg.Directory.(ability.Timelines); ok {
 		return d.Timeline()
 	}
 	return 0, true

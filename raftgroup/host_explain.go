@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/majority"
 )
 
@@ -15,18 +16,12 @@ import (
 type explainer struct {
 	leaving bool
 	nodes   func() []Node
-	prober  prober           // may be nil
+	prober  ability.Prober   // may be nil
 	seen    map[id.Node]bool // the nodes that are up; nil: not asked yet
 }
 
-// prober is an optional interface of a Directory, whose list of live nodes lags.
-type prober interface {
-	// Silent reports whether a node has stopped answering.
-	Silent(id.Node) bool
-}
-
 func (h *Host) explainer() explainer {
-	p, _ := h.env.Directory.(prober)
+	p, _ := h.env.Directory.(ability.Prober)
 	return explainer{leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes, prober: p}
 }
 

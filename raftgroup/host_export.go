@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
@@ -99,9 +100,7 @@ func (unreachedError) Unwrap() error { return ErrNotLeader }
 
 // heldByFirstRelease reports whether a live node of feature level 0 advertises a replica of a group.
 func (h *Host) heldByFirstRelease(group id.Group) bool {
-	directory, ok := h.env.Directory.(interface {
-		Incarnations(id.Structure) map[id.Node]id.Incarnation
-	})
+	directory, ok := h.env.Directory.(ability.Incarnations)
 	if !ok {
 		return false
 	}

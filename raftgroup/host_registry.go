@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -174,14 +175,9 @@ func (reg *registry) HostedChanged(key id.Group) {
 	reg.host.mu.Unlock()
 }
 
-// changePublisher is an optional interface of a Directory, which spares it the whole list.
-type changePublisher interface {
-	PublishChanges(hosted []Hosted, gone []id.Group)
-}
-
 // publish tells the directory that the replicas of some groups have changed.
 func (reg *registry) publish(changed map[id.Group]bool) {
-	dir, ok := reg.host.env.Directory.(changePublisher)
+	dir, ok := reg.host.env.Directory.(ability.ChangePublisher[Hosted])
 	if !ok {
 		reg.host.env.Directory.Publish(reg.hosted())
 		return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -16,6 +17,8 @@ import (
 type blind struct {
 	base []byte // the initial state, if the command creates the structure
 }
+
+var _ ability.Proxy = blind{}
 
 // Apply implements raftgroup.StateMachine. A subscription calls ApplyCommit instead.
 func (blind) Apply(uint64, [][]byte) []any { return nil }

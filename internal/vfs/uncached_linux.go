@@ -17,6 +17,8 @@ var uncachedReads = semaphore.NewWeighted(4)
 
 type uncachedReader struct{ file *os.File }
 
+var _ cacheBypasser = (*osFile)(nil)
+
 func (f *osFile) uncached() io.ReaderAt { return uncachedReader{f.File} }
 
 // ReadAt implements io.ReaderAt. Whatever a direct read does not give is asked for in the usual

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/crypt"
 	"github.com/copycat-replication/copycat/internal/node"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
@@ -22,7 +23,7 @@ import (
 
 // takeKeyring moves the keyring of a copycat.Encrypted node to the options.
 func (o *options) takeKeyring(cc copycat.CopyCat) copycat.CopyCat {
-	keyed, ok := cc.(interface{ Unwrap() copycat.CopyCat })
+	keyed, ok := cc.(ability.View[copycat.CopyCat])
 	if !ok || node.KeyringOf(cc) == nil {
 		return cc
 	}

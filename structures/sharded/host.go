@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/ability"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
@@ -35,7 +36,7 @@ func newHost(cc copycat.CopyCat, placement []copycat.AllocationOption, m *member
 // plainNode returns the node behind a result of copycat.Existing or an argument of copycat.KeepOpen. Their rules
 // are for the shard map only. The host must be able to create a shard, and subscribes to shards again by itself.
 func plainNode(cc copycat.CopyCat) copycat.CopyCat {
-	if view, ok := cc.(interface{ Plain() copycat.CopyCat }); ok {
+	if view, ok := cc.(ability.View[copycat.CopyCat]); ok {
 		return view.Plain()
 	}
 	return cc

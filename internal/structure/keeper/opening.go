@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -20,7 +21,7 @@ func IsReplacement(cause error) bool {
 // ReadyMade is the state machine of a ready-made structure. It checks Err at every read. It also unsubscribes
 // by itself when it stops, for example after it has diverged, and Err is then the real cause of the ending.
 type ReadyMade interface {
-	ReadyMadeKind() string
+	ability.Kinded
 	Done() <-chan struct{}
 	Err() error
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // leaves know nothing of the product, so every package may import them.
-var leaves = []string{"id", "internal/majority", "internal/sys/...", "internal/text/..."}
+var leaves = []string{"id", "internal/majority", "internal/ability", "internal/sys/...", "internal/text/..."}
 
 // allowed lists, from the bottom up, what the packages in each folder may import. A package follows the rule of the
 // nearest folder that has one, and may import the other packages under that rule. An entry is a package, a whole
@@ -18,6 +18,7 @@ var leaves = []string{"id", "internal/majority", "internal/sys/...", "internal/t
 var allowed = map[string][]string{
 	"id":                {},
 	"internal/majority": {},
+	"internal/ability":  {"id"},
 	"internal/sys":      {},
 	"internal/text":     {},
 
@@ -50,7 +51,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/readdelay":    {},
 	"raftgroup/internal/rebalance":    {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
 	"raftgroup/internal/sched":        {"../lazymap", "raftgroup/api"},
-	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api", "snapshot"},
+	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/subscription": {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault/ending", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/wire":         {"../grouplog", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":      {"internal/crypt/...", "pb/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},

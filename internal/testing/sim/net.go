@@ -201,20 +201,11 @@ func (d directory) Nodes() []raftgroup.Node {
 	return out
 }
 
-func (d directory) Holders(st id.Structure) []id.Node {
-	var out []id.Node
-	for _, n := range d.n.s.nodes {
-		if !n.up {
-			continue
-		}
-		for _, h := range n.published {
-			if h.Group.Structure == st {
-				out = append(out, n.id)
-				break
-			}
-		}
+func (directory) advertised(o *node) []raftgroup.Hosted {
+	if !o.up {
+		return nil
 	}
-	return out
+	return o.published
 }
 
 func (d directory) Publish(hosted []raftgroup.Hosted) {

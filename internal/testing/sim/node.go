@@ -49,6 +49,7 @@ type node struct {
 	subs      []*subscriber
 	asking    map[int]bool // structures that are being asked for
 	calls     []served
+	hosted    []raftgroup.Hosted // what it has last told gossip
 	published []raftgroup.Hosted // what gossip knows of its replicas
 	lists     int                // lists of replicas that were given to gossip
 	listed    int                // the one that has arrived last
@@ -74,7 +75,7 @@ func (n *node) wall() time.Time { return n.s.now.Add(n.clock) }
 func (n *node) start() error {
 	n.life++
 	n.flushing, n.submitted, n.paused, n.waiting, n.subs, n.after = false, true, false, nil, nil, nil
-	n.published, n.lists, n.listed, n.asking = nil, 0, 0, make(map[int]bool)
+	n.hosted, n.published, n.lists, n.listed, n.asking = nil, nil, 0, 0, make(map[int]bool)
 	n.diskDelay = time.Millisecond
 	var err error
 	n.log, err = wal.Open(wal.Options{
@@ -324,9 +325,9 @@ func (n *node) disk() vfs.FS {
 // directory is gossip as the node sees it.
 func (n *node) directory() raftgroup.Directory {
 	if n.s.town != nil {
-		return gossip{n}
+		return fullDirectory{gossip{n}, n}
 	}
-	return directory{n}
+	return fullDirectory{directory{n}, n}
 }
 
 func (n *node) logger() *slog.Logger {

@@ -1,10 +1,8 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -44,23 +42,14 @@ func (d gossip) Nodes() []raftgroup.Node {
 	return out
 }
 
-// Holders implements raftgroup.Directory.
-func (d gossip) Holders(st id.Structure) []id.Node {
-	var out []id.Node
-	for _, o := range d.n.s.nodes {
-		list := o.published
-		if o != d.n {
-			v := d.n.sees[o]
-			if v == nil || !v.alive {
-				continue
-			}
-			list = v.list
-		}
-		if slices.ContainsFunc(list, func(h raftgroup.Hosted) bool { return h.Group.Structure == st }) {
-			out = append(out, o.id)
-		}
+func (d gossip) advertised(o *node) []raftgroup.Hosted {
+	if o == d.n {
+		return o.published
 	}
-	return out
+	if v := d.n.sees[o]; v != nil && v.alive {
+		return v.list
+	}
+	return nil
 }
 
 // Publish implements raftgroup.Directory.

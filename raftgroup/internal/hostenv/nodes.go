@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -35,7 +36,7 @@ func (e *Env) LiveNodes() []api.Node {
 
 // DegradedNodes returns the nodes whose link with this one is degraded, if the directory knows.
 func (c *Config) DegradedNodes() []id.Node {
-	if links, ok := c.Directory.(interface{ Degraded() []id.Node }); ok {
+	if links, ok := c.Directory.(ability.DegradedLinks); ok {
 		return links.Degraded()
 	}
 	return nil

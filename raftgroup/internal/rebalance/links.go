@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/majority"
 )
 
@@ -23,7 +24,7 @@ type linkTracker struct {
 
 // isDelayed reports whether the link to a member is degraded, if the directory knows.
 func (g *pass) isDelayed(r id.Replica) bool {
-	links, ok := g.Config.Directory.(interface{ Delays(id.Node) bool })
+	links, ok := g.Config.Directory.(ability.DelayedLinks)
 	return ok && links.Delays(g.State.Members[r])
 }
 

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/crypt"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -81,7 +82,7 @@ func (s *Session) proposeUse(g *Replica, key crypt.Key) {
 
 // kind returns that of a ready-made structure. Backups must recognize the shards of a store without a key.
 func (s *Session) kind() string {
-	if m, ok := s.Config().Machine.(interface{ ReadyMadeKind() string }); ok {
+	if m, ok := s.Config().Machine.(ability.Kinded); ok {
 		return m.ReadyMadeKind()
 	}
 	return ""

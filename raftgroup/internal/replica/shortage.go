@@ -152,7 +152,7 @@ func (h *Runtime) logBytes(now time.Time) uint64 {
 	if last := h.logSize.Load(); last != nil && now.Sub(last.at).Abs() < h.TickInterval {
 		return last.bytes
 	}
-	log, ok := h.Log.(interface{ Stats() wal.Stats })
+	log, ok := h.Log.(spaceLog)
 	if !ok {
 		return 0
 	}
@@ -166,6 +166,7 @@ func (h *Runtime) logBytes(now time.Time) uint64 {
 type spaceLog interface {
 	LastHealth() error
 	Reserve() uint64
+	Stats() wal.Stats
 	TailStart(group, last, maxBytes uint64) (uint64, error)
 }
 

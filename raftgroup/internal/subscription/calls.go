@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
@@ -27,8 +28,8 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.timers, _ = user.(api.TimerHandler)
 	x.epochs, _ = user.(api.EpochObserver)
 	x.sizer, _ = user.(api.StateSizer)
-	_, x.borrows = user.(interface{ BorrowsChanges() })
-	_, x.proxy = user.(interface{ ActsForAnotherProcess() })
+	_, x.borrows = user.(ability.Borrower)
+	_, x.proxy = user.(ability.Proxy)
 	return x
 }
 

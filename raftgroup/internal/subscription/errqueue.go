@@ -53,10 +53,6 @@ type proposalErr struct {
 
 func newErrorQueue() *errorQueue { return new(errorQueue) }
 
-// lateReader is a state machine whose owner reads the error channel only once it is told to, which saves a
-// goroutine for each ready-made structure. ErrorsPending must not block.
-type lateReader interface{ ErrorsPending() }
-
 // channel returns the error channel. It must precede the use of any other channel.
 func (q *errorQueue) channel() chan error {
 	q.made.Do(func() {

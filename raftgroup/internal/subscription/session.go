@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
@@ -158,10 +159,6 @@ func (p Port) Closing() {
 	}
 }
 
-// sessionUser is a state machine whose lease may pause, as those of the ready-made structures. ReliesOnSession
-// must not block, and must be true from before a call of Session for as long as its result is relied on.
-type sessionUser interface{ ReliesOnSession() bool }
-
 func (t *sessionSlot) Status() lease.HolderStatus {
 	g := t.source()
 	if g == nil {
@@ -172,7 +169,7 @@ func (t *sessionSlot) Status() lease.HolderStatus {
 		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && (!st.DiskFull || g.QuorumFull()), // then it writes into the reserve
 		Committed: st.Commit, Applied: t.progress.applied.Load(),
 	}
-	if user, ok := t.cfg.Machine.(sessionUser); ok {
+	if user, ok := t.cfg.Machine.(ability.SessionUser); ok {
 		status.Unused = !user.ReliesOnSession()
 	}
 	if t.gate.Load() != nil && status.Applied >= g.Applied() {
@@ -186,6 +183,6 @@ func (t *sessionSlot) Wake() { t.wakeSource() }
 // revealsOpenSessions reports whether a read could miss a session that its owner already has. A state
 // machine that rules that out spares its first proposal in a session a second delay.
 func (t *sessionSlot) revealsOpenSessions() bool {
-	_, hides := t.cfg.Machine.(interface{ HidesOpenSessions() })
+	_, hides := t.cfg.Machine.(ability.SessionHider)
 	return !hides
 }

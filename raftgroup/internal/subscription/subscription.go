@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
@@ -88,7 +89,7 @@ func (s *Subscription) addMachine() {
 		s.obstacles.failedMake.Store(NeverMakes)
 		s.delivery.providerAsked.Store(true) // it holds no state that a snapshot would have to replace
 	}
-	if user, ok := s.cfg.Machine.(lateReader); ok {
+	if user, ok := s.cfg.Machine.(ability.LateReader); ok {
 		s.errs.announce = user.ErrorsPending
 	}
 	close(s.proposals.pumpDone) // nobody pumps

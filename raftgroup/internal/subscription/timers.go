@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -38,12 +39,6 @@ func (m *machine) publishDeadline(at *grouplog.State) {
 	}
 }
 
-// partialReader is a state machine that knows from a barrier's context what its caller will read, as the
-// ready-made maps do. IgnoresTimers reports whether the timers that are due at a log time cannot change that.
-type partialReader interface {
-	IgnoresTimers(ctx context.Context, now time.Time) bool
-}
-
 // awaitTimers waits until the timers that were due at a read point have fired, and returns the index
 // that covers them. The machine has applied the point's index.
 func (q *Reads) awaitTimers(ctx context.Context, point ReadPoint) (uint64, error) {
@@ -56,7 +51,7 @@ func (q *Reads) awaitTimers(ctx context.Context, point ReadPoint) (uint64, error
 		if next == 0 || next > point.Time {
 			return index, nil
 		}
-		if user, ok := q.cfg.Machine.(partialReader); ok && user.IgnoresTimers(ctx, time.Unix(0, point.Time)) {
+		if user, ok := q.cfg.Machine.(ability.PartialReader); ok && user.IgnoresTimers(ctx, time.Unix(0, point.Time)) {
 			return index, nil
 		}
 		if q.progress.deadline.overdue.Swap(next) != next {

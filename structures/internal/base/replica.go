@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/structures"
 )
 
@@ -46,6 +47,8 @@ type Replica[R any] struct {
 	changed Signal
 	err     error // why the replica has stopped
 }
+
+var _ ability.ReadyMade = (*Replica[struct{}])(nil)
 
 // NewReplica wraps an empty machine.
 func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {

@@ -93,6 +93,8 @@ func (o *oneStructure) SetLabels(_ context.Context, labels []catalog.Labeled) er
 	return nil
 }
 
+func (*oneStructure) Kept() []id.Group { return nil }
+
 func (o *oneStructure) GroupStatus(s id.Structure) (raftgroup.GroupStatus, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -42,6 +42,7 @@ type Catalog interface {
 // Host is the part of raftgroup.Host that a Registry uses.
 type Host interface {
 	GroupStatus(id.Structure) (raftgroup.GroupStatus, bool)
+	Kept() []id.Group
 	Statuses() iter.Seq[*raftgroup.GroupStatus]
 }
 
@@ -197,12 +198,10 @@ func (r *Registry) syncFresh(ctx context.Context) []id.Structure {
 // inUse returns the structures that are replicated or labeled here, and forgets all others.
 func (r *Registry) inUse() []id.Structure {
 	all := r.hosted()
-	if host, ok := r.host.(interface{ Kept() []id.Group }); ok { // the warning about a superseded replica needs its name
-		for _, g := range host.Kept() {
-			all[g.Structure] = catalog.Label{}
-		}
-		delete(all, catalog.ID)
+	for _, g := range r.host.Kept() { // the warning about a superseded replica needs its name
+		all[g.Structure] = catalog.Label{}
 	}
+	delete(all, catalog.ID)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for s := range r.own {

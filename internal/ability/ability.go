@@ -1,0 +1,96 @@
+// Package ability names the optional methods that the engine and the catalog look for beyond their released interfaces,
+// which cannot grow. Each of our own types that has one asserts so, or else a rename would silently disable a feature.
+package ability
+
+import (
+	"context"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+// Directory has all optional methods of a raftgroup.Directory and a catalog.Directory. Hosted is raftgroup.Hosted.
+type Directory[Hosted any] interface {
+	Prober
+	DelayedLinks
+	DegradedLinks
+	ChangePublisher[Hosted]
+	Rebuilds
+	Timelines
+}
+
+// Prober reports whether a node has stopped answering, because the list of live nodes lags.
+type Prober interface{ Silent(id.Node) bool }
+
+// DelayedLinks reports whether the link to a node loses packets or delays messages.
+type DelayedLinks interface{ Delays(id.Node) bool }
+
+// DegradedLinks lists the nodes whose link with this one is degraded.
+type DegradedLinks interface{ Degraded() []id.Node }
+
+// ChangePublisher advertises replicas without being given the whole list.
+type ChangePublisher[Hosted any] interface {
+	PublishChanges(hosted []Hosted, gone []id.Group)
+}
+
+// Incarnations tells which incarnation of a structure each holder advertises. It is only a hint.
+type Incarnations interface {
+	Incarnations(id.Structure) map[id.Node]id.Incarnation
+}
+
+// Rebuilds also lists the structures that a holder advertises with a recovery number, each with its newest incarnation.
+type Rebuilds interface {
+	Incarnations
+	Rebuilt() map[id.Structure]id.Incarnation
+}
+
+// Timelines returns this node's timeline, which is zero if the cluster was never promoted. settled is false
+// while the node has yet to follow a later one, or takes part in a promotion.
+type Timelines interface {
+	Timeline() (number uint32, settled bool)
+}
+
+// OldNodes is a catalog.Deferral that knows which nodes run the first release, which creates no deferred voter.
+type OldNodes interface{ CannotDefer(id.Node) bool }
+
+// ReadyMade has the optional methods of a ready-made structure's state machine.
+type ReadyMade interface {
+	Kinded
+	Borrower
+	SessionHider
+	SessionUser
+	PartialReader
+	LateReader
+}
+
+// Kinded is a state machine that tells the kind of its structure.
+type Kinded interface{ ReadyMadeKind() string }
+
+// Borrower is a state machine that neither keeps nor modifies the bytes of a change.
+type Borrower interface{ BorrowsChanges() }
+
+// SessionHider is a state machine whose reads do not show whether a session has opened.
+type SessionHider interface{ HidesOpenSessions() }
+
+// SessionUser is a state machine whose lease may pause. ReliesOnSession must not block, and must be true
+// from before a call of Session for as long as its result is relied on.
+type SessionUser interface{ ReliesOnSession() bool }
+
+// PartialReader is a state machine that knows from a barrier's context what its caller will read.
+// IgnoresTimers reports whether the timers that are due at a log time cannot change that.
+type PartialReader interface {
+	IgnoresTimers(ctx context.Context, now time.Time) bool
+}
+
+// LateReader is a state machine whose owner reads the error channel only once it is told to, which saves a
+// goroutine for each structure. ErrorsPending must not block.
+type LateReader interface{ ErrorsPending() }
+
+// Proxy is a state machine without state, whose session belongs to another process.
+type Proxy interface{ ActsForAnotherProcess() }
+
+// View is a copycat.CopyCat, here Node, that adds a keyring or rules for subscribing to a node.
+type View[Node any] interface {
+	Unwrap() Node // without the keyring
+	Plain() Node  // without both
+}

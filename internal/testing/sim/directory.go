@@ -1,0 +1,107 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// gossipModel is one of the simulator's two models of gossip.
+type gossipModel interface {
+	Nodes() []raftgroup.Node
+	Publish([]raftgroup.Hosted)
+	// advertised returns the replicas of another node as far as this one knows them, and nil if it counts as dead.
+	advertised(*node) []raftgroup.Hosted
+}
+
+// fullDirectory adds the optional methods that a real node's directory has, so that the simulator takes the same paths.
+type fullDirectory struct {
+	gossipModel
+	n *node
+}
+
+var _ ability.Directory[raftgroup.Hosted] = fullDirectory{}
+
+// Silent implements ability.Prober.
+func (d fullDirectory) Silent(peer id.Node) bool {
+	o := d.n.s.byID[peer]
+	return o == nil || !o.up || o.paused || d.n.s.net.cut[[2]int{d.n.number, o.number}]
+}
+
+// Delays implements ability.DelayedLinks. Packet loss affects all links alike.
+func (d fullDirectory) Delays(peer id.Node) bool {
+	return peer != d.n.id && d.n.s.net.loss >= degradingLoss
+}
+
+// degradingLoss is the share of lost messages from which a link counts as degraded.
+const degradingLoss = 0.1
+
+// Degraded implements ability.DegradedLinks.
+func (d fullDirectory) Degraded() (nodes []id.Node) {
+	for _, o := range d.n.s.nodes {
+		if d.Delays(o.id) {
+			nodes = append(nodes, o.id)
+		}
+	}
+	return nodes
+}
+
+// PublishChanges implements ability.ChangePublisher.
+func (d fullDirectory) PublishChanges(hosted []raftgroup.Hosted, gone []id.Group) {
+	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old raftgroup.Hosted) bool {
+		return slices.Contains(gone, old.Group) || slices.ContainsFunc(hosted, func(h raftgroup.Hosted) bool { return h.Group == old.Group })
+	})
+	d.Publish(append(unchanged, hosted...))
+}
+
+// Publish implements raftgroup.Directory. The order of the list has no effect on a run.
+func (d fullDirectory) Publish(hosted []raftgroup.Hosted) {
+	d.n.hosted = hosted
+	d.gossipModel.Publish(hosted)
+}
+
+// Incarnations implements ability.Incarnations.
+func (d fullDirectory) Incarnations(s id.Structure) map[id.Node]id.Incarnation {
+	newest := make(map[id.Node]id.Incarnation)
+	for _, o := range d.n.s.nodes {
+		for _, h := range d.advertised(o) {
+			if h.Group.Structure == s && newest[o.id].Less(h.Group.Incarnation) {
+				newest[o.id] = h.Group.Incarnation
+			}
+		}
+	}
+	return newest
+}
+
+// Rebuilt implements ability.Rebuilds.
+func (d fullDirectory) Rebuilt() map[id.Structure]id.Incarnation {
+	rebuilt := make(map[id.Structure]id.Incarnation)
+	for _, o := range d.n.s.nodes {
+		for _, h := range d.advertised(o) {
+			if h.Group.Incarnation.Recovery == 0 {
+				continue
+			}
+			for _, incarnation := range d.Incarnations(h.Group.Structure) {
+				if rebuilt[h.Group.Structure].Less(incarnation) {
+					rebuilt[h.Group.Structure] = incarnation
+				}
+			}
+		}
+	}
+	return rebuilt
+}
+
+// Timeline implements ability.Timelines. The simulator promotes no site.
+func (fullDirectory) Timeline() (number uint32, settled bool) { return 0, true }
+
+// Holders implements raftgroup.Directory.
+func (d fullDirectory) Holders(s id.Structure) (holders []id.Node) {
+	for _, o := range d.n.s.nodes {
+		if slices.ContainsFunc(d.advertised(o), func(h raftgroup.Hosted) bool { return h.Group.Structure == s }) {
+			holders = append(holders, o.id)
+		}
+	}
+	return holders
+}
