@@ -83,9 +83,10 @@ type Group struct {
 	Cold        []Cold     `json:"cold,omitempty"`
 	Rebuilt     []Rebuilt  `json:"rebuilt,omitempty"`
 
-	key  id.Group
-	self id.Replica
-	view raftgroup.LogView
+	key     id.Group
+	self    id.Replica
+	view    raftgroup.LogView
+	readErr error // of the log; Incomplete has its text
 
 	catalogIndex uint64 // of the catalog: where its machine is at the end of the log; 0: not known
 }
@@ -226,6 +227,7 @@ type noCold struct{}
 
 var (
 	errCold        = errors.New("entries in the cold store are not read here")
+	errNoLog       = errors.New("it has no log")
 	errColdMissing = errors.New("the cold store is missing, which has old entries")
 )
 
@@ -322,7 +324,7 @@ func (in *inspection) read(g *Group, rec raftgroup.ReplicaRecord, state []byte) 
 		}
 	}
 	if err != nil {
-		g.Incomplete = err.Error()
+		g.Incomplete, g.readErr = err.Error(), err
 	}
 	v := &g.view
 	g.MembersAsOf, g.Changes, g.Deleted, g.Sessions = v.Index, v.Commits, v.Deleted, v.Sessions

@@ -31,7 +31,7 @@ func Orphans(reports []Report, superseded bool) (orphans []Orphan, listed bool) 
 	records := []catalog.Record{{Structure: catalog.ID, Incarnation: catalog.Incarnation}}
 	for _, r := range reports {
 		for _, g := range r.Groups {
-			if g.Deleted || (g.Phase == raftgroup.PhaseStarted || superseded && isShelved(g.Phase)) && unfit(g, nil) == "" {
+			if g.Deleted || (g.Phase == raftgroup.PhaseStarted || superseded && isShelved(g.Phase)) && unfit(g, nil) == nil {
 				seen[created(g.key)] = true
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -30,6 +31,7 @@ type Survivor struct {
 	NodeID string `json:"node_id"`
 	Group  Group  `json:"group"`
 	Unfit  string `json:"unfit,omitempty"` // why the group cannot be rebuilt from it
+	unfit  error  // Unfit is its text
 }
 
 // Case is a group whose quorum may be lost, as its survivors have it: the first
@@ -90,7 +92,8 @@ func Cases(dirs []string, superseded bool) ([]Case, []Report, error) {
 		for i, r := range reports {
 			for _, other := range r.Groups {
 				if other.key.Structure == g.key.Structure && (i > 0 || other.Local == g.Local) && usable(other) {
-					c.Survivors = append(c.Survivors, Survivor{Dir: dirs[i], NodeID: r.Identity.NodeID, Group: other, Unfit: unfit(other, r.Groups)})
+					why := unfit(other, r.Groups)
+					c.Survivors = append(c.Survivors, Survivor{Dir: dirs[i], NodeID: r.Identity.NodeID, Group: other, Unfit: nodestatus.Text(why), unfit: why})
 				}
 			}
 		}
@@ -149,36 +152,36 @@ func NotIn(reports []Report) []Elsewhere {
 
 // unfit says why a group cannot be rebuilt from a replica, that is one of several
 // in its directory.
-func unfit(g Group, beside []Group) string {
+func unfit(g Group, beside []Group) error {
 	if isShelved(g.Phase) {
 		for _, o := range beside {
 			if o.Structure == g.Structure && o.Local != g.Local && o.Phase == raftgroup.PhaseStarted && o.SetAside == "" {
-				return fmt.Sprintf("%s, and its node has replica %d of %s in use", g.Phase, o.Replica, o.Incarnation)
+				return fmt.Errorf("%s, and its node has replica %d of %s in use", g.Phase, o.Replica, o.Incarnation)
 			}
 			if o.Structure == g.Structure && o.Phase == raftgroup.PhaseSuperseded && g.key.Incarnation.Less(o.key.Incarnation) {
-				return fmt.Sprintf("superseded, and so is replica %d of %s beside it, which is later", o.Replica, o.Incarnation)
+				return fmt.Errorf("superseded, and so is replica %d of %s beside it, which is later", o.Replica, o.Incarnation)
 			}
 		}
 	}
 	for _, o := range beside {
-		if o.key == g.key && o.Phase == g.Phase && cmp.Or(compareLogs(&o, &g), cmp.Compare(o.Replica, g.Replica)) > 0 && unfit(o, nil) == "" {
-			return fmt.Sprintf("replica %d beside it has as much of the log, or more", o.Replica)
+		if o.key == g.key && o.Phase == g.Phase && cmp.Or(compareLogs(&o, &g), cmp.Compare(o.Replica, g.Replica)) > 0 && unfit(o, nil) == nil {
+			return fmt.Errorf("replica %d beside it has as much of the log, or more", o.Replica)
 		}
-		if o.key.Structure == g.key.Structure && g.key.Incarnation.Less(o.key.Incarnation) && o.Phase == raftgroup.PhaseStarted && unfit(o, nil) == "" {
-			return fmt.Sprintf("replica %d beside it is of %s, which is later", o.Replica, o.Incarnation)
+		if o.key.Structure == g.key.Structure && g.key.Incarnation.Less(o.key.Incarnation) && o.Phase == raftgroup.PhaseStarted && unfit(o, nil) == nil {
+			return fmt.Errorf("replica %d beside it is of %s, which is later", o.Replica, o.Incarnation)
 		}
 	}
 	switch {
 	case g.SetAside != "":
-		return "quarantined: " + g.SetAside
+		return errors.New("quarantined: " + g.SetAside)
 	case g.Deleted:
-		return "the structure was deleted"
+		return errors.New("the structure was deleted")
 	case g.Last == 0:
-		return noLog
-	case g.Incomplete != "" && g.Incomplete != errCold.Error():
-		return g.Incomplete
+		return errNoLog
+	case g.Incomplete != "" && g.readErr != errCold:
+		return cmp.Or(g.readErr, errors.New(g.Incomplete))
 	}
-	return ""
+	return nil
 }
 
 func (c *Case) findMissing() {
@@ -303,14 +306,14 @@ func (c *Case) Check(o Overrule) error {
 		return fmt.Errorf("%w: %s has it as %s, which needs no other node: start that one (-force overrules this)", ErrRefused, better.Dir, better.Group.Incarnation)
 	case better != nil && !c.HasQuorum() && better.Group.isOnlyVoterBeside(&c.Survivors[0].Group):
 		return fmt.Errorf("%w: %s has its only voter, as far as the logs tell: start that node, or, if that is an old copy or gets no quorum, recover from there", ErrRefused, better.Dir)
-	case c.Survivors[0].Unfit == errColdMissing.Error() && (better == nil || c.Survivors[0].ahead(better)):
+	case c.Survivors[0].unfit == errColdMissing && (better == nil || c.Survivors[0].ahead(better)):
 		return fmt.Errorf("%w: %s: %s: %s", ErrRefused, c.Survivors[0].Dir, errColdMissing, coldAdvice)
 	case better != nil && !c.HasQuorum() && c.Survivors[0].Unfit != "":
 		return fmt.Errorf("%w: %s: %s: recover from %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit, better.Dir)
 	case better != nil && !c.HasQuorum(): // with a quorum it does not matter who has more: raft sorts that out
 		return fmt.Errorf("%w: %s has more of the log (index %d of term %d): recover from that one", ErrRefused, better.Dir, better.Group.Last, better.Group.LastTerm)
-	case c.Survivors[0].Unfit == noLog:
-		return fmt.Errorf("%w: %s: %s: if no other node has a replica, run copycat forget on another node while this one is stopped", ErrRefused, c.Survivors[0].Dir, noLog)
+	case c.Survivors[0].unfit == errNoLog:
+		return fmt.Errorf("%w: %s: %s: if no other node has a replica, run copycat forget on another node while this one is stopped", ErrRefused, c.Survivors[0].Dir, errNoLog)
 	case c.Survivors[0].Unfit != "":
 		return fmt.Errorf("%w: %s: %s", ErrRefused, c.Survivors[0].Dir, c.Survivors[0].Unfit)
 	case c.Later != "" && !o.Lesser:
@@ -335,7 +338,6 @@ func (c *Case) Check(o Overrule) error {
 }
 
 const (
-	noLog      = "it has no log"
 	copyAdvice = "if it is a copy, make it again"
 	coldAdvice = copyAdvice + "; else start its node beside the others that are left, since it gets from them what they have"
 )
@@ -344,7 +346,7 @@ const (
 func (c *Case) checkUnfit() error {
 	if i := slices.IndexFunc(c.Survivors, c.hadMore); i >= 0 {
 		s, advice := c.Survivors[i], copyAdvice
-		if s.Unfit == errColdMissing.Error() {
+		if s.unfit == errColdMissing {
 			advice = coldAdvice
 		}
 		return fmt.Errorf("%w: %s had more of the log, and cannot be used (%s): %s (-force overrules this)", ErrRefused, s.Dir, s.Unfit, advice)
@@ -422,7 +424,7 @@ func rebuildOne(l *wal.Log, c Case, reason string, now time.Time) (Record, error
 	if err != nil {
 		return Record{}, err
 	}
-	if chosen.Group.Incomplete == errCold.Error() {
+	if chosen.Group.readErr == errCold {
 		if err := readRest(l, st.Group, chosen.Group.MembersAsOf+1, st.LastIndex); err != nil {
 			return Record{}, fmt.Errorf("%w: its old entries cannot be read, so recover it from another replica, with -force if that has less: %w", ErrRefused, err)
 		}

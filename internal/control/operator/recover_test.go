@@ -24,14 +24,17 @@ func TestMajorityGoesBeforeTheLongerLog(t *testing.T) {
 	// The founder, whose old log is cold: of the members only those of the birth are known.
 	founder := survivor(1, 5, 1)
 	founder.Group.Replica, founder.Group.Members, founder.Group.Incomplete = 1, []Member{{Replica: 1, Voter: true}}, errCold.Error()
+	founder.Group.readErr = errCold
 	cold := survivor(1, 5, 1, 2, 3)
 	cold.Group.Incomplete = errCold.Error()
+	cold.Group.readErr = errCold
 	longer, setAside, shorter := survivor(2, 6, 1, 2, 3), survivor(2, 0, 1, 2, 3), survivor(2, 4, 1, 2, 3)
 	longer.Unfit, shorter.Unfit = "its snapshot cannot be read", "its snapshot cannot be read"
 	setAside.Unfit, setAside.Group.LastTerm, setAside.Group.Commit = "quarantined", 0, 6
 	laterLife, withoutCold := survivor(2, 3, 2), survivor(2, 6, 1, 2, 3)
 	laterLife.Unfit, laterLife.Group.key.Incarnation.Recovery = errColdMissing.Error(), 1
 	withoutCold.Unfit = errColdMissing.Error()
+	laterLife.unfit, withoutCold.unfit = errColdMissing, errColdMissing
 	for _, c := range []struct {
 		name      string
 		survivors []Survivor
@@ -81,9 +84,11 @@ func TestOnlyVoterWithALearner(t *testing.T) {
 	}
 	voter, cold := survivor(1, 5), survivor(1, 5)
 	cold.Group.Incomplete = errCold.Error()
+	cold.Group.readErr = errCold
 	founder, knowsOnlyIt := survivor(1, 5), survivor(2, 5)
 	founder.Group.view.Voters = map[id.Replica]id.Node{1: {1}, 2: {2}, 3: {3}, 4: {4}, 5: {5}}
 	knowsOnlyIt.Group.Incomplete = errCold.Error()
+	knowsOnlyIt.Group.readErr = errCold
 	for name, c := range map[string]struct {
 		Case
 		want string // in the refusal
@@ -114,7 +119,7 @@ func TestTwoReplicasInADirectory(t *testing.T) {
 	}{{9, "", true}, {5, "", true}, {2, "", false}, {0, "", false}, {9, "damaged", false}} {
 		newer := Group{Phase: raftgroup.PhaseStarted, Last: c.last, Incomplete: c.incomplete, Local: 2, Replica: 4}
 		both := []Group{older, newer}
-		if a, b := unfit(older, both), unfit(newer, both); (a != "") != c.newerIsFit || (b == "") != c.newerIsFit {
+		if a, b := unfit(older, both), unfit(newer, both); (a != nil) != c.newerIsFit || (b == nil) != c.newerIsFit {
 			t.Errorf("%+v: the older one: %q; the newer one: %q", c, a, b)
 		}
 	}
@@ -122,7 +127,7 @@ func TestTwoReplicasInADirectory(t *testing.T) {
 	rebuilt := Group{Phase: raftgroup.PhaseStarted, Last: 9, Local: 2, Replica: 5}
 	rebuilt.key.Incarnation.Recovery = 1
 	both := []Group{older, rebuilt}
-	if a, b := unfit(older, both), unfit(rebuilt, both); a == "" || b != "" {
+	if a, b := unfit(older, both), unfit(rebuilt, both); a == nil || b != nil {
 		t.Errorf("the one left over: %q; the recovered one: %q", a, b)
 	}
 }

@@ -26,7 +26,7 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 	var down []string
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
-		if n.isDown() {
+		if n.State == Unreachable && n.IsDown() {
 			down = append(down, names.Of(n.ID))
 		}
 	}
@@ -56,7 +56,7 @@ func (c *Cluster) blameCredentials() *Cause {
 	affected := c.Totals.Degraded+c.Totals.Unavailable > 0 || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.State == Unreachable })
 	for i, o := range c.Conditions {
 		if len(faults) > 0 && o.Kind.FollowsFromCredentials() {
-			c.Conditions[i].Remedy, affected = condition.CredentialsRemedy, true
+			c.Conditions[i].Remedy, c.Conditions[i].RemedyCode, affected = condition.CredentialsRemedy, "", true
 		}
 	}
 	if len(faults) == 0 || !affected {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // Version is the major version of Cluster's JSON.
@@ -78,25 +79,27 @@ const (
 
 // Node is a member of the cluster. Of one that has long been gone, only the ID may be known.
 type Node struct {
-	ID         string    `json:"id"`
-	Name       string    `json:"name"`
-	DataCenter string    `json:"data_center"`
-	Rack       string    `json:"rack"`
-	Address    string    `json:"address"`
-	State      NodeState `json:"state"`
-	Reason     string    `json:"reason,omitempty"` // why it is not Up
-	Leaving    bool      `json:"leaving,omitempty"`
-	NonVoting  bool      `json:"non_voting,omitempty"`
-	Drained    bool      `json:"drained,omitempty"`
-	Replicas   int       `json:"replicas"`
-	Leaders    int       `json:"leaders"`
-	Millis     float64   `json:"rtt_ms,omitempty"`        // from Cluster.SeenFrom
-	Level      *uint32   `json:"feature_level,omitempty"` // the last known one
-	Version    string    `json:"version,omitempty"`       // of the module, if the node has reported it
+	ID         string      `json:"id"`
+	Name       string      `json:"name"`
+	DataCenter string      `json:"data_center"`
+	Rack       string      `json:"rack"`
+	Address    string      `json:"address"`
+	State      NodeState   `json:"state"`
+	Reason     string      `json:"reason,omitempty"` // why it is not Up
+	ReasonCode reason.Code `json:"reason_code,omitempty"`
+	Leaving    bool        `json:"leaving,omitempty"`
+	NonVoting  bool        `json:"non_voting,omitempty"`
+	Drained    bool        `json:"drained,omitempty"`
+	Replicas   int         `json:"replicas"`
+	Leaders    int         `json:"leaders"`
+	Millis     float64     `json:"rtt_ms,omitempty"`        // from Cluster.SeenFrom
+	Level      *uint32     `json:"feature_level,omitempty"` // the last known one
+	Version    string      `json:"version,omitempty"`       // of the module, if the node has reported it
 	Vitals
-
-	down bool // it does not answer on its gossip port either
 }
+
+// IsDown reports whether the node answers on neither port.
+func (n Node) IsDown() bool { return n.ReasonCode.Or(n.Reason) == reason.NodeDown }
 
 // Vitals are what an operator watches on each node. A node that is down or older reports none.
 type Vitals struct {

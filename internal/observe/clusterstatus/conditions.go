@@ -48,7 +48,7 @@ func (m *merger) conditions() []Condition {
 	}
 	// Older nodes blame the firewall for a peer that has just stopped.
 	all = slices.DeleteFunc(all, func(c Condition) bool {
-		return c.Kind == condition.PeerUnreachable && m.nodes[c.Peer] != nil && m.nodes[c.Peer].down
+		return c.Kind == condition.PeerUnreachable && m.nodes[c.Peer] != nil && m.nodes[c.Peer].IsDown()
 	})
 	slices.SortStableFunc(all, func(a, b Condition) int {
 		return cmp.Or(compareBool(b.critical(), a.critical()), a.Kind.Rank()-b.Kind.Rank(), cmp.Compare(a.Kind, b.Kind))

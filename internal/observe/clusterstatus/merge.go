@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 	"github.com/copycat-replication/copycat/placement"
 )
 
@@ -34,7 +34,7 @@ func Merge(s Survey) Cluster {
 	c.Upgrade = describeUpgrade(s.Upgrade, &c)
 	down := downNodes(c.Nodes, c.Totals.Unavailable > 0)
 	c.Cause = cmp.Or(c.blameCredentials(), down)
-	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Remedy == condition.PromoteRemedy })
+	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Advises(reason.Promote) })
 	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {
 		down.Remedy = lostSiteRemedy
 	}
@@ -57,7 +57,9 @@ func newMerger(s Survey) *merger {
 			n.State, n.Reason = OlderVersion, p.Err.Error()
 		default:
 			n.State, n.Reason, n.Millis = Unreachable, p.Err.Error(), 0
-			n.down = errors.Is(p.Err, ErrDown)
+			if errors.Is(p.Err, ErrDown) {
+				n.ReasonCode = reason.NodeDown
+			}
 		}
 		m.nodes[n.ID] = &n
 	}
@@ -67,7 +69,7 @@ func newMerger(s Survey) *merger {
 // node returns a member's node, and adds it if gossip does not know it.
 func (m *merger) node(nodeID string) *Node {
 	if m.nodes[nodeID] == nil {
-		m.nodes[nodeID] = &Node{ID: nodeID, State: Unreachable, Reason: ErrDown.Error(), down: true}
+		m.nodes[nodeID] = &Node{ID: nodeID, State: Unreachable, Reason: ErrDown.Error(), ReasonCode: reason.NodeDown}
 	}
 	return m.nodes[nodeID]
 }
@@ -85,7 +87,7 @@ func (m *merger) listNodes(structures []Structure) (out []Node) {
 		}
 	}
 	for _, n := range m.nodes {
-		if forgotten := n.Address == ""; n.down && !votes[n.ID] && (n.NonVoting || forgotten) {
+		if forgotten := n.Address == ""; n.IsDown() && !votes[n.ID] && (n.NonVoting || forgotten) {
 			n.State = Offline
 		}
 		if gone := n.Leaving && n.State == Unreachable || n.State == Offline; !gone || n.Replicas > 0 {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // Outage describes the voting nodes that are down. The command and the page show it once, in place of the many
@@ -17,11 +18,6 @@ type Outage struct {
 	quorumLost bool
 }
 
-// isDown reports whether a voting node answers on neither port. It also works for a Node that was read from JSON.
-func (n Node) isDown() bool {
-	return n.State == Unreachable && (n.down || n.Reason == ErrDown.Error())
-}
-
 // FindOutage returns the outage that the nodes' states show. It returns none while keys or certificates are at fault,
 // because those make running nodes look down.
 func FindOutage(nodes []Node, conditions []Condition) Outage {
@@ -31,7 +27,7 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 	}
 	running := make(map[string]bool)
 	for _, n := range nodes {
-		if n.isDown() {
+		if n.State == Unreachable && n.IsDown() {
 			o.down = append(o.down, n.ID)
 			o.Sites = append(o.Sites, n.DataCenter)
 		} else if !n.NonVoting {
@@ -42,7 +38,7 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 	o.Sites = slices.DeleteFunc(slices.Compact(o.Sites), func(site string) bool { return site == "" || running[site] })
 	o.quorumLost = slices.ContainsFunc(conditions, func(c Condition) bool { return c.Kind == condition.NoQuorum && o.IsNamedIn(c.Cause) })
 	o.Cause = downNodes(nodes, o.quorumLost)
-	if o.Cause != nil && slices.ContainsFunc(conditions, func(c Condition) bool { return c.Remedy == condition.PromoteRemedy }) {
+	if o.Cause != nil && slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Promote) }) {
 		o.Cause.Remedy = lostSiteRemedy
 	}
 	return o
@@ -70,7 +66,7 @@ func (o Outage) Explains(c Condition) bool {
 	case condition.ArchiveLagging:
 		return o.quorumLost
 	case condition.ArchiveFailed:
-		return len(o.down) > 0 && c.Remedy == condition.ArchiveQuorumRemedy
+		return len(o.down) > 0 && c.Advises(reason.ArchiveQuorum)
 	}
 	return false
 }

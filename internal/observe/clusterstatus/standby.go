@@ -57,7 +57,7 @@ func (s *Standby) isPrimaryDown(nodes []Node) bool {
 		return false
 	}
 	return !slices.ContainsFunc(nodes, func(n Node) bool {
-		return !n.NonVoting && !n.down && placement.SameDataCenter(n.DataCenter, s.Primary)
+		return !n.NonVoting && !n.IsDown() && placement.SameDataCenter(n.DataCenter, s.Primary)
 	})
 }
 

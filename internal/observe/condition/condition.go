@@ -5,19 +5,25 @@ package condition
 import (
 	"slices"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // Condition is a lasting fault of a node, as the command and other nodes get it.
 type Condition struct {
-	Kind          Kind      `json:"kind"`
-	Severity      Severity  `json:"severity"`
-	Structure     string    `json:"structure,omitempty"` // absent: it is about the node
-	StructureName string    `json:"structure_name,omitempty"`
-	Peer          string    `json:"peer,omitempty"`
-	Cause         string    `json:"cause"`
-	Remedy        string    `json:"remedy"`
-	Since         time.Time `json:"since"`
+	Kind          Kind        `json:"kind"`
+	Severity      Severity    `json:"severity"`
+	Structure     string      `json:"structure,omitempty"` // absent: it is about the node
+	StructureName string      `json:"structure_name,omitempty"`
+	Peer          string      `json:"peer,omitempty"`
+	Cause         string      `json:"cause"`
+	Remedy        string      `json:"remedy"`
+	RemedyCode    reason.Code `json:"remedy_code,omitempty"`
+	Since         time.Time   `json:"since"`
 }
+
+// Advises reports whether the remedy is the one with a code.
+func (c Condition) Advises(code reason.Code) bool { return c.RemedyCode.Or(c.Remedy) == code }
 
 // Severity says whether a condition makes the node unhealthy.
 type Severity string

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/creds/certs"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -139,6 +140,7 @@ func (f *Facts) Conditions() []Condition {
 func Wire(conditions []Condition) (out []condition.Condition) {
 	for _, c := range conditions {
 		one := condition.Condition{Kind: c.Kind, Severity: c.Severity, Peer: c.Peer, Cause: c.Cause.Error(), Remedy: c.Remedy, Since: c.Since}
+		one.RemedyCode = remedyCodes[c.Remedy]
 		if !c.Structure.IsZero() {
 			one.Structure, one.StructureName = c.Structure.String(), c.StructureName
 		}
@@ -146,6 +148,8 @@ func Wire(conditions []Condition) (out []condition.Condition) {
 	}
 	return out
 }
+
+var remedyCodes = map[string]reason.Code{condition.PromoteRemedy: reason.Promote, condition.ArchiveQuorumRemedy: reason.ArchiveQuorum}
 
 func criticalIf(is bool) condition.Severity {
 	if is {
