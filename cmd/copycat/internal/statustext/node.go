@@ -10,7 +10,9 @@ import (
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 const (
@@ -200,13 +202,13 @@ func printNotes(out *display.Printer, s nodestatus.Status, labels nodeLabels, ca
 // notesOn returns what is unusual about a replica. It leaves out a lost quorum whose cause has been shown.
 func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes []string) {
 	voters, dead := CountVoters(g)
-	majorityDead := dead > 0 && 2*dead >= voters
+	majorityDead := dead > 0 && !majority.Is(voters-dead, voters)
 	explained := causeShown && majorityDead && runs(g)
 	if g.Leader == "" && !explained {
 		notes = append(notes, unled(g))
 	}
 	// The catalog asks for five voters, but three are enough. Those that are down are reported as that.
-	enoughVoters := g.Catalog && voters >= 3 && strings.HasSuffix(g.Waits, "too few nodes")
+	enoughVoters := g.Catalog && voters >= 3 && reason.CodeOf(g.Waits) == reason.TooFewNodes
 	if g.Waits != "" && !explained && !enoughVoters {
 		notes = append(notes, "waits: "+labels.shorten(g.Waits))
 	}

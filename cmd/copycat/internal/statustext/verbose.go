@@ -7,13 +7,14 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -200,9 +201,9 @@ func unled(g nodestatus.Structure) string {
 	switch {
 	case !runs(g):
 		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
-	case dead > 0 && 2*dead >= voters && g.NeedsSite != "":
+	case dead > 0 && !majority.Is(voters-dead, voters) && g.NeedsSite != "":
 		return fmt.Sprintf("no leader, so changes wait: start or reconnect the nodes in %s. If that site is lost, take over here: copycat promote -h", display.Printable(g.NeedsSite))
-	case dead > 0 && 2*dead >= voters:
+	case dead > 0 && !majority.Is(voters-dead, voters):
 		return "no leader, so changes wait: start the nodes that are DEAD here. If they run, the log here says why they are not reached. If their disks are permanently lost: copycat recover -h"
 	case g.QuorumLost:
 		return "no leader for several seconds, so changes wait: look at copycat status on the other nodes"
@@ -214,7 +215,7 @@ func unled(g nodestatus.Structure) string {
 func everyNodeVotes(g nodestatus.Structure, alive int) bool {
 	voters, dead := CountVoters(g)
 	complete := voters >= 3 && voters == alive && dead == 0
-	return g.Catalog && complete && strings.HasSuffix(g.Waits, "too few nodes")
+	return g.Catalog && complete && reason.CodeOf(g.Waits) == reason.TooFewNodes
 }
 
 // printStructure prints what is known of a structure. alive is how many nodes are.

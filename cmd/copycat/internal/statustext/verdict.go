@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // unknownHealth is the verdict of a node that has no conditions, and could not ask the others.
@@ -89,7 +90,7 @@ func GossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
 			node.State = clusterstatus.Offline
 		default:
 			node.State = clusterstatus.Unreachable
-			node.Reason = clusterstatus.ErrDown.Error()
+			node.Reason, node.ReasonCode = clusterstatus.ErrDown.Error(), reason.NodeDown
 		}
 		nodes = append(nodes, node)
 	}
@@ -130,7 +131,7 @@ func WithSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status 
 	s.Nodes = slices.Clone(s.Nodes)
 	silent := make(map[string]bool)
 	for _, n := range c.Nodes {
-		if n.Reason != clusterstatus.ErrDown.Error() {
+		if !n.IsDown() {
 			continue
 		}
 		silent[n.ID] = true
