@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // An optional snapshot may have a single holder. The tests here lose that copy.
@@ -61,6 +62,35 @@ func TestSoleHolderLosesItsFileAfterLowSpace(t *testing.T) {
 		defer cancel()
 		_, err := openMap(ctx, s.Node(home), "table0")
 		check(s.t, err)
+		s.checkState(home)
+	})
+}
+
+// The producer's site has a second voter, which learns of a snapshot while the producer is down.
+func TestSoleHolderBesideAVoterThatSkipped(t *testing.T) {
+	long.Only(t)
+	const second = near
+	twoAtHome := func(i int, cfg *copycat.Config) {
+		if i == second {
+			cfg.DataCenter = "home"
+		}
+	}
+	simulateWAN(t, 1, continent, twoAtHome, func(w wan) {
+		w.open(home, 1, openMap)
+		w.await(time.Minute, "three voters", func() bool { return len(w.status(home).Voters) == 3 })
+		w.Stop(second)
+		s := w.writeUntilSkipped(openMap, false)
+		w.Stop(home)
+		check(w.t, w.Start(second))
+		time.Sleep(20 * time.Second)
+		check(w.t, w.Start(home))
+		time.Sleep(time.Minute)
+
+		s.loseSnapshot(home)
+		ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Minute)
+		defer cancel()
+		_, err := openMap(ctx, w.Node(home), "table0")
+		check(w.t, err)
 		s.checkState(home)
 	})
 }

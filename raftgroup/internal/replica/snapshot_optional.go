@@ -58,7 +58,7 @@ func (o *optionalSnapshots) offer(g *Replica, size int64) *grouppb.OptionalSnaps
 		return nil
 	}
 	// Without a voter here, the only holders may be jobs that are about to end.
-	if g.localVoters() == 0 || !g.hasSpaceForLog(size) {
+	if !g.hasLocalVoter() || !g.hasSpaceForLog(size) {
 		return nil
 	}
 	self, _ := g.host.LiveNode(g.host.Node)
@@ -74,14 +74,11 @@ func (o *optionalSnapshots) offer(g *Replica, size int64) *grouppb.OptionalSnaps
 	}
 }
 
-// localVoters counts the live voters in this data center.
-func (g *Replica) localVoters() (n int) {
-	for _, voter := range g.state.Conf.GetVoters() {
-		if g.host.SameDataCenter(g.state.Members[id.Replica(voter)], g.host.Node) {
-			n++
-		}
-	}
-	return n
+// hasLocalVoter reports whether a live voter is in this data center.
+func (g *Replica) hasLocalVoter() bool {
+	return slices.ContainsFunc(g.state.Conf.GetVoters(), func(voter uint64) bool {
+		return g.host.SameDataCenter(g.state.Members[id.Replica(voter)], g.host.Node)
+	})
 }
 
 // onAnnounced follows an announcement that has just been applied. mark is nil for a shared snapshot.
@@ -110,12 +107,12 @@ func (o *optionalSnapshots) trySkip(g *Replica) bool {
 	return (o.newest == announcedRemote || k.foundNoHolder(newest.Ref)) && g.keepLongLog()
 }
 
-// neededForFallback lowers a compaction index to the shared snapshot, if no other voter holds the newest one.
+// neededForFallback lowers a compaction index to the shared snapshot, if perhaps no other voter holds the newest one.
 func (o *optionalSnapshots) neededForFallback(g *Replica, index uint64) uint64 {
 	if o.newest != announcedLocal || index <= o.mark.SharedIndex {
 		return index
 	}
-	if !g.isOnlyLocalVoter() {
+	if !g.mayBeSoleHolder() {
 		return index
 	}
 	if !g.keepLongLog() {
@@ -125,8 +122,12 @@ func (o *optionalSnapshots) neededForFallback(g *Replica, index uint64) uint64 {
 	return o.mark.SharedIndex
 }
 
-func (g *Replica) isOnlyLocalVoter() bool {
-	return votes(g.state.Conf, uint64(g.self)) && g.localVoters() <= 1
+// mayBeSoleHolder reports whether this voter cannot tell that another one has the newest snapshot. Its neighbors fetch
+// that too, but they skip it if they find no holder at the time.
+func (g *Replica) mayBeSoleHolder() bool {
+	producer, _ := g.state.ReplicaOn(g.state.Announced.Node)
+	byAnotherVoter := producer != g.self && votes(g.state.Conf, uint64(producer))
+	return votes(g.state.Conf, uint64(g.self)) && !byAnotherVoter
 }
 
 // prefetchRequest names the call that asks a voter to fetch a group's newest snapshot.
@@ -165,7 +166,7 @@ func (o *optionalSnapshots) takeNewest(g *Replica) {
 	if o.newest == announcedShared || !g.isRunning() {
 		return
 	}
-	if o.newest == announcedLocal && g.isOnlyLocalVoter() {
+	if o.newest == announcedLocal && g.mayBeSoleHolder() {
 		g.askVotersToFetch()
 	}
 	o.newest = announcedShared
