@@ -21,7 +21,9 @@ func TestReportGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, data := range [][]byte{fresh, golden.Read(t, "report.bin", fresh)} {
+	released := new(golden.Filled[clusterstatus.Report]())
+	released.Conditions[0].RemedyCode = "" // the stored report is from a release without codes
+	for want, data := range map[*clusterstatus.Report][]byte{want: fresh, released: golden.Read(t, "report.bin", fresh)} {
 		if got, err := clusterstatus.DecodeReport(data); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v; want %+v", got, err, want)
 		}
