@@ -35,3 +35,18 @@ package archive
 //     could hold changes made after the step.
 //   - Bases have parts of 4 MiB, compressed with S2. Several parts are in memory at once, and the archiver shares its
 //     CPU with commits.
+
+// Which archiver writes:
+//
+// The archivers agree through their polls which of them works, but that only saves work. Safety comes from the store:
+// only one Create of a round's number succeeds, and all other objects have random names or belong to that round. After
+// an unknown outcome the writer reads the object and compares it. After any lasting error it forgets what it knew, and
+// starts again from the store. A writer needs the catalog's quorum. If two writers meet after a promotion, that of the
+// later timeline keeps the work.
+
+// The nodes' part in archiving:
+//
+// Each poll tells a replica which index the archive still needs, and the replica keeps its log from there, within the
+// bounds. Polls also carry the lag, the last failure and the last hour's events, so every node can report them, and the
+// lag grows when polls stop. While one archive is polled, a silent one warns only if its archiver's node is down, so
+// changing stores needs no command.

@@ -39,3 +39,35 @@
 // A replica quiesces when its parts are idle. It then releases those in activeState and leaderState
 // (activestate.go), and its next step restores them.
 package replica
+
+// How a group reclaims disk space:
+//
+// Regular snapshots are paid for by later writes, but a purge may be the last write. So a group takes these steps by
+// itself, before it quiesces:
+//
+//   - A subscriber's replica requests a snapshot if the last one and the log after it are much larger than the state,
+//     or if a small state lies behind a long log. The state's size comes from StateSize, or else is that of the last
+//     snapshot.
+//   - Every replica drops its previous snapshot and the log before the current one, if they are large and nobody reads
+//     them.
+
+// What a replica does on a full disk:
+//
+// A replica whose append is refused stalls, and the other voters go on without it. Deleting takes appends too, so it
+// writes into the reserve in three cases:
+//
+//   - The live voters with space are no majority. Bound: all members hold back ordinary proposals. Placement moves the
+//     full voters if it can.
+//   - A local caller waits for a session or for a proposal under UseDiskReserve. Bound: 32 MiB per node, until it has
+//     space again.
+//   - The leader holds a snapshot that is smaller than what the replica stores. Bound: the entries in flight, and the
+//     log that the leader keeps.
+//
+// A stalled replica still fetches an announced snapshot, and writes its compaction ahead of the refused entries. A
+// fetch that frees more than it takes may use the reserve. One that runs out of space removes its partial file.
+//
+// An ordinary Propose waits before it gets a sequence number, so it cannot block a later deletion. Changes from Send
+// keep their order and are written ahead of it.
+//
+// The reserve is only free space, which another program can take. So the WAL also holds a ballast file, and removes it
+// when such a write finds the disk full.
