@@ -41,6 +41,24 @@ func TestShutdownHandsOver(t *testing.T) {
 	}
 }
 
+// A new primary site gets the lead without a wait. Its only node must not get it back while it stops.
+func TestShutdownIsNotHandedTheLeadBack(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 1, continents, nil, func(w wan) {
+		w.open(home, 1, openChannels)
+		tables := w.open(near, 1, openChannels)
+		check(w.t, copycat.SetPrimaryDataCenter(w.t.Context(), w.Node(home), w.Config(home).DataCenter))
+		w.write(tables, small(20*time.Millisecond), 500)
+		var ending sync.WaitGroup
+		ending.Go(func() { w.Stop(home) })
+		longest := w.write(tables, small(20*time.Millisecond), 200).percentile(100)
+		ending.Wait()
+		if longest > 3*continents.nearFar {
+			w.t.Errorf("the longest write takes %v", longest)
+		}
+	})
+}
+
 func TestShutdownHandsQuiescedGroupsToANeighbor(t *testing.T) {
 	long.Only(t)
 	const structures = 70

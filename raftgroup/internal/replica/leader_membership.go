@@ -59,7 +59,10 @@ func (d *leaderDuties) act(g *Replica, actions []rebalance.Action) {
 		case rebalance.ReportLost:
 			g.emit(api.Event{Kind: api.EventReplicaLost, Replica: a.Replica, Node: a.Node})
 		case rebalance.TransferLeadership:
-			d.transferLead(g, a.To, a.Why)
+			// A node that shuts down ignores the transfer, and Raft would take no proposals until it gives up.
+			if !g.host.IsStopping(g.state.Members[a.To], g.now) {
+				d.transferLead(g, a.To, a.Why)
+			}
 		case rebalance.ChangeMembers:
 			cc := &raftpb.ConfChangeV2{Changes: a.Changes}
 			if a.StayJoint {
