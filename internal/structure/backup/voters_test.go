@@ -5,6 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -109,6 +111,68 @@ func TestKeeperPublishesUnreadChannels(t *testing.T) {
 		commits := rig.Must(kept.Get(ctx))(t)
 		rig.Equal(t, commits != old, true)
 		rig.Equal(t, string(<-commits), "opened")
+		rig.Is(t, kept.Close(s.ctx), nil)
+	})
+}
+
+// open loads the snapshot, and the consumer reads the commits only after Get.
+func TestKeeperPublishesChannelsThatWereReadOnlyInOpen(t *testing.T) {
+	inUndoScene(t, virtual.Options{Nodes: 1}, nil, func(t *testing.T, s *undoScene) {
+		id := copycat.NamedID("changes")
+		rig.Is(t, copycat.CreateFromSnapshot(s.ctx, s.Node(0), id, strings.NewReader("state"), int64(len("state"))), nil)
+		kept := rig.Must(copycat.KeepOpen(s.ctx, s.Node(0), func(_ context.Context, cc copycat.CopyCat) (<-chan []byte, error) {
+			propose, commits, _, load, err := cc.SubscribeToDataStructure(id, func() ([]byte, error) { return []byte("state"), nil })
+			if err == nil {
+				<-commits
+				_, err = load()
+				propose <- []byte("opened")
+			}
+			return commits, err
+		}))(t)
+		old := rig.Must(kept.Get(s.ctx))(t)
+		<-old
+		s.takeBackup()
+		rig.Must(copycat.ReplaceStructure(s.ctx, s.Node(0), bytes.NewReader(s.backup), id, copycat.RestoreOptions{}))(t)
+		ctx, cancel := context.WithTimeout(s.ctx, 3*time.Second)
+		defer cancel()
+		commits := rig.Must(kept.Get(ctx))(t)
+		rig.Equal(t, commits != old, true)
+		rig.Equal(t, string(<-commits), "opened")
+		rig.Is(t, kept.Close(s.ctx), nil)
+	})
+}
+
+// The loop has loaded the snapshot when open returns, and then takes seconds to decode it.
+func TestKeeperWaitsForALoopThatDecodesALargeSnapshot(t *testing.T) {
+	inUndoScene(t, virtual.Options{Nodes: 1}, nil, func(t *testing.T, s *undoScene) {
+		id, state := copycat.NamedID("changes"), make([]byte, 4<<20)
+		rig.Is(t, copycat.CreateFromSnapshot(s.ctx, s.Node(0), id, bytes.NewReader(state), int64(len(state))), nil)
+		kept := rig.Must(copycat.KeepOpen(s.ctx, s.Node(0), func(_ context.Context, cc copycat.CopyCat) (*atomic.Bool, error) {
+			propose, commits, _, load, err := cc.SubscribeToDataStructure(id, func() ([]byte, error) { return state, nil })
+			if err != nil {
+				return nil, err
+			}
+			<-commits
+			_, err = load()
+			propose <- []byte("opened")
+			decoded := new(atomic.Bool)
+			go func() {
+				time.Sleep(3 * time.Second)
+				decoded.Store(true)
+				for commit := range commits {
+					if commit == nil {
+						_, _ = load() // the state stays the same
+					}
+				}
+			}()
+			return decoded, err
+		}))(t)
+		old := rig.Must(kept.Get(s.ctx))(t)
+		time.Sleep(5 * time.Second)
+		s.takeBackup()
+		rig.Must(copycat.ReplaceStructure(s.ctx, s.Node(0), bytes.NewReader(s.backup), id, copycat.RestoreOptions{}))(t)
+		decoded := rig.Must(kept.Get(s.ctx))(t)
+		rig.Equal(t, decoded != old && decoded.Load(), true)
 		rig.Is(t, kept.Close(s.ctx), nil)
 	})
 }

@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// absentReader is how long commits may wait for a consumer that has read nothing. Such a consumer may
-	// begin only after Get, and would then never get its handle.
+	// absentReader is how long commits may wait for a consumer that has read nothing since open returned. Such a consumer may
+	// go on only after Get, and would then never get its handle.
 	absentReader = time.Second
-	// stalledReader is that limit for a consumer that has begun to read. It may be decoding a large snapshot.
+	// slowDecoding is the rate, in bytes per second, at which that consumer may be decoding a snapshot that it has got before.
+	slowDecoding = 1 << 20
+	// stalledReader is the limit for a consumer that has read since.
 	stalledReader = 30 * time.Second
 	// A channel does not signal that it was read, so the keeper polls, with pauses that double.
 	firstPoll, lastPoll = time.Millisecond, 20 * time.Millisecond
@@ -22,8 +24,9 @@ const (
 // awaitReceived waits until the consumer of a channel subscription has received everything that was committed before
 // the subscription began. It also returns when the consumer does not read, and when the subscription or ctx ends.
 func awaitReceived(ctx context.Context, sub *raftgroup.Subscription) {
-	var last, goal receipt.State
-	readAt := time.Now()
+	var goal receipt.State
+	first, readAt := receipt.Of(sub), time.Now()
+	last := first
 	for pause := firstPoll; ending.Of(sub) == nil; pause = min(2*pause, lastPoll) {
 		now := receipt.Of(sub)
 		if !goal.Current {
@@ -33,8 +36,8 @@ func awaitReceived(ctx context.Context, sub *raftgroup.Subscription) {
 			readAt = time.Now()
 		}
 		patience := stalledReader
-		if now.Received == 0 {
-			patience = absentReader
+		if now.Received <= first.Received {
+			patience = min(absentReader+time.Duration(now.SnapshotBytes/slowDecoding)*time.Second, stalledReader)
 		}
 		last = now
 		// The pause also precedes the return, so that the consumer can apply the last commit.

@@ -11,6 +11,8 @@ type State struct {
 	Sent, Received int64
 	// SnapshotDue says that the consumer has yet to call the SnapshotConsumer.
 	SnapshotDue bool
+	// SnapshotBytes is the size of what that last returned.
+	SnapshotBytes int64
 }
 
 // Probe connects a subscription with its observers. The zero value reports the zero State.

@@ -142,5 +142,8 @@ func (dl *delivery) receipt() receipt.State {
 	session := dl.session.Load()
 	current := session != 0 && dl.deliveredIndex.Load() >= session
 	sent := int64(dl.commits.count.Load())
-	return receipt.State{Current: current, Sent: sent, Received: max(sent-int64(len(dl.commits.ch)), 0), SnapshotDue: dl.outstanding() != nil}
+	return receipt.State{
+		Current: current, Sent: sent, Received: max(sent-int64(len(dl.commits.ch)), 0),
+		SnapshotDue: dl.outstanding() != nil, SnapshotBytes: dl.servedBytes.Load(),
+	}
 }

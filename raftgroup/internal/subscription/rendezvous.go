@@ -43,6 +43,7 @@ func (dl *delivery) consume() ([]byte, error) {
 		dl.setDue(r) // to be tried again
 		return nil, err
 	}
+	dl.servedBytes.Store(int64(len(data)))
 	close(r.done)
 	return data, err
 }
