@@ -210,10 +210,10 @@ func (d *demo) compare(ctx context.Context) error {
 
 // awaitCopy waits until one node's copy is the map that was put.
 func (d *demo) awaitCopy(ctx context.Context, n *demoNode) error {
-	return d.until(ctx, fmt.Sprintf("node %s has the %d keys that were put", n.name, len(d.want)), func() bool {
-		have, err := n.m.All()
-		return err == nil && maps.Equal(have, d.want)
-	})
+	if err := n.m.WaitFor(ctx, func(have map[string]string) bool { return maps.Equal(have, d.want) }); err != nil {
+		return fmt.Errorf("waiting until node %s has the %d keys that were put: %w", n.name, len(d.want), err)
+	}
+	return nil
 }
 
 // snapshot waits until one was made, which is due by now, and is on all nodes: one
@@ -227,7 +227,7 @@ func (d *demo) snapshot(ctx context.Context) error {
 			if s, ok := n.structure(); !ok || s.Snapshot == 0 {
 				return false
 			}
-			if n.m.snapshots.Load() > 0 {
+			if snapshots, _ := n.m.Received(); snapshots > 0 {
 				maker = n.name
 			}
 		}
@@ -293,7 +293,7 @@ func (d *demo) bringBack(ctx context.Context) error {
 		if err := d.awaitCopy(ctx, n); err != nil {
 			return err
 		}
-		snapshots, changes := n.m.snapshots.Load(), n.m.changes.Load()
+		snapshots, changes := n.m.Received()
 		d.say("  cc.Subscribe…        its map started empty; the commit channel brought %s (nil) and %d changes", plural(snapshots, "snapshot"), changes)
 	}
 	if err := d.compare(ctx); err != nil {
@@ -352,7 +352,7 @@ func short(nodeID string) string {
 	return "…" + nodeID[max(0, len(nodeID)-6):]
 }
 
-func plural(n int64, what string) string {
+func plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
