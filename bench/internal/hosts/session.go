@@ -80,7 +80,7 @@ func (s *session) connect(c *Config, progress io.Writer) (err error) {
 	s.working.Go(func() {
 		_ = s.cmd.Wait() // ProcessState tells more
 		_ = out.Close()
-		s.failWith(s.said.explain(fmt.Errorf("%w: %v", errEnded, s.cmd.ProcessState)))
+		_ = s.failWith(s.said.explain(fmt.Errorf("%w: %v", errEnded, s.cmd.ProcessState)))
 	})
 	return nil
 }
