@@ -24,7 +24,7 @@ const (
 
 	// lossBytes is how much is written between two looks for losses.
 	lossBytes = 128 << 10
-	// lossyEvents is how many random losses that make data wait mark a link as lossy.
+	// lossyEvents is how many random losses mark a link as lossy.
 	lossyEvents = 3
 	// cleanSamples looks without one, which is 32 MiB or more, restart that count.
 	cleanSamples = 256
@@ -160,7 +160,8 @@ type losses struct {
 	events, clean int
 }
 
-// observe takes a sample after so many more bytes, and reports whether the link is lossy.
+// observe takes a sample after so many more bytes, and reports whether data waits because the link is lossy. The
+// backlog of a steady stream builds up only some time after a loss.
 func (l *losses) observe(s tcpSample, written int) bool {
 	if l.unseen += written; l.unseen < lossBytes {
 		return false
@@ -168,12 +169,12 @@ func (l *losses) observe(s tcpSample, written int) bool {
 	lost := s.retransmits != l.last.retransmits && s.threshold != l.last.threshold
 	waitsARoundTrip := s.unsent >= min(s.window*s.segment, lossBytes)
 	l.unseen, l.last = 0, s
-	if lost && waitsARoundTrip && !s.isQueued() {
+	if lost && !s.isQueued() {
 		l.events, l.clean = l.events+1, 0
 	} else if l.clean++; l.clean >= cleanSamples {
 		l.events = 0
 	}
-	return l.events >= lossyEvents
+	return l.events >= lossyEvents && waitsARoundTrip && !s.isQueued()
 }
 
 // evenness counts the packets that are written in each round trip of a period.

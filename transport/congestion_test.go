@@ -10,21 +10,21 @@ import (
 )
 
 // A script has one character per sample: . clean, l a loss, q a loss behind a full queue, r more retransmissions for the
-// same loss, h a loss after which the window still carries the load.
+// same loss, h a loss after which the window still carries the load, w a backlog without a loss.
 func TestLossyLink(t *testing.T) {
 	t.Parallel()
 	rare := "l" + strings.Repeat(".", cleanSamples)
-	for script, want := range map[string]bool{"..l...l..l": true, "lll": true, "l..l....": false, "q.q.q.q": false, "lrrrrr": false, "h.h.h.h": false, rare + rare + rare: false} {
+	for script, want := range map[string]bool{"..l...l..l": true, "lll": true, "l..l....": false, "q.q.q.q": false, "lrrrrr": false, "h.h.h.h": false, "h.h.h..w": true, "wwww": false, rare + rare + rare: false} {
 		var c losses
 		s, lossy := tcpSample{minRTT: 30 * time.Millisecond, window: 40, segment: 1448}, false
 		for _, step := range script {
 			if s.rtt = s.minRTT; step == 'q' {
 				s.rtt *= 2
 			}
-			if step != '.' {
+			if step != '.' && step != 'w' {
 				s.retransmits++
 			}
-			if s.unsent = notSent; step == 'h' {
+			if s.unsent = notSent; step == 'h' || step == '.' {
 				s.unsent = 10 << 10
 			}
 			if step == 'l' || step == 'q' || step == 'h' {
