@@ -50,22 +50,40 @@ func TestReopeningCreatesNothing(t *testing.T) {
 // The node has a replica when the call begins, and sets it aside while the call waits.
 func TestExistingWhileANodeFollowsAPromotion(t *testing.T) {
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
-		time.Sleep(10 * time.Second)
-		for _, link := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
-			c.SetLatency(link[0], link[1], 25*time.Millisecond)
-			c.Cut(link[0], link[1])
-		}
-		time.Sleep(15 * time.Second)
-		rig.Must(rig.Must(openRegister(ctx, c.Node(0)))(t).Propose(ctx, "never crossed"))(t)
-		rig.Must(copycat.Promote(ctx, c.Node(2), copycat.PromoteOptions{}))(t)
-		c.Heal()
-		timelines := rig.Must(node.Of(c.Node(0)))(t).Structures().Peers.Timelines
-		for !timelines.Behind() {
-			rig.Is(t, ctx.Err(), nil)
-			time.Sleep(5 * time.Millisecond)
-		}
-		rig.Is(t, rig.Err(openRegister(ctx, rig.Must(copycat.Existing(c.Node(0)))(t))), copycat.ErrUnknownStructure)
+		abandonRegister(ctx, t, c)
+		expectNoRegisterAfterHealing(ctx, t, c)
 	})
+}
+
+// Gossip goes on naming the crashed node as a holder of the abandoned structure.
+func TestExistingIgnoresASilentHolderOfAnAbandonedHistory(t *testing.T) {
+	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		abandonRegister(ctx, t, c)
+		c.Crash(1)
+		expectNoRegisterAfterHealing(ctx, t, c)
+	})
+}
+
+// abandonRegister cuts the sites apart, creates the register in the primary one, and promotes the standby.
+func abandonRegister(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+	time.Sleep(10 * time.Second)
+	for _, link := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
+		c.SetLatency(link[0], link[1], 25*time.Millisecond)
+		c.Cut(link[0], link[1])
+	}
+	time.Sleep(15 * time.Second)
+	rig.Must(rig.Must(openRegister(ctx, c.Node(0)))(t).Propose(ctx, "never crossed"))(t)
+	rig.Must(copycat.Promote(ctx, c.Node(2), copycat.PromoteOptions{}))(t)
+}
+
+func expectNoRegisterAfterHealing(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+	c.Heal()
+	timelines := rig.Must(node.Of(c.Node(0)))(t).Structures().Peers.Timelines
+	for !timelines.Behind() {
+		rig.Is(t, ctx.Err(), nil)
+		time.Sleep(5 * time.Millisecond)
+	}
+	rig.Is(t, rig.Err(openRegister(ctx, rig.Must(copycat.Existing(c.Node(0)))(t))), copycat.ErrUnknownStructure)
 }
 
 // The standby learns of the new incarnation before it has any of its data.

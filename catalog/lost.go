@@ -64,11 +64,13 @@ func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 		return rec, nil
 	}
 	var life id.Incarnation
+	timeline, _ := cl.timeline()
 	for _, h := range cl.askHolders(ctx, structure, nodes) {
 		if d, ok := cl.cfg.Directory.(ability.Rebuilds); ok && h.Err != nil {
 			h.Life = d.Incarnations(structure)[h.Node] // what it has said last
 		}
-		if life.Less(h.Life) {
+		isAbandoned := Predates(h.Life, timeline) && rec.Abandons(h.Life, timeline, timeline) // by a promotion
+		if life.Less(h.Life) && !isAbandoned {
 			life = h.Life
 		}
 	}
