@@ -74,6 +74,7 @@ func TestLeaderStays(t *testing.T) {
 			check(w.t, w.Node(far).AlterDataStructure(w.t.Context(), table0, copycat.WithPreferredDataCenter("far")))
 		}},
 		"chosen by an operator": {rtt: tieBreaker, leader: far, prepare: func(w wan) {
+			w.await(5*time.Second, "the first election", func() bool { return w.leads(far) == 1 })
 			for _, move := range [][2]int{{far, near}, {near, far}} {
 				time.Sleep(time.Second)
 				to, err := id.ParseNode(w.Node(move[1]).Status().NodeID)
