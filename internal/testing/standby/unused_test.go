@@ -270,6 +270,8 @@ func TestClientOfARehearsalIsReported(t *testing.T) {
 	withLayout(t, "aaab", func(t *testing.T, s sites) {
 		client := s.Add(func(_ int, cfg *copycat.Config) { cfg.DataCenter, cfg.NonVoting = "b", true })
 		s.ok(s.Start(client))
+		s.ok(virtual.AwaitPeers(s.within(time.Minute), s.Node(3), s.Len())) // the client has joined through site a
+		s.settle()
 		heal := s.cut()
 		time.Sleep(20 * time.Second)
 		s.promote(3, copycat.PromoteOptions{})
