@@ -129,6 +129,20 @@ func (n *Network) SetLatency(a, b string, oneWay time.Duration) {
 	n.change(b, a, func(l *linkState) { l.latency = oneWay })
 }
 
+// SetLatencies is SetLatency for all pairs of the hosts, by their indexes. It visits each connection only once.
+func (n *Network) SetLatencies(hosts []string, oneWay func(from, to int) time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for a, from := range hosts {
+		for b, to := range hosts {
+			if a != b {
+				n.linkLocked(from, to).latency = oneWay(a, b)
+			}
+		}
+	}
+	n.applyLocked(func(*pipe) bool { return true })
+}
+
 // AddLatency changes the latency between a and b by d, each way.
 func (n *Network) AddLatency(a, b string, d time.Duration) {
 	n.change(a, b, func(l *linkState) { l.latency = max(0, l.latency+d) })

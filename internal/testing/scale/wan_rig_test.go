@@ -55,11 +55,11 @@ func simulateWAN(t *testing.T, perSite int, rtt roundTrips, configure func(int, 
 			configure(i, cfg)
 		}
 	}}, func(t *testing.T, c *virtual.Cluster) {
-		for a := range c.Len() {
-			for b := range a {
-				c.Net.SetLatency(virtual.Host(a), virtual.Host(b), rtt.between(a, b)/2)
-			}
+		hosts := make([]string, c.Len())
+		for i := range hosts {
+			hosts[i] = virtual.Host(i)
 		}
+		c.Net.SetLatencies(hosts, func(a, b int) time.Duration { return rtt.between(a, b) / 2 })
 		time.Sleep(15 * time.Second) // the nodes measure their round trips
 		test(wan{c, t})
 	})
