@@ -195,7 +195,8 @@ func (m *machinesRun) renew(old int) {
 		m.add(m.siteOf(old))
 		return
 	}
-	m.c.Config(old).BootstrapExpect = 0
+	cfg := m.c.Config(old)
+	cfg.BootstrapExpect, cfg.PeersToContact = 0, nil // all founders may be gone, so it contacts every machine
 	m.machines = append(m.machines, old)
 	m.require(m.start(old))
 }
