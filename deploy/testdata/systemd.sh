@@ -50,3 +50,11 @@ await has_metric "$recorded" metrics
 stop $MAINPID
 start 1
 backup
+
+# A backup whose name is taken, as by a run in the same second, succeeds and replaces nothing.
+now=$(date +%s)
+taken=()
+for second in 0 1 2; do taken+=("volumes/backups/copycat-$(date -u -d "@$((now + second))" +%Y%m%dT%H%M%SZ).backup"); done
+for file in "${taken[@]}"; do echo earlier >"$file"; done
+backup
+[ "$(cat "${taken[@]}" | xargs)" = "earlier earlier earlier" ]
