@@ -52,9 +52,9 @@ func TestGivenRegionIsNotCorrected(t *testing.T) {
 func TestRejectedSettingDoesNotChangeTheServer(t *testing.T) {
 	const (
 		legacyVariable = "AWS_RETRY_MODE=legacy"
-		legacyProfile  = "~/.aws/config=[default]\nretry_mode = legacy\n"
+		invalidProfile = "~/.aws/config=[default]\nsource_profile = base\n"
 		endpoint       = "AWS_ENDPOINT_URL=https://all.test"
-		withEndpoint   = legacyProfile + "endpoint_url = https://other.test"
+		withEndpoint   = invalidProfile + "endpoint_url = https://other.test"
 	)
 	for name, c := range map[string]struct {
 		settings []string
@@ -62,7 +62,7 @@ func TestRejectedSettingDoesNotChangeTheServer(t *testing.T) {
 	}{
 		"variable":             {[]string{legacyVariable, endpoint}, "PUT all.test id"},
 		"ignored endpoint":     {[]string{legacyVariable, endpoint, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true"}, toBucket + "id"},
-		"profile for AWS":      {[]string{legacyProfile}, toBucket + "id"},
+		"profile for AWS":      {[]string{invalidProfile}, toBucket + "id"},
 		"profile's endpoint":   {[]string{withEndpoint}, ""},
 		"overridden endpoint":  {[]string{withEndpoint, endpoint}, "PUT all.test id"},
 		"profile, but ignored": {[]string{withEndpoint, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true"}, toBucket + "id"},
@@ -76,7 +76,7 @@ func TestRejectedSettingDoesNotChangeTheServer(t *testing.T) {
 			}
 			if c.requests != "" {
 				aws.must(err)
-			} else if !errors.Is(err, ErrCredentials) || !strings.Contains(err.Error(), "retry_mode") {
+			} else if !errors.Is(err, ErrCredentials) || !strings.Contains(err.Error(), "source_profile") {
 				t.Errorf("got %v, want a refusal that names the setting", err)
 			}
 		})

@@ -82,7 +82,8 @@ func (c *keyCache) isValidLocked() bool {
 
 func (c *keyCache) run(r *refresh, valid, renewalDue bool) {
 	defer close(r.done)
-	if valid && !renewalDue && !c.haveChanged() && c.postpone() {
+	keysSuffice := valid && !renewalDue && !c.haveChanged()
+	if keysSuffice && c.postpone() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)

@@ -22,19 +22,31 @@ type settings struct {
 	hasProfile bool
 	// lostEndpoint is the SDK's objection to an invalid profile, if the files may give it an endpoint.
 	lostEndpoint string
+	// invalidVariable is the SDK's objection to an AWS variable.
+	invalidVariable string
 }
 
 // readSettings sends no request. It ignores errors: a store with fixed keys works despite them unless they hide its
 // endpoint, and any other store reports them when it looks for credentials.
 func readSettings() (s settings) {
 	var err error
-	if s.env, err = config.NewEnvConfig(); err != nil { // it stops at the first invalid variable, and reads these two late
+	if s.env, err = config.NewEnvConfig(); err != nil { // it stops at the first invalid variable, and reads these late
+		s.invalidVariable = err.Error()
 		s.env.BaseEndpoint = os.Getenv("AWS_ENDPOINT_URL")
-		s.env.IgnoreConfiguredEndpoints = new(strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true"))
+		s.env.IgnoreConfiguredEndpoints = new(isTrue("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
+		if isTrue("AWS_USE_DUALSTACK_ENDPOINT") {
+			s.env.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
+		}
+		if isTrue("AWS_USE_FIPS_ENDPOINT") {
+			s.env.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
+		}
 	}
-	profile, err := config.LoadSharedConfigProfile(context.Background(), s.profileName(), func(o *config.LoadSharedConfigOptions) {
-		o.ConfigFiles, o.CredentialsFiles = s.files()
-	})
+	configFiles, credentialsFiles := s.files()
+	profile, err := s.loadProfile(configFiles, credentialsFiles)
+	// If both files have the profile, the SDK drops the endpoint of the credentials file. Other AWS tools use it.
+	if alone, err := s.loadProfile([]string{}, credentialsFiles); err == nil {
+		profile.BaseEndpoint = cmp.Or(alone.BaseEndpoint, profile.BaseEndpoint)
+	}
 	_, isMissing := errors.AsType[config.SharedConfigProfileNotExistError](err)
 	switch {
 	case err == nil:
@@ -43,6 +55,20 @@ func readSettings() (s settings) {
 		s.lostEndpoint = err.Error()
 	}
 	return s
+}
+
+func isTrue(variable string) bool { return strings.EqualFold(os.Getenv(variable), "true") }
+
+func (s settings) loadProfile(configFiles, credentialsFiles []string) (config.SharedConfig, error) {
+	profile, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (config.SharedConfig, error) {
+		return config.LoadSharedConfigProfile(context.Background(), s.profileName(), func(o *config.LoadSharedConfigOptions) {
+			o.ConfigFiles, o.CredentialsFiles = configFiles, credentialsFiles
+		})
+	})
+	for p := &profile; p != nil; p = p.Source {
+		p.Credentials.Source = "" // it may name a pipe, whose path must not count as a change of the settings
+	}
+	return profile, err
 }
 
 func (s settings) filesMentionEndpoint() bool {

@@ -3,12 +3,10 @@ package s3
 import (
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"unicode"
 
-	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 	"github.com/aws/smithy-go"
 
@@ -30,15 +28,6 @@ type refusal struct{ error }
 // judgeSourceError marks those errors of the SDK that are refusals. No failure of an agent is one, because the agent may
 // start, or learn of the role, later than this process.
 func judgeSourceError(err error) error {
-	if process, ok := errors.AsType[*processcreds.ProviderError](err); ok {
-		_, exited := errors.AsType[*exec.ExitError](process)
-		_, notFound := errors.AsType[*exec.Error](process)
-		if exited || notFound {
-			return process
-		}
-		// The SDK's error quotes the output, which may hold a secret.
-		return errors.New("credential_process has not printed JSON with Version 1, AccessKeyId and SecretAccessKey")
-	}
 	if _, ok := errors.AsType[*ssocreds.InvalidTokenError](err); ok {
 		return refusal{fmt.Errorf("%w; run aws sso login", err)}
 	}
@@ -57,6 +46,15 @@ func judgeSourceError(err error) error {
 		return refusal{operation}
 	}
 	return operation
+}
+
+// explainLoad adds the remedy to the SDK's objection to the settings.
+func explainLoad(set settings, err error) error {
+	lacksRole := set.env.WebIdentityTokenFilePath != "" && set.env.RoleARN == ""
+	if lacksRole && set.endpoint("STS") == "" {
+		return refusal{errors.New("AWS_WEB_IDENTITY_TOKEN_FILE is set without a role: set AWS_ROLE_ARN, or unset that variable")}
+	}
+	return refusal{fmt.Errorf("correct the AWS settings, with the profile %q: %w", set.profileName(), err)}
 }
 
 // explainSource turns a failed fetch into a documented error. It wraps no cause, because a token file that is missing

@@ -7,10 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os/exec"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -18,7 +16,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
-	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
@@ -66,6 +63,10 @@ func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (c
 	}
 	keys := s.fixedKeys()
 	if !keys.HasKeys() {
+		// The SDK chooses no source while any variable is invalid, and reads them only from the process's environment.
+		if set.invalidVariable != "" {
+			return credentials.Value{}, fmt.Errorf("%w: AWS's SDK refuses a variable; unset or correct it for this process: %.300q", ErrCredentials, set.invalidVariable)
+		}
 		var err error
 		if keys, err = s.askSDK(ctx, set, hasValidKeys); err != nil {
 			return credentials.Value{}, explainSource(set, err)
@@ -81,9 +82,12 @@ func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (c
 }
 
 func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (none aws.Credentials, _ error) {
-	sdk, err := s.loadSDK(ctx, set)
+	configFiles, credentialsFiles := set.files()
+	sdk, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (aws.Config, error) {
+		return s.loadSDK(ctx, set, configFiles, credentialsFiles)
+	})
 	if err != nil {
-		return none, refusal{fmt.Errorf("the AWS settings, with the profile %q: %w", set.profileName(), err)}
+		return none, explainLoad(set, err)
 	}
 	var chain []aws.CredentialSource
 	if described, ok := sdk.Credentials.(aws.CredentialProviderSource); ok {
@@ -106,11 +110,7 @@ func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (
 	case slices.Contains(chain, aws.CredentialSourceEnvVarsSTSWebIDToken):
 		source = "AWS_WEB_IDENTITY_TOKEN_FILE"
 	}
-	keys, err := sdk.Credentials.Retrieve(ctx)
-	lacksShell := errors.Is(err, exec.ErrNotFound)
-	if lacksShell && set.profile.RoleARN == "" {
-		keys, err = runWithoutShell(ctx, set.profile.CredentialProcess)
-	}
+	keys, err := replaceProcess(sdk.Credentials, set).Retrieve(ctx)
 	if err == nil && !keys.HasKeys() {
 		err = errors.New("its answer has no keys")
 	}
@@ -122,7 +122,7 @@ func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (
 }
 
 // loadSDK has the SDK choose the source of the keys.
-func (s *sources) loadSDK(ctx context.Context, set settings) (_ aws.Config, err error) {
+func (s *sources) loadSDK(ctx context.Context, set settings, configFiles, credentialsFiles []string) (_ aws.Config, err error) {
 	client := s.client
 	if client == nil {
 		if client, err = s.systemClient(set); err != nil {
@@ -130,7 +130,7 @@ func (s *sources) loadSDK(ctx context.Context, set settings) (_ aws.Config, err 
 		}
 	}
 	return config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
-		o.SharedConfigFiles, o.SharedCredentialsFiles = set.files()
+		o.SharedConfigFiles, o.SharedCredentialsFiles = configFiles, credentialsFiles
 		o.HTTPClient = client
 		o.EndpointCredentialOptions = func(agent *endpointcreds.Options) {
 			agent.HTTPClient = client
@@ -144,36 +144,39 @@ func (s *sources) loadSDK(ctx context.Context, set settings) (_ aws.Config, err 
 		if isAWS && s.config.Region != "" { // another server's region means nothing to STS
 			o.DefaultRegion = s.config.Region
 		}
-		if given := set.endpoint("STS"); given != "" {
-			return useSTSEndpoint(o, given)
-		}
-		return nil
+		return adaptSTS(o, set)
 	})
 }
 
-// useSTSEndpoint has roles assumed at an endpoint as it was given. When the SDK looks for credentials, it ignores the
-// endpoint for all services, and would send a private server's token to AWS.
-func useSTSEndpoint(o *config.LoadOptions, given string) error {
+// adaptSTS has roles assumed at the configured endpoint, as it was given. When the SDK looks for credentials, it ignores
+// the endpoint for all services, and would send a private server's token to AWS.
+func adaptSTS(o *config.LoadOptions, set settings) error {
+	given := set.endpoint("STS")
 	endpoint, ok := parseEndpoint(given)
-	if !ok {
+	if given != "" && !ok {
 		return errors.New("write the endpoint of STS as https://HOST[:PORT]")
 	}
-	redirect := func(client *sts.Client) *sts.Client {
+	adapt := func(client *sts.Client) *sts.Client {
 		return sts.New(client.Options(), func(o *sts.Options) {
-			o.BaseEndpoint = new(endpoint.String())
-			o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled // the SDK refuses both beside an endpoint
-			o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
+			o.Credentials = replaceProcess(o.Credentials, set)
+			if given != "" {
+				o.BaseEndpoint = new(endpoint.String())
+				o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled // the SDK refuses both beside an endpoint
+				o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateDisabled
+			}
 		})
 	}
-	// The SDK calls each of these twice, the first time without a client.
+	// The SDK calls each of these twice, the first time without a client and only to validate the options.
 	o.AssumeRoleCredentialOptions = func(role *stscreds.AssumeRoleOptions) {
 		if client, ok := role.Client.(*sts.Client); ok {
-			role.Client = redirect(client)
+			role.Client = adapt(client)
 		}
 	}
 	o.WebIdentityRoleCredentialOptions = func(role *stscreds.WebIdentityRoleOptions) {
 		if client, ok := role.Client.(*sts.Client); ok {
-			role.Client = redirect(client)
+			role.Client = adapt(client)
+		} else if given != "" { // a private server may need no role, so leave the check to the server
+			role.RoleARN = "unchecked"
 		}
 	}
 	return nil
@@ -202,14 +205,4 @@ func (s *sources) systemClient(set settings) (aws.HTTPClient, error) {
 func isAgentAddress(host string) bool {
 	address, _ := netip.ParseAddr(host) // a name is in no range
 	return address.IsLinkLocalUnicast() || netip.MustParsePrefix("fd00:ec2::/32").Contains(address)
-}
-
-// runWithoutShell runs a credential_process in a minimal image. The SDK needs sh for that.
-func runWithoutShell(ctx context.Context, line string) (aws.Credentials, error) {
-	program, arguments, _ := strings.Cut(line, " ")
-	return processcreds.NewProviderCommand(processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
-		command := exec.CommandContext(ctx, program, strings.Fields(arguments)...)
-		command.WaitDelay = time.Second
-		return command, nil
-	})).Retrieve(ctx)
 }
