@@ -49,6 +49,9 @@ type joinState struct {
 	placed  bool  // by a leader, and by nobody else
 	gone    bool  // the structure was deleted, and nobody has wanted it since
 	lastErr error // of the last attempt, for operators
+
+	delegated bool // the present attempt waits for a neighbor's transfer
+
 	// How it goes, for the leader that has asked for it.
 	attempt time.Time // when the present attempt began; zero: none is under way
 	fails   error     // why the last ones have not made a replica here
@@ -222,6 +225,22 @@ func (js *joins) IsJoining(s id.Structure) bool {
 	js.host.mu.Lock()
 	defer js.host.mu.Unlock()
 	return js.joining[s] != nil
+}
+
+// noteDelegated records whether a join's attempt waits for a neighbor's transfer.
+func (js *joins) noteDelegated(s id.Structure, delegated bool) {
+	js.host.mu.Lock()
+	defer js.host.mu.Unlock()
+	js.joining[s].delegated = delegated
+}
+
+// isFetching reports whether an attempt to get a replica is under way, and waits for no neighbor. So two nodes
+// that have chosen each other as the delegate do not wait.
+func (js *joins) isFetching(s id.Structure) bool {
+	js.host.mu.Lock()
+	defer js.host.mu.Unlock()
+	w := js.joining[s]
+	return w != nil && !w.attempt.IsZero() && !w.delegated
 }
 
 // Joining reports whether this node is getting a replica of a structure.

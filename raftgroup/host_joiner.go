@@ -40,6 +40,7 @@ type joinGrant struct {
 	genesis  Genesis
 	snapshot wire.ToldSnapshot // zero: none, the log is whole
 	members  []id.Node
+	joiners  []id.Node // they were granted the same snapshot earlier
 }
 
 // decodeGrant reads the answer to a JoinRequest.
@@ -55,11 +56,17 @@ func decodeGrant(s id.Structure, m *grouppb.JoinResponse) (*joinGrant, error) {
 	if err != nil {
 		return nil, err
 	}
+	joiners, err := grouplog.DecodeMembers(m.Joiners)
+	if err != nil {
+		return nil, err
+	}
 	ref, err := wire.DecodeTold(m.Snapshot, m.Term)
 	if err != nil {
 		return nil, err
 	}
-	return &joinGrant{replica: m.Replica, genesis: genesis, snapshot: ref, members: hostenv.NodesOf(members)}, nil
+	return &joinGrant{
+		replica: m.Replica, genesis: genesis, snapshot: ref, members: hostenv.NodesOf(members), joiners: hostenv.NodesOf(joiners),
+	}, nil
 }
 
 // discardJoiner forgets a joiner, and removes what was fetched for it: nobody else
@@ -257,15 +264,29 @@ func (n *joiner) seed(h *Host) error {
 	}
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
-	if delegate, ok := h.rt.Files.DelegateFor(p.snapshot.Ref, n.hint, p.members); ok {
+	sources := p.members
+	if delegate, ok := n.delegate(h.env); ok && snapfiles.IsWorthDelegating(p.snapshot.Ref) {
+		h.joins.noteDelegated(n.structure, true)
 		h.rt.Files.AwaitDelegate(p.genesis.Group, p.snapshot.Ref, delegate)
+		h.joins.noteDelegated(n.structure, false)
+		sources = append([]id.Node{delegate}, sources...)
 	}
-	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, p.members, nil)
+	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, sources, nil)
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {
 		n.grant = nil // perhaps nobody has this one any more: ask for the newest
 	}
 	return err
+}
+
+// delegate returns the neighbor that brings the snapshot into this data center: a member, or else the first joiner.
+func (n *joiner) delegate(env *hostenv.Env) (_ id.Node, ok bool) {
+	isNeighbor := func(node id.Node) bool { return env.SameDataCenter(node, env.Node) }
+	candidates := n.grant.members
+	if first := slices.IndexFunc(n.grant.joiners, isNeighbor); first >= 0 && !slices.ContainsFunc(candidates, isNeighbor) {
+		candidates = n.grant.joiners[first : first+1]
+	}
+	return env.Delegate(n.hint, candidates)
 }
 
 // confirmGrant asks the group again once a snapshot has been fetched. That may have taken

@@ -48,9 +48,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodSharedPrefix:
 		body, err = srv.serveSharedPrefix(ctx, request)
 	case wire.MethodPrefetch:
-		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.FetchRequest) (wire.ProtoMessage, error) {
-			return g.Prefetch(ctx, req)
-		})
+		body, err = srv.servePrefetch(ctx, request)
 	case wire.MethodRoundTrips:
 		body, err = h.rt.RoundTrips.Measure(ctx)
 	case wire.MethodEntries:
@@ -120,6 +118,23 @@ func (srv rpcServer) replicaAsked(request []byte, req replicaRequest) (*replica.
 		return nil, fmt.Errorf("group %s: %w", key, ErrUnknownGroup)
 	}
 	return g, nil
+}
+
+// servePrefetch answers a neighbor that waits for this node to fetch a snapshot, for its replica or in order to make one.
+func (srv rpcServer) servePrefetch(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
+	var req grouppb.FetchRequest
+	if err := wire.Decode(request, &req); err != nil {
+		return nil, err
+	}
+	key, err := wire.GroupKey(&req)
+	if err != nil {
+		return nil, err
+	}
+	fetching := srv.host.joins.isFetching(key.Structure) // first, since the attempt may end with a replica at any time
+	if g := srv.host.registry.replica(key); g != nil {
+		return g.Prefetch(ctx, &req)
+	}
+	return &grouppb.PrefetchResponse{Pending: fetching, Received: srv.host.rt.Files.Received()}, nil
 }
 
 // MaxMethod is the highest RPC method number that a host answers.

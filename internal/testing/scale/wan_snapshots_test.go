@@ -1,8 +1,13 @@
 package scale
 
 import (
+	"context"
+	"slices"
+	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
@@ -78,6 +83,100 @@ func TestFailedDelegateDelaysASnapshotBriefly(t *testing.T) {
 				w.write(tables, load{period: 100 * time.Millisecond, size: 16 << 10, slots: 16}, 3)
 				// A replica that has just had to catch up leaves the link to the log for ten seconds.
 				w.await(16*time.Second, "the pod has the snapshot", func() bool { return w.status(pod).Snapshot > 0 })
+			})
+		})
+	}
+}
+
+// newSite lists the pods of a fourth site, which has no replica until they subscribe.
+var newSite = []int{far + sites, far + 2*sites, far + 3*sites, far + 4*sites, far + 5*sites}
+
+// simulateNewSite runs a test when the first table has a snapshot. Its transfer into newSite takes two seconds.
+func simulateNewSite(t *testing.T, test func(wan)) {
+	configure := func(i int, cfg *copycat.Config) {
+		if shortLog(i, cfg); slices.Contains(newSite, i) {
+			cfg.DataCenter = "new"
+		}
+	}
+	simulateWAN(t, 1+len(newSite), continent, configure, func(w wan) {
+		for _, pod := range newSite {
+			w.Net.SetLatency(virtual.Host(far), virtual.Host(pod), 20*time.Millisecond)
+			for voter := range sites {
+				w.Net.SetQuality(virtual.Host(voter), virtual.Host(pod), memnet.Quality{Rate: stateBytes / 2})
+			}
+		}
+		w.write(w.open(home, 1, openChannels), overwriting, 34)
+		w.await(10*time.Second, "the leader has a snapshot", func() bool { return w.status(home).Snapshot > 0 })
+		time.Sleep(10 * time.Second)
+		test(w)
+	})
+}
+
+// copiesSentTo returns what the voters have sent to some pods, in multiples of the state.
+func (w wan) copiesSentTo(pods ...int) (copies float64) {
+	for _, pod := range pods {
+		for voter := range sites {
+			copies += float64(w.Net.SentTo(virtual.Host(voter), virtual.Host(pod))) / stateBytes
+		}
+	}
+	return copies
+}
+
+// openTogether opens the first table on some nodes at once, and returns when each has written to it.
+func (w wan) openTogether(nodes []int) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	defer cancel()
+	var opening errgroup.Group
+	for _, node := range nodes {
+		opening.Go(func() error {
+			table, err := openChannels(ctx, w.Node(node), "table0")
+			if err != nil {
+				return err
+			}
+			return table.put(ctx, 255, noise(16))
+		})
+	}
+	check(w.t, opening.Wait())
+}
+
+func TestSnapshotCrossesOnceToANewSite(t *testing.T) {
+	long.Only(t)
+	simulateNewSite(t, func(w wan) {
+		before := w.copiesSentTo(newSite...)
+		took := timed(func() { w.openTogether(newSite) })
+		copies := w.copiesSentTo(newSite...) - before
+		w.t.Logf("five pods get %.2f copies of the state, in %v", copies, took)
+		if copies < 1 || copies > 1.5 || took > 5*time.Second {
+			w.t.Error("the pods must share one transfer")
+		}
+	})
+}
+
+func TestNewSiteOutlastsItsFirstPod(t *testing.T) {
+	long.Only(t)
+	first := newSite[0]
+	faults := map[string]func(wan){
+		"crashed": func(w wan) { w.Crash(first) },
+		"stalled link": func(w wan) {
+			for voter := range sites {
+				w.Net.SetQuality(virtual.Host(voter), virtual.Host(first), memnet.Quality{MaxPayload: 400})
+			}
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			simulateNewSite(t, func(w wan) {
+				before := w.copiesSentTo(first)
+				w.open(first, 1, openChannels)
+				w.await(5*time.Second, "the first pod fetches", func() bool { return w.copiesSentTo(first)-before > 0.1 })
+				var failing sync.WaitGroup
+				failing.Go(func() { time.Sleep(time.Second); fault(w) })
+				took := timed(func() { w.openTogether(newSite[1:]) })
+				failing.Wait()
+				if took > 10*time.Second { // one second until the fault, three of patience, and a transfer of their own
+					w.t.Errorf("the other pods open in %v", took)
+				}
 			})
 		})
 	}

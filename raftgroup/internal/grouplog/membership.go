@@ -45,6 +45,17 @@ type MemberAt struct {
 // oldest is forgotten, which abandons it.
 const MaxIntents = 64
 
+// EarlierJoiners returns the nodes that were given a replica ID before r, and still have to start from a snapshot.
+func (s *State) EarlierJoiners(r id.Replica, snapshotIndex uint64) map[id.Replica]id.Node {
+	joiners := make(map[id.Replica]id.Node)
+	for _, i := range s.Intents {
+		if i.Replica < r && i.seed == snapshotIndex {
+			joiners[i.Replica] = i.Node
+		}
+	}
+	return joiners
+}
+
 // abandonIntent gives up a ReplicaID that was not used.
 func (s *State) abandonIntent(m *grouppb.IntentAbandon, o *Outcome) {
 	copy(o.Nonce[:], m.Nonce)

@@ -53,6 +53,7 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		resp := &grouppb.JoinResponse{Genesis: wire.EncodeGenesis(g.genesis), Replica: uint64(o.Intent), Members: grouplog.EncodeMembers(g.state.Members)}
 		if g.snaps.held.Index != 0 {
 			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.held), g.rn.term()
+			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.held.Index))
 		}
 		reply(resp, nil)
 	})

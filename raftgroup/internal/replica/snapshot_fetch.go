@@ -29,8 +29,8 @@ func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, do
 			g.Post(snapshotFetched{done, s, err})
 		}
 	}
-	delegate, ok := h.Files.DelegateFor(ref, holder, members)
-	if !ok {
+	delegate, ok := h.Delegate(holder, members)
+	if !ok || !snapfiles.IsWorthDelegating(ref) {
 		h.Jobs.Transfers.Add(job)
 		return
 	}

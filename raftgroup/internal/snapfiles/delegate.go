@@ -13,7 +13,8 @@ import (
 
 // A snapshot crosses the WAN once for each data center. The delegate there fetches it, and its neighbors wait and then
 // fetch it from the delegate. They wait only while the delegate shows progress, so one that is dead, stalled or of an
-// older release costs them a few seconds at most, and then a transfer of their own.
+// older release costs them a few seconds at most, and then a transfer of their own. In a data center without a member,
+// the first node that has asked for a replica is the delegate.
 
 const (
 	// minDelegatedBytes is the size from which a snapshot is worth waiting for.
@@ -26,13 +27,8 @@ const (
 	minDelegatePoll, maxDelegatePoll = 10 * time.Millisecond, 250 * time.Millisecond
 )
 
-// DelegateFor returns the neighbor that should bring a snapshot into this data center, if there is one to wait for.
-func (st *Store) DelegateFor(ref snapshot.Ref, holder id.Node, members []id.Node) (delegate id.Node, ok bool) {
-	if ref.Size < minDelegatedBytes {
-		return id.Node{}, false
-	}
-	return st.env.Delegate(holder, members)
-}
+// IsWorthDelegating reports whether a snapshot is large enough to wait for a delegate.
+func IsWorthDelegating(ref snapshot.Ref) bool { return ref.Size >= minDelegatedBytes }
 
 // AwaitDelegate asks a delegate to fetch a snapshot, and returns when it has the file or waiting is in vain.
 func (st *Store) AwaitDelegate(key id.Group, ref snapshot.Ref, delegate id.Node) {
