@@ -16,8 +16,8 @@ import (
 const (
 	// handOverLimit bounds HandOver, whatever the number of groups and the state of the network.
 	handOverLimit = 950 * time.Millisecond
-	// handOverBatch is how many groups are woken at a time, so that few are left to step when the time is over.
-	handOverBatch = 256
+	// handOverWindow is how many transfers are under way at a time, so that few groups are left to step when the time is over.
+	handOverWindow = 512
 	// handOverPoll is the pause between two looks at the transfers.
 	handOverPoll = 10 * time.Millisecond
 	// followRoundTrips is how long the node goes on voting and acknowledging after its last transfer. The new
@@ -45,11 +45,10 @@ func (h *Host) HandOver() {
 	}
 	transferred := false
 	for len(led) > 0 && ctx.Err() == nil {
-		var pending []*replica.Replica
-		for batch := range slices.Chunk(led, handOverBatch) {
-			pending = append(pending, h.handOverBatch(ctx, batch)...)
-		}
-		if led = pending; len(led) > 0 {
+		n := min(len(led), handOverWindow)
+		pending := h.handOverBatch(ctx, led[:n])
+		led = led[n-len(pending):]
+		if copy(led, pending) > 0 { // they keep their place in the window
 			transferred = true
 			_ = h.env.Sleep(ctx, handOverPoll) // the loop checks ctx
 		}
@@ -91,9 +90,6 @@ func (h *Host) surveyForHandOver() (led []*replica.Replica, peers []id.Node, far
 
 // handOverBatch has leaders begin or continue their transfers, and returns those that are not done.
 func (h *Host) handOverBatch(ctx context.Context, batch []*replica.Replica) (pending []*replica.Replica) {
-	if ctx.Err() != nil {
-		return nil
-	}
 	answers := make([]*sched.Promise[bool], len(batch))
 	for i, g := range batch {
 		answers[i] = replica.Begin(g, replica.HandOver{})

@@ -114,3 +114,31 @@ func TestShutdownWaitsASecondAtMost(t *testing.T) {
 		})
 	})
 }
+
+// The rest of a shutdown queues behind the groups that are awake, so their number must not follow that of the structures.
+func TestShutdownWakesFewGroupsAtATime(t *testing.T) {
+	long.Only(t)
+	const structures, mostAwake = 700, 512
+	simulateWAN(t, 1, continent, func(_ int, cfg *copycat.Config) { cfg.DisableBalancing = true }, func(w wan) {
+		var creating errgroup.Group
+		creating.SetLimit(100)
+		for range structures {
+			creating.Go(func() error { _, err := w.Node(home).AllocateNewDataStructure(); return err })
+		}
+		check(w.t, creating.Wait())
+		awake := func() int {
+			return len(slices.DeleteFunc(w.Node(home).Status().Structures, func(s copycat.StructureStatus) bool { return s.Catalog || s.Quiet }))
+		}
+		w.await(time.Minute, "all groups are quiesced", func() bool { time.Sleep(time.Second); return awake() == 0 })
+		var stopping sync.WaitGroup
+		stopping.Go(w.Process(home).Engine().HandOver)
+		w.await(time.Second, "the transfers begin", func() bool { return awake() > 0 })
+		if n := awake(); n > mostAwake {
+			w.t.Errorf("%d groups are woken at once", n)
+		}
+		stopping.Wait()
+		if left := w.leads(home); left > 0 {
+			w.t.Errorf("%d groups are not transferred", left)
+		}
+	})
+}
