@@ -146,7 +146,9 @@ const (
 
 // takes reports whether a case takes part.
 func (o *options) takes(p *preset) bool {
-	if o.most > 0 && float64(p.structures) > o.most || o.proxies && p.needsNamespaces {
+	tooLarge := o.most > 0 && float64(p.structures) > o.most
+	lacksNamespaces := o.proxies && p.needsNamespaces
+	if tooLarge || lacksNamespaces {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(p.name, text) })

@@ -58,8 +58,9 @@ func (c *Config) add(text string) error {
 	center, rest, _ := strings.Cut(text, "=")
 	destination, address, hasAddress := strings.Cut(rest, ",")
 	h := Host{Center: strings.TrimSpace(center), Destination: destination, Address: address}
+	endsInComma := hasAddress && address == ""
 	switch {
-	case h.Center == "" || destination == "" || hasAddress && address == "":
+	case h.Center == "" || destination == "" || endsInComma:
 		return errors.New("need DC=DESTINATION or DC=DESTINATION,ADDRESS")
 	case !isText(text):
 		return errors.New("need printable text")

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -64,7 +65,7 @@ func parseIdentity(out string) (_ platform, loggedInAt string, _ error) {
 		return platform{}, "", fmt.Errorf("the login runs no shell commands: it said %.200q", out)
 	}
 	target := platform{strings.ToLower(fields[0]), architectures[fields[1]]}
-	if known := target.system == "linux" || target.system == "darwin" || target.system == "freebsd"; !known || target.arch == "" {
+	if known := slices.Contains([]string{"linux", "darwin", "freebsd"}, target.system); !known || target.arch == "" {
 		return platform{}, "", fmt.Errorf("cannot build for %s on %s", fields[0], fields[1])
 	}
 	if len(fields) == 6 {

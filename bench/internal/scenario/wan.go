@@ -261,7 +261,8 @@ func (o *wanOptions) listed() (cases []wanCase) {
 		if c.readDelay > 0 && o.system.name != ownSystem && !strings.ContainsRune(o.system.name, os.PathSeparator) { // a path may be a build of CopyCat
 			continue
 		}
-		if o.only == "" && (!c.clients || o.system.name == ownSystem) || c.name == o.only {
+		byDefault := o.only == "" && (!c.clients || o.system.name == ownSystem)
+		if byDefault || c.name == o.only {
 			cases = append(cases, c)
 		}
 	}

@@ -26,7 +26,8 @@ func (v *View) successor(of []id.Replica) id.Replica {
 	}
 	for _, node := range placement.Leaders(v.Structure, v.nodesOf(of), v.usable, v.Options.Placement()) {
 		for _, r := range of {
-			if r != v.Self && v.Members[r] == node && v.CaughtUp[r] && (best == 0 || isBetter(r)) {
+			canSucceed := r != v.Self && v.Members[r] == node && v.CaughtUp[r]
+			if canSucceed && (best == 0 || isBetter(r)) {
 				best = r
 			}
 		}

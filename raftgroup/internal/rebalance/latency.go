@@ -51,7 +51,8 @@ func (g *pass) hasDistantVoter() bool {
 // are beside this leader, since no other voter could then do much better, and the nodes need not measure anything.
 func (g *pass) estimateWaits(voters []voterSite, writers map[string]uint64) writeWaits {
 	_, writesHere := writers[g.Centers[g.Config.Node]]
-	if len(writers) == 0 || len(writers) == 1 && writesHere || !g.hasDistantVoter() {
+	onlyHere := len(writers) == 1 && writesHere
+	if len(writers) == 0 || onlyHere || !g.hasDistantVoter() {
 		return nil
 	}
 	waits := make(writeWaits, len(voters))
