@@ -6,7 +6,10 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
+
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 const (
@@ -22,14 +25,54 @@ var (
 	unusedSetting = regexp.MustCompile(`(?im)^([ \t]*)(retry_mode|max_attempts|defaults_mode|account_id_endpoint_mode|` +
 		`disable_request_compression|request_min_compression_size_bytes|disable_clock_skew_correction|` +
 		`request_checksum_calculation|response_checksum_validation)\b`)
-	ssoSessionSetting = regexp.MustCompile(`(?im)^[ \t]*sso_session[ \t]*[=:][ \t]*["']?([^"'#;\r\n]+)`)
+	ssoSessionSetting   = regexp.MustCompile(`(?im)^[ \t]*sso_session[ \t]*[=:][ \t]*["']?([^"'#;\r\n]+)`)
+	processSetting      = settingPattern("credential_process")
+	metadataModeSetting = settingPattern("ec2_metadata_service_endpoint_mode")
+	// quotedProgram matches a command line whose first quotes enclose its program, or a part of that, and not the whole
+	// line. A second quote that follows the first one, a space, = or a backslash belongs to a word within the line.
+	quotedProgram = regexp.MustCompile(`^("[^"]*[^"\s=\\]"|'[^']*[^'\s=\\]').`)
 )
+
+// settingPattern matches the lines of a setting. Its groups are what precedes the value, and the value without a comment.
+func settingPattern(name string) *regexp.Regexp {
+	return regexp.MustCompile(`(?im)^([ \t]*` + name + `[ \t]*[=:][ \t]*)(.*?)[ \t\r]*(?:[ \t][#;].*)?$`)
+}
+
+// replaceValues passes each value of a setting through replace, and drops its comment.
+func replaceValues(text []byte, setting *regexp.Regexp, replace func(value string) string) []byte {
+	return setting.ReplaceAllFunc(text, func(line []byte) []byte {
+		match := setting.FindStringSubmatch(string(line))
+		return []byte(match[1] + replace(match[2]))
+	})
+}
+
+// protectQuotes gives the SDK an extra pair of quotes to strip. It would turn "a b" "c d" into a b" "c d.
+func protectQuotes(command string) string {
+	if isInBackticks := len(command) > 2 && command[0] == '`' && strings.HasSuffix(command, "`"); isInBackticks {
+		return `"` + command[1:len(command)-1] + `"` // release 0.6 took them for quotes
+	}
+	if quotedProgram.MatchString(command) {
+		return `"` + command + `"`
+	}
+	return command
+}
+
+// validMetadataMode replaces an unknown mode by the default, because the SDK refuses it even beside a profile's keys.
+func validMetadataMode(value string) string {
+	value = strings.Trim(value, `"'`)
+	if err := new(imds.EndpointModeState).SetFromString(value); err != nil {
+		return "IPv4"
+	}
+	return value
+}
 
 // adaptText removes from an AWS file what would make the SDK refuse or misread it, but does not choose the credentials.
 func adaptText(text []byte) []byte {
 	text = bytes.TrimPrefix(text, []byte(byteOrderMark))
 	// Deleting the line instead could nest an indented line below the setting before it.
 	adapted := unusedSetting.ReplaceAll(text, []byte("${1}unused_${2}"))
+	adapted = replaceValues(adapted, processSetting, protectQuotes)
+	adapted = replaceValues(adapted, metadataModeSetting, validMetadataMode)
 	// The SDK demands the section of an SSO session even if it then uses the profile's keys. An empty section adds
 	// nothing to an existing one, and is still refused if the SDK chooses SSO.
 	for _, match := range ssoSessionSetting.FindAllSubmatch(text, -1) {

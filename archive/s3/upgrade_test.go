@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 // These tests cover setups that release 0.6 accepted, and that AWS's SDK alone refuses or misreads.
@@ -47,6 +49,7 @@ func TestUnusedSettingsCannotFailAProfile(t *testing.T) {
 		"retry_mode = legacy", "RETRY_MODE:legacy", "  retry_mode\t= legacy\r", "retry_mode =", "max_attempts = many", "defaults_mode = x",
 		"disable_request_compression = True", "disable_clock_skew_correction = 1", "request_min_compression_size_bytes = 1MB",
 		"account_id_endpoint_mode = x", "request_checksum_calculation = never", "response_checksum_validation = never",
+		"ec2_metadata_service_endpoint_mode = ipv5", `ec2_metadata_service_endpoint_mode = "ipv6`,
 	} {
 		t.Run(strings.ReplaceAll(line, "=", ""), func(t *testing.T) {
 			aws := newCloud(t, withAgent, "~/.aws/config=[default]\n"+line)
@@ -54,6 +57,23 @@ func TestUnusedSettingsCannotFailAProfile(t *testing.T) {
 			aws.set("~/.aws/config=[default]\nrole_arn = r\nsource_profile = base\nendpoint_url = https://all.test", baseKeys+"\n"+line)
 			aws.expectRequests("POST all.test base, PUT all.test r")
 		})
+	}
+}
+
+func TestValidMetadataModeKeepsItsEffect(t *testing.T) {
+	needPipePaths(t)
+	for value, want := range map[string]imds.EndpointModeState{
+		"IPv6":            imds.EndpointModeStateIPv6,
+		`"ipv6" # a note`: imds.EndpointModeStateIPv6,
+		"ipv6\r":          imds.EndpointModeStateIPv6,
+		"ipv4":            imds.EndpointModeStateIPv4,
+		"ipv5":            imds.EndpointModeStateIPv4,
+		"":                imds.EndpointModeStateUnset,
+	} {
+		newCloud(t, "~/.aws/config=[default]\nec2_metadata_service_endpoint_mode = "+value+"\nregion = here")
+		if got := readSettings().profile; got.EC2IMDSEndpointMode != want || got.Region != "here" {
+			t.Errorf("%q gives the mode %v and the region %q, want the mode %v", value, got.EC2IMDSEndpointMode, got.Region, want)
+		}
 	}
 }
 
