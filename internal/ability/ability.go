@@ -14,6 +14,7 @@ type Directory[Hosted any] interface {
 	Prober
 	DelayedLinks
 	DegradedLinks
+	DownVoters
 	ChangePublisher[Hosted]
 	Rebuilds
 	Timelines
@@ -27,6 +28,11 @@ type DelayedLinks interface{ Delays(id.Node) bool }
 
 // DegradedLinks lists the nodes whose link with this one is degraded.
 type DegradedLinks interface{ Degraded() []id.Node }
+
+// DownVoters lists the voting nodes that are down and expected to return, in the data centers that in selects.
+type DownVoters interface {
+	DownVoters(in func(dataCenter string) bool) []id.Node
+}
 
 // ChangePublisher advertises replicas without being given the whole list.
 type ChangePublisher[Hosted any] interface {

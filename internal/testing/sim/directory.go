@@ -48,6 +48,16 @@ func (d fullDirectory) Degraded() (nodes []id.Node) {
 	return nodes
 }
 
+// DownVoters implements ability.DownVoters.
+func (d fullDirectory) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
+	for _, o := range d.n.s.nodes {
+		if mayReturn := !o.up && !o.gone; mayReturn && in(o.dc) {
+			down = append(down, o.id)
+		}
+	}
+	return down
+}
+
 // PublishChanges implements ability.ChangePublisher.
 func (d fullDirectory) PublishChanges(hosted []raftgroup.Hosted, gone []id.Group) {
 	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old raftgroup.Hosted) bool {

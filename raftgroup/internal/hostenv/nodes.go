@@ -42,6 +42,14 @@ func (c *Config) DegradedNodes() []id.Node {
 	return nil
 }
 
+// DownVoters is that of ability.DownVoters, if the directory has it.
+func (c *Config) DownVoters(in func(dataCenter string) bool) []id.Node {
+	if directory, ok := c.Directory.(ability.DownVoters); ok {
+		return directory.DownVoters(in)
+	}
+	return nil
+}
+
 // Sources orders who may have a snapshot: those in this node's data center
 // first, since the WAN is what a snapshot should cross least, then the nearest, and last
 // those from which nothing came lately.

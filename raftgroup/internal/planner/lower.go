@@ -71,7 +71,28 @@ func (v *View) lowerForLeaving(d *Decision) bool {
 		d.Waits, d.Pending = why+"; waiting for one that may come", true
 		return true
 	}
+	if d.NoSpare {
+		if spare, ok := v.downSpare(stay); ok {
+			d.Waits, d.Pending = fmt.Sprintf("%s; waiting for node %s, which is down: start it, or remove it", why, spare), true
+			return true
+		}
+	}
 	return v.lower(d, want, why)
+}
+
+// downSpare returns a node that is down, and whose return would save a leave from ending with one voter.
+// The removal of a node does not wait for it, because that is how an operator accepts fewer voters.
+func (v *View) downSpare(stay []id.Replica) (_ id.Node, ok bool) {
+	leaves := slices.ContainsFunc(v.Voters, func(r id.Replica) bool { return v.urgency(r) == voterLeaves })
+	if !leaves || v.DownVoters == nil || wishedVoters(v.Options) < FewVoters {
+		return id.Node{}, false
+	}
+	voting := v.nodesOf(v.Voters)
+	spares := slices.DeleteFunc(v.DownVoters(v.Options.Placement().Allows), func(n id.Node) bool { return slices.Contains(voting, n) })
+	if len(spares) == 0 || len(stay)+len(spares) < FewVoters {
+		return id.Node{}, false
+	}
+	return spares[0], true
 }
 
 // remaining lists the voters whose nodes neither leave nor were removed; of these, those that are

@@ -60,6 +60,8 @@ type View struct {
 	// WriteWaits estimates how long writers would wait with each other voter as the leader. It is called only to choose
 	// a successor. It may be nil, and may leave voters out.
 	WriteWaits func() map[id.Replica]time.Duration
+	// DownVoters lists the voting nodes of some data centers that are down, and are expected to return. It may be nil.
+	DownVoters func(in func(dataCenter string) bool) []id.Node
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay
@@ -109,7 +111,7 @@ func wishedVoters(o grouplog.Options) int { return max(int(o.Voters)-1+int(o.Vot
 //   - the majority of the new voters is active and writes, and they can lose as
 //     many as the old ones could, unless a node leaves in order or an operator
 //     wished for fewer; below three voters only when it has been clear for a
-//     while that nobody can take the leaving one's place;
+//     while that nobody can take the leaving one's place, also no node that is merely down;
 //   - the number of voters never falls because nodes died, and is odd if it was;
 //   - who becomes a voter is a learner that has caught up, and who becomes the only one has just written.
 func (v *View) Decide() Decision {

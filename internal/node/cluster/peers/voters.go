@@ -130,6 +130,19 @@ func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	return slices.Concat(first, others, last)
 }
 
+// DownVoters implements ability.DownVoters. It leaves out the nodes that gossip has forgotten, so nothing waits for ever.
+func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
+	counted := v.Counted()
+	for _, o := range counted {
+		_, remembered := v.Known(o.ID)
+		mayReturn := !o.Alive && remembered && !hasSuccessor(o, counted)
+		if mayReturn && MayVote(o) && in(o.DataCenter) {
+			down = append(down, o.ID)
+		}
+	}
+	return down
+}
+
 // LiveVoters are the live nodes that may be given a voter.
 func (v *View) LiveVoters() []placement.Node { return v.live(MayVote) }
 

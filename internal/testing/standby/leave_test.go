@@ -1,0 +1,62 @@
+package standby_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// withSpareDown has three voters in site a and one standby. Node 2 is down, and node 3 has taken over its votes.
+func withSpareDown(t *testing.T, test func(s sites, spare string)) {
+	withLayout(t, "aaab", func(t *testing.T, s sites) {
+		spare := s.nodeID(2)
+		s.Crash(2)
+		time.Sleep(writeOffTime)
+		test(s, spare)
+	})
+}
+
+func (s sites) votersOfMap() int {
+	st, _ := s.Node(0).DataStructureStatus(copycat.NamedID("m"))
+	return len(st.Voters)
+}
+
+func TestLeaveKeepsThreeVotersWhileASpareIsDown(t *testing.T) {
+	withSpareDown(t, func(s sites, spare string) {
+		err := s.Node(3).Leave(s.within(time.Minute))
+		if _, failed := errors.AsType[*copycat.LeaveError](err); !failed || s.votersOfMap() != 3 {
+			s.t.Fatalf("Leave returns %v, and the map has %d voters", err, s.votersOfMap())
+		}
+		left := make(chan error, 1)
+		go func() { left <- s.Node(3).Leave(s.within(5 * time.Minute)) }()
+		namesSpare := func(st copycat.StructureStatus) bool { return strings.Contains(st.Waits, spare) }
+		s.eventually("the status names the node", time.Minute, func() bool {
+			return slices.ContainsFunc(slices.Concat(s.Node(0).Status().Structures, s.Node(1).Status().Structures), namesSpare)
+		})
+		s.ok(s.Start(2))
+		s.ok(<-left)
+		s.put(s.open(0, "m"), "k", 2)
+		s.Wipe(0)
+		s.expect(1, "m", "k", 2)
+	})
+}
+
+func TestLeaveGoesOnWithoutASpareThatIsGone(t *testing.T) {
+	t.Run("removed", func(t *testing.T) {
+		withSpareDown(t, func(s sites, spare string) {
+			s.remove(0, spare)
+			s.ok(s.Node(3).Leave(s.within(time.Minute)))
+			s.expect(0, "m", "k", 1)
+		})
+	})
+	t.Run("forgotten", func(t *testing.T) {
+		withSpareDown(t, func(s sites, _ string) {
+			s.ok(s.Node(3).Leave(s.within(forgottenTime)))
+			s.expect(0, "m", "k", 1)
+		})
+	})
+}
