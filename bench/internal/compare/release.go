@@ -20,6 +20,11 @@ var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", "ed47a
 // The last release gets the working tree's driver instead, so that it can run every case.
 const driverCommit = "2634e33e"
 
+// HasOldDriver reports whether a system is a release that runs with the driver of driverCommit.
+func HasOldDriver(system string) bool {
+	return system != lastRelease && slices.Contains(releases, system)
+}
+
 // harnessPackages know nothing of CopyCat. A release gets those of the working tree, so that a change to the load
 // generator counts for both sides of a comparison.
 var harnessPackages = []string{"agent", "calls", "cli", "load", "measure", "ports", "remote", "report"}

@@ -177,10 +177,13 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 	case DoStop:
 		a.Result, a.Part, err = s.stop(r.Lost)
 	default:
-		err = fmt.Errorf("request %q is not known", r.Do)
+		err = UnknownRequest(r.Do)
 	}
 	return a, err
 }
+
+// UnknownRequest is what a node of any version answers to a verb that it lacks.
+func UnknownRequest(verb Verb) error { return fmt.Errorf("request %q is not known", verb) }
 
 func (s *Server) join(ctx context.Context, r *Request) error {
 	if r.Plan.Subscribers != 0 && !s.Subscribers {

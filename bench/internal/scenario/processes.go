@@ -132,6 +132,9 @@ func (n *process) ask(r *remote.Request) (*remote.Answer, error) {
 	if a.Unsupported {
 		return nil, fmt.Errorf("node %s: %s: %w", n.name, r.Do, unsupportedError(a.Error))
 	}
+	if a.Error == remote.UnknownRequest(r.Do).Error() {
+		return nil, fmt.Errorf("node %s: %s: its program is older than this harness; build it again, or give -system a release's commit", n.name, a.Error)
+	}
 	if a.Error != "" {
 		return nil, fmt.Errorf("node %s: %s: %s", n.name, r.Do, a.Error)
 	}

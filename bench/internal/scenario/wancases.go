@@ -161,6 +161,7 @@ const (
 	errShaped    skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
 	errCut       skipError = "it needs a link that can be cut, and a host's network is never changed"
 	errCounted   skipError = "it counts bytes on the emulated line, which real hosts lack"
+	errOldDriver skipError = "this release's driver cannot choose the first leader"
 	errTwoSites  skipError = "it needs three data centers"
 )
 
