@@ -3,6 +3,7 @@ package whole
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -92,6 +93,10 @@ func (c *client) undrain(dc string) {
 	c.persist("undrain "+dc, func(ctx context.Context, c *client) error {
 		ctx, target := c.c.Operator(ctx, c.p.Index)
 		nodes, err := nodestatus.Drain.Call(ctx, target, nodestatus.DrainRequest{DataCenter: dc, Undo: true})
+		stays := func(n copycat.NodeStatus) bool { return n.DataCenter == dc && !n.NonVoting && !n.Leaving }
+		if _, refused := errors.AsType[nodestatus.Refusal](err); refused && !slices.ContainsFunc(c.p.Node.Status().Nodes, stays) {
+			return nil // its only node is leaving
+		}
 		for _, n := range nodes {
 			if n.Error != "" && slices.ContainsFunc(c.c.Running(), hasNodeID(n.NodeID)) {
 				err = fmt.Errorf("%s: %s", n.Name, n.Error)
