@@ -7,7 +7,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/memnet"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 func TestNewPodsCatchUpInTheirOwnSite(t *testing.T) {
@@ -98,6 +101,28 @@ func TestPodsOpenTogether(t *testing.T) {
 		waves := time.Duration(1 + (w.Len()-sites)/64) // a group has 64 open replica IDs
 		if st := w.status(home); took > waves*15*trip || len(st.Members) != w.Len() || st.Joint {
 			w.t.Errorf("after %v, the group has %d members of %d, joint: %t", took, len(st.Members), w.Len(), st.Joint)
+		}
+	})
+}
+
+// Raft repeats a probe with each heartbeat until it is answered, which takes seconds on a slow link.
+func TestLogCrossesASlowLinkOnce(t *testing.T) {
+	long.Only(t)
+	const change, changes = 96 << 10, 4
+	simulateWAN(t, 1, continent, nil, func(w wan) {
+		tables := w.open(home, 1, openChannels)
+		time.Sleep(5 * time.Second)
+		w.Stop(far)
+		w.write(tables, load{period: 100 * time.Millisecond, size: change, slots: changes}, changes)
+		w.Net.SetQuality(virtual.Host(home), virtual.Host(far), memnet.Quality{Rate: 100 << 10})
+		before := w.sentTo(far)
+		check(w.t, w.Start(far))
+		w.await(2*time.Minute, "the voter catches up", func() bool {
+			st, _ := w.Node(far).DataStructureStatus(copycat.NamedID("table0"))
+			return st.Commits == changes
+		})
+		if copies := (w.sentTo(far) - before) / (change * changes); copies > 1.3 {
+			w.t.Errorf("the log has crossed %.2f times", copies)
 		}
 	})
 }

@@ -49,8 +49,6 @@ const (
 	relayedLately = 10 * time.Second
 	// maxRelayed bounds the appends that wait so, for one group; with many learners, maxRelayedEach for each.
 	maxRelayed, maxRelayedEach = 1024, maxInflight
-	// maxDirectProbe is how many bytes of entries a probe may carry to a learner that has a relay.
-	maxDirectProbe = 16 << 10
 	// catchUpPerStep is how many appends of old entries a relay reads and passes on in one step.
 	catchUpPerStep = maxSendReadBytes / maxMessageBytes
 )
@@ -127,28 +125,6 @@ func (r *routes) tick(st *grouplog.State, self id.Node, centers map[id.Node]stri
 		lazymap.Put(&found.heard, via, heard)
 	}
 	*r = found
-}
-
-// shortenProbe takes the entries out of a large append that probes a learner with a relay. Probes go directly, and are
-// repeated until they are answered. The learner then streams, and gets the log from its own data center.
-func (d *leaderDuties) shortenProbe(g *Replica, m *raftpb.Message) {
-	if votes(g.state.Conf, m.GetTo()) || !g.isLeader() || proto.Size(m) <= maxDirectProbe {
-		return
-	}
-	if _, streams := d.routes.flowOf(g.rn, m.GetTo()); streams {
-		return
-	}
-	to := id.Replica(m.GetTo())
-	if d.routes.to[to] == nil { // a new learner would have the log before the next tick
-		d.routes.tick(g.state, g.host.Node, dataCenters(g.host.LiveNodes(), g.host.Node), d.rebalancer.IsUnwell, g.now)
-	}
-	switch x := d.routes.to[to]; {
-	case x == nil || x.paused(g.now):
-	case m.GetIndex() == 0:
-		m.Entries = m.Entries[:1] // the answer to an empty one would be ignored: see onMessage
-	default:
-		m.Entries = nil
-	}
 }
 
 // viaRelay sends an append by way of a relay. False: it has to go directly.
