@@ -264,14 +264,15 @@ func (n *joiner) seed(h *Host) error {
 	}
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
-	sources := p.members
+	sources, tried := p.members, int64(0)
 	if delegate, ok := n.delegate(h.env); ok && snapfiles.IsWorthDelegating(p.snapshot.Ref) {
 		h.joins.noteDelegated(n.structure, true)
-		h.rt.Files.AwaitDelegate(p.genesis.Group, p.snapshot.Ref, delegate)
+		tried = h.rt.Files.AwaitOrOutrunDelegate(dir, p.snapshot.Ref, delegate, n.hint)
 		h.joins.noteDelegated(n.structure, false)
 		sources = append([]id.Node{delegate}, sources...)
 	}
 	_, received, err := h.rt.Files.Fetch(dir, p.snapshot.Ref, n.hint, sources, nil)
+	received += tried
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {
 		n.grant = nil // perhaps nobody has this one any more: ask for the newest

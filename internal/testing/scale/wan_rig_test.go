@@ -89,16 +89,22 @@ func (w wan) crossed() float64 { return w.sentTo(home) + w.sentTo(near) + w.sent
 // messagesCrossed is crossed without gossip and handshakes, by the nodes' metrics.
 func (w wan) messagesCrossed() (sum float64) {
 	for node := range w.Len() {
-		var metrics strings.Builder
-		check(w.t, w.Node(node).WriteMetrics(&metrics))
-		for line := range strings.Lines(metrics.String()) {
-			peer, value, found := strings.Cut(strings.TrimSpace(line), `"} `)
-			peer, counts := strings.CutPrefix(peer, `copycat_dc_sent_bytes_total{peer_dc="`)
-			if found && counts && peer != w.Config(node).DataCenter {
-				n, err := strconv.ParseFloat(value, 64)
-				check(w.t, err)
-				sum += n
-			}
+		sum += w.acrossSites(node, "copycat_dc_sent_bytes_total")
+	}
+	return sum
+}
+
+// acrossSites adds up a node's metric for all other sites.
+func (w wan) acrossSites(node int, metric string) (sum float64) {
+	var metrics strings.Builder
+	check(w.t, w.Node(node).WriteMetrics(&metrics))
+	for line := range strings.Lines(metrics.String()) {
+		peer, value, found := strings.Cut(strings.TrimSpace(line), `"} `)
+		peer, counts := strings.CutPrefix(peer, metric+`{peer_dc="`)
+		if found && counts && peer != w.Config(node).DataCenter {
+			n, err := strconv.ParseFloat(value, 64)
+			check(w.t, err)
+			sum += n
 		}
 	}
 	return sum

@@ -101,9 +101,7 @@ func simulateNewSite(t *testing.T, test func(wan)) {
 	simulateWAN(t, 1+len(newSite), continent, configure, func(w wan) {
 		for _, pod := range newSite {
 			w.Net.SetLatency(virtual.Host(far), virtual.Host(pod), 20*time.Millisecond)
-			for voter := range sites {
-				w.Net.SetQuality(virtual.Host(voter), virtual.Host(pod), memnet.Quality{Rate: stateBytes / 2})
-			}
+			w.setLinksTo(pod, memnet.Quality{Rate: stateBytes / 2})
 		}
 		w.write(w.open(home, 1, openChannels), overwriting, 34)
 		w.await(10*time.Second, "the leader has a snapshot", func() bool { return w.status(home).Snapshot > 0 })
@@ -112,12 +110,17 @@ func simulateNewSite(t *testing.T, test func(wan)) {
 	})
 }
 
-// copiesSentTo returns what the voters have sent to some pods, in multiples of the state.
-func (w wan) copiesSentTo(pods ...int) (copies float64) {
+// setLinksTo sets the quality of the links from the voters to a pod.
+func (w wan) setLinksTo(pod int, q memnet.Quality) {
+	for voter := range sites {
+		w.Net.SetQuality(virtual.Host(voter), virtual.Host(pod), q)
+	}
+}
+
+// copiesReceived returns what some pods have received from other sites, in multiples of the state.
+func (w wan) copiesReceived(pods ...int) (copies float64) {
 	for _, pod := range pods {
-		for voter := range sites {
-			copies += float64(w.Net.SentTo(virtual.Host(voter), virtual.Host(pod))) / stateBytes
-		}
+		copies += w.acrossSites(pod, "copycat_dc_received_bytes_total") / stateBytes
 	}
 	return copies
 }
@@ -143,9 +146,9 @@ func (w wan) openTogether(nodes []int) {
 func TestSnapshotCrossesOnceToANewSite(t *testing.T) {
 	long.Only(t)
 	simulateNewSite(t, func(w wan) {
-		before := w.copiesSentTo(newSite...)
+		before := w.copiesReceived(newSite...)
 		took := timed(func() { w.openTogether(newSite) })
-		copies := w.copiesSentTo(newSite...) - before
+		copies := w.copiesReceived(newSite...) - before
 		w.t.Logf("five pods get %.2f copies of the state, in %v", copies, took)
 		if copies < 1 || copies > 1.5 || took > 5*time.Second {
 			w.t.Error("the pods must share one transfer")
@@ -157,19 +160,15 @@ func TestNewSiteOutlastsItsFirstPod(t *testing.T) {
 	long.Only(t)
 	first := newSite[0]
 	faults := map[string]func(wan){
-		"crashed": func(w wan) { w.Crash(first) },
-		"stalled link": func(w wan) {
-			for voter := range sites {
-				w.Net.SetQuality(virtual.Host(voter), virtual.Host(first), memnet.Quality{MaxPayload: 400})
-			}
-		},
+		"crashed":      func(w wan) { w.Crash(first) },
+		"stalled link": func(w wan) { w.setLinksTo(first, memnet.Quality{MaxPayload: 400}) },
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			simulateNewSite(t, func(w wan) {
-				before := w.copiesSentTo(first)
+				before := w.copiesReceived(first)
 				w.open(first, 1, openChannels)
-				w.await(5*time.Second, "the first pod fetches", func() bool { return w.copiesSentTo(first)-before > 0.1 })
+				w.await(5*time.Second, "the first pod fetches", func() bool { return w.copiesReceived(first)-before > 0.1 })
 				var failing sync.WaitGroup
 				failing.Go(func() { time.Sleep(time.Second); fault(w) })
 				took := timed(func() { w.openTogether(newSite[1:]) })
@@ -180,4 +179,34 @@ func TestNewSiteOutlastsItsFirstPod(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Only a trial tells a slow delegate from a slow WAN.
+func TestSlowDelegateIsOutrunButASlowWANIsShared(t *testing.T) {
+	long.Only(t)
+	const transfer = 40 // seconds
+	slow := memnet.Quality{Rate: stateBytes / transfer}
+	t.Run("slow delegate", func(t *testing.T) {
+		simulateNewSite(t, func(w wan) {
+			w.setLinksTo(newSite[0], slow)
+			w.open(newSite[0], 1, openChannels)
+			time.Sleep(time.Second)
+			if took := timed(func() { w.openTogether(newSite[1:]) }); took > 8*time.Second {
+				w.t.Errorf("the other pods open in %v", took)
+			}
+		})
+	})
+	t.Run("slow WAN", func(t *testing.T) {
+		simulateNewSite(t, func(w wan) {
+			for _, pod := range newSite {
+				w.setLinksTo(pod, slow)
+			}
+			before := w.copiesReceived(newSite...)
+			w.openTogether(newSite)
+			copies := w.copiesReceived(newSite...) - before
+			if w.t.Logf("five pods get %.2f copies of the state", copies); copies < 1 || copies > 2 { // each trial takes a frame or two
+				w.t.Error("the pods must share one transfer")
+			}
+		})
+	})
 }

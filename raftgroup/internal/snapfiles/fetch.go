@@ -57,7 +57,11 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 		if job != nil && !st.slots.take(node, job) {
 			return nil, received, ErrPostponed
 		}
-		n, err := st.fetchFrom(dir, ref, node, job != nil && i < holders-1)
+		var watch watcher
+		if job != nil && i < holders-1 {
+			watch = func(from io.Reader) io.Reader { return &impatientReader{from: from, now: st.env.Clock.Now} }
+		}
+		n, err := st.fetchFrom(dir, ref, node, watch)
 		if job != nil {
 			st.slots.release(node)
 			st.slots.wake(st.env.Jobs.Transfers)
@@ -84,14 +88,16 @@ func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.N
 	return nil, received, errors.Join(errs...)
 }
 
-// fetchFrom gets a snapshot's file from one node. received is how many bytes that brought.
-// With impatient, a slow transfer ends with errSlow.
-func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node, impatient bool) (received int64, err error) {
+// watcher wraps a transfer's stream, to end it with errSlow if it is too slow.
+type watcher func(io.Reader) io.Reader
+
+// fetchFrom gets a snapshot's file from one node. received is how many bytes that brought. watch may be nil.
+func (st *Store) fetchFrom(dir Dir, ref snapshot.Ref, node id.Node, watch watcher) (received int64, err error) {
 	var r *snapshot.Receiver
 	if err := dir.Files.change(func() (err error) { r, err = st.env.Snapshots.Receive(dir.LocalID, ref); return err }); err != nil {
 		return 0, err
 	}
-	received, err = st.receiveFrom(dir, r, ref, node, impatient)
+	received, err = st.receiveFrom(dir, r, ref, node, watch)
 	if err != nil {
 		return received, errors.Join(withNewerFormat(err), r.Close()) // the part that came stays, for the next try
 	}
@@ -107,7 +113,7 @@ func FetchRequest(key id.Group, ref snapshot.Ref) *grouppb.FetchRequest {
 
 // receiveFrom copies what another node streams, from where the file here ends. It gives up
 // when nothing has come for fetchStall.
-func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node, impatient bool) (received int64, err error) {
+func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, node id.Node, watch watcher) (received int64, err error) {
 	key, req := dir.Key, FetchRequest(dir.Key, ref)
 	req.Offset = r.Offset()
 	ctx, cancel := context.WithCancelCause(st.env.Ctx)
@@ -136,8 +142,8 @@ func (st *Store) receiveFrom(dir Dir, r *snapshot.Receiver, ref snapshot.Ref, no
 		return nil
 	}
 	var from io.Reader = &movingReader{in, stall, moved}
-	if impatient {
-		from = &impatientReader{from: from, now: st.env.Clock.Now}
+	if watch != nil {
+		from = watch(from)
 	}
 	received, err = io.Copy(r, &pacedReader{ctx, st, from})
 	if err != nil {
