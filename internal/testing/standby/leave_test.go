@@ -60,3 +60,15 @@ func TestLeaveGoesOnWithoutASpareThatIsGone(t *testing.T) {
 		})
 	})
 }
+
+func TestLeaveDoesNotWaitForAnAbandonedSite(t *testing.T) {
+	withLayout(t, "aabbb", func(t *testing.T, s sites) {
+		s.Wipe(0)
+		s.Wipe(1)
+		time.Sleep(20 * time.Second)
+		s.promote(2, copycat.PromoteOptions{})
+		time.Sleep(writeOffTime)
+		s.ok(s.Node(4).Leave(s.within(time.Minute)))
+		s.expect(2, "m", "k", 1)
+	})
+}

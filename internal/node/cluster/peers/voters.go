@@ -130,9 +130,10 @@ func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	return slices.Concat(first, others, last)
 }
 
-// DownVoters implements ability.DownVoters. It leaves out the nodes that gossip has forgotten, so nothing waits for ever.
+// DownVoters implements ability.DownVoters. Like a creation, it does not count on a standby or an abandoned site.
+// It also leaves out the nodes that gossip has forgotten, so nothing waits for ever.
 func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
-	counted := v.Counted()
+	counted := slices.DeleteFunc(v.Counted(), v.isDownInStandby(raftgroup.Options{}))
 	for _, o := range counted {
 		_, remembered := v.Known(o.ID)
 		mayReturn := !o.Alive && remembered && !hasSuccessor(o, counted)
