@@ -75,6 +75,8 @@ type Cluster struct {
 	changed  time.Time         // of the schedule
 	nodeIDs  map[string]string // the name of each node that has run
 	onError  func(node string, err error)
+
+	jumpedAt atomic.Pointer[time.Time] // see HasJumpedSince
 }
 
 type machine struct {

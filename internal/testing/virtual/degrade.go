@@ -59,9 +59,11 @@ func degrade(ctx context.Context, c *Cluster, s Strike, q memnet.Quality) {
 // restart would lose the witness of the step.
 func stepClocks(ctx context.Context, c *Cluster, s Strike) {
 	by := Pick(s.Rand, 8*time.Hour, time.Minute, -time.Hour)
+	witnessed := false
 	for i := range c.Len() {
 		if i != s.Node {
 			if s.Rand.IntN(3) == 0 || !c.take(i) {
+				witnessed = witnessed || c.Process(i).Up()
 				continue
 			}
 			defer c.release(i)
@@ -69,5 +71,14 @@ func stepClocks(ctx context.Context, c *Cluster, s Strike) {
 		c.StepClock(i, by)
 		defer c.StepClock(i, -by)
 	}
+	if by > 0 && !witnessed {
+		c.jumpedAt.Store(new(time.Now()))
+	}
 	<-ctx.Done()
+}
+
+// HasJumpedSince reports whether a fault has stepped the clocks of all running nodes forward after t. Log time follows such a step.
+func (c *Cluster) HasJumpedSince(t time.Time) bool {
+	at := c.jumpedAt.Load()
+	return at != nil && at.After(t)
 }

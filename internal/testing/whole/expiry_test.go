@@ -15,6 +15,8 @@ const (
 	keyTTL = 6 * second
 	// logTimeError allows for log time, which lags or leads by about a round trip.
 	logTimeError = 300 * ms
+	// jumpDelay is how late log time may follow a step of all clocks, which ends every TTL by design.
+	jumpDelay = 2 * second
 )
 
 // expiry checks that keys stay as long as their owners may rely on them, and go afterwards.
@@ -51,7 +53,10 @@ func expiryWorkload(*world) (program, audit func(*client)) {
 
 func (x *expiry) put(c *client, m *intMap, kind string, option kv.PutOption, relied func() bool) bool {
 	key := fmt.Sprint(kind, "/", c.unique())
-	c.record(func() { x.relied.set(key, func() bool { return !c.p.Crashed() && relied() }) })
+	since := time.Now().Add(-jumpDelay)
+	c.record(func() {
+		x.relied.set(key, func() bool { return !c.p.Crashed() && !c.c.HasJumpedSince(since) && relied() })
+	})
 	_, err := call(c, "put "+key, func(ctx context.Context) (kv.Result[int64], error) { return m.Put(ctx, key, 1, option) }, kv.ErrLeaseNotFound)
 	if err == nil {
 		c.progress()

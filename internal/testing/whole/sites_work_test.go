@@ -99,7 +99,8 @@ func (s *sitesRun) delete(site *sitesSite, node int, name string) {
 		return nil
 	}) || s.stuck
 	site.history.set(name, nil, nil)
-	if s.together {
+	// A cut link keeps what was sent, so a standby may still get the deletion when the link heals.
+	if mayArrive := !site.other.leads && !s.diverged(); s.together || mayArrive {
 		clear(site.other.history.content(name).must)
 	}
 }
