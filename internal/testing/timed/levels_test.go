@@ -73,3 +73,14 @@ func TestRunningSubscriptionRaisesTheLevel(t *testing.T) {
 		}
 	})
 }
+
+func TestUnsubscribingEndsTheWaitForALevel(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		k := c.subscribe(0, 0)
+		k.after(0)
+		c.must(k.Unsubscribe(c.ctx()))
+		if err := k.RequireFeatureLevel(c.ctx(), raftgroup.FeatureLevel); !errors.Is(err, raftgroup.ErrClosed) {
+			t.Errorf("got %v", err)
+		}
+	})
+}

@@ -59,7 +59,7 @@ func (s *Subscription) RequireLevel(ctx context.Context, want grouplog.Level) er
 		return nil
 	}
 	for pause := firstLevelRetry; s.groupLevel.Load() < uint32(want); pause = min(2*pause, lastLevelRetry) {
-		if isClosed(s.proposalsEnded) {
+		if isClosed(s.proposalsEnded) || isClosed(s.commitsClosed) {
 			return fmt.Errorf("structure %s: raise the feature level: %w", s.cfg.Structure, s.why())
 		}
 		if g := s.source(); g != nil {
