@@ -263,8 +263,9 @@ type CopyCat interface {
 	// a member of any group. Where no node can take a voter's place the structure
 	// goes on with fewer voters: 3 nodes that become 2 keep one voter and one
 	// learner. Before it leaves a structure with one voter, it waits for a node that
-	// is down and could take the place, until that one returns, is removed, or has
-	// been forgotten by gossip. Subscriptions of this node end at once, as by Shutdown: close
+	// is down in a running data center and could take the place, until that one
+	// returns, is removed, or has been forgotten by gossip.
+	// Subscriptions of this node end at once, as by Shutdown: close
 	// their propose channels before, and wait for the end of their commit channels,
 	// if everything that was sent is to be delivered.
 	//

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // withSpareDown has three voters in site a and one standby. Node 2 is down, and node 3 has taken over its votes.
@@ -70,5 +71,27 @@ func TestLeaveDoesNotWaitForAnAbandonedSite(t *testing.T) {
 		time.Sleep(writeOffTime)
 		s.ok(s.Node(4).Leave(s.within(time.Minute)))
 		s.expect(2, "m", "k", 1)
+	})
+}
+
+func TestLeaveDoesNotWaitForAReplacedOrStrayNode(t *testing.T) {
+	long.Only(t)
+	t.Run("replaced by the node that leaves", func(t *testing.T) {
+		withLayout(t, "aaa", func(t *testing.T, s sites) {
+			time.Sleep(15 * time.Second) // a machine that starts together with another one is not its successor
+			s.Wipe(2)
+			successor := s.addTo("a")
+			time.Sleep(6 * time.Minute)
+			s.ok(s.Node(successor).Leave(s.within(time.Minute)))
+		})
+	})
+	t.Run("stray", func(t *testing.T) {
+		oneSite(t, 3, func(t *testing.T, s sites) {
+			stray := s.addTo("typo")
+			time.Sleep(3 * time.Second)
+			s.Wipe(stray)
+			time.Sleep(time.Minute)
+			s.ok(s.Node(2).Leave(s.within(time.Minute)))
+		})
 	})
 }

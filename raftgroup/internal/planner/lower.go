@@ -64,18 +64,18 @@ func (v *View) lowerForLeaving(d *Decision) bool {
 	// in each election time-out, and looks that always fall behind that would begin
 	// the wait again for ever.
 	d.NoSpare = want < FewVoters && want < len(v.Voters)
+	if d.NoSpare {
+		if spare, ok := v.downSpare(stay); ok {
+			d.Waits, d.Pending = fmt.Sprintf("%s; waiting for node %s, which is down: start it, or remove it", why, spare), true
+			return true
+		}
+	}
 	if v.waitsFor(d, why, there) {
 		return true
 	}
 	if d.NoSpare && !v.NoSpareLong {
 		d.Waits, d.Pending = why+"; waiting for one that may come", true
 		return true
-	}
-	if d.NoSpare {
-		if spare, ok := v.downSpare(stay); ok {
-			d.Waits, d.Pending = fmt.Sprintf("%s; waiting for node %s, which is down: start it, or remove it", why, spare), true
-			return true
-		}
 	}
 	return v.lower(d, want, why)
 }

@@ -130,14 +130,18 @@ func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
 	return slices.Concat(first, others, last)
 }
 
-// DownVoters implements ability.DownVoters. Like a creation, it does not count on a standby or an abandoned site.
-// It also leaves out the nodes that gossip has forgotten, so nothing waits for ever.
+// DownVoters implements ability.DownVoters. A node is not expected back if it was replaced, if no voter of its site runs
+// and stays, or if gossip has forgotten it. So nothing waits for an abandoned site, or for ever.
 func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
-	counted := slices.DeleteFunc(v.Counted(), v.isDownInStandby(raftgroup.Options{}))
-	for _, o := range counted {
+	nodes, live := v.Expected(), v.LiveVoters()
+	for i, o := range nodes {
+		nodes[i].Left = o.Left && !o.Alive // a successor that is leaving does not revive the node that it has replaced
+	}
+	for _, o := range Without(slices.Clone(nodes), v.Roster.WrittenOff(nodes)) {
 		_, remembered := v.Known(o.ID)
-		mayReturn := !o.Alive && remembered && !hasSuccessor(o, counted)
-		if mayReturn && MayVote(o) && in(o.DataCenter) {
+		siteRuns := slices.ContainsFunc(live, func(n placement.Node) bool { return placement.SameDataCenter(n.DataCenter, o.DataCenter) })
+		mayReturn := remembered && siteRuns && !hasSuccessor(o, nodes)
+		if isDownVoter := !o.Alive && MayVote(o); isDownVoter && mayReturn && in(o.DataCenter) {
 			down = append(down, o.ID)
 		}
 	}
