@@ -70,7 +70,7 @@ type leaderDuties struct {
 	ownerChecks         ownerChecks
 	snapshotOffers      map[uint64]time.Time // followers that are to take a snapshot, since when
 	offered             map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
-	probedFrom          map[uint64]uint64    // the first index of each member's last large probe
+	probedFrom          map[uint64]uint64    // the first index of each member's unanswered large probe
 	transferIsOperators bool                 // an operator has asked for the last transfer
 	chosenByOperator    bool                 // this replica leads by such a transfer
 	ready               []readyReplica       // see leader_learners.go

@@ -37,6 +37,15 @@ func (d *leaderDuties) shortenProbe(g *Replica, m *raftpb.Message) {
 	}
 }
 
+// noteProbeAnswer forgets a member's probe once it is answered, so that the next one is no repetition.
+func (d *leaderDuties) noteProbeAnswer(m *raftpb.Message) {
+	first := d.probedFrom[m.GetFrom()]
+	hasEntries := !m.GetReject() && m.GetIndex() >= first
+	if hasEntries || m.GetIndex()+1 == first {
+		delete(d.probedFrom, m.GetFrom())
+	}
+}
+
 // isLarge reports whether the entries of an append exceed maxDirectProbe.
 func isLarge(m *raftpb.Message) bool {
 	bytes := 0

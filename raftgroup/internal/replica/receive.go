@@ -190,6 +190,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 			}
 		}
 	case raftpb.MsgAppResp:
+		g.leader.noteProbeAnswer(m)
 		switch {
 		case m.GetReject():
 			g.leader.routes.onGap(id.Replica(m.GetFrom()), g.now, g.log)
