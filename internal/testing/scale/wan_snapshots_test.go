@@ -103,7 +103,11 @@ func simulateNewSite(t *testing.T, test func(wan)) {
 			w.Net.SetLatency(virtual.Host(far), virtual.Host(pod), 20*time.Millisecond)
 			w.setLinksTo(pod, memnet.Quality{Rate: stateBytes / 2})
 		}
-		w.write(w.open(home, 1, openChannels), overwriting, 34)
+		tables := w.open(home, 1, openChannels)
+		w.write(tables, overwriting, overwriting.slots)
+		for range 20 { // the log behind the snapshot stays small
+			check(w.t, tables[0].put(w.t.Context(), 254, noise(16)))
+		}
 		w.await(10*time.Second, "the leader has a snapshot", func() bool { return w.status(home).Snapshot > 0 })
 		time.Sleep(10 * time.Second)
 		test(w)
