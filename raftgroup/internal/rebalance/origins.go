@@ -166,7 +166,8 @@ func (p *originTracker) candidates(g *pass, b *Rebalancer) (fit []id.Replica) {
 		drained := slices.ContainsFunc(g.Nodes, func(n api.Node) bool { return n.ID == node && n.Drained })
 		wouldHandBack := !stays || drained || !g.State.Options.Placement().Allows(center) // see handOverLead
 		slow := slices.Contains(degraded, node) || b.lag.isSlow(g, r)
-		current := pr.Active && b.hasCaughtUp(g.Now, &pr)
+		// Raft clears Active once in each election timeout, but whoever has the latest write has answered just now.
+		current := (pr.Active || pr.Match >= g.Commit) && b.hasCaughtUp(g.Now, &pr)
 		if r != g.Self && !pr.IsLearner && current && !wouldHandBack && !slow {
 			fit = append(fit, r)
 		}
