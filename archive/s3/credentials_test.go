@@ -50,8 +50,8 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 		"other agent":    {"role_arn = r\ncredential_source = Ec2InstanceMetadata", "", "AWS_EC2_METADATA_DISABLED"},
 		"half":           {"aws_secret_access_key = " + secret, "", "partial credentials"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			aws := newCloud(t, withAgent, baseKeys, "~/token=t", "AWS_PROFILE=backups", "~/.aws/config=[profile backups]\n"+c.profile+"\n")
+		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
+			aws := newCloud(t, retryMode, withAgent, baseKeys, "~/token=t", "AWS_PROFILE=backups", "~/.aws/config=[profile backups]\n"+c.profile+"\n")
 			err := aws.open(Config{}).Create(t.Context(), "x", nil)
 			if got := aws.seen(); got != c.requests {
 				t.Errorf("the requests are %q, want %q", got, c.requests)
@@ -94,8 +94,8 @@ func TestLeftoversAreIgnored(t *testing.T) {
 		"web identity":                  {append(webIdentity, config+"=~/typo"), toSTS + ", " + toBucket + "r"},
 		"dual stack beside an endpoint": {append(webIdentity, "AWS_USE_DUALSTACK_ENDPOINT=true", "AWS_ENDPOINT_URL=https://all.test"), "POST all.test, PUT all.test r"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			aws := newCloud(t, append([]string{withAgent}, c.settings...)...)
+		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
+			aws := newCloud(t, append([]string{retryMode, withAgent}, c.settings...)...)
 			err := aws.open(Config{}).Create(t.Context(), "x", nil)
 			if got := aws.seen(); err != nil || got != c.requests {
 				t.Errorf("the requests are %q, want %q: %v", got, c.requests, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 // settings are the AWS variables and the chosen profile, as the SDK reads them.
@@ -34,6 +35,13 @@ func readSettings() (s settings) {
 		s.invalidVariable = err.Error()
 		s.env.BaseEndpoint = os.Getenv("AWS_ENDPOINT_URL")
 		s.env.IgnoreConfiguredEndpoints = new(isTrue("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
+		s.env.EC2IMDSEndpoint = os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
+		if isTrue("AWS_EC2_METADATA_DISABLED") {
+			s.env.EC2IMDSClientEnableState = imds.ClientDisabled
+		}
+		if isTrue("AWS_EC2_METADATA_V1_DISABLED") {
+			s.env.EC2IMDSv1Disabled = new(true)
+		}
 		if isTrue("AWS_USE_DUALSTACK_ENDPOINT") {
 			s.env.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 		}

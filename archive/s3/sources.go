@@ -63,10 +63,6 @@ func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (c
 	}
 	keys := s.fixedKeys()
 	if !keys.HasKeys() {
-		// The SDK chooses no source while any variable is invalid, and reads them only from the process's environment.
-		if set.invalidVariable != "" {
-			return credentials.Value{}, fmt.Errorf("%w: AWS's SDK refuses a variable; unset or correct it for this process: %.300q", ErrCredentials, set.invalidVariable)
-		}
 		var err error
 		if keys, err = s.askSDK(ctx, set, hasValidKeys); err != nil {
 			return credentials.Value{}, explainSource(set, err)
@@ -82,17 +78,11 @@ func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (c
 }
 
 func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (none aws.Credentials, _ error) {
-	configFiles, credentialsFiles := set.files()
-	sdk, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (aws.Config, error) {
-		return s.loadSDK(ctx, set, configFiles, credentialsFiles)
-	})
+	provider, err := s.chooseProvider(ctx, set)
 	if err != nil {
 		return none, explainLoad(set, err)
 	}
-	var chain []aws.CredentialSource
-	if described, ok := sdk.Credentials.(aws.CredentialProviderSource); ok {
-		chain = described.ProviderSources()
-	}
+	chain := sourcesOf(provider)
 	ofMachine := slices.Equal(chain, []aws.CredentialSource{aws.CredentialSourceIMDS})
 	ofContainer := slices.Equal(chain, []aws.CredentialSource{aws.CredentialSourceHTTP})
 	isFallback := ofMachine || ofContainer
@@ -110,7 +100,7 @@ func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (
 	case slices.Contains(chain, aws.CredentialSourceEnvVarsSTSWebIDToken):
 		source = "AWS_WEB_IDENTITY_TOKEN_FILE"
 	}
-	keys, err := replaceProcess(sdk.Credentials, set).Retrieve(ctx)
+	keys, err := replaceProcess(provider, set).Retrieve(ctx)
 	if err == nil && !keys.HasKeys() {
 		err = errors.New("its answer has no keys")
 	}
@@ -121,31 +111,56 @@ func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (
 	return keys, nil
 }
 
-// loadSDK has the SDK choose the source of the keys.
-func (s *sources) loadSDK(ctx context.Context, set settings, configFiles, credentialsFiles []string) (_ aws.Config, err error) {
+// sourcesOf lists the steps by which a provider gets its keys.
+func sourcesOf(provider aws.CredentialsProvider) []aws.CredentialSource {
+	if described, ok := provider.(aws.CredentialProviderSource); ok {
+		return described.ProviderSources()
+	}
+	return nil
+}
+
+// chooseProvider has the SDK choose the source of the keys, if it accepts the environment.
+func (s *sources) chooseProvider(ctx context.Context, set settings) (aws.CredentialsProvider, error) {
+	options, err := s.loadOptions(set)
+	if err != nil {
+		return nil, err
+	}
+	if set.invalidVariable != "" {
+		return providerChain{set, options}.choose()
+	}
+	configFiles, credentialsFiles := set.files()
+	sdk, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (aws.Config, error) {
+		return config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
+			*o = options
+			o.SharedConfigFiles, o.SharedCredentialsFiles = configFiles, credentialsFiles
+			return nil
+		})
+	})
+	return sdk.Credentials, err
+}
+
+func (s *sources) loadOptions(set settings) (o config.LoadOptions, err error) {
 	client := s.client
 	if client == nil {
 		if client, err = s.systemClient(set); err != nil {
-			return aws.Config{}, err
+			return o, err
 		}
 	}
-	return config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
-		o.SharedConfigFiles, o.SharedCredentialsFiles = configFiles, credentialsFiles
-		o.HTTPClient = client
-		o.EndpointCredentialOptions = func(agent *endpointcreds.Options) {
-			agent.HTTPClient = client
-			agent.Retryer = aws.NopRetryer{} // keyCache paces the retries
-		}
-		o.Logger = logging.Nop{}
-		// keyCache needs the true expiry, to use the keys until then.
-		o.CredentialsCacheOptions = func(cache *aws.CredentialsCacheOptions) { cache.ExpiryWindow = 0 }
-		o.DefaultRegion = defaultRegion
-		isAWS := s.config.Endpoint == "" && set.endpoint("S3") == ""
-		if isAWS && s.config.Region != "" { // another server's region means nothing to STS
-			o.DefaultRegion = s.config.Region
-		}
-		return adaptSTS(o, set)
-	})
+	o.HTTPClient = client
+	o.EndpointCredentialOptions = func(agent *endpointcreds.Options) {
+		agent.HTTPClient = client
+		agent.Retryer = aws.NopRetryer{} // keyCache paces the retries
+	}
+	o.Logger = logging.Nop{}
+	// keyCache needs the true expiry, to use the keys until then.
+	o.CredentialsCacheOptions = func(cache *aws.CredentialsCacheOptions) { cache.ExpiryWindow = 0 }
+	o.DefaultRegion = defaultRegion
+	isAWS := s.config.Endpoint == "" && set.endpoint("S3") == ""
+	if isAWS && s.config.Region != "" { // another server's region means nothing to STS
+		o.DefaultRegion = s.config.Region
+	}
+	err = adaptSTS(&o, set)
+	return o, err
 }
 
 // adaptSTS has roles assumed at the configured endpoint, as it was given. When the SDK looks for credentials, it ignores

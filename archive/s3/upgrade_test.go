@@ -163,15 +163,19 @@ func TestWebIdentityWithoutARole(t *testing.T) {
 	aws.expectRequests("POST all.test, PUT all.test claims")
 }
 
-func TestInvalidVariableIsNamedWithItsRemedy(t *testing.T) {
+func TestInvalidVariableIsIgnored(t *testing.T) {
 	for _, setting := range []string{
 		"AWS_RETRY_MODE=legacy", "AWS_MAX_ATTEMPTS=x", "AWS_DEFAULTS_MODE=x", "AWS_USE_DUALSTACK_ENDPOINT=1", "AWS_REQUEST_CHECKSUM_CALCULATION=x",
+		"AWS_DISABLE_REQUEST_COMPRESSION=1",
 	} {
 		t.Run(strings.ReplaceAll(setting, "=", " "), func(t *testing.T) {
+			aws := newCloud(t, setting)
+			aws.expectRefusal("AWS_EC2_METADATA_DISABLED")
+			aws.set("~/.aws/config=[default]\nsso_role_name = r\nsso_account_id = 1\nsso_region = eu-west-1\nsso_start_url = https://sso.test")
 			variable, _, _ := strings.Cut(setting, "=")
-			// No file that arrives later can help, so the refusal is final.
-			aws := newCloud(t, "~/.aws/credentials="+fileKeys, "AWS_CONFIG_FILE=~/late", setting)
 			aws.expectRefusal(variable, "unset or correct")
+			aws.set("~/.aws/credentials=" + fileKeys)
+			aws.expectRequests(toBucket + "file")
 		})
 	}
 }
