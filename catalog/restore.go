@@ -1,10 +1,12 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -103,6 +105,35 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 		return &DeletedError{Structure: structure, Incarnation: res.Record.Incarnation}
 	}
 	return fmt.Errorf("%w: the creation is %s", ErrCatalogUnavailable, res.Outcome)
+}
+
+// UndoAdoptions deletes the structures that Adopt has created from these replicas, and spares any later incarnation.
+// It works in the background, for the timeout at most. The channel gets the result, which nobody has to receive.
+func (s *Service) UndoAdoptions(replicas []*raftgroup.Imported, timeout time.Duration) <-chan error {
+	result := make(chan error, 1)
+	undo := func() {
+		ctx, cancel := s.tasks.Within(s.ctx, timeout)
+		defer cancel()
+		var failed error
+		for some := range slices.Chunk(replicas, perSweep) {
+			errs := make([]error, len(some))
+			s.atOnce(len(some), func(i int) { errs[i] = s.undoAdoption(ctx, some[i].Genesis) })
+			failed = cmp.Or(failed, cmp.Or(errs...))
+		}
+		result <- failed
+	}
+	if !s.spawn(undo) {
+		result <- ErrClosed
+	}
+	return result
+}
+
+func (s *Service) undoAdoption(ctx context.Context, genesis raftgroup.Genesis) error {
+	rec, err := s.Record(ctx, genesis.Group.Structure)
+	if err != nil || !rec.Lives() || rec.Token != genesis.Token {
+		return err
+	}
+	return s.DeleteRecord(ctx, rec)
 }
 
 // Locate is Confirm that also finds a structure which a recovered catalog has not registered again yet.

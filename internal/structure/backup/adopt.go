@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
@@ -226,15 +227,28 @@ func (a *adoption) finish(ctx context.Context, err error) error {
 		}
 		err = errors.Join(err, replica.Discard())
 	}
-	if err == nil || errors.Is(err, raftgroup.ErrOutcomeUnknown) {
+	if err == nil || adopted == 0 || errors.Is(err, raftgroup.ErrOutcomeUnknown) {
 		return err
 	}
-	return errors.Join(err, bounded(context.WithoutCancel(ctx), func(ctx context.Context) (err error) {
-		for _, shard := range replicas[:adopted] {
-			err = errors.Join(err, a.node.Catalog.DeleteStructure(ctx, shard.Genesis.Group.Structure))
-		}
+	return errors.Join(err, awaitUndo(ctx, a.node.Catalog.UndoAdoptions(replicas[:adopted], defaultQuorumTimeout)))
+}
+
+// undoPatience is how long a failed restore outlasts its context to delete its shards, because the caller may shut down next.
+const undoPatience = time.Second
+
+// awaitUndo returns the result of the deletion, or nil if that goes on in the background.
+func awaitUndo(ctx context.Context, undone <-chan error) error {
+	select {
+	case err := <-undone:
 		return err
-	}))
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-undone:
+		return err
+	case <-time.After(undoPatience):
+		return nil
+	}
 }
 
 func bounded(ctx context.Context, f func(context.Context) error) error {

@@ -2,6 +2,9 @@ package backup_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -10,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
+	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
 // A map that commands have created and compacted has a base and a snapshot that no subscriber produced.
@@ -38,6 +42,66 @@ func TestRestoreOfAMapThatOnlyCommandsHaveUsed(t *testing.T) {
 		modelrig.Equal(t, modelrig.Must(restored.Get(ctx, "c"))(t).Revision, 3)
 		if next := modelrig.Must(restored.Put(ctx, "d", "d"))(t).Revision; next < uint64(c.Began().UnixMicro()) {
 			t.Errorf("the restored map continues with revision %d", next)
+		}
+	})
+}
+
+// The node is cut off while it creates the shards, so it cannot delete them at once.
+func TestFailedRestoreOfAStoreKeepsItsDeadline(t *testing.T) {
+	t.Parallel()
+	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
+		ctx, cc := t.Context(), c.Node(0)
+		store := modelrig.Must(sharded.Open[int](ctx, cc, "store", sharded.WithShards(8)))(t)
+		modelrig.Must(store.Put(ctx, "key", 7))(t)
+		modelrig.Is(t, store.Close(ctx), nil)
+		var file bytes.Buffer
+		modelrig.Must(copycat.Backup(ctx, cc, &file, copycat.BackupOptions{}))(t)
+		restoreAs := func(ctx context.Context, name string) error {
+			return modelrig.Err(copycat.RestoreStructure(ctx, cc, bytes.NewReader(file.Bytes()), copycat.NamedID(name), copycat.RestoreOptions{}))
+		}
+		count := func() int { return len(modelrig.Must(c.Node(1).DataStructures(ctx))(t)) }
+		c.SetLatency(0, 1, 10*time.Millisecond)
+		c.SetLatency(0, 2, 10*time.Millisecond)
+		c.SetLatency(1, 2, 10*time.Millisecond)
+
+		// interrupt reports whether the restore has failed for certain. It may also end with ErrOutcomeUnknown.
+		interrupt := func(name string, after time.Duration) bool {
+			before := count()
+			restoring, cancel := context.WithCancel(ctx)
+			result := make(chan error, 1)
+			go func() { result <- restoreAs(restoring, name) }()
+			for count() == before {
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(after)
+			defer c.Isolate(0)()
+			cancel()
+			began := time.Now()
+			err := <-result
+			if took := time.Since(began); err == nil || took > 1500*time.Millisecond {
+				t.Errorf("%v after its context has ended, the restore returns %v", took, err)
+			}
+			return !errors.Is(err, copycat.ErrOutcomeUnknown)
+		}
+		failures := 0
+		for attempt := 0; failures < 2; attempt++ {
+			if attempt == 40 {
+				t.Fatal("every outcome was unknown")
+			}
+			before, name := count(), fmt.Sprint("copy", attempt)
+			failed := interrupt(name, time.Duration(attempt%10)*7*time.Millisecond)
+			if failed {
+				failures++
+			}
+			retries := failed && failures == 2
+			if retries { // the deletion that still runs must spare these shards
+				modelrig.Is(t, restoreAs(ctx, name), nil)
+				before += 9
+			}
+			time.Sleep(15 * time.Second)
+			if failed {
+				modelrig.Equal(t, count(), before)
+			}
 		}
 	})
 }
