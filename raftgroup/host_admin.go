@@ -80,12 +80,15 @@ func (h *Host) TransferLeadership(ctx context.Context, s id.Structure, to id.Nod
 
 // askGroup asks the leader of a structure's group, wherever it is, and returns the node that has answered.
 func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, method uint16, req, resp wire.ProtoMessage) (id.Node, error) {
-	for pause := operatePause; ; pause = min(2*pause, maxOperatePause) {
+	candidates := func() []id.Node {
 		nodes := slices.Concat([]id.Node{h.env.Node}, h.env.Directory.Holders(s), hints) // which may be old, and more than are asked
 		if g, ok := h.registry.currentOf(s); ok {
 			nodes = append([]id.Node{g.Status().LeaderNode}, nodes...)
 		}
-		leader, err := h.env.AskAround(ctx, nodes, id.Node{}, method, req, resp)
+		return nodes
+	}
+	for pause := operatePause; ; pause = min(2*pause, maxOperatePause) {
+		leader, err := h.env.AskListed(ctx, candidates, id.Node{}, method, req, resp)
 		if errors.Is(err, wire.ErrGone) {
 			return leader, errors.Join(ErrDeleted, err) // of this life, whatever there has been since
 		}

@@ -27,12 +27,18 @@ const (
 // at a time only while they answer promptly. After that, all the others are asked at once. The followers are then
 // asked again while any call is pending, since they may elect a leader meanwhile.
 func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, method uint16, req, resp wire.ProtoMessage) (leader id.Node, _ error) {
+	return e.AskListed(ctx, func() []id.Node { return nodes }, except, method, req, resp)
+}
+
+// AskListed is AskAround for nodes that gossip names. It calls list again while it waits, because the only
+// holders that were known at first may be dead.
+func (e *Env) AskListed(ctx context.Context, list func() []id.Node, except id.Node, method uint16, req, resp wire.ProtoMessage) (leader id.Node, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := round{env: e, method: method, request: grouplog.Marshal(req), asked: []id.Node{{}, except}}
 	defer r.noteSilent(ctx)
 	errs := []error{&wire.RemoteError{Kind: api.ErrUnknownGroup, Text: "no leader reached"}}
-	nodes = e.stalledLast(nodes, &e.stalledCalls)
+	nodes := e.stalledLast(list(), &e.stalledCalls)
 	var followers []id.Node
 	for hedged := false; ctx.Err() == nil && !r.abandoned; {
 		for len(nodes) > 0 && (hedged || len(r.pending) == 0) {
@@ -48,6 +54,7 @@ func (e *Env) AskAround(ctx context.Context, nodes []id.Node, except id.Node, me
 				r.start(ctx, &call{node: node, repeated: true})
 			}
 			hedged, followers = true, nil
+			nodes = e.stalledLast(list(), &e.stalledCalls)
 			continue
 		}
 		err := c.decode(resp)

@@ -66,3 +66,31 @@ func TestDeadNodesDelayNoQuestionToTheLeader(t *testing.T) {
 		})
 	}
 }
+
+// lateGossip knows only a dead holder at first.
+type lateGossip struct {
+	api.Directory
+	arrives time.Time
+}
+
+func (g lateGossip) Holders(id.Structure) []id.Node {
+	if time.Now().Before(g.arrives) {
+		return []id.Node{{1}}
+	}
+	return []id.Node{{1}, follower}
+}
+
+func TestHolderIsAskedAsSoonAsGossipNamesIt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		e := New(Config{Network: election{}, Clock: election{}, Directory: lateGossip{arrives: began.Add(700 * time.Millisecond)}})
+		defer e.Wait()
+		defer e.Stop()
+		var got id.Node
+		err := e.AskLeader(id.Structure{1}, &got, wire.MethodJoin, &grouppb.JoinRequest{}, &grouppb.JoinResponse{})
+		if took := time.Since(began); err != nil || got != leader || took > time.Second {
+			t.Errorf("node %s after %v: %v", got, took, err)
+		}
+	})
+}

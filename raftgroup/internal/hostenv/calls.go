@@ -36,8 +36,8 @@ func (e *Env) AskWithin(ctx context.Context, timeout time.Duration, node id.Node
 // AskLeader asks the leader of a structure's group, on another node: the one that is known,
 // any holder that gossip knows, or more.
 func (e *Env) AskLeader(s id.Structure, hint *id.Node, method uint16, req, resp wire.ProtoMessage, more ...id.Node) error {
-	nodes := slices.Concat([]id.Node{*hint}, e.Directory.Holders(s), more)
-	leader, err := e.AskAround(e.Ctx, nodes, e.Node, method, req, resp)
+	nodes := func() []id.Node { return slices.Concat([]id.Node{*hint}, e.Directory.Holders(s), more) }
+	leader, err := e.AskListed(e.Ctx, nodes, e.Node, method, req, resp)
 	if err != nil {
 		return fmt.Errorf("structure %s: %w", s, err)
 	}
