@@ -7,14 +7,18 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
+	"github.com/aws/aws-sdk-go-v2/service/sso"
+	"github.com/aws/aws-sdk-go-v2/service/ssooidc"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 )
 
@@ -59,8 +63,10 @@ func (c providerChain) fromProfile(p *config.SharedConfig) (provider aws.Credent
 		err = fmt.Errorf("credential_source = %q has no keys", p.CredentialSource)
 	case p.WebIdentityTokenFile != "":
 		return c.webIdentity(p.WebIdentityTokenFile, p.RoleARN, p.RoleSessionName, aws.CredentialSourceProfileSTSWebIDToken)
-	case cmp.Or(p.SSOSessionName, p.SSOStartURL, p.SSORegion, p.SSOAccountID, p.SSORoleName, p.LoginSession) != "":
-		err = fmt.Errorf("to use aws sso login or aws login, unset or correct a variable that AWS's SDK refuses: %.300q", c.set.invalidVariable)
+	case cmp.Or(p.SSOSessionName, p.SSOStartURL, p.SSORegion, p.SSOAccountID, p.SSORoleName) != "":
+		provider, err = c.cachedLogin(p)
+	case p.LoginSession != "":
+		err = fmt.Errorf("to use aws login, unset or correct a variable that AWS's SDK refuses: %.300q", c.set.invalidVariable)
 	case p.CredentialProcess != "":
 		provider = credentialProcess(p.CredentialProcess)
 	case c.set.env.ContainerCredentialsRelativePath != "" || c.set.env.ContainerCredentialsEndpoint != "":
@@ -92,7 +98,6 @@ func (c providerChain) assumeRole(p *config.SharedConfig, signer aws.Credentials
 	}
 	return stscreds.NewAssumeRoleProvider(c.sts(signer), p.RoleARN, c.options.AssumeRoleCredentialOptions, func(role *stscreds.AssumeRoleOptions) {
 		role.RoleSessionName = p.RoleSessionName
-		role.Duration = max(aws.ToDuration(p.RoleDurationSeconds), stscreds.DefaultDuration)
 		if p.ExternalID != "" {
 			role.ExternalID = &p.ExternalID
 		}
@@ -108,6 +113,29 @@ func (c providerChain) webIdentity(tokenFile, arn, session string, source aws.Cr
 	return stscreds.NewWebIdentityRoleProvider(c.sts(nil), arn, token, c.options.WebIdentityRoleCredentialOptions, func(role *stscreds.WebIdentityRoleOptions) {
 		role.RoleSessionName = session
 		role.CredentialSources = []aws.CredentialSource{source}
+	}), nil
+}
+
+// cachedLogin uses the token that aws sso login has stored.
+func (c providerChain) cachedLogin(p *config.SharedConfig) (aws.CredentialsProvider, error) {
+	region, startURL := p.SSORegion, p.SSOStartURL
+	if p.SSOSession != nil {
+		region, startURL = p.SSOSession.SSORegion, p.SSOSession.SSOStartURL
+	}
+	if slices.Contains([]string{region, startURL, p.SSOAccountID, p.SSORoleName}, "") {
+		return nil, errors.New("SSO needs sso_region, sso_start_url, sso_account_id and sso_role_name")
+	}
+	cache, err := ssocreds.StandardCachedTokenFilepath(cmp.Or(p.SSOSessionName, startURL))
+	if err != nil {
+		return nil, err
+	}
+	portal := sso.New(sso.Options{Region: region, HTTPClient: c.options.HTTPClient})
+	return ssocreds.New(portal, p.SSOAccountID, p.SSORoleName, startURL, func(login *ssocreds.Options) {
+		login.CachedTokenFilepath = cache
+		if p.SSOSession != nil {
+			renewer := ssooidc.New(ssooidc.Options{Region: region, HTTPClient: c.options.HTTPClient})
+			login.SSOTokenProvider = ssocreds.NewSSOTokenProvider(renewer, cache)
+		}
 	}), nil
 }
 

@@ -3,6 +3,8 @@ package s3
 import (
 	"net/http"
 	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 )
 
 // runWithEitherChain runs a test with a setting that the SDK accepts, and with one that leaves the choice to providerChain.
@@ -13,21 +15,46 @@ func runWithEitherChain(t *testing.T, name string, test func(t *testing.T, retry
 }
 
 func TestRoleSettingsReachSTS(t *testing.T) {
-	runWithEitherChain(t, "role", func(t *testing.T, retryMode string) {
-		aws := newCloud(t, retryMode, baseKeys,
-			"~/.aws/config=[default]\nrole_arn = r\nsource_profile = base\nexternal_id = e\nrole_session_name = n\nduration_seconds = 7200")
-		var got string
-		aws.intercept(func(r *http.Request) (*answer, error) {
-			if r.Method == http.MethodPost {
-				got = r.FormValue("ExternalId") + " " + r.FormValue("RoleSessionName") + " " + r.FormValue("DurationSeconds")
+	for name, c := range map[string]struct{ profile, signer, form string }{
+		"role":         {"source_profile = base\nexternal_id = e\nduration_seconds = 7200", " base", "e n 7200"},
+		"shortest":     {"source_profile = base\nduration_seconds = 900", " base", " n 900"},
+		"no duration":  {"source_profile = base", " base", " n 3600"},
+		"web identity": {"web_identity_token_file = ~/token\nduration_seconds = 7200", "", " n 7200"},
+	} {
+		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
+			aws := newCloud(t, retryMode, baseKeys, "~/token=t", "~/.aws/config=[default]\nrole_arn = r\nrole_session_name = n\n"+c.profile)
+			var got string
+			aws.intercept(func(r *http.Request) (*answer, error) {
+				if r.Method == http.MethodPost {
+					got = r.FormValue("ExternalId") + " " + r.FormValue("RoleSessionName") + " " + r.FormValue("DurationSeconds")
+				}
+				return nil, nil
+			})
+			aws.expectRequests(toSTS + c.signer + ", " + toBucket + "r")
+			if got != c.form {
+				t.Errorf("STS got %q, want %q", got, c.form)
 			}
-			return nil, nil
 		})
-		aws.expectRequests(toSTS + " base, " + toBucket + "r")
-		if got != "e n 7200" {
-			t.Errorf("STS got %q", got)
-		}
-	})
+	}
+}
+
+func TestCachedLogin(t *testing.T) {
+	const portal = "sso_region = eu-north-1\nsso_start_url = https://sso.test"
+	for cacheKey, profile := range map[string]string{"https://sso.test": portal, "here": "sso_session = here\n[sso-session here]\n" + portal} {
+		runWithEitherChain(t, cacheKey, func(t *testing.T, retryMode string) {
+			aws := newCloud(t, retryMode, "~/.aws/config=[default]\nsso_role_name = r\nsso_account_id = 1\n"+profile)
+			cache, err := ssocreds.StandardCachedTokenFilepath(cacheKey)
+			aws.must(err)
+			aws.set(cache + `={"accessToken":"t","expiresAt":"2199-01-01T00:00:00Z"}`)
+			aws.intercept(func(r *http.Request) (*answer, error) {
+				if r.URL.Path != "/federation/credentials" {
+					return nil, nil
+				}
+				return &answer{http.StatusOK, `{"roleCredentials":{"accessKeyId":"sso","secretAccessKey":"s","expiration":7000000000000}}`}, nil
+			})
+			aws.expectRequests("GET portal.sso.eu-north-1.amazonaws.com, " + toBucket + "sso")
+		})
+	}
 }
 
 func TestContainersTokenGoesOnlyToItsAgent(t *testing.T) {

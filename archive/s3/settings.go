@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
@@ -140,6 +141,16 @@ func (s settings) usesFIPS() bool {
 
 func (s settings) usesDualStack() bool {
 	return cmp.Or(s.env.UseDualStackEndpoint, s.profile.UseDualStackEndpoint) == aws.DualStackEndpointStateEnabled
+}
+
+// roleDuration returns the duration_seconds of the profile that names a role, or 0.
+func (s settings) roleDuration(arn string) time.Duration {
+	for p := &s.profile; p != nil; p = p.Source {
+		if p.RoleARN == arn {
+			return aws.ToDuration(p.RoleDurationSeconds)
+		}
+	}
+	return 0
 }
 
 // secrets returns the secrets with which the SDK may ask STS.

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ import (
 const (
 	// roleTimeout bounds one request for keys.
 	roleTimeout = 5 * time.Second
+	// defaultRoleDuration is STS's own default. The SDK's is 15 minutes, which would cover a shorter outage of STS.
+	defaultRoleDuration = time.Hour
 	// defaultRegion is where to ask if no region is set.
 	defaultRegion = "us-east-1"
 )
@@ -163,7 +166,7 @@ func (s *sources) loadOptions(set settings) (o config.LoadOptions, err error) {
 	return o, err
 }
 
-// adaptSTS has roles assumed at the configured endpoint, as it was given. When the SDK looks for credentials, it ignores
+// adaptSTS has roles assumed at the configured endpoint, as it was given, and for the configured time. When the SDK looks for credentials, it ignores
 // the endpoint for all services, and would send a private server's token to AWS.
 func adaptSTS(o *config.LoadOptions, set settings) error {
 	given := set.endpoint("STS")
@@ -183,11 +186,13 @@ func adaptSTS(o *config.LoadOptions, set settings) error {
 	}
 	// The SDK calls each of these twice, the first time without a client and only to validate the options.
 	o.AssumeRoleCredentialOptions = func(role *stscreds.AssumeRoleOptions) {
+		role.Duration = cmp.Or(set.roleDuration(role.RoleARN), defaultRoleDuration)
 		if client, ok := role.Client.(*sts.Client); ok {
 			role.Client = adapt(client)
 		}
 	}
 	o.WebIdentityRoleCredentialOptions = func(role *stscreds.WebIdentityRoleOptions) {
+		role.Duration = set.roleDuration(role.RoleARN)
 		if client, ok := role.Client.(*sts.Client); ok {
 			role.Client = adapt(client)
 		} else if given != "" { // a private server may need no role, so leave the check to the server

@@ -171,7 +171,7 @@ func TestInvalidVariableIsIgnored(t *testing.T) {
 		t.Run(strings.ReplaceAll(setting, "=", " "), func(t *testing.T) {
 			aws := newCloud(t, setting)
 			aws.expectRefusal("AWS_EC2_METADATA_DISABLED")
-			aws.set("~/.aws/config=[default]\nsso_role_name = r\nsso_account_id = 1\nsso_region = eu-west-1\nsso_start_url = https://sso.test")
+			aws.set("~/.aws/config=[default]\nlogin_session = s")
 			variable, _, _ := strings.Cut(setting, "=")
 			aws.expectRefusal(variable, "unset or correct")
 			aws.set("~/.aws/credentials=" + fileKeys)
