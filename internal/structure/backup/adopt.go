@@ -236,7 +236,9 @@ func (a *adoption) finish(ctx context.Context, err error) error {
 // undoPatience is how long a failed restore outlasts its context to delete its shards, because the caller may shut down next.
 const undoPatience = time.Second
 
-// awaitUndo returns the result of the deletion, or nil if that goes on in the background.
+var errShardsRemain = errors.New("the node is still deleting the restored shards; any that remain are replaced by the next restore under this name")
+
+// awaitUndo returns the result of the deletion, or errShardsRemain if that goes on in the background.
 func awaitUndo(ctx context.Context, undone <-chan error) error {
 	select {
 	case err := <-undone:
@@ -247,7 +249,7 @@ func awaitUndo(ctx context.Context, undone <-chan error) error {
 	case err := <-undone:
 		return err
 	case <-time.After(undoPatience):
-		return nil
+		return errShardsRemain
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,7 +82,11 @@ func TestFailedRestoreOfAStoreKeepsItsDeadline(t *testing.T) {
 			if took := time.Since(began); err == nil || took > 1500*time.Millisecond {
 				t.Errorf("%v after its context has ended, the restore returns %v", took, err)
 			}
-			return !errors.Is(err, copycat.ErrOutcomeUnknown)
+			isCertain := !errors.Is(err, copycat.ErrOutcomeUnknown)
+			if isCertain && !strings.Contains(fmt.Sprint(err), "still deleting") {
+				t.Errorf("the error does not mention the shards: %v", err)
+			}
+			return isCertain
 		}
 		failures := 0
 		for attempt := 0; failures < 2; attempt++ {
