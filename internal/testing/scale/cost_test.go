@@ -102,18 +102,19 @@ func allocated(work func()) float64 {
 	return float64(after.TotalAlloc-before.TotalAlloc) / 1e3
 }
 
-// measure returns the median cost of three periods that begin with an event. It includes the cost of idling.
+// measure returns the cost of a period that begins with an event. It includes the cost of idling. The bytes sent are
+// the median of three periods. The allocations are their mean, because each node reads all labels in one of the three.
 func measure(t *testing.T, c *virtual.Cluster, event func()) cost {
 	const period = 10 * time.Second
-	var memory, sent []float64
+	var memory float64
+	var sent []float64
 	for range 3 {
 		before, end := sum(t, c, "sent_bytes_total"), time.Now().Add(period)
-		memory = append(memory, allocated(func() { event(); time.Sleep(time.Until(end)) }))
+		memory += allocated(func() { event(); time.Sleep(time.Until(end)) })
 		sent = append(sent, (sum(t, c, "sent_bytes_total")-before)/1e3)
 	}
-	slices.Sort(memory)
 	slices.Sort(sent)
-	return cost{memory[1], sent[1]}
+	return cost{memory / 3, sent[1]}
 }
 
 func TestSmallEventsBesideManyStructures(t *testing.T) {
