@@ -194,6 +194,20 @@ func bytesRead(t *testing.T) (n int) {
 	return n
 }
 
+// awaitIdleDisk returns bytesRead once that stands still. After a start, the node frees old log segments in the
+// background, and the counter is that of the whole process.
+func awaitIdleDisk(t *testing.T, cc copycat.CopyCat) int {
+	const ownReads = 64 << 10 // of the counter itself
+	read, since := bytesRead(t), time.Now()
+	awaitStatus(t, cc, "an idle disk", func(copycat.StructureStatus) bool {
+		if now := bytesRead(t); now-read > ownReads {
+			read, since = now, time.Now()
+		}
+		return time.Since(since) > time.Second
+	})
+	return bytesRead(t)
+}
+
 func TestRestartReadsOnlyTheLogTail(t *testing.T) {
 	long.Only(t)
 	bytesRead(t)
@@ -222,10 +236,11 @@ func TestRestartReadsOnlyTheLogTail(t *testing.T) {
 	before := bytesRead(t)
 	j = open(t, dir)
 	cc = start(t, cfg)
-	opened := bytesRead(t)
+	byNode := bytesRead(t) - before
+	opened := awaitIdleDisk(t, cc)
 	number, err := subscribe(t, cc, neverCaptured{neverRestored{j}, t}).Propose(t.Context(), []byte("next"))
 	check(t, err)
-	byNode, byResume := opened-before, bytesRead(t)-opened
+	byResume := bytesRead(t) - opened
 	t.Logf("%d MiB of state: the node read %d KiB to start, and %d KiB to resume", *stateMiB, byNode>>10, byResume>>10)
 	if number != lines+tailLines+1 {
 		t.Errorf("the next line has number %d, want %d", number, lines+tailLines+1)
