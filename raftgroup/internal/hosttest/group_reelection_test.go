@@ -48,3 +48,28 @@ func TestReturningLeaderOfManyGroupsFollows(t *testing.T) {
 		m.writeAll(20 * time.Millisecond)
 	})
 }
+
+// In one group of ten, the two remaining voters draw the same election timeout. A vote can still split in the rare
+// case that a replica grants a pre-vote and times out in the same step.
+func TestCrossedPreVotesRarelySplitTheVote(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const groups = 2 * enoughGroups
+		m := newManyGroups(t, groups, nil)
+		term := newestTerm(m.Cluster, m.Nodes...)
+		m.StopAll()
+		m.Nodes[1].Start()
+		m.Nodes[2].Start()
+		m.subscribeAll(groups)
+		m.writeAll(10 * time.Second)
+		split := 0
+		for i := range groups {
+			if st, _ := m.Nodes[2].Host.GroupStatus(rig.Structure(uint64(i + 1))); st.Term > term+1 {
+				split++
+			}
+		}
+		if split > groups/30 {
+			t.Errorf("%d of %d groups needed a second election", split, groups)
+		}
+	})
+}

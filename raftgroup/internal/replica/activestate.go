@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -30,6 +32,7 @@ type activeState struct {
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns
+	preVotedAt      time.Time // when this replica last sent a pre-vote request
 	reelection      reelection
 	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
 	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead

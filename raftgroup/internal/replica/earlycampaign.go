@@ -188,10 +188,12 @@ func (c *earlyCampaign) onVoteRequest(g *Replica, m *raftpb.Message) {
 // winsTie reports whether to ignore a pre-vote that has crossed this replica's own. With equal logs,
 // each would grant the other's and the vote would split, so the lower replica ID goes first.
 func (c *earlyCampaign) winsTie(g *Replica, m *raftpb.Message) bool {
-	if m.GetType() != raftpb.MsgPreVote || m.GetFrom() < uint64(g.self) || m.GetTerm() != c.term+1 || m.GetIndex() != g.lastIndex {
+	if m.GetType() != raftpb.MsgPreVote || m.GetFrom() < uint64(g.self) || m.GetIndex() != g.lastIndex {
 		return false
 	}
-	if !c.isCampaigningEarly(g) || g.rn.BasicStatus().RaftState != raft.StatePreCandidate {
+	// After a timeout only a recent request counts: a replica that cannot win must not keep the others from winning.
+	isAsking := c.isCampaigningEarly(g) || g.now.Sub(g.preVotedAt) < g.raftClock.maxRTT+g.host.TickInterval
+	if st := g.rn.BasicStatus(); !isAsking || st.RaftState != raft.StatePreCandidate || m.GetTerm() != st.GetTerm()+1 {
 		return false
 	}
 	term, err := g.store.Term(g.lastIndex)

@@ -56,6 +56,7 @@ func (g *Replica) send(m *raftpb.Message) {
 		if g.host.Stopping.Load() {
 			return
 		}
+		g.preVotedAt = g.now
 	case raftpb.MsgTimeoutNow:
 		if g.leader.transferIsOperators {
 			m.Context = []byte(operatorsTransfer)
