@@ -33,6 +33,7 @@ type activeState struct {
 	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
+	tieWonFor       uint64    // the term for which it has ignored a crossed pre-vote
 	reelection      reelection
 	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
 	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead

@@ -191,13 +191,23 @@ func (c *earlyCampaign) winsTie(g *Replica, m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgPreVote || m.GetFrom() < uint64(g.self) || m.GetIndex() != g.lastIndex {
 		return false
 	}
-	// After a timeout only a recent request counts: a replica that cannot win must not keep the others from winning.
-	isAsking := c.isCampaigningEarly(g) || g.now.Sub(g.preVotedAt) < g.raftClock.maxRTT+g.host.TickInterval
-	if st := g.rn.BasicStatus(); !isAsking || st.RaftState != raft.StatePreCandidate || m.GetTerm() != st.GetTerm()+1 {
+	if st := g.rn.BasicStatus(); st.RaftState != raft.StatePreCandidate || m.GetTerm() != st.GetTerm()+1 {
 		return false
 	}
-	term, err := g.store.Term(g.lastIndex)
-	return err == nil && term == m.GetLogTerm()
+	if term, err := g.store.Term(g.lastIndex); err != nil || term != m.GetLogTerm() {
+		return false
+	}
+	if c.isCampaigningEarly(g) {
+		return true
+	}
+	// Raft keeps a timeout for the whole term, so equal ones cross in every round. This replica may be unable
+	// to win, and therefore goes first only once.
+	hasCrossed := g.now.Sub(g.preVotedAt) < g.raftClock.maxRTT+g.host.TickInterval
+	if !hasCrossed || g.tieWonFor == m.GetTerm() {
+		return false
+	}
+	g.tieWonFor = m.GetTerm()
+	return true
 }
 
 // isCampaigningEarly tells whether this replica asks, or will ask, for the lead.
