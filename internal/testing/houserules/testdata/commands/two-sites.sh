@@ -20,6 +20,8 @@ copycat wait a1
 {{doc $page "primary -set rome"}}
 {{doc $page "primary -set oslo a1"}}
 
+# Oslo fails as a whole. A node that outlived the first kill could still elect a leader in Rome.
+kill -STOP "${oslo[@]}"
 kill -KILL "${oslo[@]}"
 wait "${oslo[@]}" || true
 {{doc $page "promote -dry-run"}} | grep 'orders  *rebuild'
