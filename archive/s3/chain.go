@@ -168,7 +168,9 @@ func isSafeAgentURL(address string) bool {
 	}
 	host := parsed.Hostname()
 	ip, _ := netip.ParseAddr(host) // a name is no loopback address
-	return parsed.Scheme == "https" || host == "localhost" || ip.IsLoopback() || isAgentAddress(host)
+	isEncrypted := parsed.Scheme == "https"
+	isLoopback := host == "localhost" || ip.IsLoopback()
+	return isEncrypted || isLoopback || isAgentAddress(host)
 }
 
 func (c providerChain) machine() aws.CredentialsProvider {
