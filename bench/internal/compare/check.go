@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-const checkUsage = `bench check compares the working tree's throughput with that of the last release
+var checkUsage = `bench check compares the working tree's throughput with that of the last release
 (` + lastRelease + `) on the headline's rows, in alternating runs. It needs an idle machine, about
 four minutes and the git history. It fails unless every row is ok:
 

@@ -6,15 +6,23 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	releaselist "github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // The released commits.
-const (
-	firstRelease = "67dcd3a"
-	lastRelease  = "ded5c97d"
+var (
+	releases     = releasedCommits()
+	firstRelease = releases[0]
+	lastRelease  = releaselist.Last().Short
 )
 
-var releases = []string{firstRelease, "2634e33e", "1ee76937", "81b5c418", "ed47a612", lastRelease}
+func releasedCommits() (commits []string) {
+	for _, r := range releaselist.All {
+		commits = append(commits, r.Short)
+	}
+	return commits
+}
 
 // driverCommit has a driver that uses only the first release's API, except for its map and locks.
 // The last release gets the working tree's driver instead, so that it can run every case.

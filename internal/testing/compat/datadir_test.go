@@ -27,11 +27,16 @@ import (
 
 // forEachRelease runs a test on each release's fixture, which it names without an extension.
 func forEachRelease(t *testing.T, test func(t *testing.T, fixture string)) {
+	forEachFixture(t, "0.1", "", test)
+}
+
+// forEachFixture runs a test on the fixtures with a suffix, which the releases have from first on.
+func forEachFixture(t *testing.T, first, suffix string, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range released.Since("0.1") {
+	for _, release := range released.Since(first) {
 		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, "testdata/"+release.Short)
+			test(t, "testdata/"+release.Short+suffix)
 		})
 	}
 }

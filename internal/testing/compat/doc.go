@@ -9,6 +9,7 @@
 // From ed47a612 on, RELEASE-sites.* has the archive and the four nodes of a cluster that holds an open
 // upgrade, and whose standby site has been promoted. From ded5c97d on, those nodes have a roster and a
 // timeline, and RELEASE-sealed.* has a node and its archive, which a step back of the clock has sealed.
+// From cb21e0c4 on, RELEASE-skipped.* has three sites, two of which have skipped a snapshot, and rosters with an unused node.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //

@@ -9,30 +9,30 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
-const sealedFixture = "testdata/ded5c97d-sealed"
-
 // sealedManifest is what testdata/sites has printed with -sealed. BeforeStep has the later time.
 type sealedManifest struct{ BeforeStep, AfterStep archivedMoment }
 
-func unpackSealed(t *testing.T) (*storedCluster, sealedManifest) {
-	m := reported[sealedManifest](t, sealedFixture)
-	return unpackCluster(t, sealedFixture, m.AfterStep.Time), m
+func unpackSealed(t *testing.T, fixture string) (*storedCluster, sealedManifest) {
+	m := reported[sealedManifest](t, fixture)
+	return unpackCluster(t, fixture, m.AfterStep.Time), m
 }
 
 func TestReleasedSealedArchiveRestoresWhole(t *testing.T) {
-	t.Parallel()
-	s, m := unpackSealed(t)
-	if timelines := modelrig.Must(archive.Describe(s.ctx, s.store))(t); len(timelines) != 2 {
-		t.Errorf("the archive has %d timelines, want the sealed one and its successor", len(timelines))
-	}
-	s.expectRestore(m.BeforeStep.Time, m.BeforeStep.Contents)
-	s.expectRestore(m.AfterStep.Time, m.AfterStep.Contents)
-	s.expectRestore(time.Time{}, m.AfterStep.Contents)
+	forEachFixture(t, "0.6", "-sealed", func(t *testing.T, fixture string) {
+		s, m := unpackSealed(t, fixture)
+		if timelines := modelrig.Must(archive.Describe(s.ctx, s.store))(t); len(timelines) != 2 {
+			t.Errorf("the archive has %d timelines, want the sealed one and its successor", len(timelines))
+		}
+		s.expectRestore(m.BeforeStep.Time, m.BeforeStep.Contents)
+		s.expectRestore(m.AfterStep.Time, m.AfterStep.Contents)
+		s.expectRestore(time.Time{}, m.AfterStep.Contents)
+	})
 }
 
 func TestReleasedSealedArchiveContinues(t *testing.T) {
 	long.Only(t)
-	t.Parallel()
-	s, m := unpackSealed(t)
-	s.continueArchive(s.start("Berlin", "a1")[0], m.BeforeStep, m.AfterStep)
+	forEachFixture(t, "0.6", "-sealed", func(t *testing.T, fixture string) {
+		s, m := unpackSealed(t, fixture)
+		s.continueArchive(s.start("Berlin", "a1")[0], m.BeforeStep, m.AfterStep)
+	})
 }

@@ -19,19 +19,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/value"
 )
 
 func forEachSitesFixture(t *testing.T, test func(t *testing.T, s *storedSites)) {
-	t.Parallel()
-	for _, release := range released.Since("0.5") {
-		t.Run(release.Number, func(t *testing.T) {
-			t.Parallel()
-			test(t, unpackSites(t, "testdata/"+release.Short+"-sites"))
-		})
-	}
+	forEachFixture(t, "0.5", "-sites", func(t *testing.T, fixture string) { test(t, unpackSites(t, fixture)) })
 }
 
 // sitesManifest is what testdata/sites has printed.
@@ -86,7 +79,7 @@ func (s *storedCluster) now() time.Time {
 // start starts the nodes of a site at once.
 func (s *storedCluster) start(site string, names ...string) []copycat.CopyCat {
 	s.t.Helper()
-	hosts := map[string]string{"a1": "127.0.0.1", "a2": "127.0.0.2", "b1": "127.0.0.3", "b2": "127.0.0.4"}
+	hosts := map[string]string{"a1": "127.0.0.1", "a2": "127.0.0.2", "b1": "127.0.0.3", "b2": "127.0.0.4", "c1": "127.0.0.5"}
 	nodes := make([]copycat.CopyCat, len(names))
 	var starts errgroup.Group
 	for i, name := range names {
@@ -198,8 +191,11 @@ func promotionHolds(t *testing.T, s *storedSites) {
 
 // TestReleasedRosterAndTimelineAreRead checks the records of node.json, whose loss the running nodes would repair.
 func TestReleasedRosterAndTimelineAreRead(t *testing.T) {
-	t.Parallel()
-	dir := unpack(t, "testdata/ded5c97d-sites")
+	forEachFixture(t, "0.6", "-sites", rosterAndTimelineAreRead)
+}
+
+func rosterAndTimelineAreRead(t *testing.T, fixture string) {
+	dir := unpack(t, fixture)
 	for name, promotions := range map[string]int{"a1": 0, "a2": 0, "b1": 1, "b2": 1} {
 		stored := modelrig.Must(datadir.ReadIdentity(vfs.OS{}, filepath.Join(dir, name)))(t)
 		if len(stored.Roster) != 3 || len(stored.Timelines) != promotions {

@@ -13,18 +13,11 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // forEachStructuresFixture runs a test on the ready-made structures of each release that has them.
 func forEachStructuresFixture(t *testing.T, test func(t *testing.T, fixture string)) {
-	t.Parallel()
-	for _, release := range released.Since("0.2") {
-		t.Run(release.Number, func(t *testing.T) {
-			t.Parallel()
-			test(t, "testdata/"+release.Short+"-structures")
-		})
-	}
+	forEachFixture(t, "0.2", "-structures", test)
 }
 
 func TestReleasedStructuresOpenWhole(t *testing.T) {

@@ -2,24 +2,34 @@ package houserules
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
-// The manual, the API check and the benchmarks keep their own lists of the released commits.
+// The manual, a go.mod and the CLI cannot read the list of releases, so they repeat parts of it.
 func TestListsOfReleasesAgree(t *testing.T) {
 	t.Parallel()
+	lines := regexp.MustCompile(`(?m)^[^#\n]`).FindAllString(readFile(t, "internal/testing/released/releases.txt"), -1)
+	if len(lines) != len(released.All) {
+		t.Errorf("releases.txt has %d entries, of which %d are well-formed", len(lines), len(released.All))
+	}
+	manual, version := readFile(t, "docs/reference/releases.md"), readFile(t, "cmd/copycat/version.go")
 	for _, r := range released.All {
-		for file, want := range map[string]string{
-			"docs/reference/releases.md":        fmt.Sprintf("| %s | `%s` |", r.Number, r.Short),
-			".ci/apidiff":                       r.Commit,
-			"bench/internal/compare/release.go": r.Short,
-		} {
-			if !strings.Contains(readFile(t, file), want) {
-				t.Errorf("%s lacks release %s: no %q", file, r.Number, want)
-			}
+		if !strings.HasPrefix(r.Commit, r.Short) {
+			t.Errorf("release %s: %s does not abbreviate %s", r.Number, r.Short, r.Commit)
 		}
+		if row := fmt.Sprintf("| %s | `%s` | %d |", r.Number, r.Short, r.Level); !strings.Contains(manual, row) {
+			t.Errorf("docs/reference/releases.md lacks the row %q", row)
+		}
+		if strings.Contains(version, `"`+r.Number+`-dev"`) {
+			t.Errorf("cmd/copycat/version.go says that release %s is still to come", r.Number)
+		}
+	}
+	// A module that imports only hashiraft gets the library that hashiraft requires.
+	if last := released.Last(); !strings.Contains(readFile(t, "hashiraft/go.mod"), "-"+last.Commit[:12]) {
+		t.Errorf("hashiraft/go.mod must require the latest release, %s", last.Short)
 	}
 }

@@ -35,8 +35,9 @@ type archiveRollback struct {
 func TestReleaseArchiveRollback(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("0.5", func(t *testing.T) { sealAndRollBack(t, fifthRelease, false) })
-	t.Run("0.6", func(t *testing.T) { sealAndRollBack(t, sixthRelease, true) })
+	for _, number := range recentReleases {
+		t.Run(number, func(t *testing.T) { sealAndRollBack(t, releases[number], number != "0.5") })
+	}
 }
 
 func sealAndRollBack(t *testing.T, release *variant, knowsSeals bool) {

@@ -13,7 +13,7 @@ import (
 // TestReleaseBackup backs up a structure whose voters all run the first release, which has no backups.
 func TestReleaseBackup(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, firstRelease)
+	old := releaseBinary(t, releases["0.1"])
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1"}, SnapshotEntries: 100, Seed: newSeed()})
 	voters, upgraded := r.Nodes[:3], r.Nodes[3]

@@ -3,13 +3,13 @@ package procrig
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/overlay"
@@ -19,45 +19,59 @@ import (
 // requireReleaseVariable, if set, makes a skipped mixed-version test fail. CI sets it.
 const requireReleaseVariable = "COPYCAT_REQUIRE_RELEASE"
 
-// The releases that this build must run beside, as builds of this test binary. Their libraries are
-// unchanged; their children gain the requests that the tests need.
-var (
-	firstRelease = &variant{
-		commit: released.Commit("0.1"), pkg: "internal/procrig", added: []string{"child_catalog.go"},
-		edits: []overlay.Edit{{File: "internal/procrig/child.go", Old: `	case "status":`, New: `	case "catalog":
+// releases has a build of this test binary for each release's number.
+var releases = releaseVariants()
+
+// releaseVariants leaves the libraries unchanged. The children of early releases gain the requests that the tests need.
+func releaseVariants() map[string]*variant {
+	all := map[string]*variant{
+		"0.1": {
+			pkg: "internal/procrig", added: []string{"child_catalog.go"},
+			edits: []overlay.Edit{{File: "internal/procrig/child.go", Old: `	case "status":`, New: `	case "catalog":
 		return with(r, c.catalog)
 	case "status":`}},
+		},
+		"0.2": {
+			added: []string{"specimen_test.go", "../compat/specimen/specimen.go", "../compat/specimen/contents.go"},
+			edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child()", New: "Child(specimenService())"}},
+		},
+		"0.3": {
+			added: []string{"specimen_level2_test.go", "specimen_rollback_test.go", "../compat/specimen/level2.go"},
+			edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child(specimenService(),", New: `Child(specimenService(), level2Service(), storeService(), NewService("restore", restoreLevel2),`}},
+		},
+		"0.4": {
+			added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
+			edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
+		},
 	}
-	secondRelease = &variant{
-		commit: released.Commit("0.2"), pkg: "internal/testing/procrig",
-		added: []string{"specimen_test.go", "../compat/specimen/specimen.go", "../compat/specimen/contents.go"},
-		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child()", New: "Child(specimenService())"}},
+	for _, r := range released.All {
+		v := cmp.Or(all[r.Number], new(variant))
+		v.commit, v.pkg = r.Commit, cmp.Or(v.pkg, "internal/testing/procrig")
+		all[r.Number] = v
 	}
-	thirdRelease = &variant{
-		commit: released.Commit("0.3"), pkg: "internal/testing/procrig",
-		added: []string{"specimen_level2_test.go", "specimen_rollback_test.go", "../compat/specimen/level2.go"},
-		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "Child(specimenService(),", New: `Child(specimenService(), level2Service(), storeService(), NewService("restore", restoreLevel2),`}},
+	return all
+}
+
+// since returns the numbers of a release and of all later ones.
+func since(first string) (numbers []string) {
+	for _, r := range released.Since(first) {
+		numbers = append(numbers, r.Number)
 	}
-	fourthRelease = &variant{
-		commit: released.Commit("0.4"), pkg: "internal/testing/procrig",
-		added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
-		edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
-	}
-	fifthRelease = &variant{commit: released.Commit("0.5"), pkg: "internal/testing/procrig"}
-	sixthRelease = &variant{commit: released.Commit("0.6"), pkg: "internal/testing/procrig"}
-	releases     = []*variant{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
-	// recentReleases can promote a site and keep an archive.
-	recentReleases = []*variant{fifthRelease, sixthRelease}
-)
+	return numbers
+}
+
+// recentReleases can promote a site and keep an archive.
+var recentReleases = since("0.5")
 
 // forEachRelease runs a subtest with each release's binary.
-func forEachRelease(t *testing.T, test func(t *testing.T, old string)) { forEachOf(t, releases, test) }
+func forEachRelease(t *testing.T, test func(t *testing.T, old string)) {
+	forEachOf(t, since("0.1"), test)
+}
 
-func forEachOf(t *testing.T, some []*variant, test func(t *testing.T, old string)) {
+func forEachOf(t *testing.T, numbers []string, test func(t *testing.T, old string)) {
 	t.Parallel()
-	for _, release := range some {
-		i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == release.commit })
-		t.Run(released.All[i].Number, func(t *testing.T) { test(t, releaseBinary(t, release)) })
+	for _, number := range numbers {
+		t.Run(number, func(t *testing.T) { test(t, releaseBinary(t, releases[number])) })
 	}
 }
 

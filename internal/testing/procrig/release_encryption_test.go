@@ -35,7 +35,7 @@ func countEncrypted(cc copycat.CopyCat, structure string) string {
 // TestReleaseCannotWriteToAnEncryptedStructure has a subscriber of each release without encryption try it.
 func TestReleaseCannotWriteToAnEncryptedStructure(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []*variant{firstRelease, secondRelease}, func(t *testing.T, old string) {
+	forEachOf(t, []string{"0.1", "0.2"}, func(t *testing.T, old string) {
 		t.Parallel()
 		r := New(t, Options{DataCenters: []string{"dc1", "dc2"}, Seed: newSeed()})
 		current, released := r.Nodes[0], r.Nodes[1]

@@ -14,7 +14,7 @@ import (
 // plain subscribers write. Afterwards a node of the first release asks for a replica of the raised structure.
 func TestReleaseFeatureLevel(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, firstRelease)
+	old := releaseBinary(t, releases["0.1"])
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1"}, Complaints: []string{"written by a newer version"}, Seed: newSeed()})
 	voters, late := r.Nodes[:3], r.Nodes[3]

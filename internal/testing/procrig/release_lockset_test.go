@@ -32,7 +32,7 @@ func lockKey(cc copycat.CopyCat, key string) string {
 // TestReleaseLockSet checks that a lock set is refused while a node of 2634e33e votes in it, and works afterwards.
 func TestReleaseLockSet(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, secondRelease)
+	old := releaseBinary(t, releases["0.2"])
 	t.Parallel()
 	u := &upgrade{t: t, rig: New(t, Options{Seed: newSeed()})}
 	upgraded, last := u.rig.Nodes[0], u.rig.Nodes[2]

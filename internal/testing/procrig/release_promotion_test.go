@@ -14,7 +14,7 @@ import (
 // upgraded, and the old site then returns with that release, gives way, and becomes the primary again.
 func TestReleasePromotion(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []*variant{thirdRelease, fourthRelease}, func(t *testing.T, old string) {
+	forEachOf(t, []string{"0.3", "0.4"}, func(t *testing.T, old string) {
 		t.Parallel()
 		r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
 		u := &upgrade{t: t, rig: r}

@@ -52,7 +52,7 @@ func failFirstItem(cc copycat.CopyCat, times int) (f failures) {
 // TestReleaseQueue checks that the queue's default backoff waits for the last node of 2634e33e.
 func TestReleaseQueue(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, secondRelease)
+	old := releaseBinary(t, releases["0.2"])
 	t.Parallel()
 	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()})}
 	upgraded, last := u.rig.Nodes[0], u.rig.Nodes[2]

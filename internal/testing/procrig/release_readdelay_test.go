@@ -47,7 +47,7 @@ func useReadDelay(cc copycat.CopyCat, q readDelayRequest) (a readDelayAnswer) {
 // structure with a read delay: the option is refused while the node is a member, and afterwards the node is.
 func TestReleaseReadDelay(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, secondRelease)
+	old := releaseBinary(t, releases["0.2"])
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1"}, Complaints: []string{"written by a newer version"}, Seed: newSeed()})
 	voters, asker, member, late := r.Nodes[:3], r.Nodes[0], r.Nodes[2], r.Nodes[3]

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseRollbackOfReplacedMachines replaces every machine by an empty one with this build. The program keeps
@@ -22,10 +23,9 @@ import (
 func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("0.3", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
-	t.Run("0.4", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
-	t.Run("0.5", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
-	t.Run("0.6", func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
+	for _, r := range released.Since("0.3") {
+		t.Run(r.Number, func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, releases[r.Number]), r.Level) })
+	}
 }
 
 func replaceAndRollBack(t *testing.T, old string, level uint32) {

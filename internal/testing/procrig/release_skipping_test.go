@@ -13,7 +13,7 @@ import (
 // and rolls them back while two of them have skipped some. One node subscribes at a time, and so is the producer.
 func TestReleaseUpgradeWithSkippedSnapshots(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []*variant{sixthRelease}, upgradeWithSkippedSnapshots)
+	forEachOf(t, []string{"0.6"}, upgradeWithSkippedSnapshots)
 }
 
 func upgradeWithSkippedSnapshots(t *testing.T, old string) {

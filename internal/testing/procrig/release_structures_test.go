@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
@@ -21,11 +22,9 @@ import (
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	t.Run("0.2", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, secondRelease), 1) })
-	t.Run("0.3", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, thirdRelease), 2) })
-	t.Run("0.4", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fourthRelease), 3) })
-	t.Run("0.5", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, fifthRelease), 3) })
-	t.Run("0.6", func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, sixthRelease), 3) })
+	for _, r := range released.Since("0.2") {
+		t.Run(r.Number, func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, releases[r.Number]), int(r.Level)) })
+	}
 }
 
 func upgradeAndRollBack(t *testing.T, old string, level int) {

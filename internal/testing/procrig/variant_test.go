@@ -3,10 +3,12 @@ package procrig
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 
@@ -149,7 +151,7 @@ func (v *variant) must(t *testing.T) string {
 
 // removeVariants removes what was built, except the cached releases.
 func removeVariants() error {
-	for _, v := range append(variants, releases...) {
+	for _, v := range slices.AppendSeq(variants, maps.Values(releases)) {
 		if v.dir != "" {
 			if err := os.RemoveAll(v.dir); err != nil {
 				return err
