@@ -29,7 +29,7 @@ var (
 	ErrClosed          = errors.New("closed")
 	ErrNoSnapshotDue   = errors.New("no snapshot is due: call the consumer once for each nil on the commit channel")
 	ErrProvider        = errors.New("snapshot provider failed")
-	ErrNoProvider      = errors.New("snapshot provider or state machine must not be nil")
+	ErrNoProvider      = errors.New("snapshot provider or state machine must not be nil; a program that keeps no copy passes a nil provider to SubscribeToDataStructureWith")
 	ErrBaseTooLarge    = errors.New("the first snapshot is too large to start a data structure with")
 	ErrProviderSlow    = errors.New("snapshot provider has not returned")
 	ErrSlowConsumer    = errors.New("the consumer takes no changes")

@@ -343,6 +343,10 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 	}
 	r.rewind = at.State
 	defer snapshots{m.link}.closeReader(at.Reader)
+	if m.proxy { // it has no state, and the cursor needs only the file's head
+		m.jumped(at.State)
+		return nil
+	}
 	plain, _, err := snapshots{m.link}.plaintext(at)
 	if err != nil {
 		return failLoad(g, at, err)
