@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
+	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -54,18 +55,22 @@ var (
 	ErrNoStandby = raftgroup.ErrNoStandby
 	// ErrProvider: the snapshot provider failed or panicked.
 	ErrProvider = raftgroup.ErrProvider
-	// ErrProviderSlow: the snapshot provider has not returned for 30 s.
+	// ErrProviderSlow: the snapshot provider has not returned for 30 s, or has kept the reader of Channels waiting for 10 s.
 	ErrProviderSlow = raftgroup.ErrProviderSlow
 	// ErrBaseTooLarge: what the first subscription's provider returned is too
 	// large (above 32 MiB) to start a data structure with.
 	ErrBaseTooLarge = raftgroup.ErrBaseTooLarge
-	// ErrNoProvider: a subscription needs a snapshot provider, or a state machine.
+	// ErrNoProvider: a subscription needs a snapshot provider, or a state machine. A program that keeps no
+	// copy passes a nil provider to SubscribeToDataStructureWith.
 	ErrNoProvider = raftgroup.ErrNoProvider
 	// ErrSlowConsumer: the commit channel is full and has not been read for 10 s, or
 	// the SnapshotConsumer has not been called for so long after a nil was sent, or a
-	// StateMachine has not returned. It is said once each time.
+	// StateMachine has not returned, or Channels.Applied is overdue. It is said once each time.
+	// It also reports a nil that was confirmed without a call of Channels.Snapshot.
 	ErrSlowConsumer = raftgroup.ErrSlowConsumer
-	// ErrNoSnapshotDue: the SnapshotConsumer was called before a nil was received,
+	// ErrSurplusApplied: Channels.Applied was called with no receive left to confirm. The call was ignored.
+	ErrSurplusApplied = channels.ErrSurplusApplied
+	// ErrNoSnapshotDue: the SnapshotConsumer or Channels.Snapshot was called before a nil was received,
 	// or twice for one.
 	ErrNoSnapshotDue = raftgroup.ErrNoSnapshotDue
 	// ErrStateMachine: a StateMachine panicked, which ended its subscription, or could

@@ -28,7 +28,7 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // the handle's Close method if it has one, and ends the other subscriptions. Close may take a context, and may
 // return an error. The keeper then calls open until that succeeds, with pauses of up to 2 s. These calls create no
 // structure, not even by CreateDataStructure, so they fail while a structure stays deleted. The new handle is published
-// once its state machines have passed a ReadBarrier, and its channel loops have received the state. The keeper waits only
+// once its state machines and [Channels] have passed a ReadBarrier, and its other channel loops have received the state. The keeper waits only
 // 1 s for a loop that reads nothing after open, plus 1 s for each MiB of a snapshot that it has loaded, up to 30 s.
 // A reopening that takes 5 s raises ConditionKeeperStuck. Calls on the old one fail with the cause, or with ErrClosed.
 //

@@ -13,23 +13,27 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// SubscribeOption configures SubscribeWith.
+// SubscribeOption configures SubscribeWith and SubscribeToDataStructureWith.
 type SubscribeOption func(*subscribeRequest) error
 
 // subscribeRequest carries the arguments of SubscribeWith through CopyCat.Subscribe, so that they also
 // pass through a caller's wrapper of that interface.
 type subscribeRequest struct {
 	StateMachine
-	ctx        context.Context
-	config     raftgroup.SubscriptionConfig
-	allocation []AllocationOption
-	feed       *feedBinding
-	arrived    bool // at the node, and not wrapped in another state machine
+	ctx         context.Context
+	config      raftgroup.SubscriptionConfig
+	allocation  []AllocationOption
+	feed        *feedBinding
+	forChannels bool
+	node        *api // nil until the request has arrived there, not wrapped in another state machine
 }
 
 // Capture is called only if a wrapper of CopyCat has hidden the request from the node. Without its keyring,
-// the subscription must then produce no base.
+// the subscription must then produce no base. Channels are refused, and must leave no base or snapshot behind.
 func (r subscribeRequest) Capture() (func(io.Writer) error, error) {
+	if r.forChannels {
+		return nil, errChannelsHidden
+	}
 	if r.config.Keyring != nil {
 		return nil, errKeyringHidden
 	}
@@ -54,15 +58,7 @@ func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
 	}
 	req := newSubscribeRequest(ctx, machine)
-	for _, opt := range opts {
-		if opt == nil {
-			continue
-		}
-		if err := opt(req); err != nil {
-			return nil, fmt.Errorf("structure %s: %w", id, err)
-		}
-	}
-	if err := ctx.Err(); err != nil {
+	if err := req.configure(opts); err != nil {
 		return nil, fmt.Errorf("structure %s: %w", id, err)
 	}
 	if req.feed != nil {
@@ -71,16 +67,38 @@ func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine
 	return req.subscribe(cc, id)
 }
 
+// configure applies the options, and checks that the request may go to the node.
+func (r *subscribeRequest) configure(opts []SubscribeOption) error {
+	for _, opt := range opts {
+		if opt == nil {
+			continue
+		}
+		if err := opt(r); err != nil {
+			return err
+		}
+	}
+	switch {
+	case r.forChannels && r.feed != nil:
+		return fmt.Errorf("%w: WithFeed needs a state machine: use SubscribeWith", ErrInvalidOptions)
+	case r.forChannels && r.config.SessionTTL != 0:
+		return fmt.Errorf("%w: WithSessionTTL needs a state machine: use SubscribeWith", ErrInvalidOptions)
+	}
+	return r.ctx.Err()
+}
+
 func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) {
 	sub, err := cc.Subscribe(id, r)
 	if err != nil || sub == nil || sub.sub == nil { // cc may be a mock
 		return sub, err
 	}
 	switch keyed := r.config.Keyring != nil; {
-	case keyed && !r.arrived:
+	case keyed && r.node == nil:
 		err = errKeyringHidden
 	case IsStaleAllowed(r.ctx):
-		err = sub.awaitCopy(r.ctx)
+		var stored bool
+		if stored, err = sub.awaitCopy(r.ctx); stored {
+			node.MarkStale(&sub.nodeHandle)
+		}
 	case keyed || r.feed == nil:
 		err = sub.sub.AwaitLevel(r.ctx)
 	}
@@ -92,15 +110,14 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 }
 
 // awaitCopy waits for the stored copy, or for a current one if there is none.
-func (s *Subscription) awaitCopy(ctx context.Context) error {
+func (s *Subscription) awaitCopy(ctx context.Context) (stored bool, err error) {
 	if stored, err := node.AwaitStored(ctx, s, s.sub); stored || err != nil {
-		node.MarkStale(&s.nodeHandle)
-		return err
+		return stored, err
 	}
 	if err := s.sub.AwaitLevel(ctx); err != nil {
-		return err
+		return false, err
 	}
-	return s.ReadBarrier(ctx)
+	return false, s.ReadBarrier(ctx)
 }
 
 func newSubscribeRequest(ctx context.Context, machine StateMachine) *subscribeRequest {
@@ -159,7 +176,7 @@ func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
 func (s *Subscription) Position() Position { return s.sub.Position() }
 
 // RequireQuorum returns a context under which calls fail with ErrNoQuorum instead of waiting for a quorum.
-// That holds for the methods of Subscription and Feed, and for the watches and blocking calls of all
+// That holds for the methods of Subscription, Channels and Feed, and for the watches and blocking calls of all
 // ready-made structures. A call fails once its node has known no leader for five election timeouts, or has
 // no working replica. What the local copy can answer is still answered. The context itself does not end.
 //
@@ -176,7 +193,7 @@ func IsQuorumRequired(ctx context.Context) bool { return quorum.IsRequired(ctx) 
 // as usual, and the copy catches up by itself.
 //
 // If the node has no copy, or one that was never current here, is quarantined or has diverged, the call waits for a
-// current one.
+// current one. SubscribeToDataStructureWith leaves both waits to [Channels.Read].
 func AllowStale(ctx context.Context) context.Context { return quorum.AllowStale(ctx) }
 
 // IsStaleAllowed reports whether ctx is derived from AllowStale, for code that wraps SubscribeWith.

@@ -2,9 +2,11 @@ package keeper
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -49,5 +51,45 @@ func awaitReceived(ctx context.Context, sub *raftgroup.Subscription) {
 		if hasState := goal.Current && now.Received >= goal.Sent; hasState || time.Since(readAt) >= patience {
 			return
 		}
+	}
+}
+
+// awaitConfirmed is awaitReceived for a consumer that confirms, so that a barrier tells when it is current. It waits
+// for a consumer that is applying something, however long that takes.
+func awaitConfirmed(ctx context.Context, sub *raftgroup.Subscription, local *channels.Copy) {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() {
+		awaitAbsence(ctx, local)
+		cancel()
+	})
+	for sub.ReadBarrier(ctx) != nil && ending.Of(sub) == nil { // under RequireQuorum it fails at once
+		select {
+		case <-time.After(absentReader):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitAbsence returns when commits wait for a consumer that neither reads nor applies, or when ctx ends.
+func awaitAbsence(ctx context.Context, local *channels.Copy) {
+	first, activeAt := local.Progress(), time.Now()
+	for last, patience := first, absentReader; time.Since(activeAt) < patience; {
+		select {
+		case <-time.After(lastPoll):
+		case <-ctx.Done():
+			return
+		}
+		now := local.Progress()
+		if ignored := now.Received < now.Sent && now.Confirmed == now.Received; !ignored || now != last {
+			activeAt = time.Now()
+		}
+		if now.Received > first.Received {
+			patience = stalledReader
+		}
+		last = now
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -45,7 +46,7 @@ type Opening struct {
 type member struct {
 	structure id.Structure
 	sub       *raftgroup.Subscription
-	machine   raftgroup.StateMachine // nil for channels
+	machine   raftgroup.StateMachine // nil for channels without a handle
 	failure   error                  // ended it while open ran; guarded by the Opening's mu
 }
 
@@ -129,13 +130,17 @@ func (o *Opening) seal() (subscribed bool) {
 // catchUp waits until the state machines have applied all that was committed, and the channels' consumers have received it.
 // It returns nil if the opening ends meanwhile, since the context then has the cause.
 func (o *Opening) catchUp() error {
-	var channels sync.WaitGroup // concurrently, so that the waits for absent readers do not add up
+	var readers sync.WaitGroup // concurrently, so that the waits for absent readers do not add up
 	ctx, cancel := context.WithCancel(o.ctx)
 	defer cancel()
-	defer channels.Wait()
+	defer readers.Wait()
 	for _, m := range o.members {
 		if m.machine == nil {
-			channels.Go(func() { awaitReceived(ctx, m.sub) })
+			readers.Go(func() { awaitReceived(ctx, m.sub) })
+			continue
+		}
+		if local, confirms := m.machine.(*channels.Copy); confirms {
+			readers.Go(func() { awaitConfirmed(ctx, m.sub, local) })
 			continue
 		}
 		err := m.sub.ReadBarrier(o.ctx)
@@ -184,6 +189,9 @@ func (o *Opening) unsubscribe(ctx context.Context) (err error) {
 	for _, m := range o.members {
 		if m.machine == nil && m.sub.Unsubscribe(brief) != nil {
 			m.sub.Abandon()
+		}
+		if local, confirms := m.machine.(*channels.Copy); confirms && m.sub.Unsubscribe(brief) != nil {
+			local.Abandon(m.sub)
 		}
 		err = errors.Join(err, m.sub.Unsubscribe(ctx))
 	}

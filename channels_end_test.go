@@ -1,0 +1,159 @@
+package copycat_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
+)
+
+func TestChannelsUnsubscribeSettlesWhatWasSent(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		for i, unsubscribe := range []func(*textCopy){
+			func(a *textCopy) { close(a.Proposals()) },
+			func(a *textCopy) { rig.Is(t, a.Unsubscribe(ctx), nil) },
+		} {
+			a := runText(ctx, t, c.Node(0))
+			for range 600 {
+				a.Proposals() <- []byte("x")
+			}
+			rig.Is(t, a.Err(), nil)
+			unsubscribe(a)
+			rig.Is(t, a.Propose(ctx, []byte("late")), copycat.ErrClosed)
+			rig.Is(t, nextError(ctx, a.Channels), nil)
+			<-a.Done()
+			rig.Is(t, a.Err(), copycat.ErrClosed)
+			rig.Equal(t, a.local(), strings.Repeat("x", 600*(i+1)))
+			rig.Is(t, a.ReadBarrier(ctx), copycat.ErrClosed)
+			rig.Is(t, a.Unsubscribe(ctx), nil)
+		}
+	})
+}
+
+// countFailed counts the proposal errors in an error, which may be a joined one.
+func countFailed(err error) (n int) {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, err := range joined.Unwrap() {
+			n += countFailed(err)
+		}
+	} else if _, ok := errors.AsType[*copycat.ProposalError](err); ok {
+		n++
+	}
+	return n
+}
+
+// sendUntilBlocked fills the window and the propose channel.
+func sendUntilBlocked(ch *copycat.Channels, size int) (sent int) {
+	for ; ; sent++ {
+		select {
+		case ch.Proposals() <- make([]byte, size):
+		case <-time.After(time.Second):
+			return sent
+		}
+	}
+}
+
+func smallWindow(cfg *copycat.Config) { cfg.WindowBytes, cfg.MaxProposalBytes = 32<<10, 1024 }
+
+func TestChannelsReportEveryChangeAtShutdown(t *testing.T) {
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		prompt, slow, late := runText(ctx, t, c.Node(0)).Channels, openWriter(ctx, t, c.Node(0)), openWriter(ctx, t, c.Node(0))
+		spell(ctx, t, late, "a")
+		c.Isolate(0)
+		sent := []int{sendUntilBlocked(prompt, 10), sendUntilBlocked(slow, 10), sendUntilBlocked(late, 10)}
+		rig.Is(t, late.Propose(copycat.RequireQuorum(ctx), []byte("b")), copycat.ErrNoQuorum)
+		count := func(ch *copycat.Channels, pause time.Duration) func() (int, error) {
+			return rig.Go(func() (n int, _ error) {
+				for err := range ch.Errors() {
+					n += countFailed(err)
+					time.Sleep(pause)
+				}
+				return n, nil
+			})
+		}
+		counts := []func() (int, error){count(prompt, 0), count(slow, 100*time.Millisecond)}
+		c.Stop(0)
+		for i, counted := range append(counts, count(late, 0)) {
+			rig.Equal(t, rig.Must(counted())(t), sent[i])
+		}
+	}, smallWindow)
+}
+
+func TestChannelsBoundUnreadErrors(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		writer := openWriter(ctx, t, c.Node(0))
+		for range sendUntilBlocked(writer, 2000) {
+			rig.Is(t, nextError(ctx, writer), copycat.ErrProposalTooLarge)
+		}
+		spell(ctx, t, writer, "a")
+	}, smallWindow)
+}
+
+func TestChannelsEndAmidABatch(t *testing.T) {
+	for name, end := range map[string]func(context.Context, copycat.CopyCat) error{
+		"Shutdown": func(_ context.Context, cc copycat.CopyCat) error { cc.Shutdown(); return nil },
+		"Leave":    func(ctx context.Context, cc copycat.CopyCat) error { return cc.Leave(ctx) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+				a := rig.Must(openText(ctx, c.Node(0)))(t)
+				proposed, read := make(chan error, 1), make(chan error, 2)
+				go func() { proposed <- a.Propose(ctx, []byte(">")) }()
+				<-a.Commits()
+				go func() { read <- a.ReadBarrier(ctx) }()
+				go func() { read <- a.Read(ctx, copycat.AtLeast(a.Position())) }()
+				spell(ctx, t, openWriter(ctx, t, c.Node(1)), alphabet)
+				time.Sleep(5 * time.Second) // the leader asks a for a snapshot
+
+				rig.Is(t, end(ctx, c.Node(0)), nil)
+				err := <-proposed
+				rig.Is(t, err, copycat.ErrNoResult)
+				rig.Is(t, err, copycat.ErrClosed)
+				rig.Is(t, <-read, copycat.ErrClosed)
+				rig.Is(t, <-read, copycat.ErrClosed)
+				rig.Is(t, a.Read(ctx, copycat.LocalRead), nil)
+				rig.Is(t, nextError(ctx, a.Channels), nil)
+				a.Applied()
+				a.Applied()
+				_, open := <-a.Commits()
+				rig.Equal(t, open, false)
+				rig.Equal(t, a.provided.Load(), 1) // for the base
+				rig.Equal(t, runText(ctx, t, c.Node(1)).current(ctx, t), ">"+alphabet)
+			}, snapshotOften)
+		})
+	}
+}
+
+func TestChannelsThroughDeletionAndCreation(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		a := rig.Must(openText(ctx, c.Node(0)))(t)
+		spell(ctx, t, openWriter(ctx, t, c.Node(0)), "abc")
+		rig.Is(t, c.Node(0).DeleteDataStructure(ctx, textID), nil)
+		rig.Is(t, nextError(ctx, a.Channels), copycat.ErrDeleted)
+		a.loop(0)
+		rig.Equal(t, a.local(), "abc")
+		rig.Is(t, a.Err(), copycat.ErrDeleted)
+		rig.Is(t, a.Propose(ctx, []byte("d")), copycat.ErrDeleted)
+
+		rig.Is(t, c.Node(0).CreateDataStructure(ctx, textID), nil)
+		rig.Equal(t, runText(ctx, t, c.Node(0)).current(ctx, t), "")
+	})
+}
+
+func TestChannelsWaitOutAFullDisk(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		a, large := runText(ctx, t, c.Node(0)), strings.Repeat("x", 1<<20)
+		spell(ctx, t, a.Channels, "a")
+		c.FillDisk(0)
+		a.Proposals() <- []byte(large)
+		rig.Is(t, nextError(ctx, a.Channels), copycat.ErrDiskFull)
+		c.FreeDisk(0)
+		spell(ctx, t, a.Channels, "b")
+		rig.Equal(t, a.local() == "a"+large+"b", true)
+	})
+}

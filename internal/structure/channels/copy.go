@@ -1,0 +1,265 @@
+package channels
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+const (
+	// commitBuffer is the most changes that are unconfirmed at one time. They are of one log entry, which bounds their bytes.
+	commitBuffer = 256
+	// snapshotPiece is how much of a snapshot is written or read between two chances to stop.
+	snapshotPiece = 1 << 20
+)
+
+// ErrSurplusApplied is copycat.ErrSurplusApplied.
+var ErrSurplusApplied = errors.New("nothing to confirm: call Applied once for each receive from the commit channel")
+
+var (
+	errNotLoaded  = errors.New("a nil was confirmed without a call of Snapshot, so the nil is sent again")
+	errIncomplete = errors.New("the subscription has ended before all changes were confirmed")
+)
+
+// Copy is the state machine that stands for the program's copy. It is safe for concurrent use.
+type Copy struct {
+	provider raftgroup.Provider
+	commits  chan []byte
+	settled  chan struct{} // capacity 1: all that was sent is confirmed
+
+	running context.Context // ends when no delivery may wait any more
+	stop    context.CancelFunc
+	unused  context.Context // ends with the first delivery
+	use     context.CancelFunc
+
+	providing  atomic.Bool // the provider runs
+	incomplete atomic.Bool // a delivery was interrupted
+
+	mu          sync.Mutex // held for each send on commits, so that its length tells what was received
+	sent        int64
+	confirmed   int64
+	snapshot    []byte
+	snapshotDue bool // a nil was sent, and Snapshot was not called for it
+}
+
+// NewCopy returns a Copy that has delivered nothing. provider may be nil.
+func NewCopy(provider raftgroup.Provider) *Copy {
+	c := &Copy{provider: provider, commits: make(chan []byte, commitBuffer), settled: make(chan struct{}, 1)}
+	c.running, c.stop = context.WithCancel(context.Background())
+	c.unused, c.use = context.WithCancel(context.Background())
+	return c
+}
+
+// Machine returns the state machine to subscribe with.
+func (c *Copy) Machine() raftgroup.StateMachine {
+	if c.provider == nil {
+		return noCopy{}
+	}
+	return c
+}
+
+// Apply implements raftgroup.StateMachine.
+func (c *Copy) Apply(_ uint64, changes [][]byte) []any {
+	for batch := range slices.Chunk(changes, commitBuffer) {
+		c.deliver(func() {
+			for _, change := range batch {
+				if change == nil {
+					change = []byte{} // a nil would mean "load"
+				}
+				c.sendLocked(change)
+			}
+		})
+	}
+	return nil
+}
+
+// Restore implements raftgroup.StateMachine. The nil follows only when the whole snapshot is read and verified.
+func (c *Copy) Restore(from io.Reader) error {
+	snapshot, err := io.ReadAll(stoppableReader{c.running, from})
+	if err != nil {
+		return err
+	}
+	c.deliver(func() {
+		c.snapshot, c.snapshotDue = snapshot, true
+		c.sendLocked(nil)
+	})
+	if c.incomplete.Load() {
+		return errIncomplete // the snapshot stays for a reader that still finds the nil
+	}
+	if _, err := c.Snapshot(); err == nil {
+		return errNotLoaded
+	}
+	return nil
+}
+
+// deliver calls send, and waits until all that it has sent is confirmed. The channel is empty before, so send does not block.
+func (c *Copy) deliver(send func()) {
+	c.mu.Lock()
+	if c.sent == 0 {
+		c.use()
+	}
+	if c.running.Err() == nil {
+		send()
+	}
+	c.mu.Unlock()
+	select {
+	case <-c.settled:
+	case <-c.running.Done():
+		c.incomplete.Store(true)
+	}
+}
+
+func (c *Copy) sendLocked(commit []byte) {
+	c.sent++
+	c.commits <- commit
+}
+
+func (c *Copy) receivedLocked() int64 { return c.sent - int64(len(c.commits)) }
+
+// confirm counts one receive as applied, and reports whether there was one to confirm.
+func (c *Copy) confirm() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.confirmed == c.receivedLocked() {
+		return false
+	}
+	if c.confirmed++; c.confirmed == c.sent {
+		c.settled <- struct{}{} // deliver takes each token before it sends again
+	}
+	return true
+}
+
+// Commits implements copycat.Channels.Commits.
+func (c *Copy) Commits() <-chan []byte { return c.commits }
+
+// Snapshot implements copycat.Channels.Snapshot.
+func (c *Copy) Snapshot() ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.snapshotDue || c.receivedLocked() < c.sent {
+		return nil, raftgroup.ErrNoSnapshotDue
+	}
+	snapshot := c.snapshot
+	c.snapshot, c.snapshotDue = nil, false
+	return snapshot, nil
+}
+
+// Capture implements raftgroup.StateMachine.
+func (c *Copy) Capture() (func(io.Writer) error, error) {
+	if c.running.Err() != nil {
+		return nil, errIncomplete
+	}
+	snapshot, err := c.provide()
+	if err != nil {
+		return nil, providerError{fmt.Errorf("%w: %w", raftgroup.ErrProvider, err)}
+	}
+	checksum := crc32.ChecksumIEEE(snapshot)
+	return func(w io.Writer) error { return writeUnchanged(w, snapshot, checksum) }, nil
+}
+
+// writeUnchanged fails if the program has changed the provider's bytes, which would corrupt everybody's state.
+// Copying them instead would pause the reader for longer than the checksum does, and double the memory.
+func writeUnchanged(w io.Writer, snapshot []byte, checksum uint32) error {
+	var stable []byte
+	var written uint32
+	for piece := range slices.Chunk(snapshot, snapshotPiece) {
+		stable = append(stable[:0], piece...)
+		written = crc32.Update(written, crc32.IEEETable, stable)
+		if _, err := w.Write(stable); err != nil {
+			return err
+		}
+	}
+	if written != checksum {
+		return providerError{fmt.Errorf("%w: its bytes changed while they were written: return a copy", raftgroup.ErrProvider)}
+	}
+	return nil
+}
+
+// provide turns a panic into an error. The provider only reads the copy, so the subscription can continue.
+func (c *Copy) provide() (snapshot []byte, err error) {
+	c.providing.Store(true)
+	defer c.providing.Store(false)
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	return c.provider()
+}
+
+// providerError marks the provider's own error inside the engine's.
+type providerError struct{ error }
+
+func (e providerError) Unwrap() error { return e.error }
+
+// Progress counts the changes and nils of a commit channel.
+type Progress struct{ Sent, Received, Confirmed int64 }
+
+// Progress says how far the program is.
+func (c *Copy) Progress() Progress {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return Progress{Sent: c.sent, Received: c.receivedLocked(), Confirmed: c.confirmed}
+}
+
+// Abandon ends a subscription of c without waiting for the program.
+func (c *Copy) Abandon(sub *raftgroup.Subscription) {
+	sub.Abandon()
+	c.stop()
+}
+
+// close closes the commit channel. What is in there stays, since taking it out beside the reader would leave gaps.
+func (c *Copy) close() {
+	c.stop()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	close(c.commits)
+}
+
+// stoppableReader keeps a large snapshot from delaying a shutdown.
+type stoppableReader struct {
+	ctx  context.Context
+	from io.Reader
+}
+
+// Read implements io.Reader.
+func (r stoppableReader) Read(p []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, errIncomplete
+	}
+	return r.from.Read(p[:min(len(p), snapshotPiece)])
+}
+
+// noCopy is the state machine of a subscriber without a provider.
+type noCopy struct{}
+
+var (
+	_ ability.Proxy    = noCopy{}
+	_ ability.Borrower = noCopy{}
+)
+
+// ActsForAnotherProcess marks the session as one without state, which produces and loads no snapshots.
+func (noCopy) ActsForAnotherProcess() {}
+
+// BorrowsChanges saves the engine a copy of each change.
+func (noCopy) BorrowsChanges() {}
+
+// Apply implements raftgroup.StateMachine.
+func (noCopy) Apply(uint64, [][]byte) []any { return nil }
+
+// Restore implements raftgroup.StateMachine.
+func (noCopy) Restore(io.Reader) error { return nil }
+
+// Capture is called only for the base of a new structure, which is then empty.
+func (noCopy) Capture() (func(io.Writer) error, error) {
+	return func(io.Writer) error { return nil }, nil
+}
