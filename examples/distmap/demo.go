@@ -135,7 +135,7 @@ func (d *demo) subscribe(ctx context.Context) error {
 	for i, n := range d.nodes {
 		all.Go(func() {
 			<-gate
-			n.m, failed[i] = Subscribe(n.cc, mapID, n.config.Logger)
+			n.m, failed[i] = openMap(ctx, n.cc, n.config.Logger)
 		})
 	}
 	close(gate)
@@ -143,7 +143,7 @@ func (d *demo) subscribe(ctx context.Context) error {
 	if err := errors.Join(failed...); err != nil {
 		return err
 	}
-	d.say("  cc.SubscribeToDataStructureWithStringID   returned to each: a propose, a commit and an error channel")
+	d.say("  copycat.SubscribeToDataStructureWith   returned to each: a handle with a propose, a commit and an error channel")
 	err := d.until(ctx, "the map has three voters and a leader", func() bool {
 		for _, n := range d.nodes {
 			s, ok := n.structure()
@@ -166,7 +166,7 @@ func (d *demo) putThroughEach(ctx context.Context) error {
 	if err := d.putThrough(ctx, "first", d.nodes); err != nil {
 		return err
 	}
-	d.say("  proposeCh <- change  %d times; each came back on the commit channel, and only then its put returned", len(d.want))
+	d.say("  ch.Propose           %d times; each came back on the commit channel, and only then its put returned", len(d.want))
 	return d.compare(ctx)
 }
 
@@ -210,34 +210,33 @@ func (d *demo) compare(ctx context.Context) error {
 
 // awaitCopy waits until one node's copy is the map that was put.
 func (d *demo) awaitCopy(ctx context.Context, n *demoNode) error {
-	if err := n.m.WaitFor(ctx, func(have map[string]string) bool { return maps.Equal(have, d.want) }); err != nil {
-		return fmt.Errorf("waiting until node %s has the %d keys that were put: %w", n.name, len(d.want), err)
+	if err := n.m.Sync(ctx); err != nil {
+		return fmt.Errorf("node %s: %w", n.name, err)
 	}
-	return nil
+	have, err := n.m.All()
+	if err == nil && !maps.Equal(have, d.want) {
+		err = fmt.Errorf("the %d keys of node %s differ from the %d that were put", len(have), n.name, len(d.want))
+	}
+	return err
 }
 
 // snapshot waits until one was made, which is due by now, and is on all nodes: one
 // that comes back then shows what it does with it.
 func (d *demo) snapshot(ctx context.Context) error {
-	d.say("\nAfter %d changes a snapshot is due. One map is asked to make it, by a nil on its commit channel:", demoSnapshots)
-	var maker string
+	d.say("\nAfter %d changes a snapshot is due. One map is asked to make it:", demoSnapshots)
 	err := d.until(ctx, "a snapshot is on all nodes", func() bool {
-		maker = ""
 		for _, n := range d.nodes {
 			if s, ok := n.structure(); !ok || s.Snapshot == 0 {
 				return false
 			}
-			if snapshots, _ := n.m.Received(); snapshots > 0 {
-				maker = n.name
-			}
 		}
-		return maker != ""
+		return true
 	})
 	if err != nil {
 		return err
 	}
 	s, _ := d.nodes[0].structure()
-	d.say("  SnapshotConsumer     %s made the snapshot of %d changes: CopyCat called its SnapshotProvider in that very call", maker, s.Snapshot)
+	d.say("  SnapshotProvider     made the snapshot of %d changes, once its map had confirmed them all", s.Snapshot)
 	d.say("  cc.Status            the other two nodes have fetched it, and all may cut their logs")
 	return nil
 }
@@ -255,7 +254,7 @@ func (d *demo) loseLeader(ctx context.Context) error {
 	if err := n.stop(d.log); err != nil {
 		return fmt.Errorf("stop node %s: %w", n.name, err)
 	}
-	d.say("  close(proposeCh)     %s unsubscribes: the commit channel is closed after its last commit, then the error channel", n.name)
+	d.say("  ch.Unsubscribe       %s unsubscribes: the commit channel is closed after its last commit, then the error channel", n.name)
 	d.say("  cc.Shutdown          goroutines, ports and files of %s are gone", n.name)
 	var rest []*demoNode
 	for _, other := range d.nodes {
@@ -268,7 +267,7 @@ func (d *demo) loseLeader(ctx context.Context) error {
 		return err
 	}
 	s, _ = rest[0].structure()
-	d.say("  proposeCh <- change  %d more through the other two: they elected node %s, in %s all were committed",
+	d.say("  ch.Propose           %d more through the other two: they elected node %s, in %s all were committed",
 		len(rest)*demoPuts, d.nameOf(s.Leader), time.Since(began).Round(10*time.Millisecond))
 	return d.compare(ctx)
 }
@@ -287,14 +286,14 @@ func (d *demo) bringBack(ctx context.Context) error {
 		s := n.cc.Status()
 		d.say("  copycat.NewCopyCat   the same node %s, its %s start", short(s.NodeID), ordinal(s.Incarnation))
 		var err error
-		if n.m, err = Subscribe(n.cc, mapID, n.config.Logger); err != nil {
+		if n.m, err = openMap(ctx, n.cc, n.config.Logger); err != nil {
 			return err
 		}
 		if err := d.awaitCopy(ctx, n); err != nil {
 			return err
 		}
-		snapshots, changes := n.m.Received()
-		d.say("  cc.Subscribe…        its map started empty; the commit channel brought %s (nil) and %d changes", plural(snapshots, "snapshot"), changes)
+		snapshots, changes := int(n.m.snapshots.Load()), n.m.changes.Load()
+		d.say("  copycat.Subscribe…   its map started empty; the commit channel brought %s (nil) and %d changes", plural(snapshots, "snapshot"), changes)
 	}
 	if err := d.compare(ctx); err != nil {
 		return err

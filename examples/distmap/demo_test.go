@@ -23,7 +23,7 @@ func TestDemo(t *testing.T) {
 	}
 	// It is to show a snapshot being made, and one being loaded: with a machine that is
 	// fast enough, all is over before CopyCat asks for one.
-	for _, want := range []string{`SnapshotConsumer +\w made the snapshot of \d+ changes`, `brought [1-9]\d* snapshots? \(nil\) and \d+ changes`} {
+	for _, want := range []string{`SnapshotProvider +made the snapshot of \d+ changes`, `brought [1-9]\d* snapshots? \(nil\) and \d+ changes`} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
 			t.Errorf("the demonstration did not say %q", want)
 		}

@@ -16,8 +16,11 @@
 //	DELETE /keys/{key}   likewise
 //	GET    /keys/{key}   this node's copy of the value; 404 if it has none
 //	GET    /keys         this node's copy of the whole map, as JSON
+//	GET    /readyz       200 once this copy has caught up, while the node is healthy; else 503
 //	GET    /status       what the node knows of itself and its replicas, as JSON
 //	GET    /admin/       the cluster's status page; below it metrics, livez, readyz and status.json
+//
+// With ?consistent=true, a GET of keys is linearizable: it sees every write that any node has acknowledged.
 //
 // A key may hold any bytes, percent-encoded in the path. GET /keys shows a key or value that is
 // not UTF-8, or starts with U+FFFD, as U+FFFD followed by its percent-encoding.
@@ -26,6 +29,6 @@
 // not made, or its outcome is not known and it may still be made. A 503 to a GET
 // says that this node's copy is of no use at present: after a start, for example, until it is filled.
 //
-// Start reading at map.go, the data structure: subscribe, apply, snapshot and load. writer.go makes
-// a write wait for its commit, http.go has the routes, node.go runs one node, and demo.go the demonstration.
+// Start reading at map.go, the data structure: subscribe, apply, snapshot and load.
+// http.go has the routes, node.go runs one node, and demo.go the demonstration.
 package main

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -25,23 +26,76 @@ type api struct {
 	node    string
 	cc      copycat.CopyCat
 	current func(context.Context) (*Map, error) // waits while the map is being opened again
-	timeout time.Duration                       // of a PUT or DELETE
+	timeout time.Duration                       // of a request that needs a majority
 	log     *slog.Logger
 }
 
 func (a *api) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /keys", a.withMap(a.all))
-	mux.HandleFunc("GET /keys/{key...}", a.withMap(a.get))
+	mux.HandleFunc("GET /keys", a.withMap(a.reading(a.all)))
+	mux.HandleFunc("GET /keys/{key...}", a.withMap(a.reading(a.get)))
 	mux.HandleFunc("PUT /keys/{key...}", a.withMap(a.put))
 	mux.HandleFunc("DELETE /keys/{key...}", a.withMap(a.delete))
 	mux.HandleFunc("GET /status", a.status)
-	mux.Handle("/admin/", admin.Handler(a.cc))
-	return mux
+	node := admin.Handler(a.cc)
+	mux.Handle("/admin/", node)
+	mux.HandleFunc("GET /readyz", a.ready(node))
+	mux.HandleFunc("GET /admin/readyz", a.ready(node))
+	return a.explainRedirects(mux)
+}
+
+// explainRedirects adds a body where the mux redirects to a cleaned path. An empty answer looks like success in curl.
+func (a *api) explainRedirects(mux *http.ServeMux) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		mux.ServeHTTP(w, r)
+		if strings.Contains(r.URL.Path, "/keys") && w.Header().Get("Location") != "" {
+			a.write(w, []byte("nothing was read or changed: use /keys/KEY, and escape each / in the key as %2F and each . as %2E\n"))
+		}
+	}
+}
+
+// ready fails while this copy serves no reads, and otherwise leaves the answer to the node.
+func (a *api) ready(node http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		expired, cancel := context.WithCancel(r.Context())
+		cancel() // a probe does not wait for a reopening
+		m, err := a.current(expired)
+		if err == nil {
+			_, _, err = m.Get("")
+		}
+		if err != nil {
+			a.refuse(w, err)
+			return
+		}
+		node.ServeHTTP(w, r)
+	}
+}
+
+type mapHandler func(*Map, http.ResponseWriter, *http.Request)
+
+// reading makes a read linearizable if the request has ?consistent=true.
+func (a *api) reading(read mapHandler) mapHandler {
+	return func(m *Map, w http.ResponseWriter, r *http.Request) {
+		query := r.URL.Query()
+		consistent, err := strconv.ParseBool(query.Get("consistent"))
+		if err != nil && query.Has("consistent") {
+			http.Error(w, "consistent must be true or false", http.StatusBadRequest)
+			return
+		}
+		if consistent {
+			ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
+			defer cancel()
+			if err := m.Sync(ctx); err != nil {
+				a.refuse(w, fmt.Errorf("a consistent read needs a majority of the map's voters: %w", err))
+				return
+			}
+		}
+		read(m, w, r)
+	}
 }
 
 // withMap gives a handler the copy that is current when the request arrives.
-func (a *api) withMap(handle func(*Map, http.ResponseWriter, *http.Request)) http.HandlerFunc {
+func (a *api) withMap(handle mapHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 		defer cancel()
@@ -114,25 +168,23 @@ func (a *api) delete(m *Map, w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// change answers 200 only after the change has come back committed.
+// change answers 200 only after the change has come back committed. A failure says which kind it was:
+// a client must not take "unknown" for "no".
 func (a *api) change(w http.ResponseWriter, r *http.Request, change func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
-	if err := change(ctx); err != nil {
-		a.refuse(w, err)
-		return
+	switch err := change(ctx); {
+	case err == nil:
+		w.WriteHeader(http.StatusOK)
+	case errors.Is(err, copycat.ErrOutcomeUnknown), errors.Is(err, copycat.ErrNoResult): // the latter: a rebuild may have dropped it
+		a.refuse(w, fmt.Errorf("the outcome is unknown: the change may have been made, or may be made yet (waited %s): %w", a.timeout, err))
+	default:
+		a.refuse(w, fmt.Errorf("the change was not made: %w", err))
 	}
-	w.WriteHeader(http.StatusOK)
 }
 
-// refuse says in words which kind of failure it was: a client must not take
-// "unknown" for "no".
 func (a *api) refuse(w http.ResponseWriter, err error) {
-	text := err.Error()
-	if errors.Is(err, copycat.ErrOutcomeUnknown) {
-		text = fmt.Sprintf("the outcome is unknown: the change may have been made, or may be made yet (waited %s): %v", a.timeout, err)
-	}
-	http.Error(w, text, http.StatusServiceUnavailable)
+	http.Error(w, err.Error(), http.StatusServiceUnavailable)
 }
 
 // status is copycat.Status with texts in the place of IDs and errors.

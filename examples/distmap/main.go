@@ -66,7 +66,7 @@ func parse(args []string, stderr io.Writer) (options, error) {
 	f.SetOutput(stderr)
 	f.StringVar(&o.node, "node", "", "`name` of this node, whose -dir defaults to ./distmap-<name>; without it, three nodes run in this process as a demonstration")
 	f.StringVar(&o.http, "http", "127.0.0.1:0", "`address` of the HTTP interface")
-	f.DurationVar(&o.timeout, "timeout", 5*time.Second, "how long a PUT or DELETE waits for its commit")
+	f.DurationVar(&o.timeout, "timeout", 5*time.Second, "how long a PUT or DELETE waits for its commit, and a consistent GET for a majority")
 	if err := c.ParseFlags(f, args); err != nil {
 		return o, err
 	}

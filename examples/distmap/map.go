@@ -17,27 +17,29 @@ import (
 // ErrStale means that this copy has missed changes, and serves no reads. The error's text gives the cause.
 var ErrStale = errors.New("this copy has missed changes")
 
-// Map is one node's copy of the distributed hashmap. A change takes effect when it comes back on the commit
-// channel. Reads are local, and may lag behind other nodes. All methods are safe for concurrent use.
+// Map is one node's copy of the distributed hashmap. Reads are local, and may lag behind other nodes unless
+// Sync precedes them. All methods are safe for concurrent use.
 type Map struct {
-	writer             *writer // owns the propose channel
+	ch                 *copycat.Channels
 	log                *slog.Logger
+	caughtUp           atomic.Bool
 	snapshots, changes atomic.Int64 // how many it has loaded and applied
 
-	mu     sync.RWMutex // never held while calling CopyCat
-	data   map[string]string
-	missed error // set while the last snapshot has failed to load
+	mu      sync.RWMutex
+	data    map[string]string
+	missed  error // set while the last snapshot has failed to load
+	stopped error // set once this node's disk has failed
 }
 
-// Subscribe returns a new copy of the map with that ID. The copy refuses reads until it has caught up.
-func Subscribe(cc copycat.CopyCat, id string, log *slog.Logger) (*Map, error) {
-	m := &Map{log: log, data: make(map[string]string)}
-	propose, commits, errs, consume, err := cc.SubscribeToDataStructureWithStringID(id, m.snapshot)
-	if err != nil {
+// Subscribe returns a new copy of a map. The copy refuses reads until it has caught up.
+func Subscribe(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, log *slog.Logger) (m *Map, err error) {
+	m = &Map{log: log, data: make(map[string]string)}
+	if m.ch, err = copycat.SubscribeToDataStructureWith(ctx, cc, id, m.snapshot); err != nil {
 		return nil, fmt.Errorf("subscribe to the map: %w", err)
 	}
-	m.writer = startWriter(propose, log)
-	go m.serve(commits, errs, consume)
+	go m.serve()
+	go m.watchErrors()
+	go func() { _ = m.Sync(context.Background()) }() // fails only if the subscription ends
 	return m, nil
 }
 
@@ -46,97 +48,114 @@ func (m *Map) Get(key string) (value string, ok bool, err error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	value, ok = m.data[key]
-	return value, ok, cmp.Or(m.missed, m.writer.stale())
+	return value, ok, m.staleLocked()
 }
 
 // All returns a copy of the whole map.
 func (m *Map) All() (map[string]string, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return maps.Clone(m.data), cmp.Or(m.missed, m.writer.stale())
+	return maps.Clone(m.data), m.staleLocked()
+}
+
+func (m *Map) staleLocked() error {
+	if cause := cmp.Or(m.missed, m.stopped, m.ch.Err()); cause != nil {
+		return fmt.Errorf("%w: %w", ErrStale, cause)
+	}
+	if !m.caughtUp.Load() {
+		return fmt.Errorf("%w: it is being filled, which takes a majority of the map's voters", ErrStale)
+	}
+	return nil
+}
+
+// Sync waits until this copy has every change that was committed before the call.
+func (m *Map) Sync(ctx context.Context) error {
+	if err := m.ch.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	m.caughtUp.Store(true)
+	return nil
 }
 
 // Put sets a key. It returns once a majority has the change on disk, and this copy has applied it.
-// Its errors are ErrNotMade and copycat.ErrOutcomeUnknown. Give ctx a deadline: see writer.write.
 func (m *Map) Put(ctx context.Context, key, value string) error {
-	return m.writer.write(ctx, &mappb.Operation{Key: key, Value: value})
+	return m.write(ctx, &mappb.Operation{Key: key, Value: value})
 }
 
-// Delete removes a key, and returns as Put does.
+// Delete removes a key, also while the disks are full, and returns as Put does.
 func (m *Map) Delete(ctx context.Context, key string) error {
-	return m.writer.write(ctx, &mappb.Operation{Key: key, Delete: true})
+	return m.write(copycat.UseDiskReserve(ctx), &mappb.Operation{Key: key, Delete: true})
 }
 
-// serve is the only goroutine that changes the map. It reads both channels until CopyCat closes them.
-func (m *Map) serve(commits <-chan []byte, errs <-chan error, consume copycat.SnapshotConsumer) {
-	defer m.writer.end()
-	for commits != nil || errs != nil {
-		select {
-		case commit, ok := <-commits:
-			switch {
-			case !ok:
-				commits = nil
-			case commit == nil:
-				m.load(consume)
-			default:
-				m.apply(commit)
-			}
-		case err, ok := <-errs:
-			if !ok {
-				errs = nil
-				continue
-			}
-			m.writer.failed(err)
+func (m *Map) write(ctx context.Context, op *mappb.Operation) error {
+	change, err := op.Marshal()
+	if err != nil {
+		return err
+	}
+	if err := m.ch.Propose(ctx, change); err != nil {
+		return err
+	}
+	m.caughtUp.Store(true) // the copy has all earlier changes too
+	return nil
+}
+
+// Close unsubscribes. It waits for pending changes until ctx ends.
+func (m *Map) Close(ctx context.Context) error { return m.ch.Unsubscribe(ctx) }
+
+// serve is the only goroutine that changes the map.
+func (m *Map) serve() {
+	for change := range m.ch.Commits() {
+		if change == nil {
+			m.load(m.ch.Snapshot())
+		} else {
+			m.apply(change)
 		}
+		m.ch.Applied()
 	}
 }
 
-// apply makes one committed change, from this node or from any other.
-func (m *Map) apply(commit []byte) {
-	op := &mappb.Operation{}
-	if err := op.Unmarshal(commit); err != nil {
-		// Every copy receives the same bytes, so every copy skips them.
-		m.log.Error("commit is not an operation", "bytes", len(commit), "error", err)
-		return
-	}
+func (m *Map) apply(change []byte) {
+	m.changes.Add(1)
 	m.mu.Lock()
-	switch {
-	case op.Barrier: // changes nothing: see writer.catchUp
+	defer m.mu.Unlock()
+	var op mappb.Operation
+	switch err := op.Unmarshal(change); {
+	case err != nil: // every copy receives the same bytes, so every copy skips them
+		m.log.Error("commit is not an operation", "bytes", len(change), "error", err)
+	case op.Barrier: // older builds propose it to catch up
 	case op.Delete:
 		delete(m.data, op.Key)
 	default:
 		m.data[op.Key] = op.Value
 	}
-	m.mu.Unlock()
-	m.changes.Add(1)
-	m.writer.applied(op)
 }
 
-// load answers a nil on the commit channel: it replaces the map with a snapshot.
-func (m *Map) load(consume copycat.SnapshotConsumer) {
-	snapshot, err := consume() // may call m.snapshot, so hold no lock
+func (m *Map) load(snapshot []byte, err error) {
 	loaded := &mappb.ReplicatMap{M: make(map[string]string)}
-	if err == nil {
-		err = loaded.Unmarshal(snapshot)
+	if err = cmp.Or(err, loaded.Unmarshal(snapshot)); err != nil {
+		m.log.Error("snapshot not loaded", "error", err)
 	}
+	m.snapshots.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err != nil {
-		m.missed = fmt.Errorf("%w: snapshot not loaded: %w", ErrStale, err)
-		m.log.Error("snapshot not loaded", "error", err)
-		return
-	}
-	m.data, m.missed = loaded.M, nil
-	m.snapshots.Add(1)
-	m.writer.snapshotLoaded()
+	m.data, m.missed = loaded.M, err
 }
 
-// snapshot is the SnapshotProvider: it encodes the map, so that CopyCat can truncate the log.
+// snapshot is the SnapshotProvider. It needs no lock, because serve is idle while it runs.
 func (m *Map) snapshot() ([]byte, error) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
 	if m.missed != nil {
-		return nil, m.missed // CopyCat then delivers an older snapshot and the changes after it
+		return nil, m.missed // an incomplete copy must not become everybody's state
 	}
 	return (&mappb.ReplicatMap{M: m.data}).Marshal()
+}
+
+func (m *Map) watchErrors() {
+	for err := range m.ch.Errors() {
+		m.log.Warn("subscription", "error", err)
+		if errors.Is(err, copycat.ErrStorageFailed) { // the other nodes continue without this one
+			m.mu.Lock()
+			m.stopped = err
+			m.mu.Unlock()
+		}
+	}
 }

@@ -29,8 +29,8 @@ type Operation struct {
 	Key    string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value  string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Delete bool   `protobuf:"varint,3,opt,name=delete,proto3" json:"delete,omitempty"`
-	// Who changed it, and that writer's number for the change: by these the
-	// writer knows its own change when it comes back. Nobody else looks at them.
+	// Who changed it, and that writer's number for the change: by these an older
+	// build knows its own change when it comes back. Nobody else looks at them.
 	Writer  []byte `protobuf:"bytes,4,opt,name=writer,proto3" json:"writer,omitempty"`
 	Request uint64 `protobuf:"varint,5,opt,name=request,proto3" json:"request,omitempty"`
 	// It changes nothing: when it comes back, its writer has all that was committed before.
