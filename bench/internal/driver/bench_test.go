@@ -144,3 +144,13 @@ func TestCalls(t *testing.T) {
 	long.Only(t)
 	smoke.Calls(t, Command(), "queue")
 }
+
+func TestSmokeHandle(t *testing.T) {
+	long.Only(t)
+	for _, blocking := range []string{"-blocking=false", "-blocking"} {
+		r := smoke.Run(t.Context(), t, CommandWith(copycat.SubscribeToDataStructureWith), "-api", apiHandle, blocking, "-seconds", smoke.Window, "-warmup", "0.2", "-snapshot-entries", "2000")
+		if r.Ops == 0 || r.Errors.Any() || r.Errors.Warnings > 0 {
+			t.Errorf("%s: result %+v", blocking, r)
+		}
+	}
+}

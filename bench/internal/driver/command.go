@@ -22,8 +22,9 @@ const about = `bench measures CopyCat, through its public API. Beside that:
   bench check -h      the working tree against the last release`
 
 // Command returns CopyCat as a system to measure, with its own flags.
-func Command() *cli.Command {
-	s := &settings{}
+func Command() *cli.Command { return command(&settings{}) }
+
+func command(s *settings) *cli.Command {
 	return &cli.Command{
 		Name:        "copycat",
 		About:       about,
@@ -32,7 +33,7 @@ func Command() *cli.Command {
 			s.call.Flag(f)
 			f.Uint64Var(&s.snapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; 0: the default")
 			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
-			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, or machine (a StateMachine that CopyCat calls)", apiChannels, apiMachine)
+			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, handle (channels with confirmations), or machine (a StateMachine that CopyCat calls)", apiChannels, apiHandle, apiMachine)
 			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
 			cli.Choice(f, &s.handles, "handles", "open ready-made structures of this `kind`, or all kinds in turn, in place of subscriptions; for -measure idle", kindNames()...)
 			f.BoolVar(&s.down, "down", false, "shut one node down before the warm-up; for -measure idle")
@@ -54,7 +55,8 @@ type settings struct {
 	call                           calls.Kind
 	snapshotEntries, snapshotBytes uint64
 	logLevel                       string
-	api                            string // apiChannels or apiMachine
+	api                            string // apiChannels, apiHandle or apiMachine
+	openChannels                   openChannels
 	encrypt, archive               bool
 	detached, down                 bool
 	handles                        string // "", allKinds or a kind's name
@@ -75,7 +77,10 @@ func (s *settings) String() string {
 	if s.snapshotBytes > 0 {
 		parts = append(parts, fmt.Sprintf("snapshot after %d bytes", s.snapshotBytes))
 	}
-	if s.api != apiChannels {
+	if s.api == apiHandle {
+		parts = append(parts, "channels with confirmations")
+	}
+	if s.api == apiMachine {
 		parts = append(parts, "subscriptions with a state machine")
 	}
 	if s.encrypt {

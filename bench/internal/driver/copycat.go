@@ -47,13 +47,15 @@ type cluster struct {
 	neighbours []*neighbour
 	handles    []handle // kept, so that their memory counts
 
-	stopArchive func() // nil without -archive
+	openChannels openChannels // nil in the build of a release
+	stopArchive  func()       // nil without -archive
 }
 
 // subscriber is one node's subscription to one structure.
 type subscriber struct {
 	propose  chan<- []byte
-	send     func([]byte) error    // in its place, with a state machine
+	send     func([]byte) error    // in its place, with a state machine or a handle
+	channels Channels              // nil without a handle
 	machine  *copycat.Subscription // nil with channels
 	consumer *load.Consumer
 	serving  sync.WaitGroup
@@ -65,7 +67,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+time.Duration(l.Plan().Structures)*startEach)
 	defer cancel()
-	c := &cluster{load: l, api: s.api, done: make(chan struct{}), subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats())}
+	c := &cluster{load: l, api: s.api, openChannels: s.openChannels, done: make(chan struct{}), subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats())}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -224,9 +226,12 @@ func (c *cluster) subscribeAll(ctx context.Context) error {
 func (c *cluster) subscribe(seat, structure int) error {
 	node := seat % len(c.nodes)
 	consumer := c.load.Consumer(seat, structure)
+	sub := &subscriber{consumer: consumer}
+	c.subs[structure*c.load.Plan().Seats()+seat] = sub
+	if c.api == apiHandle {
+		return c.subscribeHandle(sub, node, structure)
+	}
 	if c.api == apiMachine || c.load.Plan().Blocking {
-		sub := &subscriber{consumer: consumer}
-		c.subs[structure*c.load.Plan().Seats()+seat] = sub
 		return c.subscribeMachine(sub, node, structure)
 	}
 	provide := func() ([]byte, error) { return consumer.Snapshot(), nil }
@@ -234,8 +239,7 @@ func (c *cluster) subscribe(seat, structure int) error {
 	if err != nil {
 		return fmt.Errorf("node %d: subscribe to structure %d: %w", node, structure, err)
 	}
-	sub := &subscriber{propose: propose, consumer: consumer}
-	c.subs[structure*c.load.Plan().Seats()+seat] = sub
+	sub.propose = propose
 	sub.serving.Go(func() { c.apply(sub, commits, consume) })
 	sub.serving.Go(func() { c.listen(sub, errs) })
 	return nil
@@ -244,17 +248,22 @@ func (c *cluster) subscribe(seat, structure int) error {
 // apply is the user's side of the commit channel.
 func (c *cluster) apply(sub *subscriber, commits <-chan []byte, consume copycat.SnapshotConsumer) {
 	for payload := range commits {
-		if payload != nil {
-			sub.consumer.Applied(payload)
-			continue
-		}
-		snapshot, err := consume()
-		if err == nil {
-			err = sub.consumer.Restore(snapshot)
-		}
-		if err != nil {
-			c.warn(fmt.Errorf("load a snapshot: %w", err))
-		}
+		c.take(sub, payload, consume)
+	}
+}
+
+// take applies a payload, or loads a snapshot for a nil.
+func (c *cluster) take(sub *subscriber, payload []byte, consume copycat.SnapshotConsumer) {
+	if payload != nil {
+		sub.consumer.Applied(payload)
+		return
+	}
+	snapshot, err := consume()
+	if err == nil {
+		err = sub.consumer.Restore(snapshot)
+	}
+	if err != nil {
+		c.warn(fmt.Errorf("load a snapshot: %w", err))
 	}
 }
 
@@ -373,13 +382,17 @@ func (c *cluster) Propose(node, structure int, payload []byte) error {
 	if sub.send != nil {
 		return sub.send(payload)
 	}
+	return c.sendOn(sub.propose, payload)
+}
+
+func (c *cluster) sendOn(propose chan<- []byte, payload []byte) error {
 	select {
-	case sub.propose <- payload: // a select of one channel costs less
+	case propose <- payload: // a select of one channel costs less
 		return nil
 	default:
 	}
 	select {
-	case sub.propose <- payload:
+	case propose <- payload:
 		return nil
 	case <-c.done:
 		return copycat.ErrClosed

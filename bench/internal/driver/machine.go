@@ -13,6 +13,7 @@ import (
 // The ways to subscribe, as -api has them.
 const (
 	apiChannels = "channels"
+	apiHandle   = "handle"
 	apiMachine  = "machine"
 )
 
@@ -56,7 +57,11 @@ func (c *cluster) subscribeMachine(sub *subscriber, node, structure int) error {
 
 // Call implements load.Blocker.
 func (c *cluster) Call(ctx context.Context, node, structure int, payload []byte) error {
-	_, err := c.subs[structure*c.load.Plan().Seats()+node].machine.Propose(ctx, payload)
+	sub := c.subs[structure*c.load.Plan().Seats()+node]
+	if sub.channels != nil {
+		return sub.channels.Propose(ctx, payload)
+	}
+	_, err := sub.machine.Propose(ctx, payload)
 	if errors.Is(err, copycat.ErrNoResult) {
 		return nil // applied as part of a snapshot, which the consumer counts
 	}
