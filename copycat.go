@@ -1,6 +1,6 @@
 // Package copycat replicates data structures between programs, across machines and data centers. A
-// program keeps its map, queue or index in its own memory. CopyCat delivers every change to all
-// subscribers of the structure in one order and exactly once, after a majority has it on disk. Each
+// program keeps its map, queue or index in its own memory. CopyCat delivers the changes to all
+// subscribers of the structure in one order and exactly once, after a majority has them on disk. Each
 // structure is a Raft group of its own, and there is no server to run.
 //
 // # Starting a node
@@ -20,7 +20,8 @@
 //   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
 //   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
 //     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
-//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels.
+//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels. [SubscribeToDataStructureWith] adds
+//     a handle that waits for writes and for current reads, and serves programs that only write.
 //
 // A replicated counter:
 //
@@ -74,8 +75,13 @@ func ParseID(s string) (*ID, error) {
 	return &structure, nil
 }
 
-// SnapshotProvider is your function that encodes your copy of a data structure. New and lagging subscribers
-// load its bytes, and CopyCat then drops the log that they replace. A nil result means the empty state, as does an empty slice.
+// SnapshotProvider is your function whose result becomes everybody's state. It must encode your whole copy of a data
+// structure. New, restarted and lagging subscribers load its bytes, and CopyCat drops the log that they replace.
+//
+// A nil or empty result means the empty state. CopyCat prefers another running subscriber's bytes to that, but cannot
+// recognize a stub that runs alone or returns "{}". A program that keeps no copy must pass a nil provider to
+// [SubscribeToDataStructureWith]. That function also says when it calls a provider. The rest of this comment is about
+// [CopyCat.SubscribeToDataStructure].
 //
 // # When it is called
 //
@@ -173,7 +179,8 @@ type CopyCat interface {
 
 	// SubscribeToDataStructure subscribes to a data structure. It returns the propose channel, the commit channel,
 	// the error channel and a [SnapshotConsumer]. Send changes on the first, and apply what arrives on the second. A program
-	// may subscribe to one structure several times, and each subscription receives every change.
+	// may subscribe to one structure several times. To wait for a write, to read current state, to apply changes in
+	// workers or to keep no copy, use [SubscribeToDataStructureWith].
 	//
 	// If this node knows the structure, the call returns at once, even without a quorum. If the structure has never existed,
 	// the call creates it with default options, and blocks for up to Config.JoinTimeout (ErrCatalogUnavailable,

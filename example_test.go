@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -23,7 +24,8 @@ func startExampleNode() (cc copycat.CopyCat, stop func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cc, err = copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local})
+	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cc, err = copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local, Logger: logger})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -41,7 +43,8 @@ func ExampleNewCopyCat() {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	berlin, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir + "/berlin", DataCenter: "berlin"})
+	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})) // the default discards
+	berlin, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir + "/berlin", DataCenter: "berlin", Logger: logger})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -51,6 +54,7 @@ func ExampleNewCopyCat() {
 		CopyCatDataDir: dir + "/paris",
 		DataCenter:     "paris",
 		PeersToContact: []string{berlin.Status().GossipAddress},
+		Logger:         logger,
 	})
 	if err != nil {
 		log.Fatal(err)

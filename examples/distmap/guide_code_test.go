@@ -1,6 +1,7 @@
 package main_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -22,9 +23,10 @@ type hashmap struct {
 	consume   copycat.SnapshotConsumer // called once for each nil on commitCh
 	ended     chan struct{}            // closed when the subscription has ended
 
-	mu     sync.RWMutex
-	data   map[string]string
-	missed error // set while the last snapshot failed to load
+	mu      sync.RWMutex
+	data    map[string]string
+	missed  error  // set while the last snapshot failed to load
+	encoded []byte // the provider's result, during a load
 }
 
 // operation is one change; CopyCat treats it as opaque bytes.
@@ -108,7 +110,12 @@ func (m *hashmap) apply(change []byte) {
 }
 
 func (m *hashmap) load() {
+	m.encoded = nil
 	snapshot, err := m.consume() // may call m.snapshot, so hold no lock
+	own := m.encoded != nil && bytes.Equal(snapshot, m.encoded)
+	if m.encoded = nil; own {
+		return // decoding would only build a second, equal map
+	}
 	data := make(map[string]string)
 	if err == nil && len(snapshot) > 0 {
 		err = json.Unmarshal(snapshot, &data)
@@ -122,11 +129,12 @@ func (m *hashmap) load() {
 	m.data = data
 }
 
-func (m *hashmap) snapshot() ([]byte, error) {
+func (m *hashmap) snapshot() (_ []byte, err error) {
 	if m.missed != nil {
 		return nil, m.missed // never publish an incomplete copy
 	}
-	return json.Marshal(m.data)
+	m.encoded, err = json.Marshal(m.data)
+	return m.encoded, err
 }
 
 func report(err error) {
@@ -204,5 +212,20 @@ func TestGuideMapPassesNoWrongCopyOn(t *testing.T) {
 		if _, err := m.snapshot(); (err == nil) != (snapshot == "{}") {
 			t.Errorf("after %q: %v", snapshot, err)
 		}
+	}
+}
+
+func TestGuideMapDecodesOnlyOthersSnapshots(t *testing.T) {
+	t.Parallel()
+	data := map[string]string{"cat": "asleep"}
+	m := &hashmap{data: data}
+	m.consume = m.snapshot
+	m.load()
+	if data["cat"] = "awake"; m.get("cat") != "awake" || m.encoded != nil {
+		t.Error("the map has decoded or kept its own snapshot")
+	}
+	m.consume = func() ([]byte, error) { return []byte(`{"cat":"asleep"}`), nil }
+	if m.load(); m.get("cat") != "asleep" {
+		t.Error("the map has skipped a snapshot that equals an earlier one of its own")
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"os"
 	"strings"
 
@@ -22,6 +23,7 @@ var journalID = copycat.NamedID("journal")
 
 func main() {
 	cfg := copycat.DefaultConfig()
+	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	path := flag.String("db", "journal.db", "the bbolt file")
 	peers := flag.String("peers", "", "gossip addresses of other nodes, separated by commas")
 	flag.StringVar(&cfg.CopyCatDataDir, "dir", cfg.CopyCatDataDir, "CopyCat's data directory")

@@ -5,13 +5,16 @@ import (
 	"bytes"
 	"fmt"
 	"log"
+	"log/slog"
+	"os"
 
 	"github.com/copycat-replication/copycat"
 )
 
 func main() {
+	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	// A node without peers starts a one-node cluster.
-	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: "copy-cat-db"})
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: "copy-cat-db", Logger: logger})
 	if err != nil {
 		log.Fatal(err)
 	}

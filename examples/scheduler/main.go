@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"log"
+	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
@@ -129,6 +130,7 @@ func enqueueNext(ctx context.Context, plan *kv.Map[time.Time], runs *queue.Queue
 
 func main() {
 	config := copycat.DefaultConfig()
+	config.Logger = slog.Default()
 	if err := config.ParseFlags(flag.CommandLine, os.Args[1:]); err != nil {
 		log.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"maps"
 	"os"
 	"sync"
@@ -69,7 +70,9 @@ func main() {
 	if len(os.Args) > 1 {
 		what = os.Args[1]
 	}
-	cc, err := copycat.NewCopyCat(copycat.DefaultConfig()) // a cluster of one node, in ./copy-cat-db
+	config := copycat.DefaultConfig() // a cluster of one node, in ./copy-cat-db
+	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cc, err := copycat.NewCopyCat(config)
 	if err != nil {
 		log.Fatal(err)
 	}

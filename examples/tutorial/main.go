@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
 	"os"
 	"time"
 
@@ -19,7 +20,8 @@ func main() {
 	dir, err := os.MkdirTemp("", "tutorial")
 	check(err)
 	defer func() { check(os.RemoveAll(dir)) }()
-	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir})
+	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Logger: logger})
 	check(err)
 	defer cc.Shutdown()
 

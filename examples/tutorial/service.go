@@ -106,12 +106,18 @@ func (s *service) routes(cc copycat.CopyCat) http.Handler {
 	mux.Handle("GET /keys/{key}", s)
 	mux.Handle("PUT /keys/{key}", s)
 	mux.Handle("/admin/", admin.Handler(cc))
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mux.ServeHTTP(w, r)
+		if r.Method == http.MethodPut && w.Header().Get("Location") != "" { // an empty redirect looks like success in curl
+			_, _ = io.WriteString(w, "nothing was stored: escape each / in the key as %2F and each . as %2E\n")
+		}
+	})
 }
 
 // serve runs a node and its HTTP server until ctx ends.
 func serve(ctx context.Context, args []string) error {
 	flags, config := flag.NewFlagSet("tutorial", flag.ContinueOnError), copycat.DefaultConfig()
+	config.Logger = slog.Default()
 	address := flags.String("http", "127.0.0.1:8080", "listen on this `address`")
 	create := flags.Bool("create", false, "create the store if the cluster has none")
 	startArchive := archive.RegisterFlags(flags, nil) // or s3.Open, to accept s3:// too

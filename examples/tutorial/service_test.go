@@ -123,3 +123,11 @@ func TestServeArchivesUntilItStops(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRedirectSaysHowToEscapeTheKey(t *testing.T) {
+	w := httptest.NewRecorder()
+	new(service).routes(nil).ServeHTTP(w, httptest.NewRequest(http.MethodPut, "/keys/a//b", nil))
+	if w.Code != http.StatusTemporaryRedirect || !strings.Contains(w.Body.String(), "%2F") {
+		t.Errorf("got %d %q", w.Code, w.Body)
+	}
+}
