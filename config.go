@@ -126,9 +126,9 @@ type Config struct {
 	// Give all nodes the same: a leader goes by its own.
 	ReplaceAfter time.Duration
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a
-	// second, those that it receives, and, while changes are written, those that
-	// it makes, so that they leave bandwidth for changes. The consumer that makes a snapshot
-	// waits until it is stored: 16 s for 1 GB at the default of 64 MiB, which
+	// second, those that it receives, and, while changes are written, those that it stores in the
+	// background, so that they leave bandwidth for changes. A snapshot that the caller of a
+	// SnapshotConsumer waits for is stored at the disk's speed. The default of 64 MiB
 	// is half of a link of 1 Gbit/s. At least 256 KiB. Give all nodes the same: a leader
 	// goes by its own, and asks a slower snapshot producer again while that is still at work.
 	SnapshotBandwidth int64

@@ -128,7 +128,7 @@ type Config struct {
 	// DisableBalancing keeps balancing from moving anything to or from this node, or in the groups that it leads.
 	DisableBalancing bool
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a second,
-	// those that it receives, and, while its log is being written, those that it makes, so
+	// those that it receives, and, while its log is being written, those of its state machines, so
 	// that commits have room beside them. Default 64 MiB: half of a link of 1 Gbit/s.
 	// Negative: no bound.
 	SnapshotBandwidth int64

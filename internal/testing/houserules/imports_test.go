@@ -39,6 +39,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/balance":      {"placement"},
 	"raftgroup/internal/clustertime":  {"../grouplog", "../hostenv", "../wire", "pb/grouppb"},
 	"raftgroup/internal/divergence":   {"pb/grouppb"},
+	"raftgroup/internal/emptypoll":    {"../lazymap"},
 	"raftgroup/internal/export":       {"../grouplog", "../hostenv", "../position", "../raftcodec", "../snapfiles", "../wire", "internal/crypt", "internal/fault", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":     {"../divergence", "../position", "internal/crypt", "pb/grouppb", "placement", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/hostenv":      {"../grouplog", "../lazymap", "../sched", "../wire", "raftgroup/api", "snapshot", "wal"},

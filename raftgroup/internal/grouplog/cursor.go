@@ -203,7 +203,8 @@ func (c *Cursor) interpret(o Outcome, lend bool) Delivery {
 		// A make that failed goes back over its own request, and must not meet
 		// it again: with a provider that always fails that would have no end.
 		// The leader asks anew.
-		if o.OK && o.Session == c.Session && c.Session != 0 && o.Index > c.lastRequest {
+		asked := o.Session == c.Session || o.Poll && c.State.IsLive(c.Session)
+		if o.OK && asked && o.Index > c.lastRequest {
 			c.lastRequest = o.Index
 			return Delivery{Kind: DeliverMake, request: *c.State.Request}
 		}

@@ -73,13 +73,17 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 	case grouplog.KindSnapshotRequest:
 		g.optional.required = g.optional.required || o.Required
-		if o.Index > g.rn.startCommit { // else the file that it asked for may be here, and not named yet
+		if o.Empty != nil {
+			g.tallyRequest(o)
+		}
+		if o.OK && o.Index > g.rn.startCommit { // else the file that it asked for may be here, and not named yet
 			g.snaps.makeRoom(g, g.snaps.held.Size)
 			g.reclaim.onRequest(g, o.Session)
 		}
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
 			g.record.History = historyRecord(g.store.history, o.Index)
+			g.tallySnapshot(o)
 			g.optional.onAnnounced(g, o.Optional)
 			g.snaps.onAnnounced(g, o.Announce, o.Node)
 			g.leader.onAnnounced(g.state, g.now, g.host.SnapshotTimeout)

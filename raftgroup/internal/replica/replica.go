@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -80,6 +81,7 @@ type Replica struct {
 	sessions   sessions
 	timing     *timing // nil until the group or a subscription needs a feature level
 	succession *succession
+	empties    *emptypoll.Tally // nil until a subscriber's snapshot was empty
 
 	*activeState // nil between two steps of a replica that rests, most of the time
 	*leaderState // the same, of one that does not lead

@@ -38,6 +38,7 @@ type Session struct {
 	base             []byte
 	baseReady        bool
 	basing           retry // of the base
+	answering        retry // of an "empty" answer
 }
 
 // NewSession creates a subscription that is not attached, and that nothing serves yet.

@@ -335,6 +335,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 		ss.openSession(g, sub)
 		sub.expireLostLease(g)
 		sub.voteDigests(g)
+		sub.answerPoll(g)
 		if sub.baseReady && !g.state.BaseSet && sub.keys.mayProposeData(g.state) && g.health.mayProposeBase(len(sub.base)) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
 			if err := sub.proposeBase(g); err != nil {

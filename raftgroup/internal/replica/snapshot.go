@@ -58,6 +58,7 @@ type snapshotKeeper struct {
 	offeredState *grouplog.State
 
 	made        snapshot.Ref // by a subscription here, to be announced
+	stateless   bool         // made is empty, and its producer has never shown any state
 	announcedAt time.Time
 	check       *digestCheck // of made
 }
@@ -236,14 +237,20 @@ func (k *snapshotKeeper) offerSnapshot(g *Replica, ref snapshot.Ref, s *grouplog
 func (k *snapshotKeeper) dropMade(g *Replica) {
 	if k.made.Index != 0 {
 		g.files.Unpin(k.made)
-		k.made = snapshot.Ref{}
+		k.made, k.stateless = snapshot.Ref{}, false
 		g.host.retainSnapshots(g)
 	}
 }
 
 // onMade hears of a snapshot that a subscription of this replica has stored.
-func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref) {
+func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref, stateless bool) {
+	hasState := k.made.Index != 0 && !k.stateless
+	if stateless && (hasState || k.made.Index > ref.Index) { // by another subscription here
+		g.files.Unpin(ref)
+		return
+	}
 	k.dropMade(g)
+	k.stateless = stateless
 	k.made, k.announcedAt, k.check = ref, time.Time{}, g.sessions.newDigestCheck(ref)
 	// Without a state the replica waits for another snapshot, and can announce nothing.
 	if g.state == nil || ref.Index <= g.state.Announced.Ref.Index {
@@ -258,6 +265,9 @@ func (k *snapshotKeeper) announce(g *Replica) {
 	if k.made.Index == 0 || g.now.Sub(k.announcedAt) < announceRetry {
 		return
 	}
+	if k.stateless && !k.confirmEmpty(g) {
+		return
+	}
 	switch wait, ok := k.check.verdict(k.made, g.sessions.voterOf(k.made.Maker), g.state, g.lead != raft.None, g.now); {
 	case wait:
 		return
@@ -268,7 +278,7 @@ func (k *snapshotKeeper) announce(g *Replica) {
 	}
 	k.announcedAt = g.now
 	err := g.proposeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{
-		Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:], Optional: g.optional.offer(g, k.made.Size),
+		Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:], Optional: g.optional.offer(g, k.made.Size), Stateless: k.stateless,
 	})
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) {
 		g.log.Warn("snapshot not announced, will try again", "snapshot", k.made.Index, "error", err)

@@ -60,14 +60,25 @@ func (s source) Detach(sub *subscription.Subscription) <-chan struct{} {
 }
 
 func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error {
+	return s.store(at, maker, write, paced, false)
+}
+
+func (s source) StoreStateless(at *grouplog.State, maker uint64, write func(io.Writer) error) error {
+	return s.store(at, maker, write, false, true)
+}
+
+func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced, stateless bool) error {
 	g := s.g
 	ref, err := g.host.Files.WriteSnapshot(g.Dir(), at, maker, write, paced)
+	if errors.Is(err, subscription.ErrNoState) {
+		return err
+	}
 	if err != nil {
 		g.makeRoomAfter(err)
 		g.Post(snapshotFailed{at.Index})
 		return err
 	}
-	g.Post(snapshotMade{ref})
+	g.Post(snapshotMade{ref, stateless})
 	return nil
 }
 
@@ -164,9 +175,12 @@ func (r detachRequest) handle(g *Replica) {
 }
 
 // snapshotMade reports a snapshot that a subscription has stored and pinned.
-type snapshotMade struct{ ref snapshot.Ref }
+type snapshotMade struct {
+	ref       snapshot.Ref
+	stateless bool
+}
 
-func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref) }
+func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref, r.stateless) }
 
 // snapshotFailed reports that the snapshot requested at an index could not be stored.
 type snapshotFailed struct{ request uint64 }

@@ -47,14 +47,13 @@ func (dl *delivery) endOnKeyError(err error) bool {
 	return true
 }
 
-// storeSnapshot is Source.StoreSnapshot with encryption.
-func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) error, paced bool) error {
-	e := r.state.Encryption
-	if e == nil {
-		return g.StoreSnapshot(r.state, r.maker, write, paced)
+// encrypting returns a function that encrypts what write writes, if the structure is encrypted.
+func (s snapshots) encrypting(at *grouplog.State, write func(io.Writer) error) func(io.Writer) error {
+	if at.Encryption == nil {
+		return write
 	}
-	return g.StoreSnapshot(r.state, r.maker, func(file io.Writer) error {
-		w, err := e.Active().NewWriter(file, s.cfg.Keyring, r.state.Index, s.env.ReadRandom)
+	return func(file io.Writer) error {
+		w, err := at.Encryption.Active().NewWriter(file, s.cfg.Keyring, at.Index, s.env.ReadRandom)
 		if err == nil {
 			err = write(w)
 		}
@@ -62,7 +61,7 @@ func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) 
 			err = w.Close()
 		}
 		return err
-	}, paced)
+	}
 }
 
 // plaintext returns the user's bytes of a snapshot, with their size.

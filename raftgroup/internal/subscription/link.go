@@ -27,6 +27,7 @@ type link struct {
 
 	errs      *errorQueue
 	obstacles obstacles
+	evidence  stateEvidence
 
 	group   atomic.Pointer[Source]         // nil until a replica is here; written under Proposals.mu
 	gate    atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay

@@ -136,7 +136,7 @@ func (dl *delivery) makeSnapshot(r *rendezvous) ([]byte, error) {
 		return err
 	}
 	before := g.Applied()
-	err = snapshots{dl.link}.storeSnapshot(g, r, write, !dl.manual)
+	err = snapshots{dl.link}.storeSnapshot(g, r, write, false) // not paced: the consumer waits
 	r.missed = g.Applied() - before
 	if err != nil && dl.env.Ctx.Err() == nil { // after a shutdown, another one is made
 		// Nothing is lost: the log is still there, and the consumer's state is

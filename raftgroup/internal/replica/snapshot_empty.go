@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// This file connects a replica to package emptypoll, which has the rules for empty snapshots.
+
+// emptyTally returns the group's tally. Most groups never need one.
+func (g *Replica) emptyTally() *emptypoll.Tally {
+	if g.empties == nil {
+		g.empties = new(emptypoll.Tally)
+	}
+	return g.empties
+}
+
+// tallyRequest follows an applied request that carries an "empty" answer.
+func (g *Replica) tallyRequest(o *grouplog.Outcome) {
+	t := g.emptyTally()
+	if o.OK {
+		t.Prune(g.state.IsLive)
+		if o.Poll {
+			t.OnPoll(o.Index, g.now)
+		} else {
+			t.OnPass()
+		}
+	}
+	if s := g.state.Sessions.Live[o.Empty.Session]; s != nil {
+		t.OnAnswer(s.ID, s.Node, o.Empty.Index)
+	}
+}
+
+// tallySnapshot follows an applied announcement. The producer's node names the subscribers that returned nothing.
+func (g *Replica) tallySnapshot(o *grouplog.Outcome) {
+	if g.empties == nil && !o.Stateless {
+		return
+	}
+	for _, node := range g.emptyTally().OnSnapshot(o.Announce.Maker, g.snaps.held.Index, o.Stateless) {
+		if o.Node == g.host.Node && o.Index > g.rn.startCommit {
+			g.log.Warn("a subscriber's snapshot was empty while another one has state; "+
+				"a program without a copy should pass a nil provider to SubscribeToDataStructureWith", "subscriber_node", node.String())
+		}
+	}
+}
+
+// confirmEmpty reports whether the empty snapshot that was made here may be announced. Otherwise it asks others.
+func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
+	request := g.state.Request
+	action, next := g.emptyTally().Decide(emptypoll.Facts{
+		Now:        g.now,
+		Index:      k.made.Index,
+		Superseded: request == nil || request.Index != k.made.Index,
+		Others:     g.subscribersBeside(k.made.Maker),
+		LogTooLong: g.health.hasShortage() || !g.tail.mayKeepLog(g, g.state.Announced.Ref.Index),
+	})
+	switch action {
+	case emptypoll.Adopt, emptypoll.Wait:
+	case emptypoll.Discard:
+		k.dropMade(g)
+	case emptypoll.Pass, emptypoll.Poll:
+		if next = cmp.Or(next, k.made.Maker); !g.state.IsLive(next) {
+			k.dropMade(g) // the leader names another producer
+			break
+		}
+		k.announcedAt = g.now
+		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{
+			Session: next, Attempt: request.Attempt, Poll: action == emptypoll.Poll,
+			Empty: &grouppb.EmptyAnswer{Session: k.made.Maker, Index: k.made.Index},
+		})
+	}
+	return action == emptypoll.Adopt
+}
+
+// subscribersBeside lists the other sessions that may have the state: the last producer, and then the oldest first.
+func (g *Replica) subscribersBeside(producer uint64) (others []emptypoll.Subscriber) {
+	nodes := g.host.LiveNodes()
+	for _, s := range g.state.Sessions.Sorted() {
+		if s.ID == producer || s.IsProxy() || g.state.Digests.IsOutvoted(s.ID) {
+			continue
+		}
+		place := len(others)
+		if s.ID == g.state.Announced.Ref.Maker {
+			place = 0
+		}
+		others = slices.Insert(others, place, emptypoll.Subscriber{Session: s.ID, Down: isMissing(s, nodes)})
+	}
+	return others
+}
+
+// answerPoll proposes that the subscription has no state, until the log has that answer.
+func (s *Session) answerPoll(g *Replica) {
+	poll := g.empties.Unanswered(s.prop.Session)
+	if poll <= g.state.Announced.Ref.Index || s.prop.Session == 0 {
+		s.answering = retry{}
+		return
+	}
+	if s.port.WasEmptyAt(poll) && s.answering.take(g.now, openRetry) {
+		answer := &grouppb.EmptyAnswer{Session: s.prop.Session, Index: poll}
+		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Empty: answer})
+	}
+}

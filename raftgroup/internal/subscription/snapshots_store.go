@@ -1,0 +1,69 @@
+package subscription
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+)
+
+// ErrNoState abandons a snapshot file because its producer may have no copy of the state. It is not a failure.
+var ErrNoState = errors.New("the snapshot is empty")
+
+// stateEvidence is what a subscriber's snapshots have shown. See package emptypoll.
+type stateEvidence struct {
+	keepsCopy atomic.Bool   // it has returned bytes after changes, so an empty result is its true state
+	emptyAt   atomic.Uint64 // the last request for which it returned nothing before that
+}
+
+// storeSnapshot stores what write writes, and has it announced. write is called at most once.
+func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) error, paced bool) error {
+	err := g.StoreSnapshot(r.state, r.maker, s.encrypting(r.state, func(file io.Writer) error {
+		to := &watchedWriter{to: file}
+		switch err := write(to); {
+		case err != nil:
+			return err
+		case !to.written && !s.evidence.keepsCopy.Load():
+			return ErrNoState
+		case r.state.Commits > 0:
+			s.evidence.keepsCopy.Store(true)
+		}
+		return nil
+	}), paced)
+	if !errors.Is(err, ErrNoState) {
+		return err
+	}
+	if r.state.Request.Session != r.maker { // a poll, for which the named session stores the file
+		s.evidence.emptyAt.Store(r.state.Index)
+		return nil
+	}
+	return g.StoreStateless(r.state, r.maker, s.encrypting(r.state, func(io.Writer) error { return nil }))
+}
+
+// watchedWriter notes whether any byte was written.
+type watchedWriter struct {
+	to      io.Writer
+	written bool
+}
+
+// Write implements io.Writer.
+func (w *watchedWriter) Write(p []byte) (int, error) {
+	w.written = w.written || len(p) > 0
+	return w.to.Write(p)
+}
+
+// WasEmptyAt reports whether the subscriber had no state at a poll.
+func (p Port) WasEmptyAt(poll uint64) bool {
+	return p.s.evidence.emptyAt.Load() == poll || p.s.delivery.neverReads()
+}
+
+// neverReads reports whether a consumer began without state and has stalled before its first receive.
+// A program that only writes may never read its commit channel.
+func (dl *delivery) neverReads() bool {
+	beganEmpty := dl.providerAsked.Load() && !dl.holdsState.Load()
+	if dl.machine != nil || !beganEmpty {
+		return false
+	}
+	due := dl.outstanding()
+	hasStateToLoad := due != nil && !due.make
+	return !hasStateToLoad && dl.obstacles.slow.Load() != nil && dl.receipt().Received == 0
+}
