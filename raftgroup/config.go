@@ -88,6 +88,7 @@ type Config struct {
 	// followers and cursors that lag a little, and CompactionBytes how far
 	// behind the newest they may lie. Defaults 1,024 and 128 MiB. Beyond 8 MiB and the
 	// snapshot's size, they stay only for a member or subscription that has not passed them.
+	// Unless CompactionTail is set, the log also stays for every subscriber that is at most 4 MiB behind.
 	CompactionTail  uint64
 	CompactionBytes uint64
 	// ReclaimBytes is how much dead data a replica may keep in its log and snapshots before it reclaims

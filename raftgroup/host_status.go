@@ -66,6 +66,8 @@ type Troubles struct {
 	// ClockJumpForward and ClockJumpBack are the sizes of the latest steps, within 15 minutes, that the cluster's
 	// time has made. Log time follows a step forward, and stays ahead after a step back.
 	ClockJumpForward, ClockJumpBack time.Duration
+	// ReplacedChanges counts the changes that running subscribers have missed because they loaded a snapshot instead.
+	ReplacedChanges uint64
 }
 
 // Troubles tells them. It does not wait for the disk.
@@ -77,6 +79,6 @@ func (h *Host) Troubles() Troubles {
 	return Troubles{
 		LogWait: h.env.Clock.Now().Sub(asked), Waiting: len(h.subscribers.allAwaitedLocked()),
 		Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load(), ClockStep: step,
-		ClockJumpForward: jumps.Forward, ClockJumpBack: jumps.Back,
+		ClockJumpForward: jumps.Forward, ClockJumpBack: jumps.Back, ReplacedChanges: h.env.ReplacedChanges.Load(),
 	}
 }

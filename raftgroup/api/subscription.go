@@ -84,4 +84,6 @@ type SubscriptionObstacles struct {
 	ShortDelay map[id.Structure]ShortDelay
 	// Rotation lists those that do receive changes, but whose key rotation waits for other subscribers.
 	Rotation map[id.Structure]error
+	// UnreadErrors lists those that do receive changes, but cannot propose until their error channel is read.
+	UnreadErrors map[id.Structure]error
 }

@@ -91,6 +91,7 @@ const (
 	KeeperStuck            = "keeper_stuck"
 	ProviderFailed         = "provider_failed"
 	SlowConsumer           = "slow_consumer"
+	UnreadErrors           = "unread_errors"
 	SnapshotLoop           = "snapshot_loop"
 	ReadDelayTooShort      = "read_delay_too_short"
 	Diverged               = "diverged"

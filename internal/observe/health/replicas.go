@@ -83,6 +83,7 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 	add(o.NoBase, condition.ProviderFailed, condition.Critical, "fix the provider or Capture: it is called for the initial state, which may be empty")
 	add(o.Provider, condition.ProviderFailed, condition.Warning, "fix the provider, Capture or Restore; without snapshots the log grows")
 	add(o.Slow, condition.SlowConsumer, condition.Warning, "find where the consumer or state machine blocks; a goroutine dump shows it")
+	add(o.UnreadErrors, condition.UnreadErrors, condition.Warning, "read the subscription's error channel, and correct the errors")
 	add(o.Reloading, condition.SnapshotLoop, condition.Critical, "make the subscriber load and apply faster, or lower the write rate")
 	return found
 }

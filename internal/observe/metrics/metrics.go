@@ -161,6 +161,7 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 		{name: "structures_without_replica", help: "Structures whose subscriptions here wait for a replica: they get nothing.", value: float64(troubles.Waiting)},
 		{name: "state_machines_failed", help: "Structures whose state machine has ended its subscription, and to which nobody has subscribed since.", value: float64(troubles.Broken)},
 		{name: "slow_consumers_total", help: "How often a consumer or a state machine has taken nothing for long: its copy falls behind.", value: float64(troubles.SlowConsumers)},
+		{name: "changes_replaced_total", help: "Changes that running subscribers did not receive, because they fell behind and loaded a snapshot.", value: float64(troubles.ReplacedChanges)},
 		{
 			name: "linearizable_reads_total", help: "Read barriers on structures with a read delay: served locally, or after a round trip to the leader.",
 			labels: []string{"served"}, series: seriesOf(map[string]float64{"local": float64(local), "leader": float64(remote)}),

@@ -51,6 +51,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/raftcodec":    {},
 	"raftgroup/internal/readdelay":    {},
 	"raftgroup/internal/rebalance":    {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
+	"raftgroup/internal/retention":    {"../lazymap"},
 	"raftgroup/internal/sched":        {"../lazymap", "raftgroup/api"},
 	"raftgroup/internal/snapfiles":    {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/subscription": {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault/ending", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},

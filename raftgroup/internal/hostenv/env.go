@@ -16,6 +16,8 @@ import (
 type Env struct {
 	Config // with defaults filled in; read-only
 
+	FixedTail bool // CompactionTail is explicit, so no more log stays for lagging readers
+
 	Ctx           context.Context // of calls and fetches: ends when the host closes
 	WorkersDone   chan struct{}   // closed: no worker runs any more
 	Jobs          sched.Jobs
@@ -28,6 +30,7 @@ type Env struct {
 	Stopping      atomic.Bool  // this node is shutting down, and must not become a leader
 
 	LocalReads, RemoteReads atomic.Uint64 // read barriers under a read delay, without and with a round trip
+	ReplacedChanges         atomic.Uint64 // that running subscribers have missed by loading a snapshot
 
 	cancel       context.CancelFunc
 	peerWarnings peerWarnings               // of nodes whose messages are refused
@@ -45,7 +48,7 @@ type Env struct {
 
 // New fills in the defaults of cfg. It starts no goroutine.
 func New(cfg Config) *Env {
-	e := &Env{Config: WithDefaults(cfg), WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
+	e := &Env{Config: WithDefaults(cfg), FixedTail: cfg.CompactionTail != 0, WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
 	e.Proposals = budget.New(e.MaxPending)
 	if e.Tasks == nil {
 		e.Tasks = api.GoTasks{WaitGroup: &e.running}

@@ -71,6 +71,9 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if o.OK {
 			g.sessions.onSessionEnd(g, o.Session)
 		}
+		if o.OK && o.Kind == grouplog.KindSessionExpire {
+			g.laggards.remote.OnExpired(o.Index, g.now)
+		}
 	case grouplog.KindSnapshotRequest:
 		g.optional.required = g.optional.required || o.Required
 		if o.Empty != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -97,7 +98,8 @@ func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	if short > to {
 		to = max(to, min(short, slowestReader(g)))
 	}
-	return t.markAt(g, t.neededByJoiners(g, g.optional.neededForFallback(g, to)))
+	g.laggards.purged = g.snaps.held.Size-ref.Size > max(ref.Size, retention.LagBytes)
+	return t.markAt(g, t.neededByJoiners(g, g.laggards.keep(g, g.optional.neededForFallback(g, to))))
 }
 
 // slowestReader returns the index that all subscriptions here have passed, and on a leader all members too.

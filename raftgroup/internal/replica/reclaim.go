@@ -72,12 +72,17 @@ func (r *reclaimer) step(g *Replica, ticked bool) {
 	if ticked && r.commits != g.state.Commits {
 		r.commits, r.committedAt = g.state.Commits, g.now
 	}
-	if g.store.trim != trimDone && (!g.now.Before(r.trimAt) || g.store.trim == trimDue && ticked && g.now.Sub(r.committedAt) >= settleTime) {
+	if r.isTrimDue(g, ticked) {
 		r.trim(g)
 	}
 	if g.health.mayWrite() && (ticked || r.commits == g.state.Commits) { // in a busy group, only with ticks
 		r.requestSnapshot(g)
 	}
+}
+
+func (r *reclaimer) isTrimDue(g *Replica, ticked bool) bool {
+	settled := g.store.trim == trimDue && ticked && g.now.Sub(r.committedAt) >= settleTime
+	return g.store.trim != trimDone && (settled || !g.now.Before(r.trimAt))
 }
 
 // isPending reports whether there is something to do before the group quiesces.
@@ -245,6 +250,9 @@ func (r *reclaimer) onAdopted(g *Replica) {
 	}
 }
 
+// trimNow has this step trim the log.
+func (g *Replica) trimNow() { g.store.trim, g.reclaim.trimAt = trimDue, g.now }
+
 // tailBytes is how much log is worth keeping before a snapshot of a size, for members that lag.
 func tailBytes(slack, snapshotSize int64) uint64 { return uint64(max(slack, snapshotSize/4)) }
 
@@ -263,10 +271,15 @@ func (r *reclaimer) trim(g *Replica) {
 	if err != nil || serr != nil {
 		return
 	}
-	if want = g.optional.neededForFallback(g, want); want < first {
+	if g.laggards.holding { // the compaction that came with the snapshot is not complete
+		want = max(want, k.held.Index-min(k.held.Index, g.host.CompactionTail))
+	}
+	want = g.optional.neededForFallback(g, want)
+	allowed := g.laggards.keep(g, want)
+	if want < first {
 		return
 	}
-	mark := g.tail.markAt(g, neededByReaders(g, want, first))
+	mark := g.tail.markAt(g, neededByReaders(g, allowed, first))
 	if mark == nil || mark.Index < want {
 		g.store.trim, r.trimAt = trimBlocked, g.now.Add(settleTime)
 	}
@@ -276,6 +289,7 @@ func (r *reclaimer) trim(g *Replica) {
 // compactAt drops the log up to a mark, which may be nil.
 func (g *Replica) compactAt(mark *wal.Mark) {
 	if mark != nil {
+		g.wakeLeader()
 		g.disk.write(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID, Compact: mark}}})
 	}
 }

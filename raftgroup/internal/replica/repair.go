@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -391,7 +392,7 @@ func (retireToRestart) serve(g *Replica, reply func(struct{}, error)) {
 }
 
 // maxBackfill bounds the entries that are kept for a delivery meanwhile.
-const maxBackfill = 4 << 20
+const maxBackfill = retention.LagBytes
 
 // fetchRange asks the other replicas for the committed entries from first up to but
 // without end: all of them, or none. The entry before first is of a term.
@@ -410,9 +411,9 @@ func (h *Runtime) fetchRange(g *Replica, first, end, term uint64) ([]*raftpb.Ent
 // errLargeGap says that a backfill would be more than maxBackfill.
 var errLargeGap = errors.New("too many bytes are missing")
 
-// fetchRangeFrom is fetchRange from one node, which has the time of one call for it.
+// fetchRangeFrom is fetchRange from one node, which has the time of one call for each MiB.
 func (h *Runtime) fetchRangeFrom(node id.Node, key *id.Group, first, end, term uint64) (got []*raftpb.Entry, err error) {
-	ctx, cancel := h.Tasks.Within(h.Ctx, h.CallTimeout)
+	ctx, cancel := h.Tasks.Within(h.Ctx, (maxBackfill>>20)*h.CallTimeout)
 	defer cancel()
 	for next, bytes := first, 0; next < end; next = first + uint64(len(got)) {
 		resp, err := h.askEntries(ctx, h.CallTimeout, node, key, next)

@@ -75,8 +75,9 @@ type Replica struct {
 	lastIndex uint64            // handed to the log store
 	hardState *raftpb.HardState // newest, perhaps not submitted
 
-	disk appender
-	tail tail // of the log, in bytes
+	disk     appender
+	tail     tail // of the log, in bytes
+	laggards laggards
 
 	sessions   sessions
 	timing     *timing // nil until the group or a subscription needs a feature level

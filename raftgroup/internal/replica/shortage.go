@@ -30,6 +30,7 @@ func (g *Replica) followShortage(ticked bool) {
 		return
 	}
 	g.optional.takeNewest(g) // a member with a full disk may need it from this replica
+	lagReview{}.handle(g)
 	if h.takeNotice(g.now) {
 		g.sendDiskNotices()
 	}

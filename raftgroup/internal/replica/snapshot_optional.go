@@ -173,11 +173,9 @@ func (o *optionalSnapshots) takeNewest(g *Replica) {
 	if newest := g.state.Announced; newest.Ref.Index > max(g.snaps.held.Index, g.snaps.adopting.Index) {
 		g.snaps.onAnnounced(g, newest.Ref, newest.Node)
 	} else {
-		g.store.trim, g.reclaim.trimAt = trimDue, g.now
+		g.trimNow()
 	}
-	if g.quietness.quiet && !g.isLeader() { // or this replica would wait for heartbeats in vain
-		g.tellReplica(id.Replica(g.lead), encodeQuiet(grouppb.Quiet_WAKE, 0, 0))
-	}
+	g.wakeLeader()
 }
 
 // spaceForLog is the free space that a node needs to keep a long log beside a snapshot of a size. Other groups may
@@ -204,9 +202,13 @@ func (g *Replica) keepLongLog() bool {
 // spaceLow says that the node can no longer afford long logs.
 type spaceLow struct{}
 
-func (spaceLow) handle(g *Replica) { g.optional.takeNewest(g) }
+func (spaceLow) handle(g *Replica) {
+	g.optional.takeNewest(g)
+	lagReview{}.handle(g)
+}
 
-// longLogs are a node's replicas that keep the log before an optional snapshot. It is safe for concurrent use.
+// longLogs are a node's replicas that keep extra log, before an optional snapshot or for lagging readers.
+// It is safe for concurrent use.
 type longLogs struct {
 	replicas sched.Alarms[*Replica] // the times do not matter: all are taken together
 	need     atomic.Uint64          // the most free space that any of them needs; 0: there is none

@@ -5,7 +5,7 @@ import "go.etcd.io/raft/v3/raftpb"
 // A subscription whose replica is taken away by healing gets another one, whose
 // log begins behind the snapshot that it was seeded with. A snapshot that was made
 // meanwhile may be a little newer than the place where the delivery stands. The
-// other replicas keep the entries before it for a while (Config.CompactionTail):
+// other replicas keep the entries before it for a while (package retention):
 // so those in between are asked for, and the consumer need not load.
 
 // backfill is a stretch of the log on its way from other replicas.
@@ -19,7 +19,10 @@ type backfill struct {
 func (d *deliverer) startBackfill() *backfill {
 	g, env, at := d.group, d.delivery.env, d.cursor.State
 	first, err := g.FirstIndex()
-	if err != nil || first <= at.Index+1 || first-at.Index-1 > env.CompactionTail {
+	if err != nil || first <= at.Index+1 {
+		return nil
+	}
+	if env.FixedTail && first-at.Index-1 > env.CompactionTail {
 		return nil
 	}
 	b, from, term := &backfill{done: make(chan struct{})}, at.Index+1, at.Term

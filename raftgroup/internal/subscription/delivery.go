@@ -58,6 +58,7 @@ func (d *deliverer) poll() step {
 			return d.end()
 		}
 		if d.rendezvous.rewind != nil {
+			d.noteReplaced(d.rendezvous.rewind)
 			d.seek(d.rendezvous.rewind) // delivery follows what the consumer has got
 		}
 		d.aloneUpTo = d.index() + 2*d.rendezvous.missed
@@ -221,6 +222,22 @@ func (d *deliverer) jump(g Source, start bool) step {
 	dl.catchingUpFrom.Store(at.State.Index)
 	dl.obstacles.loads.Add(1)
 	return d.beginRendezvous(&rendezvous{newest: true, rewind: at.State})
+}
+
+// noteReplaced logs and counts the changes that a running subscriber has missed by loading a snapshot.
+func (d *deliverer) noteReplaced(loaded *grouplog.State) {
+	dl, before := d.delivery, d.cursor.State
+	isProxy := dl.machine != nil && dl.machine.proxy
+	if before == nil || loaded.Commits <= before.Commits || isProxy {
+		return
+	}
+	if dl.cfg.Passive { // the catalog, which no program reads
+		return
+	}
+	missed := loaded.Commits - before.Commits
+	dl.env.ReplacedChanges.Add(missed)
+	dl.env.Logger.Warn("a snapshot has replaced changes for a subscriber that fell behind",
+		"structure", dl.cfg.Structure.String(), "changes", missed, "first", before.Commits+1)
 }
 
 // seek puts the cursor behind another entry.

@@ -34,6 +34,9 @@ type errorQueue struct {
 	dropped atomic.Uint64 // errors that nobody got to see
 	taken   atomic.Uint64 // errors that have waited for room in out, and have got it
 
+	blockedAt atomic.Pointer[error] // the error that waits for room in out; nil: none
+	unread    atomic.Int64          // errors about proposals that are not handed over yet
+
 	mu        sync.Mutex
 	proposals []proposalErr
 	ends      []error // at most two
@@ -64,6 +67,7 @@ func (q *errorQueue) channel() chan error {
 
 // proposal queues an error about a proposal; read is called when it is handed over.
 func (q *errorQueue) proposal(err error, read func()) {
+	q.unread.Add(1)
 	q.mu.Lock()
 	q.proposals = append(q.proposals, proposalErr{err, read})
 	q.mu.Unlock()
@@ -160,6 +164,7 @@ func (q *errorQueue) run() {
 		select {
 		case q.out <- e.err: // as long as there is room, whoever reads
 		default:
+			q.blockedAt.Store(new(e.err))
 			select {
 			case <-lenient:
 				q.dropped.Add(1)
@@ -169,8 +174,10 @@ func (q *errorQueue) run() {
 				q.dropped.Add(1)
 				return
 			}
+			q.blockedAt.Store(nil)
 		}
 		if e.read != nil {
+			q.unread.Add(-1)
 			e.read()
 		}
 	}

@@ -55,6 +55,9 @@ func (s *Subscription) AddObstacles(o *api.SubscriptionObstacles) {
 	if err := s.obstacles.slow.Load(); err != nil {
 		lazymap.Put(&o.Slow, s.cfg.Structure, *err)
 	}
+	if next := s.errs.blockedAt.Load(); next != nil && s.errs.unread.Load() > 0 && s.proposals.windowBytes.queued.Load() > 0 {
+		lazymap.Put(&o.UnreadErrors, s.cfg.Structure, fmt.Errorf("proposals wait until the error channel is read; it is blocked at: %w", s.forStatus(*next)))
+	}
 	if loads := s.obstacles.loads.Load(); loads >= reloadLoop {
 		lazymap.Put(&o.Reloading, s.cfg.Structure, fmt.Errorf("%w: %d snapshot loads without catching up with the log", api.ErrSlowConsumer, loads))
 	}

@@ -1,0 +1,124 @@
+package replica
+
+import (
+	"sort"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
+)
+
+const (
+	// testSnapshotEntries is the SnapshotEntries up to which no log stays for other nodes. Tests set so low a value
+	// to see snapshots loaded.
+	testSnapshotEntries = 100
+	// lagUnit is how exactly the log for lagging readers is measured.
+	lagUnit = 256 << 10
+)
+
+// laggards keeps the log for readers that are a little behind, so that no snapshot replaces their changes.
+type laggards struct {
+	remote  retention.Remote
+	holding bool // the last compaction has left log for them
+	purged  bool // the held snapshot is much smaller than the one before
+}
+
+// keep lowers a compaction index for those readers, as far as the node can afford it.
+func (l *laggards) keep(g *Replica, index uint64) uint64 {
+	log, ok := g.host.Log.(spaceLog)
+	if !ok || g.host.FixedTail {
+		return index
+	}
+	kept := index
+	if horizon, err := log.TailStart(g.localID, g.state.Index, retention.LagBytes); err == nil && horizon < index {
+		readers, until := l.readers(g, horizon)
+		kept = readers.Keep(index, func(from, limit uint64) bool {
+			return g.keepLongLog() && g.host.lagBudget.Reserve(g.localID, logBetween(log, g.localID, from, index), limit)
+		})
+		g.host.lagReviews.Set(g, until)
+	}
+	if l.holding = kept < index; !l.holding {
+		l.release(g)
+	}
+	return kept
+}
+
+func (l *laggards) release(g *Replica) {
+	g.host.lagBudget.Release(g.localID)
+	g.host.lagReviews.Set(g, time.Time{})
+}
+
+// readers returns the readers of the log, and when time alone changes them.
+func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, until time.Time) {
+	readers = retention.Lag{Horizon: horizon, Unknown: retention.Nobody}
+	for _, s := range g.sessions.subs {
+		if s.started && !s.IsProxy() {
+			readers.Known = append(readers.Known, s.port.Delivered())
+		}
+	}
+	if g.state.Options.SnapshotEntries <= testSnapshotEntries {
+		return readers, until
+	}
+	matches := map[id.Node]uint64{g.host.Node: g.state.Index}
+	if g.isLeader() {
+		for member, match := range g.rn.matches() {
+			matches[g.state.Members[member]] = max(matches[g.state.Members[member]], match)
+		}
+	}
+	anyUnknown := false
+	for _, s := range g.state.Sessions.Live {
+		switch match := matches[s.Node]; {
+		case s.IsProxy():
+		case match == 0: // a new leader knows nothing of a member that is cut off
+			anyUnknown = true
+		default:
+			readers.Known = append(readers.Known, match)
+		}
+	}
+	if !l.purged {
+		readers.Unknown, until = l.remote.Unknown(anyUnknown, horizon, g.now)
+	}
+	return readers, until
+}
+
+// logBetween returns the size of the entries after from and up to last, rounded up. It is at most LagBytes.
+func logBetween(log spaceLog, group, from, last uint64) uint64 {
+	return lagUnit * uint64(sort.Search(retention.LagBytes/lagUnit, func(units int) bool {
+		start, err := log.TailStart(group, last, uint64(units)*lagUnit)
+		return err == nil && start <= from
+	}))
+}
+
+// onQuiescing follows an offer to quiesce at an index. A leader makes one when every live member has the whole log.
+func (l *laggards) onQuiescing(g *Replica, index uint64) {
+	if !l.holding {
+		return
+	}
+	for _, s := range g.state.Sessions.Live {
+		if _, member := g.state.ReplicaOn(s.Node); !member || !isLive(s.Node, g.host.LiveNodes()) {
+			return
+		}
+	}
+	if l.remote.OnAllCurrent(index, g.now) {
+		g.trimNow()
+	}
+}
+
+// lagReview has a replica check whether it still keeps log for lagging readers.
+type lagReview struct{}
+
+func (lagReview) handle(g *Replica) {
+	if g.laggards.holding && g.isRunning() {
+		g.trimNow()
+		g.wakeLeader()
+		g.quietness.wakeUp(g, id.Node{}) // the next offer to quiesce says whether all are current
+	}
+}
+
+// wakeLeader precedes work that wakes a quiesced follower, which would otherwise wait for heartbeats in vain.
+func (g *Replica) wakeLeader() {
+	if g.quietness.quiet && !g.isLeader() {
+		g.tellReplica(id.Replica(g.lead), encodeQuiet(grouppb.Quiet_WAKE, 0, 0))
+	}
+}
