@@ -67,6 +67,7 @@ func (a *api) serveStatus(context.Context, struct{}) (nodestatus.Status, error) 
 		peer, _ := id.ParseNode(o.NodeID) // it was printed from one
 		silent[o.NodeID] = o.Alive && monitor.Silent(peer)
 		s.Nodes[i].Silent = silent[o.NodeID]
+		s.Nodes[i].LacksBBR = a.node.LacksBBR(peer)
 	}
 	for _, g := range s.Structures {
 		for i, m := range g.Members {

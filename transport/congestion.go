@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // Neither of Linux's congestion controls suits every WAN connection.
@@ -37,6 +39,10 @@ const (
 	// Traffic is even if no round trip has more than evenPeak times the mean packets, and the mean exceeds what BBR
 	// sends during its pause.
 	evenPeak, pausePackets = 3, 4
+
+	// After the host has refused BBR, a connection waits for refusalPause before it asks again, since the operator
+	// may load the module at any time. LacksBBR reports a refusal for refusalMemory.
+	refusalPause, refusalMemory = time.Minute, 10 * time.Minute
 )
 
 // tcpSample is the kernel's view of a connection.
@@ -63,8 +69,9 @@ func (s *tcpSample) waitsForWindow() bool {
 // socket is the TCP connection that a congestion controls.
 type socket interface {
 	sample() (_ tcpSample, ok bool)
-	// useBBR replaces a stock algorithm, and returns its name. Otherwise it returns "".
-	useBBR() (replaced string)
+	// useBBR replaces a stock algorithm, and returns its name. It returns "" for another algorithm, and an
+	// error if the host refuses BBR.
+	useBBR() (replaced string, _ error)
 	useAlgorithm(name string)
 }
 
@@ -78,6 +85,7 @@ type congestion struct {
 	bursts    bursts
 	losses    losses
 	resumedAt time.Time // when it took over from BBR
+	refusedAt time.Time // when the host last refused BBR
 
 	// While BBR runs.
 	replaced string // the stock algorithm; empty: it runs itself
@@ -113,8 +121,15 @@ func (c *congestion) sampleLocked(to socket, now time.Time) {
 	if forgetful := c.bursts.observe(s, now); !lossy && !forgetful {
 		return
 	}
-	c.replaced = to.useBBR()
-	c.settled = c.replaced == ""
+	if now.Sub(c.refusedAt) < refusalPause {
+		return
+	}
+	replaced, err := to.useBBR()
+	if err != nil {
+		c.refusedAt = now
+		return
+	}
+	c.replaced, c.settled = replaced, replaced == ""
 	if now.Sub(c.resumedAt) > maxCalm {
 		c.calm = 0
 	}
@@ -222,20 +237,42 @@ func (c *conn) outermost() *conn {
 
 func (c *conn) useAlgorithm(name string) { _ = setAlgorithm(c.outermost().raw, name) } // the socket has had it before
 
-// useBBR logs once if the host refuses BBR.
-func (c *conn) useBBR() (replaced string) {
+// useBBR records a refusal for LacksBBR, and logs the first.
+func (c *conn) useBBR() (replaced string, _ error) {
 	raw := c.outermost().raw
 	if replaced = algorithmOf(raw); replaced != "cubic" && replaced != "reno" {
-		return ""
+		return "", nil
 	}
 	err := setAlgorithm(raw, "bbr")
+	c.t.noteBBR(c.remote.node, err != nil)
 	if err == nil {
-		return replaced
+		return replaced, nil
 	}
 	c.t.lacksBBR.Do(func() {
 		c.t.cfg.Logger.Warn("large writes to a distant node wait for TCP's congestion window, and BBR is not available",
 			"remote", raw.RemoteAddr(), "error", err,
 			"remedy", "run modprobe tcp_bbr and allow bbr in net.ipv4.tcp_allowed_congestion_control, or set net.ipv4.tcp_slow_start_after_idle=0")
 	})
-	return ""
+	return "", err
+}
+
+func (t *Transport) noteBBR(node id.Node, refused bool) {
+	switch p := t.findPeer(node); {
+	case p == nil:
+	case refused:
+		p.bbrRefusedAt.Store(new(time.Now()))
+	default:
+		p.bbrRefusedAt.Store(nil)
+	}
+}
+
+// LacksBBR reports whether, in the last ten minutes, writes to a node waited for TCP's congestion window and this
+// host refused to switch their connection to BBR.
+func (t *Transport) LacksBBR(node id.Node) bool {
+	p := t.findPeer(node)
+	if p == nil {
+		return false
+	}
+	at := p.bbrRefusedAt.Load()
+	return at != nil && time.Since(*at) < refusalMemory
 }

@@ -2,11 +2,15 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // A script has one character per sample: . clean, l a loss, q a loss behind a full queue, r more retransmissions for the
@@ -43,6 +47,8 @@ type slowStart struct {
 	congestion
 	now       time.Time
 	keeps     bool // net.ipv4.tcp_slow_start_after_idle is 0
+	lacksBBR  bool
+	refusals  int
 	algorithm string
 	state     tcpSample
 	wroteAt   time.Time
@@ -56,9 +62,13 @@ func newSlowStart(keeps bool) *slowStart {
 func (s *slowStart) sample() (tcpSample, bool) { return s.state, true }
 func (s *slowStart) useAlgorithm(name string)  { s.algorithm = name }
 
-func (s *slowStart) useBBR() (replaced string) {
+func (s *slowStart) useBBR() (replaced string, _ error) {
+	if s.lacksBBR {
+		s.refusals++
+		return "", errors.ErrUnsupported
+	}
 	replaced, s.algorithm = s.algorithm, "bbr"
-	return replaced
+	return replaced, nil
 }
 
 // write writes so many bytes after each pause, for d.
@@ -103,6 +113,39 @@ func TestAlgorithmFollowsTheTraffic(t *testing.T) {
 		s.write(size, 2*time.Second, time.Minute)
 		want(s, "cubic", "large writes on a host that keeps its windows")
 	}
+}
+
+func TestBBRIsUsedOnceItsModuleIsLoaded(t *testing.T) {
+	t.Parallel()
+	s := newSlowStart(false)
+	s.lacksBBR = true
+	if s.write(256<<10, 2*time.Second, 3*refusalPause); s.refusals != 3 {
+		t.Errorf("the host was asked %d times in three pauses", s.refusals)
+	}
+	s.lacksBBR = false
+	if s.write(256<<10, 2*time.Second, refusalPause); s.algorithm != "bbr" {
+		t.Errorf("the connection stays with %s", s.algorithm)
+	}
+}
+
+func TestLackOfBBREnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var tr Transport
+		far, near, unknown := nodeID(1), nodeID(2), nodeID(3)
+		tr.peers.Store(&map[id.Node]*peer{far: {}, near: {}})
+		for cause, end := range map[string]func(){
+			"BBR is granted": func() { tr.noteBBR(far, false) },
+			"no write waits": func() { time.Sleep(refusalMemory) },
+		} {
+			if tr.noteBBR(far, true); !tr.LacksBBR(far) || tr.LacksBBR(near) || tr.LacksBBR(unknown) {
+				t.Error("the refusal is not reported for its link alone")
+			}
+			if end(); tr.LacksBBR(far) {
+				t.Errorf("the refusal is still reported although %s", cause)
+			}
+		}
+	})
 }
 
 func TestEveryKindOfConnectionIsSampled(t *testing.T) {

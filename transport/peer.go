@@ -26,7 +26,8 @@ type peer struct {
 	rtt  atomic.Int64 // nanoseconds, smoothed; zero: never measured
 	used atomic.Int64 // when it was last looked up to be used, or lost a connection; Unix nanoseconds
 
-	distance distance
+	distance     distance
+	bbrRefusedAt atomic.Pointer[time.Time] // see Transport.LacksBBR
 
 	nameless atomic.Bool // its name could not be looked up, or did not lead to it: it is dialed at Config.LastSeen until that fails
 	delays   atomic.Bool // see Transport.Delays

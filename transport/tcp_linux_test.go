@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
@@ -95,11 +96,15 @@ func TestBBRWhereAllowed(t *testing.T) {
 	if _, ok := relayed.sample(); !ok {
 		t.Error("no sample through a relay")
 	}
-	replaced := relayed.useBBR()
+	relayed.t.peers.Store(&map[id.Node]*peer{relayed.remote.node: {}})
+	replaced, err := relayed.useBBR()
+	if lacks := relayed.t.LacksBBR(relayed.remote.node); lacks != (want != "bbr") || lacks != (err != nil) {
+		t.Errorf("LacksBBR is %t with %s, after error %v", lacks, want, err)
+	}
 	if got = algorithmOf(c); got != want || (replaced == "reno") != (want == "bbr") {
 		t.Errorf("congestion control %q in place of %q; want %q", got, replaced, want)
 	}
-	if again := relayed.useBBR(); again != "" {
+	if again, _ := relayed.useBBR(); again != "" {
 		t.Errorf("%q is replaced although BBR runs or is refused", again)
 	}
 	if relayed.useAlgorithm("reno"); algorithmOf(c) != "reno" {

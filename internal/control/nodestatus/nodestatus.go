@@ -120,6 +120,8 @@ type Node struct {
 	Level *uint32 `json:"feature_level,omitempty"`
 	// Silent: it answers on neither port, although gossip has not declared it dead yet.
 	Silent bool `json:"silent,omitempty"`
+	// LacksBBR: writes to it wait for TCP's congestion window, and the reporting node's host refuses BBR.
+	LacksBBR bool `json:"lacks_bbr,omitempty"`
 }
 
 // Structure is the node's replica of one data structure.

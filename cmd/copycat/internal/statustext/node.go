@@ -38,6 +38,7 @@ func printNode(out *display.Printer, all statusWithKeys, view clusterstatus.Clus
 	if s.Starting != "" {
 		out.Row("starting", s.Starting)
 	}
+	printSlowLinks(out, s, labels)
 	if verbose {
 		printFeatures(out, &all.Keys, view, verbose)
 		printEveryCondition(out, view.Conditions, labels)
@@ -75,6 +76,19 @@ func printIdentity(out *display.Printer, s nodestatus.Status, labels nodeLabels)
 	}
 	if s.Leaving && s.LeaveWaits != "" {
 		out.Row("leaving", labels.shorten(s.LeaveWaits))
+	}
+}
+
+// printSlowLinks names the peers whose links need BBR and lack it. That is advice and no condition: the cluster is healthy.
+func printSlowLinks(out *display.Printer, s nodestatus.Status, labels nodeLabels) {
+	var peers []string
+	for _, n := range s.Nodes {
+		if n.LacksBBR {
+			peers = append(peers, labels.of(n.NodeID))
+		}
+	}
+	if len(peers) > 0 {
+		out.Row("tcp", "writes to "+someOf(peers)+" wait for TCP's congestion window, and BBR is not available; run modprobe tcp_bbr on this node's host")
 	}
 }
 
