@@ -18,6 +18,10 @@ x-node: &node
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
+  # Keeps TCP's window across pauses. It applies to the container alone, and needs no privilege since Linux 4.15.
+  # On an older kernel or with network_mode: host, remove it and set it on the host.
+  sysctls:
+    net.ipv4.tcp_slow_start_after_idle: "0"
   # Healthy means that the node can be stopped safely. Compose restarts no unhealthy container.
   healthcheck:
     test: [CMD, copycat, wait, -timeout, 5s]
