@@ -33,6 +33,8 @@ type Config struct {
 	SSH   string // a shell command, which gets the destination and the remote command as arguments
 	Dir   string // on the hosts; empty: DefaultDir
 	Ports agent.Ports
+
+	options []string // go before the destination; set by Open
 }
 
 // Host is one value of -host.

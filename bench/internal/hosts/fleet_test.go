@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -76,5 +77,55 @@ func TestSession(t *testing.T) {
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
+func TestOnlyOpenSSHGetsOptions(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("ssh"); err != nil {
+		t.Skip(err)
+	}
+	for command, want := range map[string]bool{
+		`ssh -F /dev/null`:                                             true,
+		`sh -c 'ssh -F /dev/null "$@"' wrapper`:                        true,
+		`sh -c 'ssh -F /dev/null "$1" "$2"' wrapper`:                   false,
+		`sh -c 'to=$1; shift; ssh -F /dev/null "me@$to" "$@"' wrapper`: false,
+		`echo`: false,
+	} {
+		c := Config{SSH: command, Hosts: []Host{{Destination: "127.0.0.1"}}}
+		if got := c.acceptedOptions(t.Context()); (got != nil) != want {
+			t.Errorf("%s gets the options %q", command, got)
+		}
+	}
+}
+
+func TestNoexecDirectoryNamesTheFlag(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	c := &Config{SSH: `unshare -rm sh -c 'mount -n -t tmpfs -o noexec none "$0" && exec sh -c "$2"' ` + dir, Dir: dir}
+	if err := c.add("berlin=127.0.0.1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.command(t.Context(), &c.Hosts[0], "true").Run(); err != nil {
+		t.Skipf("needs a mount namespace: %v", err)
+	}
+	_, err := Open(t.Context(), c, func(context.Context, string, string, string) (string, error) { return exec.LookPath("true") }, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "with -dir") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSurveyNamesHostsThatLackBBR(t *testing.T) {
+	t.Parallel()
+	host := func(center, allowed string) HostFacts {
+		return HostFacts{Name: center + "-1", Center: center, Facts: agent.Facts{TCP: map[string]string{allowedAlgorithms: allowed}}}
+	}
+	s := Survey{
+		Hosts: []HostFacts{host("a", "reno cubic bbr"), host("b", "reno cubic"), host("near", "reno cubic"), host("mac", "")},
+		Links: []Link{{From: "a", To: "b", RoundTrip: distant}, {From: "a", To: "near", RoundTrip: distant / 2}, {From: "a", To: "mac", RoundTrip: distant}},
+	}
+	var out strings.Builder
+	if err := s.Write(&out); err != nil || !strings.Contains(out.String(), "BBR is not available on b-1. ") {
+		t.Errorf("%v:\n%s", err, &out)
 	}
 }

@@ -21,7 +21,30 @@ const loginTimeout = 20 * time.Second
 // command runs a script on a host. The script must be one line without single quotes or backslashes, and with
 // a space after each exclamation mark, so that every login shell passes it to sh unchanged.
 func (c *Config) command(ctx context.Context, h *Host, script string) *exec.Cmd {
-	return exec.CommandContext(ctx, "sh", "-c", "exec "+c.SSH+` "$@"`, "ssh", h.Destination, "sh -c '"+script+"'")
+	return c.ssh(ctx, c.options, h.Destination, "sh -c '"+script+"'")
+}
+
+func (c *Config) ssh(ctx context.Context, options []string, args ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, "sh", slices.Concat([]string{"-c", "exec " + c.SSH + ` "$@"`, "ssh"}, options, args)...)
+}
+
+// batchOptions switch off the parts of a configuration that are meant for interactive logins, as scp does.
+var batchOptions = []string{"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "PermitLocalCommand=no"}
+
+// acceptedOptions returns batchOptions if the command passes them to OpenSSH, and nil for any other wrapper.
+// With -G, OpenSSH prints its settings and does not connect.
+func (c *Config) acceptedOptions(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout/4)
+	defer cancel()
+	cmd := c.ssh(ctx, batchOptions, "-G", c.Hosts[0].Destination)
+	cmd.WaitDelay = time.Second
+	out, _ := cmd.Output() // the login reports a command that does not work
+	settings := strings.Split(string(out), "\n")
+	noTerminal := slices.Contains(settings, "requesttty false") || slices.Contains(settings, "requesttty no")
+	if noTerminal && slices.Contains(settings, "clearallforwardings yes") {
+		return batchOptions
+	}
+	return nil
 }
 
 // platform names a host's system and architecture as Go does.

@@ -20,5 +20,6 @@ while kill -0 "$copy" 2>/dev/null; do
 done;
 wait "$copy"; status=$?; copy=;
 [ "$status" = 0 ] && [ $(wc -c <"$work/bench") -eq "$size" ] && chmod u+x "$work/bench" || exit 1;
+[ -x "$work/bench" ] || { echo "programs cannot run in $PWD, which may be mounted noexec: choose another directory with -dir" >&2; exit 1; };
 
 cd "$work" && COPYCAT_BENCH_NODE=agent ./bench

@@ -129,5 +129,28 @@ func (s *Survey) Write(w io.Writer) error {
 		}
 	}
 	row()
+	if lacking := s.lackingBBR(); len(lacking) > 0 {
+		row("BBR is not available on " + strings.Join(lacking, ", ") + ". Lossy links and occasional changes over 14 KB need it: run modprobe tcp_bbr there.")
+		row()
+	}
 	return t.Flush()
+}
+
+const (
+	allowedAlgorithms = "net.ipv4.tcp_allowed_congestion_control"
+	// distant is the round trip from which CopyCat uses BBR.
+	distant = 5 * time.Millisecond
+)
+
+// lackingBBR names the Linux hosts that have a distant link, and refuse BBR to a process without root.
+func (s *Survey) lackingBBR() (names []string) {
+	for _, h := range s.Hosts {
+		allowed := strings.Fields(h.TCP[allowedAlgorithms])
+		refuses := len(allowed) > 0 && !slices.Contains(allowed, "bbr")
+		isDistant := func(l Link) bool { return l.RoundTrip >= distant && (l.From == h.Center || l.To == h.Center) }
+		if refuses && slices.ContainsFunc(s.Links, isDistant) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
 }

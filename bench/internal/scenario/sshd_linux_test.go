@@ -100,6 +100,7 @@ func (n *sshNetwork) configure(t *testing.T) {
 		"sshd_config": "AddressFamily inet\nHostKey DIR/host_key\nAuthorizedKeysFile DIR/user_key.pub\nAllowUsers " + testUser +
 			"\nStrictModes no\nUsePAM no\nPidFile none\nAuthenticationMethods publickey\n",
 		"ssh_config": fmt.Sprintf("Host alias\nHostName %s\nHost *\nUser %s\n", n.Hosts()[1].Address, testUser) +
+			"RequestTTY force\nRemoteCommand sh -l\nExitOnForwardFailure yes\nRemoteForward 22 127.0.0.1:8152\n" + // for interactive logins
 			"IdentityFile DIR/user_key\nIdentityAgent none\nUserKnownHostsFile DIR/known_hosts\nUpdateHostKeys no\nBatchMode yes\nKexAlgorithms curve25519-sha256\n",
 	} {
 		check(t, os.WriteFile(filepath.Join(n.dir, name), []byte(strings.ReplaceAll(text, "DIR", n.dir)), 0o644))
