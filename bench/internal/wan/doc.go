@@ -48,7 +48,7 @@
 // It is fixed for each route (cubic) and read back from a socket:
 // with bbr, which is some machines' default, lossy links carry a hundred times
 // what they carry with cubic, and two machines' results would not compare.
-// A program may still change it on a connected socket, as CopyCat does after losses.
+// A program may still change it on a connected socket, as CopyCat does, unless Config.TCP forbids that.
 // Socket buffers may grow up to 32 MiB: 100 ms at 500 Mbit/s need
 // 6.25 MB on their way, and the usual bound for sending is 4 MB.
 //

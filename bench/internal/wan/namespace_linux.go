@@ -115,7 +115,7 @@ func newNamespaces(n *Net) (_ backend, err error) {
 		h.Bind, h.StreamPort, h.GossipPort = h.Address, streamPort, gossipPort
 		s := &spot{thread: newThread(), tun: -1, address: address}
 		b.spots = append(b.spots, s)
-		if err := s.thread.do(s.enter); err != nil {
+		if err := s.thread.do(func() error { return s.enter(n.cfg.TCP) }); err != nil {
 			return nil, fmt.Errorf("namespace of host %s: %w", h.Name, err)
 		}
 	}
@@ -166,7 +166,7 @@ func lacking(err error) error {
 }
 
 // enter moves the thread into a new namespace and sets that up.
-func (s *spot) enter() (err error) {
+func (s *spot) enter(tcp TCP) (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return lacking(fmt.Errorf("unshare: %w", err))
 	}
@@ -187,15 +187,18 @@ func (s *spot) enter() (err error) {
 	if err := s.configure(); err != nil {
 		return err
 	}
-	err = setIPv4(map[string]string{
+	settings := map[string]string{
 		"tcp_rmem":            fmt.Sprintf("4096 131072 %d", socketBuffer),
 		"tcp_wmem":            fmt.Sprintf("4096 16384 %d", socketBuffer),
 		"tcp_no_metrics_save": "1", // a connection does not begin with what an earlier one found out
-	})
-	if err != nil {
+	}
+	if tcp == KeepWindow {
+		settings["tcp_slow_start_after_idle"] = "0"
+	}
+	if err := setIPv4(settings); err != nil {
 		return err
 	}
-	return addRoute(netip.MustParsePrefix(network))
+	return addRoute(netip.MustParsePrefix(network), tcp)
 }
 
 // setIPv4 changes settings of the kernel: /proc/sys/net shows the namespace of the thread that opens it.
@@ -309,7 +312,8 @@ func (b *namespaces) reset() {
 }
 
 func (b *namespaces) report(to *Report) {
-	to.MTU = mtu
+	to.MTU, to.TCP = mtu, b.net.cfg.TCP
+	to.BBR = to.TCP == StockTCP && available("bbr") == nil
 	for _, s := range b.spots {
 		_ = s.thread.do(func() error { to.Overrun += overrun(); return nil })
 	}

@@ -19,6 +19,9 @@ type Report struct {
 	SocketBuffer int    `json:"socket_buffer_bytes,omitempty"`
 	MTU          int    `json:"mtu,omitempty"`
 	Realtime     bool   `json:"realtime_priority"`
+	TCP          TCP    `json:"tcp,omitempty"`
+	// BBR says that the kernel has loaded BBR, and that programs on the hosts may switch to it.
+	BBR bool `json:"bbr,omitempty"`
 
 	// Delivered counts packets (with segments that stayed together as one; with proxies, datagrams and pieces of streams),
 	// Late those of them that came more than a millisecond after they were due.

@@ -10,7 +10,7 @@ import (
 )
 
 // addRoute puts a network behind the device, with our congestion control for connections to it.
-func addRoute(to netip.Prefix) error {
+func addRoute(to netip.Prefix, tcp TCP) error {
 	index, err := deviceIndex()
 	if err != nil {
 		return err
@@ -18,7 +18,11 @@ func addRoute(to netip.Prefix) error {
 	body := []byte{unix.AF_INET, byte(to.Bits()), 0, 0, unix.RT_TABLE_MAIN, unix.RTPROT_STATIC, unix.RT_SCOPE_LINK, unix.RTN_UNICAST, 0, 0, 0, 0}
 	body = appendAttribute(body, unix.RTA_DST, to.Addr().AsSlice())
 	body = appendAttribute(body, unix.RTA_OIF, binary.NativeEndian.AppendUint32(nil, index))
-	body = appendAttribute(body, unix.RTA_METRICS, appendAttribute(nil, unix.RTAX_CC_ALGO, append([]byte(congestion), 0)))
+	metrics := appendAttribute(nil, unix.RTAX_CC_ALGO, append([]byte(congestion), 0))
+	if tcp != StockTCP { // not even root can change the algorithm of a socket whose route locks it
+		metrics = appendAttribute(metrics, unix.RTAX_LOCK, binary.NativeEndian.AppendUint32(nil, 1<<unix.RTAX_CC_ALGO))
+	}
+	body = appendAttribute(body, unix.RTA_METRICS, metrics)
 	if err := netlink(unix.RTM_NEWROUTE, unix.NLM_F_CREATE|unix.NLM_F_EXCL, body); err != nil {
 		return fmt.Errorf("add route: %w", err)
 	}

@@ -32,6 +32,19 @@ const (
 	Proxies Mode = "proxies"
 )
 
+// TCP is how the hosts' kernels are set up. It has no effect behind proxies.
+type TCP string
+
+// The setups. Connections start with CUBIC in each.
+const (
+	// StockTCP shrinks the window after a pause, and lets a program switch to BBR if this kernel has it.
+	StockTCP TCP = ""
+	// NoBBR refuses that switch, like a host that has not loaded the module.
+	NoBBR TCP = "no-bbr"
+	// KeepWindow is NoBBR with net.ipv4.tcp_slow_start_after_idle=0.
+	KeepWindow TCP = "keep-window"
+)
+
 // Link is one direction between two data centers, or the inside of one. The
 // zero value passes everything on at once.
 type Link struct {
@@ -69,6 +82,7 @@ type Config struct {
 	// nil: all are zero.
 	Link func(from, to int) Link
 	Mode Mode
+	TCP  TCP
 	// Seed decides about loss and jitter.
 	Seed uint64
 	// Realtime gives this whole process a real-time priority, for good, and not
