@@ -12,11 +12,13 @@ import (
 )
 
 const allUsage = `bench all measures everything that docs/performance.md shows, and writes the tables and
-plots in bench/results. It needs an idle machine, 80 minutes on two cores, 12 GB of disk,
+plots in bench/results. It needs an idle machine, about 150 minutes on two cores, 12 GB of disk,
 8 GB of memory and the git history. As root it emulates the WAN with network namespaces.
 
-Results are saved after each case. A run that fails is shown as failed, and the rest goes on.
+A run that other programs disturb is repeated. If three attempts are disturbed, its scenario keeps
+its old tables. A run that fails is shown as failed, and the rest goes on.
 
+  go run ./bench all -resume                            continue after an interruption or a disturbance
   go run ./bench all -scenario groups,rate              measure these again, and keep the rest
   go run ./bench all -scenario headline -match 4,096    the same for some cases
   go run ./bench all -redraw                            write tables and plots from the saved results
@@ -30,7 +32,7 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		"scenario": "`names` of scenarios, with commas; bench compare -h lists them (default all)",
 		"match":    matchUsage,
 		"systems":  "`names` of the systems, with commas (default: all)",
-		"rounds":   roundsUsage,
+		"rounds":   roundsUsage + " (default 3)",
 		"programs": programsUsage,
 	}
 	for name, usage := range passed {
@@ -40,14 +42,15 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	results := f.String("results", ".", "`directory` for "+resultsFile)
 	doc := f.String("doc", "bench/results/tables.md", "`file` whose tables are to be replaced")
 	plots := f.String("plots", "bench/results/plots", "`directory` for plots; empty: none")
-	thorough := f.Bool("thorough", false, "windows of 20 s after 10 s of warm-up: about two and a half hours")
+	thorough := f.Bool("thorough", false, "windows of 20 s after 10 s of warm-up, in place of each case's own")
 	quick := f.Bool("quick", false, "see that everything works, and keep nothing")
+	resume := f.Bool("resume", false, resumeUsage)
 	redraw := f.Bool("redraw", false, "measure nothing")
 	if code, done := cli.Flags(f, allUsage, args, stderr); done {
 		return code
 	}
 	files := []string{"-json", filepath.Join(*results, resultsFile), "-doc", *doc, "-plots", *plots}
-	line := []string{"-scenario", "all", "-dir", *dir}
+	line := []string{"-scenario", "all", "-dir", *dir, fmt.Sprint("-resume=", *resume)}
 	switch {
 	case *redraw:
 		return Report(ctx, files, stdout, stderr)

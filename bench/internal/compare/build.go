@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -29,12 +30,36 @@ func source(ctx context.Context) (string, error) {
 	return root, nil
 }
 
+var releaseConstant = regexp.MustCompile(`(?m)^const release = "(.+)"$`)
+
+// releaseOf names a source tree by the number that "copycat version" prints, and by its commit if git knows one.
+func releaseOf(ctx context.Context, root string) (string, error) {
+	file := filepath.Join(root, "cmd", "copycat", "version.go")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	found := releaseConstant.FindSubmatch(text)
+	if found == nil {
+		return "", fmt.Errorf("%s names no release", file)
+	}
+	name := string(found[1])
+	if commit, err := exec.CommandContext(ctx, "git", "-C", root, "rev-parse", "--short=8", "HEAD").Output(); err == nil {
+		name += " at " + strings.TrimSpace(string(commit))
+		if runTool(ctx, root, "git", "diff", "--quiet", "HEAD", "--", "*.go", "*go.mod") != nil {
+			name += ", modified"
+		}
+	}
+	return name, nil
+}
+
 // Platform is what a program is built for, as GOOS and GOARCH name it. The zero value is this machine.
 type Platform struct{ OS, Arch string }
 
 // goBuild builds the main package in dir. A program for another machine is static, and has no debug information to copy.
+// Without git's state in it, a program changes only with its source, which -resume relies on.
 func (p Platform) goBuild(ctx context.Context, dir, program string, flags ...string) error {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-o", program}, flags...)...)
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-buildvcs=false", "-o", program}, flags...)...)
 	if p != (Platform{}) {
 		cmd.Args = append(cmd.Args, "-ldflags=-s -w")
 		cmd.Env = append(os.Environ(), "GOOS="+p.OS, "GOARCH="+p.Arch, "CGO_ENABLED=0")

@@ -49,12 +49,20 @@ func compare(ctx context.Context, o *options, stdout, stderr io.Writer) (finishe
 		return nil, err
 	}
 	r := &runner{stderr: stderr, planned: plan(o), began: time.Now()}
+	if o.publishes() {
+		r.neighbors = thisMachine{}
+	}
 	if r.scratch, err = os.MkdirTemp("", "copycat-compare-"); err != nil {
 		return nil, fmt.Errorf("scratch directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.scratch)) }()
 	if err := r.buildAll(ctx, o); err != nil {
 		return nil, err
+	}
+	if o.keepsJournal() {
+		if r.journal, err = openJournal(o.json, o.resume, r.programs); err != nil {
+			return nil, err
+		}
 	}
 	var failed []error
 	for i := range o.scenarios {
@@ -90,6 +98,9 @@ func needNamespaces() error {
 func (r *runner) buildAll(ctx context.Context, o *options) error {
 	root, err := source(ctx)
 	if err != nil {
+		return err
+	}
+	if r.release, err = releaseOf(ctx, root); err != nil {
 		return err
 	}
 	if r.self, err = os.Executable(); err != nil {
@@ -161,7 +172,7 @@ func Telling(args []string) (out []string) {
 func plan(o *options) (n int) {
 	for i := range o.scenarios {
 		for _, p := range chosen(o, &o.scenarios[i]) {
-			n += o.roundsOf(&o.scenarios[i]) * len(p.among(o.systems))
+			n += o.rounds * len(p.among(o.systems))
 		}
 	}
 	return n
@@ -177,22 +188,30 @@ func chosen(o *options, s *scenario) (out []preset) {
 	return out
 }
 
-// scenario runs the cases of one, and keeps what there is after each of them.
+// scenario runs the cases of one, and keeps what there is after each of them. Published tables are replaced only
+// by a whole scenario; until then, the journal has the runs.
 func (r *runner) scenario(ctx context.Context, o *options, s *scenario, stdout io.Writer, keep func(report.Comparison) error) (_ *report.Comparison, err error) {
-	c := report.Comparison{Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.roundsOf(s), Command: o.command}
+	c := report.Comparison{Format: report.Format, Scenario: s.name, About: s.about, Began: time.Now().UTC(), Rounds: o.rounds, Command: o.command}
 	r.dir = cmp.Or(s.dir, o.dir)
 	if c.Machine, err = measure.ReadMachine(r.dir); err != nil {
 		return nil, err
 	}
-	for _, p := range chosen(o, s) {
+	cases, spentBefore := chosen(o, s), r.spent
+	for _, p := range cases {
 		seconds, warmup := o.lengths(s, &p)
-		k := r.measure(ctx, &p, o.systems, seconds, warmup, c.Rounds)
-		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("interrupted; what was finished is saved: %w", err)
+		k, err := r.measure(ctx, &p, o.systems, seconds, warmup, c.Rounds)
+		if err != nil && r.journal != nil {
+			err = fmt.Errorf("%w; continue with -resume", err)
 		}
-		c.Cases, c.Took = append(c.Cases, k), time.Since(c.Began)
-		_, err := io.WriteString(stdout, k.Markdown())
-		if err = errors.Join(err, keep(c)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		c.Cases, c.Took = append(c.Cases, k), r.spent-spentBefore
+		_, err = io.WriteString(stdout, k.Markdown())
+		if !o.publishes() || len(c.Cases) == len(cases) {
+			err = errors.Join(err, keep(c))
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -72,7 +72,7 @@ func TestRoundsAlternate(t *testing.T) {
 		dir:      t.TempDir(), scratch: t.TempDir(), stderr: &progress, planned: 15,
 	}
 	p := preset{name: "row", flags: []string{"-outstanding", "7"}, entrants: []entrant{ours, plain(etcd), variant(etcd, "other", "-more"), plain(nats), plain(dragonboat)}}
-	c := r.measure(t.Context(), &p, []string{"copycat", "etcd", "nats", "dragonboat"}, 1.5, 2, 3)
+	c := mustMeasure(t, r, &p, []string{"copycat", "etcd", "nats", "dragonboat"}, 1.5, 2, 3)
 	names, all := calls(t, dir)
 	want := []string{
 		"copycat", "etcd", "etcd", "nats", // dragonboat
@@ -112,7 +112,7 @@ func TestRunsOfProcesses(t *testing.T) {
 	dir := t.TempDir()
 	r := &runner{self: fake(t, dir, "bench", 1), programs: map[string]string{"etcd": "/built/etcd"}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
 	p := preset{command: "wan", flags: outstanding(7), entrants: []entrant{etcdUnwatched}}
-	c := r.measure(t.Context(), &p, []string{"etcd"}, 1, 2, 1)
+	c := mustMeasure(t, r, &p, []string{"etcd"}, 1, 2, 1)
 	const want = "bench wan -runs 1 -system /built/etcd -system-flags -watch=false -outstanding 7 -seconds 1 -warmup 2 "
 	if _, got := calls(t, dir); !strings.HasPrefix(got, want) || len(c.Contenders[0].Runs) != 1 {
 		t.Errorf("ran %q, want %q: %+v", got, want, c)
@@ -308,14 +308,14 @@ func TestReleasesRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := &runner{programs: map[string]string{commit: program}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
-		c := r.measure(t.Context(), &preset{flags: outstanding(8, "-blocking"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
+		c := mustMeasure(t, r, &preset{flags: outstanding(8, "-blocking"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
 		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
 			t.Errorf("%s measured nothing: %v", commit, errs)
 		}
 		if commit != lastRelease {
 			continue
 		}
-		c = r.measure(t.Context(), &preset{flags: outstanding(8, "-proposers", "all", "-call", "put"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
+		c = mustMeasure(t, r, &preset{flags: outstanding(8, "-proposers", "all", "-call", "put"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
 		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
 			t.Errorf("%s measured no calls of a map: %v", commit, errs)
 		}

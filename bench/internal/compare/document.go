@@ -15,8 +15,16 @@ import (
 )
 
 // publish writes a comparison's tables into a document, and its plot, if it has one, into a directory.
-// Either name may be empty.
+// Either name may be empty. It refuses a comparison with a disturbed run.
 func publish(c *report.Comparison, doc, plots string) error {
+	if doc == "" && plots == "" {
+		return nil
+	}
+	for i := range c.Cases {
+		if err := c.Cases[i].CheckUndisturbed(); err != nil {
+			return err
+		}
+	}
 	if doc != "" {
 		if err := report.Rewrite(doc, c.Scenario, func(w io.Writer) error { return report.Markdown(w, c) }); err != nil {
 			return err

@@ -12,8 +12,9 @@ import (
 // extras are the scenarios that run only on request.
 func extras(o *options) []scenario {
 	all := []scenario{
-		{name: "check", cases: againstLastRelease(), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
+		{name: "check", cases: againstLastRelease(headline()), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
 		{name: "costs", cases: costsAgainstLastRelease(), seconds: 3, warmup: 4, about: "Sparse writes, disk use under load and the large map against the last release, on three nodes in one process."},
+		{name: "wan-release", cases: againstLastRelease(append(wanCosts(), wanTCP()...)), seconds: 12, warmup: 4, about: "The cases of wan-costs and wan-tcp against the last release."},
 		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},
 		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
 		{name: "shards", cases: manyGroups(dragonboatCrowded), seconds: 6, warmup: 3, about: "The scenario groups against dragonboat, which has a group for each structure too, with Pebble, queues of 16 and ticks of 1 s. On two cores its runs exceed their time limit."},
@@ -27,8 +28,7 @@ func extras(o *options) []scenario {
 	return all
 }
 
-func againstLastRelease() []preset {
-	rows := headline()
+func againstLastRelease(rows []preset) []preset {
 	for i := range rows {
 		rows[i].entrants = []entrant{ours, plain(lastRelease)}
 	}
@@ -105,7 +105,7 @@ func centers(o *options) []preset {
 	row := func(name string, flags []string) preset {
 		return preset{
 			name: name, command: "wan", flags: append([]string{"-rtt", o.rtt, "-nodes", "1"}, flags...),
-			entrants: []entrant{ours, hashicorpPiped, etcdUnwatched, natsAcked, plain(dragonboat)},
+			entrants: WANSetup.withOurs(),
 		}
 	}
 	lossy := row("1,000 outstanding, 0.1 % of packets lost, 1 ms of jitter, 100 Mbit/s", outstanding(1000, "-loss", "0.001", "-jitter", "1ms", "-rate", "100000000"))

@@ -11,12 +11,13 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
+	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
 type options struct {
 	scenarios []scenario
 	systems   []string
-	rounds    int // 0: each scenario's own
+	rounds    int
 	seconds   float64
 	warmup    float64
 	match     string
@@ -28,6 +29,7 @@ type options struct {
 	programs  string
 	command   string // as results name it
 	rtt       string
+	resume    bool
 	proxies   bool // there are no network namespaces here
 
 	logBytes, snapshotBytes int64
@@ -51,7 +53,8 @@ Scenarios (those with * are no part of all):
 const (
 	resultsFile   = "bench-results.json"
 	matchUsage    = "only cases whose name contains this `text`, or one of several with | between them"
-	roundsUsage   = "`number` of rounds (default 3, and 1 for the long runs of wan-costs and wan-tcp)"
+	roundsUsage   = "`number` of rounds"
+	resumeUsage   = "continue the last command that wrote tables or plots: keep its undisturbed runs of programs that have not changed"
 	programsUsage = "`directory` that keeps the systems' programs, which saves linking them again; empty: a temporary one"
 )
 
@@ -62,7 +65,8 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	f := flag.NewFlagSet("bench compare", flag.ContinueOnError)
 	names := f.String("scenario", "lan", "`names` of scenarios, with commas, or all")
 	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
-	f.IntVar(&o.rounds, "rounds", 0, roundsUsage)
+	f.IntVar(&o.rounds, "rounds", 3, roundsUsage)
+	f.BoolVar(&o.resume, "resume", false, resumeUsage)
 	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: the case's own")
 	f.Float64Var(&o.warmup, "warmup", 0, "`seconds` before it; 0: the case's own")
 	f.StringVar(&o.match, "match", "", matchUsage)
@@ -111,9 +115,8 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 		}
 		check(known, "scenario: %q is not known; -h lists them", name)
 	}
-	f.Visit(func(given *flag.Flag) {
-		check(given.Name != "rounds" || o.rounds >= 1, "rounds: %d, need 1 or more", o.rounds)
-	})
+	check(o.rounds >= 1, "rounds: %d, need 1 or more", o.rounds)
+	check(!o.resume || o.keepsJournal(), "resume: need -json, and -doc or -plots")
 	check(o.seconds >= 0 && o.warmup >= 0, "seconds: %g, warmup: %g, need 0 or more", o.seconds, o.warmup)
 	check(o.logBytes >= 1<<20 && o.snapshotBytes >= 1<<20, "log-bytes and snapshot-bytes: need 1 MB or more")
 	// A scenario of which nothing is measured keeps its tables.
@@ -126,15 +129,19 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	return o, 0, false
 }
 
-const defaultRounds = 3
+// publishes reports whether the results go into a document or plots, which take no disturbed run.
+func (o *options) publishes() bool { return o.doc != "" || o.plots != "" }
 
-func (o *options) roundsOf(s *scenario) int { return cmp.Or(o.rounds, s.rounds, defaultRounds) }
+func (o *options) keepsJournal() bool { return o.publishes() && o.json != "" }
 
 // lengths are the window and the warm-up of a case's runs.
 func (o *options) lengths(s *scenario, p *preset) (seconds, warmup float64) {
 	seconds, warmup = cmp.Or(o.seconds, p.seconds, s.seconds), cmp.Or(o.warmup, p.warmup, s.warmup)
 	if p.fixed {
 		seconds = max(seconds, cmp.Or(p.seconds, s.seconds))
+	}
+	if p.kind == report.KindUpkeep && o.publishes() { // an earlier window would not show the steady state
+		warmup = max(warmup, p.warmup)
 	}
 	return seconds, warmup
 }

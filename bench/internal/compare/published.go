@@ -101,12 +101,12 @@ func published() []scenario {
 			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
 		},
 		{
-			name: "wan-costs", cases: wanCosts(), seconds: 12, warmup: 4, rounds: 1, plot: report.CostPlot,
-			about: "Three emulated data centers with one node each; with four subscribers, CopyCat has four nodes in each. Bytes are counted on the lines between them, in both directions and with IP headers. `go run ./bench wan -h` describes the cases.",
+			name: "wan-costs", cases: wanCosts(), seconds: 12, warmup: 4, plot: report.CostPlot,
+			about: "Three emulated data centers with one node each; with four subscribers, CopyCat has four nodes in each. Bytes are counted on the lines between them, in both directions and with IP headers. Idle peers warm up for only 30 s. `go run ./bench wan -h` describes the cases.",
 		},
 		{
-			name: "wan-tcp", cases: wanTCP(), seconds: 24, warmup: 8, rounds: 1,
-			about: "Loads that depend on TCP's congestion window, with CUBIC and Linux's slow start after a pause. The proposer is at the leader, 100 ms from its nearest follower.",
+			name: "wan-tcp", cases: wanTCP(), seconds: 24, warmup: 8,
+			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
 		},
 	}
 }
@@ -114,10 +114,10 @@ func published() []scenario {
 // headline enters each peer once in each row, in its fastest setup.
 func headline() []preset {
 	row := func(name string, flags []string) preset {
-		return preset{name: name, command: "cluster", flags: flags, entrants: []entrant{ours, hashicorpSnapshots, etcdUnwatched, natsAcked, plain(dragonboat)}}
+		return preset{name: name, command: "cluster", flags: flags, entrants: LocalSetup(1).withOurs()}
 	}
 	many := row("64 structures, 4,096 outstanding in total", outstanding(4096, "-structures", "64"))
-	many.entrants, many.structures = []entrant{ours, hashicorpSmall, etcdUnwatched, natsAcked, dragonboatPebble}, 64
+	many.entrants, many.structures = LocalSetup(64).withOurs(), 64
 	return []preset{
 		row("blocking, 256 callers", outstanding(256, "-blocking")),
 		row("blocking, 4,096 callers", outstanding(4096, "-blocking")),

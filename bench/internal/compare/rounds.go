@@ -25,6 +25,9 @@ const defaultSetup = 90 * time.Second
 // farewell is how long a run may take to end when it is told to.
 const farewell = 30 * time.Second
 
+// maxAttempts bounds how often a disturbed run is made.
+const maxAttempts = 3
+
 // errRun says that a run brought no result.
 var errRun = errors.New("no result")
 
@@ -37,45 +40,149 @@ type runner struct {
 	scratch  string
 	stderr   io.Writer
 
+	release   string
+	neighbors neighbors // nil: disturbed runs are kept, with a remark
+	journal   *journal
+
 	planned, done int
 	began         time.Time
+	spent         time.Duration // in runs, including those from the journal
 }
 
-// measure runs a case.
-func (r *runner) measure(ctx context.Context, p *preset, systems []string, seconds, warmup float64, rounds int) report.Case {
-	c := report.Case{
-		Name: p.name, Measure: cmp.Or(p.kind, report.KindLoad),
-		Flags: slices.Concat(p.flags, []string{"-seconds", number(seconds), "-warmup", number(warmup)}),
+// turn is the run of one contender in one round.
+type turn struct {
+	key       runKey
+	rounds    int
+	contender *report.Contender
+	program   string
+	args      []string
+	limit     time.Duration
+
+	attempts int
+	result   *report.Result // of the last attempt; nil: it failed
+	failure  error
+	others   float64 // cores that other programs used during it
+}
+
+// disturbance also covers a run that failed, because other programs may be the cause.
+func (t *turn) disturbance(c *report.Case) string {
+	if t.result == nil {
+		return report.Crowding(t.others)
 	}
+	return c.Disturbance(t.result)
+}
+
+// measure runs a case. A run that fails is part of the result, and no error.
+func (r *runner) measure(ctx context.Context, p *preset, systems []string, seconds, warmup float64, rounds int) (report.Case, error) {
+	flags := func(warmup float64) []string {
+		return slices.Concat(p.flags, []string{"-seconds", number(seconds), "-warmup", number(warmup)})
+	}
+	c := report.Case{Name: p.name, Measure: cmp.Or(p.kind, report.KindLoad), Flags: flags(warmup), Release: r.release}
 	entrants := p.among(systems)
 	for _, e := range entrants {
 		c.Contenders = append(c.Contenders, report.Contender{Name: e.name, Flags: e.flags, Skipped: r.broken[e.system]})
 	}
 	limit := time.Duration((seconds+warmup)*float64(time.Second)) + cmp.Or(p.setup, defaultSetup)
+	var turns []*turn
 	for round := range rounds {
 		for i := range entrants {
 			at := (i + round) % len(entrants)
-			k, system := &c.Contenders[at], entrants[at].system
-			if r.done++; k.Skipped != "" || ctx.Err() != nil {
+			k, system, caseFlags := &c.Contenders[at], entrants[at].system, c.Flags
+			if r.done++; k.Skipped != "" {
 				continue
 			}
-			began := time.Now()
-			_, _ = fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", r.done, r.planned, began.Sub(r.began).Round(time.Second), p.name, k.Name, round+1)
-			program, args := r.commandLine(p, system, c.Flags, k.Flags)
-			result, err := r.once(ctx, program, args, limit)
-			if err != nil {
-				k.Failed = strings.TrimPrefix(fmt.Sprintf("%s; round %d: %v", k.Failed, round+1, err), "; ")
-				_, _ = fmt.Fprintln(r.stderr, "    FAILED:", err)
-				continue
+			if p.peerWarmup > 0 && !IsCopyCat(system) {
+				caseFlags = flags(min(warmup, p.peerWarmup))
 			}
-			result.Run, result.Runs = round+1, rounds
-			result.Command = strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), c.Flags, k.Flags), " ")
-			k.Runs = append(k.Runs, *result)
-			_, _ = fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", time.Since(began).Seconds(), c.Line(result))
+			command := strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), caseFlags, k.Flags), " ")
+			key := runKey{Case: p.name, System: system, Command: command, Dir: r.dir, Round: round + 1}
+			t := &turn{key: key, rounds: rounds, contender: k, limit: limit}
+			t.program, t.args = r.commandLine(p, system, caseFlags, k.Flags)
+			turns = append(turns, t)
+			if err := r.complete(ctx, &c, turns); err != nil {
+				return c, err
+			}
 		}
 	}
 	c.Sum()
-	return c
+	return c, nil
+}
+
+// complete runs the last turn, and then repeats each turn that has proved to be disturbed.
+func (r *runner) complete(ctx context.Context, c *report.Case, turns []*turn) error {
+	for next := turns[len(turns)-1]; ; {
+		if err := r.attempt(ctx, c, next); err != nil {
+			return err
+		}
+		collect(next.contender, turns)
+		at := slices.IndexFunc(turns, func(t *turn) bool { return t.disturbance(c) != "" })
+		if at < 0 || r.neighbors == nil {
+			return nil
+		}
+		next = turns[at]
+		why := fmt.Sprintf("%s, round %d: %s", next.contender.Name, next.key.Round, next.disturbance(c))
+		if next.attempts == maxAttempts {
+			return fmt.Errorf("%s: %w: %s", c.Name, report.ErrDisturbed, why)
+		}
+		_, _ = fmt.Fprintln(r.stderr, "    waiting to repeat", why)
+		r.neighbors.awaitQuiet(ctx)
+	}
+}
+
+// collect gives a contender the last attempt of each of its turns.
+func collect(k *report.Contender, turns []*turn) {
+	var runs []report.Result
+	var failures []string
+	for _, t := range turns {
+		switch {
+		case t.contender != k:
+		case t.result != nil:
+			runs = append(runs, *t.result)
+		default:
+			failures = append(failures, fmt.Sprintf("round %d: %v", t.key.Round, t.failure))
+		}
+	}
+	k.Runs, k.Failed = runs, strings.Join(failures, "; ")
+}
+
+// attempt runs a turn, unless the journal has its result.
+func (r *runner) attempt(ctx context.Context, c *report.Case, t *turn) error {
+	began := time.Now()
+	_, _ = fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", r.done, r.planned, began.Sub(r.began).Round(time.Second), c.Name, t.contender.Name, t.key.Round)
+	if earlier, found := r.journal.take(t.key); found {
+		t.result, r.spent = &earlier.Result, r.spent+earlier.Took
+		_, _ = fmt.Fprintln(r.stderr, "    measured earlier:", c.Line(t.result))
+		return nil
+	}
+	t.attempts++
+	t.result, t.failure = r.once(ctx, t)
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("interrupted; what was finished is saved: %w", err)
+	}
+	took := time.Since(began)
+	r.spent += took
+	if t.result == nil {
+		_, _ = fmt.Fprintln(r.stderr, "    FAILED:", t.failure)
+		return nil
+	}
+	t.result.Run, t.result.Runs, t.result.Command = t.key.Round, t.rounds, t.key.Command
+	t.result.CoresOthers = max(t.result.CoresOthers, t.others)
+	_, _ = fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", took.Seconds(), c.Line(t.result))
+	return r.journal.add(record{Result: *t.result, Key: t.key, Took: took})
+}
+
+// runWatched runs a command, and returns the cores that other programs used meanwhile.
+func (r *runner) runWatched(cmd *exec.Cmd) (others float64, _ error) {
+	if r.neighbors == nil {
+		return 0, cmd.Run()
+	}
+	end := r.neighbors.watch()
+	err := cmd.Run()
+	// The times include the nodes that the process has waited for, which one that was killed has not done.
+	if state := cmd.ProcessState; state != nil && state.Exited() {
+		others = end(state.UserTime() + state.SystemTime())
+	}
+	return others, err
 }
 
 // commandLine is the program and the arguments of a run, given the flags of the case and of the contender.
@@ -90,8 +197,8 @@ func number(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // once runs a program in a process of its own, whose memory and processor time
 // are then the system's.
-func (r *runner) once(ctx context.Context, program string, flags []string, limit time.Duration) (*report.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (r *runner) once(ctx context.Context, t *turn) (*report.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.limit)
 	defer cancel()
 	file := filepath.Join(r.scratch, "result.jsonl")
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -101,12 +208,13 @@ func (r *runner) once(ctx context.Context, program string, flags []string, limit
 	if err != nil {
 		return nil, fmt.Errorf("directory of a run: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, program, append(flags, "-dir", dir, "-json", file)...)
+	cmd := exec.CommandContext(ctx, t.program, slices.Concat(t.args, []string{"-dir", dir, "-json", file})...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = farewell
 	var said bytes.Buffer
 	cmd.Stderr = &said
-	runErr := errors.Join(cmd.Run(), ctx.Err())
+	t.others, err = r.runWatched(cmd)
+	runErr := errors.Join(err, ctx.Err())
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("directory of a run: %w", err)
 	}

@@ -24,7 +24,6 @@ type scenario struct {
 	name, about     string
 	cases           []preset
 	seconds, warmup float64 // defaults for its cases
-	rounds          int     // unless the command line says; 0: defaultRounds
 	dir             string  // for the nodes' files; empty: where -dir says
 	extra           bool    // it is no part of "all"
 	plot            func(*report.Comparison) *report.Plot
@@ -39,6 +38,7 @@ type preset struct {
 	kind            string        // selects the metrics; empty: report.KindLoad
 	entrants        []entrant     // the first is compared with the others
 	seconds, warmup float64       // 0: the scenario's
+	peerWarmup      float64       // caps the warm-up of the peers; 0: no cap
 	fixed           bool          // its window is needed in full, whatever the command line says
 	structures      int           // for -most; 0: few
 	setup           time.Duration // time limit for starting and stopping; 0: defaultSetup

@@ -6,28 +6,31 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// released is named as a variant, so that no ratio takes it for the best peer.
-var released = entrant{name: copycat + ", " + lastRelease, system: lastRelease}
+// Idle traffic is steady after these seconds. CopyCat's gossip repeats news for two minutes. Of the peers, dragonboat
+// settles last, when it quiesces after 20 s.
+const (
+	IdleWarmup     = 130
+	peerIdleWarmup = 30
+)
 
 // wanCosts are the cases of "bench wan" that cost money or time. Their names must fit above a panel of the plot.
 func wanCosts() []preset {
-	row := func(name, wanCase, kind string, seconds, warmup float64, peers ...entrant) preset {
+	row := func(name, wanCase, kind string, seconds, warmup float64, peers Setup) preset {
 		return preset{
 			name: name, command: "wan", flags: []string{"-case", wanCase}, kind: kind, seconds: seconds, warmup: warmup,
-			entrants: append([]entrant{ours, released}, peers...), needsNamespaces: kind != report.KindLatency && kind != report.KindFailover,
+			entrants: peers.withOurs(), needsNamespaces: kind != report.KindLatency && kind != report.KindFailover,
 		}
 	}
-	// Where bytes are counted, each site must receive the changes. Where time is, the peers run in their fastest setup.
-	delivering := []entrant{plain(etcd), plain(hashicorp), plain(nats), plain(dragonboat)}
-	fastest := []entrant{etcdUnwatched, hashicorpPiped, natsAcked, plain(dragonboat)}
+	idle := row("nothing is written", "idle", report.KindUpkeep, 60, IdleWarmup, PlainSetup)
+	idle.peerWarmup = peerIdleWarmup
 	return []preset{
-		row("ten overwrites", "overwrite", report.KindTraffic, 56, 4, delivering...),
-		row("four subscribers a site", "subscribers", report.KindTraffic, 56, 4, plain(etcd), plain(nats)),
-		row("nothing is written", "idle", report.KindUpkeep, 60, 10, delivering...),
-		row("rolling restart", "restarts", report.KindFailover, 8, 1, fastest...),
-		row("a far site leads at first", "far-leader", report.KindLatency, 5, 60, fastest...),
-		row("beside an import, line half full", "import", report.KindImport, 12, 4, fastest...),
-		row("beside an import, line full", "import-full", report.KindImport, 12, 4, fastest...),
+		row("ten overwrites", "overwrite", report.KindTraffic, 56, 4, PlainSetup),
+		row("four subscribers a site", "subscribers", report.KindTraffic, 56, 4, Setup{plain(etcd), plain(nats)}),
+		idle,
+		row("rolling restart", "restarts", report.KindFailover, 8, 1, WANSetup),
+		row("a far site leads at first", "far-leader", report.KindLatency, 5, 30, WANSetup),
+		row("beside an import, line half full", "import", report.KindImport, 12, 4, WANSetup),
+		row("beside an import, line full", "import-full", report.KindImport, 12, 4, WANSetup),
 	}
 }
 
@@ -35,11 +38,14 @@ func wanTCP() []preset {
 	row := func(name, flags string, seconds, warmup float64) preset {
 		return preset{
 			name: name, command: "wan", flags: strings.Fields("-nodes 1 " + flags), kind: report.KindLatency, seconds: seconds, warmup: warmup,
-			entrants: []entrant{ours, released, etcdUnwatched}, needsNamespaces: true,
+			entrants: []entrant{ours, etcdUnwatched}, needsNamespaces: true,
 		}
 	}
+	const large = "-rtt 100ms,100ms,100ms -payload 262144 -ops 0.5"
 	return []preset{
-		row("256 KiB every 2 s", "-rtt 100ms,100ms,100ms -payload 262144 -ops 0.5", 24, 8),
+		row("256 KiB every 2 s, BBR available", large, 14, 8),
+		row("256 KiB every 2 s, no BBR", large+" -tcp no-bbr", 14, 8),
+		row("256 KiB every 2 s, no BBR, tcp_slow_start_after_idle=0", large+" -tcp keep-window", 14, 8),
 		row("1,000 changes of 1 KiB a second, 0.01 % of packets lost", "-rtt 100ms,300ms,300ms -payload 1024 -ops 1000 -outstanding 2000 -loss 0.0001", 45, 60),
 	}
 }

@@ -31,6 +31,8 @@ type Case struct {
 	Flags      []string    `json:"flags"`
 	Measure    string      `json:"measure"` // selects the metrics
 	Contenders []Contender `json:"contenders"`
+	// Release names the build of CopyCat in the working tree.
+	Release string `json:"release,omitempty"`
 }
 
 // Contender is a system, or a variant of one, in a case. The first one is that

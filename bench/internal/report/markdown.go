@@ -10,9 +10,6 @@ import (
 	"unicode/utf8"
 )
 
-// busy is how many cores other programs may use before a run counts as disturbed.
-const busy = 0.2
-
 // Markdown writes a comparison as a part of a document.
 func Markdown(w io.Writer, c *Comparison) error {
 	var b strings.Builder
@@ -52,7 +49,11 @@ func (c *Case) Markdown() string {
 		}
 		rows = append(rows, row)
 	}
-	text := fmt.Sprintf("\n**%s** (`%s`)\n\n%s", c.Name, strings.Join(c.Flags, " "), markdownTable(rows))
+	title := fmt.Sprintf("**%s** (`%s`)", c.Name, strings.Join(c.Flags, " "))
+	if c.Release != "" {
+		title += ", release " + c.Release
+	}
+	text := "\n" + title + "\n\n" + markdownTable(rows)
 	if lines := remarks(c); len(lines) > 0 {
 		text += "\n- " + strings.Join(lines, "\n- ") + "\n"
 	}
@@ -147,6 +148,9 @@ func remarks(c *Case) (lines []string) {
 			add("FAILED: " + why)
 		}
 		for i := range k.Runs {
+			if caveat := k.Runs[i].Caveat; caveat != "" && !slices.Contains(lines, caveat) {
+				lines = append(lines, caveat)
+			}
 			for _, trouble := range troubles(&k.Runs[i], usual) {
 				add(fmt.Sprintf("round %d: %s", k.Runs[i].Run, trouble))
 			}
@@ -160,8 +164,8 @@ func troubles(r *Result, usualDiskRate float64) (out []string) {
 		out = append(out, fmt.Sprintf("%d proposals failed, %d missing or out of order, %d unfinished, %d warnings; the first: %s",
 			e.Failed, e.Broken, e.Unfinished, e.Warnings, e.First))
 	}
-	if r.CoresOthers >= busy {
-		out = append(out, fmt.Sprintf("other programs used %s cores", digits(r.CoresOthers)))
+	if why := Crowding(r.CoresOthers); why != "" {
+		out = append(out, why)
 	}
 	if warning := diskWarning(r, usualDiskRate); warning != "" {
 		out = append(out, warning)

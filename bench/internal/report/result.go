@@ -76,6 +76,8 @@ type Result struct {
 	Imported float64 `json:"imported_bytes_per_second,omitempty"`
 	Traffic  Traffic `json:"wan_traffic,omitzero"`
 	Limits   *Limits `json:"limits,omitempty"`
+	// Caveat is a remark on what the setup of the run leaves out.
+	Caveat string `json:"caveat,omitempty"`
 }
 
 // Traffic is what crossed the emulated lines between data centers, in both directions and with IP headers.
