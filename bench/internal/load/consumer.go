@@ -23,6 +23,7 @@ type Consumer struct {
 	base      uint64            // number of the lane of node 0
 	last      []atomic.Uint64   // by node: last number applied
 	passed    map[uint64]bool   // headers of the numbers that were passed over, of a system without order
+	awaited   atomic.Uint64     // len(passed), for other goroutines
 	restored  map[uint64]uint64 // by node, without order: the highest number in the last snapshot
 	// own is nil while nothing is proposed here. It is set when the load
 	// begins; a snapshot may come before that.
@@ -95,6 +96,7 @@ func (c *Consumer) Applied(payload []byte) {
 		}
 	case c.passed[header]:
 		delete(c.passed, header)
+		c.awaited.Store(uint64(len(c.passed)))
 		c.missing--
 	case seq < c.restored[node]: // a snapshot does not say which lower numbers are still to come
 	default:
@@ -117,6 +119,7 @@ func (c *Consumer) pass(from, below uint64) {
 	for ; from < below; from++ {
 		c.passed[from] = true
 	}
+	c.awaited.Store(uint64(len(c.passed)))
 }
 
 // SettledElsewhere says that what this node proposes is settled by Settled
@@ -190,7 +193,7 @@ func (c *Consumer) Handed() (n uint64) {
 	for i := range c.last {
 		n += c.last[i].Load()
 	}
-	return n
+	return n - min(n, c.awaited.Load()) // without order, the highest number need not come last
 }
 
 // silence is the longest time without an own proposal that was applied; where none
@@ -235,6 +238,7 @@ func (c *Consumer) Restore(b []byte) error {
 	if c.load.unordered {
 		c.missing -= uint64(len(c.passed))
 		c.passed, c.restored = nil, make(map[uint64]uint64)
+		c.awaited.Store(0)
 	}
 	for n := range c.last {
 		last := binary.LittleEndian.Uint64(b[8*n:])

@@ -487,3 +487,17 @@ func TestRestartedNodeReplaysItsProposals(t *testing.T) {
 		}
 	}
 }
+
+// The harness stops a node once Handed says that it has all changes.
+func TestOvertakenChangesAreNotHandedYet(t *testing.T) {
+	t.Parallel()
+	l := New(testPlan())
+	l.Unordered()
+	c, payload := l.Consumer(1, 0), make([]byte, l.plan.Payload)
+	for i, seq := range []uint64{1, 4, 3, 2} {
+		binary.LittleEndian.PutUint64(payload, laneTag(l.plan, 0, 0)|seq)
+		if c.Applied(payload); c.Handed() != uint64(i+1) {
+			t.Errorf("Handed is %d after %d changes", c.Handed(), i+1)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
+	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
@@ -44,6 +45,7 @@ func RunCluster(ctx context.Context, args []string, stdout, stderr io.Writer) in
 	if code, done := cli.Flags(f, clusterUsage, args, stderr); done {
 		return code
 	}
+	o.setup = compare.LocalSetup(o.plan.Structures)
 	return o.run(ctx, args, stdout, stderr)
 }
 

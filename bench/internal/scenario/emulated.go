@@ -37,7 +37,7 @@ func (o *wanOptions) emulate(ctx context.Context, c wanCase, stderr io.Writer) (
 			err = errors.Join(err, b.close())
 		}
 	}()
-	command, err := o.system.command(ctx, dir)
+	command, err := o.system.command(ctx, dir, c.setup())
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (c *wanCase) layout(m *measure.Machine) layout {
 }
 
 func (c *wanCase) network(mode wan.Mode, realtime bool) wan.Config {
-	cfg := wan.Config{Mode: mode, Seed: 1, Realtime: realtime, Link: func(from, to int) wan.Link {
+	cfg := wan.Config{Mode: mode, TCP: c.tcp, Seed: 1, Realtime: realtime, Link: func(from, to int) wan.Link {
 		if from == to {
 			return wan.Link{}
 		}

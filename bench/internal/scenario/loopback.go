@@ -22,6 +22,7 @@ type loopback struct {
 	command   string
 	load      func(ctx context.Context, plan load.Plan, c *processes, leader *process) (*report.Result, error)
 	system    system
+	setup     compare.Setup
 	plan      load.Plan
 	runs      int
 	dir, json string
@@ -56,8 +57,8 @@ func (o *loopback) measure(ctx context.Context, args []string, stdout, stderr io
 		}
 		name(r, o.command, args, run, o.runs)
 		results = append(results, *r)
-		if r.Errors.Any() {
-			failed = append(failed, fmt.Errorf("run %d: %w", run, errBadRun))
+		if err := o.system.check(r); err != nil {
+			failed = append(failed, fmt.Errorf("run %d: %w", run, err))
 		}
 		if err := report.Append(o.json, r); err != nil {
 			return err
@@ -80,7 +81,7 @@ func (o *loopback) once(ctx context.Context, stderr io.Writer) (_ *report.Result
 		return nil, fmt.Errorf("directory for the nodes: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	command, err := o.system.command(ctx, dir)
+	command, err := o.system.command(ctx, dir, o.setup)
 	if err != nil {
 		return nil, err
 	}

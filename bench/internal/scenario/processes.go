@@ -44,7 +44,6 @@ type processes struct {
 var (
 	errNodeGone = errors.New("node's process has ended")
 	errNoLeader = errors.New("no node leads the structure")
-	errBadRun   = errors.New("proposals have failed, were lost or came out of order")
 )
 
 // spare is how long a run may take beyond its window and warm-up. After that its
@@ -222,12 +221,14 @@ type outcome struct {
 // all nodes: none before, since a quorum is needed until then.
 func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome, error) {
 	lost, allLost := make(map[*process]uint64), c.lost
+	var acknowledged uint64
 	for _, n := range proposers {
 		a, err := n.ask(&remote.Request{Do: remote.DoAwait})
 		if err != nil {
 			return nil, err
 		}
 		lost[n], allLost = a.Lost, allLost+a.Lost
+		acknowledged += a.Sent - min(a.Sent, a.Lost)
 	}
 	var o outcome
 	if leader, err := c.leader(); err != nil {
@@ -239,7 +240,7 @@ func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome
 	if o.term, err = c.term(); err != nil {
 		return nil, err
 	}
-	if err := c.catchUp(ctx); err != nil {
+	if err := c.catchUp(ctx, acknowledged); err != nil {
 		return nil, err
 	}
 	answers, err := c.askAll(func(i int) *remote.Request {
@@ -264,12 +265,16 @@ func (c *processes) finish(ctx context.Context, proposers ...*process) (*outcome
 }
 
 // catchUp waits until all subscribers have what any has, and says how long that took: a follower
-// that is left behind costs the others nothing.
-func (c *processes) catchUp(ctx context.Context) error {
+// that is left behind costs the others nothing. A system may acknowledge a change before any subscriber has it, so
+// the subscribers must also reach the acknowledged count, unless the system runs without subscribers.
+func (c *processes) catchUp(ctx context.Context, acknowledged uint64) error {
 	began := time.Now()
 	most, err := c.most(func(s *remote.Status) uint64 { return s.Handed })
 	if err != nil {
 		return err
+	}
+	if most > 0 {
+		most = max(most, acknowledged)
 	}
 	if err := c.await(ctx, fmt.Sprintf("all subscribers to have %d changes", most), func(s *remote.Status) bool { return s.Handed >= most }); err != nil {
 		return err

@@ -62,11 +62,21 @@ func TestFinishWithAFollowerBehind(t *testing.T) {
 	})
 }
 
+func TestFinishWithAllSubscribersBehind(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := scripted(t, remote.Answer{Sent: 10, Lost: 1, Status: remote.Status{Handed: 8}})
+		if _, err := c.finish(t.Context(), c.nodes[0]); err == nil || !strings.Contains(err.Error(), "to have 9 changes") {
+			t.Errorf("got %v, want a wait for the acknowledged changes", err)
+		}
+	})
+}
+
 // TestOneNodeDoesNotStart: its reason is told, and not that the others have waited for it for minutes.
 func TestOneNodeDoesNotStart(t *testing.T) {
 	t.Parallel()
 	dir, plan := t.TempDir(), load.Plan{Nodes: 2, Structures: 1, Payload: 8}
-	command, err := (&system{name: ownSystem}).command(t.Context(), dir)
+	command, err := (&system{name: ownSystem}).command(t.Context(), dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,9 +63,9 @@ These show what a WAN costs, with one node in each data center:
                 a minute: WAN bytes for each written byte and receiving site
   subscribers*  the same with four subscribers in each site: nodes of CopyCat, watchers
                 of etcd or consumers of NATS
-  idle*         nothing is written: WAN gigabytes a month
+  idle*         nothing is written: WAN gigabytes a month, once gossip has settled
   far-leader    two sites that are 10 ms apart write 20 changes a second each, and a third,
-                200 ms away, leads at first: their latency after a minute
+                200 ms away, leads at first: their latency after 30 s
   restarts      each node is restarted in order, while the next one writes 100 changes a
                 second for -seconds: the longest pause. A peer transfers leadership first
   import*       100 ms and 100 Mbit/s; 50 small changes a second, beside an import into
@@ -80,7 +80,8 @@ For example:
   wan -case matrix -runs 3
   wan -quick -rtt 10ms,20ms,25ms
   wan -rtt 10ms,20ms,25ms -rate 100000000 -outstanding 1000 -payload 1024
-  wan -rtt 10ms,20ms,25ms -system etcd -system-flags -watch=false
+  wan -rtt 10ms,20ms,25ms -system etcd
+  wan -rtt 100ms,100ms,100ms -payload 262144 -ops 0.5 -tcp no-bbr
   wan -runs 5 -json wan.jsonl
 `
 
@@ -149,6 +150,7 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	f.Float64Var(&own.link.Loss, "loss", 0, "with -rtt: `share` of packets lost between data centers")
 	f.DurationVar(&own.link.Jitter, "jitter", 0, "with -rtt: the most that chance adds to a packet's `time`")
 	f.Int64Var(&own.link.Rate, "rate", 0, "with -rtt: `bits` per second of each direction between two data centers; 0: no limit")
+	cli.Choice(f, &own.tcp, "tcp", "with -rtt: the hosts' `setup`: no-bbr, or keep-window, which is that with tcp_slow_start_after_idle=0; empty: CUBIC, with BBR available", wan.StockTCP, wan.NoBBR, wan.KeepWindow)
 	f.IntVar(&own.perCenter, "nodes", 2, "with -rtt: `nodes` of CopyCat in each data center")
 	f.IntVar(&own.payload, "payload", wanDefaultPayload, "with -rtt or -host: `bytes` of a proposal")
 	f.IntVar(&own.outstanding, "outstanding", 1, "with -rtt or -host: `number` of proposals that wait for their commit")
@@ -344,9 +346,7 @@ func (o *wanOptions) runAll(ctx context.Context, args []string, prepare preparer
 				if err = report.Append(o.json, r); r.Network != nil && !o.quick {
 					err = errors.Join(err, r.Network.Write(stderr))
 				}
-				if r.Errors.Any() {
-					err = errors.Join(err, errBadRun)
-				}
+				err = errors.Join(err, o.system.check(&r.Result))
 			}
 			if err != nil {
 				err = fmt.Errorf("run %d, %s: %w", run, c.name, err)

@@ -60,7 +60,7 @@ func (r *wanRun) overwrite(ctx context.Context, writer *process) error {
 	if err != nil {
 		return err
 	}
-	if err := r.nodes.catchUp(ctx); err != nil {
+	if err := r.nodes.catchUp(ctx, 0); err != nil {
 		return err
 	}
 	bytes, err := r.settle(ctx)

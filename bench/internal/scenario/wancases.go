@@ -15,6 +15,7 @@ type wanCase struct {
 	name        string
 	rtt         [3]time.Duration // between the first and second, first and third, second and third
 	link        wan.Link         // without its delay
+	tcp         wan.TCP
 	perCenter   int
 	payload     int
 	outstanding int
@@ -99,8 +100,8 @@ func wanCases() []wanCase {
 		{name: "delay-load", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 10_000, readDelay: wanReadDelay},
 		{name: "overwrite", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4},
 		{name: "subscribers", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4, subscribers: 4},
-		{name: "idle", cost: idleTraffic, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 1, seconds: 60, warmup: 10},
-		{name: "far-leader", cost: farLeader, rtt: lopsided, perCenter: 1, payload: wanDefaultPayload, outstanding: 100, ops: 20, seconds: 5, warmup: 60},
+		{name: "idle", cost: idleTraffic, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 1, seconds: 60, warmup: compare.IdleWarmup},
+		{name: "far-leader", cost: farLeader, rtt: lopsided, perCenter: 1, payload: wanDefaultPayload, outstanding: 100, ops: 20, seconds: 5, warmup: 30},
 		{name: "restarts", cost: restarts, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 3000, ops: 100, seconds: 8, warmup: 1},
 		{name: "import", cost: besideImport, rtt: far, link: line, perCenter: 1, payload: wanDefaultPayload, outstanding: 128, ops: 50, importRate: importLine / 2 / 8 / importPayload},
 		{name: "import-full", cost: besideImport, rtt: far, link: line, perCenter: 1, payload: wanDefaultPayload, outstanding: 128, ops: 50},
@@ -156,13 +157,14 @@ type skipError string
 func (e skipError) Error() string { return string(e) }
 
 const (
-	errLossless  skipError = "proxies lose no packets of TCP: this case needs namespaces, and so root"
-	errUncounted skipError = "proxies neither count nor queue packets: this case needs namespaces, and so root"
-	errShaped    skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
-	errCut       skipError = "it needs a link that can be cut, and a host's network is never changed"
-	errCounted   skipError = "it counts bytes on the emulated line, which real hosts lack"
-	errOldDriver skipError = "this release's driver cannot choose the first leader"
-	errTwoSites  skipError = "it needs three data centers"
+	errLossless   skipError = "proxies lose no packets of TCP: this case needs namespaces, and so root"
+	errUncounted  skipError = "proxies neither count nor queue packets: this case needs namespaces, and so root"
+	errWindowless skipError = "proxies hide TCP's congestion window: -tcp needs namespaces, and so root"
+	errShaped     skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
+	errCut        skipError = "it needs a link that can be cut, and a host's network is never changed"
+	errCounted    skipError = "it counts bytes on the emulated line, which real hosts lack"
+	errOldDriver  skipError = "this release's driver cannot choose the first leader"
+	errTwoSites   skipError = "it needs three data centers"
 )
 
 // isSkip reports whether a case has not run because the network or the system cannot do it.
@@ -173,11 +175,37 @@ func isSkip(err error) bool {
 
 func (c *wanCase) countsBytes() bool { return c.cost == overwrites || c.cost == idleTraffic }
 
+// setup chooses the peers' settings. Cases that count bytes or watch a site catch up need each node to get the changes.
+func (c *wanCase) setup() compare.Setup {
+	if c.countsBytes() || c.clients || c.fault == cutOff {
+		return compare.PlainSetup
+	}
+	return compare.WANSetup
+}
+
+// initialWindow is what Linux's TCP sends at once after a pause, in bytes.
+const initialWindow = 10 * 1448
+
+// caveat says how the TCP of an emulated network limits the meaning of a system's figures, or returns "".
+func (c *wanCase) caveat(network *wan.Report, system string) string {
+	needsBBR := c.link.Loss > 0 || c.payload > initialWindow && c.tcp != wan.KeepWindow
+	switch {
+	case network == nil:
+	case network.Mode == wan.Proxies:
+		return "Proxies hide TCP's congestion window. On a real link, bursts over 14 KB can take several round trips more. To measure that, run as root or on real hosts."
+	case needsBBR && !network.BBR && compare.IsCopyCat(system):
+		return "The nodes ran without BBR, which lossy links and occasional changes over 14 KB need."
+	}
+	return ""
+}
+
 // behindProxies returns a skipError if the case needs namespaces.
 func (c *wanCase) behindProxies() error {
 	switch {
 	case c.link.Loss > 0:
 		return errLossless
+	case c.tcp != wan.StockTCP:
+		return errWindowless
 	case c.countsBytes() || c.cost == besideImport:
 		return errUncounted
 	}

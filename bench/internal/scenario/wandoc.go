@@ -27,12 +27,15 @@ func wanMarkdown(w io.Writer, results []wanResult) error {
 	return errors.Join(err, siteTable(w, clients))
 }
 
-// wanWarnings has a paragraph for each run whose reference collapsed.
+// wanWarnings has a paragraph for each run whose reference collapsed, and for each caveat.
 func wanWarnings(results []wanResult) string {
 	var b strings.Builder
 	for _, r := range results {
 		if r.Warning != "" {
 			fmt.Fprintf(&b, "\n%s, run %d: %s\n", r.Case, r.Run, r.Warning)
+		}
+		if r.Caveat != "" && !strings.Contains(b.String(), r.Caveat) {
+			fmt.Fprintf(&b, "\n%s\n", r.Caveat)
 		}
 	}
 	return b.String()

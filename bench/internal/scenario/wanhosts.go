@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/hosts"
@@ -119,7 +118,7 @@ func (o *wanOptions) onFleet(c wanCase, fleet *hosts.Fleet, survey *hosts.Survey
 	if c.stream {
 		b.stream = b.layout.rate(0, 0)
 	}
-	flags := append(strings.Fields(o.system.flags), c.nodeFlags()...)
+	flags := append(o.system.arguments(c.setup()), c.nodeFlags()...)
 	b.start = func(ctx context.Context, node int) (*remote.Child, error) { return fleet.Start(ctx, used[node], flags) }
 	b.credentials, err = remote.NewCredentials(addresses)
 	return b, err

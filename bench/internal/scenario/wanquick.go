@@ -46,5 +46,6 @@ func quickTable(w io.Writer, results []wanResult) error {
 			row(fmt.Sprintf("changes a second, %d in flight", r.Plan.Outstanding), "%.0f", r.OpsPerSecond, r.Limits.OpsPerSecond)
 		}
 	}
+	_, _ = io.WriteString(t, wanWarnings(results))
 	return t.Flush()
 }

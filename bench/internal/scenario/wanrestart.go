@@ -55,7 +55,7 @@ func (r *wanRun) restartAll(ctx context.Context) error {
 			return err
 		}
 		sent, c.lost = written.Sent, c.lost+written.Lost
-		if err := c.catchUp(ctx); err != nil {
+		if err := c.catchUp(ctx, 0); err != nil {
 			return err
 		}
 	}

@@ -74,6 +74,7 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, prepare preparer, stde
 	}
 	err = r.measure(ctx, leader)
 	r.result.Machine, r.result.Began, r.result.Centers = bed.machine, began, bed.layout.names()
+	r.result.Caveat = c.caveat(r.result.Network, o.system.name)
 	return r.result, err
 }
 

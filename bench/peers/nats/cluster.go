@@ -87,6 +87,7 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 	if s.call != "" {
 		return nil, calls.ErrOneProcess
 	}
+	l.Unordered() // the client repeats a publication that found no leader, and later ones overtake it
 	at, _ := place.Endpoints()
 	return s.start(ctx, place.Dir, l, at)
 }

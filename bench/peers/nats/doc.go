@@ -12,7 +12,8 @@
 // Clients are connected in the process, without a socket.
 //
 // A proposal is an asynchronous publication (PublishAsync), which keeps a
-// proposer's order. Each node has an ordered consumer of each stream, as a
+// proposer's order, except that the client repeats one that found no leader. So with a process for each node,
+// the harness checks only for losses and repetitions. Each node has an ordered consumer of each stream, as a
 // program needs that keeps a data structure of its own. A proposal is settled
 // when the proposer's own consumer is handed it; with -settle ack when the
 // stream's leader acknowledges it, which is after a majority has it and
