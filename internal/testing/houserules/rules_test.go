@@ -76,8 +76,8 @@ const raftPanics = "raftgroup/internal/replica/storage.go"
 func TestNoPanicExitOrPrint(t *testing.T) {
 	t.Parallel()
 	for _, s := range library(t) {
-		if s.pkg == "internal/testing/rig" || s.pkg == "internal/testing/mutation" {
-			continue // for tests; a command
+		if s.pkg == "internal/testing/rig" || s.pkg == "internal/testing/mutation" || s.pkg == "internal/testing/events" {
+			continue // for tests; commands
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			call, ok := n.(*ast.CallExpr)

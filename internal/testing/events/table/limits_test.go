@@ -1,0 +1,44 @@
+package table
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// copies returns a multiple of the large state's size.
+func copies(n float64) int { return int(n * keys * float64(large.valueSize)) }
+
+// limits holds the most that some rows may cost. A zero field has no limit.
+var limits = map[string]Cost{
+	"leader-stops/1-1-1/small":       {LongestWrite: pause, UntilCurrent: 2 * time.Second, Elections: 2},
+	"link-cut/1-1-1/small":           {LongestWrite: 5 * time.Second, UntilCurrent: 5 * time.Second, Elections: 2},
+	"follower-destroyed/1-1-1/large": {LongestWrite: pause, UntilCurrent: 3 * time.Second, WANBytes: copies(2)},
+}
+
+func TestLimits(t *testing.T) {
+	all := rows()
+	for name, limit := range limits {
+		t.Run(name, func(t *testing.T) {
+			i := slices.IndexFunc(all, func(r row) bool { return r.name == name })
+			if i < 0 {
+				t.Fatal("the table has no such row")
+			}
+			cost := play(t, all[i])
+			t.Logf("%+v", cost)
+			atMost(t, "longest write", cost.LongestWrite, limit.LongestWrite)
+			atMost(t, "pauses", cost.Pauses, limit.Pauses)
+			atMost(t, "time until current", cost.UntilCurrent, limit.UntilCurrent)
+			atMost(t, "WAN bytes", cost.WANBytes, limit.WANBytes)
+			atMost(t, "elections", cost.Elections, limit.Elections)
+			atMost(t, "backup bytes", cost.BackupBytes, limit.BackupBytes)
+		})
+	}
+}
+
+func atMost[N int | time.Duration](t *testing.T, what string, got, limit N) {
+	t.Helper()
+	if limit > 0 && got > limit {
+		t.Errorf("%s: got %v, want at most %v", what, got, limit)
+	}
+}
