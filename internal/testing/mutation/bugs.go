@@ -7,6 +7,7 @@ type bug struct {
 	edits []edit
 	units []string // packages whose inner tests might see it
 	rigs  []string // packages whose outer tests run clusters that might
+	test  string   // the only test of those packages to run; empty: all
 	sim   bool     // the simulation runs this code
 	// simTest is the simulation's test that does; empty: TestSeeds.
 	simTest string
@@ -24,7 +25,7 @@ const encodeForSnapshot = `	encoded := s.Encode()
 	var w *snapshot.Writer
 `
 
-var bugs = []bug{
+var bugs = append([]bug{
 	{
 		name: "acknowledge before fsync",
 		why:  "the log answers a batch that no sync has made durable",
@@ -219,4 +220,4 @@ var bugs = []bug{
 		edits: []edit{{"structures/sharded/router.go", `rt.ledgers[d.shard].add(d)`, `_ = d`}},
 		whole: "store,hasty,non-voter",
 	},
-}
+}, ruleBugs...)

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,12 @@ func suitesOf(root string, b *bug, seeds int) ([kinds][]suite, error) {
 			names, err := testsOf(filepath.Join(root, p), k == rig)
 			if err != nil {
 				return out, err
+			}
+			if b.test != "" {
+				if !slices.Contains(names, b.test) {
+					return out, fmt.Errorf("no test %s in %s", b.test, p)
+				}
+				names = []string{b.test}
 			}
 			out[k] = append(out[k], suite{k, p, []string{"-test.short", "-test.run=^(" + strings.Join(names, "|") + ")$"}})
 		}
