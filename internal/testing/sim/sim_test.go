@@ -28,7 +28,11 @@ func options() (opt Options) {
 // TestSeeds runs whole clusters under random faults. A seed that fails is run
 // again by: go test ./internal/testing/sim -run TestSeeds -sim.seed N -sim.seeds 1
 // and made smaller with -sim.shrink 200 in addition.
+//
+// With -v it prints a hash of each seed's events, and one of all seeds. They cover the time and order of events and the
+// sizes of messages, writes and deliveries, but no source positions. So a change that only moves code must keep them.
 func TestSeeds(t *testing.T) {
+	var traces uint64
 	begin := time.Now()
 	var proposals, commits, crashes, births, deaths, stored int
 	faults, flips, found := make(map[string]int), make(map[string]int), make(map[string]int)
@@ -45,12 +49,17 @@ func TestSeeds(t *testing.T) {
 			}
 			t.Fatalf("seed %d: %v", seed, err)
 		}
+		if *soak == 0 {
+			t.Logf("trace of seed %d: %016x", seed, r.Trace)
+		}
+		traces += r.Trace
 		proposals, commits, crashes = proposals+r.Proposals, commits+r.Commits, crashes+r.Crashes
 		births, deaths, stored = births+r.Births, deaths+r.Deaths, stored+r.Stored
 		add(faults, r.Faults)
 		add(flips, r.Flips)
 		add(found, r.Found)
 	}
+	t.Logf("trace of all seeds: %016x", traces)
 	t.Logf("%d seeds in %s: %d proposals, %d deliveries, %d crashes, %d births, %d deletions, %d snapshots held against their labels; faults: %s; bits flipped: %s; found: %s",
 		ran, time.Since(begin).Round(time.Millisecond), proposals, commits, crashes, births, deaths, stored, sorted(faults), sorted(flips), sorted(found))
 	if commits == 0 || crashes == 0 || stored == 0 {
