@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type process struct {
 	name  string
 	dir   string
 	peers string
+	build string // another build's binary; empty for this one
 
 	cmd    *exec.Cmd
 	stdin  io.Closer
@@ -35,7 +37,7 @@ type process struct {
 func (p *process) start(t *testing.T) {
 	t.Helper()
 	ready := &readyLine{got: make(chan map[string]string, 1)}
-	p.cmd = exec.Command(os.Args[0], "-node", p.name, "-dc", "dc-"+p.name, "-dir", p.dir, "-peers", p.peers, //nolint:gosec // ourselves
+	p.cmd = exec.Command(cmp.Or(p.build, os.Args[0]), "-node", p.name, "-dc", "dc-"+p.name, "-dir", p.dir, "-peers", p.peers, //nolint:gosec // ourselves
 		"-profile", "local", "-timeout", "30s", "-snapshot-entries", "200", "-log", "warn")
 	p.cmd.Env = append(os.Environ(), childVariable+"=1")
 	p.cmd.Stdout, p.cmd.Stderr = ready, t.Output()
