@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -76,13 +75,10 @@ func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provi
 }
 
 func (r *subscribeRequest) startChannels(id *ID, local *channels.Copy, sub *raftgroup.Subscription) (*channels.Handle, error) {
-	a := r.node
-	if a == nil {
+	if r.receiver == nil {
 		return nil, errChannelsHidden
 	}
-	handle, err := a.channels.Start(channels.Config{
-		Structure: *id, Node: a.node.Context(), Log: node.Logger(a), Explain: a.node.Explain, Window: a.structures.Limits.Window,
-	}, local, sub)
+	handle, err := r.receiver.node.ServeChannels(*id, local, sub)
 	if err != nil || IsStaleAllowed(r.ctx) {
 		return handle, err
 	}
@@ -130,7 +126,7 @@ func (c *Channels) Propose(ctx context.Context, change []byte) error {
 
 // Errors returns the error channel, which closes after Commits. It delivers warnings, and a *ProposalError for each
 // change from Proposals that did not commit or may not have. Read it if you use Proposals: unread proposal errors
-// finally block further changes. So do not propose from the goroutine that reads it.
+// finally block further changes (ConditionUnreadErrors). So do not propose from the goroutine that reads it.
 //
 // The end of the subscription drops no proposal error. Those that do not fit into the channel wait while a reader takes
 // one each second, at Shutdown for up to 5 s. The rest then arrives as one last error, made by errors.Join.

@@ -3,6 +3,7 @@ package copycat_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,11 +87,20 @@ func TestChannelsReportEveryChangeAtShutdown(t *testing.T) {
 
 func TestChannelsBoundUnreadErrors(t *testing.T) {
 	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		warns := func() bool {
+			time.Sleep(10 * time.Second)
+			return slices.ContainsFunc(c.Node(0).Status().Conditions, func(found copycat.Condition) bool {
+				return found.Kind == copycat.ConditionUnreadErrors && errors.Is(found.Cause, copycat.ErrProposalTooLarge)
+			})
+		}
 		writer := openWriter(ctx, t, c.Node(0))
-		for range sendUntilBlocked(writer, 2000) {
+		sent := sendUntilBlocked(writer, 2000)
+		rig.Equal(t, warns(), true)
+		for range sent {
 			rig.Is(t, nextError(ctx, writer), copycat.ErrProposalTooLarge)
 		}
 		spell(ctx, t, writer, "a")
+		rig.Equal(t, warns(), false)
 	}, smallWindow)
 }
 

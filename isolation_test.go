@@ -7,10 +7,12 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
 func TestTroubledStructureDoesNotBlockAnother(t *testing.T) {
+	long.Only(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		cc := c.Node(0)
 		rig.Is(t, cc.CreateDataStructure(ctx, registerID, copycat.WithVoters(1), copycat.WithPinnedDataCenters("dc1")), nil)

@@ -82,7 +82,7 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if !ok {
 		req = newSubscribeRequest(context.Background(), machine)
 	}
-	req.node, req.config.Keyring = a, cmp.Or(req.config.Keyring, node.KeyringOf(a))
+	req.receiver, req.config.Keyring = a, cmp.Or(req.config.Keyring, node.KeyringOf(a))
 	creation, err := collect(req.allocation)
 	if err != nil {
 		return nil, err

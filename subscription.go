@@ -25,7 +25,7 @@ type subscribeRequest struct {
 	allocation  []AllocationOption
 	feed        *feedBinding
 	forChannels bool
-	node        *api // nil until the request has arrived there, not wrapped in another state machine
+	receiver    *api // nil until the request has arrived there, not wrapped in another state machine
 }
 
 // Capture is called only if a wrapper of CopyCat has hidden the request from the node. Without its keyring,
@@ -92,7 +92,7 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 		return sub, err
 	}
 	switch keyed := r.config.Keyring != nil; {
-	case keyed && r.node == nil:
+	case keyed && r.receiver == nil:
 		err = errKeyringHidden
 	case IsStaleAllowed(r.ctx):
 		var stored bool

@@ -41,7 +41,7 @@ type virtualNode struct {
 func (n virtualNode) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	req := machine.(*subscribeRequest)
 	cfg := req.config
-	cfg.Structure, req.node = *id, new(api)
+	cfg.Structure, req.receiver = *id, new(api)
 	sub, err := n.host.Subscribe(cfg)
 	if err != nil {
 		return nil, err

@@ -43,13 +43,23 @@ func (q *errorQueue) warn(err error) {
 
 // collect passes errors on until the subscription and the pump have no more. While the program does not read,
 // the subscription keeps and bounds its own errors. After its end it would drop them, so they are all taken then.
-func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) error) {
+// It passes blocked an unread error when such errors stop the pump, and nil when they no longer do.
+func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) error, blocked func(error)) {
 	engine, refused, ending := sub.Errors(), q.refused, sub.Done()
-	for ended := false; engine != nil || refused != nil; {
+	for ended, wasBlocked := false, false; engine != nil || refused != nil; {
 		var out chan<- error
 		var first error
 		if len(q.queue) > 0 {
 			out, first = q.out, q.queue[0]
+		}
+		full := !ended && q.bytes > q.limit
+		switch {
+		case full && len(q.out) == cap(q.out):
+			blocked(q.queue[len(q.queue)-1])
+			wasBlocked = true
+		case wasBlocked:
+			blocked(nil)
+			wasBlocked = false
 		}
 		select {
 		case out <- first:
@@ -58,7 +68,7 @@ func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) 
 			if q.push(translate(err)); !ok {
 				engine = nil
 			}
-		case err, ok := <-when(ended || q.bytes <= q.limit, refused):
+		case err, ok := <-when(!full, refused):
 			if q.push(err); !ok {
 				refused = nil
 			}

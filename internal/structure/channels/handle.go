@@ -26,6 +26,7 @@ type Config struct {
 type Handles struct {
 	mu      sync.Mutex
 	closed  bool
+	blocked map[*Handle]error // by an unread error
 	running sync.WaitGroup
 }
 
@@ -39,8 +40,33 @@ func (hs *Handles) Start(cfg Config, c *Copy, sub *raftgroup.Subscription) (*Han
 	errs := newErrorQueue(cfg.Window)
 	h := &Handle{Copy: c, cfg: cfg, sub: sub, errs: errs, pump: newPump(sub, errs.refused), closed: make(chan struct{})}
 	hs.running.Go(h.serveProposals)
-	hs.running.Go(h.serveErrors)
+	hs.running.Go(func() { h.serveErrors(func(unread error) { hs.noteBlocked(h, unread) }) })
 	return h, nil
+}
+
+func (hs *Handles) noteBlocked(h *Handle, unread error) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	switch {
+	case unread == nil:
+		delete(hs.blocked, h)
+	case hs.blocked == nil:
+		hs.blocked = map[*Handle]error{h: unread}
+	default:
+		hs.blocked[h] = unread
+	}
+}
+
+// AddObstacles adds the handles whose own queue of errors blocks their propose channel. The engine cannot see those.
+func (hs *Handles) AddObstacles(o *raftgroup.SubscriptionObstacles) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	for h, unread := range hs.blocked {
+		if o.UnreadErrors == nil {
+			o.UnreadErrors = make(map[id.Structure]error)
+		}
+		o.UnreadErrors[h.cfg.Structure] = fmt.Errorf("proposals wait until Channels.Errors is read, which has: %w", unread)
+	}
 }
 
 // Close waits until all channels are closed. The node's subscriptions must have ended.
@@ -72,8 +98,9 @@ func (h *Handle) serveProposals() {
 	close(h.errs.refused)
 }
 
-func (h *Handle) serveErrors() {
-	h.errs.collect(h.sub, h.translate)
+func (h *Handle) serveErrors(blocked func(error)) {
+	h.errs.collect(h.sub, h.translate, blocked)
+	blocked(nil)
 	if n := h.errs.finish(h.cfg.Node.Done()); n > 0 {
 		h.cfg.Log.Warn("a subscription has ended with unread errors", "structure", h.cfg.Structure.String(), "count", n)
 	}
