@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -215,5 +216,34 @@ func TestLogThatIsAheadIsLoggedAfterARestart(t *testing.T) {
 		if n := warnings.Load(); n < 1 || n > 3 {
 			t.Errorf("%d warnings, want one from the leader and at most one from each node", n)
 		}
+	})
+}
+
+// At no moment have all clocks stepped, although the last answers of the first one say that it has.
+func TestCorrectedStepDoesNotConfirmLaterOnes(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		leader, near, far := c.roles()
+		c.Net.SetDelay(func(from, to id.Node) time.Duration {
+			if c.index(from) == far || c.index(to) == far {
+				return 250 * time.Millisecond
+			}
+			return 0
+		})
+		k := c.subscribe(leader, 0)
+		k.after(time.Hour)
+		c.setClocks(badStep, far)
+		time.Sleep(5 * time.Second)
+		c.skew[far].Store(0)
+		time.Sleep(10 * time.Millisecond)
+		c.skew[near].Store(int64(badStep))
+		c.setClocks(badStep, leader)
+		c.stepped(leader, near)
+		k.logIsAhead(0)
+		if s := k.read(); len(s.Deadlines) != 1 {
+			t.Errorf("the timer has fired early: %+v", s)
+		}
+
+		c.setClocks(badStep, far)
+		k.logIsAhead(badStep)
 	})
 }

@@ -129,18 +129,21 @@ func (c *Clock) ownLocked(now time.Time) int64 {
 
 // commonLocked returns the time of day that the clocks of all running nodes have reached, with the steps that they hold
 // back. A node that was down before the step does not count, unless most are: then this node may be cut off.
+//
+// Each running node must have answered a probe that was sent after the local step. An older answer may show a step
+// that was corrected before the local one, and then there was no moment at which all clocks had stepped.
 func (c *Clock) commonLocked(now time.Time, wall int64) int64 {
-	common, running := wall, 0
+	common, answered := wall, 0
 	for _, r := range c.readings {
 		live := slices.Contains(c.peers, r.node)
-		if live {
-			running++
+		if live && !r.asked.Before(c.stepped.at) {
+			answered++
 		}
 		if live || r.at.After(c.stepped.at) {
 			common = min(common, r.unheld().nearest(now, wall))
 		}
 	}
-	if running < len(c.peers) || 2*(running+1) <= len(c.readings)+1 {
+	if answered < len(c.peers) || 2*(answered+1) <= len(c.readings)+1 {
 		return math.MinInt64
 	}
 	return common
@@ -155,8 +158,7 @@ func (c *Clock) isDecidingLocked(now time.Time, clusterTime int64) bool {
 	}
 	stepped := c.stepped.lo + int64(elapsed-Tolerance)
 	return clusterTime-int64(c.advance) < stepped && !slices.ContainsFunc(c.readings, func(r reading) bool {
-		asked := r.at.Add(-time.Duration(r.hi - r.lo))
-		return !asked.Before(c.stepped.at) && r.unheld().nearest(now, stepped) < stepped
+		return !r.asked.Before(c.stepped.at) && r.unheld().nearest(now, stepped) < stepped
 	})
 }
 
@@ -313,7 +315,7 @@ func (c *Clock) record(from id.Node, m *grouppb.ClockProbe) {
 	if m.Incarnation != c.env.Incarnation || roundTrip < 0 || roundTrip > maxRoundTrip {
 		return
 	}
-	r := reading{node: from, at: now, lo: m.Wall, hi: m.Wall + int64(roundTrip), held: max(m.Held, 0)}
+	r := reading{node: from, asked: now.Add(-roundTrip), at: now, lo: m.Wall, hi: m.Wall + int64(roundTrip), held: max(m.Held, 0)}
 	if i := slices.IndexFunc(c.readings, func(r reading) bool { return r.node == from }); i >= 0 {
 		r = r.narrowed(c.readings[i])
 		c.readings = slices.Delete(c.readings, i, i+1)

@@ -14,6 +14,7 @@ const Tolerance = time.Second
 // trip apart.
 type reading struct {
 	node   id.Node
+	asked  time.Time // when the probe was sent
 	at     time.Time
 	lo, hi int64
 	held   int64 // the peer's forward steps, which the bounds leave out
