@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -39,6 +41,8 @@ type badgerCold struct {
 	gate *compactionGate
 	// readOnly is why the store takes no writes and runs no compactions; nil: the gate works.
 	readOnly error
+	// unverified has the files of the tables that are left while readOnly is errUnverified. It belongs to the reclaimer.
+	unverified []string
 
 	shareFailed atomic.Bool
 }
@@ -52,8 +56,18 @@ func openBadger(dir string, logger *slog.Logger) (ColdStore, error) {
 	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger}, checkLinkedBadger)
 }
 
-// openBehind opens the store that a gate is for, read-only if selfTest fails.
-func openBehind(gate *compactionGate, selfTest func(dir string) error) (ColdStore, error) {
+// openUnverified is openBadger for a store that may have bad blocks. If it has tables, it is read-only with errUnverified.
+func openUnverified(dir string, logger *slog.Logger) (ColdStore, error) {
+	return openBehind(&compactionGate{fs: vfs.OS{}, dir: dir, logger: logger}, func(dir string) error {
+		if files, err := os.ReadDir(dir); err != nil || slices.ContainsFunc(files, isTable) {
+			return errUnverified
+		}
+		return checkLinkedBadger(dir)
+	})
+}
+
+// openBehind opens the store that a gate is for, read-only if mayCompact fails.
+func openBehind(gate *compactionGate, mayCompact func(dir string) error) (ColdStore, error) {
 	dir := gate.dir
 	if err := vfs.MkdirAllSync(vfs.OS{}, dir); err != nil {
 		return nil, err
@@ -63,16 +77,24 @@ func openBehind(gate *compactionGate, selfTest func(dir string) error) (ColdStor
 		return nil, fmt.Errorf("badger in %s is open still: %w", dir, syscall.EAGAIN)
 	}
 	c, opts := &badgerCold{dir: dir, gate: gate}, badgerOptions(dir).WithLogger(badgerLogger{gate.logger, gate})
-	switch err := selfTest(dir); {
+	switch err := mayCompact(dir); {
+	case errors.Is(err, errUnverified):
+		c.readOnly = err
 	case errno.InText(err, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // the caller tries again
 		return nil, fmt.Errorf("badger in %s: self-test: %w", dir, err)
 	case err != nil:
 		c.readOnly = fmt.Errorf("badger has not passed its self-test, so the cold store is read-only: %w", err)
-		opts = opts.WithNumCompactors(0)
 		gate.logger.Error("wal: old entries stay in the segments", "dir", dir, "error", c.readOnly)
 	}
+	if c.readOnly != nil { // the memtables that a crash has left must not wait for a compaction of level 0
+		opts = opts.WithNumCompactors(0).WithNumLevelZeroTablesStall(math.MaxInt32)
+	}
+	var tables []string
 	err := contained("open", func() (err error) {
-		if err = cmp.Or(removeEmptyLogs(dir), checkBadger(dir)); err == nil {
+		if err = removeEmptyLogs(dir); err != nil {
+			return err
+		}
+		if tables, err = checkBadger(dir); err == nil {
 			c.db, err = badger.Open(fitToMemory(opts, debug.SetMemoryLimit(-1)))
 		}
 		return err
@@ -85,6 +107,9 @@ func openBehind(gate *compactionGate, selfTest func(dir string) error) (ColdStor
 		return nil, errors.Join(fmt.Errorf("badger in %s: %w", dir, err), c.Close())
 	}
 	gate.anchor.Store(anchor)
+	if errors.Is(c.readOnly, errUnverified) {
+		c.unverified = tables
+	}
 	c.share()
 	return c, nil
 }
@@ -178,7 +203,7 @@ func (c *badgerCold) Get(group, lo, hi, maxBytes uint64) (_ [][]byte, err error)
 	err = c.db.View(func(txn *badger.Txn) error {
 		o := badger.DefaultIteratorOptions
 		o.Prefix = coldKey(ColdKey{Group: group}, 0)[:8]
-		o.PrefetchSize = int(min(max(hi-lo, 1), 16))
+		o.PrefetchValues = false // Badger would decode corrupt values in goroutines of its own
 		it := txn.NewIterator(o)
 		defer it.Close()
 		total, missing, piece := uint64(0), 0, uint16(0)

@@ -1,11 +1,13 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -67,18 +69,18 @@ var errTable = errors.New("badger: table is cut off or damaged")
 
 // checkBadger reads what Badger reads in goroutines of its own while it opens a
 // database: a table that was cut off, or whose last bytes have rotten, would be the
-// end of the process. A directory without a database is fine.
-func checkBadger(dir string) error {
+// end of the process. A directory without a database is fine. It returns the files of the tables.
+func checkBadger(dir string) (tables []string, _ error) {
 	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
 	if errors.Is(err, fs.ErrNotExist) {
 		files, _ := os.ReadDir(dir) // what it cannot list, Badger does not open
-		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".sst" }) {
-			return fmt.Errorf("badger: there are tables, which it would remove: %w", err)
+		if slices.ContainsFunc(files, isTable) {
+			return nil, fmt.Errorf("badger: there are tables, which it would remove: %w", err)
 		}
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	manifest, _, err := badger.ReplayManifestFile(f, 0, badger.DefaultOptions(dir))
 	if err != nil { // Badger calls a file that the disk refuses one with a bad magic: so read it, and ask once more
@@ -90,50 +92,64 @@ func checkBadger(dir string) error {
 		}
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("badger: manifest: %w", err)
+		return nil, fmt.Errorf("badger: manifest: %w", err)
 	}
 	for id := range manifest.Tables {
-		if err := checkTable(table.NewFilename(id, dir)); err != nil {
-			return err
+		name := table.NewFilename(id, dir)
+		if _, err := checkTable(name, 1); err != nil {
+			return nil, err
 		}
+		tables = append(tables, name)
 	}
-	return nil
+	return tables, nil
 }
 
-// checkTable verifies a table's index and its last block. A table ends with its
+func isTable(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".sst" }
+
+// allBlocks makes checkTable verify a whole table.
+const allBlocks = math.MaxInt
+
+// checkTable verifies a table's index and so many of its last blocks, and returns its size. A table ends with its
 // index, the index's length (4 bytes, big endian like all of them), a checksum and
 // that one's length; a block with its checksum and that one's length.
-func checkTable(name string) error {
+func checkTable(name string, blocks int) (size int64, _ error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	b := tableEnd{f: f, end: st.Size(), name: name}
 	sum := b.checksum()
 	index := b.take(b.length())
 	if b.verify(index, sum); b.err != nil {
-		return b.err
+		return 0, b.err
+	}
+	if len(index) == 0 || fb.GetRootAsTableIndex(index, 0).OffsetsLength() == 0 {
+		return 0, fmt.Errorf("%w: %s: no blocks", errTable, name)
 	}
 	offsets := fb.GetRootAsTableIndex(index, 0)
-	var last fb.BlockOffset
-	if n := offsets.OffsetsLength(); n == 0 || !offsets.Offsets(&last, n-1) {
-		return fmt.Errorf("%w: %s: no blocks", errTable, name)
+	var block fb.BlockOffset
+	var data []byte
+	for i := max(offsets.OffsetsLength()-blocks, 0); i < offsets.OffsetsLength() && b.err == nil; i++ {
+		offsets.Offsets(&block, i)
+		data = slices.Grow(data[:0], int(block.Len()))[:block.Len()]
+		if _, err := f.ReadAt(data, int64(block.Offset())); err != nil { // forward, so that the system reads ahead
+			return 0, err
+		}
+		b.f, b.end = bytes.NewReader(data), int64(len(data))
+		sum = b.checksum()
+		b.verify(data[:b.end], sum)
 	}
-	b.end = int64(last.Offset()) + int64(last.Len())
-	start := int64(last.Offset())
-	sum = b.checksum()
-	b.verify(b.take(b.end-start), sum)
-	return b.err
+	return st.Size(), b.err
 }
 
-// tableEnd reads a table backwards, from end.
+// tableEnd reads a table or a block backwards, from end.
 type tableEnd struct {
-	f    *os.File
+	f    io.ReaderAt
 	name string
 	end  int64
 	err  error // of whatever came first

@@ -64,16 +64,20 @@ type coldTier struct {
 	// does not take its memory maps away under a reader.
 	use sync.RWMutex
 
-	mu      sync.Mutex // held while the store opens
-	store   ColdStore
-	own     bool // opened by the log
-	closed  bool
-	refusal coldRefusal
+	mu       sync.Mutex // held while the store opens
+	store    ColdStore
+	own      bool // opened by the log
+	closed   bool
+	refusal  coldRefusal
+	verified bool // all tables have passed: see coldverify.go
+
+	unreadable coldRefusal // of a table that is to be verified; it belongs to the reclaimer
 
 	// Who asks for these must not wait for the store to open.
-	failed  atomic.Pointer[coldFailure] // of a write
-	refused atomic.Pointer[coldFailure] // of the last attempt to open it
-	badger  atomic.Pointer[ownStore]    // the store, while the log has its own open
+	failed    atomic.Pointer[coldFailure] // of a write
+	refused   atomic.Pointer[coldFailure] // of the last attempt to open or verify it
+	badger    atomic.Pointer[ownStore]    // the store, while the log has its own open
+	verifying atomic.Bool                 // that store is open, and read-only with errUnverified
 }
 
 type coldFailure struct{ error }
@@ -146,10 +150,14 @@ func (c *coldTier) openLocked() error {
 	if err := cmp.Or(vfs.MayChange(c.fs, dir), roomForCold(dir)); err != nil {
 		return err
 	}
-	s, err := openBadger(dir, c.logger)
+	open := openUnverified
+	if c.verified {
+		open = openBadger
+	}
+	s, err := open(dir, c.logger)
 	switch {
 	case err == nil:
-	case errno.InText(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM): // wants that may end
+	case isShortage(err):
 		return fmt.Errorf("%w: the cold store does not open at present: %w", ErrDiskFull, err)
 	case !isColdDamage(err, c.refusal.isFinal()):
 		c.logger.Warn("wal: cold store cannot be read, and is tried again", "dir", dir, "error", err)
@@ -168,11 +176,18 @@ func (c *coldTier) openLocked() error {
 	c.store, c.own = s, true
 	if own, ok := s.(*badgerCold); ok {
 		c.badger.Store(new(ownStore(own)))
-		if own.readOnly != nil {
+		if errors.Is(own.readOnly, errUnverified) {
+			c.verifying.Store(true)
+		} else if own.readOnly != nil {
 			_ = c.fail(own.readOnly) // Faults reports it before the first write
 		}
 	}
 	return nil
+}
+
+// isShortage reports whether an error is for lack of a lock, descriptors or memory, which may end.
+func isShortage(err error) bool {
+	return errno.InText(err, syscall.EAGAIN, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM)
 }
 
 // isColdDamage reports whether it is the store's own fault that it does not open. An I/O error is when it has lasted.
@@ -224,7 +239,7 @@ func probeDirectory(fsys vfs.FS, dir string) error {
 }
 
 // forWriting returns the store for writing, unless a write to it has failed:
-// what it holds since then is unknown.
+// what it holds since then is unknown. After errUnverified, the caller tries again.
 func (c *coldTier) forWriting() (store ColdStore, release func(), err error) {
 	if f := c.failed.Load(); f != nil {
 		return nil, nil, f.error
@@ -238,6 +253,9 @@ func (c *coldTier) forWriting() (store ColdStore, release func(), err error) {
 		if err := spareForCold(0); err != nil {
 			return nil, nil, err
 		}
+	}
+	if err := c.verify(); err != nil {
+		return nil, nil, err
 	}
 	return c.forReading()
 }

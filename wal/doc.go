@@ -163,8 +163,9 @@
 // open, on a disk that can be written, is set aside for an empty one, to which Mend gives
 // back what another replica still has. Panics of Badger, and pages that its memory maps do
 // not get, are errors, as far as they meet in our goroutines; what it reads in its own while
-// it opens is verified before. In what its compactions read, rot in a block's structure
-// (not in an entry) still ends the process, or loses the records behind it. They wait while they could not make a file (compactionGate).
+// it opens is verified before. Its compactions start once all tables are verified (coldverify.go), and a corrupt table keeps
+// the store read-only. A block that goes bad later can still end the process, or lose the records behind it.
+// Compactions wait while they could not make a file (compactionGate).
 // With a Badger in which that does not work (checkGate), the store is read-only. A disk that another
 // program fills between our last check and Badger's write ends the process, and the next Open finds everything.
 //

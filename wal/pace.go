@@ -11,6 +11,8 @@ const (
 	// coldPauseFactor is how much longer the pause is than the step before it. Badger does most of
 	// its work later, on goroutines of its own.
 	coldPauseFactor = 30
+	// verifyPauseFactor leaves three quarters of the disk's time to commits while the cold store is verified.
+	verifyPauseFactor = 3
 	// maxColdPause bounds the pause: segments that nobody needs any more wait for its end, too.
 	maxColdPause = 2 * time.Second
 	// youngFor is how long the entries of a segment do not move at all, within that bound. What a log
@@ -23,8 +25,15 @@ const (
 func (r *reclaimer) pacedReclaim() (more bool, pause time.Duration, err error) {
 	began, moved, submitted := time.Now(), r.count.coldMoved.Load(), r.queue.submitted()
 	more, err = r.reclaim(true)
-	if r.count.coldMoved.Load() > moved && r.queue.submitted() > submitted && r.mayFallBehind() {
-		pause = min(coldPauseFactor*time.Since(began), maxColdPause)
+	var factor time.Duration
+	switch {
+	case r.count.coldMoved.Load() > moved:
+		factor = coldPauseFactor
+	case r.cold.verifying.Load() && !r.cold.hasFailed():
+		factor = verifyPauseFactor
+	}
+	if factor > 0 && r.queue.submitted() > submitted && r.mayFallBehind() {
+		pause = min(factor*time.Since(began), maxColdPause)
 	}
 	return more, pause, err
 }

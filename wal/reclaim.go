@@ -91,6 +91,11 @@ func (r *reclaimer) reclaim(patient bool) (more bool, err error) {
 	// Nothing new goes cold before the trash is out: a range in it that was
 	// put in vain may be put again.
 	left, full := r.emptyTrash()
+	defer func() { // a step of the verification is progress, and holds up only what must go cold
+		if errors.Is(cmp.Or(err, full), errUnverified) {
+			more, err = true, nil
+		}
+	}()
 	switch { // a cold store that has failed keeps nothing here that need not go there
 	case left:
 		return true, nil

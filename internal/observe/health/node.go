@@ -31,7 +31,8 @@ func (f *Facts) storageConditions() []Condition {
 	if faults.Cold != nil {
 		found = append(found, Condition{
 			Kind: condition.ColdStoreFailed, Severity: condition.Warning, Cause: fmt.Errorf("%w: cold store: %w", datadir.ErrUnusable, faults.Cold),
-			Remedy: "check the disk and the permissions of wal/cold, then restart the node",
+			Remedy: "check the disk and the permissions of wal/cold, then restart the node; if a table is damaged and " +
+				"every structure here has a replica elsewhere, move wal/cold away while the node is stopped",
 		})
 	}
 	return found
