@@ -30,6 +30,9 @@ var (
 	// ErrInconsistent means that the store lacks keys that were moving: it was restored from an incomplete
 	// backup, or recovered or promoted from copies that were behind. It is permanent, and nothing changed.
 	ErrInconsistent = errors.New("the store has lost keys that were moving between shards, in a restore, recovery or promotion")
+	// ErrPartlyRestored means that Open has found some shards of a restore that has failed or is still running.
+	// It creates no store from them. Repeat the restore, or wait for it.
+	ErrPartlyRestored = errors.New("a restore of the store has not finished")
 )
 
 // refusal returns the error that a final response stands for, or nil.

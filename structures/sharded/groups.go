@@ -25,17 +25,20 @@ func (m *member) createShards(ctx context.Context, cc copycat.CopyCat, placement
 	if err := n.Groups().DeleteStale(ctx, *copycat.NamedID(m.name), m.name); err != nil {
 		return err
 	}
-	creating, ctx := errgroup.WithContext(ctx)
+	creating, creation := errgroup.WithContext(ctx)
 	creating.SetLimit(shardset.Parallel)
 	for index := range m.shards {
 		creating.Go(func() error {
-			if err := cc.CreateDataStructure(ctx, copycat.NamedID(shardset.ShardName(m.name, index)), placement...); !errors.Is(err, copycat.ErrExists) {
+			if err := cc.CreateDataStructure(creation, copycat.NamedID(shardset.ShardName(m.name, index)), placement...); !errors.Is(err, copycat.ErrExists) {
 				return err
 			}
 			return nil
 		})
 	}
-	return creating.Wait()
+	if err := creating.Wait(); err != nil {
+		return err
+	}
+	return m.refuseLeftovers(ctx, n)
 }
 
 // awaitName gives this server time to record the name of a store that only older servers have opened.

@@ -43,7 +43,10 @@ func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options)
 	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: base.NewWakeup(), rebuilt: base.NewWakeup(), ring: o.keyring}
 	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.Placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
 	m.rotation = newRotation(cc, name, o.keyring)
-	var err error
+	err := m.refuseBeforeCreation(ctx, cc)
+	if err != nil {
+		return nil, fmt.Errorf("sharded %q: open: %w", name, err)
+	}
 	if m.handle, err = base.Open(ctx, cc, cfg, &m.state); err != nil {
 		return nil, err
 	}

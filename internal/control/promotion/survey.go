@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/structure/shardset"
 )
 
 // surveyTime bounds a survey of one node, which first finishes the orders that it has.
@@ -115,7 +116,7 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 	if record.Structure == catalog.ID {
 		e.rumored = append(e.rumored, id.Incarnation{Birth: catalog.Incarnation.Birth, Recovery: latest})
 	}
-	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !mayBeRestored(record)
+	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !shardset.MayBeRestored(record)
 	v := judge(e, r.Peers.DataCenter, r.Force)
 	r.note(v)
 	return v
@@ -144,10 +145,6 @@ func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) boo
 	}
 	return beganElsewhere && record.Hint == nil && !slices.ContainsFunc(c.nodes, func(o gossip.Node) bool { return !wasHere(o) })
 }
-
-// mayBeRestored reports whether a structure may have begun with data, so that an empty one is no substitute.
-// A restore or an undo has one first voter, so a structure with more began empty whatever release has created it.
-func mayBeRestored(record catalog.Record) bool { return !record.BeganEmpty && len(record.Members) <= 1 }
 
 // highestNumber returns the highest timeline or recovery number that a census or its plan knows of.
 func (c census) highestNumber(plan []verdict) (number uint32) {

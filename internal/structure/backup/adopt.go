@@ -213,6 +213,7 @@ func (a *adoption) finish(ctx context.Context, err error) error {
 	if err == nil {
 		err = bounded(ctx, func(ctx context.Context) error { return a.node.Groups.DeleteAll(ctx, a.stale) })
 	}
+	slices.Reverse(a.shards) // shard 0 comes last: see shardset.Cluster.Leftovers
 	replicas, adopted := a.shards, 0
 	if a.main != nil {
 		replicas = append(replicas, a.main)
