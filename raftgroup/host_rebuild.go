@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -28,10 +29,13 @@ type Copy struct {
 	Empty     bool   // it is Unfit only because it has no log
 	Corrupt   bool   // the log store has set it aside
 	Unfit     string // why the group cannot be rebuilt from it; empty if it can
+	// Partial says that its first copy was still arriving: it lacks entries from before it joined the group.
+	Partial bool
 }
 
 // Copies describes the started replicas on this node, and those whose log is corrupt.
 func (h *Host) Copies() (copies []Copy) {
+	neverCurrent := h.neverCurrent()
 	for _, g := range h.registry.replicas() {
 		st := g.SharedStatus()
 		if st.Group.Incarnation.Birth == 0 {
@@ -41,6 +45,11 @@ func (h *Host) Copies() (copies []Copy) {
 			Group: st.Group, Replica: st.Replica, Applied: st.Applied, Voters: st.Voters, Outgoing: st.Outgoing, Options: st.Options,
 			Written: st.Clock, Deleted: st.Deleted, Replaying: st.Applied < st.Commit && !st.DiskFull, Leads: st.IsLeader,
 		}
+		// A founding voter is a member from the start. Any other replica is one once it has applied the entry that added it.
+		_, isLearner := st.Learners[st.Replica]
+		_, isOutgoing := st.Outgoing[st.Replica]
+		isMember := st.Voter || isLearner || isOutgoing
+		c.Partial = neverCurrent[g.LocalID()] && !isMember
 		var err error
 		c.LastIndex, err = h.env.Log.LastIndex(g.LocalID())
 		if err == nil && c.LastIndex > 0 {
@@ -64,6 +73,17 @@ func (h *Host) Copies() (copies []Copy) {
 		}
 	}
 	return copies
+}
+
+// neverCurrent returns the local IDs of the replicas that have not caught up since their creation.
+func (h *Host) neverCurrent() map[uint64]bool {
+	found := make(map[uint64]bool)
+	for _, st := range h.env.Log.Groups() {
+		if meta, _, err := wire.DecodeReplica(st.Meta); err == nil && meta.NeverCurrent {
+			found[st.Group] = true
+		}
+	}
+	return found
 }
 
 // Rebuild rebuilds a group from its running replica here, which must be of exactly this incarnation. It fills in
