@@ -37,6 +37,7 @@ func TestJudge(t *testing.T) {
 	corrupt := func(c *raftgroup.Copy) { c.Unfit, c.Corrupt = "it is corrupt", true }
 	rebuilt := func(c *raftgroup.Copy) { c.Group.Incarnation.Recovery, c.Voters = 7, voters(4) }
 	alone := func(c *raftgroup.Copy) { c.Voters, c.Leads = voters(4), c.Replica == 4 }
+	partial := func(c *raftgroup.Copy) { c.Partial = true }
 	all := timeline.Promotion{Number: catalog.FirstTimeline + 2, All: true}
 	for name, c := range map[string]struct {
 		evidence
@@ -57,6 +58,10 @@ func TestJudge(t *testing.T) {
 		"a lesser one stopped":   {evidence{record: living, copies: copies{on(3, 2, 9, stopped), on(4, 2, 10)}}, false, nodestatus.ActionRebuild, 4},
 		"a corrupt voter":        {evidence{record: living, copies: copies{on(3, 0, 0, corrupt), on(4, 2, 10)}}, false, nodestatus.ActionNoCopy, 4},
 		"a corrupt voter, force": {evidence{record: living, copies: copies{on(3, 0, 0, corrupt), on(4, 2, 10)}}, true, nodestatus.ActionRebuild, 4},
+		"partial":                {evidence{record: living, copies: copies{on(4, 2, 10, partial)}}, false, nodestatus.ActionNoCopy, 4},
+		"partial, force":         {evidence{record: living, copies: copies{on(4, 2, 10, partial)}}, true, nodestatus.ActionRebuild, 4},
+		"partial, but ahead":     {evidence{record: living, copies: copies{on(3, 2, 9), on(4, 2, 10, partial)}}, false, nodestatus.ActionRebuild, 4},
+		"partial, just created":  {evidence{record: living, uncopied: true, copies: copies{on(4, 2, 1, partial)}}, false, nodestatus.ActionRebuild, 4},
 		"no copy, force":         {evidence{record: living}, true, nodestatus.ActionNoCopy, 0},
 		"deleted":                {evidence{record: catalog.Record{Incarnation: group.Incarnation, Deleted: 6}, copies: copies{on(3, 2, 10)}}, true, "", 0},
 		"created again":          {evidence{record: catalog.Record{Incarnation: id.Incarnation{Birth: 8}}, copies: copies{on(3, 2, 10)}}, true, nodestatus.ActionNoCopy, 0},
