@@ -132,8 +132,29 @@ func (s *sites) awaitVoters(limit time.Duration, structure id.Structure, want ..
 	s.t.Helper()
 	s.c.Wait(limit, "voters in "+strings.Join(want, " or "), func() bool {
 		_, voters := s.placed(structure)
-		return slices.Contains(want, voters)
+		return slices.Contains(want, voters) && s.votersAgree(structure)
 	})
+}
+
+// votersAgree reports whether the running voters have applied their leader's configuration. One that is still in
+// the joint configuration needs a majority of the former voters to be elected.
+func (s *sites) votersAgree(structure id.Structure) bool {
+	var voters map[id.Replica]id.Node
+	running := make(map[id.Node]raftgroup.GroupStatus)
+	for _, n := range s.c.Nodes {
+		if st, _ := n.Host.GroupStatus(structure); n.Up() {
+			running[n.ID] = st
+			if st.IsLeader {
+				voters = st.Voters
+			}
+		}
+	}
+	for _, node := range voters {
+		if st, up := running[node]; up && (st.Joint || !maps.Equal(st.Voters, voters)) {
+			return false
+		}
+	}
+	return voters != nil
 }
 
 func (s *sites) eachOf(site string, f func(node int)) {
