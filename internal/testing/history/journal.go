@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 )
 
@@ -164,6 +165,13 @@ func (j *Journal) Len() (int, uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.state.Len(), j.state.digest
+}
+
+// Holds reports whether the state contains a change.
+func (j *Journal) Holds(id ID) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Contains(j.state.ids, id)
 }
 
 // Open returns how many own proposals were neither delivered here nor reported.

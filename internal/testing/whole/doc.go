@@ -33,6 +33,9 @@
 //
 // TestBulk (bulk_test.go) has pods in every site, and a state whose snapshots the other sites skip. Its flag is whole.bulk.
 //
+// TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.
+// whole.channels sets their seeds.
+//
 // TestUndo (undo_test.go) undoes writes beside programs and backups, and then destroys a node. whole.undos sets its seeds.
 //
 // To add a feature, add a workload to the table in plan_test.go, or an operation to that in operator_test.go. Every

@@ -14,9 +14,10 @@ import (
 
 // journals is a structure whose subscribers record what they see, for package history to check.
 type journals struct {
-	id       *copycat.ID
-	recorder *history.Recorder
-	opened   atomic.Uint32
+	id           *copycat.ID
+	recorder     *history.Recorder
+	opened       atomic.Uint32
+	acknowledged set[history.ID] // by Channels.Propose
 }
 
 const (
@@ -55,6 +56,7 @@ func (js *journals) audit(c *client) {
 		if _, ok := must(c, "barrier", func(ctx context.Context) (struct{}, error) { return struct{}{}, m.sub.ReadBarrier(ctx) }); !ok {
 			return
 		}
+		expectHeld(c, m.Journal, js.acknowledged.all())
 		js.recorder.End()
 		h := js.recorder.History()
 		report := history.Check(h, history.Options{})
@@ -134,113 +136,4 @@ func machineWorkload(w *world) (program, audit func(*client)) {
 		}
 	}
 	return func(c *client) { use(c, js.subscribeMachine(c), propose, read) }, js.audit
-}
-
-// channels is a subscription of the channel API. Its goroutine is the only sender, so that it can close the channel.
-type channels struct {
-	*history.Journal
-	send     chan int // so many changes
-	closing  chan struct{}
-	done     chan struct{}
-	returned atomic.Bool // an own change has come back
-}
-
-func (js *journals) subscribeChannels(c *client) func(context.Context) (*channels, error) {
-	return func(context.Context) (*channels, error) {
-		j, err := js.open(c)
-		if err != nil {
-			return nil, err
-		}
-		propose, commits, errs, load, err := c.node().SubscribeToDataStructure(js.id, j.Provide)
-		if err != nil {
-			j.Close(history.Abandoned)
-			return nil, err
-		}
-		s := &channels{Journal: j, send: make(chan int), closing: make(chan struct{}), done: make(chan struct{})}
-		go s.produce(c.client(c.ctx, c.p, j.Subscriber().String()), propose)
-		go s.consume(c, commits, errs, load)
-		return s, nil
-	}
-}
-
-func (s *channels) produce(c *client, propose chan<- []byte) {
-	defer close(propose)
-	for {
-		select {
-		case n := <-s.send:
-			for range n {
-				id, change := nextChange(c, s.Journal)
-				select {
-				case propose <- change:
-				case <-s.closing:
-					s.Withdraw(id)
-					return
-				}
-			}
-		case <-s.closing:
-			return
-		}
-	}
-}
-
-func (s *channels) consume(c *client, commits <-chan []byte, errs <-chan error, load copycat.SnapshotConsumer) {
-	defer close(s.done)
-	for commits != nil || errs != nil {
-		select {
-		case change, open := <-commits:
-			if !open {
-				commits = nil
-			} else if change != nil {
-				if p, err := s.Deliver(change, 0); err == nil && p.ID.Writer == s.Subscriber().Writer() {
-					s.returned.Store(true)
-				}
-			} else if snapshot, err := load(); err == nil {
-				_ = s.Load(snapshot) // the journal records a malformed one
-			}
-		case err, open := <-errs:
-			if p, refused := errors.AsType[*copycat.ProposalError](err); refused {
-				_ = s.Report(p.Proposal, fateOf(err), err.Error())
-			} else if !open {
-				errs = nil
-				continue
-			}
-			c.logf("%s: %v", c.name, err)
-			c.handle.last.Store(&err)
-		}
-	}
-	s.Journal.Close(history.Abandoned)
-}
-
-func (s *channels) Done() <-chan struct{} { return s.done }
-
-func (s *channels) Close(ctx context.Context) error {
-	close(s.closing)
-	select {
-	case <-s.done:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func channelWorkload(w *world) (program, audit func(*client)) {
-	js := newJournals(w, "channels")
-	propose := func(c *client, s *channels) {
-		if s.returned.Swap(false) {
-			c.progress()
-		}
-		changes := 1 + c.r.IntN(3)
-		if !c.calm.Load() && s.Open() >= maxPending {
-			changes = 0
-		}
-		select {
-		case s.send <- changes:
-		case <-c.ctx.Done():
-		case <-s.done:
-		}
-		if over(s) {
-			c.handle.stopped.Store(true)
-		}
-	}
-	return func(c *client) { use(c, js.subscribeChannels(c), propose) }, js.audit
 }

@@ -50,6 +50,8 @@ var features = []string{
 	"require-quorum",  // some calls fail early without a quorum
 	"allow-stale",     // some handles open the stored copy
 	"commands",        // the CLI's data commands run beside the programs
+	"handles",         // some subscribers on channels confirm their changes, and some have a nil provider
+	"pauses",          // the readers of channels stop for seconds
 	"settle",          // the test waits until everything is cleaned up
 }
 
@@ -96,7 +98,7 @@ func newPlan(seed uint64) *plan {
 		p.force(true, "reset")
 		p.gap = 4 * second
 	case maintenance:
-		p.force(false, "hasty", "recreate", "replace", "jobs")
+		p.force(false, "hasty", "recreate", "replace", "jobs", "pauses")
 		p.choose(0.6, []string{"rolling-restart", "leave"})
 		p.voters, p.gap = max(p.voters, 4), 15*second
 	default:
@@ -163,12 +165,14 @@ const dataCenters = 3
 
 func dataCenter(node int) string { return fmt.Sprint("dc", node%dataCenters) }
 
+const fewestSnapshotEntries = 10
+
 func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
 	cfg.NonVoting = node >= p.voters && node < p.nodes()
 	cfg.ReplaceAfter = virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
-	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), 10, 40, 200, 0)
-	if p.on["bulk"] { // with a lower count, no snapshot is optional
+	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), fewestSnapshotEntries, 40, 200, 0)
+	if p.on["bulk"] || p.on["flood"] { // with a lower count, no snapshot is optional, and a flood takes hundreds
 		cfg.SnapshotEntries = 0
 	}
 	if p.on["bootstrap-expect"] {

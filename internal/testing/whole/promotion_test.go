@@ -32,6 +32,7 @@ func TestPromotion(t *testing.T) {
 				p.force(true, w.name)
 			}
 			p.force(seed%2 == 1, "encryption", "rotate")
+			p.force(seed%2 == 0, "handles")
 			p.choose(0.3, []string{"cluster-key", "read-delay", "wan", "reopen", "hasty", "require-quorum", "settle"})
 			p.choose(0.3, []string{"backup", "move-leader", "add-shard"})
 			p.choose(0.2, []string{"isolate", "link", "split", "reset", "restart", "kill", "crash"})

@@ -38,7 +38,7 @@ func isComma(r rune) bool { return r == ',' }
 
 func TestEveryWorkload(t *testing.T) {
 	t.Parallel()
-	p := fixedPlan(1, 3, 15*time.Second, "encryption", "hasty", "backup", "replace", "isolate", "crash")
+	p := fixedPlan(1, 3, 15*time.Second, "encryption", "hasty", "handles", "backup", "replace", "isolate", "crash")
 	for _, w := range workloads {
 		p.force(true, w.name)
 	}
