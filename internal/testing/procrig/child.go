@@ -151,6 +151,14 @@ func (c *child) do(r request) (any, error) {
 			s.unsubscribe()
 			return nil, nil
 		})
+	case "pause":
+		return with(r, func(q pauseRequest) (any, error) {
+			s, err := c.subscriber(q.Subscription)
+			if err == nil {
+				s.paused.Store(q.Paused)
+			}
+			return nil, err
+		})
 	case "allocate":
 		return with(r, c.allocate)
 	case "leave":
@@ -303,7 +311,7 @@ func (c *child) subscribe(q subscribeRequest) (any, error) {
 		return nil, err
 	}
 	journal.Pad(q.Padding)
-	s, err := newSubscriber(node, q.ID, journal)
+	s, err := newSubscriber(node, q.ID, q.Kind, journal)
 	if err != nil {
 		journal.Close(history.Abandoned)
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -14,10 +15,13 @@ import (
 // subscriber is one subscription in a child: a user's program in small.
 type subscriber struct {
 	journal *history.Journal
+	kind    Kind
 	propose chan<- []byte
 	commits <-chan []byte
 	errs    <-chan error
 	consume copycat.SnapshotConsumer
+	confirm func() // does nothing without a handle
+	paused  atomic.Bool
 	machine *copycat.Subscription // in place of those above, if it is not nil
 
 	done    chan struct{}   // closed: both channels are closed, or cannot be served any more
@@ -32,6 +36,7 @@ type subscriber struct {
 	mu       sync.Mutex // guards what follows
 	proposed int
 	loads    int
+	replaced int
 	errors   []string
 	notices  []string
 	troubles []string
@@ -42,71 +47,30 @@ type subscriber struct {
 // maxNotes bounds the texts that a subscriber keeps.
 const maxNotes = 20
 
-func newSubscriber(node copycat.CopyCat, id string, journal *history.Journal) (*subscriber, error) {
-	s := &subscriber{journal: journal, done: make(chan struct{}), stop: make(chan struct{})}
+func newSubscriber(node copycat.CopyCat, id string, kind Kind, journal *history.Journal) (*subscriber, error) {
+	s := &subscriber{kind: kind, journal: journal, done: make(chan struct{}), stop: make(chan struct{})}
 	s.halted, s.halting = context.WithCancel(context.Background())
-	if journal.Subscriber().Number%2 == 1 {
+	if kind == Alternating && journal.Subscriber().Number%2 == 1 {
 		return s, s.subscribeMachine(node, id)
 	}
-	var err error
-	s.propose, s.commits, s.errs, s.consume, err = node.SubscribeToDataStructureWithStringID(id, journal.Provide)
-	if err != nil {
+	if err := s.subscribeChannels(node, id); err != nil {
 		return nil, err
 	}
 	go s.serve() // ends with the subscription; shutdown waits for done
 	return s, nil
 }
 
-// serve applies what comes, as the documentation tells a user to.
-func (s *subscriber) serve() {
-	defer close(s.done)
-	commits, errs := s.commits, s.errs
-	for commits != nil || errs != nil {
-		select {
-		case p, ok := <-commits:
-			switch {
-			case !ok:
-				commits = nil
-			case p == nil:
-				if !s.reload() {
-					commits = nil
-				}
-			default:
-				if _, err := s.journal.Deliver(p, 0); err != nil {
-					s.trouble(fmt.Sprintf("delivered: %v", err))
-				}
-			}
-		case err, ok := <-errs:
-			if !ok {
-				errs = nil
-				continue
-			}
-			s.report(err)
-		}
-	}
-}
-
-func (s *subscriber) reload() bool {
-	data, err := s.consume()
-	switch {
-	case errors.Is(err, copycat.ErrClosed):
-		return false // shut down before the load
-	case err != nil:
-		s.trouble(fmt.Sprintf("load: %v", err))
-	default:
-		s.loaded(data)
-	}
-	return true
-}
-
 // loaded replaces the state.
 func (s *subscriber) loaded(data []byte) {
+	before, _ := s.journal.Len()
 	if err := s.journal.Load(data); err != nil {
 		s.trouble(fmt.Sprintf("load: %v", err))
 		return
 	}
+	after, _ := s.journal.Len()
 	s.mu.Lock()
 	s.loads++
+	s.replaced += max(0, after-before)
 	s.mu.Unlock()
 }
 
@@ -283,7 +247,7 @@ func (s *subscriber) unsubscribe() {
 	<-s.done
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.short {
+	if s.short || !s.kind.hasCopy() {
 		s.journal.Close(history.CutShort)
 		return
 	}
@@ -300,7 +264,7 @@ func (s *subscriber) state() SubscriptionState {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Proposed, st.Loads = s.proposed, s.loads
+	st.Proposed, st.Loads, st.Replaced = s.proposed, s.loads, s.replaced
 	st.Errors = append(st.Errors, s.errors...)
 	st.Notices = append(st.Notices, s.notices...)
 	st.Troubles = append(st.Troubles, s.troubles...)

@@ -24,11 +24,24 @@ func (n *Node) Subscribe(s *Structure) *Subscription {
 }
 
 // TrySubscribe is Subscribe where an error is possible.
-func (n *Node) TrySubscribe(s *Structure) (*Subscription, error) {
+func (n *Node) TrySubscribe(s *Structure) (*Subscription, error) { return n.subscribe(s, Alternating) }
+
+// SubscribeAs is Subscribe with a chosen kind. Releases up to 0.7 ignore the kind.
+// A subscription without a copy must unsubscribe before Finish.
+func (n *Node) SubscribeAs(s *Structure, kind Kind) *Subscription {
+	n.rig.t.Helper()
+	sub, err := n.subscribe(s, kind)
+	if err != nil {
+		n.rig.t.Fatalf("subscribe as %s: %v", kind, err)
+	}
+	return sub
+}
+
+func (n *Node) subscribe(s *Structure, kind Kind) (*Subscription, error) {
 	n.nextSub++
 	sub := &Subscription{Node: n, Of: s, number: n.nextSub}
 	err := n.call("subscribe", subscribeRequest{
-		ID: s.ID, Padding: n.rig.opt.Padding,
+		ID: s.ID, Padding: n.rig.opt.Padding, Kind: kind,
 		Subscriber: history.Subscriber{Structure: s.number, Node: n.Number, Process: n.lives, Number: sub.number},
 	}, nil)
 	if err != nil {
@@ -54,6 +67,14 @@ func (s *Subscription) Unload() error {
 // Propose sends n changes.
 func (s *Subscription) Propose(n int) error {
 	return s.Node.call("propose", proposeRequest{Subscription: s.number, Count: n, Size: s.Node.rig.opt.Size}, nil)
+}
+
+// SetPaused stops or resumes the reader of a subscription with channels.
+func (s *Subscription) SetPaused(paused bool) {
+	s.Node.rig.t.Helper()
+	if err := s.Node.call("pause", pauseRequest{s.number, paused}, nil); err != nil {
+		s.Node.rig.t.Fatal(err)
+	}
 }
 
 // State asks how the subscription does.

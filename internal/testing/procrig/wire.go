@@ -44,6 +44,13 @@ type subscribeRequest struct {
 	ID         string
 	Subscriber history.Subscriber
 	Padding    int // bytes that make its snapshots larger
+	Kind       Kind
+}
+
+// pauseRequest stops or resumes the reader of a subscription with channels.
+type pauseRequest struct {
+	Subscription uint32
+	Paused       bool
 }
 
 // loadRequest starts proposing in the background, or stops it: Pause is then
@@ -87,6 +94,7 @@ type SubscriptionState struct {
 	Open     int      // own proposals neither delivered nor reported
 	Proposed int      // own proposals
 	Loads    int      // nils served
+	Replaced int      // changes that arrived inside a snapshot
 	Ended    bool     // its channels are closed
 	Errors   []string // the last ones of its error channel
 	Notices  []string // the first ones that are not about a proposal
