@@ -169,6 +169,7 @@ func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.E
 	if !ok || g.Key().Incarnation.Recovery < req.Recovery {
 		return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
 	}
+	g.TakeSkippedSnapshot(ctx)
 	ctx, cancel := h.env.Tasks.Within(ctx, h.env.CallTimeout)
 	defer cancel()
 	x, err := g.OpenExport(ctx)

@@ -32,6 +32,7 @@ type joiner struct {
 	fails      error      // of the last attempt: the group has given a place, and no replica could be made here
 	refused    error      // of the last attempt: the replica was made, and the group does not take it
 	askedAt    time.Time  // when the group last heard of it, or earlier
+	missed     bool       // a fetch has brought nothing, so the joiner takes no older snapshot than the leader's
 }
 
 // joinGrant is the ReplicaID that a group grants a joiner, and what the replica starts from.
@@ -41,6 +42,7 @@ type joinGrant struct {
 	snapshot wire.ToldSnapshot // zero: none, the log is whole
 	members  []id.Node
 	joiners  []id.Node // they were granted the same snapshot earlier
+	logStart uint64    // see grouppb.JoinResponse
 }
 
 // decodeGrant reads the answer to a JoinRequest.
@@ -66,6 +68,7 @@ func decodeGrant(s id.Structure, m *grouppb.JoinResponse) (*joinGrant, error) {
 	}
 	return &joinGrant{
 		replica: m.Replica, genesis: genesis, snapshot: ref, members: hostenv.NodesOf(members), joiners: hostenv.NodesOf(joiners),
+		logStart: m.LogStart,
 	}, nil
 }
 
@@ -250,8 +253,10 @@ func (n *joiner) seed(h *Host) error {
 		n.localID = local
 	}
 	if delegate, ok := h.env.Delegate(n.hint, p.members); ok {
-		// The leader may have skipped the snapshot that this data center has made.
-		if nearby := h.rt.NearbySnapshot(p.genesis.Group, delegate); nearby.Index > p.snapshot.Index {
+		// Either data center may have skipped the snapshot that the other one has made.
+		nearby, err := h.rt.NearbySnapshot(p.genesis.Group, delegate)
+		logContinues := p.logStart != 0 && nearby.Index+1 >= p.logStart && !n.missed
+		if err == nil && (nearby.Index > p.snapshot.Index || logContinues) {
 			p.snapshot = nearby
 		}
 	}
@@ -275,7 +280,7 @@ func (n *joiner) seed(h *Host) error {
 	received += tried
 	n.progressed, n.received = n.progressed || received > 0, n.received || received > 0
 	if err != nil && received == 0 {
-		n.grant = nil // perhaps nobody has this one any more: ask for the newest
+		n.grant, n.missed = nil, true // perhaps nobody has this one any more: ask for the newest
 	}
 	return err
 }

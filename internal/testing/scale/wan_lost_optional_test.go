@@ -94,3 +94,44 @@ func TestSoleHolderBesideAVoterThatSkipped(t *testing.T) {
 		s.checkState(home)
 	})
 }
+
+// checkRepair deletes the snapshot of a stopped node, which must then serve the map again.
+func (s skipping) checkRepair(node int) {
+	s.t.Helper()
+	s.Stop(node)
+	s.loseSnapshot(node)
+	check(s.t, s.Start(node))
+	ctx, cancel := context.WithTimeout(s.t.Context(), 45*time.Second)
+	defer cancel()
+	_, err := openMap(ctx, s.Node(node), "table0")
+	check(s.t, err)
+	s.checkState(node)
+}
+
+// The successor starts from the optional snapshot, so it has no log for a fallback.
+func TestSuccessorOfTheSoleHolderLosesItsFile(t *testing.T) {
+	simulateSkipping(t, 2, true, func(s skipping) {
+		const successor = home + sites
+		s.Stop(successor)
+		s.Config(successor).NonVoting = false
+		check(s.t, s.Start(successor))
+		s.checkState(successor)
+		check(s.t, s.Node(home).Leave(s.t.Context()))
+		time.Sleep(10 * time.Second)
+		s.checkRepair(successor)
+	})
+}
+
+func TestNeighborOfADeadProducerLosesItsFile(t *testing.T) {
+	long.Only(t)
+	twoAtHome := func(i int, cfg *copycat.Config) {
+		if i == near {
+			cfg.DataCenter = "home"
+		}
+	}
+	simulateWAN(t, 1, continent, twoAtHome, func(w wan) {
+		s := w.writeUntilSkipped(openMap, true)
+		w.Crash(home)
+		s.checkRepair(near)
+	})
+}

@@ -7,10 +7,13 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -23,6 +26,51 @@ type Export struct {
 	g     *Replica
 	from  *subscription.LoadPoint
 	unpin func()
+}
+
+const (
+	// skippedWait bounds an export's wait for a skipped snapshot, because its reader gives up on a silent stream.
+	skippedWait = 10 * time.Second
+	// skippedStall ends that wait if nothing arrives.
+	skippedStall = 2 * time.Second
+)
+
+// TakeSkippedSnapshot fetches the newest snapshot if that makes an export much smaller. An export is complete
+// without that snapshot, so a failure only ends the wait.
+func (g *Replica) TakeSkippedSnapshot(ctx context.Context) {
+	h := g.host
+	ctx, cancel := h.Tasks.Within(ctx, skippedWait)
+	defer cancel()
+	index, _ := Ask(ctx, g, takeSkipped{})
+	received, progressedAt := h.Files.Received(), h.Clock.Now()
+	_ = h.poll(ctx, h.TickInterval, func() bool {
+		if now := h.Files.Received(); now != received {
+			received, progressedAt = now, h.Clock.Now()
+		}
+		return g.Snapshot().Index >= index || h.Clock.Now().Sub(progressedAt) >= skippedStall
+	})
+}
+
+// takeSkipped answers with the index of the snapshot that the replica has begun to fetch for an export, or 0.
+type takeSkipped struct{}
+
+func (takeSkipped) serve(g *Replica, reply func(uint64, error)) {
+	if !g.isRunning() || g.optional.newest != announcedRemote {
+		reply(0, nil)
+		return
+	}
+	shared := g.optional.shared(g.state)
+	stored := shared.Size + g.state.LogBytes() - shared.LogBytes
+	hasHolder := slices.ContainsFunc(hostenv.NodesOf(g.state.Members), func(node id.Node) bool {
+		n, live := g.host.LiveNode(node)
+		return live && n.DataCenter == g.optional.mark.DataCenter && !g.host.Refusals.Refuses(node)
+	})
+	if !hasHolder || stored < g.state.StoredBytes()/4*5 {
+		reply(0, nil)
+		return
+	}
+	g.optional.takeNewest(g)
+	reply(g.state.Announced.Ref.Index, nil)
 }
 
 // OpenExport opens everything that was committed before the call. It needs the group's quorum. ctx bounds

@@ -38,7 +38,8 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, fmt.Errorf("group %s: %w: many nodes are getting a replica", g.key, api.ErrBusy))
 		return
 	}
-	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: g.snaps.held.Index, Level: ask.Request.Level}
+	seed := g.oldestSeed(ask.Node)
+	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: seed, Level: ask.Request.Level}
 	g.records.awaitRecord(g, nonce, func() error { return g.proposeRecord(grouplog.KindReplicaIntent, intent) }, func(o grouplog.Outcome, err error) {
 		if err == nil && !o.OK {
 			err = fmt.Errorf("group %s: %w: no replica for node %s", g.key, wire.ErrRefused, ask.Node)
@@ -55,8 +56,29 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.held), g.rn.term()
 			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.held.Index))
 		}
+		if seed < g.snaps.held.Index {
+			resp.LogStart = seed + 1
+		}
 		reply(resp, nil)
 	})
+}
+
+// oldestSeed returns the oldest index from which a new replica on a node may start. That is before this leader's snapshot
+// if the node's data center may have skipped it, and has a current member that can relay the log.
+func (g *Replica) oldestSeed(node id.Node) uint64 {
+	held := g.snaps.held.Index
+	first, err := g.store.FirstIndex()
+	if err != nil || !g.optional.isNewestOptional() || g.host.SameDataCenter(node, g.host.Node) {
+		return held
+	}
+	for member, match := range g.rn.matches() {
+		at := g.state.Members[member]
+		isNeighbor := at != node && g.host.SameDataCenter(at, node)
+		if isNeighbor && match >= held && !g.leader.rebalancer.IsUnwell(member) {
+			return min(held, max(first-1, g.optional.mark.SharedIndex))
+		}
+	}
+	return held
 }
 
 // admission is what a leader remembers while all ReplicaIDs that the log keeps open are given out.

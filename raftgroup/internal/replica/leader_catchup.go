@@ -6,6 +6,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 )
 
 // When a lagging follower answers, Raft reads that follower's whole window from the log, up to
@@ -21,9 +23,10 @@ const maxSendReadBytes = 1 << 20
 
 // sendReads rations the reads with which Raft fills appends. Owned by the step.
 type sendReads struct {
-	bytes    int32 // read since the last Ready
-	closed   bool  // the message that Raft is stepping may read nothing
-	withheld bool  // a read was refused, and some follower may still wait for its entries
+	bytes     int32 // read since the last Ready
+	closed    bool  // the message that Raft is stepping may read nothing
+	withheld  bool  // a read was refused, and some follower may still wait for its entries
+	compacted bool  // the message that Raft is stepping finds no log before the snapshot
 }
 
 // reset must precede each Ready. A Ready reads committed entries once, and that read must not be refused.
@@ -38,6 +41,9 @@ type rationedStorage struct{ *groupStorage }
 func (s rationedStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if maxSize != maxMessageBytes {
 		return s.groupStorage.Entries(lo, hi, maxSize)
+	}
+	if s.sends.compacted && lo <= s.offer.GetMetadata().GetIndex() {
+		return nil, raft.ErrCompacted
 	}
 	if s.sends.isSpent() {
 		s.sends.withheld = true
@@ -56,9 +62,37 @@ func (g *Replica) stepRationed(m *raftpb.Message) error {
 	_, waits := g.leader.backlogs[m.GetFrom()]
 	acknowledges := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 	g.store.sends.closed = acknowledges && (waits || g.store.sends.withheld) || waits && m.GetType() == raftpb.MsgHeartbeatResp
+	g.store.sends.compacted = m.GetType() == raftpb.MsgAppResp && g.isSnapshotShorter(m)
 	err := g.rn.Step(m)
-	g.store.sends.closed = false
+	g.store.sends.closed, g.store.sends.compacted = false, false
 	return err
+}
+
+// isSnapshotShorter reports whether the member that answers an append should get the snapshot, although the log that
+// stays for a fallback reaches back to it. A member gets the log while that is short, or smaller than the snapshot.
+func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
+	held, member := g.snaps.held, answer.GetFrom()
+	if !g.optional.isNewestOptional() || !g.isLeader() || g.snaps.wanted == held { // wanted: the file is lost
+		return false
+	}
+	sent := answer.GetRejectHint()
+	if !answer.GetReject() {
+		if answer.GetIndex() >= held.Index {
+			return false
+		}
+		pr, _ := g.rn.progressOf(member)
+		sent = max(answer.GetIndex(), pr.Next-1) // what is in flight cannot be saved any more
+	}
+	log, ok := g.host.Log.(spaceLog)
+	listed := grouplog.InConf(g.store.offer.GetMetadata().GetConfState(), member)
+	if !ok || !listed || g.leader.hasRelay(g, member) {
+		return false
+	}
+	exceeds := func(last, bytes uint64) bool {
+		start, err := log.TailStart(g.localID, last, bytes)
+		return err == nil && sent < start
+	}
+	return sent < held.Index && exceeds(g.state.Index, retention.LagBytes) && exceeds(held.Index, uint64(held.Size))
 }
 
 // continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.

@@ -54,17 +54,13 @@ func (g *Replica) Prefetch(ctx context.Context, req *grouppb.FetchRequest) (wire
 	return resp, err
 }
 
-// NearbySnapshot returns the snapshot that a delegate holds, or none if it does not answer.
-func (h *Runtime) NearbySnapshot(key id.Group, delegate id.Node) wire.ToldSnapshot {
+// NearbySnapshot returns the snapshot that a delegate holds, which is zero if it has the whole log.
+func (h *Runtime) NearbySnapshot(key id.Group, delegate id.Node) (wire.ToldSnapshot, error) {
 	resp, err := h.askEntries(h.Ctx, snapfiles.DelegateTimeout, delegate, &key, 0)
 	if err != nil {
-		return wire.ToldSnapshot{}
+		return wire.ToldSnapshot{}, err
 	}
-	told, err := wire.DecodeTold(resp.Snapshot, resp.Term)
-	if err != nil {
-		return wire.ToldSnapshot{}
-	}
-	return told
+	return wire.DecodeTold(resp.Snapshot, resp.Term)
 }
 
 // prefetch has the replica fetch a snapshot that it has skipped, and answers whether it is getting that one or is about to.

@@ -21,8 +21,8 @@ import (
 // The producer decides, and the log carries the result. So all sites take the same snapshots, and an older release,
 // which announces none as optional and ignores the mark, takes part unchanged.
 //
-// If a single voter holds an optional snapshot, nobody can replace its file. That voter therefore keeps the log
-// after the last shared snapshot, and can start again from a peer's copy of that one: see Runtime.fallBack.
+// Perhaps nobody can replace the file of an optional snapshot. The voters in the producer's data center therefore
+// keep the log after the last shared snapshot: see snapshot_fallback.go.
 //
 // Skipping a snapshot and keeping that log both cost disk space. Both end when a member's disk runs low.
 
@@ -41,6 +41,7 @@ type optionalSnapshots struct {
 	mark     *grouppb.OptionalSnapshot // of the newest snapshot
 	newest   announcedKind
 	required bool // a request has ruled out that the next snapshot is optional
+	spare    spareCheck
 }
 
 // shared returns the newest shared snapshot.
@@ -107,19 +108,18 @@ func (o *optionalSnapshots) trySkip(g *Replica) bool {
 	return (o.newest == announcedRemote || k.foundNoHolder(newest.Ref)) && g.keepLongLog()
 }
 
-// neededForFallback lowers a compaction index to the shared snapshot, if perhaps no other voter holds the newest one.
+// neededForFallback lowers a compaction index to the shared snapshot, on a voter in the producer's data center.
 func (o *optionalSnapshots) neededForFallback(g *Replica, index uint64) uint64 {
 	if o.newest != announcedLocal || index <= o.mark.SharedIndex {
 		return index
 	}
-	if !g.mayBeSoleHolder() {
-		return index
+	if votes(g.state.Conf, uint64(g.self)) && g.keepLongLog() {
+		return o.mark.SharedIndex
 	}
-	if !g.keepLongLog() {
+	if g.mayBeSoleHolder() {
 		g.askVotersToFetch()
-		return index
 	}
-	return o.mark.SharedIndex
+	return index
 }
 
 // mayBeSoleHolder reports whether this voter cannot tell that another one has the newest snapshot. Its neighbors fetch

@@ -236,6 +236,7 @@ func (g *Replica) onTick() {
 	g.reads.expireConfirmations(g.key, g.now)
 	g.sessions.tickSessions(g)
 	g.snaps.tick(g)
+	g.optional.spare.tick(g)
 	g.store.releaseCache(g)
 	g.leader.tick(g)
 	g.leaderContact.tick(g)
