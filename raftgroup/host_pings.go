@@ -20,7 +20,9 @@ type pinger struct{ host *Host }
 func (pg pinger) tickWatch() []liveness.Ping {
 	h := pg.host
 	w := h.rt.Watch
-	change, changed := w.NodesChanged(h.env.Directory, h.env.Removed, h.env.DegradedNodes(), h.env.Clock.Now())
+	now := h.env.Clock.Now()
+	unfitToLead := append(h.rt.Outages.HeldBack(now), h.env.DegradedNodes()...)
+	change, changed := w.NodesChanged(h.env.Directory, h.env.Removed, unfitToLead, now)
 	if changed {
 		h.env.ForgetNodes() // it may have been listed just before the change
 		w.Spread(change, h.env.Node, h.registry.replicas())
@@ -67,6 +69,10 @@ func (pg pinger) tickSilence(sent []liveness.Ping) {
 	}
 	for _, node := range found.Suspected {
 		h.tellSuspected(node)
+		isNeighbor := func(out id.Node) bool { return h.env.SameDataCenter(out, node) }
+		if now := h.env.Clock.Now(); slices.ContainsFunc(h.rt.Outages.Current(now), isNeighbor) {
+			h.rt.Outages.Note(node, now)
+		}
 	}
 }
 

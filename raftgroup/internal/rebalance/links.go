@@ -28,15 +28,21 @@ func (g *pass) isDelayed(r id.Replica) bool {
 	return ok && links.Delays(g.State.Members[r])
 }
 
-// degradedNodes returns the nodes that placement must not make the leader. It returns none if each commit needs a
-// degraded link anyway, because the fault is then more likely the leader's own.
+// degradedNodes returns the nodes that placement must not make the leader. Degraded links do not count if each commit
+// needs one anyway, because the fault is then more likely the leader's own.
 // A leader that must go, as in a drain, still takes one of them if there is no other successor.
 func (g *pass) degradedNodes() []id.Node {
 	nodes := g.Config.DegradedNodes()
 	if len(nodes) > 0 && g.needsLinks(func(r id.Replica) bool { return slices.Contains(nodes, g.State.Members[r]) }) {
-		return nil
+		nodes = nil
 	}
-	return nodes
+	if len(g.HeldBack) == 0 {
+		return nodes
+	}
+	if _, switchOver := g.preferred(); switchOver { // an operator has just chosen the site
+		return nodes
+	}
+	return slices.Concat(nodes, g.HeldBack)
 }
 
 // needsLinks reports whether each commit needs a poor link, while the other voters are a majority.

@@ -32,6 +32,8 @@ type View struct {
 	Centers map[id.Node]string // data centers of the nodes that stay; only the choice of a leader needs them
 	Sites   map[id.Node]string // see planner.View.Sites
 
+	HeldBack []id.Node // their links have failed repeatedly: see liveness.Outages
+
 	TransferredAt   time.Time // when the last leadership transfer began
 	Transferring    bool
 	ChangePending   bool // a membership change was proposed and is not applied

@@ -85,6 +85,27 @@ func (c *earlyCampaign) monitorLeader(g *Replica) {
 	}
 }
 
+// noteOutage records an outage if a successor was elected while the last leader's node is silent. Silence alone
+// proves nothing: this node may be the one that is cut off.
+func (c *earlyCampaign) noteOutage(g *Replica, successor id.Replica) {
+	h, node := g.host, g.state.Members[c.leader]
+	if successor == c.leader || !h.Silence.Suspects(node) || !h.Silence.IsDistant(node) {
+		return
+	}
+	if h.IsStopping(node, g.now) || h.Refusals.Refuses(node) {
+		return // its process has ended, and its link works
+	}
+	h.Outages.Note(node, g.now)
+	for _, voter := range g.state.Conf.GetVoters() {
+		if neighbor := g.state.Members[id.Replica(voter)]; h.SameDataCenter(neighbor, node) {
+			h.Silence.Follow(neighbor) // the host notes its outage too, if it is silent
+			if h.Silence.Suspects(neighbor) {
+				h.Outages.Note(neighbor, g.now)
+			}
+		}
+	}
+}
+
 // monitorNearLeader is monitorLeader for a follower whose election timeout is suspended, because the leader
 // sends few heartbeats or none. The host then watches a near node too.
 func (g *Replica) monitorNearLeader() {

@@ -26,6 +26,7 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		Writing: g.disk.isWritingEntries(), SlowClock: g.slow.pause > 0, Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
 		ChosenByOperator: d.chosenByOperator,
 		SessionsHeld:     g.holdsSessions(),
+		HeldBack:         g.host.Outages.HeldBack(g.now),
 	}
 	g.rn.WithProgress(func(member uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(member)

@@ -206,6 +206,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	g.failedCampaigns.follow(g.role, s)
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
 	if s.Lead != raft.None {
+		g.earlyCampaign.noteOutage(g, id.Replica(s.Lead))
 		g.earlyCampaign.leader = id.Replica(s.Lead)
 		g.earlyCampaign.monitorLeader(g)
 	}
