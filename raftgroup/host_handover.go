@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -39,8 +40,9 @@ func (h *Host) HandOver() {
 		h.env.SendNode(node, wire.KindPing, &grouppb.NodePing{Stopping: true})
 	}
 	h.env.Network.Flush()
-	// Nodes that stop at the same moment hear of one another before any of them transfers a group.
-	if len(led) == 0 || h.env.Sleep(ctx, farthest/2+handOverPoll) != nil {
+	// Nodes that stop at the same moment hear of one another before any of them transfers a group,
+	// and the nodes that are alive answer.
+	if len(led) == 0 || h.env.Sleep(ctx, min(farthest, handOverLimit/3)+handOverPoll) != nil {
 		return
 	}
 	transferred := false
@@ -58,8 +60,8 @@ func (h *Host) HandOver() {
 	}
 }
 
-// surveyForHandOver returns the groups with a distant voter that this node leads, those in use first. peers must hear
-// that this node stops. farthest is the longest round trip to a distant voter, or 0 if there is none.
+// surveyForHandOver returns the groups with a distant voter that this node leads or campaigns for, those in use first.
+// peers must hear that this node stops. farthest is the longest round trip to a distant voter, or 0 if there is none.
 func (h *Host) surveyForHandOver() (led []*replica.Replica, peers []id.Node, farthest time.Duration) {
 	var idle []*replica.Replica
 	told := make(map[id.Node]bool)
@@ -72,7 +74,7 @@ func (h *Host) surveyForHandOver() (led []*replica.Replica, peers []id.Node, far
 			}
 			told[node] = told[node] || st.Voter
 		}
-		if !distant || !st.IsLeader {
+		if mayLead := st.IsLeader || st.Role == api.RoleCandidate; !distant || !mayLead {
 			continue
 		}
 		for _, node := range st.Learners {

@@ -118,6 +118,7 @@ func (pg pinger) handleNode(from id.Node, payload []byte) error {
 			return err
 		}
 		defer h.rt.Watch.Heard(from, m.Incarnation) // when those that it refuses do not pass for sound any more
+		h.env.NotePong(from)
 		h.rt.Watch.Compare(from, m.Digest, h.rt.Pairs.Expected(from))
 		for _, l := range m.Refused {
 			key, err := wire.GroupKey(l)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/structures/kv"
 )
 
 var continents = roundTrips{80 * time.Millisecond, 180 * time.Millisecond, 250 * time.Millisecond}
@@ -141,4 +142,42 @@ func TestShutdownWakesFewGroupsAtATime(t *testing.T) {
 			w.t.Errorf("%d groups are not transferred", left)
 		}
 	})
+}
+
+func TestShutdownBesideAnotherFailure(t *testing.T) {
+	long.Only(t)
+	const neighbor = home + sites
+	stopAfter := func(gap time.Duration) func(wan) {
+		return func(w wan) {
+			var stopping sync.WaitGroup
+			stopping.Go(func() { w.Stop(home) })
+			time.Sleep(gap)
+			w.Stop(neighbor)
+			stopping.Wait()
+		}
+	}
+	for name, event := range map[string]func(wan){
+		"the neighbor has just died":         func(w wan) { w.Crash(neighbor); w.Stop(home) },
+		"the neighbor stops as a follower":   stopAfter(50 * time.Millisecond),
+		"the neighbor stops as a candidate":  stopAfter(100 * time.Millisecond),
+		"the neighbor stops as a new leader": stopAfter(200 * time.Millisecond),
+	} {
+		t.Run(name, func(t *testing.T) {
+			const trip = 60 * time.Millisecond
+			fiveVoters := func(i int, cfg *copycat.Config) { cfg.NonVoting, cfg.DisableBalancing = i == 5, true }
+			simulateWAN(t, 2, roundTrips{trip, trip, trip}, fiveVoters, func(w wan) {
+				_, err := kv.Open[[]byte](w.t.Context(), w.Node(home), "table0", kv.WithPlacement(copycat.WithVoters(5)))
+				check(w.t, err)
+				tables := w.open(near, 1, openMap)
+				w.await(time.Minute, "five voters", func() bool { return len(w.status(home).Voters) == 5 && w.leads(home) == 1 })
+				w.write(tables, small(20*time.Millisecond), 100)
+				var ending sync.WaitGroup
+				ending.Go(func() { event(w) })
+				longest := w.write(tables, small(20*time.Millisecond), 200).percentile(100)
+				if ending.Wait(); longest > 700*time.Millisecond {
+					w.t.Errorf("the longest write takes %v", longest)
+				}
+			})
+		})
+	}
 }

@@ -14,8 +14,9 @@ const stoppingFor = 10 * time.Second
 
 // stoppingNodes holds when other nodes said that they shut down.
 type stoppingNodes struct {
-	mu    sync.Mutex
-	since map[id.Node]time.Time
+	mu       sync.Mutex
+	since    map[id.Node]time.Time
+	answered map[id.Node]bool // since this node began to stop
 }
 
 // NoteStopping records that a node shuts down.
@@ -40,4 +41,21 @@ func (e *Env) IsStopping(node id.Node, now time.Time) bool {
 	defer e.stopping.mu.Unlock()
 	since, said := e.stopping.since[node]
 	return said && now.Sub(since) < stoppingFor
+}
+
+// NotePong records that a node has answered a ping, if this node is stopping.
+func (e *Env) NotePong(node id.Node) {
+	if !e.Stopping.Load() {
+		return
+	}
+	e.stopping.mu.Lock()
+	defer e.stopping.mu.Unlock()
+	lazymap.Put(&e.stopping.answered, node, true)
+}
+
+// HasAnswered reports whether a node has answered a ping since this node began to stop.
+func (e *Env) HasAnswered(node id.Node) bool {
+	e.stopping.mu.Lock()
+	defer e.stopping.mu.Unlock()
+	return e.stopping.answered[node]
 }

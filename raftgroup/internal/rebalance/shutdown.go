@@ -8,8 +8,9 @@ import (
 )
 
 // SuccessorAtShutdown picks the voter that should lead while this node restarts: one in this data center, or else the
-// planner's choice. It returns 0 if none has the log yet. possible is false if the voters that stay are no majority.
-func (b *Rebalancer) SuccessorAtShutdown(v View, isAway func(id.Node) bool) (_ id.Replica, possible bool) {
+// planner's choice. It returns 0 if none has the log and has answered yet.
+// possible is false if the voters that stay are no majority.
+func (b *Rebalancer) SuccessorAtShutdown(v View, isAway, hasAnswered func(id.Node) bool) (_ id.Replica, possible bool) {
 	g := &pass{View: v}
 	staying := slices.DeleteFunc(b.workingVoters(g), func(s voterSite) bool { return s.replica == g.Self || isAway(g.State.Members[s.replica]) })
 	if !majority.Is(len(staying), len(g.State.Conf.GetVoters())) {
@@ -17,7 +18,7 @@ func (b *Rebalancer) SuccessorAtShutdown(v View, isAway func(id.Node) bool) (_ i
 	}
 	plan := b.view(g)
 	for _, pr := range g.Progress { // Raft clears Active once in each election timeout, and there is no time to wait
-		plan.CaughtUp[pr.Replica] = b.hasCaughtUp(g.Now, &pr)
+		plan.CaughtUp[pr.Replica] = b.hasCaughtUp(g.Now, &pr) && hasAnswered(g.State.Members[pr.Replica])
 	}
 	b.lag.passOverSlow(g, plan)
 	var neighbors, all []id.Replica

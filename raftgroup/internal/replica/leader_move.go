@@ -61,7 +61,8 @@ type HandOver struct{}
 
 func (HandOver) serve(g *Replica, reply func(bool, error)) {
 	if !g.leadsNow() || g.state.Deleted {
-		reply(false, nil)
+		// A candidate has others' votes, so they would wait for an election timeout. It wins first, and then hands over.
+		reply(g.mayStep() && g.role == raft.StateCandidate, nil)
 		return
 	}
 	isAway := func(node id.Node) bool {
@@ -73,7 +74,7 @@ func (HandOver) serve(g *Replica, reply func(bool, error)) {
 	}
 	v := g.leader.view(g, g.host.LiveNodes())
 	v.Centers = dataCenters(v.Nodes, g.host.Node)
-	to, possible := g.leader.rebalancer.SuccessorAtShutdown(v, isAway)
+	to, possible := g.leader.rebalancer.SuccessorAtShutdown(v, isAway, g.host.HasAnswered)
 	if to != 0 && !v.ChangePending { // Raft does not campaign with a membership change pending
 		g.quietness.offer = nil
 		g.quietness.wakeUp(g, id.Node{})
