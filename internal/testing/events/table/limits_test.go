@@ -14,6 +14,13 @@ var limits = map[string]Cost{
 	"leader-stops/1-1-1/small":       {LongestWrite: pause, UntilCurrent: 2 * time.Second, Elections: 2},
 	"link-cut/1-1-1/small":           {LongestWrite: 5 * time.Second, UntilCurrent: 5 * time.Second, Elections: 2},
 	"follower-destroyed/1-1-1/large": {LongestWrite: pause, UntilCurrent: 3 * time.Second, WANBytes: copies(2)},
+	"producer-destroyed/1-1-1/large": {WANBytes: copies(2)},
+	"pod-starts/1-1-1/large":         {WANBytes: copies(0.3)},
+	"site-returns/pods/large":        {UntilCurrent: 2 * time.Second, WANBytes: copies(2)},
+	"backup-elsewhere/1-1-1/large":   {BackupBytes: copies(2)},
+	"site-flaps/1-1-1/small":         {Pauses: 3, Elections: 6},
+	"two-stop-60ms/2-2-1/small":      {LongestWrite: time.Second},
+	"stop-beside-dead/2-2-1/small":   {LongestWrite: time.Second},
 }
 
 func TestLimits(t *testing.T) {
