@@ -72,7 +72,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 			g.sessions.onSessionEnd(g, o.Session)
 		}
 		if o.OK && o.Kind == grouplog.KindSessionExpire {
-			g.laggards.remote.OnExpired(o.Index, g.now)
+			g.store.laggards.remote.OnExpired(o.Index, g.now)
 		}
 	case grouplog.KindSnapshotRequest:
 		g.optional.required = g.optional.required || o.Required

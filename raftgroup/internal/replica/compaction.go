@@ -98,8 +98,8 @@ func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
 	if short > to {
 		to = max(to, min(short, slowestReader(g)))
 	}
-	g.laggards.purged = g.snaps.held.Size-ref.Size > max(ref.Size, retention.LagBytes)
-	return t.markAt(g, t.neededByJoiners(g, g.laggards.keep(g, g.optional.neededForFallback(g, to))))
+	g.store.laggards.purged = g.snaps.held.Size-ref.Size > max(ref.Size, retention.LagBytes)
+	return t.markAt(g, t.neededByJoiners(g, g.store.laggards.keep(g, g.optional.neededForFallback(g, to))))
 }
 
 // slowestReader returns the index that all subscriptions here have passed, and on a leader all members too.

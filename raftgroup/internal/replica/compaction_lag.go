@@ -109,7 +109,7 @@ func (l *laggards) onQuiescing(g *Replica, index uint64) {
 type lagReview struct{}
 
 func (lagReview) handle(g *Replica) {
-	if g.laggards.holding && g.isRunning() {
+	if g.store.laggards.holding && g.isRunning() {
 		g.trimNow()
 		g.wakeLeader()
 		g.quietness.wakeUp(g, id.Node{}) // the next offer to quiesce says whether all are current

@@ -30,7 +30,7 @@ type Export struct {
 
 const (
 	// skippedWait bounds an export's wait for a skipped snapshot, because its reader gives up on a silent stream.
-	skippedWait = 10 * time.Second
+	skippedWait = 30 * time.Second
 	// skippedStall ends that wait if nothing arrives.
 	skippedStall = 2 * time.Second
 )
@@ -55,17 +55,15 @@ func (g *Replica) TakeSkippedSnapshot(ctx context.Context) {
 type takeSkipped struct{}
 
 func (takeSkipped) serve(g *Replica, reply func(uint64, error)) {
-	if !g.isRunning() || g.optional.newest != announcedRemote {
+	if !g.isRunning() || g.optional.skippedBytes(g.state) <= g.state.StoredBytes()/4 {
 		reply(0, nil)
 		return
 	}
-	shared := g.optional.shared(g.state)
-	stored := shared.Size + g.state.LogBytes() - shared.LogBytes
 	hasHolder := slices.ContainsFunc(hostenv.NodesOf(g.state.Members), func(node id.Node) bool {
 		n, live := g.host.LiveNode(node)
 		return live && n.DataCenter == g.optional.mark.DataCenter && !g.host.Refusals.Refuses(node)
 	})
-	if !hasHolder || stored < g.state.StoredBytes()/4*5 {
+	if !hasHolder {
 		reply(0, nil)
 		return
 	}

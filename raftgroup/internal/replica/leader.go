@@ -314,8 +314,8 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {
 		return s.IsProxy() || g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)
 	})
-	if turn.attempt == 0 && g.empties != nil {
-		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return g.empties.WasEmpty(s.ID) })
+	if turn.attempt == 0 && g.store.empties != nil {
+		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return g.store.empties.WasEmpty(s.ID) })
 		if session, ok := chooseMaker(withState, nodes, g.host.Node, turn, lag, unwell); ok {
 			return session, true
 		}

@@ -38,6 +38,10 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, fmt.Errorf("group %s: %w: many nodes are getting a replica", g.key, api.ErrBusy))
 		return
 	}
+	if !g.state.HasIntent(ask.Node, nonce) && g.leader.awaitsSeed(g, ask.Node) {
+		reply(nil, fmt.Errorf("group %s: %w: a snapshot for the new replica is being produced", g.key, api.ErrBusy))
+		return
+	}
 	seed := g.oldestSeed(ask.Node)
 	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: seed, Level: ask.Request.Level}
 	g.records.awaitRecord(g, nonce, func() error { return g.proposeRecord(grouplog.KindReplicaIntent, intent) }, func(o grouplog.Outcome, err error) {
@@ -63,28 +67,11 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	})
 }
 
-// oldestSeed returns the oldest index from which a new replica on a node may start. That is before this leader's snapshot
-// if the node's data center may have skipped it, and has a current member that can relay the log.
-func (g *Replica) oldestSeed(node id.Node) uint64 {
-	held := g.snaps.held.Index
-	first, err := g.store.FirstIndex()
-	if err != nil || !g.optional.isNewestOptional() || g.host.SameDataCenter(node, g.host.Node) {
-		return held
-	}
-	for member, match := range g.rn.matches() {
-		at := g.state.Members[member]
-		isNeighbor := at != node && g.host.SameDataCenter(at, node)
-		if isNeighbor && match >= held && !g.leader.rebalancer.IsUnwell(member) {
-			return min(held, max(first-1, g.optional.mark.SharedIndex))
-		}
-	}
-	return held
-}
-
 // admission is what a leader remembers while all ReplicaIDs that the log keeps open are given out.
 type admission struct {
 	fullSince   time.Time
 	abandonedAt time.Time // one that nobody asks for any more
+	seedAskedAt time.Time // see awaitsSeed
 }
 
 // maxAdmissionWait is after how long one more joiner is admitted all the same: the others may never be done.

@@ -85,7 +85,7 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	}
 	log, ok := g.host.Log.(spaceLog)
 	listed := grouplog.InConf(g.store.offer.GetMetadata().GetConfState(), member)
-	if !ok || !listed || g.leader.hasRelay(g, member) {
+	if !ok || !listed || g.leader.canRelayFrom(g, member, sent) {
 		return false
 	}
 	exceeds := func(last, bytes uint64) bool {
@@ -93,6 +93,16 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 		return err == nil && sent < start
 	}
 	return sent < held.Index && exceeds(g.state.Index, retention.LagBytes) && exceeds(held.Index, uint64(held.Size))
+}
+
+// canRelayFrom reports whether a learner's relay has the log after an index. One that was away too takes the snapshot.
+func (d *leaderDuties) canRelayFrom(g *Replica, learner, index uint64) bool {
+	if !d.hasRelay(g, learner) {
+		return false
+	}
+	relay := uint64(d.routes.to[id.Replica(learner)].via)
+	pr, _ := g.rn.progressOf(relay)
+	return pr.Match >= g.snaps.held.Index && d.offered[relay] <= index
 }
 
 // continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.

@@ -189,7 +189,7 @@ func (g *Replica) unlist() {
 	g.host.Watch.Wake(g)
 	g.host.graces.Set(g, time.Time{})
 	g.host.longLogs.replicas.Set(g, time.Time{})
-	g.laggards.release(g)
+	g.store.laggards.release(g)
 	g.host.ticking.Remove(g)
 }
 

@@ -364,7 +364,7 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 	switch m.Kind {
 	case grouppb.Quiet_OFFER, grouppb.Quiet_EARLY_OFFER:
 		g.drainReady() // what was just committed counts
-		g.laggards.onQuiescing(g, m.Index)
+		g.store.laggards.onQuiescing(g, m.Index)
 		if g.isLeader() || g.lead != uint64(from) || m.Term != g.rn.term() || m.Index != g.lastIndex || !g.isIdle() {
 			return // no answer: the leader asks again
 		}

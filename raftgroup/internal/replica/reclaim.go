@@ -271,11 +271,11 @@ func (r *reclaimer) trim(g *Replica) {
 	if err != nil || serr != nil {
 		return
 	}
-	if g.laggards.holding { // the compaction that came with the snapshot is not complete
+	if g.store.laggards.holding { // the compaction that came with the snapshot is not complete
 		want = max(want, k.held.Index-min(k.held.Index, g.host.CompactionTail))
 	}
 	want = g.optional.neededForFallback(g, want)
-	allowed := g.laggards.keep(g, want)
+	allowed := g.store.laggards.keep(g, want)
 	if want < first {
 		return
 	}

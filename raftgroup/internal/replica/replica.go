@@ -13,7 +13,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -75,14 +74,12 @@ type Replica struct {
 	lastIndex uint64            // handed to the log store
 	hardState *raftpb.HardState // newest, perhaps not submitted
 
-	disk     appender
-	tail     tail // of the log, in bytes
-	laggards laggards
+	disk appender
+	tail tail // of the log, in bytes
 
 	sessions   sessions
 	timing     *timing // nil until the group or a subscription needs a feature level
 	succession *succession
-	empties    *emptypoll.Tally // nil until a subscriber's snapshot was empty
 
 	*activeState // nil between two steps of a replica that rests, most of the time
 	*leaderState // the same, of one that does not lead

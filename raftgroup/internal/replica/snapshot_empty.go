@@ -13,10 +13,10 @@ import (
 
 // emptyTally returns the group's tally. Most groups never need one.
 func (g *Replica) emptyTally() *emptypoll.Tally {
-	if g.empties == nil {
-		g.empties = new(emptypoll.Tally)
+	if g.store.empties == nil {
+		g.store.empties = new(emptypoll.Tally)
 	}
-	return g.empties
+	return g.store.empties
 }
 
 // tallyRequest follows an applied request that carries an "empty" answer.
@@ -37,7 +37,7 @@ func (g *Replica) tallyRequest(o *grouplog.Outcome) {
 
 // tallySnapshot follows an applied announcement. The producer's node names the subscribers that returned nothing.
 func (g *Replica) tallySnapshot(o *grouplog.Outcome) {
-	if g.empties == nil && !o.Stateless {
+	if g.store.empties == nil && !o.Stateless {
 		return
 	}
 	for _, node := range g.emptyTally().OnSnapshot(o.Announce.Maker, g.snaps.held.Index, o.Stateless) {
@@ -94,7 +94,7 @@ func (g *Replica) subscribersBeside(producer uint64) (others []emptypoll.Subscri
 
 // answerPoll proposes that the subscription has no state, until the log has that answer.
 func (s *Session) answerPoll(g *Replica) {
-	poll := g.empties.Unanswered(s.prop.Session)
+	poll := g.store.empties.Unanswered(s.prop.Session)
 	if poll <= g.state.Announced.Ref.Index || s.prop.Session == 0 {
 		s.answering = retry{}
 		return

@@ -97,6 +97,14 @@ func (o *optionalSnapshots) onAnnounced(g *Replica, mark *grouppb.OptionalSnapsh
 // isNewestOptional reports whether some replicas may lack the newest snapshot on purpose.
 func (o *optionalSnapshots) isNewestOptional() bool { return o.mark != nil }
 
+// skippedBytes estimates how much less the replica would store if it had not skipped the newest snapshot.
+func (o *optionalSnapshots) skippedBytes(st *grouplog.State) int64 {
+	if o.newest != announcedRemote {
+		return 0
+	}
+	return o.mark.SharedSize + st.LogBytes() - o.mark.SharedLogBytes - st.StoredBytes()
+}
+
 // trySkip reports whether the replica goes on without the snapshot that it wants, and then has its disk watched.
 func (o *optionalSnapshots) trySkip(g *Replica) bool {
 	k, newest := &g.snaps, g.state.Announced

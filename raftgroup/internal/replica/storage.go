@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -45,6 +46,10 @@ type groupStorage struct {
 	pins []uint64
 	// unarchived is the first index that an archiver still needs, or zero.
 	unarchived atomic.Uint64
+
+	// What holds compactions back, also while the group is quiesced. Owned by the group's step.
+	laggards laggards
+	empties  *emptypoll.Tally // nil until a subscriber's snapshot was empty
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
