@@ -67,7 +67,7 @@ var ruleBugs = []bug{
 	{
 		name:  "relay: ignore the entries' term",
 		why:   "a learner applies a deposed leader's uncommitted entries",
-		edits: []edit{{replica + "/relay_queue.go", `err == nil && term == x.lastTerm, err != nil || term != x.lastTerm`, `err == nil && term > 0, err != nil`}},
+		edits: []edit{{replica + "/relay_queue.go", `entries[x.count-1].GetTerm() != x.lastTerm`, `false`}},
 		units: []string{replica}, test: "TestRelayPassesOnNoEntriesOfAnotherTerm",
 	},
 	{

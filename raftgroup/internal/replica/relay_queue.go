@@ -130,7 +130,7 @@ func (q *relayQueue) flushRelayed(g *Replica) {
 	}
 }
 
-// relayable reports whether the entries of an append are here, or never will be.
+// relayable reports whether the log reaches the end of an append, or the append must be dropped.
 func (q *relayQueue) relayable(g *Replica, x relayed) (ready, lost bool) {
 	if !g.isRunning() || x.append.GetTerm() != g.rn.term() || x.append.GetFrom() != g.lead {
 		return false, true
@@ -141,15 +141,11 @@ func (q *relayQueue) relayable(g *Replica, x relayed) (ready, lost bool) {
 	if x.count == 0 {
 		return true, false
 	}
-	last := x.append.GetIndex() + x.count
-	if have, err := g.store.LastIndex(); err != nil || have < last {
-		return false, err != nil
-	}
-	term, err := g.store.Term(last)
-	return err == nil && term == x.lastTerm, err != nil || term != x.lastTerm
+	have, err := g.store.LastIndex()
+	return err == nil && have >= x.append.GetIndex()+x.count, err != nil
 }
 
-// passOn sends an append with its entries.
+// passOn sends an append with its entries, if those in this log are the leader's.
 func (q *relayQueue) passOn(g *Replica, x relayed) {
 	to := id.Replica(x.append.GetTo())
 	node, known := g.nodeOf(to)
@@ -164,6 +160,9 @@ func (q *relayQueue) passOn(g *Replica, x relayed) {
 		if entries, err = g.store.Entries(first, first+x.count, 2*maxMessageBytes); err != nil || uint64(len(entries)) != x.count {
 			g.log.Debug("append not relayed", "to", uint64(to), "index", first, "count", x.count, "have", len(entries), "error", err)
 			return
+		}
+		if entries[x.count-1].GetTerm() != x.lastTerm {
+			return // they are another leader's, and not overwritten yet
 		}
 	}
 	payload, parts, err := raftcodec.Encode(wire.KindRelayed, withEntries(x.append, entries))
