@@ -85,7 +85,7 @@ var ruleBugs = []bug{
 	{
 		name:  "probe: carry an oversized entry",
 		why:   "a follower is sent a large entry that it may have already",
-		edits: []edit{{replica + "/send.go", `g.rn.isLargeProbe(m)`, `false`}},
+		edits: []edit{{replica + "/leader_probe.go", `len(m.Entries[0].GetData()) > maxMessageBytes`, `false`}},
 		units: []string{replica}, test: "TestFirstProbeCarriesNoOversizedEntry",
 	},
 	{

@@ -14,7 +14,8 @@ const maxDirectProbe = 16 << 10
 
 // shortenProbe takes the entries out of a large probe that would send them across the WAN twice. Raft repeats a probe
 // with each heartbeat until it is answered, and probes never take a relay. An empty one finds out the same, and
-// the member then streams.
+// the member then streams. An entry above an append's size limit is left out of the first probe too: the member may
+// have it or reject it, and it fills the queue that all groups share.
 func (d *leaderDuties) shortenProbe(g *Replica, m *raftpb.Message) {
 	if !isLarge(m) || !g.isLeader() {
 		return
@@ -28,8 +29,9 @@ func (d *leaderDuties) shortenProbe(g *Replica, m *raftpb.Message) {
 		clear(d.probedFrom)
 	}
 	lazymap.Put(&d.probedFrom, m.GetTo(), first)
+	oversized := len(m.Entries[0].GetData()) > maxMessageBytes
 	switch {
-	case !repeated && !d.hasRelay(g, m.GetTo()):
+	case !repeated && !oversized && !d.hasRelay(g, m.GetTo()):
 	case m.GetIndex() == 0:
 		m.Entries = m.Entries[:1] // the answer to an empty one would be ignored: see onMessage
 	default:

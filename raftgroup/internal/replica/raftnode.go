@@ -37,17 +37,6 @@ func (n *raftNode) progressOf(member uint64) (found tracker.Progress, known bool
 	return found, known
 }
 
-// isLargeProbe reports whether an append with a large entry goes to a follower of which raft does not know how far
-// it is. Raft repeats that with each heartbeat until it is answered, and the copies fill the queue that all groups
-// share. One without entries finds out the same, but at the log's beginning: see onMessage.
-func (n *raftNode) isLargeProbe(m *raftpb.Message) bool {
-	if len(m.GetEntries()) == 0 || len(m.GetEntries()[0].GetData()) <= maxMessageBytes || m.GetIndex() == 0 {
-		return false
-	}
-	pr, known := n.progressOf(m.GetTo())
-	return known && pr.State == tracker.StateProbe
-}
-
 // isAhead reports whether a message says of this replica's log, or of what is committed,
 // more than the replica has taken out of its raft yet.
 func (n *raftNode) isAhead(m *raftpb.Message, lastIndex uint64) bool {

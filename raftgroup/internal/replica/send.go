@@ -44,9 +44,6 @@ func (g *Replica) send(m *raftpb.Message) {
 		if g.hints.isRedundant(m) {
 			return
 		}
-		if g.rn.isLargeProbe(m) {
-			m.Entries = nil
-		}
 		g.leader.shortenProbe(g, m)
 		g.slow.repeatPause(g, m)
 	case raftpb.MsgPreVote:
