@@ -1,7 +1,9 @@
 package hosttest_test
 
 import (
+	"context"
 	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +12,7 @@ import (
 )
 
 // TestSnapshotIsMadeBesideChanges makes a snapshot of 8 MiB at 1 MiB/s while changes are
-// committed: they go on, nobody takes the consumer that waits meanwhile for one
+// committed: they go on, nobody takes the state machine for one
 // that does not answer, and a host that closes in the midst of it does not wait for it. When the changes end,
 // the rest is made at once.
 func TestSnapshotIsMadeBesideChanges(t *testing.T) {
@@ -34,7 +36,8 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 				}
 				return make([]byte, 8<<20), nil
 			}
-			sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Provider: provider, SlowConsumerAfter: time.Second})
+			made := make(chan time.Duration, 10)
+			sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Machine: providedMachine{provider, made}, SlowConsumerAfter: time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -47,21 +50,6 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 					}
 				}
 			}()
-			made := make(chan time.Duration, 10)
-			read := make(chan struct{})
-			go func() {
-				defer close(read)
-				for p := range sub.Commits() {
-					if p != nil {
-						continue
-					}
-					began := time.Now()
-					if _, err := sub.Consume(); err != nil {
-						t.Error(err)
-					}
-					made <- time.Since(began)
-				}
-			}()
 			deadline := time.Now().Add(time.Minute)
 			var took time.Duration
 			for sent := 0; took < 4*time.Second; sent++ {
@@ -71,10 +59,10 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 				if then != "changes go on" && sent == 500 { // 200 are needed for one that is due
 					break
 				}
-				select {
-				case sub.Propose() <- []byte("x"):
-				case <-time.After(time.Second):
-					t.Fatal("no change is taken while a snapshot is made")
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				err := sub.Send(ctx, []byte("x"))
+				if cancel(); err != nil {
+					t.Fatal("no change is taken while a snapshot is made:", err)
 				}
 				select {
 				case took = <-made:
@@ -98,10 +86,33 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 				if took > 9*time.Second {
 					t.Errorf("8 MiB at 1 MiB/s took %v", took)
 				}
-				close(sub.Propose())
+				if err := sub.Unsubscribe(t.Context()); err != nil {
+					t.Error(err)
+				}
 			}
-			<-read
 			<-done
 		})
 	}
+}
+
+// providedMachine has a provider's bytes written in the background, where snapshots are paced.
+type providedMachine struct {
+	provider raftgroup.Provider
+	took     chan<- time.Duration // gets the time of each write, if it has room
+}
+
+func (providedMachine) Apply(uint64, [][]byte) []any { return nil }
+func (providedMachine) Restore(io.Reader) error      { return nil }
+
+func (m providedMachine) Capture() (func(io.Writer) error, error) {
+	data, err := m.provider()
+	return func(w io.Writer) error {
+		began := time.Now()
+		_, err := w.Write(data)
+		select {
+		case m.took <- time.Since(began):
+		default:
+		}
+		return err
+	}, err
 }

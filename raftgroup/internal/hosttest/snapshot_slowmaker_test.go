@@ -82,7 +82,7 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 		busy := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(10), 1, raftgroup.Options{})})
 		status := func() raftgroup.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
 		var made, size atomic.Int64
-		propose := providing(t, c.Nodes[0], s, func() ([]byte, error) {
+		machine := providedMachine{provider: func() ([]byte, error) {
 			if status().Commits == 0 { // the base
 				return nil, nil
 			}
@@ -90,7 +90,18 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 				return nil, errors.New("the test says no")
 			}
 			return make([]byte, size.Load()), nil
-		})
+		}}
+		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: machine})
+		if err != nil {
+			t.Fatal(err)
+		}
+		propose := func(n int) {
+			for range n {
+				if err := sub.Send(t.Context(), []byte("x")); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
 		size.Store(takes * bandwidth)
 		propose(10)
 		for range 3 * takes * 20 {
