@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/driver"
@@ -16,7 +17,7 @@ import (
 
 func main() {
 	if len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-") {
-		os.Exit(driver.Command().Main())
+		os.Exit(driver.CommandWith(copycat.SubscribeToDataStructureWith).Main())
 	}
 	run, known := map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
 		"compare": compare.Run, "report": compare.Report, "cluster": scenario.RunCluster, "failover": scenario.RunFailover, "wan": scenario.RunWAN, "standby": standby.Run, "all": compare.All, "check": compare.Check,

@@ -21,16 +21,17 @@ var shellCommand = regexp.MustCompile(`(?m)^    ((?:go|copycat|kvstore|\./distma
 
 // notRun has the beginnings of the commands that no script runs, and why.
 var notRun = map[string]string{
-	"go test":        "it is a part of the test suite",
-	"COPYCAT_LONG=1": "it is a part of the test suite",
-	"go get":         "it needs the published module, not this tree",
-	"go run ./bench": "the benchmarks have their own tests",
-	"kubectl":        "it needs a Kubernetes cluster",
-	"docker":         "it needs a container engine",
-	"systemctl":      "it changes the machine",
-	"sysctl":         "it changes the machine",
-	"modprobe":       "it changes the machine",
-	"ssh":            "it needs another machine",
+	"go test":                          "it is a part of the test suite",
+	"COPYCAT_LONG=1":                   "it is a part of the test suite",
+	"go get":                           "it needs the published module, not this tree",
+	"go run ./bench":                   "the benchmarks have their own tests",
+	"go run ./internal/testing/events": "it takes minutes, and its rows run as tests",
+	"kubectl":                          "it needs a Kubernetes cluster",
+	"docker":                           "it needs a container engine",
+	"systemctl":                        "it changes the machine",
+	"sysctl":                           "it changes the machine",
+	"modprobe":                         "it changes the machine",
+	"ssh":                              "it needs another machine",
 }
 
 // manualCommands holds the shell commands of the user's pages, and whether a script has used each.

@@ -173,7 +173,7 @@ func (m *machine) call(what string, f func() error) (err error) {
 func (m *machine) startWatch() {
 	if m.watch == nil {
 		m.watch = time.AfterFunc(m.cfg.SlowConsumerAfter, func() {
-			m.report(fmt.Errorf("structure %s: %w for %s: the state machine has not returned", m.cfg.Structure, api.ErrSlowConsumer, m.cfg.SlowConsumerAfter))
+			m.report(fmt.Errorf("structure %s: %w for %s: the state machine has not returned, or Channels.Applied is overdue", m.cfg.Structure, api.ErrSlowConsumer, m.cfg.SlowConsumerAfter))
 		})
 		return
 	}
