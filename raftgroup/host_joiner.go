@@ -218,7 +218,8 @@ func (n *joiner) requestGrant(h *Host) error {
 func askToJoin(env *hostenv.Env, s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {
 	resp := &grouppb.JoinResponse{}
 	level, _ := env.LevelOf(env.Node)
-	req := &grouppb.JoinRequest{Structure: s[:], Node: env.Node[:], Nonce: nonce[:], Level: uint32(level)}
+	self, _ := env.LiveNode(env.Node)
+	req := &grouppb.JoinRequest{Structure: s[:], Node: env.Node[:], Nonce: nonce[:], Level: uint32(level), DataCenter: self.DataCenter}
 	return resp, env.AskLeader(s, hint, wire.MethodJoin, req, resp)
 }
 

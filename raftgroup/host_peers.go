@@ -37,6 +37,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.rt.Watch.Heard(node, incarnation)
 	h.rt.Watch.Contacted(node)
 	h.rt.Refusals.Heard(node)
+	h.rt.Restarts.Connected(node, incarnation, h.env.Clock.Now())
 	h.env.ForgetStopping(node)
 	for _, g := range h.registry.replicas() {
 		if st := g.SharedStatus(); !st.Quiet && concerns(st, node) {

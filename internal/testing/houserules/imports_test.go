@@ -45,7 +45,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/hostenv":      {"../grouplog", "../lazymap", "../sched", "../wire", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/lazymap":      {},
 	"raftgroup/internal/lease":        {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api"},
-	"raftgroup/internal/liveness":     {"../hostenv", "../sched", "../wire", "pb/grouppb", "raftgroup/api"},
+	"raftgroup/internal/liveness":     {"../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api"},
 	"raftgroup/internal/planner":      {"../grouplog", "placement", "raftgroup/api"},
 	"raftgroup/internal/position":     {},
 	"raftgroup/internal/raftcodec":    {},

@@ -130,6 +130,7 @@ func (d *leaderDuties) tick(g *Replica) {
 	d.ownerChecks.tick(g, nodes)
 	if !g.state.Deleted {
 		centers := dataCenters(nodes, g.host.Node)
+		d.admission.addSites(centers, nodes, g.now)
 		d.routes.tick(g.state, g.host.Node, centers, d.rebalancer.IsUnwell, g.now)
 		g.hints.tick(g.state, g.host.Node, centers)
 		v := d.view(g, nodes)

@@ -38,6 +38,7 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, fmt.Errorf("group %s: %w: many nodes are getting a replica", g.key, api.ErrBusy))
 		return
 	}
+	g.leader.admission.noteSite(ask.Node, ask.Request.DataCenter, g.now)
 	if !g.state.HasIntent(ask.Node, nonce) && g.leader.awaitsSeed(g, ask.Node) {
 		reply(nil, fmt.Errorf("group %s: %w: a snapshot for the new replica is being produced", g.key, api.ErrBusy))
 		return
@@ -72,6 +73,7 @@ type admission struct {
 	fullSince   time.Time
 	abandonedAt time.Time // one that nobody asks for any more
 	seedAskedAt time.Time // see awaitsSeed
+	sites       []joinerSite
 }
 
 // maxAdmissionWait is after how long one more joiner is admitted all the same: the others may never be done.

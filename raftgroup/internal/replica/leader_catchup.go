@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
@@ -69,7 +71,8 @@ func (g *Replica) stepRationed(m *raftpb.Message) error {
 }
 
 // isSnapshotShorter reports whether the member that answers an append should get the snapshot, although the log that
-// stays for a fallback reaches back to it. A member gets the log while that is short, or smaller than the snapshot.
+// stays for a fallback reaches back to it. A member gets the log while that is smaller than the snapshot, or short
+// enough that a running subscriber is owed every change.
 func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	held, member := g.snaps.held, answer.GetFrom()
 	if !g.optional.isNewestOptional() || !g.isLeader() || g.snaps.wanted == held { // wanted: the file is lost
@@ -92,7 +95,18 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 		start, err := log.TailStart(g.localID, last, bytes)
 		return err == nil && sent < start
 	}
-	return sent < held.Index && exceeds(g.state.Index, retention.LagBytes) && exceeds(held.Index, uint64(held.Size))
+	if sent >= held.Index || !exceeds(held.Index, uint64(held.Size)) {
+		return false
+	}
+	return g.hasOnlyNewSubscribers(g.state.Members[id.Replica(member)]) || exceeds(g.state.Index, retention.LagBytes)
+}
+
+// hasOnlyNewSubscribers reports whether a node has restarted, and has opened no session before the held snapshot since.
+func (g *Replica) hasOnlyNewSubscribers(node id.Node) bool {
+	incarnation, restarted := g.host.Restarts.Recent(node, g.now)
+	return restarted && !slices.ContainsFunc(g.state.Sessions.OfNode(node), func(s *grouplog.Session) bool {
+		return s.Incarnation >= incarnation && s.ID <= g.snaps.held.Index
+	})
 }
 
 // canRelayFrom reports whether a learner's relay has the log after an index. One that was away too takes the snapshot.

@@ -63,7 +63,7 @@ func (d *leaderDuties) hasRelay(g *Replica, member uint64) bool {
 		return false
 	}
 	if d.routes.to[id.Replica(member)] == nil { // a new learner would have the log before the next tick
-		d.routes.tick(g.state, g.host.Node, dataCenters(g.host.LiveNodes(), g.host.Node), d.rebalancer.IsUnwell, g.now)
+		d.routes.tick(g.state, g.host.Node, g.relaySites(), d.rebalancer.IsUnwell, g.now)
 	}
 	x := d.routes.to[id.Replica(member)]
 	return x != nil && !x.paused(g.now)

@@ -17,7 +17,48 @@ const (
 	seedWait = 2 * time.Second
 	// seedPause separates two such waits, in case the producer is stalled.
 	seedPause = 5 * time.Minute
+	// siteMemory is how long a joiner's own word on its data center stands in for gossip's.
+	siteMemory = 15 * time.Second
 )
+
+// joinerSite is the data center of a node that has asked for a replica.
+type joinerSite struct {
+	node  id.Node
+	site  string
+	until time.Time
+}
+
+// noteSite records a joiner's data center. Older releases name none.
+func (a *admission) noteSite(node id.Node, site string, now time.Time) {
+	a.sites = slices.DeleteFunc(a.sites, func(s joinerSite) bool { return s.node == node || now.After(s.until) })
+	if site != "" {
+		a.sites = append(a.sites, joinerSite{node, site, now.Add(siteMemory)})
+	}
+}
+
+// relaySites is dataCenters, with the joiners that have started too recently for gossip.
+func (g *Replica) relaySites() map[id.Node]string {
+	sites := dataCenters(g.host.LiveNodes(), g.host.Node)
+	g.leader.admission.addSites(sites, g.host.LiveNodes(), g.now)
+	return sites
+}
+
+func (a *admission) addSites(sites map[id.Node]string, live []api.Node, now time.Time) {
+	for _, s := range a.sites {
+		if now.Before(s.until) && !isLive(s.node, live) {
+			sites[s.node] = s.site
+		}
+	}
+}
+
+// neighborsOf returns a test for the other nodes in a joiner's data center.
+func (g *Replica) neighborsOf(joiner id.Node) func(id.Node) bool {
+	site, known := g.relaySites()[joiner]
+	return func(node id.Node) bool {
+		n, live := g.host.LiveNode(node)
+		return known && live && node != joiner && n.DataCenter == site
+	}
+}
 
 // oldestSeed returns the oldest index from which a new replica on a node may start. That is before this leader's
 // snapshot if the node's data center may have skipped it, and has a member that can relay the log.
@@ -27,7 +68,7 @@ func (g *Replica) oldestSeed(node id.Node) uint64 {
 	if err != nil || !g.optional.isNewestOptional() {
 		return held
 	}
-	if g.host.SameDataCenter(node, g.host.Node) || !g.hasMemberBeside(node) {
+	if g.neighborsOf(node)(g.host.Node) || !g.hasMemberBeside(node) {
 		return held
 	}
 	return min(held, max(first-1, g.optional.mark.SharedIndex))
@@ -35,10 +76,9 @@ func (g *Replica) oldestSeed(node id.Node) uint64 {
 
 // hasMemberBeside reports whether a node's data center has another member that is past the newest snapshot.
 func (g *Replica) hasMemberBeside(node id.Node) bool {
+	isNeighbor := g.neighborsOf(node)
 	for member, match := range g.rn.matches() {
-		at := g.state.Members[member]
-		isNeighbor := at != node && g.host.SameDataCenter(at, node)
-		if isNeighbor && match >= g.state.Announced.Ref.Index && !g.leader.rebalancer.IsUnwell(member) {
+		if isNeighbor(g.state.Members[member]) && match >= g.state.Announced.Ref.Index && !g.leader.rebalancer.IsUnwell(member) {
 			return true
 		}
 	}
@@ -58,8 +98,9 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	if g.optional.skippedBytes(g.state) < newest.Size/2 {
 		return false
 	}
+	isNeighbor := g.neighborsOf(node)
 	nodes := slices.DeleteFunc(slices.Clone(g.host.LiveNodes()), func(n api.Node) bool {
-		return g.host.SameDataCenter(n.ID, node) // gossip may not have noticed yet that they are gone
+		return isNeighbor(n.ID) // gossip may not have noticed yet that they are gone
 	})
 	producer, ok := d.maker(g, nodes, makerTurn{})
 	if ok {

@@ -14,7 +14,7 @@ var limits = map[string]Cost{
 	"leader-stops/1-1-1/small":       {LongestWrite: pause, UntilCurrent: 2 * time.Second, Elections: 2},
 	"link-cut/1-1-1/small":           {LongestWrite: 5 * time.Second, UntilCurrent: 5 * time.Second, Elections: 2},
 	"follower-destroyed/1-1-1/large": {LongestWrite: pause, UntilCurrent: 3 * time.Second, WANBytes: copies(2)},
-	"producer-destroyed/1-1-1/large": {WANBytes: copies(2)},
+	"producer-destroyed/1-1-1/large": {WANBytes: copies(2.6)}, // the fresh snapshot is also due in the third site
 	"pod-starts/1-1-1/large":         {WANBytes: copies(0.3)},
 	"site-returns/pods/large":        {UntilCurrent: 2 * time.Second, WANBytes: copies(2)},
 	"backup-elsewhere/1-1-1/large":   {BackupBytes: copies(2)},
