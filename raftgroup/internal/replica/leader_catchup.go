@@ -80,11 +80,13 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	}
 	sent := answer.GetRejectHint()
 	if !answer.GetReject() {
-		if answer.GetIndex() >= held.Index {
+		if sent = answer.GetIndex(); sent >= held.Index {
 			return false
 		}
 		pr, _ := g.rn.progressOf(member)
-		sent = max(answer.GetIndex(), pr.Next-1) // what is in flight cannot be saved any more
+		if sent = max(sent, pr.Match); pr.State == tracker.StateReplicate {
+			sent = pr.Next - 1 // what is in flight cannot be saved any more
+		}
 	}
 	log, ok := g.host.Log.(spaceLog)
 	listed := grouplog.InConf(g.store.offer.GetMetadata().GetConfState(), member)

@@ -13,8 +13,8 @@ import (
 // Where snapshots are skipped, the leader's own snapshot is not always the cheapest start for a new replica.
 
 const (
-	// seedWait, plus the time to write it, is how long joiners wait for a fresh snapshot.
-	seedWait = 2 * time.Second
+	// seedWait, plus the time to write it, is how long joiners wait for a fresh snapshot. It covers a wait for digests.
+	seedWait = 7 * time.Second
 	// seedPause separates two such waits, in case the producer is stalled.
 	seedPause = 5 * time.Minute
 	// siteMemory is how long a joiner's own word on its data center stands in for gossip's.
@@ -109,4 +109,23 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: remote})
 	}
 	return ok
+}
+
+// awaitsOnlyLostSite reports whether the digests that a snapshot lacks are all of silent nodes in the last producer's
+// data center. Their replacement may be waiting for this snapshot.
+func (g *Replica) awaitsOnlyLostSite(index uint64) bool {
+	if g.optional.newest != announcedRemote {
+		return false
+	}
+	for _, s := range g.state.Sessions.Live {
+		if !g.state.Digests.Accepts(s.ID, index) {
+			continue
+		}
+		member, _ := g.state.ReplicaOn(s.Node)
+		silent := g.host.Silence.Suspects(s.Node) || g.host.Refusals.Refuses(s.Node) || g.leader.rebalancer.IsUnwell(member)
+		if n, live := g.host.LiveNode(s.Node); live && (!silent || n.DataCenter != g.optional.mark.DataCenter) {
+			return false
+		}
+	}
+	return true
 }

@@ -269,7 +269,7 @@ func (k *snapshotKeeper) announce(g *Replica) {
 		return
 	}
 	switch wait, ok := k.check.verdict(k.made, g.sessions.voterOf(k.made.Maker), g.state, g.lead != raft.None, g.now); {
-	case wait:
+	case wait && !g.awaitsOnlyLostSite(k.made.Index):
 		return
 	case !ok:
 		g.log.Warn("snapshot discarded: the digests do not confirm it", "snapshot", k.made.Index)
