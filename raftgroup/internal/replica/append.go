@@ -72,6 +72,7 @@ func (w *appender) append(g *Replica, m *raftpb.Message) {
 		}
 		if g.leader.leading && g.leader.changeIndex == 0 {
 			g.leader.changeIndex = g.lastIndex // its first entry, and perhaps some of others before it
+			g.leader.pastJoint = g.lastIndex
 		}
 	}
 	if !mustWrite {

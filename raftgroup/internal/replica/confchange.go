@@ -49,7 +49,7 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 	}
 	if g.isLeader() && o.Conf.AsV2().LeaveJoint() {
 		g.reads.confirmAgainIfAlone(g)
-		g.leader.confirmPending = true
+		g.leader.confirmPending, g.leader.pastJoint = true, g.lastIndex+1
 		g.leader.confirmEnd(g)
 	}
 	if len(g.leader.ready) > 0 {

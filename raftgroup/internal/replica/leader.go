@@ -55,6 +55,7 @@ type leaderDuties struct {
 	lateMake            time.Duration // how long a snapshot has taken that came after its time-out
 	failedRequest       uint64        // index of the last one whose maker, on this node, could not store it, or whose digest lost
 	changeIndex         uint64        // the membership is as of here or before, and what is behind it was sent by this leader; 0: see append
+	pastJoint           uint64        // a voter with this entry knows of the end of every joint change that this leader has applied
 	lastConfEntry       uint64        // this leader has appended no membership change after it
 	confirmPending      bool          // the end of a joint change is to be written by a majority: see confirmEnd
 	changeProposedAt    time.Time     // a membership change was proposed then, and nothing was heard of it

@@ -113,7 +113,7 @@ func (ri *readIndex) answerConfirmations(g *Replica) {
 		}
 		// Raft answers a lone voter by the commit index that it knows. That may be older
 		// than what it has acknowledged, until the first entry of its term is committed.
-		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.rn.term() && r.check.complete(r.index, g.state, g.rn, g.now) && (r.ready == nil || r.ready())
+		return nil, r.index != 0 && reached >= r.index && g.state.Term == g.rn.term() && r.check.complete(r.index, g.leader.pastJoint, g.state, g.rn, g.now) && (r.ready == nil || r.ready())
 	})
 }
 
