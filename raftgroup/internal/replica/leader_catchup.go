@@ -64,13 +64,13 @@ func (g *Replica) stepRationed(m *raftpb.Message) error {
 	_, waits := g.leader.backlogs[m.GetFrom()]
 	acknowledges := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 	g.store.sends.closed = acknowledges && (waits || g.store.sends.withheld) || waits && m.GetType() == raftpb.MsgHeartbeatResp
-	g.store.sends.compacted = m.GetType() == raftpb.MsgAppResp && g.isSnapshotShorter(m)
+	g.store.sends.compacted = g.isSnapshotShorter(m)
 	err := g.rn.Step(m)
 	g.store.sends.closed, g.store.sends.compacted = false, false
 	return err
 }
 
-// isSnapshotShorter reports whether the member that answers an append should get the snapshot, although the log that
+// isSnapshotShorter reports whether the member that has sent an answer should get the snapshot, although the log that
 // stays for a fallback reaches back to it. A member gets the log while that is smaller than the snapshot, or short
 // enough that a running subscriber is owed every change.
 func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
@@ -78,15 +78,9 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	if !g.optional.isNewestOptional() || !g.isLeader() || g.snaps.wanted == held { // wanted: the file is lost
 		return false
 	}
-	sent := answer.GetRejectHint()
-	if !answer.GetReject() {
-		if sent = answer.GetIndex(); sent >= held.Index {
-			return false
-		}
-		pr, _ := g.rn.progressOf(member)
-		if sent = max(sent, pr.Match); pr.State == tracker.StateReplicate {
-			sent = pr.Next - 1 // what is in flight cannot be saved any more
-		}
+	sent := g.sentBefore(answer, held.Index)
+	if sent >= held.Index {
+		return false
 	}
 	log, ok := g.host.Log.(spaceLog)
 	listed := grouplog.InConf(g.store.offer.GetMetadata().GetConfState(), member)
@@ -97,10 +91,29 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 		start, err := log.TailStart(g.localID, last, bytes)
 		return err == nil && sent < start
 	}
-	if sent >= held.Index || !exceeds(held.Index, uint64(held.Size)) {
+	if !exceeds(held.Index, uint64(held.Size)) {
 		return false
 	}
 	return g.hasOnlyNewSubscribers(g.state.Members[id.Replica(member)]) || exceeds(g.state.Index, retention.LagBytes)
+}
+
+// sentBefore returns the index after which Raft would go on sending when it gets an answer. Anything from limit on
+// may be returned as limit, which spares most messages a look at Raft's progress.
+func (g *Replica) sentBefore(answer *raftpb.Message, limit uint64) uint64 {
+	isAppend := answer.GetType() == raftpb.MsgAppResp
+	switch {
+	case isAppend && answer.GetReject():
+		return answer.GetRejectHint()
+	case isAppend && answer.GetIndex() < limit:
+	case answer.GetType() == raftpb.MsgHeartbeatResp && votes(g.state.Conf, answer.GetFrom()):
+	default:
+		return limit
+	}
+	pr, _ := g.rn.progressOf(answer.GetFrom())
+	if isAppend && pr.State != tracker.StateReplicate {
+		return max(answer.GetIndex(), pr.Match)
+	}
+	return pr.Next - 1 // what is in flight cannot be saved any more
 }
 
 // hasOnlyNewSubscribers reports whether a node has restarted, and has opened no session before the held snapshot since.
