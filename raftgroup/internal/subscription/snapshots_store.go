@@ -11,7 +11,7 @@ var ErrNoState = errors.New("the snapshot is empty")
 
 // stateEvidence is what a subscriber's snapshots have shown. See package emptypoll.
 type stateEvidence struct {
-	keepsCopy atomic.Bool   // it has returned bytes after changes, so an empty result is its true state
+	keepsCopy atomic.Bool   // it has shown bytes or a size after changes, so an empty result is its true state
 	emptyAt   atomic.Uint64 // the last request for which it returned nothing before that
 }
 
