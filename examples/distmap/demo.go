@@ -135,7 +135,7 @@ func (d *demo) subscribe(ctx context.Context) error {
 	for i, n := range d.nodes {
 		all.Go(func() {
 			<-gate
-			n.m, failed[i] = openMap(ctx, n.cc, n.config.Logger)
+			n.m, failed[i] = Subscribe(n.cc, mapID, n.config.Logger)
 		})
 	}
 	close(gate)
@@ -210,14 +210,10 @@ func (d *demo) compare(ctx context.Context) error {
 
 // awaitCopy waits until one node's copy is the map that was put.
 func (d *demo) awaitCopy(ctx context.Context, n *demoNode) error {
-	if err := n.m.Sync(ctx); err != nil {
-		return fmt.Errorf("node %s: %w", n.name, err)
+	if err := n.m.WaitFor(ctx, func(have map[string]string) bool { return maps.Equal(have, d.want) }); err != nil {
+		return fmt.Errorf("waiting until node %s has the %d keys that were put: %w", n.name, len(d.want), err)
 	}
-	have, err := n.m.All()
-	if err == nil && !maps.Equal(have, d.want) {
-		err = fmt.Errorf("the %d keys of node %s differ from the %d that were put", len(have), n.name, len(d.want))
-	}
-	return err
+	return nil
 }
 
 // snapshot waits until one was made, which is due by now, and is on all nodes: one
@@ -286,13 +282,13 @@ func (d *demo) bringBack(ctx context.Context) error {
 		s := n.cc.Status()
 		d.say("  copycat.NewCopyCat   the same node %s, its %s start", short(s.NodeID), ordinal(s.Incarnation))
 		var err error
-		if n.m, err = openMap(ctx, n.cc, n.config.Logger); err != nil {
+		if n.m, err = Subscribe(n.cc, mapID, n.config.Logger); err != nil {
 			return err
 		}
 		if err := d.awaitCopy(ctx, n); err != nil {
 			return err
 		}
-		snapshots, changes := int(n.m.snapshots.Load()), n.m.changes.Load()
+		snapshots, changes := n.m.Received()
 		d.say("  copycat.Subscribe…   its map started empty; the commit channel brought %s (nil) and %d changes", plural(snapshots, "snapshot"), changes)
 	}
 	if err := d.compare(ctx); err != nil {

@@ -17,6 +17,9 @@ import (
 // ErrStale means that this copy has missed changes, and serves no reads. The error's text gives the cause.
 var ErrStale = errors.New("this copy has missed changes")
 
+// ErrNotMade means that a change was not made, and will not be.
+var ErrNotMade = copycat.ErrNeverCommitted
+
 // Map is one node's copy of the distributed hashmap. Reads are local, and may lag behind other nodes unless
 // Sync precedes them. All methods are safe for concurrent use.
 type Map struct {
@@ -32,8 +35,16 @@ type Map struct {
 }
 
 // Subscribe returns a new copy of a map. The copy refuses reads until it has caught up.
-func Subscribe(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, log *slog.Logger) (m *Map, err error) {
-	m = &Map{log: log, data: make(map[string]string)}
+func Subscribe(cc copycat.CopyCat, mapID string, log *slog.Logger) (*Map, error) {
+	return subscribeWithin(context.Background(), cc, mapID, log)
+}
+
+func subscribeWithin(ctx context.Context, cc copycat.CopyCat, mapID string, log *slog.Logger) (*Map, error) {
+	id, err := copycat.ParseID(mapID)
+	if err != nil {
+		return nil, err
+	}
+	m := &Map{log: log, data: make(map[string]string)}
 	if m.ch, err = copycat.SubscribeToDataStructureWith(ctx, cc, id, m.snapshot); err != nil {
 		return nil, fmt.Errorf("subscribe to the map: %w", err)
 	}

@@ -23,7 +23,7 @@ func simulate(t *testing.T, nodes int, test func(*testing.T, *virtual.Cluster)) 
 
 func open(t *testing.T, cc copycat.CopyCat) *Map {
 	t.Helper()
-	return rig.Must(openMap(t.Context(), cc, slog.New(slog.DiscardHandler)))(t)
+	return rig.Must(Subscribe(cc, mapID, slog.New(slog.DiscardHandler)))(t)
 }
 
 func within(t *testing.T, d time.Duration) context.Context {

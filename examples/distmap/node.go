@@ -17,14 +17,6 @@ import (
 // In a new program, use copycat.NamedID and copycat.RecordName, and the status shows a name instead.
 const mapID = "01CFR5R4JJE9KNRAJFFEAQ2SAJ"
 
-func openMap(ctx context.Context, cc copycat.CopyCat, log *slog.Logger) (*Map, error) {
-	id, err := copycat.ParseID(mapID)
-	if err != nil {
-		return nil, err
-	}
-	return Subscribe(ctx, cc, id, log)
-}
-
 // patience is how long a node that ends waits for requests and changes under way.
 const patience = 3 * time.Second
 
@@ -50,7 +42,7 @@ func runNode(ctx context.Context, o options, out io.Writer, log *slog.Logger) (e
 	// A promotion, a recovery or an undo ends the subscription, and this copy may have what the map has lost.
 	// The keeper then subscribes again, with an empty one.
 	maps, err := copycat.KeepOpen(context.WithoutCancel(ctx), cc, func(ctx context.Context, cc copycat.CopyCat) (*Map, error) {
-		return openMap(ctx, cc, log)
+		return subscribeWithin(ctx, cc, mapID, log)
 	})
 	if err != nil {
 		return errors.Join(err, listener.Close())
@@ -87,7 +79,7 @@ func awaitFailure(ctx context.Context, maps *copycat.Keeper[*Map]) error {
 			return err
 		}
 		select {
-		case <-m.ch.Done():
+		case <-m.Ended():
 		case <-ctx.Done():
 		}
 	}
