@@ -10,7 +10,7 @@
 //   - raftgroup has whatever needs the host's lock: the lists of replicas and subscriptions, creating,
 //     joining and removing replicas, the RPC server and health checks.
 //   - internal/replica has everything that runs in a group's step, and is the only user of raft.RawNode.
-//     Others reach a step through typed requests.
+//     Others reach a step through typed requests. Its doc.go lists the packages that decide for it.
 //   - internal/subscription has everything that calls user code or waits for it.
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
 //   - internal/emptypoll decides whether an empty snapshot is adopted, and internal/retention how much log stays.

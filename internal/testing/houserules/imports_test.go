@@ -38,6 +38,7 @@ var allowed = map[string][]string{
 	"raftgroup/api":                   {"internal/crypt/keys", "pb/grouppb", "placement", "raftgroup/internal/position", "snapshot", "wal"},
 	"raftgroup/internal/balance":      {"placement"},
 	"raftgroup/internal/clustertime":  {"../grouplog", "../hostenv", "../wire", "pb/grouppb"},
+	"raftgroup/internal/commithint":   {"../grouplog", "../wire"},
 	"raftgroup/internal/divergence":   {"pb/grouppb"},
 	"raftgroup/internal/emptypoll":    {"../lazymap"},
 	"raftgroup/internal/export":       {"../grouplog", "../hostenv", "../position", "../raftcodec", "../snapfiles", "../wire", "internal/crypt", "internal/fault", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},

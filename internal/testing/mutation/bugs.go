@@ -133,20 +133,20 @@ var bugs = append([]bug{
 	{
 		name:  "count what was sent as written",
 		why:   "a leader hints that an entry needs only the follower's disk, and has not synced it itself",
-		edits: []edit{{"raftgroup/internal/replica/commithint.go", `= replica, pr.Match, pr.Next-1`, `= replica, pr.Next-1, pr.Next-1`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
+		edits: []edit{{"raftgroup/internal/commithint/leader.go", `= replica, pr.Match, pr.Next-1`, `= replica, pr.Next-1, pr.Next-1`}},
+		units: []string{"raftgroup/internal/commithint", replica}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "hint during a joint change",
 		why:   "a leader counts one majority of all voters where two majorities must agree",
-		edits: []edit{{"raftgroup/internal/replica/commithint.go", `!grouplog.IsJoint(conf) && appliedTerm`, `(grouplog.IsJoint(conf) || true) && appliedTerm`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
+		edits: []edit{{"raftgroup/internal/commithint/leader.go", `!grouplog.IsJoint(conf) && appliedTerm`, `(grouplog.IsJoint(conf) || true) && appliedTerm`}},
+		units: []string{"raftgroup/internal/commithint", replica}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "relay a hint unchanged",
 		why:   "a learner commits entries that still lack the relay's disk",
-		edits: []edit{{"raftgroup/internal/replica/commithint.go", `return commit, wire.CommitHint{Term: h.Term, Index: commit}`, `return commit, h`}},
-		units: []string{"raftgroup/internal/replica"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
+		edits: []edit{{"raftgroup/internal/commithint/follower.go", `return commit, wire.CommitHint{Term: h.Term, Index: commit}`, `return commit, h`}},
+		units: []string{"raftgroup/internal/commithint", replica}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
 		name:  "read behind a follower",

@@ -1,67 +1,70 @@
 package main
 
-const replica = "raftgroup/internal/replica"
+const (
+	engine  = "raftgroup/internal"
+	replica = engine + "/replica"
+)
 
 // ruleBugs each remove one rule of CopyCat's extensions of Raft. Random tests seldom reach these rules, so each has its own test.
 var ruleBugs = []bug{
 	{
 		name:  "read shortcut: any number of voters",
 		why:   "two of five voters confirm a deposed leader",
-		edits: []edit{{replica + "/readindex.go", `len(voters) <= 3 && `, ``}},
+		edits: []edit{{engine + "/commithint/read.go", `len(voters) <= 3 && `, ``}},
 		units: []string{replica}, test: "TestTwoOfFiveVotersConfirmNoRead",
 	},
 	{
 		name:  "read shortcut: in a joint configuration",
 		why:   "the outgoing voters may have elected another leader",
-		edits: []edit{{replica + "/readindex.go", `grouplog.IsJoint(g.state.Conf)`, `grouplog.IsJoint(g.state.Conf) && false`}},
+		edits: []edit{{engine + "/commithint/read.go", `!grouplog.IsJoint(conf)`, `(grouplog.IsJoint(conf) || true)`}},
 		units: []string{replica}, test: "TestIncomingVotersAloneConfirmNoRead",
 	},
 	{
 		name:  "read shortcut: for a learner",
 		why:   "a learner confirms a deposed leader",
-		edits: []edit{{replica + "/readindex.go", ` && slices.Contains(voters, question.Replica)`, ``}},
+		edits: []edit{{engine + "/commithint/read.go", ` && slices.Contains(voters, asker)`, ``}},
 		units: []string{replica}, test: "TestLearnerConfirmsNoRead",
 	},
 	{
 		name:  "read shortcut: before the term's first commit",
 		why:   "a new leader does not know what its predecessor has committed",
-		edits: []edit{{replica + "/readindex.go", ` || g.state.Term != question.Term`, ``}},
+		edits: []edit{{engine + "/commithint/read.go", `appliedTerm != term`, `false`}},
 		units: []string{replica}, test: "TestNewLeaderServesNoReadBeforeItCommits",
 	},
 	{
 		name:  "read shortcut: after stepping down",
 		why:   "a former leader answers with its old commit index",
-		edits: []edit{{replica + "/readindex.go", `st.RaftState != raft.StateLeader || st.GetTerm() != question.Term`, `st.GetTerm() == 0`}},
+		edits: []edit{{engine + "/commithint/read.go", `st.RaftState != raft.StateLeader || st.GetTerm() != term`, `false`}},
 		units: []string{replica}, test: "TestFormerLeaderServesNoRead",
 	},
 	{
 		name:  "read shortcut: ignore hints",
 		why:   "a follower may have applied more than the leader's commit index",
-		edits: []edit{{replica + "/readindex.go", `max(commit, g.hints.reach(g.rn.term()))`, `commit`}},
+		edits: []edit{{replica + "/readindex.go", `max(commit, g.hints.Reach(g.rn.term()))`, `commit`}},
 		units: []string{replica}, test: "TestReadCoversHintedEntries",
 	},
 	{
 		name:  "hint: count learners",
 		why:   "a follower commits an entry that no other voter has",
-		edits: []edit{{replica + "/commithint.go", `kind != raft.ProgressTypePeer`, `false`}},
+		edits: []edit{{engine + "/commithint/leader.go", `kind != raft.ProgressTypePeer`, `false`}},
 		units: []string{replica}, test: "TestLearnersDoNotCountForAHint",
 	},
 	{
 		name:  "hint: follow one of an earlier term",
 		why:   "a follower commits the next leader's entries at the hinted indexes",
-		edits: []edit{{replica + "/commithint.go", `h.Term != acked.term`, `false`}},
+		edits: []edit{{engine + "/commithint/follower.go", `h.Term != acked.term`, `false`}},
 		units: []string{replica}, test: "TestHintEndsWithItsTerm",
 	},
 	{
 		name:  "hint: before the term's first commit",
 		why:   "a follower commits an entry of an earlier term, which can still be overwritten",
-		edits: []edit{{replica + "/commithint.go", ` && appliedTerm == term`, ``}},
+		edits: []edit{{engine + "/commithint/leader.go", ` && appliedTerm == term`, ``}},
 		units: []string{replica}, test: "TestNoHintForEntriesOfEarlierTerms",
 	},
 	{
 		name:  "hint: relay the leader's index",
 		why:   "a learner commits entries that only the leader has on disk",
-		edits: []edit{{replica + "/receive.go", `relayed.Term, relayed.Index`, `relayed.Term, g.commitHint.Index`}},
+		edits: []edit{{engine + "/commithint/follower.go", `return followHint(f.hint, f.acked)`, `index, _ = followHint(f.hint, f.acked); return index, f.hint`}},
 		units: []string{replica}, test: "TestRelayedHintCoversOnlyTheRelaysDisk",
 	},
 	{
@@ -115,7 +118,7 @@ var ruleBugs = []bug{
 	{
 		name:  "pause: suppress a lost acknowledgement",
 		why:   "a commit waits for a second pause",
-		edits: []edit{{replica + "/slowclock.go", `g.acked.at = time.Time{}`, ``}},
+		edits: []edit{{replica + "/slowclock.go", `g.hinted.AllowRepeat()`, ``}},
 		units: []string{replica}, test: "TestLostAcknowledgementCostsOnePause",
 	},
 	{

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -26,8 +26,7 @@ type activeState struct {
 	earlyCampaign earlyCampaign
 
 	// A quiesced replica does not miss the rest.
-	acked           lastAck
-	commitHint      wire.CommitHint // the leader's newest
+	hinted          commithint.Follower
 	guard           historyGuard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
@@ -57,7 +56,7 @@ func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapsh
 type leaderState struct {
 	leader     leaderDuties
 	heartbeats heartbeatFilter
-	hints      commitHints
+	hints      commithint.Leader
 	notices    heldNotices
 }
 

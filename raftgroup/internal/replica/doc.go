@@ -10,7 +10,11 @@
 //
 // # The parts of a replica
 //
-// Each part owns its state. These are told only what they need, and can be tested without a replica:
+// These mechanisms have their own packages, which take facts, return decisions, and never see a Replica:
+//
+//   - commithint: commits and reads that save a round trip.
+//
+// Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
 //   - mailbox (mailbox.go, turns.go): what waits for the step, and whether a step is due.
 //   - storageHealth (storagehealth.go): what a failure or a full disk still allows. shortage.go feeds it.
@@ -18,7 +22,7 @@
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - keyHolder (keys.go, keypoll.go): key checks and rotation. sessions_keys.go acts for it.
 //   - logView and historyGuard (history.go, conflict.go): conflicting logs. quarantine.go acts for them.
-//   - commitHints (commithint.go) and heartbeatFilter (send.go): fewer messages and round trips.
+//   - heartbeatFilter (send.go): fewer heartbeats.
 //   - raftClock (raftclock.go): election timeouts.
 //   - sendReads (leader_catchup.go): how much of the log Raft may read for followers at once.
 //

@@ -133,7 +133,7 @@ func (d *leaderDuties) tick(g *Replica) {
 		centers := dataCenters(nodes, g.host.Node)
 		d.admission.addSites(centers, nodes, g.now)
 		d.routes.tick(g.state, g.host.Node, centers, d.rebalancer.IsUnwell, g.now)
-		g.hints.tick(g.state, g.host.Node, centers)
+		g.hints.Tick(g.state, g.host.Node, centers)
 		v := d.view(g, nodes)
 		v.Centers = centers
 		d.act(g, d.rebalancer.Tick(v))

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
@@ -290,7 +291,7 @@ func (q *quietness) fallQuiet(g *Replica, early bool) {
 func (q *quietness) trim(g *Replica) {
 	g.senders = nil // all members are known from the log by now
 	g.sessions.forgetAbandonedOpens()
-	g.prompts, g.heartbeats, g.hints = nil, heartbeatFilter{}, commitHints{}
+	g.prompts, g.heartbeats, g.hints = nil, heartbeatFilter{}, commithint.Leader{}
 	g.state.Members = g.host.members.Share(g.state.Members)
 	if g.disk.isIdle() {
 		g.disk.appends = nil

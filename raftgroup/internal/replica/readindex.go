@@ -11,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -65,7 +65,7 @@ func (ri *readIndex) confirmWith(g *Replica, q *leadConfirmation) {
 		q.done(err)
 		return
 	}
-	q.floor, q.until = g.hints.reach(g.rn.term()), g.now.Add(g.host.CallTimeout)
+	q.floor, q.until = g.hints.Reach(g.rn.term()), g.now.Add(g.host.CallTimeout)
 	ri.confirmations = append(ri.confirmations, q)
 	g.rn.ReadIndex(q.nonce[:])
 }
@@ -168,7 +168,7 @@ func (ri *readIndex) readStep(g *Replica, reply func(uint64, error)) {
 // waited for it would wait for good.
 func (ri *readIndex) awaitReach(g *Replica, reply func(uint64, error)) {
 	commit := g.rn.BasicStatus().GetCommit()
-	index := max(commit, g.hints.reach(g.rn.term()))
+	index := max(commit, g.hints.Reach(g.rn.term()))
 	switch {
 	case index == commit:
 		reply(index, nil)
@@ -179,20 +179,13 @@ func (ri *readIndex) awaitReach(g *Replica, reply func(uint64, error)) {
 	}
 }
 
-// isConfirmedBy reports whether a question of a read confirms that this replica leads. The
-// voter that asks was in this term when the read began. If it is a majority together with this
-// replica, which still is, then nobody had committed anything in a later term by then: what
-// a heartbeat to the others would have to find out. So it answers also if its disk is full: while
-// those of all are, there is no other leader.
-func (ri *readIndex) isConfirmedBy(g *Replica, question *grouppb.ReplicaRequest) bool {
-	if !g.isRunning() || g.state.Deleted || question.Term == 0 || g.state.Term != question.Term || grouplog.IsJoint(g.state.Conf) {
-		return false // without an entry of its own term, a leader does not know what is committed
-	}
-	if st := g.rn.BasicStatus(); st.RaftState != raft.StateLeader || st.GetTerm() != question.Term {
+// isConfirmedBy reports whether a ReadIndex request confirms that this replica leads. That needs no write, so the
+// leader also answers if its disk is full: while all disks are, there is no other leader.
+func (ri *readIndex) isConfirmedBy(g *Replica, q *grouppb.ReplicaRequest) bool {
+	if !g.isRunning() || g.state.Deleted || q.Term == 0 {
 		return false
 	}
-	voters := g.state.Conf.GetVoters()
-	return len(voters) <= 3 && question.Replica != uint64(g.self) && slices.Contains(voters, question.Replica) && slices.Contains(voters, uint64(g.self))
+	return commithint.ConfirmsRead(g.rn.BasicStatus(), g.state.Conf, g.state.Term, q.Replica, q.Term)
 }
 
 // Read is a ReadIndex request from another node.

@@ -180,7 +180,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 			if !g.leader.takesForwarded(g, m) {
 				return
 			}
-			g.hints.noteProposals(m)
+			g.hints.NoteProposals(m)
 		} else {
 			m.From = new(uint64(g.self)) // raft passes it on, and whoever gets it sees that it comes from here
 		}
@@ -218,11 +218,11 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 // commitHinted commits what the leader has hinted at, as far as the disk here has it: what was
 // acknowledged to this leader, in its term, is its log, and durable.
 func (g *Replica) commitHinted() {
-	index, relayed := followHint(g.commitHint, g.acked)
+	index, relayed := g.hinted.Committed()
 	if index <= g.hardState.GetCommit() || !g.health.mayWrite() {
 		return
 	}
-	m := hintHeartbeat(g.rn.BasicStatus(), g.acked, index)
+	m := g.hinted.Heartbeat(g.rn.BasicStatus(), index)
 	if m == nil {
 		return
 	}

@@ -3,13 +3,13 @@ package replica
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
@@ -37,11 +37,11 @@ func (g *Replica) send(m *raftpb.Message) {
 		}
 		g.sentReads.Sent(m)
 	case raftpb.MsgHeartbeatResp:
-		if string(m.GetContext()) == hintEcho {
+		if string(m.GetContext()) == commithint.Echo {
 			return
 		}
 	case raftpb.MsgApp:
-		if g.hints.isRedundant(m) {
+		if g.hints.IsRedundant(m) {
 			return
 		}
 		g.leader.shortenProbe(g, m)
@@ -67,7 +67,7 @@ func (g *Replica) send(m *raftpb.Message) {
 	}
 	to := id.Replica(m.GetTo())
 	node, ok := g.nodeOf(to)
-	if !ok || g.acked.repeated(m, g.now, max(g.host.TickInterval, g.slow.pauseTime(g))) {
+	if !ok || g.hinted.OnSend(m, g.now, max(g.host.TickInterval, g.slow.pauseTime(g))) {
 		return
 	}
 	if m.GetType() == raftpb.MsgSnap {
@@ -109,12 +109,12 @@ func (g *Replica) send(m *raftpb.Message) {
 func (g *Replica) sendHints() {
 	commit, term := g.hardState.GetCommit(), g.hardState.GetTerm()
 	// Raft takes its whole log for written once it has ceased to lead.
-	if g.hints.isIdle() || g.lastIndex == commit || !g.leadsNow() || !mayHint(g.state.Conf, g.state.Term, term) {
+	if g.hints.IsIdle() || g.lastIndex == commit || !g.leadsNow() || !commithint.MayHint(g.state.Conf, g.state.Term, term) {
 		return
 	}
-	var voters voterProgress
-	g.rn.WithProgress(voters.add)
-	g.hints.advance(&voters, term, commit, func(to id.Replica, index uint64) { g.tellReplica(to, wire.EncodeCommitHint(term, index)) })
+	var voters commithint.Voters
+	g.rn.WithProgress(voters.Add)
+	g.hints.Advance(&voters, term, commit, func(to id.Replica, index uint64) { g.tellReplica(to, wire.EncodeCommitHint(term, index)) })
 }
 
 // onQueueFull has a batch that found no room on the way to the leader sent again.
@@ -202,8 +202,6 @@ func (s *senderNodes) note(r id.Replica, node id.Node, members map[id.Replica]id
 	(*s)[r] = node
 }
 
-// Heartbeats and acknowledgements are left out where they say nothing new.
-
 // heartbeatFilter knows which of a leader's heartbeats say nothing new: those to a follower
 // that has acknowledged entries since the tick before. It has just heard of its
 // leader, and the leader of it. With many groups that all have a little work,
@@ -266,31 +264,4 @@ func (h *heartbeatFilter) tick() {
 	for i := range h.followers {
 		h.followers[i].fresh, h.followers[i].appended = false, false
 	}
-}
-
-// lastAck is what this replica acknowledged last.
-type lastAck struct {
-	to, term, index uint64
-	at              time.Time
-}
-
-// repeated reports whether an acknowledgement says what one sent within an
-// interval has said, that of the leader's heartbeats. Raft acknowledges each append, also an empty one that only
-// tells of a commit; for every proposal that would be a message from each
-// follower that teaches the leader nothing. If the first one was lost, or the
-// leader probes, it asks again after the next heartbeat, and is answered.
-func (l *lastAck) repeated(m *raftpb.Message, now time.Time, interval time.Duration) bool {
-	if m.GetType() != raftpb.MsgAppResp {
-		return false
-	}
-	if m.GetReject() {
-		l.at = time.Time{} // the leader will ask how far this replica is
-		return false
-	}
-	ack := lastAck{to: m.GetTo(), term: m.GetTerm(), index: m.GetIndex(), at: now}
-	if ack.to == l.to && ack.term == l.term && ack.index == l.index && now.Sub(l.at) < interval {
-		return true
-	}
-	*l = ack
-	return false
 }

@@ -173,7 +173,7 @@ func (c *slowClock) notePause(g *Replica, m *raftpb.Message) {
 	if !beat {
 		pause = max(pause, uint64(c.pause)) // heartbeats overtake appends
 	} else if pause > 0 {
-		g.acked.at = time.Time{} // it may be lost, and the leader is about to ask
+		g.hinted.AllowRepeat() // it may be lost, and the leader is about to ask
 	}
 	c.pause, g.leaderContact.heardAt = uint8(min(pause, maxPause)), g.now
 	if pause > 0 {

@@ -27,7 +27,7 @@ func (g *Replica) run(now time.Time) {
 	skipTicks := g.slow.ticksToSkip(g)
 	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
-	awaitsCommit := !g.isLeader() && g.acked.index > g.hardState.GetCommit()
+	awaitsCommit := !g.isLeader() && g.hinted.Acked() > g.hardState.GetCommit()
 	clear(events)
 	if g.quietness.quiet && g.quietness.deferred == deferredNothing {
 		g.releaseActiveState(g.rn.term())
@@ -128,9 +128,7 @@ func (g *Replica) handle(e *event) {
 	case e.appended != nil:
 		g.disk.onAppended(g, e.appended.err)
 	case e.hint != nil:
-		if e.hint.IsNewer(g.commitHint) {
-			g.commitHint = *e.hint
-		}
+		g.hinted.OnHint(*e.hint)
 	case e.message != nil:
 		g.onMessage(e.message, e.from)
 	}

@@ -1,6 +1,6 @@
 //go:build !race
 
-package replica
+package commithint
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ import (
 )
 
 // The second model of commit hints adds learners, relays and one joint membership change. Raft is modelled;
-// mayHint, voterProgress and followHint are the production code. Messages arrive as in the first model.
+// MayHint, Voters and followHint are the production code. Messages arrive as in the first model.
 //
 // It stays small in four ways:
 //   - Hints are sent and followed as early as possible. That is the worst case: it commits most, and prevents no other step.
@@ -110,7 +110,7 @@ type jointModel struct {
 }
 
 func newJointModel(nodes int, from, to string, terms, entries uint8) jointModel {
-	m := jointModel{nodes: nodes, terms: terms, entries: entries, mayHint: mayHint, counted: jointConf.all, follow: followHint}
+	m := jointModel{nodes: nodes, terms: terms, entries: entries, mayHint: MayHint, counted: jointConf.all, follow: followHint}
 	m.stages = []jointConf{{voters: nodesNamed(from)}}
 	if from != to {
 		m.stages = append(m.stages, jointConf{nodesNamed(to), nodesNamed(from)}, jointConf{voters: nodesNamed(to)})
@@ -314,13 +314,13 @@ func (m *jointModel) hint(s *jointState, term uint8, visit jointVisitor) {
 	if !m.mayHint(applied, uint64(t.log.upTo(t.applied).lastTerm()), uint64(term)) {
 		return
 	}
-	var voters voterProgress
+	var voters Voters
 	for node := range m.nodes {
 		kind := raft.ProgressTypeLearner
 		if m.counted(conf).has(node) {
 			kind = raft.ProgressTypePeer
 		}
-		voters.add(uint64(node+1), kind, tracker.Progress{Match: uint64(t.acked[node]), Next: uint64(t.log.size + 1)})
+		voters.Add(uint64(node+1), kind, tracker.Progress{Match: uint64(t.acked[node]), Next: uint64(t.log.size + 1)})
 	}
 	to := *s
 	hinted := &to.terms[term].hinted
@@ -428,7 +428,7 @@ func checkMemberships(t *testing.T) {
 func checkMembershipMistakes(t *testing.T) {
 	ignoreJoint := func(m *jointModel) {
 		m.mayHint = func(c *raftpb.ConfState, appliedTerm, term uint64) bool {
-			return mayHint(&raftpb.ConfState{Voters: c.GetVoters()}, appliedTerm, term)
+			return MayHint(&raftpb.ConfState{Voters: c.GetVoters()}, appliedTerm, term)
 		}
 	}
 	for _, mistake := range []struct {

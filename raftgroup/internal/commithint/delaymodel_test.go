@@ -1,6 +1,6 @@
 //go:build !race
 
-package replica
+package commithint
 
 import "testing"
 

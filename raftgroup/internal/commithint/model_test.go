@@ -1,6 +1,6 @@
 //go:build !race
 
-package replica
+package commithint
 
 import (
 	"cmp"
@@ -243,11 +243,11 @@ func (s *modelState) lead(r modelRules, at int, visit visitor) {
 			}
 		}
 	}
-	var voters voterProgress
+	var voters Voters
 	for i := range s.nodes {
-		voters.add(uint64(i+1), raft.ProgressTypePeer, tracker.Progress{Match: uint64(s.nodes[i].acked[term]), Next: uint64(size + 1)})
+		voters.Add(uint64(i+1), raft.ProgressTypePeer, tracker.Progress{Match: uint64(s.nodes[i].acked[term]), Next: uint64(size + 1)})
 	}
-	may := mayHint(&raftpb.ConfState{}, uint64(t.log.upTo(t.committed).lastTerm()), uint64(term))
+	may := MayHint(&raftpb.ConfState{}, uint64(t.log.upTo(t.committed).lastTerm()), uint64(term))
 	for f := range s.nodes {
 		for i := s.nodes[f].hinted[term] + 1; f != at && i <= size; i++ {
 			if (may || r.hintBeforeCommit) && (voters.hintFor(uint64(f+1)) >= uint64(i) || r.hintSent) {
