@@ -43,6 +43,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/emptypoll":    {"../lazymap"},
 	"raftgroup/internal/export":       {"../grouplog", "../hostenv", "../position", "../raftcodec", "../snapfiles", "../wire", "internal/crypt", "internal/fault", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/grouplog":     {"../divergence", "../position", "internal/crypt", "pb/grouppb", "placement", "raftgroup/api", "snapshot"},
+	"raftgroup/internal/history":      {"../grouplog", "../raftcodec", "../wire", "pb/grouppb", "raftgroup/api", "wal"},
 	"raftgroup/internal/hostenv":      {"../grouplog", "../lazymap", "../sched", "../wire", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/lazymap":      {},
 	"raftgroup/internal/lease":        {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api"},

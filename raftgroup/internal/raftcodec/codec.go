@@ -9,6 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// MaxAppendBytes bounds the entries of one append message, so that it travels in one piece.
+const MaxAppendBytes = 240 << 10
+
 // The numbers of raftpb's fields.
 const (
 	messageType       = 1

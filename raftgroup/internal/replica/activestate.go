@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -27,7 +28,7 @@ type activeState struct {
 
 	// A quiesced replica does not miss the rest.
 	hinted          commithint.Follower
-	guard           historyGuard
+	guard           history.Guard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
 	failedCampaigns failedCampaigns

@@ -112,7 +112,7 @@ func (w *appender) queueAppend(a *pendingAppend, hard *raftpb.HardState, host *w
 const recordCommitAfter = time.Second
 
 // recordCommit writes a commit index that no append has carried. Raft does not need it. But after a restart,
-// only entries known as committed are defended against a conflicting history (conflict.go).
+// only entries known as committed are defended against a conflicting history (package history).
 func (w *appender) recordCommit(g *Replica) {
 	if w.hardDirty && !g.health.hasFailed() {
 		w.write(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID}}, onlyCommit: true})

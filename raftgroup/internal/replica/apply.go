@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -85,7 +86,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
-			g.record.History = historyRecord(g.store.history, o.Index)
+			g.record.History = history.Record(g.store.history, o.Index)
 			g.tallySnapshot(o)
 			g.optional.onAnnounced(g, o.Optional)
 			g.snaps.onAnnounced(g, o.Announce, o.Node)

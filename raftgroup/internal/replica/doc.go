@@ -13,6 +13,7 @@
 // These mechanisms have their own packages, which take facts, return decisions, and never see a Replica:
 //
 //   - commithint: commits and reads that save a round trip.
+//   - history: conflicting logs. quarantine.go acts for it.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
@@ -21,7 +22,6 @@
 //   - raftNode (raftnode.go) and applyCursor (cursor.go): Raft itself, and how far others may read the log.
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - keyHolder (keys.go, keypoll.go): key checks and rotation. sessions_keys.go acts for it.
-//   - logView and historyGuard (history.go, conflict.go): conflicting logs. quarantine.go acts for them.
 //   - heartbeatFilter (send.go): fewer heartbeats.
 //   - raftClock (raftclock.go): election timeouts.
 //   - sendReads (leader_catchup.go): how much of the log Raft may read for followers at once.

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -126,7 +127,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	if hard.GetCommit() < g.state.Index { // what a snapshot holds is committed
 		hard = &raftpb.HardState{Term: new(max(hard.GetTerm(), g.state.Term)), Vote: new(hard.GetVote()), Commit: new(g.state.Index)}
 	}
-	g.hardState, g.lastIndex, g.store.history = hard, st.LastIndex, loadHistory(g.host.Log, g.localID, g.record.History, st)
+	g.hardState, g.lastIndex, g.store.history = hard, st.LastIndex, history.Load(g.host.Log, g.localID, g.record.History, st)
 	g.store.hard, g.store.conf = hard, g.state.Conf
 	if g.snaps.held.Index != 0 {
 		g.files.SetNamed(g.snaps.held, g.snaps.previous)

@@ -2,9 +2,6 @@ package replica
 
 import (
 	"fmt"
-	"slices"
-	"sync"
-	"time"
 
 	"go.etcd.io/raft/v3"
 
@@ -12,36 +9,37 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // A replica is quarantined only on the ruling of a leader that a majority has just confirmed. Replicas
-// that contradict a leader do not confirm it (conflict.go), so that majority shares the leader's
+// that contradict a leader do not confirm it (package history), so that majority shares the leader's
 // history and goes on without the replica. The ruling is part of every answer about a replica's
 // standing, so that one that was replaced while it was away does not erase a history that only it has.
 //
 // The quarantined replica stays on disk until an operator purges it. Its node answers that it is absent
 // and gets a new replica under a new ID, so a vote that it may have forgotten cannot be cast twice.
 
-// logView shows the log to the checks of conflict.go.
-func (g *Replica) logView() logView {
-	return logView{
-		history: &g.store.history, term: g.hardState.GetTerm(), commit: g.hardState.GetCommit(), last: g.lastIndex,
-		leads: g.role == raft.StateLeader, ledTerm: g.ledTerm,
+// logView shows the log to the checks of package history.
+func (g *Replica) logView() history.Log {
+	return history.Log{
+		History: &g.store.history, Term: g.hardState.GetTerm(), Commit: g.hardState.GetCommit(), Last: g.lastIndex,
+		Leads: g.role == raft.StateLeader, LedTerm: g.ledTerm,
 	}
 }
 
 // onConflict reports a conflict with a peer, and has both replicas ask the leader for a ruling.
 // If the peer is 0, d names its node.
-func (g *Replica) onConflict(peer id.Replica, d dispute) {
+func (g *Replica) onConflict(peer id.Replica, d history.Dispute) {
 	if node, known := g.nodeOf(peer); known {
-		d.node = node
+		d.Node = node
 		g.prompts.promptStanding(g, peer, node)
 	}
 	// A leader rules itself, unless the peer belongs to a membership that it does not know.
 	disputed := !g.isLeader() || !grouplog.InConf(g.state.Conf, uint64(peer))
-	g.reportConflict(d.node, d.index, d.lost, disputed)
-	if disputed && g.guard.open(d, g.now) {
+	g.reportConflict(d.Node, d.Index, d.Lost, disputed)
+	if disputed && g.guard.Open(d, g.now) {
 		g.quietness.wakeUp(g, id.Node{})
 		g.leaderContact.pursueDispute(g)
 	}
@@ -54,7 +52,7 @@ func (g *Replica) reportConflict(peer id.Node, index uint64, lost, disputed bool
 	if lost {
 		err = fmt.Errorf("group %s: %w: the replicas here and on node %s disagree on whether entry %d was stored", g.key, api.ErrHistoryConflict, peer, index)
 	}
-	if g.host.Conflicts.note(notedConflict{Conflict: api.Conflict{Group: g.key, Peer: peer, Err: err, Disputed: disputed}, at: g.now}) {
+	if g.host.Conflicts.Note(api.Conflict{Group: g.key, Peer: peer, Err: err, Disputed: disputed}, g.now) {
 		g.host.WarnPeer(g.log, peer, "replicas contradict each other: a disk has lost synced writes or was restored from an image", "error", err)
 		g.noteError(err)
 	}
@@ -83,7 +81,7 @@ func (g *Replica) quarantine(ruling *grouppb.Quarantine, replace bool) {
 		endSubscriptions() // those that began during the write
 		h := g.host
 		h.registry.KeepQuarantined(q)
-		h.Conflicts.forget(g.key)
+		h.Conflicts.Forget(g.key)
 		g.unlist()
 		if !replace {
 			h.registry.JoinIfAwaited(g.key.Structure, q.Leader)
@@ -96,7 +94,7 @@ func (g *Replica) quarantine(ruling *grouppb.Quarantine, replace bool) {
 // leaderRuling brings the answer of the leader on a node to a question that was asked during a dispute, or
 // outside any. It answers whether the replica agrees with its group.
 type leaderRuling struct {
-	about  dispute
+	about  history.Dispute
 	leader id.Node
 	answer *grouppb.StandingResponse
 }
@@ -106,79 +104,19 @@ func (r leaderRuling) serve(g *Replica, reply func(bool, error)) {
 	agrees, replace := false, resp.Standing != grouppb.StandingResponse_REMOVED
 	switch q := resp.Quarantine; {
 	case g.retired:
-	case q != nil && !yieldsTo(resp, uint32(len(g.state.Conf.GetVoters())), g.isLeader()):
-		g.onConflict(0, dispute{node: r.leader, index: q.Index})
-	case resp.Voters == 0 && d.term != 0 && d.node == r.leader && !g.isLeader():
+	case q != nil && !history.YieldsTo(resp, uint32(len(g.state.Conf.GetVoters())), g.isLeader()):
+		g.onConflict(0, history.Dispute{Node: r.leader, Index: q.Index})
+	case resp.Voters == 0 && d.Term != 0 && d.Node == r.leader && !g.isLeader():
 		// An older binary compares nothing. But it is confirmed, and its own messages were the evidence.
 		// They do not show whether the log here is merely short, so subscriptions end in any case.
-		g.quarantine(&grouppb.Quarantine{Index: d.index, Leader: r.leader[:], At: g.host.Wall().UnixNano()}, replace)
+		g.quarantine(&grouppb.Quarantine{Index: d.Index, Leader: r.leader[:], At: g.host.Wall().UnixNano()}, replace)
 	case q != nil:
 		g.quarantine(q, replace)
 	default:
-		if agrees = true; d != (dispute{}) {
-			g.guard.dispute = dispute{}
-			g.host.Conflicts.settle(g.key)
+		if agrees = true; d != (history.Dispute{}) {
+			g.guard.Settle()
+			g.host.Conflicts.Settle(g.key)
 		}
 	}
 	reply(agrees, nil)
-}
-
-const (
-	// conflictMemory is how long a conflict is listed after the last evidence of it.
-	conflictMemory = 10 * time.Minute
-	// maxConflicts bounds the list. The oldest entry makes room.
-	maxConflicts = 1024
-)
-
-// notedConflict is a conflict with the time of its last evidence.
-type notedConflict struct {
-	api.Conflict
-	at time.Time
-}
-
-// ConflictList holds a host's recent conflicts, oldest first.
-type ConflictList struct {
-	mu  sync.Mutex
-	all []notedConflict
-}
-
-// List returns the conflicts that have not expired.
-func (l *ConflictList) List(now time.Time) []api.Conflict {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.all = slices.DeleteFunc(l.all, func(c notedConflict) bool { return now.Sub(c.at) >= conflictMemory })
-	var out []api.Conflict
-	for _, c := range l.all {
-		c.Disputed = c.Disputed && now.Sub(c.at) < disputeTime
-		out = append(out, c.Conflict)
-	}
-	return out
-}
-
-// note lists a conflict, and reports whether it is new.
-func (l *ConflictList) note(c notedConflict) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if i := slices.IndexFunc(l.all, func(o notedConflict) bool { return o.Group == c.Group && o.Peer == c.Peer }); i >= 0 {
-		expired := c.at.Sub(l.all[i].at) >= conflictMemory
-		l.all[i] = c
-		return expired
-	}
-	l.all = append(slices.Delete(l.all, 0, max(len(l.all)+1-maxConflicts, 0)), c)
-	return true
-}
-
-// settle notes that the replica here agrees with its group.
-func (l *ConflictList) settle(group id.Group) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := range l.all {
-		l.all[i].Disputed = l.all[i].Disputed && l.all[i].Group != group
-	}
-}
-
-func (l *ConflictList) forget(group id.Group) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.all = slices.DeleteFunc(l.all, func(c notedConflict) bool { return c.Group == group })
 }

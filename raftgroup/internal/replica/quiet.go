@@ -61,7 +61,7 @@ type quietOffer struct {
 // apply, propose, answer, fetch or announce.
 func (g *Replica) isIdle() bool {
 	switch {
-	case g.rn == nil || !g.health.isIdle() || g.guard.inDispute(g.now):
+	case g.rn == nil || !g.health.isIdle() || g.guard.InDispute(g.now):
 		return false
 	case g.lead == raft.None || g.state.Deleted || g.state.IsDeleting() || awaitsReadDelay(g): // what is deleted waits to be removed
 		return false

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -148,7 +149,7 @@ func (ri *readIndex) endConfirmations(over func(*leadConfirmation) (error, bool)
 // readStep replies with an index that covers all that was committed before, once a
 // majority has confirmed that this replica leads.
 func (ri *readIndex) readStep(g *Replica, reply func(uint64, error)) {
-	if g.rn != nil && g.guard.inDispute(g.now) {
+	if g.rn != nil && g.guard.InDispute(g.now) {
 		reply(0, fmt.Errorf("group %s: %w", g.key, api.ErrHistoryConflict))
 		return
 	}
@@ -193,14 +194,14 @@ type Read struct{ Question *grouppb.ReplicaRequest }
 
 func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 	reply, q, log := withLogTime(g, answer), r.Question, g.logView()
-	theirs := decodePosition(q.History)
-	switch ahead := log.leads && !g.health.hasFailed() && log.lacks(theirs); { // the caller has committed what this leader lacks
-	case ahead && q.Term > log.term:
+	theirs := history.DecodePosition(q.History)
+	switch ahead := log.Leads && !g.health.hasFailed() && log.Lacks(theirs); { // the caller has committed what this leader lacks
+	case ahead && q.Term > log.Term:
 		reply(0, &wire.NotLeader{}) // deposed, and not told yet
 	case ahead:
-		g.onConflict(id.Replica(q.Replica), dispute{index: theirs.index})
+		g.onConflict(id.Replica(q.Replica), history.Dispute{Index: theirs.Index})
 		reply(0, fmt.Errorf("group %s: replica %d: %w", g.key, q.Replica, api.ErrHistoryConflict))
-	case !g.guard.inDispute(g.now) && g.reads.isConfirmedBy(g, q):
+	case !g.guard.InDispute(g.now) && g.reads.isConfirmedBy(g, q):
 		g.reads.awaitReach(g, reply)
 	default:
 		g.reads.readStep(g, reply)
@@ -210,7 +211,7 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 // localAnswer is the answer to a localRead.
 type localAnswer struct {
 	point        subscription.ReadPoint // if this replica leads
-	at           logPosition            // for the leader to check, if it does not
+	at           history.Position       // for the leader to check, if it does not
 	neverCurrent bool                   // see firstCatchUp
 }
 
@@ -219,6 +220,6 @@ type localRead struct{}
 
 func (localRead) serve(g *Replica, reply func(localAnswer, error)) {
 	g.reads.readStep(g, withLogTime(g, func(point subscription.ReadPoint, err error) {
-		reply(localAnswer{point, g.logView().committed(), g.record.NeverCurrent}, err)
+		reply(localAnswer{point, g.logView().Committed(), g.record.NeverCurrent}, err)
 	}))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -105,9 +106,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	g.senders.note(id.Replica(m.GetFrom()), from, g.state.Members)
 	g.prompts.notifyRemoved(g, id.Replica(m.GetFrom()), from)
-	ok, conflict := g.guard.vet(g.logView(), m, g.now)
+	ok, conflict := g.guard.Vet(g.logView(), m, g.now)
 	if conflict != 0 {
-		g.onConflict(id.Replica(m.GetFrom()), disputeOver(m, conflict, false))
+		g.onConflict(id.Replica(m.GetFrom()), history.DisputeOver(m, conflict, false))
 	}
 	if !ok {
 		return
@@ -135,7 +136,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		}
 	}
 	if (wire.OwnLog{Last: g.lastIndex, Leads: g.isLeader(), Echoes: g.sentReads}).Contradicts(m) {
-		if d, proven := g.logView().contradiction(m); proven {
+		if d, proven := g.logView().Contradiction(m); proven {
 			g.onConflict(id.Replica(m.GetFrom()), d)
 		} else {
 			g.host.WarnPeer(g.log, from, "message contradicts what this replica knows of itself", "type", m.GetType().String(), "from", m.GetFrom(),

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -31,9 +32,9 @@ const (
 	// not wait.
 	maxAppendsInFlight = 2
 
-	maxMessageBytes   = 240 << 10 // of entries in one append message: it travels in one piece
-	maxInflightBytes  = 64 << 20  // 64 MiB at 300 ms is 200 MB/s for one follower
-	maxInflight       = 512       // messages
+	maxMessageBytes   = raftcodec.MaxAppendBytes
+	maxInflightBytes  = 64 << 20 // 64 MiB at 300 ms is 200 MB/s for one follower
+	maxInflight       = 512      // messages
 	maxUncommitted    = 128 << 20
 	maxMailboxBytes   = 64 << 20 // from the network; above, messages are dropped and raft sends again
 	maxCommittedBytes = 1 << 20  // handed out to be applied at once; when a step has applied as many, it ends

@@ -47,7 +47,7 @@ func (g *Replica) send(m *raftpb.Message) {
 		g.leader.shortenProbe(g, m)
 		g.slow.repeatPause(g, m)
 	case raftpb.MsgPreVote:
-		if g.lastIndex < g.guard.hasLostUpTo(g.now) {
+		if g.lastIndex < g.guard.HasLostUpTo(g.now) {
 			return // as the leader, it would overwrite committed entries
 		}
 		if g.host.Stopping.Load() {
@@ -131,7 +131,7 @@ func (ss *sessions) onQueueFull(m *raftpb.Message, ending *endingSessions) {
 
 // transmit gives a message to the network.
 func (g *Replica) transmit(node id.Node, m *raftpb.Message) error {
-	g.logView().show(m, g.leader.changeIndex)
+	g.logView().Show(m, g.leader.changeIndex)
 	payload, parts, err := raftcodec.Encode(wire.KindRaft, m)
 	if err != nil {
 		return err

@@ -92,7 +92,7 @@ func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
 		return local.point, err
 	}
 	question := replicaRequest(&g.key, g.self)
-	question.Term, question.History = nl.Term, local.at.encode()
+	question.Term, question.History = nl.Term, local.at.Encode()
 	var resp grouppb.ReadResponse
 	err = h.Ask(within, nl.Leader, wire.MethodRead, question, &resp)
 	if err == nil && local.neverCurrent {

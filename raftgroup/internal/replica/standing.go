@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -74,7 +75,7 @@ func (l *leaderContact) tick(g *Replica) {
 
 // pursueDispute asks for a ruling, unless that was just done.
 func (l *leaderContact) pursueDispute(g *Replica) {
-	if g.guard.inDispute(g.now) && g.now.Sub(l.askedAt) >= removedNoticePause {
+	if g.guard.InDispute(g.now) && g.now.Sub(l.askedAt) >= removedNoticePause {
 		l.askedAt = g.now
 		l.askStanding(g)
 	}
@@ -111,23 +112,23 @@ func (l *leaderContact) askStanding(g *Replica) {
 		members = hostenv.NodesOf(g.state.Members)
 	}
 	req.History = g.store.history.Encode(g.hardState.GetCommit())
-	var d dispute
-	if g.guard.inDispute(g.now) {
-		d, members = g.guard.dispute, append(members, g.guard.dispute.node)
-		req.LostIndex, req.LostTerm = g.guard.hasLostUpTo(g.now), d.term
+	var d history.Dispute
+	if g.guard.InDispute(g.now) {
+		d, members = g.guard.Dispute(), append(members, g.guard.Dispute().Node)
+		req.LostIndex, req.LostTerm = g.guard.HasLostUpTo(g.now), d.Term
 	}
 	g.host.askStanding(g, req, d, members)
 }
 
 // CheckStopped is CheckStanding for a replica whose steps do not run raft. members may know its leader.
 func (h *Runtime) CheckStopped(g *Replica, members []id.Node) {
-	h.askStanding(g, replicaRequest(&g.key, g.self), dispute{}, members)
+	h.askStanding(g, replicaRequest(&g.key, g.self), history.Dispute{}, members)
 }
 
 // askStanding asks the group's leader what became of this replica, and removes
 // it, with its files, if that has confirmed with a majority that it was removed. One that
 // was never made a member becomes one. One that contradicts the group is quarantined instead.
-func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d dispute, members []id.Node) {
+func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d history.Dispute, members []id.Node) {
 	h.Jobs.Questions.AddAlone(askedStanding{g}, func() {
 		req.Release = h.Leaving.Load()
 		hint := g.Status().LeaderNode
@@ -139,7 +140,7 @@ func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d dispute
 			}
 			return
 		}
-		if resp.Quarantine != nil || d != (dispute{}) {
+		if resp.Quarantine != nil || d != (history.Dispute{}) {
 			agrees, err := Ask(h.Ctx, g, leaderRuling{d, hint, &resp})
 			if err != nil || !agrees {
 				return
@@ -182,7 +183,7 @@ func (ask Standing) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		}
 		asker := id.Replica(ask.Request.Replica)
 		standing, known := g.state.Standing(asker)
-		resp := &grouppb.StandingResponse{Standing: standing, Voters: uint32(len(g.state.Conf.GetVoters())), Quarantine: g.logView().judge(ask.Request, g.rn.term(), g.rn.matches()[asker])}
+		resp := &grouppb.StandingResponse{Standing: standing, Voters: uint32(len(g.state.Conf.GetVoters())), Quarantine: g.logView().Judge(ask.Request, g.rn.term(), g.rn.matches()[asker])}
 		switch {
 		case resp.Quarantine != nil:
 			resp.Quarantine.Leader, resp.Quarantine.At = g.host.Node[:], g.host.Wall().UnixNano()

@@ -147,7 +147,7 @@ func (g *Replica) drainReady() {
 		}
 		g.store.sends.reset()
 		rd := g.rn.Ready()
-		if record := g.guard.extend(&g.store.history, &rd); record != nil {
+		if record := g.guard.Extend(&g.store.history, &rd); record != nil {
 			g.record.History = record
 		}
 		g.leader.routes.forgetFlows()

@@ -39,7 +39,7 @@ type groupStorage struct {
 	// reference, not the bytes. Owned by the group's step.
 	offer *raftpb.Snapshot
 
-	// history covers the log up to Group.lastIndex: see history.go. Owned by the group's step.
+	// history covers the log up to Group.lastIndex: see package history. Owned by the group's step.
 	history grouplog.TermHistory
 
 	// pins are the indexes after which exports read the log. Owned by the group's step.

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -34,7 +35,7 @@ func (h *Runtime) IsSubsumed(ctx context.Context, local uint64, toRemove bool) (
 		return false, nil
 	}
 	req := replicaRequest(&genesis.Group, id.Replica(meta.Replica))
-	req.History = loadHistory(h.Log, local, meta.History, st).Encode(st.HardState.GetCommit())
+	req.History = history.Load(h.Log, local, meta.History, st).Encode(st.HardState.GetCommit())
 	req.Release = toRemove
 	var shared grouppb.ReadResponse
 	holders := h.Directory.Holders(genesis.Group.Structure)

@@ -1,4 +1,4 @@
-package replica
+package history
 
 import (
 	"math"
@@ -20,55 +20,62 @@ import (
 // The checks here keep such replicas from voting for, following or confirming each other. Each
 // tests something that holds in Raft however messages are delayed, duplicated or reordered, and
 // none involves time. A failed check proves a conflict, but not which side is the group. So it
-// only rejects the message and asks the leader: see quarantine.go.
+// only rejects the message and asks the leader: see replica/quarantine.go.
 
 // disputeTime is how long a replica stays in a dispute after the last evidence. It covers several
 // elections, so that a leader that still has the lost entries is elected first.
 const disputeTime = 10 * time.Second
 
-// dispute is a conflict on which no leader has ruled yet. Owned by the step.
-type dispute struct {
-	node  id.Node
-	index uint64 // the logs differ at or before it
-	term  uint64 // in which the peer leads; 0: it does not
-	lost  bool   // the peer counts on this replica for the entry at index, which it lacks
+// Dispute is a conflict on which no leader has ruled yet. Owned by the step.
+type Dispute struct {
+	Node  id.Node
+	Index uint64 // the logs differ at or before it
+	Term  uint64 // in which the peer leads; 0: it does not
+	Lost  bool   // the peer counts on this replica for the entry at Index, which it lacks
 	until time.Time
 }
 
-// historyGuard compares this replica's history with what other replicas show of theirs.
-type historyGuard struct {
-	dispute        dispute
+// Guard compares this replica's history with what other replicas show of theirs.
+type Guard struct {
+	dispute        Dispute
 	offeredHistory grouplog.TermHistory // of the leader whose snapshot is being fetched
 }
 
-func (hg *historyGuard) inDispute(now time.Time) bool { return now.Before(hg.dispute.until) }
+// InDispute reports whether a conflict waits for a ruling.
+func (hg *Guard) InDispute(now time.Time) bool { return now.Before(hg.dispute.until) }
 
-// hasLostUpTo is the index of a committed entry that this replica has acknowledged and lost, or 0.
-func (hg *historyGuard) hasLostUpTo(now time.Time) uint64 {
-	if !hg.dispute.lost || !hg.inDispute(now) {
+// Dispute returns the last dispute. It is current only while InDispute.
+func (hg *Guard) Dispute() Dispute { return hg.dispute }
+
+// Settle ends the dispute, after a leader has ruled that the replica agrees with its group.
+func (hg *Guard) Settle() { hg.dispute = Dispute{} }
+
+// HasLostUpTo is the index of a committed entry that this replica has acknowledged and lost, or 0.
+func (hg *Guard) HasLostUpTo(now time.Time) uint64 {
+	if !hg.dispute.Lost || !hg.InDispute(now) {
 		return 0
 	}
-	return hg.dispute.index
+	return hg.dispute.Index
 }
 
-// vet reports whether raft may step a message, and where that contradicts the log, or 0.
-func (hg *historyGuard) vet(l logView, m *raftpb.Message, now time.Time) (ok bool, conflict uint64) {
+// Vet reports whether raft may step a message, and where that contradicts the log, or 0.
+func (hg *Guard) Vet(l Log, m *raftpb.Message, now time.Time) (ok bool, conflict uint64) {
 	switch m.GetType() {
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		return true, hg.vetCandidate(l, m, now)
 	case raftpb.MsgApp, raftpb.MsgSnap:
-		if m.GetTerm() == hg.dispute.term && hg.inDispute(now) {
+		if m.GetTerm() == hg.dispute.Term && hg.InDispute(now) {
 			return false, 0 // it may follow one that was rejected, and match by index and term alone
 		}
 		conflict = hg.leaderConflict(l, m)
 	case raftpb.MsgHeartbeat:
-		if m.GetTerm() == l.ledTerm { // two leaders in one term
-			conflict = max(l.history.Newest().First, 1)
+		if m.GetTerm() == l.LedTerm { // two leaders in one term
+			conflict = max(l.History.Newest().First, 1)
 		}
 	case raftpb.MsgHeartbeatResp:
-		p := logPosition{index: m.GetCommit(), term: m.GetLogTerm(), mark: m.GetVote()}
-		if l.leadsIn(m.GetTerm()) && l.lacks(p) {
-			conflict = p.index
+		p := Position{Index: m.GetCommit(), term: m.GetLogTerm(), mark: m.GetVote()}
+		if l.leadsIn(m.GetTerm()) && l.Lacks(p) {
+			conflict = p.Index
 		}
 	}
 	return conflict == 0, conflict
@@ -76,76 +83,76 @@ func (hg *historyGuard) vet(l logView, m *raftpb.Message, now time.Time) (ok boo
 
 // vetCandidate makes raft refuse its vote to a candidate that lacks committed entries. Raft
 // compares only the ends of the logs, and another history may have the higher term.
-func (hg *historyGuard) vetCandidate(l logView, m *raftpb.Message, now time.Time) (conflict uint64) {
+func (hg *Guard) vetCandidate(l Log, m *raftpb.Message, now time.Time) (conflict uint64) {
 	theirs, theirCommit := shownHistory(m)
 	if theirs == nil {
 		theirs = grouplog.HistoryAt(m.GetIndex(), m.GetLogTerm())
 	}
 	// Uncommitted entries that differ are normal, but such a candidate could not win anyway.
-	if l.history.Conflict(l.commit, theirs, math.MaxUint64) != 0 || m.GetIndex() < hg.hasLostUpTo(now) {
+	if l.History.Conflict(l.Commit, theirs, math.MaxUint64) != 0 || m.GetIndex() < hg.HasLostUpTo(now) {
 		m.Index, m.LogTerm = nil, nil
 	}
-	return l.history.Conflict(l.commit, theirs, theirCommit)
+	return l.History.Conflict(l.Commit, theirs, theirCommit)
 }
 
 // leaderConflict returns where an append or a snapshot offer contradicts this replica's log, or 0.
-func (hg *historyGuard) leaderConflict(l logView, m *raftpb.Message) uint64 {
-	complete := m.GetTerm() >= l.term // such a leader has all that is committed here
+func (hg *Guard) leaderConflict(l Log, m *raftpb.Message) uint64 {
+	complete := m.GetTerm() >= l.Term // such a leader has all that is committed here
 	if theirs, final := shownHistory(m); theirs != nil {
 		if complete {
 			final = math.MaxUint64
 		}
-		at := l.history.Conflict(l.commit, theirs, final)
+		at := l.History.Conflict(l.Commit, theirs, final)
 		if at == 0 && m.GetType() == raftpb.MsgSnap {
 			hg.offeredHistory = theirs
 		} else if at == 0 {
-			l.history.Inherit(theirs)
+			l.History.Inherit(theirs)
 		}
 		return at
 	}
 	if md := m.GetSnapshot().GetMetadata(); md != nil {
-		return l.history.Conflict(l.commit, grouplog.HistoryAt(md.GetIndex(), md.GetTerm()), md.GetIndex())
+		return l.History.Conflict(l.Commit, grouplog.HistoryAt(md.GetIndex(), md.GetTerm()), md.GetIndex())
 	}
-	if !complete || m.GetIndex() > l.commit {
+	if !complete || m.GetIndex() > l.Commit {
 		return 0
 	}
-	if l.lacks(logPosition{index: m.GetIndex(), term: m.GetLogTerm()}) {
+	if l.Lacks(Position{Index: m.GetIndex(), term: m.GetLogTerm()}) {
 		return m.GetIndex()
 	}
 	for _, e := range m.GetEntries() {
-		if e.GetIndex() > l.commit {
+		if e.GetIndex() > l.Commit {
 			break
 		}
-		if l.lacks(logPosition{index: e.GetIndex(), term: e.GetTerm()}) {
+		if l.Lacks(Position{Index: e.GetIndex(), term: e.GetTerm()}) {
 			return e.GetIndex()
 		}
 	}
 	return 0
 }
 
-// contradiction returns the dispute that a message proves which wire.OwnLog has rejected, if there is one.
-func (l logView) contradiction(m *raftpb.Message) (dispute, bool) {
+// Contradiction returns the dispute that a message proves which wire.OwnLog has rejected, if there is one.
+func (l Log) Contradiction(m *raftpb.Message) (Dispute, bool) {
 	switch {
 	case m.GetType() == raftpb.MsgHeartbeat: // a leader tells a follower only of commits that it has acknowledged
-		return disputeOver(m, m.GetCommit(), true), true
+		return DisputeOver(m, m.GetCommit(), true), true
 	case m.GetType() == raftpb.MsgAppResp && l.leadsIn(m.GetTerm()):
-		return disputeOver(m, m.GetIndex(), false), true
+		return DisputeOver(m, m.GetIndex(), false), true
 	}
-	return dispute{}, false
+	return Dispute{}, false
 }
 
-// disputeOver returns the dispute with the sender of a message.
-func disputeOver(m *raftpb.Message, index uint64, lost bool) dispute {
-	d := dispute{index: index, lost: lost}
+// DisputeOver returns the dispute with the sender of a message.
+func DisputeOver(m *raftpb.Message, index uint64, lost bool) Dispute {
+	d := Dispute{Index: index, Lost: lost}
 	if wire.IsFromLeader(m) {
-		d.term = m.GetTerm()
+		d.Term = m.GetTerm()
 	}
 	return d
 }
 
-// open begins or prolongs a dispute, and reports whether it did.
-func (hg *historyGuard) open(d dispute, now time.Time) bool {
-	if d.term == 0 && hg.inDispute(now) && hg.dispute.term != 0 {
+// Open begins or prolongs a dispute, and reports whether it did.
+func (hg *Guard) Open(d Dispute, now time.Time) bool {
+	if d.Term == 0 && hg.InDispute(now) && hg.dispute.Term != 0 {
 		return false // the conflict with a leader says more
 	}
 	d.until = now.Add(disputeTime)
@@ -153,19 +160,19 @@ func (hg *historyGuard) open(d dispute, now time.Time) bool {
 	return true
 }
 
-// judge rules on the log that a replica has described; nil: it agrees with the group. The caller has
+// Judge rules on the log that a replica has described; nil: it agrees with the group. The caller has
 // confirmed this leader since the question arrived, so its log has all that the replica had committed.
 // match is how far the replica has acknowledged that log in the current term.
-func (l logView) judge(req *grouppb.ReplicaRequest, term, match uint64) *grouppb.Quarantine {
+func (l Log) Judge(req *grouppb.ReplicaRequest, term, match uint64) *grouppb.Quarantine {
 	theirs, err := grouplog.DecodeTermHistory(req.History)
 	if err != nil || theirs == nil {
 		return nil
 	}
-	switch at := l.history.Conflict(math.MaxUint64, theirs, req.History.Commit); {
+	switch at := l.History.Conflict(math.MaxUint64, theirs, req.History.Commit); {
 	case at != 0:
 		return &grouppb.Quarantine{Index: at}
-	case req.History.Commit > l.last:
-		return &grouppb.Quarantine{Index: l.last + 1}
+	case req.History.Commit > l.Last:
+		return &grouppb.Quarantine{Index: l.Last + 1}
 	case req.LostIndex > theirs.Newest().Last && req.LostTerm == term && match >= req.LostIndex:
 		// The leader of a later term starts without assumptions, and simply sends the entries again.
 		return &grouppb.Quarantine{Index: req.LostIndex, Lost: true}
@@ -173,9 +180,9 @@ func (l logView) judge(req *grouppb.ReplicaRequest, term, match uint64) *grouppb
 	return nil
 }
 
-// yieldsTo reports whether a leader's ruling binds a replica that knows so many voters. A disk that went back to a
+// YieldsTo reports whether a leader's ruling binds a replica that knows so many voters. A disk that went back to a
 // time when the group was smaller can be a majority of that old membership, beside the real one. The larger one wins.
-func yieldsTo(resp *grouppb.StandingResponse, voters uint32, leads bool) bool {
+func YieldsTo(resp *grouppb.StandingResponse, voters uint32, leads bool) bool {
 	if leads {
 		return resp.Voters > voters
 	}
