@@ -114,7 +114,7 @@ const recordCommitAfter = time.Second
 // recordCommit writes a commit index that no append has carried. Raft does not need it. But after a restart,
 // only entries known as committed are defended against a conflicting history (package history).
 func (w *appender) recordCommit(g *Replica) {
-	if w.hardDirty && !g.health.hasFailed() {
+	if w.hardDirty && !g.health.HasFailed() {
 		w.write(g, &pendingAppend{updates: [1]wal.Update{{Group: g.localID}}, onlyCommit: true})
 	}
 }
@@ -130,9 +130,10 @@ func (w *appender) write(g *Replica, a *pendingAppend) {
 // It refuses entries that would leave a hole, so that of several appends under way none is kept
 // if an earlier one was not.
 func (w *appender) submitAppends(g *Replica) {
-	for !g.health.isStalled() && int(w.unanswered) < len(w.appends) {
-		if g.health.isDiskFull() { // never in a released replica, whose RecordCommit runs outside a step
-			g.health.fund(w.appends[w.unanswered], g.now, g.snaps.held.Index, g.host)
+	for !g.health.IsStalled() && int(w.unanswered) < len(w.appends) {
+		if g.health.IsDiskFull() { // never in a released replica, whose RecordCommit runs outside a step
+			next := w.appends[w.unanswered]
+			g.health.Fund(&next.updates[0], next.size, g.now, g.snaps.held.Index, g.host.borrow)
 		}
 		w.submitNext(g)
 	}
@@ -162,14 +163,14 @@ func (g *Replica) postLogAnswer(err error) {
 // onAppended hears that the oldest append under way is durable, or failed.
 func (w *appender) onAppended(g *Replica, err error) {
 	w.unanswered--
-	if w.isIdle() || g.health.hasFailed() {
+	if w.isIdle() || g.health.HasFailed() {
 		return
 	}
 	if err != nil {
 		w.onAppendFailed(g, err)
 		return
 	}
-	if g.health.isStalled() && !w.isOvertaking() {
+	if g.health.IsStalled() && !w.isOvertaking() {
 		return // it will be handed in again, behind the one that failed: writing twice changes nothing
 	}
 	room, a := w.appends, w.appends[0]
@@ -293,11 +294,11 @@ func (w *appender) onAppendFailed(g *Replica, err error) {
 		return
 	}
 	g.noteError(err)
-	if g.health.isStalled() {
+	if g.health.IsStalled() {
 		return
 	}
 	g.host.DiskFull.Store(true)
-	if g.health.stall(g.self, g.now, w.appends[0].updates[0].UseReserve) {
+	if g.health.Stall(g.self, g.now, w.appends[0].updates[0].UseReserve) {
 		g.log.Error("disk full: this replica stands still until there is room", "error", err)
 		for _, sub := range g.sessions.subs {
 			sub.Report(fmt.Errorf("group %s: %w", g.key, err))

@@ -39,7 +39,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 		if o.Kind != grouplog.KindBatch && followReadDelay(g) && g.state.Index < m.GetEntries()[len(m.GetEntries())-1].GetIndex() {
 			holdNext(g)
 		}
-		if g.onApplied(&o); g.health.hasFailed() {
+		if g.onApplied(&o); g.health.HasFailed() {
 			return
 		}
 	}

@@ -142,7 +142,7 @@ func (t *timing) releaseKeys(g *Replica) {
 		t.releasing = retry{}
 		return
 	}
-	if g.health.isStalled() || !t.releasing.take(g.now, g.host.TickInterval) {
+	if g.health.IsStalled() || !t.releasing.take(g.now, g.host.TickInterval) {
 		return
 	}
 	active := g.state.Encryption.Active()

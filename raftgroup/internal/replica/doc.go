@@ -14,11 +14,11 @@
 //
 //   - commithint: commits and reads that save a round trip.
 //   - history: conflicting logs. quarantine.go acts for it.
+//   - storagehealth: what a failure or a full disk still allows. shortage.go feeds it.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
 //   - mailbox (mailbox.go, turns.go): what waits for the step, and whether a step is due.
-//   - storageHealth (storagehealth.go): what a failure or a full disk still allows. shortage.go feeds it.
 //   - raftNode (raftnode.go) and applyCursor (cursor.go): Raft itself, and how far others may read the log.
 //   - digestVoter and digestCheck (digests.go): divergence detection.
 //   - keyHolder (keys.go, keypoll.go): key checks and rotation. sessions_keys.go acts for it.

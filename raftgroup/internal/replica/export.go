@@ -129,8 +129,8 @@ type exportEnd struct{}
 
 func (exportEnd) serve(g *Replica, reply func(*grouppb.ExportHead, error)) {
 	switch s := g.state; {
-	case g.health.hasFailed():
-		reply(nil, g.health.err())
+	case g.health.HasFailed():
+		reply(nil, g.health.Err())
 	case s.Deleted:
 		reply(nil, fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted))
 	case s.IsDeleting():

@@ -22,7 +22,7 @@ func TestFailureKeepsItsCause(t *testing.T) {
 		if err := s.inStep(s.nodes[0], func(g *Replica) { g.fail(given) }); err != nil {
 			t.Fatal(err)
 		}
-		err := s.replicaOf(s.nodes[0]).health.err()
+		err := s.replicaOf(s.nodes[0]).health.Err()
 		if !errors.Is(err, api.ErrGroupFailed) || !errors.Is(err, cause) || strings.Count(err.Error(), api.ErrGroupFailed.Error()) != 1 {
 			t.Errorf("stopped by %q, it has failed with %q", given, err)
 		}

@@ -241,7 +241,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		if g.state.Digests.Rejects(r.Session, r.Index) && (g.state.Digests.IsOutvoted(r.Session) || !g.state.AwaitsDigests(r.Index)) {
 			d.failedRequest = r.Index
 		}
-		if live && g.health.goesOnWithout(g.state, g.state.Sessions.Live[r.Session].Node) {
+		if live && g.health.GoesOnWithout(g.state, g.state.Sessions.Live[r.Session].Node) {
 			d.failedRequest = r.Index
 		}
 		// By this leader's own clock: the log's may stand still for long, after
@@ -310,7 +310,7 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n api.Node) bool { _, here := g.state.ReplicaOn(n.ID); return !here })
 	unwell := func(n id.Node) bool {
 		r, _ := g.state.ReplicaOn(n)
-		return d.rebalancer.IsUnwell(r) || g.health.goesOnWithout(g.state, n)
+		return d.rebalancer.IsUnwell(r) || g.health.GoesOnWithout(g.state, n)
 	}
 	lag := func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(session, g.state.Index) }
 	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {

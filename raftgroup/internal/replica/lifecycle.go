@@ -125,7 +125,7 @@ type recordWritten struct {
 
 func (r recordWritten) handle(g *Replica) {
 	if r.err == nil && g.retired { // this is its last step: it is being removed
-		r.err = g.health.err()
+		r.err = g.health.Err()
 	}
 	r.done(r.err)
 }
@@ -174,7 +174,7 @@ func (g *Replica) unlist() {
 	}
 	g.disk.forgetAppends(g.host.unwritten)
 	g.retired = true
-	g.health.fail(fmt.Errorf("group %s: %w", g.key, api.ErrUnknownGroup))
+	g.health.Fail(fmt.Errorf("group %s: %w", g.key, api.ErrUnknownGroup))
 	late := g.mailbox.drain(g.host.unwritten)
 	for _, sub := range g.sessions.subs {
 		sub.requeue(g.host.registry)

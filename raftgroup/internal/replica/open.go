@@ -169,13 +169,13 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 func (k *snapshotKeeper) waitForSnapshot(g *Replica, ref snapshot.Ref, cause error) {
 	g.log.Error("snapshot of this replica is not usable; fetching it from another", "snapshot", ref.Index, "error", cause)
 	g.noteError(cause)
-	g.health.awaitSnapshot(true)
+	g.health.AwaitSnapshot(true)
 	g.board.publishStatus(g, false)
 }
 
 // fetchAwaitedSnapshot is called with every tick while a replica waits for its snapshot.
 func (k *snapshotKeeper) fetchAwaitedSnapshot(g *Replica) {
-	if !g.health.awaitsSnapshot() || k.fetching || g.now.Before(k.nextFetch) {
+	if !g.health.AwaitsSnapshot() || k.fetching || g.now.Before(k.nextFetch) {
 		return
 	}
 	ref, err := grouplog.DecodeRef(g.record.Snapshot)
@@ -194,7 +194,7 @@ func (k *snapshotKeeper) fetchAwaitedSnapshot(g *Replica) {
 		}
 		st, err := g.host.Log.State(g.localID)
 		if err == nil {
-			g.health.awaitSnapshot(false)
+			g.health.AwaitSnapshot(false)
 			g.state, k.held = s, ref
 			err = g.startRaft(st)
 		}
@@ -253,7 +253,7 @@ type raftStarted struct{}
 
 func (raftStarted) handle(g *Replica) {
 	g.drainReady() // first: raft does not campaign while there are membership changes to be applied
-	if voters := g.state.Conf.GetVoters(); !g.health.hasFailed() && len(voters) == 1 && voters[0] == uint64(g.self) && !grouplog.IsJoint(g.state.Conf) {
+	if voters := g.state.Conf.GetVoters(); !g.health.HasFailed() && len(voters) == 1 && voters[0] == uint64(g.self) && !grouplog.IsJoint(g.state.Conf) {
 		g.campaignTicks = birthCampaignTicks // alone, there is nobody to wait for
 		g.campaignAtBirth()
 	}

@@ -61,7 +61,7 @@ type quietOffer struct {
 // apply, propose, answer, fetch or announce.
 func (g *Replica) isIdle() bool {
 	switch {
-	case g.rn == nil || !g.health.isIdle() || g.guard.InDispute(g.now):
+	case g.rn == nil || !g.health.IsIdle() || g.guard.InDispute(g.now):
 		return false
 	case g.lead == raft.None || g.state.Deleted || g.state.IsDeleting() || awaitsReadDelay(g): // what is deleted waits to be removed
 		return false
@@ -230,7 +230,7 @@ func (q *quietness) callOthers(g *Replica) {
 				g.tell(r, g.state.Members[r], encodeQuiet(grouppb.Quiet_WAKE, 0, 0))
 			}
 		}
-	case g.health.isStalled() || g.now.Sub(g.leaderContact.heardAt) < g.silenceLimit(): // with a full disk it does not listen
+	case g.health.IsStalled() || g.now.Sub(g.leaderContact.heardAt) < g.silenceLimit(): // with a full disk it does not listen
 		return
 	default:
 		g.tellReplica(id.Replica(g.lead), encodeQuiet(grouppb.Quiet_WAKE, 0, 0))

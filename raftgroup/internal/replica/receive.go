@@ -131,7 +131,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	if g.rn.isAhead(m, g.lastIndex) || g.disk.isRepeat(m, g.rn, g.lastIndex) {
 		g.drainReady() // appends of this very step may have made the log longer, or shorter
-		if !g.health.mayWrite() || g.disk.isRepeat(m, g.rn, g.lastIndex) {
+		if !g.health.MayWrite() || g.disk.isRepeat(m, g.rn, g.lastIndex) {
 			return
 		}
 	}
@@ -161,7 +161,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		// And where much is written, a little is always left.
 		g.commitHinted()
 		g.drainReady()
-		if g.catchingUp || !g.health.mayWrite() {
+		if g.catchingUp || !g.health.MayWrite() {
 			return // the leader goes on after an election time-out, and may hand over the lead again
 		}
 		if string(m.GetContext()) == operatorsTransfer {
@@ -220,7 +220,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 // acknowledged to this leader, in its term, is its log, and durable.
 func (g *Replica) commitHinted() {
 	index, relayed := g.hinted.Committed()
-	if index <= g.hardState.GetCommit() || !g.health.mayWrite() {
+	if index <= g.hardState.GetCommit() || !g.health.MayWrite() {
 		return
 	}
 	m := g.hinted.Heartbeat(g.rn.BasicStatus(), index)

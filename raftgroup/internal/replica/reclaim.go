@@ -63,10 +63,10 @@ type reclaimRequest struct {
 }
 
 func (r *reclaimer) step(g *Replica, ticked bool) {
-	if g.host.ReclaimBytes < 0 || g.health.hasFailed() || g.catchingUp || g.state.Deleted {
+	if g.host.ReclaimBytes < 0 || g.health.HasFailed() || g.catchingUp || g.state.Deleted {
 		return
 	}
-	if g.health.isStalled() && g.disk.nextCompaction() >= 0 {
+	if g.health.IsStalled() && g.disk.nextCompaction() >= 0 {
 		return // a stalled replica trims too, but one compaction at a time: see compactAhead
 	}
 	if ticked && r.commits != g.state.Commits {
@@ -75,7 +75,7 @@ func (r *reclaimer) step(g *Replica, ticked bool) {
 	if r.isTrimDue(g, ticked) {
 		r.trim(g)
 	}
-	if g.health.mayWrite() && (ticked || r.commits == g.state.Commits) { // in a busy group, only with ticks
+	if g.health.MayWrite() && (ticked || r.commits == g.state.Commits) { // in a busy group, only with ticks
 		r.requestSnapshot(g)
 	}
 }
@@ -168,7 +168,7 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 		return false
 	}
 	busy := r.commits != g.state.Commits || g.now.Sub(r.committedAt) < settleTime
-	if !busy || g.health.hasShortage() || !g.state.MayPostponeSnapshot(size) {
+	if !busy || g.health.HasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
 	return allMembersSubscribe(g.state) && g.host.Snapshots.HasRoom(g.spaceForLog(size))
@@ -326,7 +326,7 @@ type WantSnapshot struct{}
 
 func (WantSnapshot) handle(g *Replica) {
 	g.optional.takeNewest(g)
-	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.mayWrite() {
+	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.MayWrite() {
 		g.compactAt(g.tail.markAt(g, neededByReaders(g, g.snaps.held.Index, first)))
 	}
 	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {

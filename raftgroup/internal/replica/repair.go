@@ -367,7 +367,7 @@ type logRepaired struct{ behind wire.ToldSnapshot }
 
 func (r logRepaired) serve(g *Replica, reply func(bool, error)) {
 	g.sessions.notify()
-	runs := !g.health.hasFailed() && !g.health.awaitsSnapshot()
+	runs := !g.health.HasFailed() && !g.health.AwaitsSnapshot()
 	if runs && r.behind.Index <= g.state.Index && r.behind.Index > max(g.snaps.wanted.Index, g.snaps.held.Index) { // it had given that one up
 		g.optional.takeNewest(g) // or skipped it
 		g.quietness.wakeUp(g, id.Node{})

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/storagehealth"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -65,7 +66,7 @@ type Replica struct {
 	record  grouppb.Replica
 	genesis api.Genesis
 	state   *grouplog.State // as of the apply cursor
-	health  storageHealth
+	health  storagehealth.State
 
 	// Raft, and what it has said.
 	rn        *raftNode // nil while prepared
@@ -145,13 +146,13 @@ func (g *Replica) noteError(err error) { g.lastError, g.statusDirty = err, true 
 
 // fail stops this replica for good; the process and the other groups go on.
 func (g *Replica) fail(err error) {
-	if g.health.hasFailed() {
+	if g.health.HasFailed() {
 		return
 	}
 	if !errors.Is(err, api.ErrGroupFailed) {
 		err = fmt.Errorf("%w: %w", api.ErrGroupFailed, err)
 	}
-	g.health.fail(err)
+	g.health.Fail(err)
 	g.noteError(err)
 	g.quorumLost = false // it would not hear when that ends
 	g.log.Error("replica stopped", "error", err)
@@ -173,17 +174,17 @@ func (g *Replica) fail(err error) {
 
 // refuseWaiting tells all who wait for an answer of this replica why none comes.
 func (g *Replica) refuseWaiting() {
-	g.records.abandon(func(recordWaiter) error { return g.health.err() })
+	g.records.abandon(func(recordWaiter) error { return g.health.Err() })
 	g.reads.answerConfirmations(g)
 	g.leader.rebalancer.EndMove()
-	g.leader.refuseReady(g.health.err())
+	g.leader.refuseReady(g.health.Err())
 }
 
 // isRunning reports whether Raft has started and the replica has not stopped.
-func (g *Replica) isRunning() bool { return g.rn != nil && !g.health.hasFailed() }
+func (g *Replica) isRunning() bool { return g.rn != nil && !g.health.HasFailed() }
 
 // mayStep reports whether Raft may be given input: it runs, and its output can be written.
-func (g *Replica) mayStep() bool { return g.rn != nil && g.health.mayWrite() }
+func (g *Replica) mayStep() bool { return g.rn != nil && g.health.MayWrite() }
 
 // isLeader reports whether this replica leads, as far as it knows. One that stands still for
 // want of room does not: others lead instead, and it hears nothing of them. That is as of the last
@@ -242,8 +243,8 @@ func (g *Replica) HasStopped() bool {
 // requireLeader is nil at the leader.
 func (g *Replica) requireLeader() error {
 	switch {
-	case g.health.hasFailed():
-		return g.health.err()
+	case g.health.HasFailed():
+		return g.health.Err()
 	case g.isLeader() && g.state.Deleted:
 		return fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)
 	case g.isLeader():

@@ -159,7 +159,7 @@ func (r Refetch) handle(g *Replica) { g.snaps.refetch(g, r.Ref, r.Cause) }
 type SnapshotMissing struct{ Ref snapshot.Ref }
 
 func (r SnapshotMissing) handle(g *Replica) {
-	if !g.health.hasFailed() && !g.retired && g.snaps.wanted.Index == 0 {
+	if !g.health.HasFailed() && !g.retired && g.snaps.wanted.Index == 0 {
 		g.snaps.refetch(g, r.Ref, api.ErrSnapshotLost)
 	}
 }

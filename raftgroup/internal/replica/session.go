@@ -52,7 +52,7 @@ func (s *Session) NoteBirth(birth uint64) { s.firstBirth.CompareAndSwap(0, birth
 
 // settle reports a proposal's outcome to the subscription.
 func (s *Session) settle(f grouplog.Settlement) {
-	applied, cause := uint64(0), s.replica.health.err()
+	applied, cause := uint64(0), s.replica.health.Err()
 	if st := s.replica.state; st != nil {
 		if applied = st.Index; st.Deleted {
 			cause = api.ErrDeleted

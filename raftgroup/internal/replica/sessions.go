@@ -80,7 +80,7 @@ func (ss *sessions) attach(g *Replica, sub *Session) {
 		timingOf(g)
 	}
 	g.statusDirty = true
-	if err := g.health.writeError(); err != nil {
+	if err := g.health.WriteError(); err != nil {
 		sub.Report(fmt.Errorf("group %s: %w", g.key, err))
 	}
 	if sub.nonce != ([16]byte{}) {
@@ -336,7 +336,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 		sub.expireLostLease(g)
 		sub.voteDigests(g)
 		sub.answerPoll(g)
-		if sub.baseReady && !g.state.BaseSet && sub.keys.mayProposeData(g.state) && g.health.mayProposeBase(len(sub.base)) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
+		if sub.baseReady && !g.state.BaseSet && sub.keys.mayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.tried(g.now)
 			if err := sub.proposeBase(g); err != nil {
 				sub.basing.dropped()
@@ -365,7 +365,7 @@ func (ss *sessions) checkDrained(g *Replica, sub *Session) {
 	// What it owes may lie ahead of this replica, if an earlier one has settled it.
 	owed := sub.Owed()
 	switch {
-	case g.health.hasFailed():
+	case g.health.HasFailed():
 		owed = max(owed, g.cursor.applied.Load()) // nothing more comes here
 	case g.state != nil:
 		owed = max(owed, g.state.Index)
@@ -379,7 +379,7 @@ func (ss *sessions) checkDrained(g *Replica, sub *Session) {
 func (ss *sessions) settleStopped(g *Replica) {
 	for _, sub := range ss.subs {
 		sub.port.TakeInbox(g.now)
-		if g.health.hasFailed() {
+		if g.health.HasFailed() {
 			ss.abandonWindow(g, sub)
 		}
 		sub.prop.Expire(g.now, sub.settle)
@@ -402,7 +402,7 @@ func (ss *sessions) abandonWindow(g *Replica, sub *Session) {
 	if s := sub.prop.Session; s != 0 {
 		delete(ss.bySession, s)
 		sub.prop.Opened(0, g.now)
-		sub.port.EndSession(g.health.err())
+		sub.port.EndSession(g.health.Err())
 		sub.abandonedSession = s
 	}
 }

@@ -29,14 +29,14 @@ func (ss *sessions) takeInboxes(g *Replica) {
 // propose sends what waits, batch by batch. When raft takes no more, it has a tick's time to work
 // off what it has: it may hold maxUncommitted.
 func (ss *sessions) propose(g *Replica) {
-	if g.lead == raft.None || !g.health.mayWrite() || g.now.Sub(g.leader.refusedAt) < g.host.TickInterval {
+	if g.lead == raft.None || !g.health.MayWrite() || g.now.Sub(g.leader.refusedAt) < g.host.TickInterval {
 		return
 	}
 	synced := g.disk.synced
 	g.disk.synced = false
 	for i, sub := range ss.subs {
 		sub.prop.Horizon = g.raftClock.horizon(&g.host.Config)
-		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.keys.mayProposeData(g.state) && (g.health.mayProposeChanges() || sub.mayUseReserve(g.IsInternal())) {
+		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.keys.mayProposeData(g.state) && (g.health.MayProposeChanges() || sub.mayUseReserve(g.IsInternal())) {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
 			if !ok || !ss.hasRoomToForward(g, sub.prop) {
 				break

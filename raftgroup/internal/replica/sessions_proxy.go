@@ -74,7 +74,7 @@ func (g *Replica) ProbeDisk(ctx context.Context) error {
 type probeWrite struct{}
 
 func (probeWrite) serve(g *Replica, reply func(struct{}, error)) {
-	if g.isRunning() && g.health.mayWrite() {
+	if g.isRunning() && g.health.MayWrite() {
 		g.disk.hardDirty = true
 		g.disk.recordCommit(g)
 	}

@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// The step's side of a shortage: disk notices, and the node's share of the reserve. storagehealth.go has the rules.
+// The step's side of a shortage: disk notices, and the node's share of the reserve. Package storagehealth has the rules.
 
 // followShortage follows the disks, and resumes a stalled replica that may use the reserve.
 func (g *Replica) followShortage(ticked bool) {
 	h := &g.health
 	if ticked {
-		full := (h.isDiskFull() || g.host.DiskFull.Load()) && errors.Is(g.host.Log.Health(), wal.ErrDiskFull)
-		if h.tick(g.now, full) {
+		full := (h.IsDiskFull() || g.host.DiskFull.Load()) && errors.Is(g.host.Log.Health(), wal.ErrDiskFull)
+		if h.Tick(g.now, full) {
 			g.statusDirty = true
 			g.sendDiskNotices()
 			if !full {
@@ -26,34 +27,50 @@ func (g *Replica) followShortage(ticked bool) {
 			}
 		}
 	}
-	if h.endShortage() {
+	if h.EndShortage() {
 		return
 	}
 	g.optional.takeNewest(g) // a member with a full disk may need it from this replica
 	lagReview{}.handle(g)
-	if h.takeNotice(g.now) {
+	if h.TakeNotice(g.now) {
 		g.sendDiskNotices()
 	}
-	h.assess(g.state, g.host.LiveNodes, h.isDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
-	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.resume(g.disk.appends, g.now, g.snaps.held.Index, g.host) {
+	h.Assess(g.state, g.host.LiveNodes, h.IsDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
+	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.disk.updates, g.now, g.snaps.held.Index, g.host.borrow) {
 		g.statusDirty = true
 		g.disk.submitAppends(g)
 	}
-	if ticked && h.isStalled() {
+	if ticked && h.IsStalled() {
 		g.snaps.fetchWanted(g)
 		g.disk.compactAhead(g)
 	}
+}
+
+// updates yields the update and the size of each pending append.
+func (w *appender) updates(yield func(*wal.Update, int64) bool) {
+	for _, a := range w.appends {
+		if !yield(&a.updates[0], a.size) {
+			return
+		}
+	}
+}
+
+// withoutFull marks the nodes whose full disks stop the group, so that placement moves their votes.
+func (g *Replica) withoutFull(nodes []api.Node) []api.Node {
+	if !g.health.IsQuorumFull() {
+		return nodes
+	}
+	return withoutVotes(nodes, func(node id.Node) bool { return g.health.IsStoppedBy(g.state, node) })
 }
 
 // compactAhead writes a stalled replica's next compaction ahead of the appends that were refused. Behind them, it
 // would wait for the space that only it can free. It covers applied entries, which are durable, so it depends on
 // none of those appends. The hard state and the responses keep their place.
 func (w *appender) compactAhead(g *Replica) {
-	i, s := w.nextCompaction(), g.health.shortage
-	if w.unanswered > 0 || i < 0 || w.appends[i].install != nil || g.now.Before(s.retryAt) {
+	i := w.nextCompaction()
+	if w.unanswered > 0 || i < 0 || w.appends[i].install != nil || !g.health.TakeRetry(g.now) {
 		return
 	}
-	s.retryAt = g.now.Add(noticeInterval)
 	if a := w.appends[i]; !a.overtakes {
 		u := &a.updates[0]
 		ahead := &pendingAppend{adopt: a.adopt, ref: a.ref, overtakes: true}
@@ -78,7 +95,7 @@ func (g *Replica) sendDiskNotices() {
 	for _, r := range memberReplicas(g.state.Conf) {
 		node := g.state.Members[r]
 		if level, _ := g.host.LevelOf(node); r != g.self && level >= grouplog.Level2 {
-			g.tell(r, node, wire.EncodeDiskNotice(g.health.isDiskFull()))
+			g.tell(r, node, wire.EncodeDiskNotice(g.health.IsDiskFull()))
 		}
 	}
 }
@@ -102,7 +119,7 @@ func (n diskNotice) handle(g *Replica) {
 	if !g.isRunning() || !grouplog.InConf(g.state.Conf, uint64(n.from)) {
 		return
 	}
-	g.health.onNotice(g.self, n.from, n.full, g.now)
+	g.health.OnNotice(g.self, n.from, n.full, g.now)
 	// Until its own log is trimmed, Raft would send that instead of the snapshot.
 	if held := g.snaps.held; n.full && g.isLeader() && held.Index > 0 && g.store.trim != trimDue {
 		g.tell(n.from, g.state.Members[n.from], wire.EncodeSnapshotHint(wire.SnapshotHint{Index: held.Index, Size: held.Size}))
@@ -113,12 +130,12 @@ func (n diskNotice) handle(g *Replica) {
 type snapshotHint wire.SnapshotHint
 
 func (h snapshotHint) handle(g *Replica) {
-	if !g.health.isDiskFull() || g.health.hasFailed() || h.Index <= g.snaps.held.Index || g.health.keepSeeking(h.Index, g.now) {
+	if !g.health.IsDiskFull() || g.health.HasFailed() || h.Index <= g.snaps.held.Index || g.health.KeepSeeking(h.Index, g.now) {
 		return
 	}
 	if g.storesMoreThan(h.Size) && g.host.Snapshots.Fits(h.Size) {
 		// What Raft has accepted already, the log that the leader keeps, and the entries that announce the snapshot.
-		g.health.seekSmaller(h.Index, g.disk.unwritten.Load()+2*int64(tailBytes(slack(&g.host.Config, g.state), h.Size)), g.now)
+		g.health.SeekSmaller(h.Index, g.disk.unwritten.Load()+2*int64(tailBytes(slack(&g.host.Config, g.state), h.Size)), g.now)
 	}
 }
 
@@ -131,6 +148,9 @@ func (h *Runtime) watchDisk() {
 		}
 	}
 }
+
+// callersShare is the part of the reserve that a node spends on its callers until it has space again.
+const callersShare = 6
 
 // borrow takes bytes from the node's budget for callers, unless that is used up.
 func (h *Runtime) borrow(n int64) bool {

@@ -186,7 +186,7 @@ func (c *slowClock) notePause(g *Replica, m *raftpb.Message) {
 func (c *slowClock) ticksToSkip(g *Replica) uint8 {
 	pause := c.pause
 	switch {
-	case pause == 0 || !g.health.mayWrite() || g.lead == raft.None:
+	case pause == 0 || !g.health.MayWrite() || g.lead == raft.None:
 		return 0
 	case g.isLeader():
 		if g.leader.pauses.cut {

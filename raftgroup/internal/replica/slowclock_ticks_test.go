@@ -117,7 +117,7 @@ func TestWhatEndsAPause(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(leader, follower *Replica) *Replica{
 		"the second heartbeat is due": func(_, g *Replica) *Replica { g.now = g.now.Add(2 * g.slow.pauseTime(g)); return g },
-		"the disk is full":            func(_, g *Replica) *Replica { g.health.stall(g.self, g.now, false); return g },
+		"the disk is full":            func(_, g *Replica) *Replica { g.health.Stall(g.self, g.now, false); return g },
 		"the leader wakes":            func(g, _ *Replica) *Replica { g.slow.pauseAfterRest(g, true); return g },
 		"the leader hears nobody":     func(g, _ *Replica) *Replica { g.now = g.now.Add(g.silenceLimit()); return g },
 		"heartbeats are rare anyway":  func(g, _ *Replica) *Replica { g.raftClock.factor = 3; return g },

@@ -193,7 +193,7 @@ func (k *snapshotKeeper) setWanted(g *Replica, ref snapshot.Ref) {
 // adopt commits a snapshot whose file is complete here: one frame names it,
 // and lets go of the log before it, less a tail for followers that lag a little.
 func (k *snapshotKeeper) adopt(g *Replica, ref snapshot.Ref, s *grouplog.State) {
-	if g.health.hasFailed() || ref.Index <= k.held.Index || ref.Index <= k.adopting.Index || ref.Index > g.state.Index {
+	if g.health.HasFailed() || ref.Index <= k.held.Index || ref.Index <= k.adopting.Index || ref.Index > g.state.Index {
 		return
 	}
 	k.adopting = ref
@@ -320,7 +320,7 @@ func (k *snapshotKeeper) onSnapshotOffer(g *Replica, m *raftpb.Message, from id.
 		if m == nil || !g.isRunning() {
 			return
 		}
-		if err == nil && g.health.isStalled() {
+		if err == nil && g.health.IsStalled() {
 			// Raft would take it, and the append could not be made. The file
 			// stays: the next offer finds it.
 			err = g.lastError

@@ -138,7 +138,7 @@ func (r closeRequest) serve(g *Replica, reply func(bool, error)) {
 type providerFailed struct{ err error }
 
 func (r providerFailed) handle(g *Replica) {
-	if !g.health.hasFailed() {
+	if !g.health.HasFailed() {
 		g.noteError(r.err)
 	}
 }
@@ -188,4 +188,4 @@ type snapshotFailed struct{ request uint64 }
 func (r snapshotFailed) handle(g *Replica) { g.leader.failedRequest = r.request }
 
 // QuorumFull implements subscription.Source.
-func (s source) QuorumFull() bool { return s.g.health.isQuorumFull() }
+func (s source) QuorumFull() bool { return s.g.health.IsQuorumFull() }

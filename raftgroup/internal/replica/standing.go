@@ -52,7 +52,7 @@ func (l *leaderContact) unheardByLearner(g *Replica) bool {
 
 // tick looks whether there is a leader, and asks for the standing when it is time.
 func (l *leaderContact) tick(g *Replica) {
-	silent := g.health.isStalled() || l.unheardByLearner(g) // with a full disk it asks for no votes either
+	silent := g.health.IsStalled() || l.unheardByLearner(g) // with a full disk it asks for no votes either
 	was := l.lostAt
 	sched.TrackSince(&l.lostAt, g.lead == raft.None || silent, g.now)
 	if l.lostAt.IsZero() {

@@ -35,8 +35,8 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 	g.statusDirty, b.shownAt = false, position
 	g.first.Store(g.sessions.onlyFollowed())
 	st := &api.GroupStatus{
-		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.health.hasFailed(),
-		Subscriptions: len(g.sessions.subs), DiskFull: g.health.isStalled() || g.health.isDiskFull() && !g.IsInternal(), Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
+		Group: g.key, Replica: g.self, Role: g.roleName(), IsLeader: g.isLeader(), Failed: g.health.HasFailed(),
+		Subscriptions: len(g.sessions.subs), DiskFull: g.health.IsStalled() || g.health.IsDiskFull() && !g.IsInternal(), Quiet: g.quietness.quiet, QuorumLost: g.quorumLost, Leaderless: !g.leaderContact.lostAt.IsZero(), LastError: g.lastError,
 		Waits: g.leader.rebalancer.Waits(), Missing: g.leader.rebalancer.Missing(),
 		Term: g.hardState.GetTerm(), // also of one that has stopped: see toldSnapshot
 	}
@@ -50,7 +50,7 @@ func (b *statusBoard) publishStatus(g *Replica, ticked bool) {
 	if g.isRunning() {
 		basic := g.rn.BasicStatus()
 		st.Term, st.Commit, st.Leader = basic.GetTerm(), basic.GetCommit(), id.Replica(g.lead)
-		if !g.leaderContact.lostAt.IsZero() && !g.health.isStalled() {
+		if !g.leaderContact.lostAt.IsZero() && !g.health.IsStalled() {
 			st.Leader = 0 // a learner's raft never forgets one that is gone
 		}
 		st.LeaderNode = g.state.Members[st.Leader]
@@ -123,9 +123,9 @@ var noMembers = map[id.Replica]id.Node{}
 // roleName tells the role of this replica.
 func (g *Replica) roleName() api.Role {
 	switch {
-	case g.health.hasFailed():
+	case g.health.HasFailed():
 		return api.RoleStopped
-	case g.health.awaitsSnapshot():
+	case g.health.AwaitsSnapshot():
 		return api.RoleAwaitingSnapshot
 	case g.rn == nil:
 		return api.RolePrepared
@@ -223,8 +223,8 @@ func (l *leaderContact) watchQuorum(g *Replica) {
 // or is stalled by a full disk, does not look for a leader, and misses changes all the same.
 func (ss *sessions) tellQuorum(g *Replica) {
 	since := g.leaderContact.lostAt
-	stalled := g.health.isStalled() && !since.IsZero() && g.now.Sub(since) >= quorumLostAfter*g.election()
-	if lost := g.quorumLost || g.health.hasFailed() || stalled; lost != g.noQuorum {
+	stalled := g.health.IsStalled() && !since.IsZero() && g.now.Sub(since) >= quorumLostAfter*g.election()
+	if lost := g.quorumLost || g.health.HasFailed() || stalled; lost != g.noQuorum {
 		g.noQuorum = lost
 		for _, sub := range ss.subs {
 			sub.port.NoteQuorum(lost)

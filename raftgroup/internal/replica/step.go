@@ -45,7 +45,7 @@ func (g *Replica) contain(f func()) {
 		if r == nil {
 			return
 		}
-		if g.health.hasFailed() { // fail says nothing more
+		if g.health.HasFailed() { // fail says nothing more
 			g.log.Error("panic in a replica that has stopped", "panic", r)
 		}
 		g.fail(fmt.Errorf("%w: %v", api.ErrGroupFailed, r))
@@ -72,7 +72,7 @@ func (g *Replica) step(events []event, ticks int) {
 		ticks = 0 // of before it fell quiet
 	}
 	switch {
-	case !g.health.mayWrite():
+	case !g.health.MayWrite():
 	case g.disk.isWritingItsVote(g.lead): // its time-out begins when it has asked or answered, or slow disks would never elect
 	case !g.catchingUp || g.isLeader(): // else an election might be due
 		for range g.slow.raftTicks(g, ticks) {
@@ -94,7 +94,7 @@ func (g *Replica) step(events []event, ticks int) {
 	if !g.awaitsTurn {
 		g.sessions.takeInboxes(g)
 	}
-	if g.health.hasShortage() {
+	if g.health.HasShortage() {
 		g.followShortage(ticks > 0)
 	}
 	g.reclaim.step(g, ticks > 0)
@@ -138,7 +138,7 @@ func (g *Replica) handle(e *event) {
 // applied: then the groups that wait for a worker have their turn, and another step goes on.
 func (g *Replica) drainReady() {
 	g.catchingUp = false
-	for before := g.tail.bytes; g.health.mayWrite() && g.nextReady(); {
+	for before := g.tail.bytes; g.health.MayWrite() && g.nextReady(); {
 		if g.tail.bytes-before >= maxCommittedBytes {
 			g.catchingUp = true
 			g.schedule()
@@ -185,7 +185,7 @@ func (g *Replica) drainReady() {
 		}
 		// Go runs first whom it has woken last. That is to be the log's committer: the disk then works while consumers do.
 		g.disk.submitAppends(g)
-		if !g.health.hasFailed() {
+		if !g.health.HasFailed() {
 			g.sessions.propose(g)
 		}
 	}
@@ -218,7 +218,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 // onTick does what waits for time to pass.
 func (g *Replica) onTick() {
 	g.sessions.expireProposals(g.now)
-	if !g.health.mayWrite() {
+	if !g.health.MayWrite() {
 		g.leaderContact.tick(g)
 		return
 	}

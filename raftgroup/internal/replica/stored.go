@@ -64,7 +64,7 @@ func (index currentAt) handle(g *Replica) { g.firstCatchUp = firstCatchUp{uint64
 
 // step records that the replica is current. The frame has the commit index too, so a restart replays at least that far.
 func (c *firstCatchUp) step(g *Replica) {
-	if !g.record.NeverCurrent || !g.state.BaseSet || !g.health.mayWrite() {
+	if !g.record.NeverCurrent || !g.state.BaseSet || !g.health.MayWrite() {
 		return
 	}
 	if c.goal != 0 && g.state.Index >= c.goal || g.isLeader() && g.state.Term == g.rn.term() {

@@ -139,7 +139,7 @@ func (t *timing) proposeTick(g *Replica) time.Time {
 
 // proposeOrRetry proposes a record that its caller repeats until it is applied.
 func proposeOrRetry(g *Replica, kind grouplog.Kind, body grouplog.Record) {
-	if !g.health.mayWrite() || g.lead == raft.None {
+	if !g.health.MayWrite() || g.lead == raft.None {
 		return
 	}
 	if err := g.proposeRecord(kind, body); err != nil {

@@ -38,8 +38,8 @@ func TestToldMembership(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.settle()
-			if g.health.hasFailed() || (g.state.Index == last) != c.commits || (g.rn.term() > term) != c.laterTerm {
-				t.Errorf("%d of %d entries are applied, in term %d after %d: %v", g.state.Index, last, g.rn.term(), term, g.health.err())
+			if g.health.HasFailed() || (g.state.Index == last) != c.commits || (g.rn.term() > term) != c.laterTerm {
+				t.Errorf("%d of %d entries are applied, in term %d after %d: %v", g.state.Index, last, g.rn.term(), term, g.health.Err())
 			}
 		})
 	}

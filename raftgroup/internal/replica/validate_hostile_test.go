@@ -76,8 +76,8 @@ func (s *stage) forge(to *stageNode, messages ...*raftpb.Message) {
 		to.host.HandleMessage(s.nodes[from-1].id, api.Message{Group: g.key, From: from, To: g.self, Payload: append([]byte{wire.KindRaft}, body...)})
 	}
 	s.settle()
-	if g.health.hasFailed() {
-		s.t.Fatalf("the replica has stopped: %v", g.health.err())
+	if g.health.HasFailed() {
+		s.t.Fatalf("the replica has stopped: %v", g.health.Err())
 	}
 }
 
@@ -138,8 +138,8 @@ func TestAnswerToAnOlderTerm(t *testing.T) {
 		before = g.rn.Status().Progress[9]
 		g.onMessage(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: fixture.U64(9), To: fixture.U64(1), Term: fixture.U64(g.rn.term()), Index: fixture.U64(0)}, fixture.NodeN(9))
 		after = g.rn.Status().Progress[9]
-	}); err != nil || g.health.hasFailed() {
-		t.Fatal(err, g.health.err())
+	}); err != nil || g.health.HasFailed() {
+		t.Fatal(err, g.health.Err())
 	}
 	if before.State != tracker.StateProbe || after.State != tracker.StateProbe {
 		t.Errorf("from %s to %s", &before, &after)
