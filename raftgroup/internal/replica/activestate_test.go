@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -27,7 +28,7 @@ func TestRestingFollowerReleasesItsState(t *testing.T) {
 	held, previous := snapshot.Ref{Index: 9, Term: 2}, snapshot.Ref{Index: 4, Term: 1}
 	g.files.SetNamed(held, previous)
 	g.snaps.held, g.snaps.previous, g.snaps.adopting, g.snaps.announcedAt, g.snaps.logUntil = held, previous, held, fixture.T0, fixture.T0
-	g.snaps.check = &digestCheck{votedAt: fixture.T0} // of a snapshot that was announced
+	g.snaps.check = &digestvote.Check{} // of a snapshot that was announced
 	g.releaseActiveState(3)
 	if g.activeState != nil || g.leaderState != nil {
 		t.Fatal("something is left")

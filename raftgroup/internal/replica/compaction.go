@@ -8,7 +8,9 @@ import (
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -138,11 +140,11 @@ func (t *tail) markAt(g *Replica, to uint64) *wal.Mark {
 
 // releaseKeys drops the snapshot and the log from before a rotation, once nobody reads them, and records that.
 func (t *timing) releaseKeys(g *Replica) {
-	if !mayReleaseKeys(g.state, g.self, g.snaps.held.Index) {
-		t.releasing = retry{}
+	if !keyholder.MayRelease(g.state, g.self, g.snaps.held.Index) {
+		t.releasing = retry.Backoff{}
 		return
 	}
-	if g.health.IsStalled() || !t.releasing.take(g.now, g.host.TickInterval) {
+	if g.health.IsStalled() || !t.releasing.Take(g.now, g.host.TickInterval) {
 		return
 	}
 	active := g.state.Encryption.Active()

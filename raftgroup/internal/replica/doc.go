@@ -15,13 +15,13 @@
 //   - commithint: commits and reads that save a round trip.
 //   - history: conflicting logs. quarantine.go acts for it.
 //   - storagehealth: what a failure or a full disk still allows. shortage.go feeds it.
+//   - keyholder: key checks and rotation. sessions_keys.go acts for it.
+//   - digestvote: divergence detection.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
 //   - mailbox (mailbox.go, turns.go): what waits for the step, and whether a step is due.
 //   - raftNode (raftnode.go) and applyCursor (cursor.go): Raft itself, and how far others may read the log.
-//   - digestVoter and digestCheck (digests.go): divergence detection.
-//   - keyHolder (keys.go, keypoll.go): key checks and rotation. sessions_keys.go acts for it.
 //   - heartbeatFilter (send.go): fewer heartbeats.
 //   - raftClock (raftclock.go): election timeouts.
 //   - sendReads (leader_catchup.go): how much of the log Raft may read for followers at once.

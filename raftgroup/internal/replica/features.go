@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
@@ -26,7 +27,7 @@ const unknownLevelWait = 10 * time.Second
 // levelRequest is a subscription's wait for its feature level.
 type levelRequest struct {
 	granted      bool
-	raising      retry
+	raising      retry.Backoff
 	unknownSince time.Time
 }
 
@@ -74,14 +75,14 @@ func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError 
 	switch {
 	case g.lead == raft.None || !g.isMember() || g.state.Term != g.rn.term() && !g.isFirstLeader() || g.catchingUp:
 		return nil // the applied membership may be long out of date
-	case !r.raising.take(g.now, g.host.TickInterval/2):
+	case !r.raising.Take(g.now, g.host.TickInterval/2):
 		return nil
 	}
 	raise, blocked := surveyLevel(g.host.Env, g.state, want)
 	sched.TrackSince(&r.unknownSince, len(blocked.Unknown) > 0, g.now)
 	switch {
 	case len(blocked.Nodes) > 0 || len(blocked.Unknown) > 0 && g.now.Sub(r.unknownSince) >= unknownLevelWait:
-		r.raising = retry{} // nothing was proposed, so the next caller need not wait
+		r.raising = retry.Backoff{} // nothing was proposed, so the next caller need not wait
 		return blocked
 	case len(blocked.Unknown) == 0:
 		proposeOrRetry(g, grouplog.KindFeatureLevel, raise)
@@ -171,7 +172,7 @@ func withoutVotes(nodes []api.Node, unfit func(id.Node) bool) []api.Node {
 // level2Record is a record that the group needs, and that needs feature level 2.
 type level2Record struct {
 	level     levelRequest
-	proposing retry
+	proposing retry.Backoff
 	blockedAt time.Time // when older nodes were last seen to prevent it
 }
 
@@ -182,7 +183,7 @@ func (r *level2Record) isBlocked(now time.Time) bool {
 
 // propose proposes the record from time to time.
 func (r *level2Record) propose(g *Replica, kind grouplog.Kind, body grouplog.Record) {
-	if g.lead != raft.None && r.proposing.take(g.now, g.host.TickInterval/2) {
+	if g.lead != raft.None && r.proposing.Take(g.now, g.host.TickInterval/2) {
 		proposeOrRetry(g, kind, body)
 	}
 }

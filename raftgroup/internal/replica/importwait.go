@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 )
 
 // An import starts with one voter, whose disk alone would acknowledge writes. Every write needs a session, so the
@@ -78,7 +79,7 @@ func (g *Replica) noteSessionOpened(index uint64) {
 func (g *Replica) endImportWait() {
 	g.succession.importWait = nil
 	for _, sub := range g.sessions.subs {
-		sub.opening = retry{}
+		sub.opening = retry.Backoff{}
 	}
 }
 

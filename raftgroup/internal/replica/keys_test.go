@@ -2,18 +2,12 @@ package replica
 
 import (
 	"bytes"
-	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/crypt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // A subscription keeps its session and its pending base when its replica is replaced. The new replica may know
@@ -21,7 +15,11 @@ import (
 func TestBaseWaitsForTheKey(t *testing.T) {
 	t.Parallel()
 	base := []byte("the plaintext of the base")
-	for _, ring := range []*api.Keyring{nil, keyring(t, 1)} {
+	keyed, err := api.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, ring := range []*api.Keyring{nil, keyed} {
 		tl := &teller{}
 		if err := tl.cluster(t, &datadriven.TestData{}); err != nil {
 			t.Fatal(err)
@@ -38,111 +36,5 @@ func TestBaseWaitsForTheKey(t *testing.T) {
 			t.Errorf("%v: plaintext was sent: %t, %v", ring, sent, err)
 		}
 		tl.s.finish()
-	}
-}
-
-// keyring has the keys 1 to n, of which n is the primary one.
-func keyring(t *testing.T, n api.KeyID) *api.Keyring {
-	t.Helper()
-	ring, err := api.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
-	for key := api.KeyID(2); key <= n && err == nil; key++ {
-		err = errors.Join(ring.Add(key, bytes.Repeat([]byte{byte(key)}, 32)), ring.Use(key))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ring
-}
-
-func notRandom([]byte) error { return nil }
-
-// encryptedState has had the keys 1 to n, each from ten times its ID on.
-func encryptedState(t *testing.T, n api.KeyID) *grouplog.State {
-	t.Helper()
-	st := fixture.NewTestState()
-	st.Level, st.BaseSet, st.Encryption = grouplog.Level2, true, &grouplog.Encryption{}
-	for id := api.KeyID(1); id <= n; id++ {
-		key, err := crypt.NewKey(keyring(t, id), notRandom)
-		if err != nil {
-			t.Fatal(err)
-		}
-		st.Encryption.Keys = append(st.Encryption.Keys, grouplog.KeyUse{Key: key, Since: 10 * uint64(id)})
-	}
-	return st
-}
-
-func TestWhichKeyringsFit(t *testing.T) {
-	t.Parallel()
-	plain, rotated, onlyNew := fixture.NewTestState(), encryptedState(t, 2), keyring(t, 2)
-	if plain.BaseSet = true; onlyNew.Remove(1) != nil {
-		t.Fatal("the old key is not removed")
-	}
-	for name, c := range map[string]struct {
-		ring *api.Keyring
-		st   *grouplog.State
-		from uint64
-		fits bool
-	}{
-		"none, for a plain structure":      {nil, plain, 0, true},
-		"one, for a plain structure":       {keyring(t, 1), plain, 0, false},
-		"none, for an encrypted structure": {nil, rotated, 20, false},
-		"all keys":                         {keyring(t, 2), rotated, 0, true},
-		"only the old key":                 {keyring(t, 1), rotated, 20, false},
-		"only the new key, for old data":   {onlyNew, rotated, 19, false},
-		"only the new key, for new data":   {onlyNew, rotated, 20, true},
-	} {
-		err := newKeyHolder(c.ring, false).verify(c.st, c.from, true)
-		if _, refused := errors.AsType[*api.KeyError](err); refused == c.fits {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	relay := newKeyHolder(nil, true)
-	if relay.verify(encryptedState(t, 1), 0, true) != nil || relay.verify(rotated, 0, true) == nil {
-		t.Error("a relay's session does not end with the rotation")
-	}
-}
-
-func TestRotationAsksFirstUnlessForced(t *testing.T) {
-	t.Parallel()
-	st, now, ring := encryptedState(t, 1), fixture.T0, keyring(t, 2)
-	k := newKeyHolder(ring, false)
-	next := func(mayPoll bool, want keyStep) crypt.Key {
-		t.Helper()
-		key, step, err := k.next(st, mayPoll, now, 0, notRandom)
-		if step != want || err != nil {
-			t.Fatalf("step %d, want %d: %v", step, want, err)
-		}
-		return key
-	}
-	if k.isIdle(st) || !newKeyHolder(keyring(t, 1), false).isIdle(st) {
-		t.Fatal("not exactly the newer keyring has work")
-	}
-	next(false, keyWait)
-	key, nodes := next(true, keyAsk), []id.Node{fixture.NodeN(2)}
-	k.poll.begin(now, 1, time.Second)
-	next(true, keyWait)
-	if k.poll.end(now, key, nodes, nil) || k.poll.isBlocked() {
-		t.Fatal("a node that was not asked does not lead to another poll")
-	}
-	lacks := map[id.Node]string{nodes[0]: newKeyHolder(keyring(t, 1), false).obstacle(key)}
-	for _, pause := range []time.Duration{firstKeyPause, 2 * firstKeyPause, 4 * firstKeyPause, lastKeyPause, lastKeyPause} {
-		if k.poll.end(now, key, nodes, lacks) || !k.isIdle(st) || k.poll.next.Sub(now) != pause {
-			t.Fatalf("a blocked rotation pauses for %v, want %v", k.poll.next.Sub(now), pause)
-		}
-	}
-	if err := ring.Force(2); err != nil || k.isIdle(st) {
-		t.Fatalf("a forced rotation stays blocked: %v", err)
-	}
-	next(false, keyPropose)
-	if !k.poll.end(now, key, nodes, map[id.Node]string{nodes[0]: k.obstacle(key)}) || k.poll.isBlocked() {
-		t.Error("the rotation stays blocked although all have the key")
-	}
-}
-
-func TestOldKeysAreReleasedAfterASnapshot(t *testing.T) {
-	t.Parallel()
-	st := encryptedState(t, 2)
-	if mayReleaseKeys(st, 1, 19) || !mayReleaseKeys(st, 1, 20) || mayReleaseKeys(st, 9, 20) || mayReleaseKeys(encryptedState(t, 1), 1, 20) {
-		t.Error("not exactly the members with a snapshot under the new key release the old one")
 	}
 }

@@ -142,7 +142,7 @@ func (s *Session) hasLostLease() bool {
 
 // expireLostLease has the log end a session whose owner has given it up, so that the next one can open.
 func (s *Session) expireLostLease(g *Replica) {
-	if s.hasLostLease() && g.host.Ctx.Err() == nil && s.opening.take(g.now, g.host.TickInterval) {
+	if s.hasLostLease() && g.host.Ctx.Err() == nil && s.opening.Take(g.now, g.host.TickInterval) {
 		last, _, _ := g.state.Sessions.Last(s.prop.Session)
 		proposeOrRetry(g, grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: s.prop.Session, Last: last})
 	}

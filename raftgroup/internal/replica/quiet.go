@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
@@ -74,7 +75,7 @@ func (g *Replica) isIdle() bool {
 	case g.state.Index != g.lastIndex || g.rn.BasicStatus().GetCommit() != g.lastIndex:
 		return false
 	}
-	return g.sessions.isIdle(g.state) && !g.reclaim.isPending(g) && !mayReleaseKeys(g.state, g.self, g.snaps.held.Index)
+	return g.sessions.isIdle(g.state) && !g.reclaim.isPending(g) && !keyholder.MayRelease(g.state, g.self, g.snaps.held.Index)
 }
 
 // downNodes are the nodes of the members that a group quiesces without.

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 )
 
 // delayState is a replica's state for a read delay, which package readdelay explains. Only groups that
@@ -40,7 +41,7 @@ func followReadDelay(g *Replica) bool {
 	if d.inForce == g.state.ReadDelay || g.state.ReadDelay == nil {
 		return false
 	}
-	d.inForce, d.proposing = g.state.ReadDelay, retry{}
+	d.inForce, d.proposing = g.state.ReadDelay, retry.Backoff{}
 	d.gate.Set(d.inForce.Delay, g.state.Index)
 	return true
 }

@@ -6,8 +6,11 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
@@ -24,11 +27,12 @@ type Session struct {
 	incarnation      id.Incarnation     // of the group that it hung on first
 	nonce            [16]byte           // of the SessionOpen under way
 	abandonedSession uint64             // the last session that was given up, to be closed before another one opens; 0: none
-	opening          retry              // of the SessionOpen, and then of the expiry of a lost lease
+	opening          retry.Backoff      // of the SessionOpen, and then of the expiry of a lost lease
 	firstAsked       time.Time          // no SessionOpen with this nonce was proposed before, on the boot clock
 	level            levelRequest
-	keys             *keyHolder
-	voter            digestVoter
+	keys             *keyholder.Holder
+	voter            digestvote.Voter
+	digestLevel      levelRequest
 	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool
@@ -37,14 +41,14 @@ type Session struct {
 	reclaimed        reclaimRequest
 	base             []byte
 	baseReady        bool
-	basing           retry // of the base
-	answering        retry // of an "empty" answer
+	basing           retry.Backoff // of the base
+	answering        retry.Backoff // of an "empty" answer
 }
 
 // NewSession creates a subscription that is not attached, and that nothing serves yet.
 func NewSession(env *hostenv.Env, owner subscription.Owner, cfg api.SubscriptionConfig) *Session {
 	sub, port := subscription.New(env, owner, cfg)
-	return &Session{Subscription: sub, port: port, prop: port.Window(), keys: newKeyHolder(sub.Config().Keyring, sub.Config().Relay)}
+	return &Session{Subscription: sub, port: port, prop: port.Window(), keys: keyholder.New(sub.Config().Keyring, sub.Config().Relay)}
 }
 
 // NoteBirth records which incarnation first answered a join for this session.
@@ -71,7 +75,7 @@ func (s *Session) requeue(host Registry) {
 
 // isIdle reports whether a subscription waits for nothing from its group.
 func (s *Session) isIdle(st *grouplog.State) bool {
-	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() || len(s.voter.pending(s.port.Digests(), s.prop.Session, st)) > 0 {
+	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() || len(s.voter.Pending(s.port.Digests(), s.prop.Session, st)) > 0 {
 		return false
 	}
 	proposals, sealed := s.port.Inbox()
@@ -81,7 +85,7 @@ func (s *Session) isIdle(st *grouplog.State) bool {
 	case s.finished:
 		return true
 	}
-	return s.prop.Session != 0 && st.BaseSet && !s.baseReady && s.keys.isIdle(st)
+	return s.prop.Session != 0 && st.BaseSet && !s.baseReady && s.keys.IsIdle(st)
 }
 
 // checkLife is not nil if a group is of another life of the structure than the
@@ -97,32 +101,3 @@ func (s *Session) checkLife(g id.Group) error {
 	}
 	return api.ErrDeleted
 }
-
-// maxRetryDoublings bounds the wait of a retry at eight times the first.
-const maxRetryDoublings = 3
-
-// retry says when a record is proposed again of which nothing was heard. The wait doubles: where thousands of
-// sessions open at once, records are more often slow than lost, and copies would make them slower. Zero: at once.
-type retry struct {
-	at    time.Time
-	tries uint8
-}
-
-// isDue reports whether the wait is over, which is first at first.
-func (r *retry) isDue(now time.Time, first time.Duration) bool {
-	return r.tries == 0 || now.Sub(r.at) >= first<<(r.tries-1)
-}
-
-// take reports whether the wait is over, and then notes that the record is proposed.
-func (r *retry) take(now time.Time, first time.Duration) (due bool) {
-	if due = r.isDue(now, first); due {
-		r.tried(now)
-	}
-	return due
-}
-
-// tried notes that the record was proposed.
-func (r *retry) tried(now time.Time) { r.at, r.tries = now, min(r.tries+1, maxRetryDoublings+1) }
-
-// dropped notes that it has not left this node, so that there is nothing to be patient with.
-func (r *retry) dropped() { r.tries = min(r.tries, 1) }

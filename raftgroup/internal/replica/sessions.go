@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
@@ -123,7 +124,7 @@ func (ss *sessions) resumeSubscription(g *Replica, sub *Session) {
 // openSession asks the group for a session, again and again until it has one. One that was given up has to
 // be closed before: a batch of it that is still on its way would else be committed behind newer ones.
 func (ss *sessions) openSession(g *Replica, sub *Session) {
-	if !g.isRunning() || g.ending.isClosing(sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.isDue(g.now, openRetry) {
+	if !g.isRunning() || g.ending.isClosing(sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.IsDue(g.now, openRetry) {
 		return
 	}
 	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) || !ss.checkKeys(g, sub) {
@@ -158,7 +159,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 		Nonce: sub.nonce[:], Node: g.host.Node[:], Incarnation: g.host.CurrentIncarnation(), Ttl: int64(sub.Config().SessionTTL), Keyed: sub.keys != nil,
 	})
 	if err == nil {
-		sub.opening.tried(g.now)
+		sub.opening.Tried(g.now)
 	} else if !errors.Is(err, raft.ErrProposalDropped) {
 		g.noteError(err)
 	}
@@ -188,7 +189,8 @@ func (ss *sessions) onSessionOpen(g *Replica, o *grouplog.Outcome) {
 			return
 		}
 		sub.Report(fmt.Errorf("group %s: %w", g.key, api.ErrTooManySessions))
-		sub.refused, sub.opening = true, retry{at: g.now, tries: 1} // and ask again later
+		sub.refused, sub.opening = true, retry.Backoff{}
+		sub.opening.Tried(g.now) // and ask again later
 		return
 	}
 	ss.sessionOpened(g, sub, o.Session)
@@ -197,7 +199,7 @@ func (ss *sessions) onSessionOpen(g *Replica, o *grouplog.Outcome) {
 // sessionOpened gives a subscription the session that it has asked for.
 func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	delete(ss.byNonce, sub.nonce)
-	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry{}, false
+	sub.nonce, sub.opening, sub.refused = [16]byte{}, retry.Backoff{}, false
 	sub.prop.Opened(session, g.now)
 	sub.port.SessionReplaced()
 	if ttl := sub.Config().SessionTTL; ttl > 0 && sub.Level() > grouplog.LevelBase {
@@ -258,7 +260,7 @@ func (ss *sessions) onSessionEnd(g *Replica, session uint64) {
 	lost := sub.prop.InFlight()
 	sub.prop.Ended(last, known, g.now, sub.settle)
 	sub.port.EndSession(api.ErrSessionEnded)
-	sub.opening = retry{}
+	sub.opening = retry.Backoff{}
 	if !sub.finished {
 		g.log.Warn("session ended by the group", "session", session, "in_flight", lost)
 		sub.Report(fmt.Errorf("group %s: session %d: %w", g.key, session, api.ErrSessionEnded))
@@ -303,10 +305,11 @@ func (ss *sessions) proposeAgain(g *Replica) {
 	g.leader.refusedAt = time.Time{}
 	for _, sub := range ss.subs {
 		sub.prop.Resend()
-		sub.basing, sub.opening, sub.voter.proposing = retry{}, retry{}, retry{}
+		sub.basing, sub.opening = retry.Backoff{}, retry.Backoff{}
+		sub.voter.RetryNow()
 	}
 	for i := range g.ending.closing {
-		g.ending.closing[i].retry = retry{}
+		g.ending.closing[i].Backoff = retry.Backoff{}
 	}
 	ss.forgetAbandonedOpens() // which nobody repeats
 }
@@ -336,10 +339,10 @@ func (ss *sessions) tickSessions(g *Replica) {
 		sub.expireLostLease(g)
 		sub.voteDigests(g)
 		sub.answerPoll(g)
-		if sub.baseReady && !g.state.BaseSet && sub.keys.mayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.isDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
-			sub.basing.tried(g.now)
+		if sub.baseReady && !g.state.BaseSet && sub.keys.MayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.IsDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
+			sub.basing.Tried(g.now)
 			if err := sub.proposeBase(g); err != nil {
-				sub.basing.dropped()
+				sub.basing.Dropped()
 				g.noteError(err)
 			}
 		}
@@ -471,11 +474,11 @@ func (ss *sessions) tellSubscriptions(g *Replica, entries []*raftpb.Entry) {
 // onRecordDropped hears that the queue to the leader had no room for a record, which may be of any subscription.
 func (ss *sessions) onRecordDropped(ending *endingSessions) {
 	for _, sub := range ss.subs {
-		sub.opening.dropped()
-		sub.basing.dropped()
+		sub.opening.Dropped()
+		sub.basing.Dropped()
 	}
 	for i := range ending.closing {
-		ending.closing[i].dropped()
+		ending.closing[i].Dropped()
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
@@ -71,7 +72,7 @@ func (ss *sessions) closeOrphanSessions(g *Replica) {
 type closingSession struct {
 	session uint64
 	expires bool // state machines see an expiry: its owner has not unsubscribed
-	retry
+	retry.Backoff
 }
 
 // close has a session closed in the log, now or when that is possible.
@@ -98,11 +99,11 @@ func (e *endingSessions) retryClosing(g *Replica) {
 	})
 	for i := range e.closing {
 		c := &e.closing[i]
-		if g.lead == raft.None || c.session > g.state.Index || !c.take(g.now, openRetry) {
+		if g.lead == raft.None || c.session > g.state.Index || !c.Take(g.now, openRetry) {
 			continue
 		}
 		if err := c.propose(g); err != nil {
-			c.dropped()
+			c.Dropped()
 			g.log.Debug("session not closed, will try again", "session", c.session, "error", err)
 		}
 	}
@@ -177,7 +178,7 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 	if !g.isRunning() || g.state.Deleted || sub.prop.Session == 0 || sub.port.FailedMake() == subscription.NeverMakes {
 		return false
 	}
-	if sub.voter.outvoted || g.state.Digests.IsTied(sub.prop.Session) {
+	if sub.voter.IsOutvoted() || g.state.Digests.IsTied(sub.prop.Session) {
 		return false // its snapshot would not be adopted, and the repair begins with its end
 	}
 	request, asked := g.state.Request, false

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,14 +14,17 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // checkKeys ends a subscription whose keyring does not fit the structure. It reports whether the subscription
 // may have a session.
 func (ss *sessions) checkKeys(g *Replica, sub *Session) bool {
-	if err := sub.keys.verify(g.state, max(g.snaps.held.Index, sub.port.Delivered()), sub.prop.Session != 0); err != nil {
+	if err := sub.keys.Verify(g.state, max(g.snaps.held.Index, sub.port.Delivered()), sub.prop.Session != 0); err != nil {
 		ss.evictOne(g, sub, err)
 		return false
 	}
@@ -32,7 +36,7 @@ func (s *Session) proposeBatch(g *Replica, data []byte) error {
 	if s.keys != nil {
 		b, err := grouplog.DecodeBatch(data)
 		if err == nil {
-			data, err = s.keys.cipher.SealBatch(g.state.Encryption.Active().Key, data, &b, g.host.ReadRandom)
+			data, err = s.keys.Cipher().SealBatch(g.state.Encryption.Active().Key, data, &b, g.host.ReadRandom)
 		}
 		if err != nil {
 			return fmt.Errorf("group %s: encrypt a batch: %w", g.key, err)
@@ -45,20 +49,20 @@ func (s *Session) proposeBatch(g *Replica, data []byte) error {
 func (s *Session) proposeBase(g *Replica) (err error) {
 	base := s.base
 	if s.keys != nil {
-		if base, err = s.keys.cipher.SealBase(g.state.Encryption.Active().Key, base, g.host.ReadRandom); err != nil {
+		if base, err = s.keys.Cipher().SealBase(g.state.Encryption.Active().Key, base, g.host.ReadRandom); err != nil {
 			return fmt.Errorf("group %s: encrypt the base: %w", g.key, err)
 		}
 	}
 	return g.proposeRecord(grouplog.KindBase, &grouppb.Base{Session: s.prop.Session, Data: base})
 }
 
-func (s *Session) wantsKey(st *grouplog.State) bool { return !s.finished && s.keys.wantsKey(st) }
+func (s *Session) wantsKey(st *grouplog.State) bool { return !s.finished && s.keys.WantsKey(st) }
 
 // proposeKey encrypts a new structure, or rotates its key.
 func (s *Session) proposeKey(g *Replica) {
 	if !s.wantsKey(g.state) {
 		if s.keys != nil {
-			s.keys.poll.reset()
+			s.keys.ResetPoll()
 		}
 		return
 	}
@@ -66,12 +70,12 @@ func (s *Session) proposeKey(g *Replica) {
 		return
 	}
 	mayPoll := s.prop.Session != 0 && !g.catchingUp // its own session shows that the session table is recent
-	switch key, step, err := s.keys.next(g.state, mayPoll, g.now, g.host.TickInterval/2, g.host.ReadRandom); {
+	switch key, step, err := s.keys.Next(g.state, mayPoll, g.now, g.host.TickInterval/2, g.host.ReadRandom); {
 	case err != nil:
 		s.Report(err)
-	case step == keyPropose:
+	case step == keyholder.Propose:
 		s.proposeUse(g, key)
-	case step == keyAsk:
+	case step == keyholder.Ask:
 		s.pollKey(g, key)
 	}
 }
@@ -88,6 +92,9 @@ func (s *Session) kind() string {
 	return ""
 }
 
+// maxKeyPolls bounds a host's polls in flight: one keyring can rotate thousands of structures at once.
+const maxKeyPolls = 64
+
 // pollKey asks the other nodes in a task, which posts keyPolled.
 func (s *Session) pollKey(g *Replica, key crypt.Key) {
 	h, nodes, live := g.host, otherSubscribers(g.state, g.host.Node), g.host.LiveNodes()
@@ -98,10 +105,10 @@ func (s *Session) pollKey(g *Replica, key crypt.Key) {
 	}
 	if h.KeyPolls.Add(1) > maxKeyPolls {
 		h.KeyPolls.Add(-1)
-		s.keys.proposing.dropped()
+		s.keys.SkipPoll()
 		return
 	}
-	s.keys.poll.begin(g.now, len(nodes), h.CallTimeout)
+	s.keys.BeginPoll(g.now, len(nodes), h.CallTimeout)
 	group := g.key
 	req := &grouppb.KeyRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery, Key: key.Encode()}
 	h.Spawn(func() {
@@ -114,6 +121,16 @@ func (s *Session) pollKey(g *Replica, key crypt.Key) {
 		}
 		g.Post(result)
 	})
+}
+
+// askForKey returns the obstacle on a node, or "".
+func askForKey(h *hostenv.Env, node id.Node, req *grouppb.KeyRequest) string {
+	var resp grouppb.KeyResponse
+	err := h.Ask(h.Ctx, node, wire.MethodKey, req, &resp)
+	if _, lost := errors.AsType[hostenv.CallError](err); lost || errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrUnknownGroup) {
+		return "does not answer"
+	}
+	return resp.Obstacle // after any other error, the node's release lacks the method
 }
 
 // keyPolled is the result of a poll.
@@ -129,7 +146,7 @@ func (r keyPolled) handle(g *Replica) {
 		return
 	}
 	r.obstacles[self] = g.sessions.keyObstacle(r.key)
-	if s.keys.poll.end(g.now, r.key, append(otherSubscribers(g.state, self), self), r.obstacles) {
+	if s.keys.EndPoll(g.now, r.key, append(otherSubscribers(g.state, self), self), r.obstacles) {
 		s.proposeUse(g, r.key)
 	}
 }
@@ -149,7 +166,7 @@ func (ss *sessions) keyObstacle(key crypt.Key) string {
 		if s.keys == nil || s.finished || s.Dismissed() {
 			continue
 		}
-		if obstacle = s.keys.obstacle(key); obstacle != "" {
+		if obstacle = s.keys.Obstacle(key); obstacle != "" {
 			break
 		}
 	}
@@ -161,16 +178,16 @@ func (s *Session) AddObstacles(o *api.SubscriptionObstacles) {
 	if s.Subscription.AddObstacles(o); s.keys == nil {
 		return
 	}
-	if err := s.keys.poll.blocked.Load(); err != nil {
-		lazymap.Put(&o.Rotation, s.Config().Structure, *err)
+	if err := s.keys.Blocked(); err != nil {
+		lazymap.Put(&o.Rotation, s.Config().Structure, err)
 	}
 }
 
 // nextKeyPoll returns when a blocked rotation needs a step, or zero.
 func (ss *sessions) nextKeyPoll() (at time.Time) {
 	for _, s := range ss.subs {
-		if s.keys != nil && s.keys.poll.isBlocked() {
-			at = sched.Earlier(at, s.keys.poll.next)
+		if s.keys != nil && s.keys.Blocked() != nil {
+			at = sched.Earlier(at, s.keys.NextPoll())
 		}
 	}
 	return at

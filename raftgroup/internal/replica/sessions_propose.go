@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -36,7 +37,7 @@ func (ss *sessions) propose(g *Replica) {
 	g.disk.synced = false
 	for i, sub := range ss.subs {
 		sub.prop.Horizon = g.raftClock.horizon(&g.host.Config)
-		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.keys.mayProposeData(g.state) && (g.health.MayProposeChanges() || sub.mayUseReserve(g.IsInternal())) {
+		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.keys.MayProposeData(g.state) && (g.health.MayProposeChanges() || sub.mayUseReserve(g.IsInternal())) {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
 			if !ok || !ss.hasRoomToForward(g, sub.prop) {
 				break
@@ -115,21 +116,21 @@ func (s *Session) voteDigests(g *Replica) {
 	if len(digests) == 0 {
 		return
 	}
-	if diverged := v.follow(s.prop.Session, g.state); diverged != nil {
-		g.log.Error("copies have diverged", "error", divergenceOf(g.state))
+	if diverged := v.Follow(s.prop.Session, g.state); diverged != nil {
+		g.log.Error("copies have diverged", "error", digestvote.Describe(g.state))
 		s.Report(diverged)
 	}
-	votes := v.pending(digests, s.prop.Session, g.state)
+	votes := v.Pending(digests, s.prop.Session, g.state)
 	if len(votes) == 0 || g.lead == raft.None {
 		return
 	}
 	switch newest, level := votes[len(votes)-1].Index, grouplog.KindDigest.Level(); {
 	case g.state.Level < level:
-		if blocked := v.level.raise(g, level); blocked != nil {
-			v.givenUp = newest
+		if blocked := s.digestLevel.raise(g, level); blocked != nil {
+			v.GiveUp(newest)
 			s.Report(fmt.Errorf("digests are not compared: %w", blocked))
 		}
-	case v.take(newest, g.now):
+	case v.Take(newest, g.now):
 		for _, vote := range votes {
 			proposeOrRetry(g, grouplog.KindDigest, vote.Encode())
 		}
@@ -137,17 +138,17 @@ func (s *Session) voteDigests(g *Replica) {
 }
 
 // newDigestCheck returns nil if the snapshot's producer has no digest for it.
-func (ss *sessions) newDigestCheck(ref snapshot.Ref) *digestCheck {
+func (ss *sessions) newDigestCheck(ref snapshot.Ref) *digestvote.Check {
 	for _, sub := range ss.subs {
 		if slices.ContainsFunc(sub.port.Digests(), func(v divergence.Vote) bool { return v.Session == ref.Maker && v.Index == ref.Index }) {
-			return &digestCheck{}
+			return &digestvote.Check{}
 		}
 	}
 	return nil
 }
 
 // voterOf returns nil if no subscription here has the session.
-func (ss *sessions) voterOf(session uint64) *digestVoter {
+func (ss *sessions) voterOf(session uint64) *digestvote.Voter {
 	if sub := ss.bySession[session]; sub != nil {
 		return &sub.voter
 	}

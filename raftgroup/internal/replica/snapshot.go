@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -60,7 +61,7 @@ type snapshotKeeper struct {
 	made        snapshot.Ref // by a subscription here, to be announced
 	stateless   bool         // made is empty, and its producer has never shown any state
 	announcedAt time.Time
-	check       *digestCheck // of made
+	check       *digestvote.Check // of made
 }
 
 // isIdle reports whether no snapshot is to be fetched, installed or announced.
@@ -268,7 +269,7 @@ func (k *snapshotKeeper) announce(g *Replica) {
 	if k.stateless && !k.confirmEmpty(g) {
 		return
 	}
-	switch wait, ok := k.check.verdict(k.made, g.sessions.voterOf(k.made.Maker), g.state, g.lead != raft.None, g.now); {
+	switch wait, ok := k.check.Verdict(k.made, g.sessions.voterOf(k.made.Maker), g.state, g.lead != raft.None, g.now); {
 	case wait && !g.awaitsOnlyLostSite(k.made.Index):
 		return
 	case !ok:

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 )
 
 // This file connects a replica to package emptypoll, which has the rules for empty snapshots.
@@ -96,10 +97,10 @@ func (g *Replica) subscribersBeside(producer uint64) (others []emptypoll.Subscri
 func (s *Session) answerPoll(g *Replica) {
 	poll := g.store.empties.Unanswered(s.prop.Session)
 	if poll <= g.state.Announced.Ref.Index || s.prop.Session == 0 {
-		s.answering = retry{}
+		s.answering = retry.Backoff{}
 		return
 	}
-	if s.port.WasEmptyAt(poll) && s.answering.take(g.now, openRetry) {
+	if s.port.WasEmptyAt(poll) && s.answering.Take(g.now, openRetry) {
 		answer := &grouppb.EmptyAnswer{Session: s.prop.Session, Index: poll}
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Empty: answer})
 	}

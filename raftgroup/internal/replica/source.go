@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -155,7 +156,7 @@ func (r baseOffered) handle(g *Replica) {
 		r.from.WantBase()
 		return
 	}
-	sub.base, sub.baseReady, sub.basing = r.data, true, retry{}
+	sub.base, sub.baseReady, sub.basing = r.data, true, retry.Backoff{}
 	if g.rn != nil { // else it waits for its snapshot, and then a tick does it
 		g.sessions.tickSessions(g)
 	}

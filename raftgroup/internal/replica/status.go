@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
@@ -92,7 +93,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.held, len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.Bytes, st.FeatureLevel = g.state.StoredBytes(), uint32(g.state.Level)
 	st.SnapshotError = g.snaps.fetchError()
-	st.Divergence, st.Keys = divergenceOf(g.state), g.state.KeyStatus()
+	st.Divergence, st.Keys = digestvote.Describe(g.state), g.state.KeyStatus()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())
 	switch before := g.status.Load(); {

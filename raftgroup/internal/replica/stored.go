@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
@@ -34,7 +35,7 @@ func (q storedQuery) serve(g *Replica, reply func(storedCopy, error)) {
 	case sub == nil || !g.isRunning():
 	case g.catchingUp:
 		stored.replaying = true
-	case sub.started && !g.record.NeverCurrent && !g.state.Deleted && g.sessions.checkKeys(g, sub) && !hasDiverged(g.state, g.host.Node):
+	case sub.started && !g.record.NeverCurrent && !g.state.Deleted && g.sessions.checkKeys(g, sub) && !digestvote.HasDiverged(g.state, g.host.Node):
 		stored.index = g.state.Index
 	}
 	reply(stored, nil)

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
@@ -26,7 +27,7 @@ type timing struct {
 	alarm    time.Time
 	ledger   lease.Ledger
 
-	releasing retry // see releaseKeys
+	releasing retry.Backoff // see releaseKeys
 
 	tickedIn *time.Time // the host's tick after which this replica last proposed one
 

@@ -1,17 +1,12 @@
-package replica
+package keyholder
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/crypt"
-	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
-	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // A rotation is irreversible, and ends the subscribers that lack the new key. So the replica that wants one first
@@ -21,9 +16,6 @@ import (
 // A blocked rotation polls again after a pause that doubles from the first to the last of these.
 const firstKeyPause, lastKeyPause = 500 * time.Millisecond, 4 * time.Second
 
-// maxKeyPolls bounds a host's polls in flight: one keyring can rotate thousands of structures at once.
-const maxKeyPolls = 64
-
 // keyPoll is a subscription's check that the other subscribers have its primary key.
 type keyPoll struct {
 	next    time.Time // no poll begins earlier
@@ -31,7 +23,9 @@ type keyPoll struct {
 	blocked atomic.Pointer[error] // by the last poll; the host reads it
 }
 
-func (p *keyPoll) reset() {
+// ResetPoll forgets the polls for a key that is no longer wanted.
+func (k *Holder) ResetPoll() {
+	p := &k.poll
 	if !p.next.IsZero() {
 		p.next, p.pause = time.Time{}, 0
 		p.blocked.Store(nil)
@@ -40,13 +34,15 @@ func (p *keyPoll) reset() {
 
 func (p *keyPoll) isBlocked() bool { return p.blocked.Load() != nil }
 
-// begin keeps further polls back while one may still ask so many nodes, one after the other.
-func (p *keyPoll) begin(now time.Time, nodes int, callTimeout time.Duration) {
+// BeginPoll keeps further polls back while one may still ask so many nodes, one after the other.
+func (k *Holder) BeginPoll(now time.Time, nodes int, callTimeout time.Duration) {
+	p := &k.poll
 	p.next = now.Add(time.Duration(nodes+1) * callTimeout)
 }
 
-// end takes the obstacles that a poll has found, by node, and reports whether all of nodes have the key.
-func (p *keyPoll) end(now time.Time, key crypt.Key, nodes []id.Node, found map[id.Node]string) bool {
+// EndPoll takes the obstacles that a poll has found, by node, and reports whether all of nodes have the key.
+func (k *Holder) EndPoll(now time.Time, key crypt.Key, nodes []id.Node, found map[id.Node]string) bool {
+	p := &k.poll
 	p.next = now
 	var obstacles []string
 	for _, node := range nodes {
@@ -67,12 +63,16 @@ func (p *keyPoll) end(now time.Time, key crypt.Key, nodes []id.Node, found map[i
 	return false
 }
 
-// askForKey returns the obstacle on a node, or "".
-func askForKey(h *hostenv.Env, node id.Node, req *grouppb.KeyRequest) string {
-	var resp grouppb.KeyResponse
-	err := h.Ask(h.Ctx, node, wire.MethodKey, req, &resp)
-	if _, lost := errors.AsType[hostenv.CallError](err); lost || errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrUnknownGroup) {
-		return "does not answer"
+// SkipPoll records that a poll could not begin, so that the next attempt comes soon.
+func (k *Holder) SkipPoll() { k.proposing.Dropped() }
+
+// Blocked returns why the last poll has held up the rotation, or nil. It is safe for concurrent use.
+func (k *Holder) Blocked() error {
+	if err := k.poll.blocked.Load(); err != nil {
+		return *err
 	}
-	return resp.Obstacle // after any other error, the node's release lacks the method
+	return nil
 }
+
+// NextPoll returns the earliest time for another poll.
+func (k *Holder) NextPoll() time.Time { return k.poll.next }

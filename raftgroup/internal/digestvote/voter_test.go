@@ -1,4 +1,4 @@
-package replica
+package digestvote
 
 import (
 	"slices"
@@ -29,18 +29,18 @@ func TestWhichDigestsAreProposed(t *testing.T) {
 	t.Parallel()
 	digests := []divergence.Vote{{Session: 3, Index: 10}, {Session: 2, Index: 20}, {Session: 3, Index: 20}}
 	for name, c := range map[string]struct {
-		voter digestVoter
+		voter Voter
 		tally string
 		want  []divergence.Vote
 	}{
-		"those of the session":                           {digestVoter{}, "", []divergence.Vote{digests[0], digests[2]}},
-		"none twice":                                     {digestVoter{}, "aaa", digests[2:]},
-		"none that is given up":                          {digestVoter{givenUp: 10}, "", digests[2:]},
-		"an outvoted copy's are discounted":              {digestVoter{outvoted: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
-		"so are those after a tie of an earlier session": {digestVoter{tied: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
-		"a tied copy waits for a witness":                {digestVoter{}, "abc", nil},
+		"those of the session":                           {Voter{}, "", []divergence.Vote{digests[0], digests[2]}},
+		"none twice":                                     {Voter{}, "aaa", digests[2:]},
+		"none that is given up":                          {Voter{givenUp: 10}, "", digests[2:]},
+		"an outvoted copy's are discounted":              {Voter{outvoted: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
+		"so are those after a tie of an earlier session": {Voter{tied: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
+		"a tied copy waits for a witness":                {Voter{}, "abc", nil},
 	} {
-		if got := c.voter.pending(digests, 3, votingState(c.tally)); !slices.Equal(got, c.want) {
+		if got := c.voter.Pending(digests, 3, votingState(c.tally)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
@@ -48,30 +48,30 @@ func TestWhichDigestsAreProposed(t *testing.T) {
 
 func TestNewDigestDoesNotWaitForTheRetry(t *testing.T) {
 	t.Parallel()
-	var v digestVoter
-	if now := fixture.T0; !v.take(10, now) || v.take(10, now) || !v.take(20, now) || !v.take(20, now.Add(digestRetry)) {
+	var v Voter
+	if now := fixture.T0; !v.Take(10, now) || v.Take(10, now) || !v.Take(20, now) || !v.Take(20, now.Add(digestRetry)) {
 		t.Error("digests are not proposed at once, and again after the retry time")
 	}
 }
 
 func TestEachVerdictIsReportedOnce(t *testing.T) {
 	t.Parallel()
-	var v digestVoter
-	if err := v.follow(2, votingState("aa")); err != nil {
+	var v Voter
+	if err := v.Follow(2, votingState("aa")); err != nil {
 		t.Fatalf("copies that agree: %v", err)
 	}
-	if err := v.follow(2, votingState("ab")); err == nil || !err.Own || len(err.Tied) != 2 || !v.tied {
+	if err := v.Follow(2, votingState("ab")); err == nil || !err.Own || len(err.Tied) != 2 || !v.tied {
 		t.Fatalf("a tie: %v", err)
 	}
 	outvoted := votingState("aba")
-	err := v.follow(2, outvoted)
+	err := v.Follow(2, outvoted)
 	if err == nil || !slices.Equal(err.Outvoted, []string{fixture.NodeN(2).String()}) || !v.outvoted || v.tied {
 		t.Fatalf("an outvoted copy: %v", err)
 	}
-	if err.Outvoted[0] = "changed by the receiver"; v.follow(2, outvoted) != nil {
+	if err.Outvoted[0] = "changed by the receiver"; v.Follow(2, outvoted) != nil {
 		t.Error("the same verdict is reported again")
 	}
-	if !hasDiverged(outvoted, fixture.NodeN(2)) || hasDiverged(outvoted, fixture.NodeN(1)) {
+	if !HasDiverged(outvoted, fixture.NodeN(2)) || HasDiverged(outvoted, fixture.NodeN(1)) {
 		t.Error("not exactly the outvoted node has diverged")
 	}
 }
@@ -81,24 +81,24 @@ func TestSnapshotWaitsForDigests(t *testing.T) {
 	ref := snapshot.Ref{Index: 10, Maker: 1}
 	for name, c := range map[string]struct {
 		tally     string
-		producer  *digestVoter
+		producer  *Voter
 		hasLeader bool
 		waited    time.Duration
 		wait, ok  bool
 	}{
-		"its own digest is pending": {"", &digestVoter{}, true, time.Hour, true, false},
+		"its own digest is pending": {"", &Voter{}, true, time.Hour, true, false},
 		"its producer has ended":    {"", nil, true, 0, false, false},
-		"the group has older nodes": {"", &digestVoter{givenUp: 10}, true, 0, false, true},
+		"the group has older nodes": {"", &Voter{givenUp: 10}, true, 0, false, true},
 		"the others are pending":    {"a", nil, true, digestWait - 1, true, true},
 		"the others are late":       {"a", nil, true, digestWait, false, true},
 		"nobody can vote":           {"a", nil, false, time.Hour, true, true},
 		"a majority agrees":         {"aa", nil, true, 0, false, true},
 		"it is outvoted":            {"abb", nil, true, 0, false, false},
 	} {
-		var check digestCheck
+		var check Check
 		st := votingState(c.tally)
-		check.verdict(ref, c.producer, st, c.hasLeader, fixture.T0)
-		if wait, ok := check.verdict(ref, c.producer, st, c.hasLeader, fixture.T0.Add(c.waited)); wait != c.wait || ok != c.ok {
+		check.Verdict(ref, c.producer, st, c.hasLeader, fixture.T0)
+		if wait, ok := check.Verdict(ref, c.producer, st, c.hasLeader, fixture.T0.Add(c.waited)); wait != c.wait || ok != c.ok {
 			t.Errorf("%s: waits %t, may be announced %t", name, wait, ok)
 		}
 	}

@@ -1,4 +1,5 @@
-package replica
+// Package digestvote is a subscriber's side of divergence detection. Package divergence counts the votes.
+package digestvote
 
 import (
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -19,19 +21,18 @@ const (
 	digestRetry = 500 * time.Millisecond
 )
 
-// digestVoter decides which of a subscription's digests are proposed, and which verdicts it is told. See package divergence.
-type digestVoter struct {
+// Voter decides which of a subscription's digests are proposed, and which verdicts it is told.
+type Voter struct {
 	proposed  uint64 // index of the newest digest that was proposed
-	proposing retry
-	level     levelRequest
+	proposing retry.Backoff
 	givenUp   uint64               // digests up to this index are not proposed: the group has older nodes
 	outvoted  bool                 // outlives the session
 	tied      bool                 // likewise
 	reported  *api.DivergenceError // nil: all copies agree
 }
 
-// pending returns those of a session's digests that are to be proposed.
-func (v *digestVoter) pending(digests []divergence.Vote, session uint64, st *grouplog.State) (votes []divergence.Vote) {
+// Pending returns those of a session's digests that are to be proposed.
+func (v *Voter) Pending(digests []divergence.Vote, session uint64, st *grouplog.State) (votes []divergence.Vote) {
 	for _, vote := range digests {
 		if vote.Session != session || vote.Index <= v.givenUp || st.Deleted || !st.Digests.Accepts(vote.Session, vote.Index) {
 			continue
@@ -52,21 +53,30 @@ func (v *digestVoter) pending(digests []divergence.Vote, session uint64, st *gro
 	return votes
 }
 
-// take reports whether to propose the pending digests now. newest is the index of the last one.
-func (v *digestVoter) take(newest uint64, now time.Time) bool {
+// Take reports whether to propose the pending digests now. newest is the index of the last one.
+func (v *Voter) Take(newest uint64, now time.Time) bool {
 	if newest != v.proposed {
-		v.proposed, v.proposing = newest, retry{}
+		v.proposed, v.proposing = newest, retry.Backoff{}
 	}
-	return v.proposing.take(now, digestRetry)
+	return v.proposing.Take(now, digestRetry)
 }
 
-// follow takes the verdicts on a session's copy. It returns an error for the subscription if the suspects have changed.
-func (v *digestVoter) follow(session uint64, st *grouplog.State) *api.DivergenceError {
+// RetryNow ends the wait before the pending digests are proposed again.
+func (v *Voter) RetryNow() { v.proposing = retry.Backoff{} }
+
+// GiveUp drops the digests up to an index, because the group has older nodes.
+func (v *Voter) GiveUp(index uint64) { v.givenUp = index }
+
+// IsOutvoted reports whether the last verdict went against the subscription's copy.
+func (v *Voter) IsOutvoted() bool { return v.outvoted }
+
+// Follow takes the verdicts on a session's copy. It returns an error for the subscription if the suspects have changed.
+func (v *Voter) Follow(session uint64, st *grouplog.State) *api.DivergenceError {
 	suspect, own := st.Digests.Suspects()[session]
 	if own || st.Digests.Agrees(session) {
 		v.outvoted, v.tied = suspect.Outvoted, own && !suspect.Outvoted
 	}
-	before, now := v.reported, divergenceOf(st)
+	before, now := v.reported, Describe(st)
 	if v.reported = now; now == nil {
 		return nil
 	}
@@ -74,19 +84,19 @@ func (v *digestVoter) follow(session uint64, st *grouplog.State) *api.Divergence
 	if before != nil && before.Own == own && slices.Equal(before.Outvoted, now.Outvoted) && slices.Equal(before.Tied, now.Tied) {
 		return nil
 	}
-	theirs := divergenceOf(st) // the receiver may change it
+	theirs := Describe(st) // the receiver may change it
 	theirs.Own = own
 	return theirs
 }
 
-// digestCheck holds back the announcement of a snapshot until its producer's digest is compared.
-type digestCheck struct {
+// Check holds back the announcement of a snapshot until its producer's digest is compared.
+type Check struct {
 	votedAt time.Time
 }
 
-// verdict says whether the snapshot has to wait, and otherwise whether it may be announced. c is nil if there is no
+// Verdict says whether the snapshot has to wait, and otherwise whether it may be announced. c is nil if there is no
 // digest for it, and producer is nil if that subscription has ended.
-func (c *digestCheck) verdict(ref snapshot.Ref, producer *digestVoter, st *grouplog.State, hasLeader bool, now time.Time) (wait, ok bool) {
+func (c *Check) Verdict(ref snapshot.Ref, producer *Voter, st *grouplog.State, hasLeader bool, now time.Time) (wait, ok bool) {
 	switch {
 	case c == nil || producer != nil && producer.givenUp >= ref.Index:
 		return false, true
@@ -98,8 +108,8 @@ func (c *digestCheck) verdict(ref snapshot.Ref, producer *digestVoter, st *group
 	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker)
 }
 
-// divergenceOf describes the suspects among a state's live sessions, or returns nil if there are none.
-func divergenceOf(st *grouplog.State) *api.DivergenceError {
+// Describe describes the suspects among a state's live sessions, or returns nil if there are none.
+func Describe(st *grouplog.State) *api.DivergenceError {
 	suspects := st.Digests.Suspects()
 	if len(suspects) == 0 {
 		return nil
@@ -127,9 +137,9 @@ func divergenceOf(st *grouplog.State) *api.DivergenceError {
 	return e
 }
 
-// hasDiverged reports whether a copy that is rebuilt on a node may be wrong: its snapshot is disputed, or the last one
+// HasDiverged reports whether a copy that is rebuilt on a node may be wrong: its snapshot is disputed, or the last one
 // there was outvoted.
-func hasDiverged(st *grouplog.State, node id.Node) bool {
+func HasDiverged(st *grouplog.State, node id.Node) bool {
 	for session, suspect := range st.Digests.Suspects() {
 		if live := st.Sessions.Live[session]; suspect.Outvoted && live != nil && live.Node == node {
 			return true
