@@ -36,6 +36,7 @@ var allowed = map[string][]string{
 	// The engine reaches the network and gossip through interfaces only. Its parts are listed one by one, which
 	// keeps the pure ones pure.
 	"raftgroup/api":                    {"internal/crypt/keys", "pb/grouppb", "placement", "raftgroup/internal/position", "snapshot", "wal"},
+	"raftgroup/internal/appendflow":    {"../lazymap", "../raftcodec"},
 	"raftgroup/internal/balance":       {"placement"},
 	"raftgroup/internal/clustertime":   {"../grouplog", "../hostenv", "../wire", "pb/grouppb"},
 	"raftgroup/internal/commithint":    {"../grouplog", "../wire"},
@@ -55,6 +56,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/raftcodec":     {},
 	"raftgroup/internal/readdelay":     {},
 	"raftgroup/internal/rebalance":     {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
+	"raftgroup/internal/relay":         {"../grouplog", "../lazymap", "../raftcodec", "../wire", "raftgroup/api"},
 	"raftgroup/internal/retention":     {"../lazymap"},
 	"raftgroup/internal/retry":         {},
 	"raftgroup/internal/sched":         {"../lazymap", "raftgroup/api"},

@@ -70,25 +70,25 @@ var ruleBugs = []bug{
 	{
 		name:  "relay: ignore the entries' term",
 		why:   "a learner applies a deposed leader's uncommitted entries",
-		edits: []edit{{replica + "/relay_queue.go", `entries[x.count-1].GetTerm() != x.lastTerm`, `false`}},
+		edits: []edit{{engine + "/relay/order.go", `entries[x.count-1].GetTerm() != x.lastTerm`, `false`}},
 		units: []string{replica}, test: "TestRelayPassesOnNoEntriesOfAnotherTerm",
 	},
 	{
 		name:  "relay: count quiescence as silence",
 		why:   "changes cross the WAN twice after a group wakes",
-		edits: []edit{{replica + "/quiet.go", `g.leader.routes.resume(g.state.Members, suspect, g.now)`, ``}},
+		edits: []edit{{replica + "/quiet.go", `g.leader.routes.Resume(g.state.Members, suspect, g.now)`, ``}},
 		units: []string{replica}, test: "TestRelayIsUsedAfterQuiescence",
 	},
 	{
 		name:  "relay: use an unreachable one",
 		why:   "a learner waits for entries that its relay was never sent",
-		edits: []edit{{replica + "/send.go", `delete(g.leader.routes.flows, m.GetTo())`, ``}},
+		edits: []edit{{replica + "/send.go", `g.leader.routes.OnUnreachable(m.GetTo())`, ``}},
 		units: []string{replica}, test: "TestUnreachableRelayIsBypassedAtOnce",
 	},
 	{
 		name:  "probe: carry an oversized entry",
 		why:   "a follower is sent a large entry that it may have already",
-		edits: []edit{{replica + "/leader_probe.go", `len(m.Entries[0].GetData()) > maxMessageBytes`, `false`}},
+		edits: []edit{{engine + "/appendflow/probes.go", `len(m.Entries[0].GetData()) > raftcodec.MaxAppendBytes`, `raftcodec.MaxAppendBytes < 0`}},
 		units: []string{replica}, test: "TestFirstProbeCarriesNoOversizedEntry",
 	},
 	{

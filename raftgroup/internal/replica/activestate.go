@@ -6,6 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
+	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -21,7 +22,7 @@ type activeState struct {
 	snaps         snapshotKeeper
 	optional      optionalSnapshots
 	senders       senderNodes
-	relay         relayQueue
+	relay         relay.Queue
 	prompts       standingPrompts
 	replacement   replacement
 	earlyCampaign earlyCampaign
@@ -48,7 +49,7 @@ func (a *activeState) isSettled() bool {
 // isRestorable reports whether restoreActiveState would make an equivalent state, from the leader of a term
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
-	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.isIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
+	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.IsIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
 		a.earlyCampaign.isRestorable(lead, term) && a.snaps.isRestorable(named) && a.optional == optionalSnapshots{}
 }
 

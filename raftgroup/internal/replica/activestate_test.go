@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
+	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -48,7 +49,7 @@ func TestWhatMattersIsNotReleased(t *testing.T) {
 		"a keep-alive":                  func(g *Replica) { g.reads.confirmations = []*leadConfirmation{{keepAlive: true}} },
 		"a call that waits":             func(g *Replica) { g.records.waiters = map[[16]byte]recordWaiter{{1}: {}} },
 		"where a replica spoke from":    func(g *Replica) { g.senders = map[id.Replica]id.Node{3: {1}} },
-		"an append that is relayed":     func(g *Replica) { g.relay.relays = make([]relayed, 1) },
+		"an append that is relayed":     func(g *Replica) { g.relay.Add(relay.Order{}, 0, g.now) },
 		"a read":                        func(g *Replica) { g.reads.confirmations = []*leadConfirmation{{}} },
 		"an outsider that was told":     func(g *Replica) { g.prompts = standingPrompts{3: fixture.T0} },
 		"a change under way":            func(g *Replica) { g.replacement.old = 3 },

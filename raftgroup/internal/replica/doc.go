@@ -17,6 +17,8 @@
 //   - storagehealth: what a failure or a full disk still allows. shortage.go feeds it.
 //   - keyholder: key checks and rotation. sessions_keys.go acts for it.
 //   - digestvote: divergence detection.
+//   - relay: one copy of each entry for a distant site. relay.go sends for it.
+//   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
@@ -37,7 +39,7 @@
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - slowClock, earlyCampaign and quietness: slow heartbeats, elections and quiescence.
-//   - routes and relayQueue (relay*.go), heldNotices (turns.go): appends that are relayed or held back.
+//   - heldNotices (turns.go): appends that are held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.
 //
 // A replica quiesces when its parts are idle. It then releases those in activeState and leaderState

@@ -13,10 +13,12 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/appendflow"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -71,13 +73,13 @@ type leaderDuties struct {
 	ownerChecks         ownerChecks
 	snapshotOffers      map[uint64]time.Time // followers that are to take a snapshot, since when
 	offered             map[uint64]uint64    // members that have needed one, and the index of the first that they were offered
-	probedFrom          map[uint64]uint64    // the first index of each member's unanswered large probe
 	transferIsOperators bool                 // an operator has asked for the last transfer
 	chosenByOperator    bool                 // this replica leads by such a transfer
 	ready               []readyReplica       // see leader_learners.go
 	admission           admission
-	routes              routes
-	backlogs            backlogs
+	routes              relay.Routes
+	backlogs            appendflow.Backlogs
+	probes              appendflow.Probes
 	pauses              pauses
 	pace                writePace
 	standby             *standbyLag // nil unless the group should have a copy in two sites
@@ -132,7 +134,7 @@ func (d *leaderDuties) tick(g *Replica) {
 	if !g.state.Deleted {
 		centers := dataCenters(nodes, g.host.Node)
 		d.admission.addSites(centers, nodes, g.now)
-		d.routes.tick(g.state, g.host.Node, centers, d.rebalancer.IsUnwell, g.now)
+		d.routes.Tick(g.state, g.host.Node, centers, d.rebalancer.IsUnwell, g.now)
 		g.hints.Tick(g.state, g.host.Node, centers)
 		v := d.view(g, nodes)
 		v.Centers = centers

@@ -61,7 +61,7 @@ func (s rationedStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error
 // stepRationed gives Raft a message from another replica. An answer from a follower reads nothing if the
 // entries would probably find the queue full, and would have to be read again.
 func (g *Replica) stepRationed(m *raftpb.Message) error {
-	_, waits := g.leader.backlogs[m.GetFrom()]
+	waits := g.leader.backlogs.Has(m.GetFrom())
 	acknowledges := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
 	g.store.sends.closed = acknowledges && (waits || g.store.sends.withheld) || waits && m.GetType() == raftpb.MsgHeartbeatResp
 	g.store.sends.compacted = g.isSnapshotShorter(m)
@@ -126,12 +126,12 @@ func (g *Replica) hasOnlyNewSubscribers(node id.Node) bool {
 
 // canRelayFrom reports whether a learner's relay has the log after an index. One that was away too takes the snapshot.
 func (d *leaderDuties) canRelayFrom(g *Replica, learner, index uint64) bool {
-	if !d.hasRelay(g, learner) {
+	via, found := d.findRelay(g, learner)
+	if !found {
 		return false
 	}
-	relay := uint64(d.routes.to[id.Replica(learner)].via)
-	pr, _ := g.rn.progressOf(relay)
-	return pr.Match >= g.snaps.held.Index && d.offered[relay] <= index
+	pr, _ := g.rn.progressOf(uint64(via))
+	return pr.Match >= g.snaps.held.Index && d.offered[uint64(via)] <= index
 }
 
 // continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.
@@ -152,7 +152,7 @@ func (g *Replica) continueCatchUp() {
 			return
 		}
 		sends.withheld = true
-		if _, waits := g.leader.backlogs[r]; !waits && pr.RecentActive && !pr.IsPaused() {
+		if !g.leader.backlogs.Has(r) && pr.RecentActive && !pr.IsPaused() {
 			due = append(due, r)
 		}
 	})

@@ -319,7 +319,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 			suspect = d
 		}
 		g.slow.pauseAfterRest(g, suspect.IsZero())
-		g.leader.routes.resume(g.state.Members, suspect, g.now)
+		g.leader.routes.Resume(g.state.Members, suspect, g.now)
 		if suspect.IsZero() && g.roleName() == api.RoleLearner {
 			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -71,7 +72,8 @@ func decodeRequest(from id.Node, m api.Message, payload []byte, self id.Replica)
 	case wire.KindSnapshotReport:
 		return snapshotReport{m.From}, nil
 	case wire.KindRelay:
-		return decodeRelayed(m, payload, self)
+		order, err := relay.DecodeOrder(m, payload, self)
+		return relayOrder(order), err
 	case wire.KindQuiet:
 		var q grouppb.Quiet
 		return quietMessage{m.From, from, &q}, wire.Decode(payload[1:], &q)
@@ -113,7 +115,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	if !ok {
 		return
 	}
-	g.leader.routes.onAnswer(m, g.now)
+	g.leader.routes.OnAnswer(m, g.now)
 	switch {
 	case m.GetFrom() == g.lead && wire.IsFromLeader(m):
 		g.leaderContact.heardAt = g.now
@@ -191,10 +193,10 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 			}
 		}
 	case raftpb.MsgAppResp:
-		g.leader.noteProbeAnswer(m)
+		g.leader.probes.OnAnswer(m)
 		switch {
 		case m.GetReject():
-			g.leader.routes.onGap(id.Replica(m.GetFrom()), g.now, g.log)
+			g.leader.routes.OnGap(id.Replica(m.GetFrom()), g.now, g.log)
 		case m.GetIndex() == 0 && m.GetTerm() == g.rn.term():
 			return // it answers a message of an older term; raft would take it for "my log is empty", and send all
 		case g.isLeader():
@@ -205,7 +207,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		g.log.Debug("message refused", "type", m.GetType().String(), "from", m.GetFrom(), "error", err)
 	}
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
-		g.leader.backlogs.onAck(m.GetFrom(), m.GetIndex())
+		g.leader.backlogs.OnAck(m.GetFrom(), m.GetIndex())
 		g.leader.sendBacklog(g, m.GetFrom())
 	}
 	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
@@ -231,9 +233,7 @@ func (g *Replica) commitHinted() {
 		g.log.Debug("raft refused a commit", "index", index, "error", err)
 		return
 	}
-	for _, w := range g.relay.recentWards(g.now) {
-		g.tellReplica(w.replica, wire.EncodeCommitHint(relayed.Term, relayed.Index))
-	}
+	g.relay.TellWards(g.now, func(to id.Replica) { g.tellReplica(to, wire.EncodeCommitHint(relayed.Term, relayed.Index)) })
 }
 
 // snapshotReport says that a follower did not take the snapshot it was offered.
@@ -242,12 +242,6 @@ type snapshotReport struct{ from id.Replica }
 func (r snapshotReport) handle(g *Replica) {
 	if g.isLeader() {
 		g.rn.ReportSnapshot(uint64(r.from), raft.SnapshotFailure)
-	}
-}
-
-func (x relayed) handle(g *Replica) {
-	if g.isRunning() {
-		g.relay.add(x, len(g.state.Conf.GetLearners()), g.now)
 	}
 }
 
@@ -266,7 +260,12 @@ type appendDropped struct {
 	index uint64
 }
 
-func (r appendDropped) handle(g *Replica) { g.leader.onNoRoom(g, r.from, r.index) }
+func (r appendDropped) handle(g *Replica) {
+	if g.isLeader() {
+		pr, _ := g.rn.progressOf(uint64(r.from))
+		g.leader.backlogs.OnRefused(uint64(r.from), r.index, pr)
+	}
+}
 
 // removedNotice prompts this replica to check its standing.
 type removedNotice struct{}

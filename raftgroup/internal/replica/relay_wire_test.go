@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -29,62 +30,6 @@ func relayBytes(t testing.TB, hold, count, lastTerm uint64, m *raftpb.Message) [
 		t.Fatal(err)
 	}
 	return b
-}
-
-func TestDecodeRelayed(t *testing.T) {
-	t.Parallel()
-	good := func() *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: fixture.U64(2), To: fixture.U64(3), Term: fixture.U64(5), Index: fixture.U64(7), LogTerm: fixture.U64(4), Commit: fixture.U64(6)}
-	}
-	frame := api.Message{From: 2, To: 1}
-	x, err := decodeRelayed(frame, relayBytes(t, 200, 9, 5, good()), 1)
-	if err != nil || x.hold != 200 || x.count != 9 || x.lastTerm != 5 || !proto.Equal(x.append, good()) {
-		t.Fatalf("decoded %+v, %v", x, err)
-	}
-	for _, c := range []struct {
-		name   string
-		change func(m *raftpb.Message, f *api.Message)
-		hold   uint64
-		count  uint64
-	}{
-		{"for the relay itself", func(m *raftpb.Message, _ *api.Message) { m.To = fixture.U64(1) }, 0, 1},
-		{"for nobody", func(m *raftpb.Message, _ *api.Message) { m.To = nil }, 0, 1},
-		{"for its sender", func(m *raftpb.Message, _ *api.Message) { m.To = fixture.U64(2) }, 0, 1},
-		{"frame for another replica", func(_ *raftpb.Message, f *api.Message) { f.To = 4 }, 0, 1},
-		{"sender and frame differ", func(m *raftpb.Message, _ *api.Message) { m.From = fixture.U64(4) }, 0, 1},
-		{"from the relay itself", func(m *raftpb.Message, f *api.Message) { m.From, f.From = fixture.U64(1), 1 }, 0, 1},
-		{"not an append", func(m *raftpb.Message, _ *api.Message) { m.Type = raftpb.MsgHeartbeat.Enum() }, 0, 1},
-		{"with entries", func(m *raftpb.Message, _ *api.Message) { m.Entries = []*raftpb.Entry{fixture.Normal(8, 5, nil)} }, 0, 1},
-		{"index that overflows", func(m *raftpb.Message, _ *api.Message) { m.Index = fixture.U64(wire.MaxNumber) }, 0, 1},
-		{"count that overflows", func(*raftpb.Message, *api.Message) {}, 0, wire.MaxNumber},
-		{"held for too long", func(*raftpb.Message, *api.Message) {}, 1 << 20, 1},
-	} {
-		m, f := good(), frame
-		c.change(m, &f)
-		if _, err := decodeRelayed(f, relayBytes(t, c.hold, c.count, 5, m), 1); !errors.Is(err, wire.ErrBadMessage) {
-			t.Errorf("%s: %v", c.name, err)
-		}
-	}
-	whole := relayBytes(t, 200, 9, 5, good())
-	for n := 1; n < 4; n++ {
-		if _, err := decodeRelayed(frame, whole[:n], 1); !errors.Is(err, wire.ErrBadMessage) {
-			t.Errorf("cut to %d bytes: %v", n, err)
-		}
-	}
-}
-
-// FuzzRelayed takes bytes off the network.
-func FuzzRelayed(f *testing.F) {
-	f.Add(relayBytes(f, 0, 1, 1, &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: fixture.U64(2), To: fixture.U64(3), Term: fixture.U64(1)}))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		if len(data) == 0 {
-			return
-		}
-		x, err := decodeRelayed(api.Message{From: 2, To: 1}, data, 1)
-		if err == nil && (x.append.GetTo() == 1 || x.append.GetIndex()+x.count > wire.MaxNumber) {
-			t.Errorf("accepted %+v", x)
-		}
-	})
 }
 
 // TestOnlyAppendsAreRelayed: no replica speaks for another in anything else.
@@ -133,13 +78,13 @@ func TestLeaderHearsOfARelayedAppendThatIsDropped(t *testing.T) {
 func TestRelayHoldsOneLearnerOnly(t *testing.T) {
 	t.Parallel()
 	s := hostileStage(t, 4)
-	relay := s.nodes[1]
-	g := s.replicaOf(relay)
+	via := s.nodes[1]
+	g := s.replicaOf(via)
 	passed := func() (to []int) {
-		for relay.host.Step() {
+		for via.host.Step() {
 		}
 		for _, p := range s.flight {
-			if b := p.message.Bytes(); p.from == relay.n && b[0] == wire.KindRelayed {
+			if b := p.message.Bytes(); p.from == via.n && b[0] == wire.KindRelayed {
 				to = append(to, p.to)
 			}
 		}
@@ -148,7 +93,7 @@ func TestRelayHoldsOneLearnerOnly(t *testing.T) {
 	}
 	give := func(to uint64, hold time.Duration) {
 		m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: fixture.U64(1), To: fixture.U64(to), Term: fixture.U64(g.rn.term()), Index: fixture.U64(g.lastIndex), LogTerm: fixture.U64(g.rn.term())}
-		relay.host.HandleMessage(fixture.NodeN(1), api.Message{Group: g.key, From: 1, To: 2, Payload: relayBytes(t, uint64(hold/time.Millisecond), 0, g.rn.term(), m)})
+		via.host.HandleMessage(fixture.NodeN(1), api.Message{Group: g.key, From: 1, To: 2, Payload: relayBytes(t, uint64(hold/time.Millisecond), 0, g.rn.term(), m)})
 	}
 	give(3, time.Second)
 	give(4, 0)
@@ -157,20 +102,20 @@ func TestRelayHoldsOneLearnerOnly(t *testing.T) {
 		t.Fatalf("passed on to %v, not to 4", got)
 	}
 	s.now = s.now.Add(1100 * time.Millisecond)
-	relay.host.Tick()
+	via.host.Tick()
 	if got := passed(); !slices.Equal(got, []int{3}) {
 		t.Fatalf("passed on to %v, not to 3", got)
 	}
 	give(4, 0) // lets go of the one before
-	if got := passed(); !slices.Equal(got, []int{4, 4}) || g.relay.relays != nil {
-		t.Fatalf("passed on to %v, not twice to 4; %d wait", got, len(g.relay.relays))
+	if got := passed(); !slices.Equal(got, []int{4, 4}) || !g.relay.IsIdle() {
+		t.Fatalf("passed on to %v, not twice to 4; idle: %t", got, g.relay.IsIdle())
 	}
-	for range maxRelayed {
+	for range relay.MaxQueued {
 		give(4, 2*time.Second)
 		passed()
 	}
 	give(4, 0) // finds no room, and lets go of them all the same
-	if got := passed(); len(got) != maxRelayed {
-		t.Fatalf("%d of %d are passed on", len(got), maxRelayed)
+	if got := passed(); len(got) != relay.MaxQueued {
+		t.Fatalf("%d of %d are passed on", len(got), relay.MaxQueued)
 	}
 }

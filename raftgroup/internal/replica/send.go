@@ -9,9 +9,9 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/appendflow"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -31,7 +31,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			}
 			m.Context = nil
 		}
-		if g.heartbeats.isRedundant(m) && (!pauses || votes(g.state.Conf, m.GetTo())) { // appends to a learner may wait for one: see route.send
+		if g.heartbeats.isRedundant(m) && (!pauses || votes(g.state.Conf, m.GetTo())) { // appends to a learner may wait for one: see relay.Routes.Order
 			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
 			return
 		}
@@ -82,7 +82,7 @@ func (g *Replica) send(m *raftpb.Message) {
 		}
 		g.leader.noteOffer(m)
 	}
-	if m.GetType() == raftpb.MsgApp && (g.leader.backlogs.follow(m) || g.leader.routes.viaRelay(g, m)) {
+	if m.GetType() == raftpb.MsgApp && (g.leader.backlogs.Follow(m) || g.leader.viaRelay(g, m)) {
 		return
 	}
 	if err := g.transmit(node, m); err != nil {
@@ -91,10 +91,10 @@ func (g *Replica) send(m *raftpb.Message) {
 		case m.GetType() == raftpb.MsgSnap:
 			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
 		case m.GetType() == raftpb.MsgApp && errors.Is(err, api.ErrBusy):
-			lazymap.Put(&g.leader.backlogs, m.GetTo(), backlog{next: m.GetIndex() + 1, last: m.GetIndex() + uint64(len(m.GetEntries()))})
+			g.leader.backlogs.OnQueueFull(m)
 		case m.GetType() == raftpb.MsgApp:
 			g.rn.ReportUnreachable(m.GetTo())
-			delete(g.leader.routes.flows, m.GetTo())
+			g.leader.routes.OnUnreachable(m.GetTo())
 		case m.GetType() == raftpb.MsgProp && !errors.Is(err, api.ErrBusy):
 			for _, sub := range g.sessions.subs {
 				sub.prop.Refused()
@@ -103,6 +103,20 @@ func (g *Replica) send(m *raftpb.Message) {
 			g.sessions.onQueueFull(m, &g.ending)
 		}
 	}
+}
+
+// shortenProbe takes entries out of an append if it is a large probe.
+func (d *leaderDuties) shortenProbe(g *Replica, m *raftpb.Message) {
+	if !appendflow.IsLarge(m) || !g.isLeader() {
+		return
+	}
+	if d.loadFlows(g.rn); d.routes.Streams(m.GetTo()) {
+		return
+	}
+	d.probes.Shorten(m, len(g.state.Members), func() bool {
+		_, found := d.findRelay(g, m.GetTo())
+		return found
+	})
 }
 
 // sendHints sends a leader's commit hints.

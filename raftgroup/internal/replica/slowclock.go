@@ -99,7 +99,7 @@ func (c *slowClock) wantedPause(g *Replica) uint8 {
 		return 0
 	}
 	pause := min(cfg.SlowClockPause+crowd-1, maxPause, 2*cfg.ElectionTicks, 2*int(c.pause)+cfg.ElectionTicks/2)
-	if len(d.backlogs) > 0 || g.store.sends.withheld {
+	if !d.backlogs.IsEmpty() || g.store.sends.withheld {
 		pause = min(pause, backlogPause)
 	}
 	return uint8(pause)

@@ -23,7 +23,7 @@ func (g *Replica) run(now time.Time) {
 	g.contain(func() { g.step(events, ticks) })
 	g.host.unwritten.Add(-int64(bytes)) // not sooner: the entries among them count again only once they are appends
 
-	worked := g.lead != raft.None && g.relay.isIdle() && (len(events) > 0 || ticks == 0)
+	worked := g.lead != raft.None && g.relay.IsIdle() && (len(events) > 0 || ticks == 0)
 	skipTicks := g.slow.ticksToSkip(g)
 	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
@@ -108,7 +108,7 @@ func (g *Replica) step(events []event, ticks int) {
 		g.Post(now)
 	}
 	g.sendHints()
-	g.relay.flushRelayed(g)
+	g.flushRelayed()
 	g.leader.measureStandby(g, ticks > 0)
 	if ticks > 0 {
 		g.heartbeats.tick()
@@ -150,7 +150,7 @@ func (g *Replica) drainReady() {
 		if record := g.guard.Extend(&g.store.history, &rd); record != nil {
 			g.record.History = record
 		}
-		g.leader.routes.forgetFlows()
+		g.leader.routes.ForgetFlows()
 		lead := g.lead
 		if rd.SoftState != nil {
 			g.onSoftState(rd.SoftState)
