@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -83,7 +84,7 @@ func (pg pinger) silenceLimit(node id.Node) int {
 	factor := 1
 	if h.env.RTT != nil {
 		if rtt, known := h.env.RTT(node); known {
-			factor = replica.TimeoutFactor(rtt, time.Duration(h.env.ElectionTicks)*h.env.TickInterval)
+			factor = cadence.TimeoutFactor(rtt, time.Duration(h.env.ElectionTicks)*h.env.TickInterval)
 		}
 	}
 	return h.env.ElectionTicks * factor

@@ -32,7 +32,7 @@ const (
 
 	// The shortest election time-out with default settings, and how many of the
 	// longest round trips it lasts at least, up to five times as long
-	// (raftgroup/internal/replica/raftclock.go). With a hair's
+	// (raftgroup/internal/cadence/clock.go). With a hair's
 	// breadth, since what is measured of a link is a little longer than the link.
 	shortElection      = time.Second
 	electionRoundTrips = 5

@@ -38,7 +38,7 @@ func TestWANFaults(t *testing.T) {
 }
 
 // TestElectionTimeouts: the time-out by which the result is judged is that of
-// the engine (raftgroup/internal/replica/raftclock.go), except for where a round trip is a hair too long.
+// the engine (raftgroup/internal/cadence/clock.go), except for where a round trip is a hair too long.
 func TestElectionTimeouts(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond

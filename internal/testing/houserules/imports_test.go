@@ -38,6 +38,7 @@ var allowed = map[string][]string{
 	"raftgroup/api":                    {"internal/crypt/keys", "pb/grouppb", "placement", "raftgroup/internal/position", "snapshot", "wal"},
 	"raftgroup/internal/appendflow":    {"../lazymap", "../raftcodec"},
 	"raftgroup/internal/balance":       {"placement"},
+	"raftgroup/internal/cadence":       {"../grouplog", "../hostenv"},
 	"raftgroup/internal/clustertime":   {"../grouplog", "../hostenv", "../wire", "pb/grouppb"},
 	"raftgroup/internal/commithint":    {"../grouplog", "../wire"},
 	"raftgroup/internal/digestvote":    {"../divergence", "../grouplog", "../retry", "../sched", "raftgroup/api", "snapshot"},

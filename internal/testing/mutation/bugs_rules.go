@@ -94,25 +94,25 @@ var ruleBugs = []bug{
 	{
 		name:  "pause: count quiescence as silence",
 		why:   "leaders that wake together send heartbeats at the full rate",
-		edits: []edit{{replica + "/quiet.go", `g.slow.pauseAfterRest(g, suspect.IsZero())`, ``}},
+		edits: []edit{{replica + "/quiet.go", `g.beats.OnWake(&g.clock, g.isLeader(), suspect.IsZero(), g.now)`, ``}},
 		units: []string{replica}, test: "TestWokenLeaderGoesOnPausing",
 	},
 	{
 		name:  "pause: ignore a wake request",
 		why:   "a member without a leader waits out the pause",
-		edits: []edit{{replica + "/quiet.go", `g.slow.cutPause(g)`, ``}},
+		edits: []edit{{replica + "/quiet.go", `g.cutPause()`, ``}},
 		units: []string{replica}, test: "TestWakeRequestEndsAPause",
 	},
 	{
 		name:  "pause: ignore a pre-vote",
 		why:   "a follower cannot propose for the rest of the pause",
-		edits: []edit{{replica + "/receive.go", `g.slow.cutPause(g)`, ``}},
+		edits: []edit{{replica + "/receive.go", `g.cutPause()`, ``}},
 		units: []string{replica}, test: "TestPreVoteEndsAPause",
 	},
 	{
 		name:  "pause: ignore a backlog",
 		why:   "an append that met a full queue waits out the pause",
-		edits: []edit{{replica + "/slowclock.go", `pause = min(pause, backlogPause)`, ``}},
+		edits: []edit{{engine + "/cadence/leader.go", `pause = min(pause, backlogPause)`, ``}},
 		units: []string{replica}, test: "TestBacklogShortensAPause",
 	},
 	{
@@ -124,13 +124,13 @@ var ruleBugs = []bug{
 	{
 		name:  "pause: expect an answer to an omitted heartbeat",
 		why:   "a healthy follower counts as missing",
-		edits: []edit{{replica + "/send.go", `g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)`, ``}},
+		edits: []edit{{engine + "/cadence/leader.go", `l.pauses.noteWord(m.GetTo(), members, now)`, ``}},
 		units: []string{replica}, test: "TestOmittedHeartbeatMakesNoMemberMissing",
 	},
 	{
 		name:  "pause: announce it only in heartbeats",
 		why:   "a follower that has had only appends campaigns during a pause",
-		edits: []edit{{replica + "/send.go", `g.slow.repeatPause(g, m)`, ``}},
+		edits: []edit{{replica + "/send.go", `g.clock.RepeatPause(m)`, ``}},
 		units: []string{replica}, test: "TestFollowerLearnsThePauseFromAppends",
 	},
 	{

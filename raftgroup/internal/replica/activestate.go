@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
@@ -32,7 +33,7 @@ type activeState struct {
 	guard           history.Guard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
-	failedCampaigns failedCampaigns
+	failedCampaigns cadence.FailedCampaigns
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
 	tieWonFor       uint64    // the term for which it has ignored a crossed pre-vote
 	reelection      reelection
@@ -56,10 +57,10 @@ func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapsh
 // leaderState is the part of a replica's state that only a leader needs: who becomes
 // leader begins without any.
 type leaderState struct {
-	leader     leaderDuties
-	heartbeats heartbeatFilter
-	hints      commithint.Leader
-	notices    heldNotices
+	leader  leaderDuties
+	beats   cadence.Leader
+	hints   commithint.Leader
+	notices heldNotices
 }
 
 // restoreActiveState makes a replica ready for a step.

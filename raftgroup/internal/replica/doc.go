@@ -19,13 +19,12 @@
 //   - digestvote: divergence detection.
 //   - relay: one copy of each entry for a distant site. relay.go sends for it.
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
+//   - cadence: election timeouts, pauses and omitted heartbeats. slowclock.go feeds it.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
 //   - mailbox (mailbox.go, turns.go): what waits for the step, and whether a step is due.
 //   - raftNode (raftnode.go) and applyCursor (cursor.go): Raft itself, and how far others may read the log.
-//   - heartbeatFilter (send.go): fewer heartbeats.
-//   - raftClock (raftclock.go): election timeouts.
 //   - sendReads (leader_catchup.go): how much of the log Raft may read for followers at once.
 //
 // The others coordinate several parts, and take the replica as an argument where they do:
@@ -38,7 +37,7 @@
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
-//   - slowClock, earlyCampaign and quietness: slow heartbeats, elections and quiescence.
+//   - earlyCampaign and quietness: elections and quiescence.
 //   - heldNotices (turns.go): appends that are held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.
 //

@@ -137,7 +137,7 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 	if c.isVoting(st) {
 		return
 	}
-	wait := earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT
+	wait := earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.clock.MaxRTT()
 	c.term, c.decided, c.deafUntil = st.GetTerm(), c.isDecided(st), g.now.Add(wait)
 	why := "refuses connections"
 	if !refuses {
@@ -223,7 +223,7 @@ func (c *earlyCampaign) winsTie(g *Replica, m *raftpb.Message) bool {
 	}
 	// Raft keeps a timeout for the whole term, so equal ones cross in every round. This replica may be unable
 	// to win, and therefore goes first only once.
-	hasCrossed := g.now.Sub(g.preVotedAt) < g.raftClock.maxRTT+g.host.TickInterval
+	hasCrossed := g.now.Sub(g.preVotedAt) < g.clock.MaxRTT()+g.host.TickInterval
 	if !hasCrossed || g.tieWonFor == m.GetTerm() {
 		return false
 	}
@@ -243,6 +243,6 @@ func (c *earlyCampaign) campaignEarly(g *Replica) {
 	if c.term == 0 || g.catchingUp || !c.isCampaigningEarly(g) || g.now.Before(c.next) {
 		return
 	}
-	c.next = g.now.Add(g.host.TickInterval/2 + g.raftClock.maxRTT)
+	c.next = g.now.Add(g.host.TickInterval/2 + g.clock.MaxRTT())
 	g.rn.campaign(g.log)
 }

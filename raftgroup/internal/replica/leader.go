@@ -80,7 +80,6 @@ type leaderDuties struct {
 	routes              relay.Routes
 	backlogs            appendflow.Backlogs
 	probes              appendflow.Probes
-	pauses              pauses
 	pace                writePace
 	standby             *standbyLag // nil unless the group should have a copy in two sites
 }
@@ -98,7 +97,8 @@ func (d *leaderDuties) onRole(g *Replica, leading bool) {
 	d.rebalancer.EndMove()
 	d.refuseReady(&wire.NotLeader{Leader: g.state.Members[id.Replica(g.lead)]})
 	// A maker's time runs on: with a lead that swings, one that has failed would never be passed over.
-	*d = leaderDuties{leading: leading, pauses: pauses{quorumAt: g.now}, requestIndex: d.requestIndex, requestSince: d.requestSince, rebalancer: d.rebalancer.Next()}
+	*d = leaderDuties{leading: leading, requestIndex: d.requestIndex, requestSince: d.requestSince, rebalancer: d.rebalancer.Next()}
+	g.beats.OnRole(g.now)
 	if leading {
 		d.chosenByOperator = g.operatorsTerm == g.rn.term()
 		g.log.Info("leading", "term", g.rn.term())
@@ -406,7 +406,7 @@ func (d *leaderDuties) onPeerUp(g *Replica, node id.Node) {
 	if !ok {
 		return
 	}
-	g.slow.cutPause(g)
+	g.cutPause()
 	if pr, known := g.rn.progressOf(uint64(r)); !known || pr.State == tracker.StateSnapshot {
 		g.rn.ReportSnapshot(uint64(r), raft.SnapshotFailure)
 	}

@@ -23,7 +23,7 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		State: g.state, Commit: st.GetCommit(), LastIndex: g.lastIndex, SnapshotSize: g.snaps.held.Size,
 		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.Level, g.withoutFull(nodes)),
 		Sites: g.pairedSites(), TransferredAt: d.transferredAt, Transferring: st.LeadTransferee != raft.None, ChangePending: d.changePending(g.now),
-		Writing: g.disk.isWritingEntries(), SlowClock: g.slow.pause > 0, Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
+		Writing: g.disk.isWritingEntries(), SlowClock: g.clock.IsSlow(), Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
 		ChosenByOperator: d.chosenByOperator,
 		SessionsHeld:     g.holdsSessions(),
 		HeldBack:         g.host.Outages.HeldBack(g.now),
@@ -32,7 +32,7 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		r := id.Replica(member)
 		v.Progress = append(v.Progress, rebalance.Progress{
 			Replica: r, Match: pr.Match, State: pr.State, IsLearner: pr.IsLearner,
-			Active: g.slow.isActive(g, r, &pr), HasLog: hasLog(&pr, g.state.Index), Current: d.hasCaughtUp(&pr, g.state.Index, &g.tail),
+			Active: g.isActive(r, &pr), HasLog: hasLog(&pr, g.state.Index), Current: d.hasCaughtUp(&pr, g.state.Index, &g.tail),
 		})
 	})
 	return v

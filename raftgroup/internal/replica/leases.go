@@ -43,19 +43,18 @@ func silentSince(g *Replica, s *grouplog.Session) time.Time {
 	m, missed := g.leader.rebalancer.Missing()[r]
 	pr, _ := g.rn.progressOf(uint64(r))
 	watched := g.quietness.quiet && !missed // the host's watch hears it
-	heard := r == g.self || watched || g.slow.isActive(g, r, &pr)
-	words := g.leader.pauses.words
-	switch i := slices.IndexFunc(words, func(w lastWord) bool { return w.from == uint64(r) }); {
+	heard := r == g.self || watched || g.isActive(r, &pr)
+	switch heardAt, known := g.beats.HeardAt(r); {
 	case heard:
 		return time.Time{}
 	case missed: // waking has reset its last word
 		return m.Since
-	case i < 0:
+	case !known:
 		return g.now
-	case g.now.Sub(words[i].at) < g.silenceLimit():
+	case g.now.Sub(heardAt) < g.silenceLimit():
 		return time.Time{}
 	default:
-		return words[i].at
+		return heardAt
 	}
 }
 

@@ -128,7 +128,7 @@ func (m *mailbox) endStep(spare []event, skipTicks uint8, busy, awaitsCommit boo
 // In a group with work it waits for the next step that has
 // to be made anyway, but no longer than until the next one that counts: with thousands of
 // groups that do something now and then, every fifth step would be for a tick alone.
-// And some ticks are left out, where many groups are awake (slowclock.go): the
+// And some ticks are left out, where many groups are awake (package cadence): the
 // group's clock goes slower, which raft does not mind (see quietness). Those that the
 // host has missed before this one are among them: the other replicas' clocks went on.
 func (m *mailbox) tick(missed uint8) (due bool) {

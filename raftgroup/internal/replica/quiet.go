@@ -292,7 +292,8 @@ func (q *quietness) fallQuiet(g *Replica, early bool) {
 func (q *quietness) trim(g *Replica) {
 	g.senders = nil // all members are known from the log by now
 	g.sessions.forgetAbandonedOpens()
-	g.prompts, g.heartbeats, g.hints = nil, heartbeatFilter{}, commithint.Leader{}
+	g.beats.Trim()
+	g.prompts, g.hints = nil, commithint.Leader{}
 	g.state.Members = g.host.members.Share(g.state.Members)
 	if g.disk.isIdle() {
 		g.disk.appends = nil
@@ -318,7 +319,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 		if d := g.host.Watch.Wake(g); suspect.IsZero() {
 			suspect = d
 		}
-		g.slow.pauseAfterRest(g, suspect.IsZero())
+		g.beats.OnWake(&g.clock, g.isLeader(), suspect.IsZero(), g.now)
 		g.leader.routes.Resume(g.state.Members, suspect, g.now)
 		if suspect.IsZero() && g.roleName() == api.RoleLearner {
 			g.leaderContact.heardAt = g.now // the watch has heard its node all the while
@@ -386,7 +387,7 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 		}
 	case grouppb.Quiet_WAKE:
 		q.wakeUp(g, id.Node{})
-		g.slow.cutPause(g)
+		g.cutPause()
 		g.earlyCampaign.suspectLeader(g) // the sender may be waiting for this replica's turn
 	case grouppb.Quiet_NOT_LEADING:
 		if q.quiet && g.lead == uint64(from) && m.Term == g.rn.term() {

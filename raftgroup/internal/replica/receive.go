@@ -120,10 +120,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	case m.GetFrom() == g.lead && wire.IsFromLeader(m):
 		g.leaderContact.heardAt = g.now
 	case m.GetType() == raftpb.MsgPreVote || m.GetType() == raftpb.MsgVote: // who asks does not hear the leader
-		g.slow.cutPause(g)
+		g.cutPause()
 	case g.isLeader():
-		g.leader.pauses.noteHeard(m.GetFrom(), g.state.Conf.GetVoters(), g.now)
-		g.leader.pauses.noteWord(m.GetFrom(), g.state.Members, g.now)
+		g.beats.OnHeard(m.GetFrom(), g.state, g.now)
 	}
 	if g.quietness.quiet && g.quietness.mustWake(g, m) {
 		g.quietness.wakeUp(g, id.Node{})
@@ -200,7 +199,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		case m.GetIndex() == 0 && m.GetTerm() == g.rn.term():
 			return // it answers a message of an older term; raft would take it for "my log is empty", and send all
 		case g.isLeader():
-			g.heartbeats.noteAck(m.GetFrom(), m.GetIndex())
+			g.beats.OnAck(m.GetFrom(), m.GetIndex())
 		}
 	}
 	if err := g.stepRationed(m); err != nil && !errors.Is(err, raft.ErrProposalDropped) {
@@ -211,7 +210,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		g.leader.sendBacklog(g, m.GetFrom())
 	}
 	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
-		g.slow.notePause(g, m)
+		g.notePause(m)
 	}
 	if !g.reads.isIdle() {
 		g.reads.noteVoterReply(g, m)

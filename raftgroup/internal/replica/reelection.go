@@ -45,7 +45,7 @@ func (r *reelection) tick(g *Replica) {
 		return
 	}
 	r.triesLeft--
-	r.next = g.now.Add(earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.raftClock.maxRTT)
+	r.next = g.now.Add(earlyCampaignTicks*g.host.TickInterval + earlyCampaignRoundTrips*g.clock.MaxRTT())
 	g.rn.campaign(g.log)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
@@ -87,7 +88,7 @@ type Replica struct {
 	*leaderState // the same, of one that does not lead
 
 	// Clocks, elections, and rest.
-	raftClock     raftClock
+	clock         cadence.Clock
 	sentReads     wire.SentReads
 	leaderContact leaderContact
 	ledTerm       uint64 // newest term in which this replica has led
@@ -102,8 +103,6 @@ type Replica struct {
 	quorumLost  bool // no leader was known for so long that it was said
 	catchingUp  bool // committed entries are left for the next step: raft would read them all before it asked to lead
 	noQuorum    bool // as the subscriptions were told
-
-	slow slowClock
 
 	countedIn uint8 // the last period in which activity counted this replica; owned by the caller of Runtime.Tick
 }

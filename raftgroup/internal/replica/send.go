@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,17 +21,7 @@ import (
 func (g *Replica) send(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		pauses := g.slow.announcePause(g, m)
-		if len(m.Context) > 0 && !pauses && !votes(g.state.Conf, m.GetTo()) {
-			// A learner confirms no read: without the context, it gets heartbeats only on ticks. While
-			// clocks are slow it gets all, since any of them may be the one that tells it of the pause.
-			if !g.heartbeats.ticking {
-				return
-			}
-			m.Context = nil
-		}
-		if g.heartbeats.isRedundant(m) && (!pauses || votes(g.state.Conf, m.GetTo())) { // appends to a learner may wait for one: see relay.Routes.Order
-			g.leader.pauses.noteWord(m.GetTo(), g.state.Members, g.now)
+		if !g.admitHeartbeat(m) {
 			return
 		}
 		g.sentReads.Sent(m)
@@ -45,7 +34,9 @@ func (g *Replica) send(m *raftpb.Message) {
 			return
 		}
 		g.leader.shortenProbe(g, m)
-		g.slow.repeatPause(g, m)
+		if g.isLeader() {
+			g.clock.RepeatPause(m)
+		}
 	case raftpb.MsgPreVote:
 		if g.lastIndex < g.guard.HasLostUpTo(g.now) {
 			return // as the leader, it would overwrite committed entries
@@ -67,7 +58,7 @@ func (g *Replica) send(m *raftpb.Message) {
 	}
 	to := id.Replica(m.GetTo())
 	node, ok := g.nodeOf(to)
-	if !ok || g.hinted.OnSend(m, g.now, max(g.host.TickInterval, g.slow.pauseTime(g))) {
+	if !ok || g.hinted.OnSend(m, g.now, max(g.host.TickInterval, g.clock.Pause(&g.host.Config))) {
 		return
 	}
 	if m.GetType() == raftpb.MsgSnap {
@@ -154,7 +145,7 @@ func (g *Replica) transmit(node id.Node, m *raftpb.Message) error {
 		Group: g.key, From: g.self, To: id.Replica(m.GetTo()), Payload: payload, Parts: parts, Urgent: wire.Urgent(m), Patient: isPatient(m, g.lastIndex),
 	})
 	if err == nil && m.GetType() == raftpb.MsgApp {
-		g.heartbeats.noteAppend(m.GetTo())
+		g.beats.OnAppend(m.GetTo())
 	}
 	return err
 }
@@ -214,68 +205,4 @@ func (s *senderNodes) note(r id.Replica, node id.Node, members map[id.Replica]id
 		*s = make(senderNodes)
 	}
 	(*s)[r] = node
-}
-
-// heartbeatFilter knows which of a leader's heartbeats say nothing new: those to a follower
-// that has acknowledged entries since the tick before. It has just heard of its
-// leader, and the leader of it. With many groups that all have a little work,
-// heartbeats and their answers would be every third message.
-//
-// What a heartbeat does besides is done by the next one at the latest, which goes
-// out when nothing was acknowledged for a tick: what was lost is sent anew, a
-// commit whose word was lost is told again. One that carries a read always goes to a voter.
-//
-// Owned by the step.
-type heartbeatFilter struct {
-	followers []followerAck
-	ticking   bool // the current step has a tick
-}
-
-// followerAck is what a follower has acknowledged.
-type followerAck struct {
-	replica  uint64
-	index    uint64 // newest that it has acknowledged
-	fresh    bool   // since the last tick
-	appended bool   // it was sent an append since then
-}
-
-// maxFollowerAcks bounds the followers that are remembered: those beyond get all heartbeats.
-const maxFollowerAcks = 64
-
-// find returns nil for a follower that is not remembered.
-func (h *heartbeatFilter) find(follower uint64) *followerAck {
-	if i := slices.IndexFunc(h.followers, func(f followerAck) bool { return f.replica == follower }); i >= 0 {
-		return &h.followers[i]
-	}
-	return nil
-}
-
-// noteAck notes an acknowledgement that raft is about to get.
-func (h *heartbeatFilter) noteAck(by, index uint64) {
-	if f := h.find(by); f != nil {
-		f.fresh, f.index = f.fresh || index > f.index, max(f.index, index)
-	} else if len(h.followers) < maxFollowerAcks {
-		h.followers = append(h.followers, followerAck{replica: by, index: index})
-	}
-}
-
-// noteAppend notes an append that is sent.
-func (h *heartbeatFilter) noteAppend(to uint64) {
-	if f := h.find(to); f != nil {
-		f.appended = true
-	}
-}
-
-// isRedundant reports whether a heartbeat can be left out. Where it would announce a pause (slowclock.go),
-// an acknowledgement may be late by seconds, and does not show that the follower has heard of its leader lately.
-func (h *heartbeatFilter) isRedundant(m *raftpb.Message) bool {
-	f := h.find(m.GetTo())
-	return len(m.GetContext()) == 0 && f != nil && f.fresh && (f.appended || m.GetIndex() == 0)
-}
-
-// tick ends a step with a tick, whose heartbeats are out.
-func (h *heartbeatFilter) tick() {
-	for i := range h.followers {
-		h.followers[i].fresh, h.followers[i].appended = false, false
-	}
 }

@@ -36,7 +36,7 @@ func (ss *sessions) propose(g *Replica) {
 	synced := g.disk.synced
 	g.disk.synced = false
 	for i, sub := range ss.subs {
-		sub.prop.Horizon = g.raftClock.horizon(&g.host.Config)
+		sub.prop.Horizon = g.clock.Horizon(&g.host.Config)
 		for sub.prop.Unsent() > 0 && g.state.BaseSet && sub.keys.MayProposeData(g.state) && (g.health.MayProposeChanges() || sub.mayUseReserve(g.IsInternal())) {
 			size, ok := sub.prop.Allowance(g.now, maxBatchBytes)
 			if !ok || !ss.hasRoomToForward(g, sub.prop) {

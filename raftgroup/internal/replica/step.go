@@ -24,7 +24,7 @@ func (g *Replica) run(now time.Time) {
 	g.host.unwritten.Add(-int64(bytes)) // not sooner: the entries among them count again only once they are appends
 
 	worked := g.lead != raft.None && g.relay.IsIdle() && (len(events) > 0 || ticks == 0)
-	skipTicks := g.slow.ticksToSkip(g)
+	skipTicks := g.ticksToSkip()
 	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
 	awaitsCommit := !g.isLeader() && g.hinted.Acked() > g.hardState.GetCommit()
@@ -75,13 +75,13 @@ func (g *Replica) step(events []event, ticks int) {
 	case !g.health.MayWrite():
 	case g.disk.isWritingItsVote(g.lead): // its time-out begins when it has asked or answered, or slow disks would never elect
 	case !g.catchingUp || g.isLeader(): // else an election might be due
-		for range g.slow.raftTicks(g, ticks) {
+		for range g.raftTicks(ticks) {
 			g.rn.Tick()
 		}
 	case g.lead != raft.None && g.now.Sub(g.leaderContact.heardAt) >= g.silenceLimit():
 		g.earlyCampaign.forgetLeader(g) // others may have this vote
 	}
-	g.heartbeats.ticking = ticks > 0
+	g.beats.BeginStep(ticks > 0)
 	if ticks > 0 {
 		g.onTick()
 	}
@@ -111,7 +111,7 @@ func (g *Replica) step(events []event, ticks int) {
 	g.flushRelayed()
 	g.leader.measureStandby(g, ticks > 0)
 	if ticks > 0 {
-		g.heartbeats.tick()
+		g.beats.EndTick()
 		g.quietness.tickQuiet(g)
 	}
 	if g.quietness.quiet && !g.isIdle() {
@@ -201,7 +201,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	if s.RaftState == raft.StateLeader {
 		g.ledTerm = g.rn.term()
 	}
-	g.failedCampaigns.follow(g.role, s)
+	g.failedCampaigns.Follow(g.role, s)
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
 	if s.Lead != raft.None {
 		g.earlyCampaign.noteOutage(g, id.Replica(s.Lead))
@@ -210,7 +210,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	}
 	g.leader.onRole(g, s.RaftState == raft.StateLeader)
 	if changed {
-		g.slow.pause = 0
+		g.clock.OnNewLeader()
 		g.leaderContact.noteLeader(g)
 	}
 }
@@ -222,7 +222,7 @@ func (g *Replica) onTick() {
 		g.leaderContact.tick(g)
 		return
 	}
-	if g.raftClock.tick(&g.host.Config, g.state, g.now, g.log) {
+	if g.clock.Measure(&g.host.Config, g.state, g.now, g.log) {
 		g.earlyCampaign.monitorLeader(g)
 	}
 	g.earlyCampaign.suspectLeader(g)

@@ -1,4 +1,4 @@
-package replica
+package cadence
 
 import (
 	"testing"
@@ -16,16 +16,16 @@ func TestTimeoutFactor(t *testing.T) {
 			t.Errorf("%v: %d, want %d", c.rtt, got, c.want)
 		}
 	}
-	p := raftClock{}
-	if n := p.ticks(3, 0); n != 3 {
+	p := Clock{}
+	if n := p.Ticks(3, 0); n != 3 {
 		t.Errorf("without a stretch 3 ticks are %d", n)
 	}
 	p.factor = 3
 	total := 0
 	for range 10 {
-		total += p.ticks(1, 0)
+		total += p.Ticks(1, 0)
 	}
-	if total += p.ticks(2, 0); total != 4 {
+	if total += p.Ticks(2, 0); total != 4 {
 		t.Errorf("12 ticks are %d of raft's, want 4", total)
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package cadence
 
 import (
 	"log/slog"
@@ -28,12 +28,13 @@ const (
 	rttInterval = 2 * time.Second
 )
 
-// raftClock slows the ticks that raft gets down where round trips are long. Raft's
+// Clock slows the ticks that raft gets down where round trips are long. Raft's
 // time-outs are counted in ticks, and cannot be changed while it runs; its
 // heartbeats become rarer with them, and stay a tenth of the time-out.
 // Replicas need not agree on it: a slow clock is nothing new to raft.
-type raftClock struct {
-	factor   int32 // clock ticks to one of raft's; 0 is 1
+type Clock struct {
+	pause    uint8 // between heartbeats, in ticks, as the leader has announced it; 0: none
+	factor   uint8 // clock ticks to one of raft's; 0 is 1
 	pending  int32 // clock ticks that raft has not had
 	lookedAt time.Time
 	maxRTT   time.Duration // round trip to another voter, as of then
@@ -48,11 +49,11 @@ func TimeoutFactor(roundTrip, election time.Duration) int {
 	return int(min(max((need+election-1)/election, 1), maxTimeoutFactor))
 }
 
-// failedCampaigns counts the campaigns that have timed out since the replica last knew a leader.
-type failedCampaigns int
+// FailedCampaigns counts the campaigns that have timed out since the replica last knew a leader.
+type FailedCampaigns int
 
-// follow takes a change of the role.
-func (n *failedCampaigns) follow(was raft.StateType, next *raft.SoftState) {
+// Follow takes a change of the role.
+func (n *FailedCampaigns) Follow(was raft.StateType, next *raft.SoftState) {
 	switch {
 	case next.Lead != raft.None:
 		*n = 0
@@ -61,44 +62,44 @@ func (n *failedCampaigns) follow(was raft.StateType, next *raft.SoftState) {
 	}
 }
 
-// backoff says how often the time-out of a candidate is doubled. A vote is sent when it is on
+// Backoff says how often the time-out of a candidate is doubled. A vote is sent when it is on
 // the voter's disk: if that takes longer than the time-out, each one comes too late for its term. One
 // campaign in vain changes nothing, since votes are split now and then.
-func (n failedCampaigns) backoff(role raft.StateType) int {
+func (n FailedCampaigns) Backoff(role raft.StateType) int {
 	if role != raft.StateCandidate {
 		return 0
 	}
 	return min(max(int(n)-1, 0), maxCampaignBackoff)
 }
 
-// ticks turns ticks of the clock into raft's, which are rarer by so many doublings besides.
-func (p *raftClock) ticks(n, doublings int) int {
-	stretch := int(max(p.factor, 1)) << doublings
-	n += min(int(p.pending), stretch-1) // what a slower clock has saved up is not due at once
-	n, p.pending = n/stretch, int32(n%stretch)
+// Ticks turns ticks of the clock into raft's, which are rarer by so many doublings besides.
+func (c *Clock) Ticks(n, doublings int) int {
+	stretch := int(max(c.factor, 1)) << doublings
+	n += min(int(c.pending), stretch-1) // what a slower clock has saved up is not due at once
+	n, c.pending = n/stretch, int32(n%stretch)
 	return n
 }
 
-// tick looks at the round trips to the other voters, now and then, and reports whether it did.
-func (p *raftClock) tick(cfg *hostenv.Config, st *grouplog.State, now time.Time, log *slog.Logger) (looked bool) {
-	if cfg.RTT == nil || !p.lookedAt.IsZero() && now.Sub(p.lookedAt) < rttInterval {
+// Measure looks at the round trips to the other voters, now and then, and reports whether it did.
+func (c *Clock) Measure(cfg *hostenv.Config, st *grouplog.State, now time.Time, log *slog.Logger) (looked bool) {
+	if cfg.RTT == nil || !c.lookedAt.IsZero() && now.Sub(c.lookedAt) < rttInterval {
 		return false
 	}
-	p.lookedAt, p.maxRTT = now, 0
+	c.lookedAt, c.maxRTT = now, 0
 	for _, v := range st.Conf.GetVoters() {
 		node := st.Members[id.Replica(v)]
 		if node == cfg.Node {
 			continue
 		}
 		if rtt, ok := cfg.RTT(node); ok {
-			p.maxRTT = max(p.maxRTT, rtt)
+			c.maxRTT = max(c.maxRTT, rtt)
 		}
 	}
-	stretch := TimeoutFactor(p.maxRTT, baseElection(cfg))
-	if stretch != int(max(p.factor, 1)) {
-		log.Debug("election time-outs follow the round trip", "rtt", p.maxRTT, "stretch", stretch)
+	stretch := TimeoutFactor(c.maxRTT, baseElection(cfg))
+	if stretch != int(max(c.factor, 1)) {
+		log.Debug("election time-outs follow the round trip", "rtt", c.maxRTT, "stretch", stretch)
 	}
-	p.factor = int32(stretch)
+	c.factor = uint8(stretch)
 	return true
 }
 
@@ -107,15 +108,18 @@ func baseElection(cfg *hostenv.Config) time.Duration {
 	return time.Duration(cfg.ElectionTicks) * cfg.TickInterval
 }
 
-// election is the shortest election time-out here and now.
-func (g *Replica) election() time.Duration {
-	return baseElection(&g.host.Config) * time.Duration(max(g.raftClock.factor, 1))
+// Election is the shortest election time-out here and now.
+func (c *Clock) Election(cfg *hostenv.Config) time.Duration {
+	return baseElection(cfg) * time.Duration(max(c.factor, 1))
 }
 
-// horizon is how long a commit may take under any load: two round trips, for a proposer that is not
+// MaxRTT is the round trip to the farthest voter.
+func (c *Clock) MaxRTT() time.Duration { return c.maxRTT }
+
+// Horizon is how long a commit may take under any load: two round trips, for a proposer that is not
 // the leader, and a queue that keeps disks and links at work. All that is ahead in the log is waited for by
 // read barriers, changes of options and members, and the hand-over of the lead, which raft gives up
 // after an election time-out.
-func (p *raftClock) horizon(cfg *hostenv.Config) time.Duration {
-	return 2*p.maxRTT + baseElection(cfg)/4
+func (c *Clock) Horizon(cfg *hostenv.Config) time.Duration {
+	return 2*c.maxRTT + baseElection(cfg)/4
 }
