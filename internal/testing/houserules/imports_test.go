@@ -58,7 +58,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/readdelay":     {},
 	"raftgroup/internal/rebalance":     {"../grouplog", "../hostenv", "../lazymap", "../planner", "../sched", "pb/grouppb", "placement", "raftgroup/api"},
 	"raftgroup/internal/relay":         {"../grouplog", "../lazymap", "../raftcodec", "../wire", "raftgroup/api"},
-	"raftgroup/internal/retention":     {"../lazymap"},
+	"raftgroup/internal/retention":     {"../lazymap", "snapshot"},
 	"raftgroup/internal/retry":         {},
 	"raftgroup/internal/sched":         {"../lazymap", "raftgroup/api"},
 	"raftgroup/internal/snapfiles":     {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},

@@ -32,7 +32,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 			g.fail(err)
 			return
 		}
-		g.tail.add(e.GetIndex(), len(e.GetData()))
+		g.tail.Add(e.GetIndex(), len(e.GetData()))
 		if g.state.Level > grouplog.LevelBase {
 			timingOf(g).followCheckpoints(g, e, o.Kind)
 		}

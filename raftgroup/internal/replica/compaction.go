@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
@@ -15,93 +16,39 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// tailStep is how exactly a tail is measured.
-const tailStep = 1 << 20
-
-// shortTailBytes is how much log stays before a smaller snapshot if no reader is known to need more.
-const shortTailBytes = 8 << 20
-
-// tail knows how many bytes lie between an entry and the apply cursor: a bound by number alone
-// would keep a gigabyte of large entries. What was applied by an earlier process is not counted.
-type tail struct {
-	reach uint64     // how far back it is known: what is kept while a member catches up
-	marks []tailMark // oldest first; the first is the last one beyond that
-	bytes uint64     // applied so far
-}
-
-// tailMark says how many bytes had been applied at an index.
-type tailMark struct{ index, bytes uint64 }
-
-// add counts an entry that was applied.
-func (t *tail) add(index uint64, size int) {
-	t.bytes += uint64(size)
-	if n := len(t.marks); n > 0 && t.bytes-t.marks[n-1].bytes < tailStep {
-		return
-	}
-	t.marks = append(t.marks, tailMark{index, t.bytes})
-	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach {
-		t.marks = t.marks[1:]
-	}
-}
-
-// begin returns an index up to which everything lies further back than a limit, which is within
-// reach; 0 if nothing is known to.
-func (t *tail) begin(limit uint64) uint64 {
-	for _, m := range slices.Backward(t.marks) {
-		if t.bytes-m.bytes >= limit {
-			return m.index
-		}
-	}
-	return 0
-}
-
-// since returns how many bytes were applied behind an index, or a little more.
-func (t *tail) since(index uint64) uint64 {
-	for _, m := range slices.Backward(t.marks) {
-		if m.index <= index {
-			return t.bytes - m.bytes
-		}
-	}
-	return t.bytes
-}
-
 // mayKeepLog reports whether the log behind an index may stay while a member catches up, or a new
-// replica gets its snapshot: up to tail.reach, and only while there is room for the next snapshot, for
-// which the last but one goes, and for what is written until then. That one lets go of the log, and without
-// room for it nothing would.
-func (t *tail) mayKeepLog(g *Replica, index uint64) bool {
-	size := t.reach / catchUpLog
-	need := size/4 + min(size/2, 1<<30)
+// replica gets its snapshot.
+func (g *Replica) mayKeepLog(index uint64) bool {
+	var freed uint64
 	if k := &g.snaps; k.adopting.Index > k.held.Index && g.host.Snapshots.Has(g.localID, k.previous) {
-		need -= min(need, uint64(k.previous.Size)) // whose file goes when that one is held
+		freed = uint64(k.previous.Size) // whose file goes when that one is held
 	}
-	return t.since(index) <= t.reach && g.host.Snapshots.HasRoom(need)
+	space, inReach := g.tail.SpaceToKeep(index, freed)
+	return inReach && g.host.Snapshots.HasRoom(space)
 }
 
-// neededByLoaders lowers a compaction index to what subscriptions need that are loading a snapshot,
-// or catching up behind one. Otherwise a load that takes longer than the group takes to make its next
-// snapshot would be followed by another load, forever. mayKeepLog bounds what is kept.
-func (ss *sessions) neededByLoaders(index uint64, mayKeep func(from uint64) bool) uint64 {
-	for _, s := range ss.subs {
-		from := s.port.CatchingUpFrom()
-		if needed := max(from, s.port.Delivered()); from > 0 && needed < index && mayKeep(needed) {
-			index = needed
+// pinnedReaders returns the positions of exports, of an archiver, and of subscriptions that are loading a snapshot or
+// catching up behind one. Without their log, a load that takes longer than the group takes to make its next snapshot
+// would be followed by another load, forever. A stalled backup fails before it fills the disk: see mayKeepLog.
+func (g *Replica) pinnedReaders() []uint64 {
+	positions := slices.Clone(g.store.pins)
+	if from := g.store.unarchived.Load(); from != 0 {
+		positions = append(positions, from-1)
+	}
+	for _, s := range g.sessions.subs {
+		if from := s.port.CatchingUpFrom(); from > 0 {
+			positions = append(positions, max(from, s.port.Delivered()))
 		}
 	}
-	return index
+	return positions
 }
 
 // compactTo says up to where the log may go once ref is held. Nil: nothing yet.
-func (t *tail) compactTo(g *Replica, ref snapshot.Ref) *wal.Mark {
-	to := ref.Index - min(ref.Index, g.host.CompactionTail)
-	to = max(to, min(ref.Index, t.begin(g.host.CompactionBytes)))
-	// A tail that is larger than the snapshot costs more to keep and to send, so it stays only for known readers.
-	short := min(ref.Index, t.begin(max(shortTailBytes, uint64(ref.Size))))
-	if short > to {
-		to = max(to, min(short, slowestReader(g)))
-	}
+func (g *Replica) compactTo(ref snapshot.Ref) *wal.Mark {
+	to := g.tail.Target(ref, g.host.CompactionTail, g.host.CompactionBytes, slowestReader(g))
 	g.store.laggards.purged = g.snaps.held.Size-ref.Size > max(ref.Size, retention.LagBytes)
-	return t.markAt(g, t.neededByJoiners(g, g.store.laggards.keep(g, g.optional.neededForFallback(g, to))))
+	to = g.store.laggards.keep(g, g.optional.neededForFallback(g, to))
+	return g.markAt(g.state.NeededFrom(to, g.mayKeepLog), retention.Readers{Pinned: g.pinnedReaders()})
 }
 
 // slowestReader returns the index that all subscriptions here have passed, and on a leader all members too.
@@ -117,16 +64,32 @@ func slowestReader(g *Replica) uint64 {
 	return index
 }
 
-// neededByJoiners lowers a compaction index to what new replicas need.
-func (t *tail) neededByJoiners(g *Replica, index uint64) uint64 {
-	return g.state.NeededFrom(index, func(from uint64) bool { return t.mayKeepLog(g, from) })
+// trimMark is markAt that also spares what subscriptions, followers and joining replicas still read
+// of a log that begins at first.
+func (g *Replica) trimMark(index, first uint64) *wal.Mark {
+	readers := retention.Readers{First: first, Pinned: g.pinnedReaders()}
+	for _, s := range g.sessions.subs {
+		readers.Streaming = append(readers.Streaming, s.port.Delivered())
+	}
+	if g.isLeader() {
+		g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) {
+			if pr.State == tracker.StateReplicate && pr.RecentActive {
+				readers.Streaming = append(readers.Streaming, pr.Match)
+			}
+		})
+	}
+	// A member that the snapshot lists can start from that.
+	listed := g.store.offer.GetMetadata().GetConfState()
+	if len(g.state.Intents) > 0 || slices.ContainsFunc(memberReplicas(g.state.Conf), func(r id.Replica) bool { return !grouplog.InConf(listed, uint64(r)) }) {
+		index = g.state.NeededFrom(index, g.mayKeepLog)
+	}
+	return g.markAt(index, readers)
 }
 
-// markAt returns the mark for a compaction up to an index, or as far as snapshot loads and exports allow.
+// markAt returns the mark for a compaction up to an index, or as far as the readers and offered snapshots allow.
 // Nil: nothing can go.
-func (t *tail) markAt(g *Replica, to uint64) *wal.Mark {
-	mayKeep := func(from uint64) bool { return t.mayKeepLog(g, from) }
-	to = g.store.neededByExports(g.leader.neededFrom(g.sessions.neededByLoaders(to, mayKeep), g.rn, mayKeep), mayKeep)
+func (g *Replica) markAt(to uint64, readers retention.Readers) *wal.Mark {
+	to = g.leader.neededFrom(readers.Keep(to, g.mayKeepLog), g.rn, g.mayKeepLog)
 	first, err := g.store.FirstIndex()
 	if err != nil || to < first {
 		return nil
@@ -156,6 +119,6 @@ func (t *timing) releaseKeys(g *Replica) {
 	case first > active.Since:
 		proposeOrRetry(g, grouplog.KindKeyRelease, &grouppb.ReleaseKeys{Replica: uint64(g.self), Key: uint32(active.ID)})
 	default:
-		g.compactAt(g.tail.markAt(g, neededByReaders(g, g.snaps.held.Index, first)))
+		g.compactAt(g.trimMark(g.snaps.held.Index, first))
 	}
 }

@@ -20,6 +20,7 @@
 //   - relay: one copy of each entry for a distant site. relay.go sends for it.
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
 //   - cadence: election timeouts, pauses and omitted heartbeats. slowclock.go feeds it.
+//   - retention: how much log stays. compaction*.go find its readers.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
@@ -32,7 +33,7 @@
 //   - appender (append.go): writes in flight, and back pressure.
 //   - sessions and endingSessions (sessions*.go): attached subscriptions and their proposals.
 //   - pendingRecords (apply.go) and readIndex (readindex.go): callers that wait for the group.
-//   - snapshotKeeper (snapshot*.go), tail (compaction.go) and reclaimer (reclaim.go): snapshots and disk space.
+//   - snapshotKeeper (snapshot*.go) and reclaimer (reclaim.go): snapshots and disk space.
 //   - optionalSnapshots (snapshot_optional.go): which snapshots cross the WAN.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.

@@ -152,17 +152,3 @@ func (r unpinLog) handle(g *Replica) {
 		g.store.pins = slices.Delete(g.store.pins, i, i+1)
 	}
 }
-
-// neededByExports lowers a compaction index to what exports and an archiver still read. mayKeepLog bounds that, so a
-// stalled backup fails before it fills the disk.
-func (s *groupStorage) neededByExports(index uint64, mayKeep func(from uint64) bool) uint64 {
-	if from := s.unarchived.Load(); from != 0 && from <= index && mayKeep(from-1) {
-		index = from - 1
-	}
-	for _, pinned := range s.pins {
-		if pinned < index && mayKeep(pinned) {
-			index = pinned
-		}
-	}
-	return index
-}

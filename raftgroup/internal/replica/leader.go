@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -156,8 +157,8 @@ func dataCenters(nodes []api.Node, self id.Node) map[id.Node]string {
 // hasCaughtUp reports whether a member has the log but for the last entries, or for what
 // was committed within the last moments: where much is, one that is far away never has
 // what came within the last round trip.
-func (d *leaderDuties) hasCaughtUp(pr *tracker.Progress, applied uint64, t *tail) bool {
-	return hasLog(pr, applied) && pr.Match >= t.begin(promoteBytes) || pr.State == tracker.StateReplicate && d.earlierIndex > 0 && pr.Match >= d.earlierIndex
+func (d *leaderDuties) hasCaughtUp(pr *tracker.Progress, applied uint64, t *retention.Tail) bool {
+	return hasLog(pr, applied) && pr.Match >= t.Begin(promoteBytes) || pr.State == tracker.StateReplicate && d.earlierIndex > 0 && pr.Match >= d.earlierIndex
 }
 
 // hasLog reports whether a member has the log but for the last entries.
@@ -425,7 +426,7 @@ func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 		return false
 	}
 	others := slices.DeleteFunc(hostenv.NodesOf(g.state.Members), func(n id.Node) bool { return n == g.host.Node })
-	return g.files.IsSendingToAll(newest, others) && g.tail.mayKeepLog(g, newest.Index) && g.host.Snapshots.HasRoom(2*g.tail.reach)
+	return g.files.IsSendingToAll(newest, others) && g.mayKeepLog(newest.Index) && g.host.Snapshots.HasRoom(2*g.tail.Reach())
 }
 
 // awaitsLongerLog reports whether a snapshot that is due is postponed. One that a member lacks never is.
@@ -440,5 +441,5 @@ func (d *leaderDuties) isSnapshotLacked(g *Replica) bool {
 
 // waitsInLine reports whether a leader puts off a snapshot that is due. Most are made on the leader's node.
 func (d *leaderDuties) waitsInLine(g *Replica) bool {
-	return g.host.Files.IsBusy(g.now) && g.tail.mayKeepLog(g, g.state.Announced.Ref.Index)
+	return g.host.Files.IsBusy(g.now) && g.mayKeepLog(g.state.Announced.Ref.Index)
 }

@@ -15,11 +15,12 @@ import (
 func TestCaughtUpByBytes(t *testing.T) {
 	t.Parallel()
 	for size, want := range map[int]bool{1 << 10: true, 8 << 20: false} {
-		g := &Replica{state: fixture.NewTestState(), tail: tail{reach: 512 << 20}}
+		g := &Replica{state: fixture.NewTestState()}
+		g.tail.SizeFor(128 << 20)
 		g.restoreActiveState()
 		for g.state.Index = 0; g.state.Index < 20; {
 			g.state.Index++
-			g.tail.add(g.state.Index, size)
+			g.tail.Add(g.state.Index, size)
 		}
 		caughtUp := func(match uint64) bool {
 			return g.leader.hasCaughtUp(&tracker.Progress{State: tracker.StateReplicate, Match: match}, g.state.Index, &g.tail)

@@ -67,12 +67,12 @@ func (h *Runtime) newGroup(local uint64, meta grouppb.Replica, genesis api.Genes
 		host: h, key: genesis.Group, localID: local, self: id.Replica(meta.Replica), record: meta, genesis: genesis,
 		store:     &groupStorage{log: h.Log, group: local, repaired: &repairedEntries{}},
 		hardState: &raftpb.HardState{},
-		tail:      tail{reach: catchUpLog * h.CompactionBytes},
 		now:       h.Clock.Now(),
 	}
 	g.restoreActiveState()
 	g.disk.onLogAnswer = g.postLogAnswer
 	g.log = h.Logger.With("group", g.key.String(), "replica", uint64(g.self))
+	g.tail.SizeFor(h.CompactionBytes)
 	g.store.repaired.wanted = g.repairEntryLater
 	held, err := grouplog.DecodeRef(meta.Snapshot)
 	previous, perr := grouplog.DecodeRef(meta.Previous)

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/wal"
@@ -102,7 +102,7 @@ func (s *Session) stateSize(g *Replica) (size int64, known bool) {
 		return g.state.Announced.Ref.Size, true
 	}
 	// A machine that is still loading is smaller than the state.
-	return size, index > 0 && index >= g.state.Announced.Ref.Index && (index >= g.state.Index || index >= g.rn.startCommit && g.tail.since(index) <= 2*tailStep)
+	return size, index > 0 && index >= g.state.Announced.Ref.Index && (index >= g.state.Index || index >= g.rn.startCommit && g.tail.Since(index) <= 2*retention.TailStep)
 }
 
 // wantsSnapshot reports whether this subscription can produce a snapshot that frees enough space, or spares
@@ -279,7 +279,7 @@ func (r *reclaimer) trim(g *Replica) {
 	if want < first {
 		return
 	}
-	mark := g.tail.markAt(g, neededByReaders(g, allowed, first))
+	mark := g.trimMark(allowed, first)
 	if mark == nil || mark.Index < want {
 		g.store.trim, r.trimAt = trimBlocked, g.now.Add(settleTime)
 	}
@@ -294,32 +294,6 @@ func (g *Replica) compactAt(mark *wal.Mark) {
 	}
 }
 
-// neededByReaders lowers a compaction index to what subscriptions, followers and joining replicas still read
-// of a log that begins at first.
-func neededByReaders(g *Replica, index, first uint64) uint64 {
-	lower := func(passed uint64) {
-		if passed < index && passed+1 >= first && g.tail.mayKeepLog(g, passed) {
-			index = passed
-		}
-	}
-	for _, s := range g.sessions.subs {
-		lower(s.port.Delivered())
-	}
-	if g.isLeader() {
-		g.rn.WithProgress(func(_ uint64, _ raft.ProgressType, pr tracker.Progress) {
-			if pr.State == tracker.StateReplicate && pr.RecentActive {
-				lower(pr.Match)
-			}
-		})
-	}
-	// A member that the snapshot lists can start from that.
-	listed := g.store.offer.GetMetadata().GetConfState()
-	if len(g.state.Intents) > 0 || slices.ContainsFunc(memberReplicas(g.state.Conf), func(r id.Replica) bool { return !grouplog.InConf(listed, uint64(r)) }) {
-		index = g.tail.neededByJoiners(g, index)
-	}
-	return index
-}
-
 // WantSnapshot makes a leader request a snapshot before one is due, if there are new commits. Every replica
 // also drops the log before the snapshot that it holds, so that a member that was away must load a snapshot.
 type WantSnapshot struct{}
@@ -327,7 +301,7 @@ type WantSnapshot struct{}
 func (WantSnapshot) handle(g *Replica) {
 	g.optional.takeNewest(g)
 	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.MayWrite() {
-		g.compactAt(g.tail.markAt(g, neededByReaders(g, g.snaps.held.Index, first)))
+		g.compactAt(g.trimMark(g.snaps.held.Index, first))
 	}
 	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {
 		g.leader.snapshotWanted = true

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/raftgroup/internal/storagehealth"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -78,7 +79,7 @@ type Replica struct {
 	hardState *raftpb.HardState // newest, perhaps not submitted
 
 	disk appender
-	tail tail // of the log, in bytes
+	tail retention.Tail // of the log, in bytes
 
 	sessions   sessions
 	timing     *timing // nil until the group or a subscription needs a feature level

@@ -29,10 +29,6 @@ const (
 	busyRetry = 10 * time.Second
 	// logFirst is how long an announced snapshot waits after an append that was not the last one.
 	logFirst = 10 * time.Second
-	// catchUpLog times the size of the newest snapshot, or Config.CompactionBytes if that is more,
-	// is kept of the log while a member catches up: by its leader, and by itself before it
-	// fetches a snapshot that was announced meanwhile.
-	catchUpLog = 4
 )
 
 // snapshotKeeper is what a group's step knows of snapshots: the one it holds,
@@ -133,7 +129,7 @@ func (k *snapshotKeeper) fetchWanted(g *Replica) {
 		k.failed = nil
 		return
 	}
-	if ref.Index > k.held.Index && g.now.Before(k.logUntil) && g.tail.mayKeepLog(g, k.held.Index) {
+	if ref.Index > k.held.Index && g.now.Before(k.logUntil) && g.mayKeepLog(k.held.Index) {
 		return // both may share a narrow link, and the log would fall behind further
 	}
 	k.fetching = true
@@ -200,7 +196,7 @@ func (k *snapshotKeeper) adopt(g *Replica, ref snapshot.Ref, s *grouplog.State) 
 	k.adopting = ref
 	g.files.Pin(ref)
 	a := &pendingAppend{ref: ref, adopt: s}
-	a.updates[0] = wal.Update{Group: g.localID, Compact: g.tail.compactTo(g, ref)}
+	a.updates[0] = wal.Update{Group: g.localID, Compact: g.compactTo(ref)}
 	g.record.Previous, g.record.Snapshot = g.record.Snapshot, grouplog.EncodeRef(ref)
 	a.updates[0].Meta = wire.EncodeReplica(g.record, g.genesis)
 	g.disk.write(g, a)
@@ -226,7 +222,7 @@ func (k *snapshotKeeper) hold(g *Replica, ref, previous snapshot.Ref, s *grouplo
 func (k *snapshotKeeper) offerSnapshot(g *Replica, ref snapshot.Ref, s *grouplog.State) {
 	g.newestSnapshot.Store(&ref)
 	g.statusDirty = true
-	g.tail.reach = catchUpLog * max(uint64(ref.Size), g.host.CompactionBytes)
+	g.tail.SizeFor(max(uint64(ref.Size), g.host.CompactionBytes))
 	g.store.offer = &raftpb.Snapshot{
 		Data:     grouplog.Marshal(&grouppb.SnapshotOffer{Ref: grouplog.EncodeRef(ref), Holder: g.host.Node[:]}),
 		Metadata: &raftpb.SnapshotMetadata{Index: new(ref.Index), Term: new(ref.Term), ConfState: s.Conf},

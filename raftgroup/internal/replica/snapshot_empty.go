@@ -57,7 +57,7 @@ func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
 		Index:      k.made.Index,
 		Superseded: request == nil || request.Index != k.made.Index,
 		Others:     g.subscribersBeside(k.made.Maker),
-		LogTooLong: g.health.HasShortage() || !g.tail.mayKeepLog(g, g.state.Announced.Ref.Index),
+		LogTooLong: g.health.HasShortage() || !g.mayKeepLog(g.state.Announced.Ref.Index),
 	})
 	switch action {
 	case emptypoll.Adopt, emptypoll.Wait:

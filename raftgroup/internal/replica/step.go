@@ -138,8 +138,8 @@ func (g *Replica) handle(e *event) {
 // applied: then the groups that wait for a worker have their turn, and another step goes on.
 func (g *Replica) drainReady() {
 	g.catchingUp = false
-	for before := g.tail.bytes; g.health.MayWrite() && g.nextReady(); {
-		if g.tail.bytes-before >= maxCommittedBytes {
+	for before := g.tail.Bytes(); g.health.MayWrite() && g.nextReady(); {
+		if g.tail.Bytes()-before >= maxCommittedBytes {
 			g.catchingUp = true
 			g.schedule()
 			g.host.Network.Flush() // what the worker's steps before this one have sent has waited long enough
