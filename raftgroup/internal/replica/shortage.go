@@ -36,7 +36,7 @@ func (g *Replica) followShortage(ticked bool) {
 		g.sendDiskNotices()
 	}
 	h.Assess(g.state, g.host.LiveNodes, h.IsDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
-	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.disk.updates, g.now, g.snaps.held.Index, g.host.borrow) {
+	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.now, g.snaps.held.Index, g.fundAppends) {
 		g.statusDirty = true
 		g.disk.submitAppends(g)
 	}
@@ -46,13 +46,14 @@ func (g *Replica) followShortage(ticked bool) {
 	}
 }
 
-// updates yields the update and the size of each pending append.
-func (w *appender) updates(yield func(*wal.Update, int64) bool) {
-	for _, a := range w.appends {
-		if !yield(&a.updates[0], a.size) {
-			return
+// fundAppends reports whether all pending appends may use the reserve. The log store must have none of them.
+func (g *Replica) fundAppends() bool {
+	for _, a := range g.disk.appends {
+		if !g.health.Fund(&a.updates[0], a.size, g.now, g.snaps.held.Index, g.host.borrow) {
+			return false
 		}
 	}
+	return true
 }
 
 // withoutFull marks the nodes whose full disks stop the group, so that placement moves their votes.

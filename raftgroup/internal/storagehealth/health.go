@@ -11,7 +11,6 @@
 package storagehealth
 
 import (
-	"iter"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -174,22 +173,17 @@ func (h *State) Assess(st *grouplog.State, live func() []api.Node, hasCallers bo
 	s.hasCallers = hasCallers
 }
 
-// Resume ends a stall if the disk has space again, or the reserve takes all appends, which come with their sizes.
-// held is the index of the replica's snapshot. The log store must have none of the appends.
-func (h *State) Resume(appends iter.Seq2[*wal.Update, int64], now time.Time, held uint64, borrow Borrow) bool {
+// Resume ends a stall if the disk has space again, or the reserve takes all appends. held is the index of the
+// replica's snapshot. fundAll reports whether Fund accepts every pending append.
+func (h *State) Resume(now time.Time, held uint64, fundAll func() bool) bool {
 	s := h.shortage
+	hasReason := h.IsQuorumFull() || s.hasCallers || s.seeksSmaller(now, held)
 	switch {
 	case !h.stalled:
 		return false
 	case !s.own:
-	case !h.IsQuorumFull() && !s.hasCallers && !s.seeksSmaller(now, held), now.Before(s.retryAt):
+	case !hasReason, now.Before(s.retryAt), !fundAll():
 		return false
-	default:
-		for u, size := range appends {
-			if !h.Fund(u, size, now, held, borrow) {
-				return false
-			}
-		}
 	}
 	h.stalled = false
 	return true

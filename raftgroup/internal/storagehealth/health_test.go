@@ -2,8 +2,6 @@ package storagehealth
 
 import (
 	"errors"
-	"iter"
-	"maps"
 	"slices"
 	"testing"
 
@@ -26,10 +24,6 @@ func (r *fixedReserve) borrow(bytes int64) bool {
 	return true
 }
 
-func appendsOf(size int64) iter.Seq2[*wal.Update, int64] {
-	return maps.All(map[*wal.Update]int64{{Entries: []*raftpb.Entry{{}}}: size})
-}
-
 // liveMembers has the nodes of a state's members alive.
 func liveMembers(st *grouplog.State) func() []api.Node {
 	return func() (nodes []api.Node) {
@@ -47,6 +41,7 @@ func TestFullDiskStallsUntilThereIsSpace(t *testing.T) {
 		t.Fatal("the zero value is not healthy")
 	}
 	now, budget := fixture.T0, fixedReserve(100)
+	fund := func() bool { return h.Fund(&wal.Update{Entries: []*raftpb.Entry{{}}}, 1, now, 0, budget.borrow) }
 	if !h.Stall(1, now, false) || h.MayWrite() || h.MayProposeChanges() || h.IsIdle() || !errors.Is(h.WriteError(), wal.ErrDiskFull) {
 		t.Fatal("a refused append does not stall the replica")
 	}
@@ -56,10 +51,10 @@ func TestFullDiskStallsUntilThereIsSpace(t *testing.T) {
 	if !h.TakeNotice(now) || h.TakeNotice(now) || !h.TakeNotice(now.Add(noticeInterval)) {
 		t.Error("not one notice per interval")
 	}
-	if h.Tick(now, true) || h.Resume(appendsOf(1), now, 0, budget.borrow) || h.EndShortage() {
+	if h.Tick(now, true) || h.Resume(now, 0, fund) || h.EndShortage() {
 		t.Fatal("the stall ends without a reason")
 	}
-	if !h.Tick(now, false) || h.EndShortage() || !h.Resume(appendsOf(1), now, 0, budget.borrow) || !h.EndShortage() || !h.IsIdle() {
+	if !h.Tick(now, false) || h.EndShortage() || !h.Resume(now, 0, fund) || !h.EndShortage() || !h.IsIdle() {
 		t.Fatal("the stall does not end before the shortage, once there is space")
 	}
 	h.Stall(1, now, false)
@@ -91,8 +86,9 @@ func TestReasonsToUseTheReserve(t *testing.T) {
 			h.Tick(now, true)
 			h.Assess(st, liveMembers(st), c.callers)
 			u := &wal.Update{Entries: []*raftpb.Entry{{}}}
-			appends, want := maps.All(map[*wal.Update]int64{u: size}), c.most < 0 || size <= c.most
-			if got := h.Resume(appends, now, 5, new(fixedReserve(100)).borrow); got != want || h.MayWrite() != want || u.UseReserve != want {
+			fund := func() bool { return h.Fund(u, size, now, 5, new(fixedReserve(100)).borrow) }
+			want := c.most < 0 || size <= c.most
+			if got := h.Resume(now, 5, fund); got != want || h.MayWrite() != want || u.UseReserve != want {
 				t.Errorf("%s: an append of %d bytes is written: %t", name, size, got)
 			}
 		}
