@@ -17,7 +17,7 @@ const (
 	KindRelayed        = 7  // a raftpb.Message that another replica passes on for its sender
 	KindRemovedNotice  = 8  // nothing: the receiver was removed or contradicts the sender, and had better ask (replica/standing.go)
 	KindNoRoom         = 9  // the index behind which an append was dropped (replica/leader_backlog.go)
-	KindCommitHint     = 10 // a term and an index: what is committed once the receiver has it (replica/commithint.go)
+	KindCommitHint     = 10 // a term and an index: what is committed once the receiver has it (package commithint)
 	KindMembership     = 11 // a term and a raftpb.SnapshotMetadata: what the sender has applied (replica/confchange.go)
 
 	// From host to host, and only to nodes of feature level 1.
