@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"io"
 	"testing"
 	"time"
@@ -31,6 +32,12 @@ func TestEmptySnapshotWaitsForTheOnlyCopy(t *testing.T) {
 		"cut off": func(c countingCluster, _ *countingReader, write func()) {
 			defer c.Isolate(1)()
 			time.Sleep(20 * time.Second)
+			write()
+			time.Sleep(20 * time.Second)
+		},
+		"session expired": func(c countingCluster, _ *countingReader, write func()) {
+			defer c.Isolate(1)()
+			time.Sleep(2 * time.Minute)
 			write()
 			time.Sleep(20 * time.Second)
 		},
@@ -98,17 +105,25 @@ func TestEmptySnapshotCostsAStreamOneEntryPerSubscriber(t *testing.T) {
 	})
 }
 
-func TestEmptySnapshotNeedsNoAnswerFromAWriterThatNeverReads(t *testing.T) {
-	t.Parallel()
-	simulateCounting(t, 3, 50, func(c countingCluster) {
-		c.subscribe(0, &countingReader{stub: true})
-		writer := &countingReader{stub: true}
-		var err error
-		writer.propose, _, _, _, err = c.Node(1).SubscribeToDataStructure(countedID, writer.provide)
-		c.check(err)
-		writer.write(100, 1)
-		c.await(2*time.Minute, "a snapshot", func() bool { return c.status(0).Snapshot > 0 })
-	})
+// Such a subscriber may also be a service that starts late, so the log stays until it is long.
+func TestEmptySnapshotBoundsTheLogBesideAWriterThatCannotAnswer(t *testing.T) {
+	long.Only(t)
+	for name, failure := range map[string]error{"never reads": nil, "provider fails": errors.ErrUnsupported} {
+		t.Run(name, func(t *testing.T) {
+			simulateCounting(t, 1, 50, func(c countingCluster) {
+				reader := c.subscribe(0, &countingReader{stub: true})
+				time.Sleep(time.Second)
+				_, _, _, _, err := c.Node(0).SubscribeToDataStructure(countedID, func() ([]byte, error) { return nil, failure })
+				c.check(err)
+				reader.write(100, 1)
+				if time.Sleep(2 * time.Minute); c.status(0).Snapshot > 0 {
+					c.t.Fatal("an empty snapshot has replaced a short log")
+				}
+				reader.write(65, 1<<20)
+				c.await(10*time.Minute, "a snapshot", func() bool { return c.status(0).Snapshot > 0 })
+			})
+		})
+	}
 }
 
 func TestChannelProducerIsNotThrottled(t *testing.T) {

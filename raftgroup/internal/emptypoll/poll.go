@@ -30,14 +30,21 @@ const maxPolls = 4
 // answerTime is how long a running subscriber always has to answer a poll.
 const answerTime = 10 * time.Second
 
+// expiredGrace is how long a subscriber counts after its session has expired. It may only be cut off.
+const expiredGrace = time.Hour
+
+// How much log may wait for a silent subscriber that has no known state, and for one that is down.
+const silentLogLimit, downLogLimit = 64 << 20, 512 << 20
+
 // Tally follows the requests and answers in a group's log. The zero value has seen none.
 type Tally struct {
 	answers   map[uint64]answer // by session
 	lastPoll  uint64            // the index of the newest poll
 	polledAt  time.Time
-	polls     int  // since the last snapshot
-	passed    bool // a request was passed on since the last poll or snapshot
-	stateless bool // the last snapshot was empty by everybody's answer
+	polls     int       // since the last snapshot
+	passed    bool      // a request was passed on since the last poll or snapshot
+	stateless bool      // the last snapshot was empty by everybody's answer
+	graceEnd  time.Time // of the last expired session that may have state
 }
 
 type answer struct {
@@ -51,6 +58,13 @@ func (t *Tally) OnAnswer(session uint64, node id.Node, index uint64) {
 	a := t.answers[session]
 	a.node, a.index = node, max(a.index, index)
 	lazymap.Put(&t.answers, session, a)
+}
+
+// OnExpired records that a session has expired.
+func (t *Tally) OnExpired(session uint64, now time.Time) {
+	if !t.WasEmpty(session) {
+		t.graceEnd = now.Add(expiredGrace)
+	}
 }
 
 // OnPass records that a request was passed on.
@@ -89,18 +103,19 @@ func (t *Tally) Prune(isLive func(session uint64) bool) {
 // WasEmpty reports whether a session's last known result was empty. t may be nil.
 func (t *Tally) WasEmpty(session uint64) bool { return t != nil && t.answers[session].index > 0 }
 
-// Unanswered returns the index of the poll that a session has yet to answer, or 0. t may be nil.
-func (t *Tally) Unanswered(session uint64) uint64 {
-	if t == nil || session > t.lastPoll || t.answers[session].index >= t.lastPoll {
-		return 0
+// Answered returns the index of a session's last answer, and that of the last poll that has asked it. t may be nil.
+func (t *Tally) Answered(session uint64) (answer, poll uint64) {
+	if t == nil || session > t.lastPoll {
+		return 0, 0
 	}
-	return t.lastPoll
+	return t.answers[session].index, t.lastPoll
 }
 
 // Subscriber is a live session that could produce a snapshot.
 type Subscriber struct {
 	Session uint64 // also the index at which it opened
 	Down    bool   // gossip does not see its process
+	Full    bool   // its disk is full, so it receives no poll
 }
 
 // Facts describe an empty snapshot that its producer holds back.
@@ -109,7 +124,9 @@ type Facts struct {
 	Index      uint64
 	Superseded bool         // the log has a later request
 	Others     []Subscriber // those that are most likely to have the state first
-	LogTooLong bool         // the disk cannot wait for a snapshot much longer
+	First      bool         // the group has no snapshot yet
+	LogBytes   int64        // after the last snapshot
+	DiskShort  bool         // on this node
 }
 
 // Action is what the producer does with its empty snapshot.
@@ -136,16 +153,17 @@ func (t *Tally) Decide(f Facts) (_ Action, session uint64) {
 		if t.lastPoll == f.Index && s.Session < f.Index {
 			polled++
 		}
-		if !s.Down && !t.WasEmpty(s.Session) {
+		if !s.Down && !s.Full && !t.WasEmpty(s.Session) {
 			untried = append(untried, s.Session)
 		}
 	}
+	awaitsExpired := f.Now.Before(t.graceEnd) && f.affords(downLogLimit)
 	switch {
-	case missing == 0:
+	case missing == 0 && !awaitsExpired:
 		return Adopt, 0
 	case f.Superseded:
 		return Discard, 0
-	case polled > 0:
+	case polled > 0 || missing == 0:
 		return Wait, 0
 	case len(untried) > 0 && !t.passed:
 		return Pass, untried[t.polls%len(untried)]
@@ -153,16 +171,22 @@ func (t *Tally) Decide(f Facts) (_ Action, session uint64) {
 	return Poll, 0
 }
 
-// isExcused reports whether the snapshot needs no answer from a subscriber. One that is down may be restarting or
-// cut off, so it normally counts until its session expires. One that runs and is silent counts for however long,
-// unless it had no state at the last snapshot and the disk is at risk.
+// isExcused reports whether the snapshot needs no answer from a subscriber. One that runs and is silent counts for
+// however long, unless there is evidence that the group is a stream: a full disk can be repaired, and lost data cannot.
 func (t *Tally) isExcused(s Subscriber, f Facts) bool {
-	switch {
+	wasEmpty := t.WasEmpty(s.Session)
+	switch absent := s.Down || s.Full; {
+	case absent && t.stateless && wasEmpty:
+		return true
 	case s.Down:
-		return t.stateless || f.LogTooLong
+		return !f.affords(downLogLimit)
 	case s.Session > f.Index:
 		return t.polls >= maxPolls
 	}
+	isStream := t.stateless || f.First && wasEmpty
 	overdue := t.lastPoll == f.Index && f.Now.Sub(t.polledAt) >= answerTime
-	return t.stateless && f.LogTooLong && overdue
+	return isStream && overdue && !f.affords(silentLogLimit)
 }
+
+// affords reports whether the log may go on growing towards a limit.
+func (f Facts) affords(limit int64) bool { return !f.DiskShort && f.LogBytes < limit }

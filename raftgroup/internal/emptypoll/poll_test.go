@@ -20,6 +20,7 @@ func TestDecide(t *testing.T) {
 		answered  = func(t *Tally) { t.OnAnswer(early, id.Node{}, index) }
 		stale     = func(t *Tally) { t.OnAnswer(early, id.Node{}, index-1) }
 		stateless = func(t *Tally) { t.OnSnapshot(2, 0, true) }
+		expired   = func(t *Tally) { t.OnExpired(early, start) }
 		later     = start.Add(time.Hour)
 	)
 	type log []func(*Tally)
@@ -34,13 +35,20 @@ func TestDecide(t *testing.T) {
 		"empty at an earlier index":     {log{stale}, Facts{Others: running}, Poll},
 		"empty at this index":           {log{poll, answered}, Facts{Others: running}, Adopt},
 		"superseded":                    {log{poll}, Facts{Others: running, Superseded: true}, Discard},
-		"silent":                        {log{stale, poll}, Facts{Others: running, Now: later, LogTooLong: true}, Wait},
+		"silent":                        {log{stale, poll}, Facts{Others: running, Now: later, LogBytes: downLogLimit}, Wait},
 		"silent in a stream":            {log{stateless, poll}, Facts{Others: running, Now: later}, Wait},
-		"just asked in a long stream":   {log{stateless, poll}, Facts{Others: running, Now: start, LogTooLong: true}, Wait},
-		"silent in a long stream":       {log{stateless, poll}, Facts{Others: running, Now: later, LogTooLong: true}, Adopt},
+		"just asked in a long stream":   {log{stateless, poll}, Facts{Others: running, Now: start, LogBytes: downLogLimit}, Wait},
+		"silent in a long stream":       {log{stateless, poll}, Facts{Others: running, Now: later, LogBytes: downLogLimit}, Adopt},
 		"down":                          {log{poll}, Facts{Others: down}, Wait},
-		"down in a stream":              {log{stateless}, Facts{Others: down}, Adopt},
-		"down beside a long log":        {nil, Facts{Others: down, LogTooLong: true}, Adopt},
+		"down in a stream":              {log{stale, stateless}, Facts{Others: down}, Adopt},
+		"down, and new to a stream":     {log{stateless, poll}, Facts{Others: down}, Wait},
+		"full in a stream":              {log{stale, stateless}, Facts{Others: []Subscriber{{Session: early, Full: true}}}, Adopt},
+		"slow in a new stream":          {log{stale, poll}, Facts{Others: running, Now: later, First: true, DiskShort: true}, Adopt},
+		"never heard of":                {log{poll}, Facts{Others: running, Now: later, First: true, DiskShort: true}, Wait},
+		"just expired":                  {log{expired}, Facts{Now: start}, Wait},
+		"expired long ago":              {log{expired}, Facts{Now: later}, Adopt},
+		"expired without state":         {log{stale, expired}, Facts{Now: start}, Adopt},
+		"down beside a long log":        {nil, Facts{Others: down, LogBytes: downLogLimit}, Adopt},
 		"opened after the poll":         {log{poll}, Facts{Others: newcomer}, Pass},
 		"subscribers keep on appearing": {slices.Repeat(log{poll}, maxPolls), Facts{Others: newcomer}, Adopt},
 	} {

@@ -74,6 +74,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 		if o.OK && o.Kind == grouplog.KindSessionExpire {
 			g.store.laggards.remote.OnExpired(o.Index, g.now)
+			g.emptyTally().OnExpired(o.Session, g.now)
 		}
 	case grouplog.KindSnapshotRequest:
 		g.optional.required = g.optional.required || o.Required

@@ -12,6 +12,9 @@ import (
 
 // This file connects a replica to package emptypoll, which has the rules for empty snapshots.
 
+// emptyWaitSpace is the free space below which a disk is too short to wait for subscribers that are down.
+const emptyWaitSpace = 64 << 20
+
 // emptyTally returns the group's tally. Most groups never need one.
 func (g *Replica) emptyTally() *emptypoll.Tally {
 	if g.store.empties == nil {
@@ -57,7 +60,9 @@ func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
 		Index:      k.made.Index,
 		Superseded: request == nil || request.Index != k.made.Index,
 		Others:     g.subscribersBeside(k.made.Maker),
-		LogTooLong: g.health.HasShortage() || !g.mayKeepLog(g.state.Announced.Ref.Index),
+		First:      g.state.Announced.Ref.Index == 0,
+		LogBytes:   g.state.StoredBytes() - g.state.Announced.Ref.Size,
+		DiskShort:  g.host.DiskFull.Load() || !g.host.Snapshots.HasRoom(emptyWaitSpace),
 	})
 	switch action {
 	case emptypoll.Adopt, emptypoll.Wait:
@@ -88,20 +93,23 @@ func (g *Replica) subscribersBeside(producer uint64) (others []emptypoll.Subscri
 		if s.ID == g.state.Announced.Ref.Maker {
 			place = 0
 		}
-		others = slices.Insert(others, place, emptypoll.Subscriber{Session: s.ID, Down: isMissing(s, nodes)})
+		others = slices.Insert(others, place, emptypoll.Subscriber{Session: s.ID, Down: isMissing(s, nodes), Full: g.health.GoesOnWithout(g.state, s.Node)})
 	}
 	return others
 }
 
 // answerPoll proposes that the subscription has no state, until the log has that answer.
 func (s *Session) answerPoll(g *Replica) {
-	poll := g.store.empties.Unanswered(s.prop.Session)
-	if poll <= g.state.Announced.Ref.Index || s.prop.Session == 0 {
-		s.answering = retry.Backoff{}
-		return
+	answered, poll := g.store.empties.Answered(s.prop.Session)
+	index := s.port.EmptyAt()
+	if index == 0 && poll != 0 && s.port.CannotAnswer() {
+		index = s.prop.Session // no poll has this index, so the answer is only evidence
 	}
-	if s.port.WasEmptyAt(poll) && s.answering.Take(g.now, openRetry) {
-		answer := &grouppb.EmptyAnswer{Session: s.prop.Session, Index: poll}
+	isOpen := poll > g.state.Announced.Ref.Index && s.prop.Session != 0
+	if !isOpen || index <= answered {
+		s.answering = retry.Backoff{}
+	} else if s.answering.Take(g.now, openRetry) {
+		answer := &grouppb.EmptyAnswer{Session: s.prop.Session, Index: index}
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Empty: answer})
 	}
 }

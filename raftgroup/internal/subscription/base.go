@@ -140,6 +140,7 @@ func (dl *delivery) callProvider() (data []byte, err error) {
 		return nil, fmt.Errorf("%w: %w", api.ErrProvider, err)
 	}
 	dl.obstacles.provider.Store(nil)
+	dl.evidence.provided.Store(true)
 	if data == nil {
 		data = []byte{}
 	}

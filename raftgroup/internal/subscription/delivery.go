@@ -129,6 +129,9 @@ func (d *deliverer) advance() step {
 	case grouplog.DeliverBase:
 		return d.beginRendezvous(&rendezvous{bytes: e.Base, state: d.cursor.State})
 	case grouplog.DeliverMake:
+		if e.ForOthers && dl.obstacles.provider.Load() != nil {
+			return 0 // another failure would make the consumer reload; the leader's own requests try it again
+		}
 		at, err := d.cursor.State.Clone()
 		if err != nil {
 			dl.report(err)

@@ -11,6 +11,7 @@ var ErrNoState = errors.New("the snapshot is empty")
 
 // stateEvidence is what a subscriber's snapshots have shown. See package emptypoll.
 type stateEvidence struct {
+	provided  atomic.Bool   // its provider has succeeded
 	keepsCopy atomic.Bool   // it has shown bytes or a size after changes, so an empty result is its true state
 	emptyAt   atomic.Uint64 // the last request for which it returned nothing before that
 }
@@ -51,9 +52,13 @@ func (w *watchedWriter) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// WasEmptyAt reports whether the subscriber had no state at a poll.
-func (p Port) WasEmptyAt(poll uint64) bool {
-	return p.s.evidence.emptyAt.Load() == poll || p.s.delivery.neverReads()
+// EmptyAt returns the index of the last poll at which the subscriber had no state, or 0.
+func (p Port) EmptyAt() uint64 { return p.s.evidence.emptyAt.Load() }
+
+// CannotAnswer reports whether the subscriber looks like a writer that never produces a snapshot.
+func (p Port) CannotAnswer() bool {
+	neverProvides := p.s.obstacles.provider.Load() != nil && !p.s.evidence.provided.Load()
+	return neverProvides || p.s.delivery.neverReads()
 }
 
 // neverReads reports whether a consumer began without state and has stalled before its first receive.
