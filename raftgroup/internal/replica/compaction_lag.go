@@ -31,7 +31,7 @@ func (l *laggards) keep(g *Replica, index uint64) uint64 {
 		return index
 	}
 	kept := index
-	if horizon, err := log.TailStart(g.localID, g.state.Index, retention.LagBytes); err == nil && horizon < index {
+	if horizon, err := g.lagHorizon(log); err == nil && horizon < index {
 		readers, until := l.readers(g, horizon)
 		kept = readers.Keep(index, func(from, limit uint64) bool {
 			return g.keepLongLog() && g.host.lagBudget.Reserve(g.localID, logBetween(log, g.localID, from, index), limit)
@@ -42,6 +42,11 @@ func (l *laggards) keep(g *Replica, index uint64) uint64 {
 		l.release(g)
 	}
 	return kept
+}
+
+// lagHorizon returns the oldest position at which a reader is only a little behind.
+func (g *Replica) lagHorizon(log spaceLog) (uint64, error) {
+	return retention.Horizon(g.state.Index, func(bytes uint64) (uint64, error) { return log.TailStart(g.localID, g.state.Index, bytes) })
 }
 
 func (l *laggards) release(g *Replica) {
@@ -82,9 +87,9 @@ func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, u
 	return readers, until
 }
 
-// logBetween returns the size of the entries after from and up to last, rounded up. It is at most LagBytes.
+// logBetween returns the size of the entries after from and up to last, rounded up. It is at most MaxLagBytes.
 func logBetween(log spaceLog, group, from, last uint64) uint64 {
-	return lagUnit * uint64(sort.Search(retention.LagBytes/lagUnit, func(units int) bool {
+	return lagUnit * uint64(sort.Search(retention.MaxLagBytes/lagUnit, func(units int) bool {
 		start, err := log.TailStart(group, last, uint64(units)*lagUnit)
 		return err == nil && start <= from
 	}))

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 )
 
 // When a lagging follower answers, Raft reads that follower's whole window from the log, up to
@@ -87,14 +87,23 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	if !ok || !listed || g.leader.canRelayFrom(g, member, sent) {
 		return false
 	}
-	exceeds := func(last, bytes uint64) bool {
-		start, err := log.TailStart(g.localID, last, bytes)
-		return err == nil && sent < start
-	}
-	if !exceeds(held.Index, uint64(held.Size)) {
+	if start, err := log.TailStart(g.localID, held.Index, uint64(held.Size)); err != nil || sent >= start {
 		return false
 	}
-	return g.hasOnlyNewSubscribers(g.state.Members[id.Replica(member)]) || exceeds(g.state.Index, retention.LagBytes)
+	if g.host.Files.WriteTime(held.Size) > g.election() && !g.commitsWithout(member) {
+		return false // writes would wait for SnapshotBandwidth, which does not limit the log
+	}
+	horizon, err := g.lagHorizon(log)
+	return err == nil && sent < horizon || g.hasOnlyNewSubscribers(g.state.Members[id.Replica(member)])
+}
+
+// commitsWithout reports whether the other voters that are well and past the snapshot are a majority.
+func (g *Replica) commitsWithout(member uint64) bool {
+	matches := g.rn.matches()
+	return majority.Among(g.state.Conf.GetVoters(), func(voter uint64) bool {
+		r := id.Replica(voter)
+		return voter != member && matches[r] >= g.snaps.held.Index && !g.leader.rebalancer.IsUnwell(r)
+	})
 }
 
 // sentBefore returns the index after which Raft would go on sending when it gets an answer. Anything from limit on

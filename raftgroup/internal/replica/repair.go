@@ -428,7 +428,7 @@ func (h *Runtime) fetchRangeFrom(node id.Node, key *id.Group, first, end, term u
 			return nil, fmt.Errorf("group %s: entry %d is not there", *key, next)
 		}
 		for _, e := range entries {
-			bytes, term = bytes+len(e.GetData()), e.GetTerm()
+			bytes, term = bytes+int(retention.Weight(uint64(len(e.GetData())))), e.GetTerm()
 		}
 		if bytes > maxBackfill {
 			return nil, fmt.Errorf("group %s: entries %d to %d: %w", *key, first, end, errLargeGap)

@@ -13,6 +13,10 @@ const (
 	// LagBytes is how far a reader may be behind the end of the log and still get every entry: 4 MiB of changes,
 	// and half as much again for their headers.
 	LagBytes = 6 << 20
+	// MaxLagBytes replaces LagBytes where entries are so small that they are mostly headers.
+	MaxLagBytes = 6 * LagBytes
+	// entryHeader is a little more than an entry takes beyond its changes.
+	entryHeader = 80
 	// NodeLagBytes bounds what all replicas of a node keep for such readers.
 	NodeLagBytes = 256 << 20
 	// ExpiredGrace is how long log stays for a subscriber whose session has expired. It may only be cut off.
@@ -20,6 +24,26 @@ const (
 	// Nobody is the position of a reader that does not exist.
 	Nobody = math.MaxUint64
 )
+
+// Weight returns how much of LagBytes an entry of a size uses. Half of the changes' size is allowed for headers there,
+// and the rest of a header is free.
+func Weight(size uint64) uint64 {
+	changes := size - min(size, entryHeader)
+	return max(min(size, changes*3/2), size/(MaxLagBytes/LagBytes), 1)
+}
+
+// Horizon returns the oldest position that is within LagBytes of the entry last. tailStart returns the index after
+// which the log up to last has at most so many bytes.
+func Horizon(last uint64, tailStart func(bytes uint64) (uint64, error)) (uint64, error) {
+	start, err := tailStart(LagBytes)
+	if err != nil || start >= last {
+		return start, err
+	}
+	if mean := LagBytes / (last - start); Weight(mean) < mean {
+		return tailStart(min(LagBytes*mean/Weight(mean), MaxLagBytes))
+	}
+	return start, nil
+}
 
 // Lag describes the readers of a log that may be a little behind. A position is the last index that a reader has.
 type Lag struct {

@@ -59,3 +59,13 @@ func TestExpiredSubscriberCountsForAWhile(t *testing.T) {
 		}
 	}
 }
+
+func TestHorizonCoversFourMiBOfChanges(t *testing.T) {
+	const last, header = 10_000_000, 64
+	for _, size := range []uint64{16, 64, 100, 200, 4 << 10, 1 << 20} {
+		horizon, err := Horizon(last, func(bytes uint64) (uint64, error) { return last - bytes/(size+header), nil })
+		if kept := (last - horizon) * size; err != nil || kept < 4<<20 || kept > 8<<20 {
+			t.Errorf("%d bytes stay of changes of %d bytes: %v", kept, size, err)
+		}
+	}
+}
