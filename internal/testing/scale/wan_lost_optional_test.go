@@ -2,6 +2,7 @@ package scale
 
 import (
 	"context"
+	"io"
 	"slices"
 	"testing"
 	"time"
@@ -133,5 +134,54 @@ func TestNeighborOfADeadProducerLosesItsFile(t *testing.T) {
 		s := w.writeUntilSkipped(openMap, true)
 		w.Crash(home)
 		s.checkRepair(near)
+	})
+}
+
+func (s skipping) backUp(node int) {
+	s.t.Helper()
+	_, err := copycat.Backup(s.t.Context(), s.Node(node), io.Discard, copycat.BackupOptions{})
+	check(s.t, err)
+}
+
+func TestBackupGoesOnWithoutTheSoleHolder(t *testing.T) {
+	simulateSkipping(t, 1, false, func(s skipping) {
+		s.Wipe(home)
+		s.backUp(far)
+		if time.Sleep(3 * time.Minute); s.reports(far, string(copycat.ConditionSnapshotNotFetched)) {
+			s.t.Error("the node still misses a snapshot that it does not need")
+		}
+	})
+}
+
+// A backup has made the far site drop its log for an optional snapshot, which the producer has replaced since.
+func TestSpareOfAnOlderOptionalSnapshot(t *testing.T) {
+	simulateSkipping(t, 1, true, func(s skipping) {
+		s.backUp(far)
+		s.write(s.tables, overwriting, overwriting.slots)
+		time.Sleep(20 * time.Second)
+		if taken := s.status(far).Snapshot; taken <= s.status(near).Snapshot || taken >= s.status(home).Snapshot {
+			s.t.Fatal("the three sites do not have three snapshots")
+		}
+		s.Wipe(home)
+		s.await(3*time.Minute, "a spare", func() bool { return s.status(near).Snapshot == s.status(far).Snapshot })
+		s.checkRepair(far)
+	})
+}
+
+func TestNeededVoterDoesNotWaitForAPacedSnapshot(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 1, continent, func(_ int, cfg *copycat.Config) { cfg.SnapshotBandwidth = 256 << 10 }, func(w wan) {
+		tables := w.open(home, 1, openMap)
+		check(w.t, tables[0].(mapTable).SetHistory(w.t.Context(), 1, 1))
+		time.Sleep(5 * time.Second)
+		w.Stop(far)
+		w.write(tables, overwriting, 3*overwriting.slots)
+		w.await(time.Minute, "a skipped snapshot", func() bool { return w.status(home).Snapshot > w.status(near).Snapshot })
+		w.Stop(near)
+		time.Sleep(10 * time.Second)
+		check(w.t, w.Start(far))
+		if w.write(tables, small(time.Second), 1); w.status(far).Snapshot > 0 {
+			w.t.Error("the write has waited for a snapshot")
+		}
 	})
 }

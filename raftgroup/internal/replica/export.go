@@ -31,7 +31,7 @@ type Export struct {
 const (
 	// skippedWait bounds an export's wait for a skipped snapshot, because its reader gives up on a silent stream.
 	skippedWait = 30 * time.Second
-	// skippedStall ends that wait if nothing arrives.
+	// skippedStall ends that wait if nothing arrives, beyond the time for which a MiB is paced.
 	skippedStall = 2 * time.Second
 )
 
@@ -47,7 +47,7 @@ func (g *Replica) TakeSkippedSnapshot(ctx context.Context) {
 		if now := h.Files.Received(); now != received {
 			received, progressedAt = now, h.Clock.Now()
 		}
-		return g.Snapshot().Index >= index || h.Clock.Now().Sub(progressedAt) >= skippedStall
+		return g.Snapshot().Index >= index || h.Clock.Now().Sub(progressedAt) >= skippedStall+h.Files.WriteTime(1<<20)
 	})
 }
 
@@ -61,13 +61,14 @@ func (takeSkipped) serve(g *Replica, reply func(uint64, error)) {
 	}
 	hasHolder := slices.ContainsFunc(hostenv.NodesOf(g.state.Members), func(node id.Node) bool {
 		n, live := g.host.LiveNode(node)
-		return live && n.DataCenter == g.optional.mark.DataCenter && !g.host.Refusals.Refuses(node)
+		gone := g.host.Refusals.Refuses(node) || g.host.Silence.Suspects(node)
+		return live && !gone && n.DataCenter == g.optional.mark.DataCenter
 	})
-	if !hasHolder {
+	if !hasHolder || g.host.Files.WriteTime(g.state.Announced.Ref.Size) > skippedWait {
 		reply(0, nil)
 		return
 	}
-	g.optional.takeNewest(g)
+	g.optional.tryNewest(g)
 	reply(g.state.Announced.Ref.Index, nil)
 }
 

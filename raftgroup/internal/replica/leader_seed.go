@@ -85,11 +85,14 @@ func (g *Replica) hasMemberBeside(node id.Node) bool {
 	return false
 }
 
-// awaitsSeed reports whether a joiner waits for a fresh snapshot, and requests that. Otherwise this leader would send
-// a log of several times the state across the WAN, as when the last producer's machine is replaced.
+// awaitsSeed reports whether a joiner waits for a fresh snapshot, and requests that. It does if it replaces the last
+// producer's machine, because this leader would send it a log of several times the state across the WAN.
 func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	newest, waited := g.state.Announced.Ref, g.now.Sub(d.admission.seedAskedAt)
-	if g.snaps.held.Index >= newest.Index || g.hasMemberBeside(node) {
+	if g.snaps.held.Index >= newest.Index || !g.optional.isNewestOptional() {
+		return false
+	}
+	if g.relaySites()[node] != g.optional.mark.DataCenter || g.hasMemberBeside(node) {
 		return false
 	}
 	if waited < seedPause {

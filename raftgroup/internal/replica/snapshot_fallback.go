@@ -67,9 +67,9 @@ func (c *spareCheck) tick(g *Replica) {
 		remote = local
 	}
 	*c = spareCheck{of: facts}
-	key, newest := g.key, g.state.Announced.Ref
+	key, held := g.key, g.snaps.held
 	g.host.Jobs.Inquiries.AddAlone(spareJob{g, facts}, func() {
-		if !g.host.ensureSpare(key, remote, first-1, newest) {
+		if !g.host.ensureSpare(key, remote, first-1, held) {
 			g.Post(spareMissing{})
 		}
 	})
@@ -81,8 +81,8 @@ type spareJob struct {
 	facts spareFacts
 }
 
-// ensureSpare reports whether one of some nodes holds a snapshot at or after an index, or now fetches the newest.
-func (h *Runtime) ensureSpare(key id.Group, nodes []id.Node, index uint64, newest snapshot.Ref) bool {
+// ensureSpare reports whether one of some nodes holds a snapshot at or after an index, or now fetches held.
+func (h *Runtime) ensureSpare(key id.Group, nodes []id.Node, index uint64, held snapshot.Ref) bool {
 	var reached []id.Node
 	for _, node := range nodes {
 		resp, err := h.askEntries(h.Ctx, h.CallTimeout, node, &key, 0)
@@ -96,7 +96,7 @@ func (h *Runtime) ensureSpare(key id.Group, nodes []id.Node, index uint64, newes
 	}
 	return slices.ContainsFunc(reached, func(node id.Node) bool {
 		var resp grouppb.PrefetchResponse
-		return h.Ask(h.Ctx, node, wire.MethodPrefetch, snapfiles.FetchRequest(key, newest), &resp) == nil && resp.Pending
+		return h.Ask(h.Ctx, node, wire.MethodPrefetch, snapfiles.FetchRequest(key, held), &resp) == nil && resp.Pending
 	})
 }
 

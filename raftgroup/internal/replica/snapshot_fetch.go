@@ -75,6 +75,11 @@ func (p prefetch) serve(g *Replica, reply func(bool, error)) {
 	if p.ref == g.state.Announced.Ref && p.ref.Index > k.held.Index {
 		g.optional.takeNewest(g)
 	}
+	skippedEarlier := p.ref.Index > k.held.Index && p.ref.Index < g.state.Announced.Ref.Index
+	if skippedEarlier && g.optional.isNewestOptional() && k.wanted.Index == 0 { // as a spare
+		g.wakeLeader()
+		k.onAnnounced(g, p.ref, id.Node{})
+	}
 	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index && p.ref.Index <= g.lastIndex
 	reply(notAnnouncedYet || g.files.IsPinned(p.ref), nil)
 }

@@ -33,6 +33,7 @@ const (
 	announcedShared announcedKind = iota // the replica takes it and compacts its log
 	announcedLocal                       // optional, and made in this data center
 	announcedRemote                      // optional, and made in another one
+	announcedTried                       // the same, but the replica takes it if it finds a holder
 )
 
 // optionalSnapshots follows the announcements in the log. A replica that starts replays at least that of its own snapshot.
@@ -113,6 +114,9 @@ func (o *optionalSnapshots) trySkip(g *Replica) bool {
 		return false
 	}
 	// The only holder in this data center may have been replaced, or have lost the file.
+	if o.newest == announcedTried && k.foundNoHolder(newest.Ref) {
+		o.newest = announcedRemote
+	}
 	return (o.newest == announcedRemote || k.foundNoHolder(newest.Ref)) && g.keepLongLog()
 }
 
@@ -166,6 +170,14 @@ func (o *optionalSnapshots) requestShared(g *Replica) {
 	}
 	if producer, ok := g.leader.maker(g, g.host.LiveNodes(), makerTurn{}); ok {
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: true})
+	}
+}
+
+// tryNewest is takeNewest for a replica that can do without a snapshot that it has skipped.
+func (o *optionalSnapshots) tryNewest(g *Replica) {
+	skipped := o.newest == announcedRemote
+	if o.takeNewest(g); skipped {
+		o.newest = announcedTried
 	}
 }
 
