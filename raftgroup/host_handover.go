@@ -40,10 +40,12 @@ func (h *Host) HandOver() {
 		h.env.SendNode(node, wire.KindPing, &grouppb.NodePing{Stopping: true})
 	}
 	h.env.Network.Flush()
-	// Nodes that stop at the same moment hear of one another before any of them transfers a group,
-	// and the nodes that are alive answer.
-	if len(led) == 0 || h.env.Sleep(ctx, min(farthest, handOverLimit/3)+handOverPoll) != nil {
+	// Nodes that stop at the same moment hear of one another before any of them transfers a group.
+	if len(led) == 0 || h.env.Sleep(ctx, farthest/2+handOverPoll) != nil {
 		return
+	}
+	if !h.hasNearSuccessor(led[0]) { // the best of the distant voters may be the last to answer
+		_ = h.env.Sleep(ctx, min(farthest/2, handOverLimit/6)) // the loop checks ctx
 	}
 	transferred := false
 	for len(led) > 0 && ctx.Err() == nil {
@@ -58,6 +60,16 @@ func (h *Host) HandOver() {
 	if transferred {
 		_ = h.env.Sleep(ctx, followRoundTrips*farthest) // or until the limit
 	}
+}
+
+// hasNearSuccessor reports whether a voter that is not distant has answered since this node began to stop.
+func (h *Host) hasNearSuccessor(g *replica.Replica) bool {
+	for _, node := range g.SharedStatus().Voters {
+		if h.env.HasAnswered(node) && !h.rt.Silence.IsDistant(node) {
+			return true
+		}
+	}
+	return false
 }
 
 // surveyForHandOver returns the groups with a distant voter that this node leads or campaigns for, those in use first.

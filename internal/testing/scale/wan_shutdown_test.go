@@ -158,8 +158,8 @@ func TestShutdownBesideAnotherFailure(t *testing.T) {
 	}
 	for name, event := range map[string]func(wan){
 		"the neighbor has just died":         func(w wan) { w.Crash(neighbor); w.Stop(home) },
-		"the neighbor stops as a follower":   stopAfter(50 * time.Millisecond),
-		"the neighbor stops as a candidate":  stopAfter(100 * time.Millisecond),
+		"the neighbor stops as a follower":   stopAfter(20 * time.Millisecond),
+		"the neighbor stops as a candidate":  stopAfter(70 * time.Millisecond),
 		"the neighbor stops as a new leader": stopAfter(200 * time.Millisecond),
 	} {
 		t.Run(name, func(t *testing.T) {
