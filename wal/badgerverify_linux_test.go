@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -117,4 +119,30 @@ func TestColdStoreIsReadWhileItIsVerified(t *testing.T) {
 	if cause := r.log.Faults().Cold; steps < 2 || cause != nil {
 		t.Errorf("%d steps, fault: %v", steps, cause)
 	}
+}
+
+func TestSegmentsAreFreedBesideABadSector(t *testing.T) {
+	t.Parallel()
+	r, _, open := badgerLog(t)
+	spoilSector(t, r.coldTables()[0], 1)
+	r.opts.SegmentSize = 256 << 10
+	open()
+	idle, busy := r.group(), r.group()
+	write := func(u Update) {
+		if err := r.try(u); err != nil {
+			t.Fatal(err)
+		}
+		for more := true; more; {
+			more, _ = r.log.Reclaim() // Faults has the error
+		}
+	}
+	write(Update{Group: idle, Entries: entries(idle, 1, 100, 1, 1000), HardState: hard(1, 0, 100)})
+	for i := uint64(1); i <= 200; i++ {
+		write(Update{Group: busy, Entries: []*raftpb.Entry{entry(busy, i, 1, 64<<10)}, HardState: hard(1, 0, i)})
+		write(Update{Group: busy, Compact: &Mark{Index: i, Term: 1}})
+	}
+	if n := len(r.log.Segments()); n > 20 {
+		t.Errorf("%d segments", n)
+	}
+	r.check(idle, 1, 100, 1, 1000)
 }

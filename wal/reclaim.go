@@ -168,7 +168,8 @@ func (r *reclaimer) due(victim *segment, calm bool) (due, hot, pressing bool) {
 			uncommitted += int64(g.places[i].size)
 		}
 	}
-	clean := (calm || low) && r.worthCleaningLocked(allStates, low) && r.hasRoomLocked(victim.liveBytes+allStates)
+	mayClean := calm || low || r.cold.failed.Load() != nil // without a cold store, an idle group would pin all segments
+	clean := mayClean && r.worthCleaningLocked(allStates, low) && r.hasRoomLocked(victim.liveBytes+allStates)
 	hot = clean || r.mostlyFree(victim)
 	bound := r.space.hotBytes()
 	if entries > roomyEntries {
