@@ -89,16 +89,13 @@ func (g *Replica) hasMemberBeside(node id.Node) bool {
 // producer's machine, because this leader would send it a log of several times the state across the WAN.
 func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	newest, waited := g.state.Announced.Ref, g.now.Sub(d.admission.seedAskedAt)
-	if g.snaps.held.Index >= newest.Index || !g.optional.isNewestOptional() {
-		return false
-	}
-	if g.relaySites()[node] != g.optional.mark.DataCenter || g.hasMemberBeside(node) {
+	if g.snaps.held.Index >= newest.Index || g.hasMemberBeside(node) {
 		return false
 	}
 	if waited < seedPause {
 		return waited < seedWait+2*g.host.Files.WriteTime(newest.Size)
 	}
-	if g.optional.skippedBytes(g.state) < newest.Size/2 {
+	if g.optional.skippedBytes(g.state) <= newest.Size/2 || g.relaySites()[node] != g.optional.mark.GetDataCenter() {
 		return false
 	}
 	isNeighbor := g.neighborsOf(node)
