@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
@@ -112,6 +113,7 @@ func (h *Host) heldByFirstRelease(group id.Group) bool {
 
 func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*Export, error) {
 	req := &grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}
+	req.Smallest = exportsize.IsMinimized(ctx)
 	in, err := h.env.Network.Fetch(ctx, node, grouplog.Marshal(req, []byte(exportPrefix)...))
 	if err != nil {
 		return nil, unreachedError{err}
@@ -169,7 +171,9 @@ func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.E
 	if !ok || g.Key().Incarnation.Recovery < req.Recovery {
 		return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
 	}
-	g.TakeSkippedSnapshot(ctx)
+	if req.Smallest {
+		g.TakeSkippedSnapshot(ctx)
+	}
 	ctx, cancel := h.env.Tasks.Within(ctx, h.env.CallTimeout)
 	defer cancel()
 	x, err := g.OpenExport(ctx)

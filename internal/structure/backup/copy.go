@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -231,7 +232,7 @@ func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, 
 // stream starts over with another replica if the stream breaks.
 func (b *copier) stream(ctx context.Context, r catalog.Record) (*shardset.Group, error) {
 	for broken := []id.Node(nil); ; {
-		x, err := b.node.Groups.Export(ctx, r, broken)
+		x, err := b.node.Groups.Export(exportsize.Minimize(ctx), r, broken)
 		if err != nil {
 			return nil, err
 		}
