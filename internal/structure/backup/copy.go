@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/sys/exportsize"
@@ -233,6 +234,9 @@ func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, 
 func (b *copier) stream(ctx context.Context, r catalog.Record) (*shardset.Group, error) {
 	for broken := []id.Node(nil); ; {
 		x, err := b.node.Groups.Export(exportsize.Minimize(ctx), r, broken)
+		if errors.Is(err, fault.ErrNoQuorum) && !errors.Is(err, raftgroup.ErrNotLeader) { // the time may have gone to a skipped snapshot
+			x, err = b.node.Groups.Export(ctx, r, broken)
+		}
 		if err != nil {
 			return nil, err
 		}

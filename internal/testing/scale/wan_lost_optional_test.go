@@ -185,3 +185,12 @@ func TestNeededVoterDoesNotWaitForAPacedSnapshot(t *testing.T) {
 		}
 	})
 }
+
+func TestBackupGoesOnWithoutASlowSnapshot(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 1, continent, func(_ int, cfg *copycat.Config) { cfg.SnapshotBandwidth = 256 << 10 }, func(w wan) {
+		w.writeUntilSkipped(openMap, false)
+		_, err := copycat.Backup(w.t.Context(), w.Node(far), io.Discard, copycat.BackupOptions{QuorumTimeout: 2 * time.Second})
+		check(w.t, err)
+	})
+}
