@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// testSnapshotEntries is the SnapshotEntries up to which no log stays for other nodes. Tests set so low a value
+	// testSnapshotEntries is the SnapshotEntries up to which no extra log stays. Tests set so low a value
 	// to see snapshots loaded.
 	testSnapshotEntries = 100
 	// lagUnit is how exactly the log for lagging readers is measured.
@@ -57,13 +57,13 @@ func (l *laggards) release(g *Replica) {
 // readers returns the readers of the log, and when time alone changes them.
 func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, until time.Time) {
 	readers = retention.Lag{Horizon: horizon, Unknown: retention.Nobody}
+	if g.state.Options.SnapshotEntries <= testSnapshotEntries {
+		return readers, until
+	}
 	for _, s := range g.sessions.subs {
 		if s.started && !s.IsProxy() {
 			readers.Known = append(readers.Known, s.port.Delivered())
 		}
-	}
-	if g.state.Options.SnapshotEntries <= testSnapshotEntries {
-		return readers, until
 	}
 	matches := map[id.Node]uint64{g.host.Node: g.state.Index}
 	if g.isLeader() {

@@ -21,6 +21,7 @@
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
 //   - cadence: election timeouts, pauses and omitted heartbeats. slowclock.go feeds it.
 //   - retention: how much log stays. compaction*.go find its readers.
+//   - emptypoll: whether an empty snapshot is adopted. snapshot_empty.go feeds it.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
