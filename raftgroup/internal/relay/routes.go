@@ -112,6 +112,9 @@ func (r *Routes) Tick(st *grouplog.State, self id.Node, centers map[id.Node]stri
 	*r = found
 }
 
+// IsEmpty reports whether no learner has a relay.
+func (r *Routes) IsEmpty() bool { return len(r.to) == 0 }
+
 // Via returns a learner's relay, or 0, and whether a recent gap has paused its use.
 func (r *Routes) Via(learner uint64, now time.Time) (via id.Replica, paused bool) {
 	x := r.to[id.Replica(learner)]

@@ -293,7 +293,10 @@ func (q *quietness) trim(g *Replica) {
 	g.senders = nil // all members are known from the log by now
 	g.sessions.forgetAbandonedOpens()
 	g.beats.Trim()
-	g.prompts, g.hints = nil, commithint.Leader{}
+	g.prompts = nil
+	if g.leader.routes.IsEmpty() { // else a learner's next proposal needs a hint to its relay, before any tick
+		g.hints = commithint.Leader{}
+	}
 	g.state.Members = g.host.members.Share(g.state.Members)
 	if g.disk.isIdle() {
 		g.disk.appends = nil

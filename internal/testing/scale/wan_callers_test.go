@@ -1,0 +1,77 @@
+package scale
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+)
+
+// equidistant has 100 ms between any two sites.
+var equidistant = roundTrips{100 * time.Millisecond, 100 * time.Millisecond, 100 * time.Millisecond}
+
+// callCosts is the part of the table of WAN cost that prices single calls, and the time between them.
+var callCosts = []struct {
+	name    string
+	perSite int
+	rtt     roundTrips
+	measure func(wan) float64
+	limit   float64
+}{
+	{"ms for a rare put beside a voter", 2, equidistant, rarePutBesideAVoter, 105},
+}
+
+func TestWANCostOfCalls(t *testing.T) {
+	long.Only(t)
+	for _, c := range callCosts {
+		t.Run(c.name, func(t *testing.T) {
+			simulateWAN(t, c.perSite, c.rtt, nil, func(w wan) {
+				got := c.measure(w)
+				if w.t.Logf("%.1f, with a limit of %.1f", got, c.limit); got > c.limit {
+					w.t.Fail()
+				}
+			})
+		})
+	}
+}
+
+// caller uses one key of a map.
+type caller struct {
+	mapTable
+	t *testing.T
+}
+
+// callerOn opens the map on a node, and writes the key. The first node to do so leads the map.
+func (w wan) callerOn(node int) caller {
+	c := caller{w.open(node, 1, openMap)[0].(mapTable), w.t}
+	c.write()
+	return c
+}
+
+func (c caller) write() {
+	if err := c.put(c.t.Context(), 0, noise(100)); err != nil {
+		c.t.Error(err)
+	}
+}
+
+// paced makes a call after each pause, and does not wait for the previous one.
+func paced(calls int, pause time.Duration, call func()) latencies {
+	took := make(latencies, calls)
+	var running sync.WaitGroup
+	for i := range took {
+		time.Sleep(pause)
+		running.Go(func() { took[i] = timed(call) })
+	}
+	running.Wait()
+	slices.Sort(took)
+	return took
+}
+
+func millis(d time.Duration) float64 { return d.Seconds() * 1000 }
+
+func rarePutBesideAVoter(w wan) float64 {
+	w.callerOn(home)
+	return millis(paced(5, 8*time.Second, w.callerOn(near+sites).write).percentile(100))
+}
