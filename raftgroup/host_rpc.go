@@ -57,7 +57,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveLives(request)
 	case wire.MethodRead:
 		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
-			point, err := replica.Ask(ctx, g, replica.Read{Question: req})
+			point, err := g.ServeRead(ctx, from, req)
 			return &grouppb.ReadResponse{Index: point.Index, Time: point.Time}, err
 		})
 	case wire.MethodHealth:

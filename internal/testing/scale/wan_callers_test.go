@@ -21,6 +21,7 @@ var callCosts = []struct {
 	limit   float64
 }{
 	{"ms for a rare put beside a voter", 2, equidistant, rarePutBesideAVoter, 105},
+	{"ms for a get beside a voter", 2, equidistant, getBesideAVoter, 105},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -74,4 +75,31 @@ func millis(d time.Duration) float64 { return d.Seconds() * 1000 }
 func rarePutBesideAVoter(w wan) float64 {
 	w.callerOn(home)
 	return millis(paced(5, 8*time.Second, w.callerOn(near+sites).write).percentile(100))
+}
+
+func (c caller) read() {
+	if _, err := c.Get(c.t.Context(), "0"); err != nil {
+		c.t.Error(err)
+	}
+}
+
+func getBesideAVoter(w wan) float64 {
+	w.callerOn(home)
+	return millis(paced(5, 2*time.Second, w.callerOn(near+sites).read).percentile(50))
+}
+
+func TestLostNeighborDelaysOneGet(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 2, equidistant, nil, func(w wan) {
+		w.callerOn(home)
+		pod := w.callerOn(near + sites)
+		paced(5, time.Second, pod.read)
+		heal := w.Isolate(near)
+		took := paced(30, 700*time.Millisecond, pod.read)
+		if longest, second := took[29], took[28]; longest > time.Second || second > 205*time.Millisecond {
+			w.t.Errorf("the slowest gets took %v and %v", longest, second)
+		}
+		heal()
+		w.await(30*time.Second, "gets through the neighbor", func() bool { return timed(pod.read) < 105*time.Millisecond })
+	})
 }

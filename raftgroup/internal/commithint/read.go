@@ -21,6 +21,11 @@ func ConfirmsRead(st raft.BasicStatus, conf *raftpb.ConfState, appliedTerm, aske
 	}
 	voters := conf.GetVoters()
 	twoVoters := asker != st.ID && slices.Contains(voters, asker) && slices.Contains(voters, st.ID)
-	twoSuffice := len(voters) <= 3 && !grouplog.IsJoint(conf)
-	return twoVoters && twoSuffice
+	return twoVoters && TwoVotersSuffice(conf)
+}
+
+// TwoVotersSuffice reports whether any two voters are a quorum.
+func TwoVotersSuffice(conf *raftpb.ConfState) bool {
+	voters := conf.GetVoters()
+	return len(voters) <= 3 && !grouplog.IsJoint(conf)
 }

@@ -153,11 +153,16 @@ func (r *round) start(ctx context.Context, c *call) {
 	}
 }
 
-// next returns a call that has ended, or nil if none ends within the hedging delay. It publishes wake and then
-// checks the calls, and a call does the reverse, so one sees the other.
+// next returns a call that has ended, or nil if none ends within the hedging delay.
 func (r *round) next(ctx context.Context) *call {
+	return r.nextWithin(ctx, r.env.CallTimeout/hedgeShare)
+}
+
+// nextWithin is next for any delay. It publishes wake and then checks the calls, and a call does the reverse, so one
+// sees the other.
+func (r *round) nextWithin(ctx context.Context, delay time.Duration) *call {
 	e := r.env
-	wait, wake := e.Tasks.Within(ctx, e.CallTimeout/hedgeShare)
+	wait, wake := e.Tasks.Within(ctx, delay)
 	defer wake()
 	r.wake.Store(&wake)
 	isDone := func(c *call) bool { return c.done.Load() }

@@ -32,14 +32,15 @@ type Env struct {
 	LocalReads, RemoteReads atomic.Uint64 // read barriers under a read delay, without and with a round trip
 	ReplacedChanges         atomic.Uint64 // that running subscribers have missed by loading a snapshot
 
-	cancel       context.CancelFunc
-	peerWarnings peerWarnings               // of nodes whose messages are refused
-	nodes        atomic.Pointer[[]api.Node] // nil since a tick: see liveNodes
-	stalled      sync.Map                   // id.Node to time.Time: when a snapshot last did not come from there
-	stalledCalls sync.Map                   // the same, for the answer to a question that goes round
-	stopping     stoppingNodes
-	logProbe     atomic.Pointer[LogProbe] // to which the log owes an answer; nil: it owes none
-	randMu       sync.Mutex               // guards Random
+	cancel        context.CancelFunc
+	peerWarnings  peerWarnings               // of nodes whose messages are refused
+	nodes         atomic.Pointer[[]api.Node] // nil since a tick: see liveNodes
+	stalled       sync.Map                   // id.Node to time.Time: when a snapshot last did not come from there
+	stalledCalls  sync.Map                   // the same, for the answer to a question that goes round
+	slowNeighbors slowNeighbors
+	stopping      stoppingNodes
+	logProbe      atomic.Pointer[LogProbe] // to which the log owes an answer; nil: it owes none
+	randMu        sync.Mutex               // guards Random
 
 	running sync.WaitGroup // the tasks, if they are goroutines
 	mu      sync.Mutex     // guards closed

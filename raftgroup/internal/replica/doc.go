@@ -33,7 +33,7 @@
 //
 //   - appender (append.go): writes in flight, and back pressure.
 //   - sessions and endingSessions (sessions*.go): attached subscriptions and their proposals.
-//   - pendingRecords (apply.go) and readIndex (readindex.go): callers that wait for the group.
+//   - pendingRecords (apply.go) and readIndex (readindex.go, readroute.go): callers that wait for the group.
 //   - snapshotKeeper (snapshot*.go) and reclaimer (reclaim.go): snapshots and disk space.
 //   - optionalSnapshots (snapshot_optional.go): which snapshots cross the WAN.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.

@@ -207,19 +207,3 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 		g.reads.readStep(g, reply)
 	}
 }
-
-// localAnswer is the answer to a localRead.
-type localAnswer struct {
-	point        subscription.ReadPoint // if this replica leads
-	at           history.Position       // for the leader to check, if it does not
-	neverCurrent bool                   // see firstCatchUp
-}
-
-// localRead is a ReadIndex request of a subscription on this node.
-type localRead struct{}
-
-func (localRead) serve(g *Replica, reply func(localAnswer, error)) {
-	g.reads.readStep(g, withLogTime(g, func(point subscription.ReadPoint, err error) {
-		reply(localAnswer{point, g.logView().Committed(), g.record.NeverCurrent}, err)
-	}))
-}

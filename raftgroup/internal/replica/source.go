@@ -9,12 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
-	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -81,25 +79,6 @@ func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) er
 	}
 	g.Post(snapshotMade{ref, stateless})
 	return nil
-}
-
-func (s source) ReadIndex(ctx context.Context) (subscription.ReadPoint, error) {
-	g, h := s.g, s.g.host
-	within, cancel := h.Tasks.Within(ctx, h.CallTimeout)
-	defer cancel()
-	local, err := Ask(within, g, localRead{})
-	nl, notLeader := errors.AsType[*wire.NotLeader](err)
-	if !notLeader || nl.Leader.IsZero() {
-		return local.point, err
-	}
-	question := replicaRequest(&g.key, g.self)
-	question.Term, question.History = nl.Term, local.at.Encode()
-	var resp grouppb.ReadResponse
-	err = h.Ask(within, nl.Leader, wire.MethodRead, question, &resp)
-	if err == nil && local.neverCurrent {
-		g.Post(currentAt(resp.Index))
-	}
-	return subscription.ReadPoint{Index: resp.Index, Time: resp.Time}, err
 }
 
 func (s source) RaiseLevel(ctx context.Context, sub *subscription.Subscription, want grouplog.Level) *api.UpgradeError {
