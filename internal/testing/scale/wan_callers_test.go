@@ -22,6 +22,8 @@ var callCosts = []struct {
 }{
 	{"ms for a rare put beside a voter", 2, equidistant, rarePutBesideAVoter, 105},
 	{"ms for a get beside a voter", 2, equidistant, getBesideAVoter, 105},
+	{"ms for overlapping gets, p90", 1, equidistant, overlappingGets, 125},
+	{"ms for the gets of 50 loops, p90", 1, equidistant, loopingGets, 105},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -102,4 +104,22 @@ func TestLostNeighborDelaysOneGet(t *testing.T) {
 		heal()
 		w.await(30*time.Second, "gets through the neighbor", func() bool { return timed(pod.read) < 105*time.Millisecond })
 	})
+}
+
+func overlappingGets(w wan) float64 {
+	w.callerOn(home)
+	c := w.callerOn(near)
+	c.read()
+	return millis(paced(500, 3*time.Millisecond, c.read).percentile(90))
+}
+
+func loopingGets(w wan) float64 {
+	w.callerOn(home)
+	c := w.callerOn(near)
+	const gets = 40
+	return millis(paced(50, 0, func() {
+		for range gets {
+			c.read()
+		}
+	}).percentile(90) / gets)
 }

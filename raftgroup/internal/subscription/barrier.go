@@ -36,20 +36,13 @@ type Reads struct {
 	settled   atomic.Uint32              // what progress.abandoned was when a read round last began to wait for them
 	hasTimers bool
 
-	mu      sync.Mutex // guards the rounds
-	next    *readRound // nil: nobody waits for one to begin
-	running bool
-	ended   bool
-	giveUp  context.CancelFunc // the question that was asked last; nil: none was
-}
-
-// readRound is one confirmation.
-type readRound struct {
-	waiting int // who wait for it, guarded by Reads.mu
-	point   ReadPoint
-	err     error
-	done    chan struct{} // closed: point or err are there
-	left    chan struct{} // closed by the last reader to leave, if release waits for that; guarded by Reads.mu
+	mu       sync.Mutex // guards the rounds
+	next     *readRound // nil: nobody waits for one to begin
+	running  bool
+	ended    bool
+	inFlight []*readRound
+	leaving  chan struct{} // readRound.left of the round that ended last
+	took     time.Duration // by that round; 0: it had to be repeated
 }
 
 // ReadBarrier implements raftgroup.Subscription.ReadBarrier, which has the contract.
@@ -100,68 +93,11 @@ func (q *Reads) await(ctx context.Context) (ReadPoint, error) {
 	return r.point, r.err
 }
 
-// join takes part in the next round; nil: there is none any more.
-func (q *Reads) join() *readRound {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.ended || !q.running && !q.env.Spawn(q.serve) {
-		return nil
-	}
-	q.running = true
-	if q.next == nil {
-		q.next = &readRound{done: make(chan struct{})}
-	}
-	q.next.waiting++
-	return q.next
-}
-
-func (q *Reads) leave(r *readRound) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if r.waiting--; r.waiting == 0 && r.left != nil {
-		close(r.left)
-	}
-}
-
-// serve makes rounds as long as somebody waits for one.
-func (q *Reads) serve() {
-	for {
-		q.mu.Lock()
-		r := q.next
-		q.next = nil
-		q.running = r != nil
-		q.mu.Unlock()
-		if r == nil {
-			return
-		}
-		r.point, r.err = q.confirm(r)
-		q.release(r)
-	}
-}
-
-// release wakes a round's readers and waits until they have left it, which takes no user code. Many read again
-// at once. If the next round began before them, they would wait for two round trips, and rounds would be half as large.
-func (q *Reads) release(r *readRound) {
-	q.mu.Lock()
-	if r.waiting > 1 {
-		r.left = make(chan struct{})
-	}
-	left := r.left
-	q.mu.Unlock()
-	close(r.done)
-	if left != nil {
-		_ = q.env.Tasks.Await(q.progress.ctx, left) // the next round reports that the subscription has ended
-	}
-}
-
 // confirm asks until there is an answer, or nobody waits for one.
 func (q *Reads) confirm(r *readRound) (ReadPoint, error) {
-	if err := q.awaitAbandoned(); err != nil {
-		return ReadPoint{}, err
-	}
 	for {
 		ctx, cancel := context.WithCancel(q.progress.ctx)
-		q.asking(cancel)
+		q.asking(r, cancel)
 		point, err := q.confirmUntil(ctx, r)
 		cancel()
 		if !errors.Is(err, errAskAgain) {
@@ -187,6 +123,7 @@ func (q *Reads) confirmUntil(ctx context.Context, r *readRound) (ReadPoint, erro
 		}
 		q.mu.Lock()
 		wanted := r.waiting > 0
+		r.repeated, q.took = true, 0
 		q.mu.Unlock()
 		if !wanted {
 			return ReadPoint{}, err
@@ -194,23 +131,6 @@ func (q *Reads) confirmUntil(ctx context.Context, r *readRound) (ReadPoint, erro
 		if q.env.Sleep(ctx, pause) != nil {
 			return ReadPoint{}, errAskAgain
 		}
-	}
-}
-
-// asking notes how the question that begins is given up.
-func (q *Reads) asking(giveUp context.CancelFunc) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.giveUp = giveUp
-}
-
-// askAgain gives up the question that is under way, or the pause behind it, since there is another leader: the old
-// one may be silent, and all later reads wait for this one.
-func (q *Reads) askAgain() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.giveUp != nil {
-		q.giveUp()
 	}
 }
 
