@@ -24,6 +24,8 @@ var callCosts = []struct {
 	{"ms for a get beside a voter", 2, equidistant, getBesideAVoter, 105},
 	{"ms for overlapping gets, p90", 1, equidistant, overlappingGets, 125},
 	{"ms for the gets of 50 loops, p90", 1, equidistant, loopingGets, 105},
+	{"ms for a get beside a far writer", 1, tieBreaker, getBesideAFarWriter, 11},
+	{"ms for a get after a far writer", 1, tieBreaker, getAfterAFarWriter, 11},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -122,4 +124,25 @@ func loopingGets(w wan) float64 {
 			c.read()
 		}
 	}).percentile(90) / gets)
+}
+
+// The writer's site leads at first. The leader must come to the readers, and stay.
+func getBesideAFarWriter(w wan) float64 {
+	writer, readers := w.callerOn(far), []caller{w.callerOn(home), w.callerOn(near)}
+	term := w.status(home).Term
+	var others sync.WaitGroup
+	others.Go(func() { paced(90, 2*time.Second, writer.write) })
+	others.Go(func() { paced(900, 200*time.Millisecond, readers[1].read) })
+	took := paced(900, 200*time.Millisecond, readers[0].read)
+	if others.Wait(); w.status(home).Term != term+1 {
+		w.t.Errorf("the term has gone from %d to %d", term, w.status(home).Term)
+	}
+	return millis(took.percentile(80))
+}
+
+// The writer would gain nothing from the leadership.
+func getAfterAFarWriter(w wan) float64 {
+	reader := w.callerOn(home)
+	paced(40, 2*time.Second, w.callerOn(far).write)
+	return millis(timed(reader.read))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 )
 
@@ -29,6 +30,12 @@ const (
 	originUnit = 1 << 10
 	// originRetry is the pause before the lead is handed over again, if it stayed.
 	originRetry = 30 * time.Second
+	// maxFreshReads bounds a node's rounds of reads between two looks with writes, which may be hours apart.
+	maxFreshReads = 256
+	// heavyBytes is how much must be written between two looks for the saved WAN traffic alone to justify a move.
+	// Each batch counts batchOverhead more.
+	heavyBytes    = 512
+	batchOverhead = 128
 )
 
 // originTracker is where proposals come from, as a group's leader sees it in the log. A
@@ -36,9 +43,12 @@ const (
 // is proposed elsewhere a round trip to the leader, which may be farther, and its payload
 // travels twice: so the lead goes to the data center from which most of them come, to a
 // voter that has the whole log. The estimates of latency.go take precedence over that rule.
+// A round of reads waits about as long as a write, and counts like one.
 // The lead stays where an option or an operator has put it.
 type originTracker struct {
 	fresh   map[id.Node]uint64 // proposals since the last look
+	reads   map[id.Node]uint64 // rounds, since the last look with proposals
+	bytes   uint64             // written; it decays like the weights
 	weights map[id.Node]uint64
 	center  string // where most of them come from, not the leader's own; empty: nowhere
 	looks   int    // in a row
@@ -57,6 +67,24 @@ func (p *originTracker) count(node id.Node, n uint64) {
 func (b *Rebalancer) OnBatch(st *grouplog.State, o *grouplog.Outcome) {
 	if s := st.Sessions.Live[o.Session]; s != nil && o.Verdict == grouplog.VerdictCounts {
 		b.origins.count(s.Node, o.Batch.First+uint64(o.Batch.Count)-o.From)
+		b.origins.bytes += uint64(len(o.Batch.Body)) + batchOverhead
+	}
+}
+
+// OnRead counts a round of reads that a node has asked the leader for. Under a read delay, no caller waits for it.
+func (b *Rebalancer) OnRead(st *grouplog.State, node id.Node) {
+	if node.IsZero() || st.Options.ReadDelay > 0 {
+		return
+	}
+	p := &b.origins
+	lazymap.Put(&p.reads, node, p.reads[node]+1)
+	if p.reads[node] <= maxFreshReads && len(p.reads) <= 2*len(st.Members) {
+		return
+	}
+	for node := range p.reads { // halving keeps the proportions, and forgets former members
+		if p.reads[node] /= 2; p.reads[node] == 0 {
+			delete(p.reads, node)
+		}
 	}
 }
 
@@ -79,7 +107,12 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 	for node, n := range p.fresh {
 		p.weights[node] += n * originUnit
 	}
+	for node, n := range p.reads {
+		p.weights[node] += n * originUnit
+	}
 	clear(p.fresh)
+	clear(p.reads)
+	p.bytes -= p.bytes / originDecay
 	all := uint64(0)
 	for _, w := range p.weights {
 		all += w
@@ -135,9 +168,19 @@ func (p *originTracker) tick(g *pass, b *Rebalancer) {
 		return
 	}
 	i := slices.IndexFunc(candidates, func(r id.Replica) bool { return g.Centers[g.State.Members[r]] == busiest })
-	if mostlyThere && i >= 0 && !waits.isSlower(candidates[i], g.Self) {
+	if mostlyThere && i >= 0 && p.gains(waits, g.Self, candidates[i]) {
 		g.transferLead(candidates[i], "most proposals come from data center "+busiest)
 	}
+}
+
+// gains reports whether a move to the busiest data center saves time, or else traffic. Without estimates it probably does.
+func (p *originTracker) gains(waits writeWaits, from, to id.Replica) bool {
+	_, fromKnown := waits[from]
+	_, toKnown := waits[to]
+	if !fromKnown || !toKnown || waits.isSlower(from, to) {
+		return true
+	}
+	return p.bytes >= heavyBytes*originDecay && !waits.isSlower(to, from)
 }
 
 // mayMoveLead reports whether nothing else is going on that a move for the writers' sake would disturb.

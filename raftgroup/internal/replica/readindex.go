@@ -195,6 +195,7 @@ type Read struct{ Question *grouppb.ReplicaRequest }
 func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 	reply, q, log := withLogTime(g, answer), r.Question, g.logView()
 	theirs := history.DecodePosition(q.History)
+	g.noteRead(id.Replica(q.Replica))
 	switch ahead := log.Leads && !g.health.HasFailed() && log.Lacks(theirs); { // the caller has committed what this leader lacks
 	case ahead && q.Term > log.Term:
 		reply(0, &wire.NotLeader{}) // deposed, and not told yet

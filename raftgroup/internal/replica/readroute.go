@@ -72,6 +72,7 @@ func (g *Replica) readBy(ctx context.Context, begin Query[readRoute]) (subscript
 type localRead struct{}
 
 func (localRead) serve(g *Replica, reply func(readRoute, error)) {
+	g.noteRead(g.self)
 	g.reads.readStep(g, withLogTime(g, func(point subscription.ReadPoint, err error) {
 		reply(readRoute{point, g.logView().Committed(), g.readNeighbor(), g.record.NeverCurrent}, err)
 	}))
@@ -109,4 +110,11 @@ func (g *Replica) readNeighbor() id.Node {
 		return g.state.Members[id.Replica(voters[i])]
 	}
 	return id.Node{}
+}
+
+// noteRead records that a member reads, without waking the group.
+func (g *Replica) noteRead(by id.Replica) {
+	if g.isRunning() && g.isLeader() {
+		g.leader.rebalancer.OnRead(g.state, g.state.Members[by])
+	}
 }
