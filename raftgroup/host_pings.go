@@ -55,7 +55,7 @@ func (pg pinger) tickSilence(sent []liveness.Ping) {
 	h := pg.host
 	for _, p := range sent {
 		if p.Voter {
-			h.rt.Silence.Follow(p.To)
+			h.rt.Silence.Pinged(p.To, p.Sparse)
 		}
 	}
 	found := h.rt.Silence.Tick(h.env.Clock.Now())

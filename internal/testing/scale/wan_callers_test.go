@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -26,6 +27,7 @@ var callCosts = []struct {
 	{"ms for the gets of 50 loops, p90", 1, equidistant, loopingGets, 105},
 	{"ms for a get beside a far writer", 1, tieBreaker, getBesideAFarWriter, 11},
 	{"ms for a get after a far writer", 1, tieBreaker, getAfterAFarWriter, 11},
+	{"bytes a second between idle sites", 1, continent, idleTraffic, 1000},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -145,4 +147,46 @@ func getAfterAFarWriter(w wan) float64 {
 	reader := w.callerOn(home)
 	paced(40, 2*time.Second, w.callerOn(far).write)
 	return millis(timed(reader.read))
+}
+
+func idleTraffic(w wan) float64 {
+	w.openEverywhere(1, openMap)
+	time.Sleep(30 * time.Second)
+	before := w.messagesCrossed()
+	time.Sleep(time.Minute)
+	return (w.messagesCrossed() - before) / 60
+}
+
+// The leader's site is cut off just before a call, at several phases of the pings.
+func TestFailoverDespiteSparsePings(t *testing.T) {
+	long.Only(t)
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		call       func(caller)
+		gap, limit time.Duration
+	}{
+		"written often":  {caller.write, 50 * ms, 1100 * ms},
+		"written rarely": {caller.write, 5000 * ms, 1100 * ms},
+		"only read":      {caller.read, 1000 * ms, 1800 * ms},
+		"idle":           {caller.write, 30 * time.Second, 1500 * ms},
+	} {
+		for _, phase := range []time.Duration{0, 170 * ms, 340 * ms} {
+			t.Run(name, func(t *testing.T) {
+				simulateWAN(t, 1, continent, nil, func(w wan) {
+					w.callerOn(home)
+					check(w.t, w.Node(home).AlterDataStructure(w.t.Context(), copycat.NamedID("table0"), copycat.WithPreferredDataCenter("home")))
+					user := w.callerOn(near)
+					call := func() { c.call(user) }
+					time.Sleep(20*time.Second + phase)
+					paced(5, c.gap, call)
+					time.Sleep(c.gap)
+					w.Isolate(home)
+					took := timed(call)
+					if w.t.Log(took); took > c.limit {
+						w.t.Fail()
+					}
+				})
+			})
+		}
+	}
 }

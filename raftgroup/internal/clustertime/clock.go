@@ -17,8 +17,8 @@ const (
 	// maxPeers is how many peers are probed: those with the lowest IDs, so that all hosts use the same clocks.
 	maxPeers      = 6
 	probeInterval = 2 * time.Second
-	// clientProbeInterval replaces that between a NonVoting node, which never stamps an entry, and distant clocks.
-	clientProbeInterval = 10 * time.Second
+	// distantProbeInterval replaces that across a WAN link. A step of the local clock still has all peers probed at once.
+	distantProbeInterval = 10 * time.Second
 	// settleTime is how long a host waits at first for clocks that would break a tie.
 	settleTime = time.Second
 	// maxLeap is how far a host without peers advances a log before settleTime has passed.
@@ -253,9 +253,8 @@ func (c *Clock) Tick() (stepped bool) {
 	return stepped
 }
 
-// probe asks the peers for their time. A routine probe of a NonVoting node leaves out distant peers that have answered lately.
+// probe asks the peers for their time. A routine probe leaves out distant peers that have answered lately.
 func (c *Clock) probe(now time.Time, routine bool) {
-	self, _ := c.env.LiveNode(c.env.Node)
 	var peers []id.Node
 	for _, n := range c.env.LiveNodes() {
 		if level, _ := c.env.LevelOf(n.ID); n.ID != c.env.Node && level >= grouplog.LevelExtended && len(peers) < maxPeers {
@@ -273,7 +272,7 @@ func (c *Clock) probe(now time.Time, routine bool) {
 	request := grouppb.ClockProbe{Incarnation: c.env.Incarnation, Sent: int64(now.Sub(c.startedAt))}
 	var recent []id.Node
 	for _, r := range c.readings {
-		if routine && self.NonVoting && now.Sub(r.at) < clientProbeInterval-probeInterval {
+		if routine && now.Sub(r.at) < distantProbeInterval-probeInterval {
 			recent = append(recent, r.node)
 		}
 	}

@@ -27,6 +27,9 @@ const (
 // nearRoundTrips is how many round trips a near node may be silent for. Election timeouts last as many.
 const nearRoundTrips = 5
 
+// sparsePeriod is the number of ticks from one ping of an idle node to the next, given its timeout.
+func sparsePeriod(timeout int) int { return max(timeout/2, 1) }
+
 // Silence suspects nodes that stop sending: a distant one before an election timeout has passed, and a near
 // one after the shortest election timeout. Near nodes are monitored only where groups save heartbeats.
 //
@@ -34,7 +37,10 @@ const nearRoundTrips = 5
 // the round trip has grown. The limit follows the round trip and the longest recent stall. Silence
 // counts the host's own punctual ticks rather than time, so a paused or starved host suspects nobody.
 //
-// It is safe for concurrent use, but calls of Tick must not overlap.
+// A node that only quiesced groups rely on is idle. It gets sparse pings until an answer is overdue, and the pause
+// between them does not count as silence.
+//
+// It is safe for concurrent use, but calls of Tick and Pinged must not overlap.
 type Silence struct {
 	cfg *hostenv.Config
 
@@ -50,9 +56,13 @@ type monitored struct {
 	heard, followed, suspected atomic.Bool // the first two: since the last tick
 
 	// Owned by Tick, and counted in ticks.
-	age, followedAt, nextOverdue int64
-	silent                       int
-	stall                        int // the longest recent silence that ended
+	age, nextOverdue int64
+	busyUntil, until int64 // the node is idle after the first, and dropped after the second
+	nextPing         int64 // while it is idle
+	sparseUntil      int64 // answers to sparse pings may arrive until then
+	excused          int   // ticks without a message that do not count yet
+	silent           int
+	stall            int // the longest recent silence that ended
 }
 
 // Findings are the result of one tick.
@@ -96,18 +106,38 @@ func (s *Silence) FollowAny(node id.Node) {
 	if node == s.cfg.Node {
 		return
 	}
-	if m, _ := s.find(node); m != nil && m.followed.Load() {
+	if m, _ := s.find(node); m == nil || !m.followed.Load() {
+		s.monitor(node, true)
+	}
+}
+
+// Pinged says that the watch has pinged a voter's node for the next Tick. That starts or renews its monitoring, if it is distant.
+func (s *Silence) Pinged(node id.Node, sparse bool) {
+	if !s.IsDistant(node) {
 		return
 	}
+	m := s.monitor(node, false)
+	next := m.age + 1
+	m.until, m.nextPing = next+followTicks, next
+	if !sparse {
+		m.busyUntil = max(m.busyUntil, next+1)
+	}
+}
+
+func (s *Silence) monitor(node id.Node, follow bool) *monitored {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m, i := s.find(node)
 	if m == nil {
 		m = &monitored{node: node}
 		m.heard.Store(true) // it has not been pinged yet
+		m.followed.Store(follow)
 		s.nodes.Store(new(slices.Insert(slices.Clone(*s.nodes.Load()), i, m)))
 	}
-	m.followed.Store(true)
+	if follow {
+		m.followed.Store(true)
+	}
+	return m
 }
 
 // Heard notes any message from a node, which ends a suspicion at once. It takes no lock.
@@ -133,11 +163,13 @@ func (s *Silence) Tick(now time.Time) (f Findings) {
 	some := false
 	for _, m := range *s.nodes.Load() {
 		m.count(late, s.cfg.ElectionTicks)
-		if m.age-m.followedAt >= followTicks {
+		if m.age >= m.until {
 			s.drop(m)
 			continue
 		}
-		f.Ping = append(f.Ping, m.node)
+		if s.schedulePing(m) {
+			f.Ping = append(f.Ping, m.node)
+		}
 		if m.silent >= overdueTicks && m.age >= m.nextOverdue {
 			m.nextOverdue = m.age + overduePause
 			f.Overdue = append(f.Overdue, m.node)
@@ -151,9 +183,22 @@ func (s *Silence) Tick(now time.Time) (f Findings) {
 	return f
 }
 
+// schedulePing reports whether this tick pings a node.
+func (s *Silence) schedulePing(m *monitored) bool {
+	if m.age >= m.busyUntil {
+		rtt, _ := s.cfg.RTT(m.node) // only distant nodes are ever idle
+		m.sparseUntil = m.age + int64(rtt/s.cfg.TickInterval) + 1
+		if m.silent == 0 && m.age < m.nextPing {
+			return false
+		}
+	}
+	m.nextPing = m.age + int64(sparsePeriod(s.cfg.ElectionTicks))
+	return true
+}
+
 func (m *monitored) count(late bool, electionTicks int) {
 	if m.age++; m.followed.Swap(false) {
-		m.followedAt = m.age
+		m.busyUntil, m.until = m.age+followTicks, m.age+followTicks
 	}
 	if m.age%stallDecay == 0 {
 		m.stall = max(m.stall-1, 0)
@@ -163,11 +208,16 @@ func (m *monitored) count(late bool, electionTicks int) {
 		if m.silent < 2*electionTicks { // anything longer was an outage
 			m.stall = max(m.stall, m.silent)
 		}
-		m.silent = 0
+		m.silent, m.excused = 0, 0
+		if m.age >= m.busyUntil || m.age <= m.sparseUntil {
+			m.excused = sparsePeriod(electionTicks) - 1
+		}
 		m.suspected.Store(false) // first, because Suspects reads in the opposite order
 		m.heard.Store(false)
 	case late && !m.suspected.Load():
 		m.silent = 0 // pings were not sent, and answers may be waiting unread
+	case m.excused > 0:
+		m.excused--
 	default:
 		m.silent++
 	}

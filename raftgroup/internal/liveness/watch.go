@@ -28,8 +28,8 @@ const (
 // that answers as another process, or whose connection breaks wakes all groups
 // that rely on it, some hundred with each tick. Pings also carry the audit (audit.go).
 //
-// No election depends on a learner, and traffic between data centers is paid for. So a distant node that is
-// relied on only by learners, or only for its learners, gets two pings in that time-out.
+// Traffic between data centers is paid for, so a distant node gets only two pings in that time-out, unless a
+// quiesced voter here has lately served reads under its leadership.
 //
 // It has a lock of its own, which is held over no call of anybody else's.
 type Watch[T comparable] struct {
@@ -67,6 +67,7 @@ type Watcher[T comparable] interface {
 	Suspect(node id.Node)
 	Heard(node id.Node, incarnation uint64)
 	Contacted(node id.Node)
+	NoteRead(leader id.Node)
 	WithoutLimit() (nodes []id.Node)
 	SetLimit(node id.Node, limit int, distant bool)
 	Next() (pings []Ping, wakes []PendingWake[T])
@@ -88,13 +89,24 @@ type watchedPeer[T comparable] struct {
 	incarnation uint64 // of its process; 0: not heard yet
 	heardAt     int64  // tick
 	nextPing    int64  // tick, while pings are sparse
+	inUseUntil  int64  // tick: see NoteRead
 	distant     bool
 	audit
 }
 
 // hasSparsePings reports whether the node is pinged less often than with every tick. An audit needs every ping.
-func (p *watchedPeer[T]) hasSparsePings() bool {
-	return p.distant && p.voters == 0 && p.compared && p.mismatch == 0
+func (p *watchedPeer[T]) hasSparsePings(tick int64) bool {
+	return p.distant && tick >= p.inUseUntil && p.compared && p.mismatch == 0
+}
+
+// isLost reports whether the node has been silent for too long. The pause between sparse pings does not count for
+// voters, or a short stall of the link would cause elections.
+func (p *watchedPeer[T]) isLost(sparse bool) bool {
+	limit := p.maxSilent
+	if sparse && p.voters > 0 {
+		limit += sparsePeriod(p.maxSilent) - 1
+	}
+	return p.maxSilent > 0 && p.silent >= limit
 }
 
 // quietGroup is one quiet group. What an audit says of it stands here: with ten
@@ -307,6 +319,15 @@ func (w *Watch[T]) Contacted(node id.Node) {
 	}
 }
 
+// NoteRead records that a quiesced group is being read, so that its leader's loss must be noticed as soon as ever.
+func (w *Watch[T]) NoteRead(leader id.Node) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.peer(leader, false); p != nil {
+		p.inUseUntil = w.ticks + followTicks
+	}
+}
+
 // WithoutLimit lists the nodes of which is to be decided how long they may be
 // silent: those that are new here, and with every nodesInterval-th tick all.
 func (w *Watch[T]) WithoutLimit() (nodes []id.Node) {
@@ -334,16 +355,17 @@ func (w *Watch[T]) Next() (pings []Ping, wakes []PendingWake[T]) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.peers {
-		if p.maxSilent > 0 && p.silent >= p.maxSilent {
+		sparse := p.hasSparsePings(w.ticks)
+		if p.isLost(sparse) {
 			p.silent, p.incarnation = 0, 0
 			w.wakeAllLocked(p.quiet(), p.node)
 		}
 		p.silent++
-		if p.hasSparsePings() && w.ticks < p.nextPing {
+		if sparse && w.ticks < p.nextPing {
 			continue
 		}
-		p.nextPing = w.ticks + int64(p.maxSilent/2)
-		pings = append(pings, Ping{To: p.node, Asks: w.auditLocked(p), Voter: p.voters > 0})
+		p.nextPing = w.ticks + int64(sparsePeriod(p.maxSilent))
+		pings = append(pings, Ping{To: p.node, Asks: w.auditLocked(p), Voter: p.voters > 0, Sparse: sparse})
 	}
 	n := min(len(w.wakeQueue), wakesPerTick)
 	wakes = slices.Clone(w.wakeQueue[:n])
@@ -410,7 +432,8 @@ func (w *Watch[T]) RestsAndHeard(g T, since int64) (rests bool, unheard id.Node)
 
 // Ping is a ping that is to be sent.
 type Ping struct {
-	To    id.Node
-	Asks  grouppb.NodePing
-	Voter bool // a voter relies on that node, or is relied on there
+	To     id.Node
+	Asks   grouppb.NodePing
+	Voter  bool // a voter relies on that node, or is relied on there
+	Sparse bool // the next tick sends none
 }

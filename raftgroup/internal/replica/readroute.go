@@ -114,7 +114,11 @@ func (g *Replica) readNeighbor() id.Node {
 
 // noteRead records that a member reads, without waking the group.
 func (g *Replica) noteRead(by id.Replica) {
-	if g.isRunning() && g.isLeader() {
+	switch {
+	case !g.isRunning():
+	case g.isLeader():
 		g.leader.rebalancer.OnRead(g.state, g.state.Members[by])
+	case g.quietness.quiet && votes(g.state.Conf, uint64(g.self)):
+		g.host.Watch.NoteRead(g.state.Members[id.Replica(g.lead)])
 	}
 }

@@ -154,6 +154,10 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
 			g.snaps.logUntil = g.now.Add(logFirst)
 		}
+	case raftpb.MsgHeartbeat:
+		if len(m.GetContext()) > 0 { // the leader confirms a read or a keep-alive
+			g.noteRead(id.Replica(m.GetFrom()))
+		}
 	case raftpb.MsgTimeoutNow:
 		if g.host.Stopping.Load() {
 			return
