@@ -9,13 +9,14 @@ import (
 
 // HandleMessage takes one message from the network. It never blocks.
 func (h *Host) HandleMessage(from id.Node, m Message) {
-	h.rt.Silence.Heard(from)
 	if m.Group == (id.Group{}) {
+		h.rt.Silence.Heard(from)
 		if err := (pinger{h}).handleNode(from, m.Payload); err != nil && !errors.Is(err, ErrBusy) {
 			h.env.WarnPeer(h.env.Logger, from, "message refused", "error", err)
 		}
 		return
 	}
+	h.rt.Silence.HeardGroup(from)
 	g := h.registry.replica(m.Group)
 	if g == nil {
 		g = h.registry.holdEarly(from, m)

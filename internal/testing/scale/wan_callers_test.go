@@ -28,6 +28,7 @@ var callCosts = []struct {
 	{"ms for a get beside a far writer", 1, tieBreaker, getBesideAFarWriter, 11},
 	{"ms for a get after a far writer", 1, tieBreaker, getAfterAFarWriter, 11},
 	{"bytes a second between idle sites", 1, continent, idleTraffic, 1000},
+	{"bytes to and from each site for a put of 100", 1, continent, bytesOfAPut, 380},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -189,4 +190,14 @@ func TestFailoverDespiteSparsePings(t *testing.T) {
 			})
 		}
 	}
+}
+
+func bytesOfAPut(w wan) float64 {
+	c := w.callerOn(home)
+	w.openEverywhere(1, openMap)
+	const puts = 300
+	paced(puts, 100*time.Millisecond, c.write)
+	before := w.messagesCrossed()
+	paced(puts, 100*time.Millisecond, c.write)
+	return (w.messagesCrossed() - before) / puts / (sites - 1)
 }

@@ -54,6 +54,7 @@ type Silence struct {
 type monitored struct {
 	node                       id.Node
 	heard, followed, suspected atomic.Bool // the first two: since the last tick
+	streaming                  atomic.Bool // a message of a group has come since the last tick
 
 	// Owned by Tick, and counted in ticks.
 	age, nextOverdue int64
@@ -147,6 +148,16 @@ func (s *Silence) Heard(node id.Node) {
 	}
 }
 
+// HeardGroup is Heard for a message of a group. More are likely to follow, so a distant node needs no ping at the next tick.
+func (s *Silence) HeardGroup(node id.Node) {
+	m, _ := s.find(node)
+	if m == nil || m.heard.Load() && m.streaming.Load() {
+		return
+	}
+	m.heard.Store(true)
+	m.streaming.Store(true)
+}
+
 // Any reports whether some node was suspected at the last tick.
 func (s *Silence) Any() bool { return s.some.Load() }
 
@@ -185,12 +196,16 @@ func (s *Silence) Tick(now time.Time) (f Findings) {
 
 // schedulePing reports whether this tick pings a node.
 func (s *Silence) schedulePing(m *monitored) bool {
+	streaming := m.streaming.Swap(false) && s.IsDistant(m.node)
 	if m.age >= m.busyUntil {
 		rtt, _ := s.cfg.RTT(m.node) // only distant nodes are ever idle
 		m.sparseUntil = m.age + int64(rtt/s.cfg.TickInterval) + 1
 		if m.silent == 0 && m.age < m.nextPing {
 			return false
 		}
+	}
+	if streaming {
+		return false
 	}
 	m.nextPing = m.age + int64(sparsePeriod(s.cfg.ElectionTicks))
 	return true
