@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -82,6 +83,7 @@ func ForHost(h *raftgroup.Host) Engine { return hostEngine{h} }
 type hostEngine struct{ *raftgroup.Host }
 
 var _ interface {
+	ability.JoinExpecter
 	diskReporter
 	geneses
 	leaseReporter

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -98,7 +99,7 @@ func (s *Service) serve(ctx context.Context, from id.Node, method uint16, reques
 	}
 	switch method {
 	case methodPrepare:
-		return decoded(request, func(m *catalogpb.PrepareRequest) (protoMessage, error) { return s.servePrepare(ctx, m) })
+		return decoded(request, func(m *catalogpb.PrepareRequest) (protoMessage, error) { return s.servePrepare(ctx, from, m) })
 	case methodStart:
 		return decoded(request, func(m *catalogpb.StartRequest) (protoMessage, error) { return s.serveStart(ctx, from, m) })
 	case methodDiscard:
@@ -131,10 +132,13 @@ func decoded[M any, P interface {
 	return handle(m)
 }
 
-func (s *Service) servePrepare(ctx context.Context, m *catalogpb.PrepareRequest) (protoMessage, error) {
+func (s *Service) servePrepare(ctx context.Context, from id.Node, m *catalogpb.PrepareRequest) (protoMessage, error) {
 	genesis, err := decodeGenesis(m.Genesis)
 	if err != nil {
 		return nil, err
+	}
+	if engine, ok := s.cfg.Engine.(ability.JoinExpecter); ok && genesis.Members[1] == s.cfg.Node { // the first leader
+		engine.ExpectJoin(from)
 	}
 	return &catalogpb.Empty{}, s.creator.prepareWithin(ctx, genesis)
 }

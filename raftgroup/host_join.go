@@ -30,6 +30,9 @@ func (h *Host) Join(s id.Structure, hint id.Node) error {
 	return h.joins.beginJoin(s, hint, joinState{wanted: true})
 }
 
+// ExpectJoin connects to a node that will probably join a group led by this one. It does not block.
+func (h *Host) ExpectJoin(node id.Node) { pinger{h}.connectForJoin(node) }
+
 // joins are the replicas that a host is getting. The host's mu guards the map.
 type joins struct {
 	host *Host

@@ -105,9 +105,13 @@ func (n *joiner) joinOnce(h *Host) error {
 	if err != nil {
 		return err
 	}
+	level, err := replica.Ask(h.env.Ctx, g, replica.WantedLevel{})
+	if err != nil {
+		return err
+	}
 	req := grouppb.ReadyRequest{
 		Structure: n.structure[:], Birth: g.Key().Incarnation.Birth, Recovery: g.Key().Incarnation.Recovery,
-		Replica: uint64(g.ID()), Index: index,
+		Replica: uint64(g.ID()), Index: index, WantedLevel: uint32(level),
 	}
 	err = h.env.AskLeader(n.structure, &n.hint, wire.MethodReady, &req, &grouppb.ReadyResponse{})
 	if errors.Is(err, wire.ErrRefused) {
@@ -201,10 +205,12 @@ func (n *joiner) requestGrant(h *Host) error {
 	h.mu.Lock()
 	waiting := slices.Clone(h.subscribers.waiting[n.structure])
 	h.mu.Unlock()
+	pinger{h}.connectForJoin(n.hint)
 	resp, err := askToJoin(h.env, n.structure, n.nonce, &n.hint)
 	if err != nil {
 		return err
 	}
+	pinger{h}.connectForJoin(n.hint) // the leader may be another node
 	n.progressed, n.askedAt = true, h.env.Clock.Now()
 	if n.grant, err = decodeGrant(n.structure, resp); err != nil {
 		return err

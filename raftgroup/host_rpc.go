@@ -234,6 +234,9 @@ func (srv rpcServer) serveJoin(ctx context.Context, request []byte) (wire.ProtoM
 	if err != nil {
 		return nil, err
 	}
+	if g.SharedStatus().IsLeader {
+		h.ExpectJoin(node)
+	}
 	return replica.Ask(ctx, g, replica.Join{Request: &req, Node: node})
 }
 

@@ -29,6 +29,7 @@ var callCosts = []struct {
 	{"ms for a get after a far writer", 1, tieBreaker, getAfterAFarWriter, 11},
 	{"bytes a second between idle sites", 1, continent, idleTraffic, 1000},
 	{"bytes to and from each site for a put of 100", 1, continent, bytesOfAPut, 380},
+	{"round trips to open a new map from afar", 1, metro, openFromAfar, 9},
 }
 
 func TestWANCostOfCalls(t *testing.T) {
@@ -200,4 +201,20 @@ func bytesOfAPut(w wan) float64 {
 	before := w.messagesCrossed()
 	paced(puts, 100*time.Millisecond, c.write)
 	return (w.messagesCrossed() - before) / puts / (sites - 1)
+}
+
+// metro has three sites side by side.
+var metro = roundTrips{10 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond}
+
+func openFromAfar(w wan) float64 {
+	const trip = 150 * time.Millisecond
+	client := w.Add(func(_ int, cfg *copycat.Config) {
+		cfg.Logger, cfg.Profile, cfg.DataCenter, cfg.NonVoting = w.Config(home).Logger, copycat.WAN, "abroad", true
+	})
+	for site := range sites {
+		w.SetLatency(site, client, trip/2)
+	}
+	check(w.t, w.Start(client))
+	time.Sleep(15 * time.Second)
+	return float64(timed(func() { w.open(client, 1, openMap) })) / float64(trip)
 }

@@ -70,6 +70,25 @@ func (q levelQuery) serve(g *Replica, reply func(*api.UpgradeError, error)) {
 	reply(blocked, nil)
 }
 
+// WantedLevel asks for the highest feature level that the replica's subscriptions need.
+type WantedLevel struct{}
+
+func (WantedLevel) serve(g *Replica, reply func(grouplog.Level, error)) {
+	want := grouplog.LevelBase
+	for _, sub := range g.sessions.subs {
+		want = max(want, sub.Level())
+	}
+	reply(want, nil)
+}
+
+// raiseForJoiner has the leader of a new structure propose the level that a joiner's subscription would propose a
+// round trip later. If that fails, the subscription finds out why.
+func (g *Replica) raiseForJoiner(want grouplog.Level) {
+	if !g.state.BaseSet && g.state.Level < want {
+		_ = new(levelRequest).raise(g, want)
+	}
+}
+
 // raise proposes a level from time to time, or returns the nodes that prevent it.
 func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError {
 	switch {

@@ -43,6 +43,7 @@ func (ask AddLearner) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	case len(d.ready) >= maxReadyReplicas:
 		reply(nil, errChangeInFlight(g))
 	default:
+		g.raiseForJoiner(grouplog.Level(ask.Request.WantedLevel))
 		d.ready = append(d.ready, readyReplica{ask.Request, reply, g.now})
 		g.quietness.wakeUp(g, id.Node{}) // ticks end the wait
 		d.addLearners(g)
@@ -112,6 +113,9 @@ func (d *leaderDuties) proposeLearners(g *Replica, batch []readyReplica) {
 			err = fmt.Errorf("group %s: the membership change had no effect", g.key)
 		}
 		for _, r := range batch {
+			if err == nil && g.leadsNow() {
+				g.rn.probeAfter(r.request.Replica, r.request.Index, g.log)
+			}
 			r.reply(&grouppb.ReadyResponse{}, err)
 		}
 	}

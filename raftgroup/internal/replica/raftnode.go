@@ -77,6 +77,23 @@ func (n *raftNode) skipProbing(voters []uint64, self, term uint64, log *slog.Log
 	}
 }
 
+// probeAfter tells Raft where a new member's log ends, which it would learn a round trip later from the rejection of
+// its first probe. A rejection only chooses the next probe, and never counts as an acknowledgement.
+func (n *raftNode) probeAfter(member, index uint64, log *slog.Logger) {
+	pr, known := n.progressOf(member)
+	if !known || pr.State != tracker.StateProbe || index+1 >= pr.Next {
+		return
+	}
+	st := n.BasicStatus()
+	m := &raftpb.Message{
+		Type: raftpb.MsgAppResp.Enum(), From: new(member), To: new(st.ID), Term: new(st.GetTerm()),
+		Index: new(pr.Next - 1), Reject: new(true), RejectHint: new(index),
+	}
+	if err := n.Step(m); err != nil {
+		log.Debug("a new member is probed from the end of the log", "member", member, "error", err)
+	}
+}
+
 // applyConfChanges gives Raft membership changes that the log has, and fails unless they lead to the log's membership.
 func (n *raftNode) applyConfChanges(want *raftpb.ConfState, changes ...*raftpb.ConfChangeV2) (*raftpb.ConfState, error) {
 	got := want
