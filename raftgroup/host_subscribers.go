@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
@@ -40,7 +41,11 @@ func newSubscribers(h *Host) subscribers {
 // configuration says Join. For one that waits longer than half a minute, and is not
 // passive, the host asks by itself.
 func (h *Host) Subscribe(cfg SubscriptionConfig) (*Subscription, error) {
-	return h.subscribers.subscribe(cfg, func(s *replica.Session) { s.Start() }) // Close waits for ended
+	sub, err := h.subscribers.subscribe(cfg, func(s *replica.Session) { s.Start() }) // Close waits for ended
+	if err == nil && (*subscription.Subscription)(sub).Level() > grouplog.LevelBase {
+		h.rt.Time.Start() // its probes start the peers' clocks too, which a leader needs before it raises the level
+	}
+	return sub, err
 }
 
 // subscribe adds a subscription and begins to serve it.
