@@ -13,6 +13,8 @@ type bug struct {
 	simTest string
 	// whole are the choices with which seeds of the whole-cluster test run this code.
 	whole string
+	// wholeTest is a mode of the whole-cluster test that runs this code with its own choices.
+	wholeTest string
 }
 
 // edit replaces a text that stands in the file exactly once.
@@ -219,5 +221,40 @@ var bugs = append([]bug{
 		why:   "a sharded write can commit after a linearizable read on the same handle has missed it",
 		edits: []edit{{"structures/sharded/router.go", `rt.ledgers[d.shard].add(d)`, `_ = d`}},
 		whole: "store,hasty,non-voter",
+	},
+	{
+		name: "distant read: reuse the neighbor's answer",
+		why:  "a voter gives a learner an index that it got up to 50 ms before the request",
+		edits: []edit{
+			{"raftgroup/internal/replica/readroute.go", `	"slices"`, `	"slices"; "sync"; "time"`},
+			{"raftgroup/internal/replica/readroute.go", `	return g.readBy(ctx, forwardedRead{history.DecodePosition(q.History)})
+}`, `	type answer struct {
+		point subscription.ReadPoint
+		at    time.Time
+	}
+	if last, ok := answers.Load(g); ok && h.Clock.Now().Sub(last.(answer).at) < 50*time.Millisecond {
+		return last.(answer).point, nil
+	}
+	if point, err = g.readBy(ctx, forwardedRead{history.DecodePosition(q.History)}); err == nil {
+		answers.Store(g, answer{point, h.Clock.Now()})
+	}
+	return point, err
+}
+
+var answers sync.Map`},
+		},
+		sim: true, simTest: "TestDistantReads", wholeTest: "TestDistantReads",
+	},
+	{
+		name: "distant read: join a round in flight",
+		why:  "while rounds overlap, a caller takes the result of one that began before its call",
+		edits: []edit{{"raftgroup/internal/subscription/readrounds.go", `	if q.next == nil {
+`, `	if q.env.OverlappedReads.Load() > 0 && len(q.inFlight) > 0 {
+		q.inFlight[0].waiting++
+		return q.inFlight[0]
+	}
+	if q.next == nil {
+`}},
+		sim: true, simTest: "TestDistantReads", wholeTest: "TestDistantReads",
 	},
 }, ruleBugs...)

@@ -62,6 +62,9 @@ func suitesOf(root string, b *bug, seeds int) ([kinds][]suite, error) {
 	if b.whole != "" {
 		out[simulation] = append(out[simulation], suite{simulation, "internal/testing/whole", []string{"-test.run=^TestSeeds$", "-whole.seeds=3", "-whole.with=" + b.whole}})
 	}
+	if b.wholeTest != "" {
+		out[simulation] = append(out[simulation], suite{simulation, "internal/testing/whole", []string{"-test.run=^" + b.wholeTest + "$"}})
+	}
 	return out, nil
 }
 

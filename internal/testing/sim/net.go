@@ -25,6 +25,10 @@ type network struct {
 	refused   map[int]float64 // by sender: the part of its bulk for which the queue has no room
 	delivered uint64
 	lost      uint64
+
+	latencies map[[2]string]time.Duration // between data centers, if the plan has a WAN
+	// onCall, if not nil, observes each RPC. The function that it returns gets the answer, or nil after a failure.
+	onCall func(from, to *node, method uint16) func(answer []byte)
 }
 
 // late draws how long a message takes.
@@ -32,7 +36,24 @@ func (n *network) late(from, to *node) time.Duration {
 	if n.s.town != nil {
 		return n.s.town.distance(from, to) + n.s.between(0, n.slowest)
 	}
-	return n.s.between(100*time.Microsecond, n.slowest)
+	return n.latency(from, to) + n.s.between(100*time.Microsecond, n.slowest)
+}
+
+// drawLatencies makes the links unequal, so that a commit can reach one data center long before another.
+func (n *network) drawLatencies() {
+	n.latencies = make(map[[2]string]time.Duration)
+	for i := range 3 {
+		a, b, d := dataCenter(i), dataCenter(i+1), n.s.between(5*time.Millisecond, 60*time.Millisecond)
+		n.latencies[[2]string{a, b}], n.latencies[[2]string{b, a}] = d, d
+	}
+}
+
+// latency is the fixed part of a message's delay.
+func (n *network) latency(from, to *node) time.Duration {
+	if to == nil {
+		return 0
+	}
+	return n.latencies[[2]string{from.dc, to.dc}]
 }
 
 func (n *network) calm() {
@@ -92,6 +113,19 @@ func (e endpoint) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 func (e endpoint) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
 	s := e.from.s
 	target := s.byID[to]
+	if s.net.onCall == nil || target == nil {
+		return e.call(ctx, target, method, request)
+	}
+	ended := s.net.onCall(e.from, target, method)
+	answer, err := e.call(ctx, target, method, request)
+	if err != nil {
+		answer = nil
+	}
+	ended(answer)
+	return answer, err
+}
+
+func (e endpoint) call(ctx context.Context, target *node, method uint16, request []byte) ([]byte, error) {
 	if err := e.travel(ctx, e.from, target); err != nil {
 		return nil, err
 	}

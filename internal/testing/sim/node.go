@@ -105,9 +105,11 @@ func (n *node) start() error {
 		// In some runs, its clock is as slow as among hundreds, or on every other node among thousands.
 		SlowClockThreshold: []int{1, 1024}[n.s.seed/4%2], SlowClockPause: []int{3, 10, 20}[n.number%3],
 	}
-	if n.s.seed%5 < 3 { // in the other runs, only timeouts replace a silent leader
+	if n.s.seed%5 < 3 || n.s.plan.WAN { // in the other runs, only timeouts replace a silent leader
 		cfg.Distant = n.isDistant
-		cfg.RTT = func(id.Node) (time.Duration, bool) { return 5 * time.Millisecond, true } // of the calm network, so delays cause false suspicions
+		cfg.RTT = func(other id.Node) (time.Duration, bool) { // of the calm network, so delays cause false suspicions
+			return 2*n.s.net.latency(n, n.s.byID[other]) + 5*time.Millisecond, true
+		}
 	}
 	if n.s.town != nil {
 		n.s.town.configure(n, &cfg)

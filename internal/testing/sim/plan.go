@@ -28,6 +28,8 @@ type Plan struct {
 	// Skewed puts all groups on the first nodes, so that balancing has work. Subscribers and proposals are
 	// fewer, and faults come in bursts between which moves can start.
 	Skewed bool
+	// WAN puts the three data centers 5 to 60 ms apart, each way.
+	WAN bool
 	// Town is a run of the other kind: a town of nodes (town.go). Nodes is how
 	// many there are at first, Groups how many structures (100), Faulty how long
 	// events go on (two hours), and Faults which of them happen.
@@ -49,6 +51,7 @@ func (p Plan) String() string {
 	add("kind", p.Kind, p.Kind != "")
 	add("registers", p.Registers, p.Registers)
 	add("skewed", p.Skewed, p.Skewed)
+	add("wan", p.WAN, p.WAN)
 	add("town", p.Town, p.Town)
 	if p.Faults != nil {
 		numbers := make([]string, len(p.Faults))
@@ -85,6 +88,8 @@ func Parse(text string) (Plan, error) {
 			p.Registers, err = strconv.ParseBool(value)
 		case "skewed":
 			p.Skewed, err = strconv.ParseBool(value)
+		case "wan":
+			p.WAN, err = strconv.ParseBool(value)
 		case "town":
 			p.Town, err = strconv.ParseBool(value)
 		case "faults":

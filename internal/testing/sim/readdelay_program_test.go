@@ -48,8 +48,7 @@ func (w *delayWorkload) startProgram(n *node, channels bool) {
 		}
 		p.poll()
 		if !channels {
-			p.repeat(40*time.Millisecond, p.read)
-			p.repeat(w.between(200*time.Millisecond, 4*time.Second), p.write)
+			w.startCallers(p)
 		}
 	})
 }

@@ -46,6 +46,8 @@ type delayWorkload struct {
 	proposed  []time.Time   // value v at index v-1
 	delay     time.Duration // as last set
 	idle      bool          // nobody reads
+
+	startCallers func(*delayProgram) // starts the readers and writers of a state machine
 }
 
 func runReadDelay(seed uint64, seen map[string]int) error {
@@ -56,6 +58,10 @@ func runReadDelay(seed uint64, seen map[string]int) error {
 	}
 	s.structures = []structure{{id: id.Structure{15: 77}, born: true}} // the only one that the fault "silence" picks
 	w := &delayWorkload{Sim: s, structure: &s.structures[0], seen: seen, histories: delayHistories{}}
+	w.startCallers = func(p *delayProgram) {
+		p.repeat(40*time.Millisecond, p.read)
+		p.repeat(w.between(200*time.Millisecond, 4*time.Second), p.write)
+	}
 	for i, n := range s.nodes {
 		n.mono.slew = time.Duration(1 - 2*((i+int(seed))%2))
 	}

@@ -209,7 +209,12 @@ func (s *Sim) random(n *node, what uint64) *mathrand.ChaCha8 {
 	return mathrand.NewChaCha8(s.key(n, what))
 }
 
+func dataCenter(i int) string { return fmt.Sprintf("dc%d", i%3) }
+
 func (s *Sim) build() error {
+	if s.plan.WAN {
+		s.net.drawLatencies()
+	}
 	count := 3 + s.rng.IntN(5)
 	if s.plan.Nodes != 0 {
 		count = s.plan.Nodes
@@ -219,7 +224,7 @@ func (s *Sim) build() error {
 		groups = s.plan.Groups
 	}
 	for i := range count {
-		n := &node{s: s, number: i + 1, dc: fmt.Sprintf("dc%d", i%3), fs: memfs.New(), cold: wal.NewMemCold()}
+		n := &node{s: s, number: i + 1, dc: dataCenter(i), fs: memfs.New(), cold: wal.NewMemCold()}
 		if s.plan.Skewed && s.seed%2 == 0 {
 			n.dc = "dc0"
 		}

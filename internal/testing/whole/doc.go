@@ -33,6 +33,8 @@
 //
 // TestBulk (bulk_test.go) has pods in every site, and a state whose snapshots the other sites skip. Its flag is whole.bulk.
 //
+// TestDistantReads (reads_test.go) checks gets that overlap, or that a pod sends through the voter beside it. Its flag is whole.reads.
+//
 // TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.
 // whole.channels sets their seeds.
 //

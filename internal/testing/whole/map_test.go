@@ -18,6 +18,9 @@ func openMap(c *client, name string) func(context.Context) (*intMap, error) {
 }
 
 func mapWorkload(w *world) (program, audit func(*client)) {
+	if w.on["bursts"] {
+		w.reachFastReads()
+	}
 	var rs registers
 	register := func(c *client, m *intMap) {
 		rs.step(c, 2, func(ctx context.Context, key string, v int64) error {
@@ -39,11 +42,15 @@ func mapWorkload(w *world) (program, audit func(*client)) {
 		}
 	}
 	program = func(c *client) {
-		use(c, openMap(c, "map"), withCommands(c, mapCommands(&rs), register, putOnce, transfer, mirrorMap("map", func(c *client, e kv.Event[int64]) {
+		loops := withCommands(c, mapCommands(&rs), register, putOnce, transfer, mirrorMap("map", func(c *client, e kv.Event[int64]) {
 			if strings.HasPrefix(e.Key, "own/") {
 				c.saw(e.New.Value, fmt.Sprint("map revision ", e.Revision))
 			}
-		}))...)
+		}))
+		if c.on["bursts"] {
+			loops = append(loops, burstOfPuts, burstOfGets, burstOfGets, burstOfGets)
+		}
+		use(c, openMap(c, "map"), loops...)
 	}
 	return program, func(c *client) {
 		rs.check(c)

@@ -195,10 +195,14 @@ func (p *plan) latency(a, b int) time.Duration {
 }
 
 func (p *plan) placement() []copycat.AllocationOption {
+	var options []copycat.AllocationOption
 	if p.on["read-delay"] {
-		return []copycat.AllocationOption{copycat.WithReadDelay(250 * ms)}
+		options = append(options, copycat.WithReadDelay(250*ms))
 	}
-	return nil
+	if p.on["five-voters"] {
+		options = append(options, copycat.WithVoters(5))
+	}
+	return options
 }
 
 // ttl is that of sessions. One that a rolling restart's election could outlast would end leases during maintenance.
