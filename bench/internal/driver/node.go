@@ -37,6 +37,12 @@ func (m member) Term(structure int) uint64 {
 	return status.Term
 }
 
+// IsLearner implements remote.Learner.
+func (m member) IsLearner(structure int) bool {
+	status, _ := m.nodes[0].DataStructureStatus(m.ids[structure])
+	return status.Role == "learner"
+}
+
 // join is a remote.Join.
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (_ load.System, err error) {
 	if s.call != "" || s.archive {

@@ -31,6 +31,11 @@ type Termed interface {
 	Term(structure int) uint64
 }
 
+// Learner is a system in which a node can use a structure without having a vote in it.
+type Learner interface {
+	IsLearner(structure int) bool
+}
+
 // Place is where a node stands in its cluster.
 type Place struct {
 	Self  int    // among Nodes

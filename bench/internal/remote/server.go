@@ -77,6 +77,8 @@ type Status struct {
 	Led    []int  // the structures that this node leads; Leads is about the first
 	Term   uint64 // of the first structure; 0: unknown
 	Handed uint64 // changes that the subscribers have
+	// Learner says that the node has no vote in the first structure.
+	Learner bool
 }
 
 // Server is one node of a system.
@@ -211,6 +213,9 @@ func (s *Server) status() (st Status) {
 	st.Leads = slices.Contains(st.Led, 0)
 	if t, ok := s.sys.(Termed); ok {
 		st.Term = t.Term(0)
+	}
+	if l, ok := s.sys.(Learner); ok {
+		st.Learner = l.IsLearner(0)
 	}
 	return st
 }

@@ -306,6 +306,17 @@ func (c *processes) leader() (*process, error) {
 	return nil, err
 }
 
+// learners are the nodes without a vote.
+func (c *processes) learners() (nodes []*process, _ error) {
+	all, err := c.statuses()
+	for i, s := range all {
+		if s.Learner {
+			nodes = append(nodes, c.nodes[i])
+		}
+	}
+	return nodes, err
+}
+
 // handOverTime is how long a leader gets to hand over before it is asked again: an election time-out of most systems.
 const handOverTime = time.Second
 

@@ -49,6 +49,8 @@ These have one client in each data center, 30, 70 and 100 ms apart, and the lead
 first. Their puts and gets are checked for linearizability. They run copycat or etcd:
 
   sites       the latency of puts, linearizable gets, keyed locks and opening a new name
+  callers     each client starts 100 gets and 20 puts a second, which overlap. CopyCat's
+              clients are on nodes without a vote, and etcd's inside its voting members
   link-cut    the link between the first and second data center is cut for -seconds, and
               restored for as long: each client's longest pause in each step
   one-way     the same, but only from the first data center to the second

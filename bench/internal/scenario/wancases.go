@@ -25,6 +25,7 @@ type wanCase struct {
 	clients     bool   // calls from each data center replace the load
 	steps       []step // what happens to the network meanwhile; none: latencies are measured
 	reads       bool   // the clients get at a fixed rate
+	callers     bool   // the clients' puts and gets overlap, and CopyCat's are on nodes without a vote
 	readDelay   time.Duration
 
 	cost        cost
@@ -85,6 +86,7 @@ func wanCases() []wanCase {
 		{name: "killed-far", rtt: farther, perCenter: 2, payload: wanDefaultPayload, outstanding: 16, fault: killed, ownTrips: true},
 		{name: "cut-off", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 16, fault: cutOff},
 		{name: "sites", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true},
+		{name: "callers", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, callers: true},
 		{name: "link-cut", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 1, clients: true, steps: []step{
 			{name: "cut", cut: [][2]int{{0, 1}, {1, 0}}}, {name: "restored"},
 		}},
@@ -109,11 +111,12 @@ func wanCases() []wanCase {
 }
 
 // fit gives a case as many nodes as a system runs it with. The program at a path counts as a peer, unless a
-// case has more subscribers, for which CopyCat needs more nodes.
+// case has more subscribers or callers without a vote, for which CopyCat needs more nodes.
 func (c *wanCase) fit(s *system) {
 	switch {
 	case c.subscribers > 0 && compare.IsCopyCat(s.name):
 		c.perCenter, c.subscribers = c.subscribers, 0
+	case c.callers && compare.IsCopyCat(s.name):
 	case s.name != ownSystem:
 		c.perCenter = 1
 	}
@@ -164,6 +167,7 @@ const (
 	errCut        skipError = "it needs a link that can be cut, and a host's network is never changed"
 	errCounted    skipError = "it counts bytes on the emulated line, which real hosts lack"
 	errOldDriver  skipError = "this release's driver cannot choose the first leader"
+	errAllVote    skipError = "it needs a node without a vote in each data center"
 	errTwoSites   skipError = "it needs three data centers"
 )
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
+	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
@@ -30,7 +31,7 @@ const (
 	newNames = 5
 )
 
-// client calls the first node of a data center, one call at a time.
+// client calls one node of a data center.
 type client struct {
 	node    *process
 	epoch   time.Time // shared by all clients
@@ -75,17 +76,24 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 	if r.term, err = r.nodes.term(); err != nil {
 		return err
 	}
+	nodes, err := r.clientNodes()
+	if err != nil {
+		return err
+	}
 	var clients []*client
 	epoch := time.Now()
-	for center := range r.bed.layout {
-		clients = append(clients, &client{node: r.firstIn(center), epoch: epoch})
+	for _, node := range nodes {
+		clients = append(clients, &client{node: node, epoch: epoch})
 	}
 	r.bed.resetCounters()
 	measure := r.latencies
-	if len(r.steps) > 0 {
+	switch {
+	case len(r.steps) > 0:
 		measure = r.pauses
-	} else if r.reads {
+	case r.reads:
 		measure = r.fixedRate
+	case r.callers:
+		measure = r.overlapping
 	}
 	if err := measure(ctx, clients); err != nil {
 		return err
@@ -102,6 +110,25 @@ func (r *wanRun) runClients(ctx context.Context) (err error) {
 		return err
 	}
 	return r.take(&o)
+}
+
+// clientNodes chooses a node in each data center.
+func (r *wanRun) clientNodes() (nodes []*process, _ error) {
+	candidates := r.nodes.nodes
+	if r.callers && compare.IsCopyCat(r.o.system.name) {
+		var err error
+		if candidates, err = r.nodes.learners(); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range r.bed.layout {
+		at := slices.IndexFunc(candidates, func(n *process) bool { return n.center == s.name })
+		if at < 0 {
+			return nil, errAllVote
+		}
+		nodes = append(nodes, candidates[at])
+	}
+	return nodes, nil
 }
 
 // latencies measures each kind of call from one data center at a time. The window is shared among them.

@@ -61,6 +61,10 @@ func TestWANCosts(t *testing.T) {
 		"idle":       func(r *wanResult) bool { return r.Traffic.PerMonth > 0 },
 		"far-leader": func(r *wanResult) bool { return r.Leader == "center3" && r.Latency.P50 >= 200_000 },
 		"restarts":   func(r *wanResult) bool { return r.Silence >= r.Limits.Silence && *r.LeaderChanges > 0 },
+		"callers": func(r *wanResult) bool {
+			beatsTheLink := func(row siteRow) bool { return row.Milliseconds[2] < 70 }
+			return r.Checked == 1260 && len(r.Sites) == 4 && !slices.ContainsFunc(r.Sites, beatsTheLink)
+		},
 		"import": func(r *wanResult) bool {
 			return r.Imported > 0 && r.Imported < importLine/8 && r.Latency.P50 >= 100_000
 		},

@@ -77,13 +77,16 @@ func (c *client) runSchedule(calls []remote.ScheduledCall, before clockOffset) e
 	return nil
 }
 
-// fixedRate has all clients get at a fixed rate, while they put in turn. The nodes start the calls
+// schedule returns the calls of one of n clients, sorted by time.
+type schedule func(client, n int, start, length time.Duration) []remote.ScheduledCall
+
+// runSchedules returns each client's operations after the warm-up. The nodes start the calls
 // themselves, because the way to the harness takes longer than a local read.
-func (r *wanRun) fixedRate(_ context.Context, clients []*client) (err error) {
+func (r *wanRun) runSchedules(clients []*client, callsOf schedule) (_ [][]operation, err error) {
 	offsets, farthest := make([]clockOffset, len(clients)), time.Duration(0)
 	for i, c := range clients {
 		if offsets[i], err = c.readClock(); err != nil {
-			return err
+			return nil, err
 		}
 		farthest = max(farthest, offsets[i].most-offsets[i].least)
 	}
@@ -95,7 +98,7 @@ func (r *wanRun) fixedRate(_ context.Context, clients []*client) (err error) {
 	for i, c := range clients {
 		running.Go(func() error {
 			ownStart := start - (offsets[i].least+offsets[i].most)/2
-			calls := readSchedule(i, len(clients), ownStart, warmup+window)
+			calls := callsOf(i, len(clients), ownStart, warmup+window)
 			if err := c.runSchedule(calls, offsets[i]); err != nil {
 				return err
 			}
@@ -103,7 +106,13 @@ func (r *wanRun) fixedRate(_ context.Context, clients []*client) (err error) {
 			return nil
 		})
 	}
-	if err := running.Wait(); err != nil {
+	return measured, running.Wait()
+}
+
+// fixedRate has all clients get at a fixed rate, while they put in turn.
+func (r *wanRun) fixedRate(_ context.Context, clients []*client) error {
+	measured, err := r.runSchedules(clients, readSchedule)
+	if err != nil {
 		return err
 	}
 	r.addLatencies(remote.OpGet, percentileRow(measured, remote.OpGet, 50))
