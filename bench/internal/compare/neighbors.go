@@ -23,9 +23,7 @@ func (thisMachine) watch() func(time.Duration) float64 {
 	before := measure.Read()
 	return func(own time.Duration) float64 {
 		after := measure.Read()
-		used := after.Since(before)
-		others := used.MachineBusy + used.MachineLost - used.Kernel - used.CPU() - own
-		return max(0, others).Seconds() / after.At.Sub(before.At).Seconds()
+		return after.Since(before).OtherCores(after.At.Sub(before.At), own)
 	}
 }
 

@@ -60,3 +60,19 @@ func growth(before, after map[uint64]uint64) (sum uint64) {
 
 // CPU is this process's processor time in user and system mode together.
 func (u Usage) CPU() time.Duration { return u.User + u.System }
+
+// usualSteal is how many cores a virtual machine may lose to its host without a neighbor's doing. On an otherwise
+// idle machine, a load of syncs and wake-ups came with a tenth of a core.
+const usualSteal = 0.15
+
+// StolenCores is what the machine's host took during a period, beyond the usual.
+func (u Usage) StolenCores(period time.Duration) float64 {
+	return max(0, u.MachineLost.Seconds()/period.Seconds()-usualSteal)
+}
+
+// OtherCores is what other programs and the machine's host used during a period. The kernel's threads count as
+// this process's, and so does the CPU time of its children.
+func (u Usage) OtherCores(period, children time.Duration) float64 {
+	others := u.MachineBusy - u.Kernel - u.CPU() - children
+	return max(0, others).Seconds()/period.Seconds() + u.StolenCores(period)
+}

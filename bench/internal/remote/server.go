@@ -264,6 +264,6 @@ func (s *Server) stop(lostElsewhere uint64) (r report.Result, _ *report.Part, er
 	outcome := s.load.Outcome()
 	r.Add(outcome, used, took, s.peak)
 	// What was read of the machine has the other nodes in it, but for what its host has taken.
-	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, used.MachineLost.Seconds()/took.Seconds()
+	r.CPU, r.CPUKernel, r.CoresOthers = r.CPUUser+r.CPUSystem, 0, used.StolenCores(took)
 	return r, report.PartOf(outcome, used, took, s.peak), nil
 }

@@ -235,7 +235,7 @@ func (r *Result) Add(o load.Outcome, used measure.Usage, took time.Duration, pea
 func (r *Result) AddUsage(used measure.Usage, took time.Duration, peak uint64) {
 	own := used.CPU() + used.Kernel
 	r.CoresUsed = own.Seconds() / took.Seconds()
-	r.CoresOthers = max(0, used.MachineBusy+used.MachineLost-own).Seconds() / took.Seconds()
+	r.CoresOthers = used.OtherCores(took, 0)
 	r.RSSPeak = peak
 	r.Anonymous = used.Anonymous
 }

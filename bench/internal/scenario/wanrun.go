@@ -203,7 +203,9 @@ func (r *wanRun) loadNearSites(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	stolen := a.CoresOthers
 	a.AddParts(a.parts)
+	a.CoresOthers = stolen // the parts lack the third node and the relay, which would count as other programs
 	if err := r.take(a); err != nil {
 		return err
 	}
