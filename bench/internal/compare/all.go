@@ -22,6 +22,7 @@ its old tables. A run that fails is shown as failed, and the rest goes on.
   go run ./bench all -scenario groups,rate              measure these again, and keep the rest
   go run ./bench all -scenario headline -match 4,096    the same for some cases
   go run ./bench all -redraw                            write tables and plots from the saved results
+  go run ./bench all -prune                             remove the tables and plots that those results lack
 `
 
 // All is the command "bench all": "bench compare" with the project's own files.
@@ -46,12 +47,18 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	quick := f.Bool("quick", false, "see that everything works, and keep nothing")
 	resume := f.Bool("resume", false, resumeUsage)
 	redraw := f.Bool("redraw", false, "measure nothing")
+	pruning := f.Bool("prune", false, "measure nothing, and remove the tables and plots of scenarios that "+resultsFile+" lacks")
 	if code, done := cli.Flags(f, allUsage, args, stderr); done {
 		return code
 	}
 	files := []string{"-json", filepath.Join(*results, resultsFile), "-doc", *doc, "-plots", *plots}
 	line := []string{"-scenario", "all", "-dir", *dir, fmt.Sprint("-resume=", *resume)}
 	switch {
+	case *redraw && *pruning:
+		_, _ = fmt.Fprintln(stderr, "redraw and prune: choose one")
+		return 2
+	case *pruning:
+		return exitCode(prune(filepath.Join(*results, resultsFile), *doc, *plots), stderr)
 	case *redraw:
 		return Report(ctx, files, stdout, stderr)
 	case *quick && *thorough:

@@ -256,6 +256,36 @@ func TestResultsAreKept(t *testing.T) {
 	}
 }
 
+func TestPruneLeavesOnlySavedScenarios(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	part := func(name string) string { return "\n## Title\n\n<!-- results:" + name + " -->\ntable\n<!-- end -->\n" }
+	doc, whole := filepath.Join(dir, "doc.md"), "# Tables\n"+part("headline")+part("sites")+part("renamed")
+	for _, name := range []string{"doc.md", "headline.svg", "sites.svg"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(whole), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, step := range []struct {
+		saved       []report.Comparison
+		code, plots int
+		text        string
+	}{
+		{nil, 1, 2, whole},
+		{[]report.Comparison{{Scenario: "sites"}}, 0, 1, "# Tables\n" + part("sites")},
+	} {
+		if err := writeFile(filepath.Join(dir, resultsFile), step.saved); err != nil {
+			t.Fatal(err)
+		}
+		code := All(t.Context(), []string{"-prune", "-results", dir, "-doc", doc, "-plots", dir}, io.Discard, t.Output())
+		text, _ := os.ReadFile(doc)
+		plots, _ := filepath.Glob(filepath.Join(dir, "*.svg"))
+		if code != step.code || string(text) != step.text || len(plots) != step.plots {
+			t.Errorf("exit code %d, left %v and\n%s", code, plots, text)
+		}
+	}
+}
+
 // TestScenariosAreWhole: each case compares with CopyCat, and has a name of its own.
 func TestScenariosAreWhole(t *testing.T) {
 	t.Parallel()

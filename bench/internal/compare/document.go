@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/report"
@@ -41,6 +42,30 @@ func publish(c *report.Comparison, doc, plots string) error {
 		return os.WriteFile(filepath.Join(plots, s.name+".svg"), svg.Bytes(), 0o644)
 	}
 	return nil
+}
+
+// prune removes the tables and plots of the scenarios that a file of results lacks.
+func prune(file, doc, plots string) error {
+	all, err := readFile(file)
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 {
+		return fmt.Errorf("prune: %s has no finished scenario, so no table would remain", file)
+	}
+	var measured []string
+	for i := range all {
+		measured = append(measured, all[i].Scenario)
+	}
+	for _, s := range published() {
+		if plots == "" || slices.Contains(measured, s.name) {
+			continue
+		}
+		if err := os.Remove(filepath.Join(plots, s.name+".svg")); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return report.Prune(doc, measured)
 }
 
 const reportUsage = `bench report shows results that "bench compare" has kept: as Markdown on the

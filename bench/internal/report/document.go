@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
+	"slices"
 )
 
 // The lines around a part of a document that is written by measurements.
@@ -31,6 +33,24 @@ func Rewrite(file, part string, write func(io.Writer) error) error {
 		return fmt.Errorf("document: %w", err)
 	}
 	return nil
+}
+
+// section matches a part with the heading directly above it, and captures the part's name.
+var section = regexp.MustCompile(`(?:\n## .*\n\n)?` + fmt.Sprintf(beginMark, `(\S+)`) + `(?s:.*?)` + endMark)
+
+// Prune removes all parts of a document but the named ones.
+func Prune(file string, keep []string) error {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return fmt.Errorf("document: %w", err)
+	}
+	text = section.ReplaceAllFunc(text, func(part []byte) []byte {
+		if name := section.FindSubmatch(part)[1]; slices.Contains(keep, string(name)) {
+			return part
+		}
+		return nil
+	})
+	return os.WriteFile(file, text, 0o644)
 }
 
 // Places tells whether these parts of a document can be rewritten, so that a mistake shows before the measuring.
