@@ -12,14 +12,14 @@ import (
 )
 
 const allUsage = `bench all measures everything that docs/performance.md shows, and writes the tables and
-plots in bench/results. It needs an idle machine, about 150 minutes on two cores, 12 GB of disk,
+plots in bench/results. It needs an idle machine, about 70 minutes on two cores, 12 GB of disk,
 8 GB of memory and the git history. As root it emulates the WAN with network namespaces.
 
 A run that other programs disturb is repeated. If three attempts are disturbed, its scenario keeps
 its old tables. A run that fails is shown as failed, and the rest goes on.
 
   go run ./bench all -resume                            continue after an interruption or a disturbance
-  go run ./bench all -scenario groups,rate              measure these again, and keep the rest
+  go run ./bench all -scenario groups,tail              measure these again, and keep the rest
   go run ./bench all -scenario headline -match 4,096    the same for some cases
   go run ./bench all -redraw                            write tables and plots from the saved results
   go run ./bench all -prune                             remove the tables and plots that those results lack

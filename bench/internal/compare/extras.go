@@ -14,13 +14,33 @@ func extras(o *options) []scenario {
 	all := []scenario{
 		{name: "check", cases: againstLastRelease(headline()), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
 		{name: "costs", cases: costsAgainstLastRelease(), seconds: 3, warmup: 4, about: "Sparse writes, disk use under load and the large map against the last release, on three nodes in one process."},
-		{name: "wan-release", cases: againstLastRelease(append(wanCosts(), wanTCP()...)), seconds: 12, warmup: 4, about: "The cases of wan-costs and wan-tcp against the last release."},
+		{name: "wan-release", cases: againstLastRelease(slices.Concat(wanCosts(), wanLeaders(), wanTCP(), wanLoss())), seconds: 12, warmup: 4, about: "The cases of wan-costs, wan-leaders, wan-tcp and wan-loss against the last release."},
 		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},
 		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
 		{name: "shards", cases: manyGroups(dragonboatCrowded), seconds: 6, warmup: 3, about: "The scenario groups against dragonboat, which has a group for each structure too, with Pebble, queues of 16 and ticks of 1 s. On two cores its runs exceed their time limit."},
 		{name: "recovery", cases: recovery(o), seconds: 1, warmup: 5, about: "All nodes are closed and opened again, in one process. The peers read from the page cache, and CopyCat reads its log from the disk."},
 		{name: "backpressure", cases: backpressure(o), seconds: 40, warmup: 6, about: "CopyCat under more load than it can carry, and beside a structure in trouble."},
 		{name: "centers", cases: centers(o), seconds: 6, warmup: 5, about: "Three data centers with one node each, at the round trips of -rtt. The leader is in the first. CPU time and RSS are of the proposer's process."},
+		{
+			name: "put", seconds: 4, warmup: 2,
+			about: "A map's put against a blocking Propose to a state machine that stores nothing, on three nodes in one process.",
+			cases: []preset{{
+				name: "256 callers on all nodes", flags: outstanding(256, "-proposers", "all", "-blocking"),
+				entrants: []entrant{variant(copycat, "put", "-call", "put"), variant(copycat, "Propose")},
+			}},
+		},
+		{
+			name: "rate", seconds: 6, warmup: 2,
+			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
+			cases: []preset{{
+				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
+				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
+			}},
+		},
+		{
+			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
+			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
+		},
 	}
 	for i := range all {
 		all[i].extra = true

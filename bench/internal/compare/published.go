@@ -6,7 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// published are the scenarios of docs/performance.md. All but the last two must fit into 35 minutes on two cores.
+// published are the scenarios of docs/performance.md. The most important come first, in case a run is interrupted.
 func published() []scenario {
 	return []scenario{
 		{
@@ -14,75 +14,8 @@ func published() []scenario {
 			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time and peak RSS are summed over the three.",
 		},
 		{
-			name: "encryption", seconds: 3, warmup: 1.5,
-			about: "An encrypted structure against a plain one, with a process for each node.",
-			cases: []preset{{
-				name: "blocking, 256 callers", command: "cluster", flags: outstanding(256, "-blocking"),
-				entrants: []entrant{variant(copycat, "encrypted", "-encrypt"), ours},
-			}},
-		},
-		{
 			name: "structures", cases: structures(), seconds: 2, warmup: 1,
 			about: "The map, locks and queue, with blocking callers on three nodes in one process: 10,000 keys, values of 128 B. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.",
-		},
-		{
-			name: "put", seconds: 4, warmup: 2,
-			about: "A map's put against a blocking Propose to a state machine that stores nothing, on three nodes in one process.",
-			cases: []preset{{
-				name: "256 callers on all nodes", flags: outstanding(256, "-proposers", "all", "-blocking"),
-				entrants: []entrant{variant(copycat, "put", "-call", "put"), variant(copycat, "Propose")},
-			}},
-		},
-		{
-			name: "archive", seconds: 6, warmup: 2,
-			about: "A map with a continuous archive in a directory against one without, on three nodes in one process. A lag of 3 s counts as a warning.",
-			cases: []preset{{
-				name: "puts, 256 callers on all nodes", flags: outstanding(256, "-proposers", "all", "-blocking"),
-				entrants: []entrant{variant(copycat, "archived", "-call", "put", "-archive"), variant(copycat, "put", "-call", "put")},
-			}},
-		},
-		{
-			name: "footprint", cases: footprint(), seconds: 3, warmup: 3,
-			about: "Memory and disk of three nodes in one process.",
-		},
-		{
-			name: "groups", seconds: 6, warmup: 3,
-			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
-			cases: manyGroups(etcdUnwatched),
-		},
-		{
-			name: "rate", seconds: 6, warmup: 2,
-			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
-			cases: []preset{{
-				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
-				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
-			}},
-		},
-		{
-			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
-			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
-		},
-		{
-			name: "large-map", cases: []preset{largeMap(plain(etcd))}, seconds: 30, warmup: 2,
-			about: "A map of 100,000 values of 1 kB on three nodes in one process. Each caller alternates linearizable gets and puts, with a zipfian choice of keys. Bytes written are those of one node, with its snapshots. etcd keeps all old values.",
-		},
-		{
-			name: "idle", seconds: 4, warmup: 10,
-			about: "Idle structures with a subscriber on each of three nodes in one process. Reopening follows a shutdown of all nodes.",
-			cases: []preset{{
-				name: "1000 structures", flags: []string{"-measure", "idle", "-structures", "1000"},
-				kind: report.KindIdle, entrants: []entrant{ours, variant(copycat, "handles", "-handles", "all"), plain(etcd)}, structures: 1000,
-			}},
-		},
-		{
-			name: "memory", seconds: 2, warmup: 0.5, dir: "/dev/shm",
-			about: "Three nodes in one process with their files on tmpfs, where a sync takes no time.",
-			cases: []preset{{name: "1 outstanding, no disk", flags: outstanding(1), entrants: []entrant{ours, plain(hashicorp)}}},
-		},
-		{
-			name: "tail", seconds: 3, warmup: 0.5,
-			about: "One proposal at a time, on three nodes in one process.",
-			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
 		},
 		{
 			name: "failover", seconds: 4, warmup: 0.5,
@@ -97,32 +30,93 @@ func published() []scenario {
 			about: "A node and a client in each of three data centers, with emulated round trips of 30 ms (1 to 2), 70 ms (1 to 3) and 100 ms (2 to 3). The leader is in the first. A run fails unless its puts and gets are linearizable.",
 		},
 		{
-			name: "site-faults", cases: siteFaults(), seconds: 3, warmup: 1,
-			about: "The same clients alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
+			name: "callers", cases: []preset{withClients("concurrent callers", "callers", ours, plain(etcd))}, seconds: 5, warmup: 1,
+			about: "The data centers of the scenario sites. In each, a client starts 100 linearizable gets and 20 puts a second. CopyCat's clients are on a second node, which has no vote. etcd's are inside its voting members, which spares them a hop.",
+		},
+		{
+			name: "wan-tcp", cases: wanTCP(), seconds: 10, warmup: 6,
+			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
+		},
+		{
+			name: "wan-loss", cases: wanLoss(), seconds: 30, warmup: 60,
+			about: "Steady writes over links that lose packets, with BBR available. The proposer is at the leader, 100 ms from its nearest follower. A window holds only a few losses, so the p99 varies.",
+		},
+		{
+			name: "groups", seconds: 6, warmup: 3,
+			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
+			cases: manyGroups(etcdUnwatched),
+		},
+		{
+			name: "memory", seconds: 2, warmup: 0.5, dir: "/dev/shm",
+			about: "Three nodes in one process with their files on tmpfs, where a sync takes no time.",
+			cases: []preset{{name: "1 outstanding, no disk", flags: outstanding(1), entrants: []entrant{ours, plain(hashicorp)}}},
+		},
+		{
+			name: "tail", seconds: 3, warmup: 0.5,
+			about: "One proposal at a time, on three nodes in one process.",
+			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
+		},
+		{
+			name: "footprint", cases: footprint(), seconds: 3, warmup: 3,
+			about: "Memory and disk of three nodes in one process.",
+		},
+		{
+			name: "large-map", cases: []preset{largeMap(plain(etcd))}, seconds: 30, warmup: 2,
+			about: "A map of 100,000 values of 1 kB on three nodes in one process. Each caller alternates linearizable gets and puts, with a zipfian choice of keys. Bytes written are those of one node, with its snapshots. etcd keeps all old values.",
 		},
 		{
 			name: "wan-costs", cases: wanCosts(), seconds: 12, warmup: 4, plot: report.CostPlot,
-			about: "Three emulated data centers with one node each; with four subscribers, CopyCat has four nodes in each. Bytes are counted on the lines between them, in both directions and with IP headers. Idle peers warm up for only 30 s. `go run ./bench wan -h` describes the cases.",
+			about: "Three emulated data centers with one node each; with four subscribers, CopyCat has four nodes in each. Bytes are counted on the lines between them, in both directions and with IP headers. Runs that count bytes overlap, each on its own network. The idle peer warms up for only 30 s. `go run ./bench wan -h` describes the cases.",
 		},
 		{
-			name: "wan-tcp", cases: wanTCP(), seconds: 24, warmup: 8,
-			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
+			name: "encryption", seconds: 3, warmup: 1.5,
+			about: "An encrypted structure against a plain one, with a process for each node.",
+			cases: []preset{{
+				name: "blocking, 256 callers", command: "cluster", flags: outstanding(256, "-blocking"),
+				entrants: []entrant{variant(copycat, "encrypted", "-encrypt"), ours},
+			}},
+		},
+		{
+			name: "archive", seconds: 6, warmup: 2,
+			about: "A map with a continuous archive in a directory against one without, on three nodes in one process. A lag of 3 s counts as a warning.",
+			cases: []preset{{
+				name: "puts, 256 callers on all nodes", flags: outstanding(256, "-proposers", "all", "-blocking"),
+				entrants: []entrant{variant(copycat, "archived", "-call", "put", "-archive"), variant(copycat, "put", "-call", "put")},
+			}},
+		},
+		{
+			name: "site-faults", cases: siteFaults(), seconds: 3, warmup: 1,
+			about: "The clients of the scenario sites alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
+		},
+		{
+			name: "idle", seconds: 4, warmup: 10,
+			about: "Idle structures with a subscriber on each of three nodes in one process. Reopening follows a shutdown of all nodes.",
+			cases: []preset{{
+				name: "1000 structures", flags: []string{"-measure", "idle", "-structures", "1000"},
+				kind: report.KindIdle, entrants: []entrant{ours, variant(copycat, "handles", "-handles", "all"), plain(etcd)}, structures: 1000,
+			}},
+		},
+		{
+			name: "wan-leaders", cases: wanLeaders(), seconds: 5, warmup: 1,
+			about: "Changes of the leader among three emulated data centers. hashicorp/raft never moves its leader, so it warms up for only 2 s. `go run ./bench wan -h` describes the cases.",
 		},
 	}
 }
 
-// headline enters each peer once in each row, in its fastest setup.
+// headline enters all peers in its first row, each in its fastest setup. The other rows have those that have been the
+// best peer in some figure.
 func headline() []preset {
-	row := func(name string, flags []string) preset {
-		return preset{name: name, command: "cluster", flags: flags, entrants: LocalSetup(1).withOurs()}
+	row := func(name string, flags []string, peers Setup) preset {
+		return preset{name: name, command: "cluster", flags: flags, entrants: peers.withOurs()}
 	}
-	many := row("64 structures, 4,096 outstanding in total", outstanding(4096, "-structures", "64"))
-	many.entrants, many.structures = LocalSetup(64).withOurs(), 64
+	best := Setup{hashicorpSnapshots, plain(dragonboat)}
+	many := row("64 structures, 4,096 outstanding in total", outstanding(4096, "-structures", "64"), Setup{etcdUnwatched, dragonboatPebble})
+	many.structures = 64
 	return []preset{
-		row("blocking, 256 callers", outstanding(256, "-blocking")),
-		row("blocking, 4,096 callers", outstanding(4096, "-blocking")),
-		row("blocking on a follower, 256 callers", outstanding(256, "-blocking", "-proposers", "follower")),
-		row("pipelined, 4,096 outstanding", outstanding(4096)),
+		row("blocking, 256 callers", outstanding(256, "-blocking"), LocalSetup(1)),
+		row("blocking, 4,096 callers", outstanding(4096, "-blocking"), best),
+		row("blocking on a follower, 256 callers", outstanding(256, "-blocking", "-proposers", "follower"), best),
+		row("pipelined, 4,096 outstanding", outstanding(4096), best),
 		many,
 	}
 }

@@ -13,9 +13,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
@@ -27,6 +29,9 @@ const farewell = 30 * time.Second
 
 // maxAttempts bounds how often a disturbed run is made.
 const maxAttempts = 3
+
+// stagger separates the starts of runs that overlap, so that each probes the disk alone.
+const stagger = 2 * time.Second
 
 // errRun says that a run brought no result.
 var errRun = errors.New("no result")
@@ -52,6 +57,7 @@ type runner struct {
 // turn is the run of one contender in one round.
 type turn struct {
 	key       runKey
+	number    int // among all planned runs
 	rounds    int
 	contender *report.Contender
 	program   string
@@ -61,6 +67,8 @@ type turn struct {
 	attempts int
 	result   *report.Result // of the last attempt; nil: it failed
 	failure  error
+	cpu      time.Duration
+	killed   bool    // cpu lacks the nodes, because the process has not waited for them
 	others   float64 // cores that other programs used during it
 }
 
@@ -96,37 +104,58 @@ func (r *runner) measure(ctx context.Context, p *preset, systems []string, secon
 			}
 			command := strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), caseFlags, k.Flags), " ")
 			key := runKey{Case: p.name, System: system, Command: command, Dir: r.dir, Round: round + 1}
-			t := &turn{key: key, rounds: rounds, contender: k, limit: limit}
+			t := &turn{key: key, number: r.done, rounds: rounds, contender: k, limit: limit}
 			t.program, t.args = r.commandLine(p, system, caseFlags, k.Flags)
 			turns = append(turns, t)
-			if err := r.complete(ctx, &c, turns); err != nil {
-				return c, err
-			}
 		}
+	}
+	if err := r.complete(ctx, &c, turns, max(p.atOnce, 1)); err != nil {
+		return c, err
 	}
 	c.Sum()
 	return c, nil
 }
 
-// complete runs the last turn, and then repeats each turn that has proved to be disturbed.
-func (r *runner) complete(ctx context.Context, c *report.Case, turns []*turn) error {
-	for next := turns[len(turns)-1]; ; {
-		if err := r.attempt(ctx, c, next); err != nil {
-			return err
+// complete runs the turns in batches. After each batch it repeats the turns that have proved to be disturbed.
+func (r *runner) complete(ctx context.Context, c *report.Case, turns []*turn, atOnce int) (err error) {
+	var begun []*turn
+	for batch := range slices.Chunk(turns, atOnce) {
+		begun = append(begun, batch...)
+		for len(batch) > 0 {
+			if err := r.attempt(ctx, c, batch); err != nil {
+				return err
+			}
+			for _, t := range batch {
+				collect(t.contender, begun)
+			}
+			if batch, err = r.awaitRepeats(ctx, c, begun, atOnce); err != nil {
+				return err
+			}
 		}
-		collect(next.contender, turns)
-		at := slices.IndexFunc(turns, func(t *turn) bool { return t.disturbance(c) != "" })
-		if at < 0 || r.neighbors == nil {
-			return nil
+	}
+	return nil
+}
+
+// awaitRepeats returns a batch of disturbed turns, once the machine has had time to become quiet.
+func (r *runner) awaitRepeats(ctx context.Context, c *report.Case, turns []*turn, atOnce int) (batch []*turn, _ error) {
+	if r.neighbors == nil {
+		return nil, nil
+	}
+	for _, t := range turns {
+		if t.disturbance(c) == "" || len(batch) == atOnce {
+			continue
 		}
-		next = turns[at]
-		why := fmt.Sprintf("%s, round %d: %s", next.contender.Name, next.key.Round, next.disturbance(c))
-		if next.attempts == maxAttempts {
-			return fmt.Errorf("%s: %w: %s", c.Name, report.ErrDisturbed, why)
+		why := fmt.Sprintf("%s, round %d: %s", t.contender.Name, t.key.Round, t.disturbance(c))
+		if t.attempts == maxAttempts {
+			return nil, fmt.Errorf("%s: %w: %s", c.Name, report.ErrDisturbed, why)
 		}
 		_, _ = fmt.Fprintln(r.stderr, "    waiting to repeat", why)
+		batch = append(batch, t)
+	}
+	if len(batch) > 0 {
 		r.neighbors.awaitQuiet(ctx)
 	}
+	return batch, nil
 }
 
 // collect gives a contender the last attempt of each of its turns.
@@ -145,44 +174,66 @@ func collect(k *report.Contender, turns []*turn) {
 	k.Runs, k.Failed = runs, strings.Join(failures, "; ")
 }
 
-// attempt runs a turn, unless the journal has its result.
-func (r *runner) attempt(ctx context.Context, c *report.Case, t *turn) error {
+// attempt runs those turns of a batch whose results the journal lacks.
+func (r *runner) attempt(ctx context.Context, c *report.Case, batch []*turn) error {
 	began := time.Now()
-	_, _ = fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", r.done, r.planned, began.Sub(r.began).Round(time.Second), c.Name, t.contender.Name, t.key.Round)
-	if earlier, found := r.journal.take(t.key); found {
-		t.result, r.spent = &earlier.Result, r.spent+earlier.Took
-		_, _ = fmt.Fprintln(r.stderr, "    measured earlier:", c.Line(t.result))
+	var due []*turn
+	for _, t := range batch {
+		_, _ = fmt.Fprintf(r.stderr, "run %d of %d, after %v: %s: %s, round %d\n", t.number, r.planned, began.Sub(r.began).Round(time.Second), c.Name, t.contender.Name, t.key.Round)
+		if earlier, found := r.journal.take(t.key); found {
+			t.result, r.spent = &earlier.Result, r.spent+earlier.Took
+			_, _ = fmt.Fprintln(r.stderr, "    measured earlier:", c.Line(t.result))
+			continue
+		}
+		due = append(due, t)
+	}
+	if len(due) == 0 {
 		return nil
 	}
-	t.attempts++
-	t.result, t.failure = r.once(ctx, t)
+	others := r.runWatched(ctx, due)
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("interrupted; what was finished is saved: %w", err)
 	}
 	took := time.Since(began)
 	r.spent += took
-	if t.result == nil {
-		_, _ = fmt.Fprintln(r.stderr, "    FAILED:", t.failure)
-		return nil
+	for _, t := range due {
+		t.attempts, t.others = t.attempts+1, others
+		if t.result == nil {
+			_, _ = fmt.Fprintln(r.stderr, "    FAILED:", t.failure)
+			continue
+		}
+		t.result.Run, t.result.Runs, t.result.Command = t.key.Round, t.rounds, t.key.Command
+		t.result.CoresOthers = max(t.result.CoresOthers, others)
+		_, _ = fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", took.Seconds(), c.Line(t.result))
+		if err := r.journal.add(record{Result: *t.result, Key: t.key, Took: took / time.Duration(len(due))}); err != nil {
+			return err
+		}
 	}
-	t.result.Run, t.result.Runs, t.result.Command = t.key.Round, t.rounds, t.key.Command
-	t.result.CoresOthers = max(t.result.CoresOthers, t.others)
-	_, _ = fmt.Fprintf(r.stderr, "    in %.1f s: %s\n", took.Seconds(), c.Line(t.result))
-	return r.journal.add(record{Result: *t.result, Key: t.key, Took: took})
+	return nil
 }
 
-// runWatched runs a command, and returns the cores that other programs used meanwhile.
-func (r *runner) runWatched(cmd *exec.Cmd) (others float64, _ error) {
-	if r.neighbors == nil {
-		return 0, cmd.Run()
+// runWatched runs a batch, and returns the cores that other programs used meanwhile.
+func (r *runner) runWatched(ctx context.Context, batch []*turn) (others float64) {
+	end := func(time.Duration) float64 { return 0 }
+	if r.neighbors != nil {
+		end = r.neighbors.watch()
 	}
-	end := r.neighbors.watch()
-	err := cmd.Run()
-	// The times include the nodes that the process has waited for, which one that was killed has not done.
-	if state := cmd.ProcessState; state != nil && state.Exited() {
-		others = end(state.UserTime() + state.SystemTime())
+	var running sync.WaitGroup
+	for i, t := range batch {
+		if i > 0 && cli.Pause(ctx, stagger.Seconds()) != nil {
+			break
+		}
+		running.Go(func() { t.result, t.failure = r.once(ctx, t) })
 	}
-	return others, err
+	running.Wait()
+	if len(batch) == 1 && batch[0].killed { // its own nodes would count as others, and it has no figure to spoil
+		return 0
+	}
+	var own time.Duration
+	for _, t := range batch {
+		own += t.cpu
+	}
+	return end(own)
 }
 
 // commandLine is the program and the arguments of a run, given the flags of the case and of the contender.
@@ -200,7 +251,7 @@ func number(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 func (r *runner) once(ctx context.Context, t *turn) (*report.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.limit)
 	defer cancel()
-	file := filepath.Join(r.scratch, "result.jsonl")
+	file := filepath.Join(r.scratch, fmt.Sprintf("result%d.jsonl", t.number))
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("earlier result: %w", err)
 	}
@@ -213,8 +264,10 @@ func (r *runner) once(ctx context.Context, t *turn) (*report.Result, error) {
 	cmd.WaitDelay = farewell
 	var said bytes.Buffer
 	cmd.Stderr = &said
-	t.others, err = r.runWatched(cmd)
-	runErr := errors.Join(err, ctx.Err())
+	runErr := errors.Join(cmd.Run(), ctx.Err())
+	if state := cmd.ProcessState; state != nil {
+		t.cpu, t.killed = state.UserTime()+state.SystemTime(), !state.Exited()
+	}
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("directory of a run: %w", err)
 	}

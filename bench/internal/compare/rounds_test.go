@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +78,18 @@ func TestDisturbedRunsAreRepeatedAndResumed(t *testing.T) {
 		if text := published.String(); strings.Count(text, "release 0.8") != tables || strings.Contains(text, "other programs") {
 			t.Errorf("%s: published %s", step.name, text)
 		}
+	}
+}
+
+func TestOverlappingRunsKeepTheirResultsAndAreRepeatedTogether(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	programs := map[string]string{copycat: fake(t, dir, copycat, 6), etcd: fake(t, dir, etcd, 2)}
+	r := &runner{programs: programs, dir: dir, scratch: dir, stderr: io.Discard, neighbors: &scriptedNeighbors{1}}
+	c := mustMeasure(t, r, &preset{entrants: []entrant{ours, plain(etcd)}, atOnce: 2}, systems, 1, 0, 1)
+	names, _ := calls(t, dir)
+	if err := c.CheckUndisturbed(); err != nil || len(names) != 4 || !slices.Equal(c.ThroughputRatios(), []float64{3}) {
+		t.Errorf("ran %v, with ratios %v and error %v", names, c.ThroughputRatios(), err)
 	}
 }
 

@@ -39,6 +39,7 @@ type preset struct {
 	entrants        []entrant     // the first is compared with the others
 	seconds, warmup float64       // 0: the scenario's
 	peerWarmup      float64       // caps the warm-up of the peers; 0: no cap
+	atOnce          int           // runs that may overlap, each on its own network; only for a case that counts bytes
 	fixed           bool          // its window is needed in full, whatever the command line says
 	structures      int           // for -most; 0: few
 	setup           time.Duration // time limit for starting and stopping; 0: defaultSetup

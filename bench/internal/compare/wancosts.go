@@ -13,39 +13,53 @@ const (
 	peerIdleWarmup = 30
 )
 
-// wanCosts are the cases of "bench wan" that cost money or time. Their names must fit above a panel of the plot.
-func wanCosts() []preset {
-	row := func(name, wanCase, kind string, seconds, warmup float64, peers Setup) preset {
-		return preset{
-			name: name, command: "wan", flags: []string{"-case", wanCase}, kind: kind, seconds: seconds, warmup: warmup,
-			entrants: peers.withOurs(), needsNamespaces: kind != report.KindLatency && kind != report.KindFailover,
-		}
-	}
-	idle := row("nothing is written", "idle", report.KindUpkeep, 60, IdleWarmup, PlainSetup)
-	idle.peerWarmup = peerIdleWarmup
-	return []preset{
-		row("ten overwrites", "overwrite", report.KindTraffic, 56, 4, PlainSetup),
-		row("four subscribers a site", "subscribers", report.KindTraffic, 56, 4, Setup{plain(etcd), plain(nats)}),
-		idle,
-		row("rolling restart", "restarts", report.KindFailover, 8, 1, WANSetup),
-		row("a far site leads at first", "far-leader", report.KindLatency, 5, 30, WANSetup),
-		row("beside an import, line half full", "import", report.KindImport, 12, 4, WANSetup),
-		row("beside an import, line full", "import-full", report.KindImport, 12, 4, WANSetup),
+// wanRow is a case of "bench wan" beside the peers that have been best in it. The others take too long for every run.
+func wanRow(name, wanCase, kind string, seconds, warmup float64, peers ...entrant) preset {
+	return preset{
+		name: name, command: "wan", flags: []string{"-case", wanCase}, kind: kind, seconds: seconds, warmup: warmup,
+		entrants: Setup(peers).withOurs(), needsNamespaces: kind != report.KindLatency && kind != report.KindFailover,
 	}
 }
 
-func wanTCP() []preset {
-	row := func(name, flags string, seconds, warmup float64) preset {
-		return preset{
-			name: name, command: "wan", flags: strings.Fields("-nodes 1 " + flags), kind: report.KindLatency, seconds: seconds, warmup: warmup,
-			entrants: []entrant{ours, etcdUnwatched}, needsNamespaces: true,
-		}
+// wanCosts are the cases that cost money or time. Their names must fit above a panel of the plot.
+func wanCosts() []preset {
+	overwrite := wanRow("ten overwrites", "overwrite", report.KindTraffic, 56, 4, plain(hashicorp))
+	subscribers := wanRow("four subscribers a site", "subscribers", report.KindTraffic, 56, 4, plain(etcd))
+	idle := wanRow("nothing is written", "idle", report.KindUpkeep, 60, IdleWarmup, plain(dragonboat))
+	idle.peerWarmup = peerIdleWarmup
+	overwrite.atOnce, subscribers.atOnce, idle.atOnce = 3, 2, 6 // few enough to keep their rates on two cores
+	return []preset{
+		overwrite, subscribers, idle,
+		wanRow("beside an import, line half full", "import", report.KindImport, 12, 4, natsAcked),
+		wanRow("beside an import, line full", "import-full", report.KindImport, 6, 4, hashicorpPiped, plain(dragonboat)),
 	}
+}
+
+func wanLeaders() []preset {
+	far := wanRow("a far site leads at first", "far-leader", report.KindLatency, 5, 20, hashicorpPiped)
+	far.peerWarmup = 2 // its leader never moves
+	return []preset{far, wanRow("rolling restart", "restarts", report.KindFailover, 8, 1, natsAcked)}
+}
+
+func tcpRow(name, flags string, seconds, warmup float64) preset {
+	return preset{
+		name: name, command: "wan", flags: strings.Fields("-nodes 1 " + flags), kind: report.KindLatency, seconds: seconds, warmup: warmup,
+		entrants: []entrant{ours, etcdUnwatched}, needsNamespaces: true,
+	}
+}
+
+// wanTCP warms up with three writes, because CopyCat switches to BBR after two.
+func wanTCP() []preset {
 	const large = "-rtt 100ms,100ms,100ms -payload 262144 -ops 0.5"
 	return []preset{
-		row("256 KiB every 2 s, BBR available", large, 14, 8),
-		row("256 KiB every 2 s, no BBR", large+" -tcp no-bbr", 14, 8),
-		row("256 KiB every 2 s, no BBR, tcp_slow_start_after_idle=0", large+" -tcp keep-window", 14, 8),
-		row("1,000 changes of 1 KiB a second, 0.01 % of packets lost", "-rtt 100ms,300ms,300ms -payload 1024 -ops 1000 -outstanding 2000 -loss 0.0001", 45, 60),
+		tcpRow("256 KiB every 2 s, BBR available", large, 10, 6),
+		tcpRow("256 KiB every 2 s, no BBR", large+" -tcp no-bbr", 10, 6),
+		tcpRow("256 KiB every 2 s, no BBR, tcp_slow_start_after_idle=0", large+" -tcp keep-window", 10, 6),
 	}
+}
+
+// wanLoss needs its long warm-up: a connection loses a packet about every ten seconds, and its window settles after several.
+func wanLoss() []preset {
+	const flags = "-rtt 100ms,300ms,300ms -payload 1024 -ops 1000 -outstanding 2000 -loss 0.0001"
+	return []preset{tcpRow("1,000 changes of 1 KiB a second, 0.01 % of packets lost", flags, 30, 60)}
 }
