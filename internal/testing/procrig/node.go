@@ -46,6 +46,8 @@ type Node struct {
 	// environment beside the rig's own. Empty: this test binary.
 	Binary string
 	Env    []string
+	// NonVoting is Config.NonVoting of its next processes, from release 0.7 on.
+	NonVoting bool
 	// JoinTimeout is Config.JoinTimeout of its next processes. Default one minute.
 	JoinTimeout time.Duration
 	ID          string // NodeID of the last process that started
@@ -219,7 +221,8 @@ func (n *Node) TryStart() error {
 	n.process = p
 	q := startRequest{
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
-		DataDir: n.Dir, DataCenter: n.DataCenter, JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
+		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting,
+		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
 		ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
 	}
 	if n.Number != 1 || n.lives > 1 { // the first one starts the cluster

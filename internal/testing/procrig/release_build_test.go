@@ -43,6 +43,14 @@ func releaseVariants() map[string]*variant {
 			added: []string{"specimen_level3_test.go", "specimen_rollback_test.go", "../compat/specimen/level3.go"},
 			edits: []overlay.Edit{{File: "internal/testing/procrig/main_test.go", Old: "level2Service(),", New: `level2Service(), level3Service(), storeService(), NewService("restore", restoreLevel2),`}},
 		},
+		"0.7": {
+			added: []string{"map_service_test.go"},
+			edits: []overlay.Edit{
+				{File: "internal/testing/procrig/main_test.go", Old: "storeService(),", New: "storeService(), mapService(),"},
+				{File: "internal/testing/procrig/wire.go", Old: "type startRequest struct {", New: "type startRequest struct {\nNonVoting bool"},
+				{File: "internal/testing/procrig/child.go", Old: "Profile: copycat.Local,", New: "Profile: copycat.Local, NonVoting: q.NonVoting,"},
+			},
+		},
 	}
 	for _, r := range released.All {
 		v := cmp.Or(all[r.Number], new(variant))

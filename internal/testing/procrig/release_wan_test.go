@@ -29,13 +29,7 @@ func acrossAWAN(t *testing.T, leading, other string) {
 	r := New(t, Options{
 		DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, SnapshotEntries: 100_000, Size: change, Seed: newSeed(),
 	})
-	for _, from := range r.Nodes {
-		for _, to := range r.Nodes {
-			if from.DataCenter != to.DataCenter {
-				r.Net.Set(netproxy.Node(from.Number), netproxy.Node(to.Number), netproxy.Link{Delay: oneWay})
-			}
-		}
-	}
+	separateSites(r, oneWay)
 	voters, joiners := r.Nodes[:3], r.Nodes[3:]
 	for i, n := range r.Nodes {
 		n.Binary = [...]string{leading, other}[i%2]
@@ -85,4 +79,15 @@ func acrossAWAN(t *testing.T, leading, other string) {
 		t.Errorf("node %d has not transferred its leadership", leader.Number)
 	}
 	finish(t, r)
+}
+
+// separateSites delays all links between data centers.
+func separateSites(r *Rig, oneWay time.Duration) {
+	for _, from := range r.Nodes {
+		for _, to := range r.Nodes {
+			if from.DataCenter != to.DataCenter {
+				r.Net.Set(netproxy.Node(from.Number), netproxy.Node(to.Number), netproxy.Link{Delay: oneWay})
+			}
+		}
+	}
 }

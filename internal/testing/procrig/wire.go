@@ -30,6 +30,7 @@ type startRequest struct {
 	DataDir         string
 	Peers           []string
 	DataCenter      string
+	NonVoting       bool `json:",omitempty"` // releases before 0.7 lack it
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default
 	SnapshotEntries uint64
