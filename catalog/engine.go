@@ -109,3 +109,13 @@ func (e hostEngine) Holds(s id.Structure) bool {
 	_, learner := st.Learners[st.Replica]
 	return (st.Voter || learner) && !st.Failed && !st.DiskFull
 }
+
+// firstLeader is the replica that campaigns first in a new group.
+const firstLeader id.Replica = 1
+
+// expectJoin connects a structure's creator and its first leader, because the creator will probably subscribe.
+func (e *env) expectJoin(other id.Node) {
+	if engine, ok := e.cfg.Engine.(ability.JoinExpecter); ok {
+		engine.ExpectJoin(other)
+	}
+}

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/pb/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -137,8 +136,8 @@ func (s *Service) servePrepare(ctx context.Context, from id.Node, m *catalogpb.P
 	if err != nil {
 		return nil, err
 	}
-	if engine, ok := s.cfg.Engine.(ability.JoinExpecter); ok && genesis.Members[1] == s.cfg.Node { // the first leader
-		engine.ExpectJoin(from)
+	if genesis.Members[firstLeader] == s.cfg.Node {
+		s.expectJoin(from)
 	}
 	return &catalogpb.Empty{}, s.creator.prepareWithin(ctx, genesis)
 }

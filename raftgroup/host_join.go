@@ -30,8 +30,13 @@ func (h *Host) Join(s id.Structure, hint id.Node) error {
 	return h.joins.beginJoin(s, hint, joinState{wanted: true})
 }
 
-// ExpectJoin connects to a node that will probably join a group led by this one. It does not block.
-func (h *Host) ExpectJoin(node id.Node) { pinger{h}.connectForJoin(node) }
+// ExpectJoin says that this node will probably join a group that another node leads, or the reverse.
+// If they are in different data centers, this node connects now, which saves the join two round trips. It does not block.
+func (h *Host) ExpectJoin(other id.Node) {
+	if _, live := h.env.LiveNode(other); live && !h.env.SameDataCenter(other, h.env.Node) {
+		pinger{h}.connect([]id.Node{other})
+	}
+}
 
 // joins are the replicas that a host is getting. The host's mu guards the map.
 type joins struct {

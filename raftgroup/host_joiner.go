@@ -205,12 +205,12 @@ func (n *joiner) requestGrant(h *Host) error {
 	h.mu.Lock()
 	waiting := slices.Clone(h.subscribers.waiting[n.structure])
 	h.mu.Unlock()
-	pinger{h}.connectForJoin(n.hint)
+	h.ExpectJoin(n.hint)
 	resp, err := askToJoin(h.env, n.structure, n.nonce, &n.hint)
 	if err != nil {
 		return err
 	}
-	pinger{h}.connectForJoin(n.hint) // the leader may be another node
+	h.ExpectJoin(n.hint) // the leader may be another node
 	n.progressed, n.askedAt = true, h.env.Clock.Now()
 	if n.grant, err = decodeGrant(n.structure, resp); err != nil {
 		return err

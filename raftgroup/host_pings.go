@@ -236,12 +236,3 @@ func (pg pinger) connect(nodes []id.Node) {
 		pg.probe(node)
 	}
 }
-
-// connectForJoin opens the connections between a joiner and its leader while their RPCs are in flight, if the other
-// one is in another data center.
-func (pg pinger) connectForJoin(other id.Node) {
-	env := pg.host.env
-	if _, live := env.LiveNode(other); live && !env.SameDataCenter(other, env.Node) {
-		pg.connect([]id.Node{other})
-	}
-}

@@ -59,7 +59,7 @@ type Timelines interface {
 // OldNodes is a catalog.Deferral that knows which nodes run the first release, which creates no deferred voter.
 type OldNodes interface{ CannotDefer(id.Node) bool }
 
-// JoinExpecter is a catalog.Engine that connects to a structure's creator before that node joins.
+// JoinExpecter is a catalog.Engine that connects a joiner and its leader in advance.
 type JoinExpecter interface{ ExpectJoin(id.Node) }
 
 // ReadyMade has the optional methods of a ready-made structure's state machine.
