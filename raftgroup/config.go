@@ -67,7 +67,7 @@ type Config struct {
 	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
 	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to twenty,
 	// or twice ElectionTicks. While a quarter as many wait for a worker, commits in flight go before new proposals.
-	// Default 512 and 20. With a pause shorter than a commit takes, heartbeats multiply the work of an overloaded node.
+	// Default 512 and 3. Unless SlowClockPause is set, an overloaded node uses the longest pause from the threshold on.
 	SlowClockThreshold int
 	SlowClockPause     int
 	// RTT gives the round-trip time to a node, where it has been measured.

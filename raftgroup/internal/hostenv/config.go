@@ -86,7 +86,7 @@ func WithDefaults(c Config) Config {
 	c.MaxUnwritten = cmp.Or(c.MaxUnwritten, 256<<20)
 	c.SnapshotTimeout = cmp.Or(c.SnapshotTimeout, 30*time.Second)
 	c.SlowClockThreshold = cmp.Or(c.SlowClockThreshold, 512)
-	c.SlowClockPause = cmp.Or(c.SlowClockPause, 20)
+	c.SlowClockPause = cmp.Or(c.SlowClockPause, 3)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
 	c.QuietAfter = cmp.Or(c.QuietAfter, DefaultQuietAfter)
 	c.ReplaceAfter = cmp.Or(c.ReplaceAfter, time.Minute)

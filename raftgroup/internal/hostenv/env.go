@@ -16,7 +16,8 @@ import (
 type Env struct {
 	Config // with defaults filled in; read-only
 
-	FixedTail bool // CompactionTail is explicit, so no more log stays for lagging readers
+	FixedTail  bool // CompactionTail is explicit, so no more log stays for lagging readers
+	FixedPause bool // SlowClockPause is explicit, so overload does not lengthen it
 
 	Ctx             context.Context // of calls and fetches: ends when the host closes
 	WorkersDone     chan struct{}   // closed: no worker runs any more
@@ -50,7 +51,7 @@ type Env struct {
 
 // New fills in the defaults of cfg. It starts no goroutine.
 func New(cfg Config) *Env {
-	e := &Env{Config: WithDefaults(cfg), FixedTail: cfg.CompactionTail != 0, WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
+	e := &Env{Config: WithDefaults(cfg), FixedTail: cfg.CompactionTail != 0, FixedPause: cfg.SlowClockPause != 0, WorkersDone: make(chan struct{}), Jobs: sched.NewJobs()}
 	e.Proposals = budget.New(e.MaxPending)
 	if e.Tasks == nil {
 		e.Tasks = api.GoTasks{WaitGroup: &e.running}

@@ -201,7 +201,7 @@ func TestBusyGroupAmongThousands(t *testing.T) {
 		}
 		c.Tune = func(cfg *raftgroup.Config) {
 			slowest(cfg)
-			cfg.SlowClockPause, cfg.Network = 0, countedNet{cfg.Network, messages} // the default
+			cfg.SlowClockPause, cfg.Network = 20, countedNet{cfg.Network, messages}
 		}
 		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
 		leader, _ := awaitLeader(c, s)

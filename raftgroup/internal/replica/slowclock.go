@@ -30,6 +30,9 @@ func (g *Replica) pauseLoad() cadence.Load {
 	if crowd < 1 || g.leader.isHandingOver(g.rn) || g.sessions.onlyFollowed() {
 		return cadence.Load{}
 	}
+	if g.host.overload.IsOn() && !g.host.FixedPause {
+		crowd = cadence.MaxPause // enough for the longest pause
+	}
 	return cadence.Load{Crowd: crowd, Backlog: !g.leader.backlogs.IsEmpty() || g.store.sends.withheld}
 }
 
