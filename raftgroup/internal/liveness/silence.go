@@ -196,7 +196,8 @@ func (s *Silence) Tick(now time.Time) (f Findings) {
 
 // schedulePing reports whether this tick pings a node.
 func (s *Silence) schedulePing(m *monitored) bool {
-	streaming := m.streaming.Swap(false) && s.IsDistant(m.node)
+	// On a link that stalls, an omitted ping would add to the next silence.
+	streaming := m.streaming.Swap(false) && m.stall == 0 && s.IsDistant(m.node)
 	if m.age >= m.busyUntil {
 		rtt, _ := s.cfg.RTT(m.node) // only distant nodes are ever idle
 		m.sparseUntil = m.age + int64(rtt/s.cfg.TickInterval) + 1

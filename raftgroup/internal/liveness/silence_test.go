@@ -74,3 +74,21 @@ func TestSilenceMonitorsOnlyFollowedDistantNodes(t *testing.T) {
 		t.Errorf("%d pings, overdue %d times, still suspected: %t", pings, overdue, s.Any())
 	}
 }
+
+func TestGroupMessagesReplacePingsUntilTheLinkStalls(t *testing.T) {
+	t.Parallel()
+	const script, pings = "ggghgg.ggg", "---p--pppp" // g: a group's message
+	s := newSilence(tick)
+	for i, step := range script {
+		s.Follow(far)
+		switch step {
+		case 'g':
+			s.HeardGroup(far)
+		case 'h':
+			s.Heard(far)
+		}
+		if f := s.Tick(time.Unix(0, 0).Add(time.Duration(i) * tick)); (len(f.Ping) == 1) != (pings[i] == 'p') {
+			t.Errorf("tick %d: %+v", i, f)
+		}
+	}
+}
