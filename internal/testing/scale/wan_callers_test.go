@@ -164,20 +164,22 @@ func TestFailoverDespiteSparsePings(t *testing.T) {
 	long.Only(t)
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
+		node       int
 		call       func(caller)
 		gap, limit time.Duration
 	}{
-		"written often":  {caller.write, 50 * ms, 1100 * ms},
-		"written rarely": {caller.write, 5000 * ms, 1100 * ms},
-		"only read":      {caller.read, 1000 * ms, 1800 * ms},
-		"idle":           {caller.write, 30 * time.Second, 1500 * ms},
+		"written often":  {near, caller.write, 50 * ms, 1100 * ms},
+		"written rarely": {near, caller.write, 5000 * ms, 1100 * ms},
+		"only read":      {near, caller.read, 1000 * ms, 1450 * ms},
+		"idle":           {near, caller.write, 30 * time.Second, 1500 * ms},
+		"idle, on a pod": {near + sites, caller.write, 30 * time.Second, 1500 * ms},
 	} {
 		for _, phase := range []time.Duration{0, 170 * ms, 340 * ms} {
 			t.Run(name, func(t *testing.T) {
-				simulateWAN(t, 1, continent, nil, func(w wan) {
+				simulateWAN(t, 1+c.node/sites, continent, nil, func(w wan) {
 					w.callerOn(home)
 					check(w.t, w.Node(home).AlterDataStructure(w.t.Context(), copycat.NamedID("table0"), copycat.WithPreferredDataCenter("home")))
-					user := w.callerOn(near)
+					user := w.callerOn(c.node)
 					call := func() { c.call(user) }
 					time.Sleep(20*time.Second + phase)
 					paced(5, c.gap, call)
@@ -217,4 +219,17 @@ func openFromAfar(w wan) float64 {
 	check(w.t, w.Start(client))
 	time.Sleep(15 * time.Second)
 	return float64(timed(func() { w.open(client, 1, openMap) })) / float64(trip)
+}
+
+func TestGetsThroughANeighborFailOverLikeWrites(t *testing.T) {
+	long.Only(t)
+	simulateWAN(t, 2, continent, nil, func(w wan) {
+		w.callerOn(home)
+		pod := w.callerOn(near + sites)
+		paced(100, 200*time.Millisecond, pod.read)
+		w.Isolate(home)
+		if took := timed(pod.read); took > 1100*time.Millisecond {
+			w.t.Errorf("a get took %v", took)
+		}
+	})
 }

@@ -67,7 +67,7 @@ type Watcher[T comparable] interface {
 	Suspect(node id.Node)
 	Heard(node id.Node, incarnation uint64)
 	Contacted(node id.Node)
-	NoteRead(leader id.Node)
+	NoteUse(leader id.Node)
 	WithoutLimit() (nodes []id.Node)
 	SetLimit(node id.Node, limit int, distant bool)
 	Next() (pings []Ping, wakes []PendingWake[T])
@@ -89,7 +89,7 @@ type watchedPeer[T comparable] struct {
 	incarnation uint64 // of its process; 0: not heard yet
 	heardAt     int64  // tick
 	nextPing    int64  // tick, while pings are sparse
-	inUseUntil  int64  // tick: see NoteRead
+	inUseUntil  int64  // tick: see NoteUse
 	distant     bool
 	audit
 }
@@ -319,8 +319,8 @@ func (w *Watch[T]) Contacted(node id.Node) {
 	}
 }
 
-// NoteRead records that a quiesced group is being read, so that its leader's loss must be noticed as soon as ever.
-func (w *Watch[T]) NoteRead(leader id.Node) {
+// NoteUse records that a caller relies on a quiesced group, so that its leader's loss must be noticed as soon as ever.
+func (w *Watch[T]) NoteUse(leader id.Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.peer(leader, false); p != nil {

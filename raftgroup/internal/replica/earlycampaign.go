@@ -174,6 +174,17 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 	c.campaignEarly(g)
 }
 
+// alertVoters has an active learner whose leader is silent tell the voters that the group is in use. They may have
+// quiesced, and its proposals do not pass through them.
+func (g *Replica) alertVoters() {
+	if !g.mayStep() || votes(g.state.Conf, uint64(g.self)) || !g.host.Silence.Suspects(g.state.Members[id.Replica(g.lead)]) {
+		return
+	}
+	for _, voter := range g.state.Conf.GetVoters() {
+		g.tellReplica(id.Replica(voter), encodeQuiet(grouppb.Quiet_IN_USE, 0, 0))
+	}
+}
+
 // isVoting tells whether this replica has voted in an election that may not be over, and not for the leader
 // that is gone. That one may be elected as soon as the votes are on disk, and another bid would depose it.
 func (c *earlyCampaign) isVoting(st raft.BasicStatus) bool {

@@ -392,6 +392,8 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 		q.wakeUp(g, id.Node{})
 		g.cutPause()
 		g.earlyCampaign.suspectLeader(g) // the sender may be waiting for this replica's turn
+	case grouppb.Quiet_IN_USE:
+		g.host.Watch.NoteUse(g.state.Members[id.Replica(g.lead)])
 	case grouppb.Quiet_NOT_LEADING:
 		if q.quiet && g.lead == uint64(from) && m.Term == g.rn.term() {
 			q.wakeUp(g, node)

@@ -60,6 +60,7 @@ func (g *Replica) readBy(ctx context.Context, begin Query[readRoute]) (subscript
 	}
 	question := replicaRequest(&g.key, g.self)
 	question.Term, question.History = nl.Term, route.at.Encode()
+	_, question.Forwarded = begin.(forwardedRead)
 	var resp grouppb.ReadResponse
 	err = g.host.AskNeighborFirst(ctx, route.neighbor, nl.Leader, wire.MethodRead, question, &resp)
 	if err == nil && route.neverCurrent {
@@ -119,6 +120,6 @@ func (g *Replica) noteRead(by id.Replica) {
 	case g.isLeader():
 		g.leader.rebalancer.OnRead(g.state, g.state.Members[by])
 	case g.quietness.quiet && votes(g.state.Conf, uint64(g.self)):
-		g.host.Watch.NoteRead(g.state.Members[id.Replica(g.lead)])
+		g.host.Watch.NoteUse(g.state.Members[id.Replica(g.lead)])
 	}
 }

@@ -110,7 +110,10 @@ func (p PeerDown) handle(g *Replica) {
 // PeerSuspected says that some node refuses connections, or has gone silent.
 type PeerSuspected struct{}
 
-func (PeerSuspected) handle(g *Replica) { g.earlyCampaign.suspectLeader(g) }
+func (PeerSuspected) handle(g *Replica) {
+	g.earlyCampaign.suspectLeader(g)
+	g.alertVoters()
+}
 
 // Wake ends quiescence. Suspect, unless it is zero, is a node that may have stopped leading.
 type Wake struct{ Suspect id.Node }
