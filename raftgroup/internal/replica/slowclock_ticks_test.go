@@ -156,3 +156,22 @@ func setActive(h *Runtime, n int32) {
 		h.ticking.Add(&idleReplicas[i])
 	}
 }
+
+func TestOverloadLengthensOnlyTheDefaultPause(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		configured int
+		awake      int32
+		skip       uint8
+	}{{0, 511, 0}, {0, 512, 19}, {3, 512, 2}} {
+		leader, follower := leaderAndFollower()
+		leader.host = bareRuntime(hostenv.Config{SlowClockPause: c.configured})
+		for range 10 {
+			leader.host.overload.Tick(true)
+			heartbeatAmong(c.awake, leader, follower)
+		}
+		if got := leader.ticksToSkip(); got != c.skip {
+			t.Errorf("%+v: the leader leaves out %d ticks", c, got)
+		}
+	}
+}
