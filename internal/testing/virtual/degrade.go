@@ -63,7 +63,8 @@ func stepClocks(ctx context.Context, c *Cluster, s Strike) {
 	for i := range c.Len() {
 		if i != s.Node {
 			if s.Rand.IntN(3) == 0 || !c.take(i) {
-				witnessed = witnessed || c.Process(i).Up()
+				ahead := c.machine(i).offset.Load() > 0 // another strike has stepped this clock forward too
+				witnessed = witnessed || c.Process(i).Up() && !ahead
 				continue
 			}
 			defer c.release(i)
