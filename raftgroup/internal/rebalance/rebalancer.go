@@ -172,11 +172,12 @@ type soleVoterProbe struct {
 	replica  id.Replica
 	behind   uint64    // it has to have an entry behind this one
 	wantedAt time.Time // when the change last waited for it, or was due
+	wanted   bool      // at the last look, which a slow clock can put more than SilenceTime back
 }
 
 // isFor reports whether the probe is one of that replica, and for the change that is due now.
 func (p *soleVoterProbe) isFor(g *pass, r id.Replica) bool {
-	return p.replica == r && g.Now.Sub(p.wantedAt) < SilenceTime
+	return p.replica == r && (p.wanted || g.Now.Sub(p.wantedAt) < SilenceTime)
 }
 
 // isAnswered reports whether a replica, which has the log up to match, has written the probe. Until
@@ -191,12 +192,13 @@ func (p *soleVoterProbe) isAnswered(g *pass, r id.Replica, match uint64) bool {
 // want begins to probe a replica, or goes on; 0: none.
 func (p *soleVoterProbe) want(g *pass, r id.Replica) {
 	if r == 0 {
+		p.wanted = false
 		return
 	}
 	if !p.isFor(g, r) {
 		p.replica, p.behind = r, g.LastIndex
 	}
-	p.wantedAt = g.Now
+	p.wantedAt, p.wanted = g.Now, true
 	if g.LastIndex == p.behind {
 		g.do(ProposeEmpty{})
 	}
