@@ -57,9 +57,15 @@ func (s *sitesRun) record(site *sitesSite, p *virtual.Process, name, key string,
 	}
 	site.history.add(name, key)
 	s.births[key] = status.Incarnation.Birth
-	if s.together {
+	if s.mayReachOther(site) {
 		site.other.history.content(name).may[key] = true
 	}
+}
+
+// mayReachOther reports whether the other site may get a change. A cut link keeps what was sent, so a standby may still
+// get it when the link heals.
+func (s *sitesRun) mayReachOther(site *sitesSite) bool {
+	return s.together || !site.other.leads && !s.diverged()
 }
 
 // writeOnce writes a new key, which belongs to the history of the given site.
@@ -99,8 +105,7 @@ func (s *sitesRun) delete(site *sitesSite, node int, name string) {
 		return nil
 	}) || s.stuck
 	site.history.set(name, nil, nil)
-	// A cut link keeps what was sent, so a standby may still get the deletion when the link heals.
-	if mayArrive := !site.other.leads && !s.diverged(); s.together || mayArrive {
+	if s.mayReachOther(site) {
 		clear(site.other.history.content(name).must)
 	}
 }
