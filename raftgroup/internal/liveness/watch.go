@@ -96,7 +96,9 @@ type watchedPeer[T comparable] struct {
 
 // hasSparsePings reports whether the node is pinged less often than with every tick. An audit needs every ping.
 func (p *watchedPeer[T]) hasSparsePings(tick int64) bool {
-	return p.distant && tick >= p.inUseUntil && p.compared && p.mismatch == 0
+	idle := tick >= p.inUseUntil
+	digestsAgree := p.compared && p.mismatch == 0
+	return p.distant && idle && digestsAgree
 }
 
 // isLost reports whether the node has been silent for too long. The pause between sparse pings does not count for
