@@ -99,6 +99,24 @@ func TestOnlyOpenSSHGetsOptions(t *testing.T) {
 	}
 }
 
+func TestWrapperGetsTheDestinationFirst(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("ssh"); err != nil {
+		t.Skip(err)
+	}
+	c := Config{SSH: `sh -c 'ssh -G -F /dev/null -o "HostKeyAlias=key-$1" "$@"' wrapper`, Hosts: []Host{{Destination: "127.0.0.1"}}}
+	c.options = c.acceptedOptions(t.Context())
+	settings, err := c.command(t.Context(), &c.Hosts[0], "true").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"hostkeyalias key-127.0.0.1", "clearallforwardings yes"} {
+		if !strings.Contains(string(settings), want) {
+			t.Errorf("ssh lacks the setting %q", want)
+		}
+	}
+}
+
 func TestNoexecDirectoryNamesTheFlag(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

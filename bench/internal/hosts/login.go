@@ -21,11 +21,12 @@ const loginTimeout = 20 * time.Second
 // command runs a script on a host. The script must be one line without single quotes or backslashes, and with
 // a space after each exclamation mark, so that every login shell passes it to sh unchanged.
 func (c *Config) command(ctx context.Context, h *Host, script string) *exec.Cmd {
-	return c.ssh(ctx, c.options, h.Destination, "sh -c '"+script+"'")
+	// A wrapper may read the destination from its first argument, and OpenSSH also takes options after it.
+	return c.ssh(ctx, append([]string{h.Destination}, c.options...), "sh -c '"+script+"'")
 }
 
-func (c *Config) ssh(ctx context.Context, options []string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "sh", slices.Concat([]string{"-c", "exec " + c.SSH + ` "$@"`, "ssh"}, options, args)...)
+func (c *Config) ssh(ctx context.Context, first []string, rest ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, "sh", slices.Concat([]string{"-c", "exec " + c.SSH + ` "$@"`, "ssh"}, first, rest)...)
 }
 
 // batchOptions switch off the parts of a configuration that are meant for interactive logins, as scp does.
