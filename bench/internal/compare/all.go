@@ -32,7 +32,7 @@ func All(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	passed := map[string]string{
 		"scenario": "`names` of scenarios, with commas; bench compare -h lists them (default all)",
 		"match":    matchUsage,
-		"systems":  "`names` of the systems, with commas (default: all)",
+		"systems":  "`names` of the systems, with commas (default: each case's best peers and CopyCat)",
 		"rounds":   roundsUsage + " (default 3)",
 		"programs": programsUsage,
 	}

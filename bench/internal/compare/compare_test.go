@@ -342,7 +342,7 @@ func TestReleasesRun(t *testing.T) {
 		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
 			t.Errorf("%s measured nothing: %v", commit, errs)
 		}
-		if commit != lastRelease {
+		if HasOldDriver(commit) {
 			continue
 		}
 		c = mustMeasure(t, r, &preset{flags: outstanding(8, "-proposers", "all", "-call", "put"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)

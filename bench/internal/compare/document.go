@@ -86,14 +86,17 @@ func Report(_ context.Context, args []string, stdout, stderr io.Writer) int {
 
 func show(file, doc, plots string, stdout io.Writer) error {
 	all, err := readFile(file)
-	for i := 0; i < len(all) && err == nil; i++ {
+	if err != nil {
+		return err
+	}
+	for i := range all {
 		c := &all[i]
 		for k := range c.Cases {
 			c.Cases[k].Sum() // as this version does it
 		}
 		if doc == "" {
 			_, _ = fmt.Fprintf(stdout, "\n## %s\n", c.Scenario)
-			err = report.Markdown(stdout, c)
+			err = errors.Join(err, report.Markdown(stdout, c))
 		}
 		err = errors.Join(err, publish(c, doc, plots))
 	}

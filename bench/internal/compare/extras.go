@@ -50,7 +50,7 @@ func extras(o *options) []scenario {
 
 func againstLastRelease(rows []preset) []preset {
 	for i := range rows {
-		rows[i].entrants = []entrant{ours, plain(lastRelease)}
+		rows[i].entrants, rows[i].onRequest = []entrant{ours, plain(lastRelease)}, releaseEntrants()
 	}
 	return rows
 }

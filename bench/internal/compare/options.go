@@ -64,7 +64,7 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	o := &options{command: commandText("compare", args)}
 	f := flag.NewFlagSet("bench compare", flag.ContinueOnError)
 	names := f.String("scenario", "lan", "`names` of scenarios, with commas, or all")
-	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one")
+	taking := f.String("systems", strings.Join(systems, ","), "`names` of the systems, with commas; ratios are of the first one. Without this flag, long cases run only their best peers")
 	f.IntVar(&o.rounds, "rounds", 3, roundsUsage)
 	f.BoolVar(&o.resume, "resume", false, resumeUsage)
 	f.Float64Var(&o.seconds, "seconds", 0, "`length` of a run's window; 0: the case's own")
@@ -106,12 +106,21 @@ func parse(args []string, stderr io.Writer) (_ *options, code int, done bool) {
 	for _, s := range o.systems {
 		check(slices.Contains(systems, s), "systems: %q is none of %s", s, strings.Join(systems, ", "))
 	}
+	systemsNamed := false
+	f.Visit(func(given *flag.Flag) { systemsNamed = systemsNamed || given.Name == "systems" })
 	for _, name := range strings.Split(*names, ",") {
 		known := false
 		for _, s := range scenarios(o) {
-			if name == s.name || (name == "all" && !s.extra) {
-				o.scenarios, known = append(o.scenarios, s), true
+			if !s.selectedBy(name) {
+				continue
 			}
+			if systemsNamed {
+				s.admitAll()
+			}
+			if !slices.ContainsFunc(o.scenarios, func(taken scenario) bool { return taken.name == s.name }) {
+				o.scenarios = append(o.scenarios, s)
+			}
+			known = true
 		}
 		check(known, "scenario: %q is not known; -h lists them", name)
 	}

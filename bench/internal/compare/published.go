@@ -38,7 +38,7 @@ func published() []scenario {
 			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
 		},
 		{
-			name: "wan-loss", cases: wanLoss(), seconds: 30, warmup: 60,
+			name: "wan-loss", partOf: "wan-tcp", cases: wanLoss(), seconds: 30, warmup: 60,
 			about: "Steady writes over links that lose packets, with BBR available. The proposer is at the leader, 100 ms from its nearest follower. A window holds only a few losses, so the p99 varies.",
 		},
 		{
@@ -97,7 +97,7 @@ func published() []scenario {
 			}},
 		},
 		{
-			name: "wan-leaders", cases: wanLeaders(), seconds: 5, warmup: 1,
+			name: "wan-leaders", partOf: "wan-costs", cases: wanLeaders(), seconds: 5, warmup: 1,
 			about: "Changes of the leader among three emulated data centers. hashicorp/raft never moves its leader, so it warms up for only 2 s. `go run ./bench wan -h` describes the cases.",
 		},
 	}
@@ -107,11 +107,11 @@ func published() []scenario {
 // best peer in some figure.
 func headline() []preset {
 	row := func(name string, flags []string, peers Setup) preset {
-		return preset{name: name, command: "cluster", flags: flags, entrants: peers.withOurs()}
+		return preset{name: name, command: "cluster", flags: flags, entrants: peers.withOurs(), onRequest: LocalSetup(1)}
 	}
 	best := Setup{hashicorpSnapshots, plain(dragonboat)}
 	many := row("64 structures, 4,096 outstanding in total", outstanding(4096, "-structures", "64"), Setup{etcdUnwatched, dragonboatPebble})
-	many.structures = 64
+	many.structures, many.onRequest = 64, LocalSetup(64)
 	return []preset{
 		row("blocking, 256 callers", outstanding(256, "-blocking"), LocalSetup(1)),
 		row("blocking, 4,096 callers", outstanding(4096, "-blocking"), best),

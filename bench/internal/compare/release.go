@@ -15,6 +15,8 @@ var (
 	releases     = releasedCommits()
 	firstRelease = releases[0]
 	lastRelease  = releaselist.Last().Short
+	// recentReleases build with the working tree's driver, so they can run every case.
+	recentReleases = releases[slices.Index(releases, "ded5c97d"):]
 )
 
 func releasedCommits() (commits []string) {
@@ -25,12 +27,11 @@ func releasedCommits() (commits []string) {
 }
 
 // driverCommit has a driver that uses only the first release's API, except for its map and locks.
-// The last release gets the working tree's driver instead, so that it can run every case.
 const driverCommit = "2634e33e"
 
 // HasOldDriver reports whether a system is a release that runs with the driver of driverCommit.
 func HasOldDriver(system string) bool {
-	return system != lastRelease && slices.Contains(releases, system)
+	return slices.Contains(releases, system) && !slices.Contains(recentReleases, system)
 }
 
 // harnessPackages know nothing of CopyCat. A release gets those of the working tree, so that a change to the load
@@ -71,7 +72,7 @@ func buildRelease(ctx context.Context, root, commit, program string, target Plat
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tree)) }()
 	parts, current := [][]string{{commit, ":!bench"}}, slices.Clone(harnessPackages)
-	if commit == lastRelease {
+	if slices.Contains(recentReleases, commit) {
 		current = append(current, "driver")
 	} else {
 		parts = append(parts, []string{driverCommit, "bench/internal/driver"})

@@ -106,6 +106,25 @@ func TestSavedDisturbedRunsAreNotPublished(t *testing.T) {
 	}
 }
 
+func TestRedrawContinuesAfterADisturbedScenario(t *testing.T) {
+	t.Parallel()
+	saved := func(name string, others float64) report.Comparison {
+		k := report.Contender{Name: copycat, Runs: []report.Result{{CoresOthers: others}}}
+		return report.Comparison{Format: report.Format, Scenario: name, Cases: []report.Case{{Measure: report.KindLoad, Contenders: []report.Contender{k}}}}
+	}
+	dir := t.TempDir()
+	file := filepath.Join(dir, resultsFile)
+	if err := writeFile(file, []report.Comparison{saved("groups", 1), saved("headline", 0)}); err != nil {
+		t.Fatal(err)
+	}
+	if err := show(file, "", dir, io.Discard); !errors.Is(err, report.ErrDisturbed) {
+		t.Errorf("got %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "headline.svg")); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestWorkingTreeNamesItsRelease(t *testing.T) {
 	t.Parallel()
 	if got, err := releaseOf(t.Context(), "../../.."); err != nil || !regexp.MustCompile(`^\d+\.\d+`).MatchString(got) {

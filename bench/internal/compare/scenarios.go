@@ -26,6 +26,7 @@ type scenario struct {
 	seconds, warmup float64 // defaults for its cases
 	dir             string  // for the nodes' files; empty: where -dir says
 	extra           bool    // it is no part of "all"
+	partOf          string  // another scenario whose name selects this one too
 	plot            func(*report.Comparison) *report.Plot
 }
 
@@ -37,6 +38,7 @@ type preset struct {
 	flags           []string
 	kind            string        // selects the metrics; empty: report.KindLoad
 	entrants        []entrant     // the first is compared with the others
+	onRequest       []entrant     // they take part only if -systems names them
 	seconds, warmup float64       // 0: the scenario's
 	peerWarmup      float64       // caps the warm-up of the peers; 0: no cap
 	atOnce          int           // runs that may overlap, each on its own network; only for a case that counts bytes
@@ -85,6 +87,7 @@ func scenarios(o *options) []scenario { return append(published(), extras(o)...)
 // for each case that it takes part in.
 func Arguments(system string) (out [][]string) {
 	for _, s := range scenarios(&options{logBytes: 1 << 30, snapshotBytes: 1 << 30}) {
+		s.admitAll()
 		for _, p := range s.cases {
 			if p.command != "" {
 				p.flags = nil // they are that command's
@@ -95,6 +98,26 @@ func Arguments(system string) (out [][]string) {
 		}
 	}
 	return out
+}
+
+// selectedBy reports whether a name in -scenario includes this one.
+func (s *scenario) selectedBy(name string) bool {
+	if name == "all" {
+		return !s.extra
+	}
+	return name == s.name || (s.partOf != "" && name == s.partOf)
+}
+
+// admitAll enters the systems that take part only on request.
+func (s *scenario) admitAll() {
+	for i := range s.cases {
+		p := &s.cases[i]
+		for _, e := range p.onRequest {
+			if len(p.among([]string{e.system})) == 0 {
+				p.entrants = append(p.entrants, e)
+			}
+		}
+	}
 }
 
 // among returns the case's entrants of some systems, in the order of those.

@@ -13,11 +13,20 @@ const (
 	peerIdleWarmup = 30
 )
 
+// releaseEntrants are named as variants, so that no ratio takes a release for the best peer.
+func releaseEntrants() (all []entrant) {
+	for _, commit := range recentReleases {
+		all = append(all, entrant{name: copycat + ", " + commit, system: commit})
+	}
+	return all
+}
+
 // wanRow is a case of "bench wan" beside the peers that have been best in it. The others take too long for every run.
 func wanRow(name, wanCase, kind string, seconds, warmup float64, peers ...entrant) preset {
 	return preset{
 		name: name, command: "wan", flags: []string{"-case", wanCase}, kind: kind, seconds: seconds, warmup: warmup,
 		entrants: Setup(peers).withOurs(), needsNamespaces: kind != report.KindLatency && kind != report.KindFailover,
+		onRequest: append(releaseEntrants(), WANSetup...),
 	}
 }
 
@@ -27,10 +36,14 @@ func wanCosts() []preset {
 	subscribers := wanRow("four subscribers a site", "subscribers", report.KindTraffic, 56, 4, plain(etcd))
 	idle := wanRow("nothing is written", "idle", report.KindUpkeep, 60, IdleWarmup, plain(dragonboat))
 	idle.peerWarmup = peerIdleWarmup
+	// Where bytes are counted, each site must receive the changes.
+	delivering := append(releaseEntrants(), PlainSetup...)
+	overwrite.onRequest, idle.onRequest = delivering, delivering
+	subscribers.onRequest = append(releaseEntrants(), plain(nats))
 	overwrite.atOnce, subscribers.atOnce, idle.atOnce = 3, 2, 6 // few enough to keep their rates on two cores
 	return []preset{
 		overwrite, subscribers, idle,
-		wanRow("beside an import, line half full", "import", report.KindImport, 12, 4, natsAcked),
+		wanRow("beside an import, line half full", "import", report.KindImport, 12, 4, natsAcked, hashicorpPiped, plain(dragonboat)),
 		wanRow("beside an import, line full", "import-full", report.KindImport, 6, 4, hashicorpPiped, plain(dragonboat)),
 	}
 }
@@ -44,7 +57,7 @@ func wanLeaders() []preset {
 func tcpRow(name, flags string, seconds, warmup float64) preset {
 	return preset{
 		name: name, command: "wan", flags: strings.Fields("-nodes 1 " + flags), kind: report.KindLatency, seconds: seconds, warmup: warmup,
-		entrants: []entrant{ours, etcdUnwatched}, needsNamespaces: true,
+		entrants: []entrant{ours, etcdUnwatched}, onRequest: releaseEntrants(), needsNamespaces: true,
 	}
 }
 

@@ -1,0 +1,29 @@
+package compare
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestNamedSystemsAndScenariosRun(t *testing.T) {
+	t.Parallel()
+	for line, runs := range map[string]int{
+		"-scenario headline -match follower":                              3,
+		"-scenario headline -systems copycat,nats":                        10,
+		"-scenario headline -systems dragonboat":                          5,
+		"-scenario wan-costs -match overwrites":                           2,
+		"-scenario wan-costs -match overwrites -systems etcd,ded5c97d":    2,
+		"-scenario wan-costs -match subscribers -systems nats,dragonboat": 1,
+		"-scenario wan-costs -match restart":                              2,
+		"-scenario wan-costs,wan-leaders -match restart":                  2,
+		"-scenario wan-tcp -match lost -systems copycat,ded5c97d":         2,
+		"-scenario check -systems copycat,nats":                           5,
+	} {
+		o, _, done := parse(strings.Fields("-rounds 1 "+line), t.Output())
+		if done {
+			t.Errorf("%s is refused", line)
+		} else if got := plan(o); got != runs {
+			t.Errorf("%s plans %d runs, want %d", line, got, runs)
+		}
+	}
+}
