@@ -34,7 +34,7 @@ type Config struct {
 	Dir   string // on the hosts; empty: DefaultDir
 	Ports agent.Ports
 
-	options []string // go before the destination; set by Open
+	options map[string][]string // for ssh, by destination; set by Open
 }
 
 // Host is one value of -host.

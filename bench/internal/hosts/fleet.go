@@ -44,7 +44,7 @@ func Open(ctx context.Context, c *Config, build Builder, progress io.Writer) (_ 
 		f.sessions = append(f.sessions, &session{Host: h, ctx: f.ctx, fail: f.end})
 	}
 	f.tell("logging in to %d hosts", len(c.Hosts))
-	c.options = c.acceptedOptions(f.ctx)
+	c.chooseOptions(f.ctx)
 	targets := make([]platform, len(c.Hosts))
 	err = f.each(func(i int, s *session) (err error) {
 		targets[i], f.addresses[i], err = c.identify(f.ctx, &s.Host)

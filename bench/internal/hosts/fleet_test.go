@@ -89,11 +89,11 @@ func TestOnlyOpenSSHGetsOptions(t *testing.T) {
 		`ssh -F /dev/null`:                                             true,
 		`sh -c 'ssh -F /dev/null "$@"' wrapper`:                        true,
 		`sh -c 'ssh -F /dev/null "$1" "$2"' wrapper`:                   false,
-		`sh -c 'to=$1; shift; ssh -F /dev/null "me@$to" "$@"' wrapper`: false,
+		`sh -c 'to=$1; shift; ssh -F /dev/null "me@$to" "$@"' wrapper`: true,
 		`echo`: false,
 	} {
 		c := Config{SSH: command, Hosts: []Host{{Destination: "127.0.0.1"}}}
-		if got := c.acceptedOptions(t.Context()); (got != nil) != want {
+		if got := c.acceptedOptions(t.Context(), &c.Hosts[0]); (got != nil) != want {
 			t.Errorf("%s gets the options %q", command, got)
 		}
 	}
@@ -105,7 +105,7 @@ func TestWrapperGetsTheDestinationFirst(t *testing.T) {
 		t.Skip(err)
 	}
 	c := Config{SSH: `sh -c 'ssh -G -F /dev/null -o "HostKeyAlias=key-$1" "$@"' wrapper`, Hosts: []Host{{Destination: "127.0.0.1"}}}
-	c.options = c.acceptedOptions(t.Context())
+	c.chooseOptions(t.Context())
 	settings, err := c.command(t.Context(), &c.Hosts[0], "true").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -113,6 +113,23 @@ func TestWrapperGetsTheDestinationFirst(t *testing.T) {
 	for _, want := range []string{"hostkeyalias key-127.0.0.1", "clearallforwardings yes"} {
 		if !strings.Contains(string(settings), want) {
 			t.Errorf("ssh lacks the setting %q", want)
+		}
+	}
+}
+
+func TestWrapperMayUseOpenSSHForSomeHosts(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("ssh"); err != nil {
+		t.Skip(err)
+	}
+	c := Config{
+		SSH:   `sh -c 'case $1 in here) exec sh -c "$2";; *) exec ssh -G -F /dev/null "$@";; esac' wrapper`,
+		Hosts: []Host{{Destination: "127.0.0.1"}, {Destination: "here"}},
+	}
+	c.chooseOptions(t.Context())
+	for i, want := range []string{"clearallforwardings yes", "meow"} {
+		if out, err := c.command(t.Context(), &c.Hosts[i], "echo meow").Output(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s did not print %q: %v", c.Hosts[i].Destination, want, err)
 		}
 	}
 }

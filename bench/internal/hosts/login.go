@@ -21,23 +21,37 @@ const loginTimeout = 20 * time.Second
 // command runs a script on a host. The script must be one line without single quotes or backslashes, and with
 // a space after each exclamation mark, so that every login shell passes it to sh unchanged.
 func (c *Config) command(ctx context.Context, h *Host, script string) *exec.Cmd {
-	// A wrapper may read the destination from its first argument, and OpenSSH also takes options after it.
-	return c.ssh(ctx, append([]string{h.Destination}, c.options...), "sh -c '"+script+"'")
+	return c.ssh(ctx, h, slices.Concat(c.options[h.Destination], []string{"sh -c '" + script + "'"}))
 }
 
-func (c *Config) ssh(ctx context.Context, first []string, rest ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "sh", slices.Concat([]string{"-c", "exec " + c.SSH + ` "$@"`, "ssh"}, first, rest)...)
+// ssh puts the destination first, where a wrapper may read it. OpenSSH also takes options after it.
+func (c *Config) ssh(ctx context.Context, h *Host, args []string) *exec.Cmd {
+	return exec.CommandContext(ctx, "sh", append([]string{"-c", "exec " + c.SSH + ` "$@"`, "ssh", h.Destination}, args...)...)
 }
 
 // batchOptions switch off the parts of a configuration that are meant for interactive logins, as scp does.
 var batchOptions = []string{"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "PermitLocalCommand=no"}
 
+// chooseOptions probes each host, because a wrapper may reach only some of them with OpenSSH.
+func (c *Config) chooseOptions(ctx context.Context) {
+	accepted := make([][]string, len(c.Hosts))
+	var probes sync.WaitGroup
+	for i := range c.Hosts {
+		probes.Go(func() { accepted[i] = c.acceptedOptions(ctx, &c.Hosts[i]) })
+	}
+	probes.Wait()
+	c.options = map[string][]string{}
+	for i, h := range c.Hosts {
+		c.options[h.Destination] = accepted[i]
+	}
+}
+
 // acceptedOptions returns batchOptions if the command passes them to OpenSSH, and nil for any other wrapper.
 // With -G, OpenSSH prints its settings and does not connect.
-func (c *Config) acceptedOptions(ctx context.Context) []string {
+func (c *Config) acceptedOptions(ctx context.Context, h *Host) []string {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout/4)
 	defer cancel()
-	cmd := c.ssh(ctx, batchOptions, "-G", c.Hosts[0].Destination)
+	cmd := c.ssh(ctx, h, append([]string{"-G"}, batchOptions...))
 	cmd.WaitDelay = time.Second
 	out, _ := cmd.Output() // the login reports a command that does not work
 	settings := strings.Split(string(out), "\n")
