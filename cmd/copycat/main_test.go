@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,14 +17,15 @@ import (
 
 func TestMain(m *testing.M) {
 	supervisor.RunIfAsked()
+	ignored := slices.DeleteFunc([]os.Signal{syscall.SIGHUP, os.Interrupt}, func(s os.Signal) bool { return !signal.Ignored(s) })
 	caught := make(chan os.Signal, 1) // the first use of package signal must not be in virtual time
 	signal.Notify(caught, os.Interrupt)
 	signal.Stop(caught)
 	if os.Getenv(asCommand) != "" {
 		runAsCommand()
 	}
-	if signal.Ignored(syscall.SIGHUP) { // under nohup, the commands would inherit that
-		signal.Notify(caught, syscall.SIGHUP)
+	for _, s := range ignored { // under nohup or in a background job, the commands would ignore it too
+		signal.Notify(caught, s)
 	}
 	os.Exit(nodetest.Run(m))
 }
