@@ -32,8 +32,6 @@ const (
 
 	// The pause after a failure doubles between these bounds.
 	minBackoff, maxBackoff = 500 * time.Millisecond, 4 * time.Second
-	// farewell bounds the last round, after the context has ended.
-	farewell = 2 * time.Second
 	// maxFailure bounds the text of a failure that the nodes are told.
 	maxFailure = 1000
 )

@@ -49,6 +49,8 @@ type writer struct {
 	commits uint64  // of the catalog at that time, or zero if they are not known
 	wrote   bool
 	wroteAt time.Time
+
+	attempted stamp // of the last round that it has sent to the store
 }
 
 func newWriter(ctx context.Context, a *archiver) *writer {
@@ -81,13 +83,7 @@ func (w *writer) run(ctx context.Context) error {
 		}
 	}
 	if w.wrote && !w.node.Closed() {
-		last, cancel := context.WithTimeout(w.node.Context(), farewell)
-		defer cancel()
-		clear(w.stores) // they may include a round that was cut short
-		if err := w.round(last, true); err != nil {
-			w.node.Archiving().Log.Info("the archive's last round was not written", "error", err)
-		}
-		w.candidate.Resign(last, "", archiving.CauseStore)
+		w.stop()
 	}
 	return nil
 }
@@ -123,6 +119,11 @@ func (w *writer) round(ctx context.Context, last bool) error {
 	r, entries, err := c.collect()
 	if err != nil {
 		return err
+	}
+	if !w.wrote {
+		var cancel context.CancelFunc
+		ctx, cancel = w.withFirstRoundGrace(ctx)
+		defer cancel()
 	}
 	r.Final = last
 	// A structure could come and go unseen in a long pause between two polls, unless the catalog has stood still.
@@ -256,6 +257,7 @@ func (w *writer) write(ctx context.Context, r *round, entries []byte) error {
 		return err
 	}
 	began := time.Now()
+	w.attempted = r.stamp
 	stored, err := w.client.put(ctx, w.timeline.name+rounds+number(r.Seq), content)
 	if err != nil {
 		return err

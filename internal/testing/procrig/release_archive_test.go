@@ -28,6 +28,7 @@ type archiveRollback struct {
 	release    string // the binary
 	dir, store string
 	offset     atomic.Int64 // of this build's clock
+	hasMap     bool
 }
 
 // TestReleaseArchiveRollback upgrades an archived node, seals its timeline with a step of the clock, rolls it back
@@ -102,9 +103,24 @@ func (r *archiveRollback) serveRelease(value string) {
 		status, err := r.run("status", r.dir)
 		return err == nil && strings.Contains(status, "written by ") && !strings.Contains(status, "written by no node")
 	})
-	_, _ = r.run("create", r.dir, "map", "orders") // it may exist
+	if !r.hasMap {
+		_, err := r.run("create", r.dir, "map", "orders")
+		r.must(err)
+		r.await("the release archives the map", r.archiveHasMap) // at a stop, it waits only 400 ms for a first copy
+		r.hasMap = true
+	}
 	_, err := r.run("put", r.dir, "orders", "key", value)
 	r.must(errors.Join(err, serve.Process.Signal(syscall.SIGTERM), serve.Wait()))
+}
+
+func (r *archiveRollback) archiveHasMap() bool {
+	in, err := archive.Open(r.ctx, archive.Dir(r.store), archive.Point{})
+	if err != nil {
+		return false
+	}
+	info, err := copycat.VerifyBackup(r.ctx, in, copycat.RestoreOptions{})
+	r.must(errors.Join(err, in.Close()))
+	return len(info.Structures) > 0
 }
 
 func (r *archiveRollback) start(dir string) (copycat.CopyCat, *kv.Map[string]) {
