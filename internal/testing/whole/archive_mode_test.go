@@ -69,6 +69,7 @@ type archiveRun struct {
 
 	cluster      string
 	began, ended time.Time
+	endedPaused  bool // production warned at its end that a second step back had paused archiving
 
 	mu       sync.Mutex
 	event    string
@@ -151,6 +152,7 @@ func (r *archiveRun) runProduction(t *testing.T, c *virtual.Cluster) {
 	cancel()
 	watchers.Wait()
 	r.ended = time.Now()
+	r.endedPaused = strings.Contains(archiveWarning(c.Node(0).Status()), "stepped back twice")
 	for i := range r.nodes {
 		c.Crash(i)
 	}
@@ -186,9 +188,10 @@ func (r *archiveRun) runNeighbor(t *testing.T, c *virtual.Cluster) {
 	if r.neighbor == emptySuccessor {
 		start = r.ended.Sub(r.began) + virtual.Between(r.random, 10*second, 3*time.Minute)
 	}
-	// An emptied directory is not written again. A restore then finds only the neighbor, and cannot know of another cluster.
+	// An emptied directory is not written again, nor is any store during a pause.
+	// A restore then finds only the neighbor, and cannot know of another cluster.
 	timelines, _ := archive.Describe(t.Context(), r.store.direct())
-	if r.store.isDirectory() && len(timelines) == 0 {
+	if (r.store.isDirectory() || r.endedPaused) && len(timelines) == 0 {
 		return
 	}
 	c.Wipe(0)
