@@ -77,7 +77,10 @@ func (w *writer) applyCanceled(ctx context.Context, canceled stamp) error {
 	w.state.apply(r)
 	w.through, w.commits, w.wroteAt = r.Began, 0, time.Now()
 	for _, s := range r.Changes {
-		if t := w.tracks[s.ID]; t != nil && t.upload != nil && s.Base != nil && s.Base.Name == t.upload.name {
+		t := w.tracks[s.ID]
+		hasUpload := t != nil && t.upload != nil
+		adopted := hasUpload && s.Base != nil && s.Base.Name == t.upload.name
+		if adopted {
 			t.upload, t.broken = nil, false
 		}
 	}

@@ -4,11 +4,15 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memstore"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 // slowCreates delays the creation of the objects whose names contain part. The result signals each start.
@@ -157,5 +161,103 @@ func TestStopGivesUpAHungRoundAtOnce(t *testing.T) {
 		r.putLast("orders")
 		r.Within(10*time.Millisecond, "the stop", stop) // the other nodes may be stopping too
 		r.expectLast("orders")
+	})
+}
+
+func TestStopDuringAnUploadAcrossSites(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const sites, nodes, structures = 3, 9, 100
+	simulateWith(t, virtual.Options{Nodes: nodes, Configure: func(i int, cfg *copycat.Config) {
+		cfg.Profile, cfg.DataCenter, cfg.NonVoting = copycat.WAN, fmt.Sprint("dc", i%sites), i >= sites
+	}}, func(t *testing.T, r *rig) {
+		for i := range structures {
+			r.openMap(r.Node(i%nodes), fmt.Sprint("map", i))
+		}
+		for a := range nodes {
+			for b := range a {
+				if a%sites != b%sites {
+					r.SetLatency(a, b, 50*time.Millisecond)
+				}
+			}
+		}
+		orders := r.counter(r.Node(0), "orders")
+		stop := r.archiveOn(0, r.store, archive.Options{})
+		r.Crash(nodes - 1)
+		r.count(orders, 30*second)
+		began := r.slowCreates("/round/", 300*time.Millisecond, true)
+		_, err := orders.m.Put(t.Context(), "n", "earlier")
+		r.must(err)
+		<-began
+		_, err = orders.m.Put(t.Context(), "n", "last")
+		r.must(err)
+		stop()
+		r.expectLast("orders")
+	})
+}
+
+// countRounds counts the attempts to create a round. Bases hang.
+func (r *rig) countRounds() *atomic.Int32 {
+	count := new(atomic.Int32)
+	r.store.SetHook(func(ctx context.Context, op memstore.Op, name string, do func() error) error {
+		switch {
+		case op != memstore.Create:
+		case strings.Contains(name, "/round/"):
+			count.Add(1)
+		case strings.Contains(name, "/data/"):
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		return do()
+	})
+	return count
+}
+
+func TestStopRepeatsNoRoundWithoutTheBase(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, r *rig) {
+		stop := r.archiveOn(0, r.store, archive.Options{Interval: time.Minute})
+		time.Sleep(3 * second)
+		rounds := r.countRounds()
+		r.putLast("new")
+		if stop(); rounds.Load() != 1 {
+			t.Errorf("the stop writes %d rounds", rounds.Load())
+		}
+	})
+}
+
+func TestStopDoesNotContinueAnotherArchiversRound(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, r *rig) {
+		r.openMap(r.Node(0), "orders")
+		stop := r.archiveOn(0, r.store, archive.Options{})
+		time.Sleep(3 * second)
+		began := r.slowCreates("/round/", time.Hour, false)
+		r.putLast("orders")
+		<-began
+		rounds := r.countRounds()
+		stopOther := r.archiveOn(1, r.store, archive.Options{})
+		time.Sleep(20 * second)
+		if stopOther(); rounds.Swap(0) == 0 {
+			t.Fatal("the other archiver has not taken over")
+		}
+		if stop(); rounds.Load() > 1 {
+			t.Errorf("the stop attempts %d rounds", rounds.Load())
+		}
+		r.expectLast("orders")
+	})
+}
+
+func TestStopResignsAfterAHungLastRound(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(_ *testing.T, r *rig) {
+		stop := r.archiveOn(0, r.store, archive.Options{})
+		time.Sleep(3 * second)
+		r.archiveOn(1, r.store, archive.Options{})
+		time.Sleep(3 * second)
+		r.slowCreates("/round/", time.Hour, false)
+		stop()
+		began := r.slowCreates("/round/", 0, false)
+		r.Within(second, "the takeover", func() { <-began })
 	})
 }
