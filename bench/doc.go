@@ -1,15 +1,18 @@
 // Bench measures CopyCat through its public API, alone or beside its peers, over loopback and on real disks.
 // Each command explains itself with -h, and results/README.md has the method.
 //
-//	go run ./bench            # one load on three nodes in one process
-//	go run ./bench cluster    # the same with a process for each node
-//	go run ./bench failover   # the pause after the leader's process is killed
-//	go run ./bench wan        # data centers on an emulated network, or on your own hosts
-//	go run ./bench standby    # two sites: the cost of the second, and its promotion
-//	go run ./bench compare    # those, beside peers or releases, in alternating rounds
-//	go run ./bench report     # tables and plots from the results that compare saved
-//	go run ./bench all        # everything that docs/performance.md shows
-//	go run ./bench check      # the working tree against the last release
+//	go run ./bench
+//
+// Without a command, it runs one load on three nodes in one process. The commands:
+//
+//   - cluster runs the same load with a process for each node.
+//   - failover measures the pause after the leader's process is killed.
+//   - wan runs data centers on an emulated network, or on your own hosts.
+//   - standby runs two sites, and measures the cost of the second and its promotion.
+//   - compare runs those commands beside peers or releases, in alternating rounds.
+//   - report makes tables and plots from the results that compare saved.
+//   - all measures everything that docs/performance.md shows.
+//   - check compares the working tree with the last release.
 //
 // The packages under internal:
 //

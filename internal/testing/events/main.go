@@ -1,6 +1,7 @@
 // Command events plays the table of events on two builds, and lists what got worse by half.
+// By default it compares the working tree with the last release.
 //
-//	go run ./internal/testing/events                    # the working tree against the last release
+//	go run ./internal/testing/events
 //	go run ./internal/testing/events -old 0.6 -new 0.7
 //	go run ./internal/testing/events -rows 'flaps|pods/large'
 //

@@ -51,7 +51,7 @@ func readCommands(t *testing.T) manualCommands {
 	return pages
 }
 
-// find returns the one command of a page that contains part, without its comment.
+// find returns the one command of a page that contains part.
 func (m manualCommands) find(page, part string) (string, error) {
 	var found []string
 	for command := range m[page] {
@@ -62,8 +62,7 @@ func (m manualCommands) find(page, part string) (string, error) {
 	if len(found) != 1 {
 		return "", fmt.Errorf("%s has %d commands with %q", page, len(found), part)
 	}
-	command, _, _ := strings.Cut(found[0], "  #")
-	return strings.NewReplacer(" /tmp/", " $PWD/tmp/", " /var/lib/", " $PWD/lib/").Replace(command), nil
+	return strings.NewReplacer(" /tmp/", " $PWD/tmp/", " /var/lib/", " $PWD/lib/").Replace(found[0]), nil
 }
 
 // scripts returns the scripts in testdata/commands, with the manual's commands in place of {{doc PAGE PART}}.

@@ -2,9 +2,10 @@
 // and shows which of the tests catch each, and how fast. A rig that finds
 // nothing may be a rig that cannot find anything; this tells the difference.
 //
-//	go run ./internal/testing/mutation                  # all bugs, all suites: a table
-//	go run ./internal/testing/mutation -first           # until something catches each
-//	go run ./internal/testing/mutation -bug session     # bugs whose name matches
+//	go run ./internal/testing/mutation
+//
+// This runs all suites against all bugs, and prints a table. With -first, it stops at the first
+// suite that catches each bug. With -bug session, it plants only the bugs whose name matches.
 //
 // It exits with 1 if a bug survives, and with 2 if it cannot tell: if a suite
 // is red without any bug, if a planted bug does not compile, or if the text

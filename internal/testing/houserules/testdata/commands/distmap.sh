@@ -9,7 +9,7 @@ first=$!
 {{doc $page "-node c"}}
 for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
 {{doc $page "curl -X PUT"}} --fail
-has() { test "$({{doc $page "curl localhost"}})" = "$1"; }
+has() { test "$({{doc $page "consistent=true"}})" = "$1"; }
 await has meow
 curl -fsS localhost:8002/admin/ >/dev/null
 

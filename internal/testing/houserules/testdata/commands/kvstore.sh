@@ -17,9 +17,9 @@ await watched
 {{doc $page "test leaderFailure"}}
 {{doc $page "test replicationTest"}}
 
-{{doc $page "serve -dir a"}} &
-{{doc $page "serve -dir b"}} &
-{{doc $page "serve -dir c"}} &
+{{doc $page "serve -dir a"}}
+{{doc $page "serve -dir b"}}
+{{doc $page "serve -dir c"}}
 for port in 8001 8002 8003; do await curl -fsS localhost:$port/v1/health; done
 {{doc $page "curl -X PUT"}} --fail
 {{doc $page "curl localhost:8002"}} --fail | grep lives
