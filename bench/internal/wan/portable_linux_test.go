@@ -1,3 +1,5 @@
+//go:build system
+
 package wan
 
 import (
@@ -27,7 +29,7 @@ func TestQuickTestsPassOffLinux(t *testing.T) {
 	if err := os.WriteFile(path, overlay, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", path, ".")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-tags=system", "-vet=off", "-overlay", path, ".")
 	cmd.Env = append(os.Environ(), "COPYCAT_LONG=", "CI=")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -60,7 +60,7 @@ func (b *build) binary() string { return filepath.Join(b.dir, "table.test") }
 
 func (b *build) compileIn(ctx context.Context, module string) error {
 	// With -trimpath the build cache serves every temporary directory.
-	_, err := command(ctx, module, "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s", "-o", b.binary(), "./"+tablePackage)
+	_, err := command(ctx, module, "go", "test", "-c", "-tags=system", "-trimpath", "-vet=off", "-ldflags=-s", "-o", b.binary(), "./"+tablePackage)
 	if err != nil {
 		return fmt.Errorf("the table does not compile on %s: %w", b.name, err)
 	}

@@ -98,7 +98,7 @@ func testsOf(dir string, outside bool) ([]string, error) {
 
 // build compiles the tests of a package, with a bug if overlay says so.
 func build(ctx context.Context, root, pkg, overlay, to string) error {
-	args := []string{"test", "-c", "-o", to}
+	args := []string{"test", "-c", "-tags=system", "-o", to}
 	if overlay != "" {
 		args = append(args, "-overlay", overlay)
 	}

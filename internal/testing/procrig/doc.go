@@ -34,7 +34,7 @@
 // The tests are named after the rows of the fault matrix. A few run by default, and all
 // with COPYCAT_LONG=1. With
 //
-//	go test ./internal/testing/procrig -long -timeout 0 -run TestMixedFaults
+//	go test -tags system ./internal/testing/procrig -long -timeout 0 -run TestMixedFaults
 //
 // they go on for longer, with more nodes and structures where that is the point.
 // -seed chooses what is broken and when; with real processes the same seed

@@ -1,3 +1,5 @@
+//go:build system
+
 package procrig
 
 import (
@@ -125,7 +127,7 @@ func (v *variant) compile() error {
 		return err
 	}
 	partial := v.binary + "." + filepath.Base(v.dir)
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", files, "-o", partial, "./"+pkg) //nolint:gosec // our own source
+	cmd := exec.Command("go", "test", "-c", "-tags=system", "-vet=off", "-ldflags=-s -w", "-overlay", files, "-o", partial, "./"+pkg) //nolint:gosec // our own source
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOGC=400")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build: %w\n%s", err, out)

@@ -1,3 +1,5 @@
+//go:build system
+
 package sim
 
 import (
@@ -47,7 +49,7 @@ func shrunk(t *testing.T, p Plan, budget int, opt Options) Plan {
 	t.Helper()
 	opt.Logger = nil
 	small := Shrink(p, budget, func(q Plan) bool { return verdict(Run(q, opt)) != nil })
-	t.Logf("run it again by: go test ./internal/testing/sim -run TestPlan -sim.plan '%s'", small)
+	t.Logf("run it again by: go test -tags system ./internal/testing/sim -run TestPlan -sim.plan '%s'", small)
 	return small
 }
 

@@ -1,3 +1,5 @@
+//go:build system
+
 package sim
 
 import (
@@ -26,7 +28,7 @@ func options() (opt Options) {
 }
 
 // TestSeeds runs whole clusters under random faults. A seed that fails is run
-// again by: go test ./internal/testing/sim -run TestSeeds -sim.seed N -sim.seeds 1
+// again by: go test -tags system ./internal/testing/sim -run TestSeeds -sim.seed N -sim.seeds 1
 // and made smaller with -sim.shrink 200 in addition.
 //
 // With -v it prints a hash of each seed's events, and one of all seeds. They cover the time and order of events and the

@@ -1,3 +1,5 @@
+//go:build system
+
 package sim
 
 import (
@@ -16,7 +18,7 @@ var (
 )
 
 // TestTown lives through hours of a town, and prints what happened. A seed that
-// fails is run again by: go test ./internal/testing/sim -run TestTown -sim.seed N -sim.towns 1
+// fails is run again by: go test -tags system ./internal/testing/sim -run TestTown -sim.seed N -sim.towns 1
 // with the same -sim.town, and made smaller with -sim.shrink 20 in addition.
 func TestTown(t *testing.T) {
 	long.Only(t)
