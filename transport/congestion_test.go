@@ -17,6 +17,7 @@ import (
 // same loss, h a loss after which the window still carries the load, w a backlog without a loss.
 func TestLossyLink(t *testing.T) {
 	t.Parallel()
+	const backlog = 256 << 10 // what Linux holds back at most
 	rare := "l" + strings.Repeat(".", cleanSamples)
 	for script, want := range map[string]bool{"..l...l..l": true, "lll": true, "l..l....": false, "q.q.q.q": false, "lrrrrr": false, "h.h.h.h": false, "h.h.h..w": true, "wwww": false, rare + rare + rare: false} {
 		var c losses
@@ -28,7 +29,7 @@ func TestLossyLink(t *testing.T) {
 			if step != '.' && step != 'w' {
 				s.retransmits++
 			}
-			if s.unsent = notSent; step == 'h' || step == '.' {
+			if s.unsent = backlog; step == 'h' || step == '.' {
 				s.unsent = 10 << 10
 			}
 			if step == 'l' || step == 'q' || step == 'h' {

@@ -3,8 +3,8 @@ package vfs_test
 import (
 	"bytes"
 	"errors"
-	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
@@ -55,8 +55,8 @@ func TestAwaitWriteBackSyncs(t *testing.T) {
 	if err := vfs.AwaitWriteBack(f, 0, 1); !errors.Is(err, boom) {
 		t.Error(err)
 	}
-	if _, err := os.Stat("/dev/null"); err != nil {
-		return
+	if runtime.GOOS != "linux" {
+		t.Skip("the rest needs Linux, which refuses to sync /dev/null")
 	}
 	null, err := vfs.OS{}.OpenReadWrite("/dev/null")
 	must(t, err)

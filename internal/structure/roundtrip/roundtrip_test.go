@@ -92,7 +92,7 @@ func TestOrdinaryValuesAreKept(t *testing.T) {
 }
 
 func TestConversionsChangeAState(t *testing.T) {
-	check(t, map[string]any{"n": 1 << 53}, converted, `["n"]: JSON does not keep the type int`)
+	check(t, map[string]any{"n": int64(1 << 53)}, converted, `["n"]: JSON does not keep the type int64`)
 	check(t, box[any]{[]float64{1e16}}, converted, ".V")
 	check(t, box[any]{inner{A: 1}}, converted, ".V")
 	check(t, box[any]{time.Now()}, converted, ".V")

@@ -107,7 +107,7 @@ func fill(t *testing.T, dir string, leave int64) (free func()) {
 		if err := syscall.Fstat(int(f.Fd()), &have); err != nil {
 			t.Fatal(err)
 		}
-		err := syscall.Fallocate(int(f.Fd()), 0, 0, have.Blocks*512+int64(st.Bavail)*st.Bsize-leave)
+		err := syscall.Fallocate(int(f.Fd()), 0, 0, have.Blocks*512+int64(st.Bavail)*int64(st.Bsize)-leave)
 		if err == nil {
 			break
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -291,7 +292,7 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 			mustPropose(t, ls[0].sub, 120)
 			time.Sleep(time.Minute)
 			late := newLedger(t)
-			late.failing = 1 << 40
+			late.failing = math.MaxInt
 			late.subscribe(c.Nodes[1], s)
 			time.Sleep(10 * time.Second)
 			if deleted {
