@@ -44,6 +44,36 @@ var ruleBugs = []bug{
 		units: []string{replica}, test: "TestReadCoversHintedEntries",
 	},
 	{
+		name:  "neighbor: ignore the learner's history",
+		why:   "a learner reads entries that its group has lost",
+		edits: []edit{{replica + "/readroute.go", ` || g.logView().Lacks(r.theirs)`, ``}},
+		units: []string{replica}, test: "TestNeighborRefusesALearnerWithAnotherHistory",
+	},
+	{
+		name:  "neighbor: forward only its own position",
+		why:   "a leader serves a learner that has committed what the leader has lost",
+		edits: []edit{{replica + "/readroute.go", `r.theirs.Index > route.at.Index`, `false`}},
+		units: []string{replica}, test: "TestNeighborForwardsTheLearnersPosition",
+	},
+	{
+		name:  "neighbor: drop the log time",
+		why:   "a learner reads keys that have expired",
+		edits: []edit{{replica + "/readroute.go", `Time: resp.Time`, `Time: map[bool]int64{false: resp.Time}[question.Forwarded]`}},
+		units: []string{replica}, test: "TestReadThroughANeighborHasTheLogTime",
+	},
+	{
+		name:  "neighbor: answer by itself",
+		why:   "a follower's commit index may be behind the leader's",
+		edits: []edit{{replica + "/readroute.go", `reply(route, err)`, `route.point.Index = route.at.Index; reply(route, nil)`}},
+		units: []string{replica}, test: "TestNeighborAsksTheLeader",
+	},
+	{
+		name:  "neighbor: take a refusal for success",
+		why:   "a learner reads at index 0",
+		edits: []edit{{engine + "/hostenv/neighbor.go", `if err == nil || c.node == leader {`, `if c.node == neighbor { err = nil }; if err == nil || c.node == leader {`}},
+		units: []string{replica}, test: "TestLearnerAsksTheLeaderAfterARefusal",
+	},
+	{
 		name:  "hint: count learners",
 		why:   "a follower commits an entry that no other voter has",
 		edits: []edit{{engine + "/commithint/leader.go", `kind != raft.ProgressTypePeer`, `false`}},
