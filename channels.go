@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -64,9 +65,9 @@ func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provi
 	if sub == nil || sub.sub == nil {
 		return nil, errChannelsHidden
 	}
-	handle, err := req.startChannels(id, local, sub.sub)
+	handle, err := startChannels(req, id, local, engineOf(sub))
 	if err != nil {
-		local.Abandon(sub.sub)
+		local.Abandon(engineOf(sub))
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
 	ch := &Channels{handle: handle, sub: sub}
@@ -74,11 +75,12 @@ func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provi
 	return ch, nil
 }
 
-func (r *subscribeRequest) startChannels(id *ID, local *channels.Copy, sub *raftgroup.Subscription) (*channels.Handle, error) {
-	if r.receiver == nil {
+func startChannels(r *subscribeRequest, id *ID, local *channels.Copy, sub *raftgroup.Subscription) (*channels.Handle, error) {
+	n, err := node.Of(r.receiver)
+	if err != nil {
 		return nil, errChannelsHidden
 	}
-	handle, err := r.receiver.node.ServeChannels(*id, local, sub)
+	handle, err := n.ServeChannels(*id, local, sub)
 	if err != nil || IsStaleAllowed(r.ctx) {
 		return handle, err
 	}

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
+	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
@@ -66,8 +68,44 @@ type StateMachine interface {
 // safe for concurrent use.
 type Subscription struct {
 	nodeHandle
-	sub    *raftgroup.Subscription
+	sub    engineSubscription
 	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
+}
+
+// engineSubscription is a *raftgroup.Subscription. With a field of that type, every package that names CopyCat
+// would compile the engine's generic types again.
+type engineSubscription interface {
+	ending.Holder
+
+	Send(context.Context, []byte) error
+	ProposeAndWait(context.Context, []byte) (result any, err error)
+	DiskFull() error
+
+	Session(context.Context) (*raftgroup.Session, error)
+	ProposeInSession(context.Context, SessionID, []byte) (result any, err error)
+	CloseSession(context.Context, SessionID) error
+
+	ReadBarrier(context.Context) error
+	ReadFresh(ctx context.Context, bound time.Duration) error
+	ReadAtLeast(context.Context, Position) error
+	ReadTime(context.Context) (time.Time, error)
+	Position() Position
+	QuorumContext(context.Context) (context.Context, context.CancelFunc)
+
+	AwaitLevel(context.Context) error
+	RequireFeatureLevel(context.Context, uint32) error
+	AvailableFeatureLevel() uint32
+
+	Errors() <-chan error
+	Done() <-chan struct{}
+	Err() error
+	Unsubscribe(context.Context) error
+}
+
+// engineOf returns the engine's side of a subscription, or nil for a mock's. As a method, it would expose that type.
+func engineOf(s *Subscription) *raftgroup.Subscription {
+	sub, _ := s.sub.(*raftgroup.Subscription)
+	return sub
 }
 
 // nodeHandle is embedded without exporting a field.

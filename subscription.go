@@ -25,7 +25,7 @@ type subscribeRequest struct {
 	allocation  []AllocationOption
 	feed        *feedBinding
 	forChannels bool
-	receiver    *api // nil until the request has arrived there, not wrapped in another state machine
+	receiver    CopyCat // nil until the request has arrived there, not wrapped in another state machine
 }
 
 // Capture is called only if a wrapper of CopyCat has hidden the request from the node. Without its keyring,
@@ -111,7 +111,7 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 
 // awaitCopy waits for the stored copy, or for a current one if there is none.
 func (s *Subscription) awaitCopy(ctx context.Context) (stored bool, err error) {
-	if stored, err := node.AwaitStored(ctx, s, s.sub); stored || err != nil {
+	if stored, err := node.AwaitStored(ctx, s, engineOf(s)); stored || err != nil {
 		return stored, err
 	}
 	if err := s.sub.AwaitLevel(ctx); err != nil {

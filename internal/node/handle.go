@@ -17,9 +17,21 @@ import (
 // copycat.CopyCat or copycat.Subscription that embeds it. A mock's subscription has the zero Handle.
 // It has no exported field, so that encoding that value cannot reveal the cluster key.
 type Handle struct {
-	n     *Node
+	n     hiddenNode
 	ring  *raftgroup.Keyring
 	stale bool
+}
+
+// hiddenNode is a *Node. Go compiles the generic types that a struct's fields lead to again in every package that
+// names the struct, so a field of type *Node would cost each of the user's packages seconds.
+type hiddenNode interface{ isNode() }
+
+func (*Node) isNode() {}
+
+// nodeOf returns the node behind a value, or nil for a mock.
+func nodeOf(value handled) *Node {
+	n, _ := value.handle().n.(*Node)
+	return n
 }
 
 // handled is a value that embeds a Handle.
@@ -33,7 +45,7 @@ func NewHandle(n *Node, ring *raftgroup.Keyring) Handle { return Handle{n: n, ri
 // Of returns the node behind a copycat.CopyCat. For a wrapper or a mock the error is errors.ErrUnsupported.
 func Of(cc interface{ Shutdown() }) (*Node, error) {
 	if h, ok := cc.(handled); ok {
-		return h.handle().n, nil
+		return nodeOf(h), nil
 	}
 	return nil, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
 }
@@ -54,15 +66,15 @@ func IsStale(subscription handled) bool { return subscription.handle().stale }
 
 // Offers returns the registry of a subscription's node, which is nil for a mock's, and the subscription's keyring.
 func Offers(subscription handled) (*inquiry.Registry, *raftgroup.Keyring) {
-	if h := subscription.handle(); h.n != nil {
-		return &h.n.offers, h.ring
+	if n := nodeOf(subscription); n != nil {
+		return &n.offers, subscription.handle().ring
 	}
 	return nil, nil
 }
 
 // ReadDelay returns the read delay of a subscription's structure, as the local replica knows it.
 func ReadDelay(subscription handled, s *id.Structure) time.Duration {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		if g, ok := n.host.Group(*s); ok {
 			return g.Status().Options.ReadDelay
 		}
@@ -72,7 +84,7 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 
 // LogTime is raftgroup.Host.LogTime on a subscription's node. A mock's has only the time of day.
 func LogTime(ctx context.Context, subscription handled, s *id.Structure) (now time.Time, hasLeader bool) {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		return n.host.LogTime(ctx, *s)
 	}
 	return time.Now(), false
@@ -80,7 +92,7 @@ func LogTime(ctx context.Context, subscription handled, s *id.Structure) (now ti
 
 // Logger returns the logger of a subscription's node, or one that discards for a mock.
 func Logger(subscription handled) *slog.Logger {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		return n.log
 	}
 	return slog.New(slog.DiscardHandler)
@@ -88,7 +100,7 @@ func Logger(subscription handled) *slog.Logger {
 
 // Label records the label of a subscription's structure. It does nothing for a mock's subscription.
 func Label(subscription handled, label catalog.Label) error {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		return n.names.Add(label)
 	}
 	return nil
@@ -96,7 +108,7 @@ func Label(subscription handled, label catalog.Label) error {
 
 // AwaitStored is raftgroup.Host.AwaitStored on a subscription's node. A mock's has no copy.
 func AwaitStored(ctx context.Context, subscription handled, sub *raftgroup.Subscription) (bool, error) {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		return n.host.AwaitStored(ctx, sub)
 	}
 	return false, nil
@@ -104,7 +116,7 @@ func AwaitStored(ctx context.Context, subscription handled, sub *raftgroup.Subsc
 
 // PromisesOf returns the promises of the node behind a subscription, or nil for a mock.
 func PromisesOf(subscription handled) *Promises {
-	if n := subscription.handle().n; n != nil {
+	if n := nodeOf(subscription); n != nil {
 		return &n.promises
 	}
 	return nil

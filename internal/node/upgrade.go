@@ -53,7 +53,7 @@ func (n *Node) changeUpgrade(ctx context.Context, change func(context.Context) e
 // PassesGate reports whether a feature that the program has not asked for may use a feature level in a
 // subscription's structure: the upgrade to that level is final, or the structure has the level already.
 func PassesGate(subscription handled, s *id.Structure, level uint32) bool {
-	n := subscription.handle().n
+	n := nodeOf(subscription)
 	if n == nil || level <= upgrade.Ungated || level <= n.upgrade.FinalLevel() {
 		return true
 	}

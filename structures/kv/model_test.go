@@ -79,7 +79,9 @@ func offline(t testing.TB) *Map[string] {
 	values, err := base.NewValues[string](nil)
 	check(t, err)
 	state := kvstate.NewMachine()
-	return &Map[string]{values: values, store: store{handle: &base.Handle[kvstate.Outcome]{Replica: base.NewReplica(format, state)}, state: state}}
+	handle := new(base.Handle[kvstate.Outcome])
+	handle.Replica = base.NewReplica(format, state)
+	return &Map[string]{values: values, store: store{handle: handle, state: state}}
 }
 
 func offlineView(m *Map[string]) *View[string] {

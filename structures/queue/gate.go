@@ -10,13 +10,13 @@ import (
 // gate admits a handle's blocked calls in arrival order, and only as many as the local state could satisfy.
 // So one new item costs one proposal for each waiting handle, not one for each waiting goroutine.
 type gate struct {
-	replica  *base.Replica[result]
+	replica  *base.Replica
 	front    chan struct{} // held by the call that watches the state
 	recheck  base.Wakeup   // makes that call evaluate its condition again
 	admitted atomic.Int64
 }
 
-func newGate(r *base.Replica[result]) *gate {
+func newGate(r *base.Replica) *gate {
 	return &gate{replica: r, front: make(chan struct{}, 1), recheck: base.NewWakeup()}
 }
 

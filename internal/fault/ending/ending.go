@@ -29,12 +29,13 @@ type Signal struct {
 	watcher func(Ending)
 }
 
-type holder interface{ signal() *Signal }
+// Holder is a value that embeds a Signal.
+type Holder interface{ signal() *Signal }
 
 func (s *Signal) signal() *Signal { return s }
 
 // Raise records an ending and calls the watcher, unless there has been an ending before.
-func Raise(subscription holder, e Ending) {
+func Raise(subscription Holder, e Ending) {
 	s := subscription.signal()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,11 +45,11 @@ func Raise(subscription holder, e Ending) {
 }
 
 // Of returns the subscription's ending, or nil while it runs. It costs one atomic load.
-func Of(subscription holder) *Ending { return subscription.signal().first.Load() }
+func Of(subscription Holder) *Ending { return subscription.signal().first.Load() }
 
 // Watch sets the subscription's one watcher, and calls it at once if the ending is known already. The watcher may
 // run in a replica's step, so it must neither block nor use the subscription.
-func Watch(subscription holder, watcher func(Ending)) {
+func Watch(subscription Holder, watcher func(Ending)) {
 	s := subscription.signal()
 	s.mu.Lock()
 	defer s.mu.Unlock()

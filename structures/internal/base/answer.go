@@ -26,7 +26,7 @@ type offering struct {
 
 // Offer lets f answer the data commands of copycat until the handle stops. ring seals them if the subscription
 // has no keyring of its own.
-func (h *Handle[R]) Offer(f inquiry.Answerer, ring *copycat.Keyring) {
+func (h *handle) Offer(f inquiry.Answerer, ring *copycat.Keyring) {
 	switch sub := h.sub.(type) {
 	case *mirror.Subscription:
 		sub.Offer(f)
@@ -51,7 +51,7 @@ const currentWithin = 2 * time.Second
 
 // yielding makes f leave a request to another copy if this one has stopped, lags or is cut off. It finds that
 // out before a write is proposed, because afterwards the write cannot be repeated.
-func (h *Handle[R]) yielding(f inquiry.Answerer) inquiry.Answerer {
+func (h *handle) yielding(f inquiry.Answerer) inquiry.Answerer {
 	return func(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
 		checking, cancel := context.WithTimeout(ctx, currentWithin)
 		defer cancel()

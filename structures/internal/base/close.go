@@ -14,7 +14,7 @@ import (
 // need not end in that time, because Unsubscribe settles every proposal that it finds.
 const submitWait = time.Second
 
-func (h *Handle[R]) promises() *node.Promises {
+func (h *handle) promises() *node.Promises {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
 		return node.PromisesOf(sub)
 	}
@@ -23,10 +23,10 @@ func (h *Handle[R]) promises() *node.Promises {
 
 // Promise announces work that continues in the background. Close, and the node's Shutdown and Leave, let it commit
 // first. The caller must call end exactly once.
-func (h *Handle[R]) Promise() (end func()) { return h.promises().Add(h.sub) }
+func (h *handle) Promise() (end func()) { return h.promises().Add(h.sub) }
 
 // Finish runs promised work in the background, also if ctx has ended. The work must end when the handle stops.
-func (h *Handle[R]) Finish(ctx context.Context, work func(context.Context)) {
+func (h *handle) Finish(ctx context.Context, work func(context.Context)) {
 	end := h.Promise()
 	go func() {
 		defer end()
@@ -37,7 +37,7 @@ func (h *Handle[R]) Finish(ctx context.Context, work func(context.Context)) {
 // Close settles promised work and pending commands, and ends the session. If ctx ends first, or promised work has
 // no quorum, that continues in the background. The replica has stopped when Close returns, or within submitWait
 // if promised work is left. Close may be called again.
-func (h *Handle[R]) Close(ctx context.Context) error {
+func (h *handle) Close(ctx context.Context) error {
 	promised, end := h.promises().Of(h.sub), h.Promise()
 	if len(promised) == 0 {
 		return h.Wrap("close", h.unsubscribe(ctx, end))
@@ -65,7 +65,7 @@ func (h *Handle[R]) Close(ctx context.Context) error {
 }
 
 // unsubscribe stops the replica, and calls ended once the subscription has ended.
-func (h *Handle[R]) unsubscribe(ctx context.Context, ended func()) error {
+func (h *handle) unsubscribe(ctx context.Context, ended func()) error {
 	err := h.sub.Unsubscribe(ctx)
 	h.stop(structures.ErrClosed)
 	if err != nil {

@@ -14,7 +14,7 @@ const firstConfigureRetry, lastConfigureRetry = time.Second, 30 * time.Second
 //
 // If the handle has opened a stored copy under copycat.AllowStale, store runs in the background once the copy is
 // current, until it succeeds or the handle stops. It fails, for example, while the version of a node is unknown.
-func (h *Handle[R]) Configure(ctx context.Context, store func(context.Context) error) error {
+func (h *handle) Configure(ctx context.Context, store func(context.Context) error) error {
 	sub, ok := h.sub.(*copycat.Subscription)
 	if !ok || !node.IsStale(sub) {
 		return store(ctx)

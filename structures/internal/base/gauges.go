@@ -24,7 +24,7 @@ const (
 type measured interface{ Gauges(report func(Gauge, int)) }
 
 // startMeasuring adds the handle to its node's metrics, unless a wrapper hides the node.
-func (h *Handle[R]) startMeasuring(cc copycat.CopyCat) {
+func (h *handle) startMeasuring(cc copycat.CopyCat) {
 	if _, has := h.machine.(measured); has {
 		if n, err := node.Of(cc); err == nil {
 			h.contents = n.Contents()
@@ -33,14 +33,14 @@ func (h *Handle[R]) startMeasuring(cc copycat.CopyCat) {
 	}
 }
 
-func (h *Handle[R]) stopMeasuring() {
+func (h *handle) stopMeasuring() {
 	if h.contents != nil {
 		h.contents.Remove(h)
 	}
 }
 
 // Measure implements metrics.Source.
-func (h *Handle[R]) Measure(report func(Gauge, int)) (name string) {
+func (h *handle) Measure(report func(Gauge, int)) (name string) {
 	_ = h.View(func() { h.machine.(measured).Gauges(report) }) // a stopped handle reports nothing
 	return h.name
 }

@@ -19,8 +19,12 @@ import (
 
 // Handle is a Replica with its subscription. Only Open and Close name the structure in their errors;
 // pass the others through Wrap.
-type Handle[R any] struct {
-	*Replica[R]
+type Handle[R any] struct{ handle }
+
+// handle is all of a Handle that does not depend on R. Go compiles the methods of a generic type, and the generic types
+// that they lead to, again in every package that names it. So only proposing is generic.
+type handle struct {
+	*Replica
 	name     string
 	ended    chan struct{} // closed when supervise returns
 	offering offering
@@ -31,13 +35,21 @@ type Handle[R any] struct {
 // Open subscribes an empty machine to the named structure, which it creates if the name is new, and waits
 // until the machine is current, or has the stored copy under copycat.AllowStale.
 func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[R]) (*Handle[R], error) {
-	if err := CheckKey("name", cfg.Name); err != nil {
-		return nil, fmt.Errorf("%s: open: %w", cfg.Format.Kind, err)
+	h := new(Handle[R])
+	if err := h.open(ctx, cc, cfg, NewReplica(cfg.Format, m)); err != nil {
+		return nil, err
 	}
-	h := &Handle[R]{Replica: NewReplica(cfg.Format, m), name: cfg.Name, ended: make(chan struct{})}
+	return h, nil
+}
+
+func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Replica) error {
+	if err := CheckKey("name", cfg.Name); err != nil {
+		return fmt.Errorf("%s: open: %w", cfg.Format.Kind, err)
+	}
+	h.Replica, h.name, h.ended = r, cfg.Name, make(chan struct{})
 	var err error
 	if h.sub, err = subscribe(ctx, cc, cfg, h.Replica); err != nil {
-		return nil, h.Wrap("open", err)
+		return h.Wrap("open", err)
 	}
 	h.startMeasuring(cc)
 	h.supervision.arm(h.supervise)
@@ -54,14 +66,14 @@ func Open[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m Machine[
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
-		return nil, h.Wrap("open", err)
+		return h.Wrap("open", err)
 	}
-	return h, nil
+	return nil
 }
 
 // supervise ends the subscription when the replica stops, and stops the replica when the subscription ends.
 // It starts with the first error, surplus or stop.
-func (h *Handle[R]) supervise() {
+func (h *handle) supervise() {
 	defer close(h.ended)
 	defer h.stopMeasuring()
 	defer h.offering.withdraw()
@@ -105,38 +117,53 @@ func isFatal(err error) bool {
 }
 
 // Subscription gives access to what Handle does not wrap, such as the position.
-func (h *Handle[R]) Subscription() Subscription { return h.sub }
+func (h *handle) Subscription() Subscription { return h.sub }
 
 // Propose commits a command and returns the local machine's result. The command has had no effect unless
 // the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,
 // the command is committed, typically inside a snapshot, and the state may tell its result.
 func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
-	return h.propose(ctx, 0, h.format, command)
+	return h.result(h.propose(ctx, 0, h.format, command))
 }
 
 // ProposeInSession is Propose for a command that commits in the given session or never. Zero means any.
 func (h *Handle[R]) ProposeInSession(ctx context.Context, session copycat.SessionID, command Message) (R, error) {
-	return h.propose(ctx, session, h.format, command)
+	return h.result(h.propose(ctx, session, h.format, command))
 }
 
 // ProposeAs is Propose for a command that needs a format version. The first one above the handle's own raises the
 // structure's feature level, or fails with a *copycat.UpgradeError if a member is too old.
-func (h *Handle[R]) ProposeAs(ctx context.Context, version byte, command Message) (none R, _ error) {
+func (h *Handle[R]) ProposeAs(ctx context.Context, version byte, command Message) (R, error) {
+	return h.result(h.proposeAs(ctx, version, command))
+}
+
+// result returns what applyCommit has answered to a proposal.
+func (h *Handle[R]) result(answer any, err error) (none R, _ error) {
+	if err != nil {
+		return none, err
+	}
+	if result, ok := answer.(*R); ok {
+		return *result, nil
+	}
+	return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, h.Err()) // the replica stopped before the command
+}
+
+func (h *handle) proposeAs(ctx context.Context, version byte, command Message) (answer any, err error) {
 	if version > h.format.Version {
 		if err := h.Require(ctx, version); err != nil {
-			return none, err
+			return nil, err
 		}
 	}
 	return h.propose(ctx, 0, h.format.In(version), command)
 }
 
 // Require raises the structure's feature level to that of a format version.
-func (h *Handle[R]) Require(ctx context.Context, version byte) error {
+func (h *handle) Require(ctx context.Context, version byte) error {
 	return h.RequireFor(ctx, version, "a call or an option of the structure")
 }
 
 // RequireFor is Require with the name of the feature, for the log.
-func (h *Handle[R]) RequireFor(ctx context.Context, version byte, feature string) error {
+func (h *handle) RequireFor(ctx context.Context, version byte, feature string) error {
 	if h.required.Load() >= uint32(version) {
 		return nil
 	}
@@ -149,41 +176,37 @@ func (h *Handle[R]) RequireFor(ctx context.Context, version byte, feature string
 
 // Upgraded reports whether a format version would neither lock out a running node nor end the rollback of an open
 // upgrade. Behaviour that the caller has not asked for must wait for that.
-func (h *Handle[R]) Upgraded(version byte) bool {
+func (h *handle) Upgraded(version byte) bool {
 	if sub, own := h.sub.(*copycat.Subscription); own && !node.PassesGate(sub, copycat.NamedID(h.name), uint32(version)) {
 		return false
 	}
 	return h.sub.AvailableFeatureLevel() >= uint32(version)
 }
 
-func (h *Handle[R]) propose(ctx context.Context, session copycat.SessionID, format Format, command Message) (R, error) {
-	var none R
+func (h *handle) propose(ctx context.Context, session copycat.SessionID, format Format, command Message) (answer any, err error) {
 	data, err := format.Command(command)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
 	select {
 	case <-h.Done():
-		return none, h.Err()
+		return nil, h.Err()
 	default:
 	}
 	ctx = contextFor(ctx, command)
-	answer, err := h.sub.ProposeInSession(ctx, session, data)
+	answer, err = h.sub.ProposeInSession(ctx, session, data)
 	for session == 0 && isDropped(err) {
 		answer, err = h.sub.Propose(ctx, data)
 	}
-	if result, ok := answer.(*R); ok && err == nil {
-		return *result, nil
-	}
 	switch {
-	case err == nil: // the replica stopped before the command
-		return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, h.Err())
+	case err == nil:
+		return answer, nil
 	case errors.Is(err, copycat.ErrNoResult):
-		return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, err)
+		return nil, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, err)
 	case errors.Is(err, copycat.ErrProposalTooLarge):
-		return none, fmt.Errorf("%w: %w", structures.ErrTooLarge, err)
+		return nil, fmt.Errorf("%w: %w", structures.ErrTooLarge, err)
 	}
-	return none, err
+	return nil, err
 }
 
 // isDropped reports whether a proposal was discarded with no lasting cause, as when its session expired.
@@ -194,7 +217,7 @@ func isDropped(err error) bool {
 }
 
 // Sync waits until the local state satisfies all levels. None means linearizable.
-func (h *Handle[R]) Sync(ctx context.Context, levels []copycat.ReadLevel) error {
+func (h *handle) Sync(ctx context.Context, levels []copycat.ReadLevel) error {
 	if len(levels) == 0 {
 		levels = []copycat.ReadLevel{copycat.Linearizable}
 	}
@@ -207,7 +230,7 @@ func (h *Handle[R]) Sync(ctx context.Context, levels []copycat.ReadLevel) error 
 }
 
 // Read is Sync followed by View.
-func (h *Handle[R]) Read(ctx context.Context, levels []copycat.ReadLevel, read func()) error {
+func (h *handle) Read(ctx context.Context, levels []copycat.ReadLevel, read func()) error {
 	if err := h.Sync(ctx, levels); err != nil {
 		return err
 	}
@@ -215,7 +238,7 @@ func (h *Handle[R]) Read(ctx context.Context, levels []copycat.ReadLevel, read f
 }
 
 // ReadDelay returns how long the local replica hides a committed command.
-func (h *Handle[R]) ReadDelay() time.Duration {
+func (h *handle) ReadDelay() time.Duration {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
 		return node.ReadDelay(sub, copycat.NamedID(h.name))
 	}
@@ -223,7 +246,7 @@ func (h *Handle[R]) ReadDelay() time.Duration {
 }
 
 // LogTime estimates the present log time without a round trip, and reports whether this node knows a leader.
-func (h *Handle[R]) LogTime(ctx context.Context) (now time.Time, hasLeader bool) {
+func (h *handle) LogTime(ctx context.Context) (now time.Time, hasLeader bool) {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
 		return node.LogTime(ctx, sub, copycat.NamedID(h.name))
 	}
@@ -231,7 +254,7 @@ func (h *Handle[R]) LogTime(ctx context.Context) (now time.Time, hasLeader bool)
 }
 
 // Wrap adds the structure and the operation to err. It returns nil for nil.
-func (h *Handle[R]) Wrap(op string, err error) error {
+func (h *handle) Wrap(op string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -239,7 +262,7 @@ func (h *Handle[R]) Wrap(op string, err error) error {
 }
 
 // KeepPace waits until the standby site has all that a structure has committed, unless that site is down or stalled.
-func (h *Handle[R]) KeepPace(ctx context.Context, name string) error {
+func (h *handle) KeepPace(ctx context.Context, name string) error {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
 		return node.KeepPace(ctx, sub, *copycat.NamedID(name))
 	}

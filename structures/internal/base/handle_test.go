@@ -92,7 +92,7 @@ func TestStoppedReplicaOffersNothing(t *testing.T) {
 }
 
 func TestSnapshotHasTheVersionOfItsCommands(t *testing.T) {
-	capture := func(r *Replica[uint64], want Format) *bytes.Buffer {
+	capture := func(r *Replica, want Format) *bytes.Buffer {
 		t.Helper()
 		write, err := r.Capture()
 		expect(t, err, nil)

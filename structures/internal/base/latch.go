@@ -29,4 +29,4 @@ func (l *latch) fire() {
 }
 
 // ErrorsPending tells the replica that its subscription's error channel is about to have an error, or to close.
-func (r *Replica[R]) ErrorsPending() { r.supervision.fire() }
+func (r *Replica) ErrorsPending() { r.supervision.fire() }

@@ -8,7 +8,7 @@ import (
 )
 
 // Logger returns the node's logger, with the structure's name, for errors that no call returns.
-func (h *Handle[R]) Logger() *slog.Logger {
+func (h *handle) Logger() *slog.Logger {
 	log := slog.New(slog.DiscardHandler)
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
 		log = node.Logger(sub)

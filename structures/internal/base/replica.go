@@ -20,6 +20,11 @@ type Machine[R any] interface {
 	// Apply executes one protobuf command, whose number is c.First. It must skip a malformed command.
 	// The bytes are the log's: it must neither keep nor change them.
 	Apply(c copycat.Commit, command []byte) R
+	state
+}
+
+// state is the part of a Machine that does not depend on its results.
+type state interface {
 	// Capture returns a function that writes the present state while Apply continues.
 	Capture() func(*Writer)
 	// Restore builds a new state from all records, while readers still use the old one. The returned
@@ -30,7 +35,8 @@ type Machine[R any] interface {
 }
 
 // Replica guards a Machine and adapts it to CopyCat. Tests can drive one without a cluster.
-type Replica[R any] struct {
+type Replica struct {
+	apply    func(copycat.Commit, [][]byte) []any // applyCommit for the machine's result type
 	format   Format
 	timers   copycat.TimerHandler    // the machine, or nil
 	sessions copycat.SessionObserver // the machine, or nil
@@ -41,18 +47,24 @@ type Replica[R any] struct {
 	supervision  latch        // of Handle.supervise
 
 	mu      sync.RWMutex
-	machine Machine[R]
+	machine state
 	version byte // the newest format version that the state was built from, and so that of its snapshots
 	surplus surplus
 	changed Signal
 	err     error // why the replica has stopped
 }
 
-var _ ability.ReadyMade = (*Replica[struct{}])(nil)
+var _ ability.ReadyMade = (*Replica)(nil)
 
 // NewReplica wraps an empty machine.
-func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
-	r := &Replica[R]{format: f, machine: m, version: f.Version, done: make(chan struct{})}
+func NewReplica[R any](f Format, m Machine[R]) *Replica {
+	r := newReplica(f, m)
+	r.apply = func(c copycat.Commit, changes [][]byte) []any { return applyCommit(r, m, c, changes) }
+	return r
+}
+
+func newReplica(f Format, m state) *Replica {
+	r := &Replica{format: f, machine: m, version: f.Version, done: make(chan struct{})}
 	r.timers, _ = m.(copycat.TimerHandler)
 	r.sessions, _ = m.(copycat.SessionObserver)
 	if t, ok := m.(Trimmer); ok {
@@ -62,10 +74,10 @@ func NewReplica[R any](f Format, m Machine[R]) *Replica[R] {
 }
 
 // ReadyMadeKind is stored unencrypted beside the key of an encrypted structure.
-func (r *Replica[R]) ReadyMadeKind() string { return r.format.Kind.String() }
+func (r *Replica) ReadyMadeKind() string { return r.format.Kind.String() }
 
 // View calls read while the state cannot change. Calls may overlap. read must not block or run user code.
-func (r *Replica[R]) View(read func()) error {
+func (r *Replica) View(read func()) error {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.err == nil {
@@ -75,7 +87,7 @@ func (r *Replica[R]) View(read func()) error {
 }
 
 // Exclusive is View without overlap, as cloning a B-tree requires.
-func (r *Replica[R]) Exclusive(read func()) error {
+func (r *Replica) Exclusive(read func()) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.err == nil {
@@ -85,7 +97,7 @@ func (r *Replica[R]) Exclusive(read func()) error {
 }
 
 // Watch is View, and also returns a channel that closes when the state next changes or the replica stops.
-func (r *Replica[R]) Watch(read func()) (changed <-chan struct{}, err error) {
+func (r *Replica) Watch(read func()) (changed <-chan struct{}, err error) {
 	err = r.View(func() {
 		read()
 		changed = r.changed.Next()
@@ -94,7 +106,7 @@ func (r *Replica[R]) Watch(read func()) (changed <-chan struct{}, err error) {
 }
 
 // Wait calls ready as View does, now and after changes, until it returns true. It may miss brief states.
-func (r *Replica[R]) Wait(ctx context.Context, ready func() bool) error {
+func (r *Replica) Wait(ctx context.Context, ready func() bool) error {
 	ctx, stop := r.Guard(ctx)
 	defer stop()
 	for {
@@ -113,7 +125,7 @@ func (r *Replica[R]) Wait(ctx context.Context, ready func() bool) error {
 
 // Guard must precede every select that waits for other nodes. Under copycat.RequireQuorum, the result ends when
 // the quorum is lost, and its Err is copycat.ErrNoQuorum. Wait and the methods of Handle do this themselves.
-func (r *Replica[R]) Guard(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+func (r *Replica) Guard(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if r.sub == nil {
 		return ctx, func() {}
 	}
@@ -121,13 +133,13 @@ func (r *Replica[R]) Guard(ctx context.Context) (_ context.Context, stop context
 }
 
 // Done closes when the replica has stopped.
-func (r *Replica[R]) Done() <-chan struct{} { return r.done }
+func (r *Replica) Done() <-chan struct{} { return r.done }
 
 // Err returns why the replica has stopped, or nil.
-func (r *Replica[R]) Err() error { return r.View(func() {}) }
+func (r *Replica) Err() error { return r.View(func() {}) }
 
 // update runs change and wakes the waiters, unless the replica has stopped. An error stops it.
-func (r *Replica[R]) update(change func() error) {
+func (r *Replica) update(change func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.err != nil {
@@ -144,15 +156,19 @@ func (r *Replica[R]) update(change func() error) {
 	r.err = change()
 }
 
-func (r *Replica[R]) stop(cause error) { r.update(func() error { return cause }) }
+func (r *Replica) stop(cause error) { r.update(func() error { return cause }) }
 
 // Apply implements copycat.StateMachine. A subscription calls ApplyCommit instead.
-func (r *Replica[R]) Apply(first uint64, changes [][]byte) []any {
+func (r *Replica) Apply(first uint64, changes [][]byte) []any {
 	return r.ApplyCommit(copycat.Commit{First: first}, changes)
 }
 
 // ApplyCommit implements copycat.CommitApplier. A result is an *R, or nil for a command that was not applied.
-func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
+func (r *Replica) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
+	return r.apply(c, changes)
+}
+
+func applyCommit[R any](r *Replica, m Machine[R], c copycat.Commit, changes [][]byte) []any {
 	results, values := make([]any, len(changes)), make([]R, len(changes)) // an R in an interface would be allocated
 	c = renumber(c)
 	r.update(func() error {
@@ -160,7 +176,7 @@ func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 			version, command, err := r.format.open(change)
 			if err == nil {
 				r.version = max(r.version, version)
-				values[i] = r.machine.Apply(c, command)
+				values[i] = m.Apply(c, command)
 				results[i] = &values[i]
 			} else if errors.Is(err, structures.ErrNewerVersion) {
 				return err
@@ -174,7 +190,7 @@ func (r *Replica[R]) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 }
 
 // Capture implements copycat.StateMachine.
-func (r *Replica[R]) Capture() (func(io.Writer) error, error) {
+func (r *Replica) Capture() (func(io.Writer) error, error) {
 	var records func(*Writer)
 	format := r.format
 	if err := r.Exclusive(func() { records, format.Version = r.machine.Capture(), r.version }); err != nil {
@@ -184,7 +200,7 @@ func (r *Replica[R]) Capture() (func(io.Writer) error, error) {
 }
 
 // Restore implements copycat.StateMachine.
-func (r *Replica[R]) Restore(from io.Reader) error {
+func (r *Replica) Restore(from io.Reader) error {
 	records, err := openSnapshot(from, r.format)
 	if errors.Is(err, structures.ErrWrongKind) || errors.Is(err, structures.ErrNewerVersion) {
 		r.stop(err)
@@ -210,7 +226,7 @@ func (r *Replica[R]) Restore(from io.Reader) error {
 }
 
 // StateDigest implements copycat.Digester.
-func (r *Replica[R]) StateDigest() []byte {
+func (r *Replica) StateDigest() []byte {
 	var d Digest
 	if r.Exclusive(func() { d = r.machine.Digest() }) != nil {
 		return nil
@@ -219,7 +235,7 @@ func (r *Replica[R]) StateDigest() []byte {
 }
 
 // NextDeadline implements copycat.TimerHandler.
-func (r *Replica[R]) NextDeadline() (deadline time.Time) {
+func (r *Replica) NextDeadline() (deadline time.Time) {
 	if r.timers != nil {
 		_ = r.View(func() { deadline = r.timers.NextDeadline() }) // a stopped replica has none
 	}
@@ -227,21 +243,21 @@ func (r *Replica[R]) NextDeadline() (deadline time.Time) {
 }
 
 // OnTimer implements copycat.TimerHandler.
-func (r *Replica[R]) OnTimer(c copycat.Commit) {
+func (r *Replica) OnTimer(c copycat.Commit) {
 	if r.timers != nil {
 		r.update(func() error { r.timers.OnTimer(renumber(c)); r.surplus.observe(c.Time); return nil })
 	}
 }
 
 // BorrowsChanges tells the engine that it need not copy the commands.
-func (*Replica[R]) BorrowsChanges() {}
+func (*Replica) BorrowsChanges() {}
 
 // HidesOpenSessions tells the engine that no read shows a session before it has proposed something. Session
 // then need not wait for a read delay.
-func (*Replica[R]) HidesOpenSessions() {}
+func (*Replica) HidesOpenSessions() {}
 
 // OnSession implements copycat.SessionObserver.
-func (r *Replica[R]) OnSession(c copycat.Commit, change copycat.SessionChange) {
+func (r *Replica) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	r.update(func() error {
 		if r.sessions != nil {
 			r.sessions.OnSession(renumber(c), change)
@@ -258,7 +274,7 @@ func renumber(c copycat.Commit) copycat.Commit {
 }
 
 // OnEpoch implements copycat.EpochObserver, for every kind.
-func (r *Replica[R]) OnEpoch(c copycat.Commit) {
+func (r *Replica) OnEpoch(c copycat.Commit) {
 	r.update(func() error {
 		r.version = max(r.version, V2)
 		if m, ok := r.machine.(copycat.EpochObserver); ok {

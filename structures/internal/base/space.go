@@ -34,7 +34,7 @@ func contextFor(ctx context.Context, command Message) context.Context {
 type sizer interface{ Size() int64 }
 
 // StateSize implements copycat.StateSizer.
-func (r *Replica[R]) StateSize() (size int64) {
+func (r *Replica) StateSize() (size int64) {
 	size = -1
 	if s, ok := r.machine.(sizer); ok {
 		_ = r.View(func() { size = s.Size() }) // unknown if the replica has stopped
@@ -78,7 +78,7 @@ func (s *surplus) observe(now time.Time) {
 }
 
 // startTrimming runs trimHistory for a Trimmer. stop waits for its end.
-func (h *Handle[R]) startTrimming() (stop func()) {
+func (h *handle) startTrimming() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var trimming sync.WaitGroup
 	if _, ok := h.machine.(Trimmer); ok {
@@ -89,7 +89,7 @@ func (h *Handle[R]) startTrimming() (stop func()) {
 
 // trimHistory proposes a trim whenever a surplus has lasted, until ctx ends. The wait counts from the log time
 // of the last change, so it also ends in processes that run for less than that.
-func (h *Handle[R]) trimHistory(ctx context.Context) {
+func (h *handle) trimHistory(ctx context.Context) {
 	var due <-chan time.Time
 	var revision uint64
 	for {
@@ -115,7 +115,7 @@ func (h *Handle[R]) trimHistory(ctx context.Context) {
 			})
 			if command != nil {
 				if h.Upgraded(V2) {
-					_, _ = h.ProposeAs(ctx, V2, command) // the surplus stays if it fails
+					_, _ = h.proposeAs(ctx, V2, command) // the surplus stays if it fails
 				}
 				due = time.After(trimAfter)
 			}

@@ -32,7 +32,7 @@ type sessionSubscription interface {
 	Session(context.Context) (*copycat.Session, error)
 }
 
-func subscribe[R any](ctx context.Context, cc copycat.CopyCat, cfg Config, m *Replica[R]) (sessionSubscription, error) {
+func subscribe(ctx context.Context, cc copycat.CopyCat, cfg Config, m *Replica) (sessionSubscription, error) {
 	switch cc := cc.(type) {
 	case nil:
 		return nil, fmt.Errorf("%w: nil node", structures.ErrInvalid)

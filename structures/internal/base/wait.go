@@ -8,7 +8,7 @@ import (
 
 // Await waits until ready closes, the replica stops or ctx ends. Unlike with Wait, a change costs nothing for
 // the waiters that it does not concern.
-func (r *Replica[R]) Await(ctx context.Context, ready <-chan struct{}) error {
+func (r *Replica) Await(ctx context.Context, ready <-chan struct{}) error {
 	ctx, stop := r.Guard(ctx)
 	defer stop()
 	select {
