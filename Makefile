@@ -1,5 +1,8 @@
 .PHONY: test test-long lint bench bench-check generate
 
+# With -trimpath, these commands share their build cache with .ci/run.
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
+
 test:
 	go test ./...
 

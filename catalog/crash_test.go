@@ -29,7 +29,7 @@ type loss struct {
 // come back at once, or when the others have settled what it left behind.
 func TestLostAtEveryStep(t *testing.T) {
 	t.Parallel()
-	from, to := manySeeds(8) // two for each variant
+	from, to := manySeeds(12) // three for each variant, of which CI runs one
 	for seed := from; seed < to; seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 3))

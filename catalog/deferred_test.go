@@ -68,7 +68,7 @@ func (w *world) createOnAll() catalog.Record {
 // the others has crashed, or to a leader that may replace its voter first, and may ask to join meanwhile.
 func TestDeferredVoter(t *testing.T) {
 	t.Parallel()
-	from, to := manySeeds(6)
+	from, to := manySeeds(9) // CI runs three, one for each node that may be lost
 	for seed := from; seed < to; seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			w := deferringWorld(t, seed)

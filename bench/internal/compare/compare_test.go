@@ -331,7 +331,8 @@ func TestReleasesRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, commit := range releases {
+	for _, release := range long.Releases("0.1") {
+		commit := release.Short
 		if err := runTool(t.Context(), root, "git", "cat-file", "-e", commit); err != nil {
 			t.Skipf("the git history lacks %s: %v", commit, err)
 		}

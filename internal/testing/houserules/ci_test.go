@@ -16,7 +16,7 @@ import (
 func TestCIRunsEveryGuarantee(t *testing.T) {
 	t.Parallel()
 	script := readFile(t, ".ci/run")
-	for _, line := range []string{"long=" + long.CI, long.Variable + `=$long go test ./...`} {
+	for _, line := range []string{"long=" + long.CI, long.Variable + `=$long go test ./...`, long.Variable + `=$long go test -tags=system "$skip" "${system[@]}"`} {
 		if !regexp.MustCompile(`(?m)^[^#\n]*` + regexp.QuoteMeta(line) + `( #.*)?$`).MatchString(script) {
 			t.Errorf(".ci/run lacks the command: %s", line)
 		}

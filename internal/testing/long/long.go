@@ -1,16 +1,20 @@
-// Package long selects the tests that are too slow for a plain "go test ./...".
+// Package long assigns tests to the tiers of CONTRIBUTING.md. COPYCAT_LONG selects the tier:
 //
-// They run if COPYCAT_LONG is set, as by "make test-long", or if -run selects them. A test binary
-// that imports this package also accepts -long, which runs them too and extends the process tests
-// to soak length.
+//   - Without it, the [Medium] tests and the long ones, which call [Only], are skipped.
+//   - With "ci", which .ci/run sets, the medium tests run, and the long tests that [Required] lists.
+//     They use a part of the seeds and of the releases.
+//   - With "1", which ".ci/run all" sets, everything runs.
 //
-// With COPYCAT_LONG=ci, which .ci/run sets, only the long tests that [Required] lists run.
+// A test that -run selects runs in any tier. A test binary that imports this package also accepts -long,
+// which runs everything and extends the process tests to soak length.
 package long
 
 import (
 	"flag"
 	"os"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // Variable is the environment variable that enables all long tests, unless it is empty, "0" or CI.
@@ -29,28 +33,62 @@ func enabled() bool {
 	return Soak() || (value != "" && value != "0" && value != CI)
 }
 
+func inCI() bool { return os.Getenv(Variable) == CI }
+
+// selected reports whether -run has chosen the running test.
+func selected() bool { return flag.Lookup("test.run").Value.String() != "" }
+
+// Medium skips the test in a plain "go test ./...", and nowhere else. Unlike a long test, it needs no entry
+// in .ci/long-tests, and it runs under the race detector.
+func Medium(t testing.TB) {
+	t.Helper()
+	if quickTier := !enabled() && !inCI() && !raceDetector; quickTier && !selected() {
+		t.Skip("medium test: run .ci/run, or set " + Variable + "=" + CI)
+	}
+}
+
 // Only skips the test unless long tests are enabled, -run selected it, or CI requires it.
 // In CI, a required test that is skipped for another reason fails.
 func Only(t testing.TB) {
 	t.Helper()
 	switch {
-	case os.Getenv(Variable) == CI && isRequired(t):
+	case inCI() && isRequired(t):
 		t.Cleanup(func() {
 			if t.Skipped() {
 				t.Error("skipped, although CI requires this test")
 			}
 		})
-	case !enabled() && flag.Lookup("test.run").Value.String() == "":
+	case !enabled() && !selected():
 		t.Skip("long test: run make test-long, or set " + Variable + "=1")
 	}
 }
 
-// Seeds is Size for a number of random runs, of which CI makes all.
+// Seeds is Size for a number of random runs. CI makes a third of the full number, and never fewer than quick.
 func Seeds[N ~int | ~int64 | ~uint64](quick, full N) N {
-	if os.Getenv(Variable) == CI {
-		return full
+	if inCI() {
+		return max(quick, Third(full))
 	}
 	return Size(quick, full)
+}
+
+// Third returns a long test's number of random runs: a third of full in CI, rounded up, and otherwise full.
+func Third[N ~int | ~int64 | ~uint64](full N) N {
+	if inCI() {
+		return (full + 2) / 3
+	}
+	return full
+}
+
+// Releases returns the releases from first on that a test builds and runs. CI takes only the oldest of all releases
+// and the newest two, so that its time does not grow with each release. Tests of stored data use all of them.
+func Releases(first string) (chosen []released.Release) {
+	all := released.Since(first)
+	for i, r := range all {
+		if isOldest, isRecent := r == released.All[0], i >= len(all)-2; isOldest || isRecent || !inCI() {
+			chosen = append(chosen, r)
+		}
+	}
+	return chosen
 }
 
 // Size returns full if all long tests are enabled, and quick otherwise.

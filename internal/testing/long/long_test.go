@@ -7,7 +7,10 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 func setFlag(t *testing.T, name, value string) {
@@ -41,11 +44,38 @@ func TestSelection(t *testing.T) {
 			Only(t)
 			ran = true
 		})
-		if all := Seeds(1, 2) == 2; all != (c.full || c.variable == CI) {
-			t.Errorf("%+v: all seeds: %t", c, all)
+		ranMedium := false
+		t.Run("medium test", func(t *testing.T) {
+			Medium(t)
+			ranMedium = true
+		})
+		if ranMedium != (c.runs || c.variable == CI || raceDetector) {
+			t.Errorf("%+v: ran a medium test: %t", c, ranMedium)
 		}
 		if full := Size(1, 2) == 2; ran != c.runs || full != c.full {
 			t.Errorf("%+v: ran %t, full size %t", c, ran, full)
+		}
+	}
+}
+
+func TestShareOfSeedsAndReleases(t *testing.T) {
+	setFlag(t, "long", "false")
+	all := released.All
+	oldest, newest := all[:1], all[len(all)-2:]
+	for variable, want := range map[string]struct {
+		seeds              [3]int
+		releases, sinceTwo []released.Release
+	}{
+		"":  {[3]int{2, 2, 32}, all, all[1:]},
+		CI:  {[3]int{7, 2, 11}, slices.Concat(oldest, newest), newest},
+		"1": {[3]int{20, 3, 32}, all, all[1:]},
+	} {
+		t.Setenv(Variable, variable)
+		if got := [3]int{Seeds(2, 20), Seeds(2, 3), Third(32)}; got != want.seeds {
+			t.Errorf("%s=%s: %v seeds, want %v", Variable, variable, got, want.seeds)
+		}
+		if got, sinceTwo := Releases("0.1"), Releases("0.2"); !slices.Equal(got, want.releases) || !slices.Equal(sinceTwo, want.sinceTwo) {
+			t.Errorf("%s=%s: the releases are %v, and since 0.2 %v", Variable, variable, got, sinceTwo)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/overlay"
 	"github.com/copycat-replication/copycat/internal/testing/released"
 )
@@ -62,9 +63,9 @@ func releaseVariants() map[string]*variant {
 	return all
 }
 
-// since returns the numbers of a release and of all later ones.
+// since returns the numbers of long.Releases.
 func since(first string) (numbers []string) {
-	for _, r := range released.Since(first) {
+	for _, r := range long.Releases(first) {
 		numbers = append(numbers, r.Number)
 	}
 	return numbers

@@ -16,7 +16,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseRollbackOfReplacedMachines replaces every machine by an empty one with this build. The program keeps
@@ -25,7 +24,7 @@ import (
 func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	for _, r := range released.Since("0.3") {
+	for _, r := range long.Releases("0.3") {
 		t.Run(r.Number, func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, releases[r.Number]), r.Level) })
 	}
 }

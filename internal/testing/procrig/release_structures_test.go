@@ -15,7 +15,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
@@ -24,7 +23,7 @@ import (
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	for _, r := range released.Since("0.2") {
+	for _, r := range long.Releases("0.2") {
 		t.Run(r.Number, func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, releases[r.Number]), int(r.Level)) })
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-var bulkSeeds = flag.Uint64("whole.bulk", 2, "the number of seeds with a large state and pods in every site")
+var bulkSeeds = flag.Uint64("whole.bulk", long.Third[uint64](2), "the number of seeds with a large state and pods in every site")
 
 // TestBulk has a voter and a NonVoting pod in each of three distant sites, and a state that is large enough for
 // optional snapshots. The faults begin when the pods use their delegates, and two sites have skipped a snapshot.

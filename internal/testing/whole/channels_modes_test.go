@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
-var channelSeeds = flag.Uint64("whole.channels", 3, "the number of seeds with stub providers, and with lagging readers")
+var channelSeeds = flag.Uint64("whole.channels", long.Third[uint64](3), "the number of seeds with stub providers, and with lagging readers")
 
 // TestStubProviders adds writers whose providers return nothing, under the faults and operations of TestSeeds.
 func TestStubProviders(t *testing.T) {
