@@ -106,8 +106,8 @@ func (c *Channels) Snapshot() ([]byte, error) { return c.handle.Snapshot() }
 // Applied confirms that the copy has the effect of one receive from Commits. Call it once for each change and each
 // nil, from any goroutine and in any order. It does not block.
 //
-// Changes come in batches, and the next batch waits until this one is confirmed. So never hold a confirmation back until
-// more changes arrive. Errors delivers ErrSlowConsumer after 10 s without it, and ErrSurplusApplied for a call too many.
+// A batch has the changes that are waiting, up to 256, and the next batch waits until this one is confirmed. So never hold
+// a confirmation back until more changes arrive. Errors delivers ErrSlowConsumer after 10 s without it, and ErrSurplusApplied for a call too many.
 func (c *Channels) Applied() { c.handle.Applied() }
 
 // Proposals returns the propose channel, as [CopyCat.SubscribeToDataStructure] describes it. CopyCat owns the bytes once
@@ -173,6 +173,8 @@ func (c *Channels) Done() <-chan struct{} { return c.sub.Done() }
 func (c *Channels) Err() error { return c.sub.Err() }
 
 // Unsubscribe refuses further changes, and waits until the earlier ones, including those in the propose channel, are
-// confirmed or reported. Keep the loop running until Commits closes. If ctx ends first, the error is that of ctx,
-// and the subscription ends later. Shutdown and Leave need no running loop.
+// confirmed or reported. Keep the loop running until Commits closes.
+//
+// If ctx ends first, the error is that of ctx. The subscription then ends as at Shutdown, which needs no running loop:
+// Errors reports each pending change, and the copy may lack changes that are committed.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }

@@ -36,6 +36,36 @@ func TestChannelsUnsubscribeSettlesWhatWasSent(t *testing.T) {
 	})
 }
 
+func TestChannelsUnsubscribeNeedsNoLoopAfterItsContext(t *testing.T) {
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		a := rig.Must(openText(ctx, c.Node(0)))(t)
+		a.Proposals() <- []byte("a")
+		<-a.Commits() // and never confirmed
+		c.Isolate(0)
+		for range 3 {
+			a.Proposals() <- []byte("b")
+		}
+		rig.Is(t, a.Unsubscribe(forASecond(t)), context.DeadlineExceeded)
+		select {
+		case <-a.Done():
+		case <-time.After(time.Second):
+			t.Fatal("the subscription has not ended")
+		}
+		failed := 0
+		for err := range a.Errors() {
+			failed += countFailed(err)
+		}
+		rig.Equal(t, failed, 3)
+		rig.Is(t, a.Err(), copycat.ErrClosed)
+
+		c.Heal()
+		rig.Equal(t, runText(ctx, t, c.Node(0)).current(ctx, t), "a")
+		time.Sleep(5 * time.Second)
+		st, _ := c.Node(0).DataStructureStatus(textID)
+		rig.Equal(t, st.Sessions, 1)
+	})
+}
+
 // countFailed counts the proposal errors in an error, which may be a joined one.
 func countFailed(err error) (n int) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {

@@ -151,7 +151,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
 			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
 			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
-			ReadDelay: g.Options.ReadDelay,
+			ReadDelay: g.Options.ReadDelay, Backlog: g.Backlog,
 		}
 		one.Key, one.OldKeysOn = uint32(g.Key), g.OldKeysOn
 		for _, key := range g.OldKeys {

@@ -148,6 +148,9 @@ type StructureStatus struct {
 	Lag      uint64 // how many log entries are committed and not applied here
 	Snapshot uint64 // the newest snapshot held is of that many commits
 	Sessions int    // proposing subscriptions, on all nodes
+	// Backlog is how many of the Commits the slowest subscriber on this node has yet to apply, confirm or,
+	// with plain channels, receive.
+	Backlog uint64
 
 	// QuorumLost: this replica has known no leader for several election
 	// time-outs.
@@ -295,6 +298,7 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 func (a *api) describe(g *raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
 	s, pair := structureStatus(*g, where), a.node.Pair()
 	s.StandbyLag, s.NoStandby = pair.Lag(g, time.Now()), pair.ObstacleFor(g, a.node.Host())
+	s.Backlog = a.node.Host().Backlog(g)
 	label := a.node.Names().Label(s.ID)
 	s.Name, s.Kind, s.Parent, s.Waits = label.Name, label.Kind, label.Parent, names.Annotate(s.Waits, a.node.NameOf)
 	return s

@@ -20,6 +20,7 @@ type subscribers struct {
 	host *Host
 
 	subs          map[*replica.Session]uint64         // how many came before it: a replay must not depend on map order
+	byStructure   map[id.Structure][]*replica.Session // the same subscriptions
 	subCount      uint64                              // subscriptions so far
 	waiting       map[id.Structure][]*replica.Session // subscriptions without a replica
 	broken        map[id.Structure]error              // a state machine here has failed, and nobody has subscribed since
@@ -28,10 +29,11 @@ type subscribers struct {
 
 func newSubscribers(h *Host) subscribers {
 	return subscribers{
-		host:    h,
-		subs:    make(map[*replica.Session]uint64),
-		waiting: make(map[id.Structure][]*replica.Session),
-		broken:  make(map[id.Structure]error),
+		host:        h,
+		subs:        make(map[*replica.Session]uint64),
+		byStructure: make(map[id.Structure][]*replica.Session),
+		waiting:     make(map[id.Structure][]*replica.Session),
+		broken:      make(map[id.Structure]error),
 	}
 }
 
@@ -77,6 +79,7 @@ func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Ses
 	s.ResumeAt(stored)
 	ss.subs[s] = ss.subCount
 	ss.subCount++
+	ss.byStructure[cfg.Structure] = append(ss.byStructure[cfg.Structure], s)
 	delete(ss.broken, cfg.Structure)
 	if g := h.registry.current[cfg.Structure]; g == nil || !g.Post(replica.Attach{Session: s}) {
 		ss.waiting[cfg.Structure] = append(ss.waiting[cfg.Structure], s)
@@ -93,6 +96,11 @@ func (ss *subscribers) removeSubscription(s *replica.Session) {
 	ss.host.mu.Lock()
 	defer ss.host.mu.Unlock()
 	delete(ss.subs, s)
+	structure := s.Config().Structure
+	ss.byStructure[structure] = slices.DeleteFunc(ss.byStructure[structure], func(other *replica.Session) bool { return other == s })
+	if len(ss.byStructure[structure]) == 0 {
+		delete(ss.byStructure, structure)
+	}
 }
 
 // unqueue takes a subscription that ends out of the line for a replica.
@@ -132,8 +140,8 @@ func (ss *subscribers) inOrderLocked() []*replica.Session {
 func (ss *subscribers) HasSession(s id.Structure, session uint64) bool {
 	ss.host.mu.Lock()
 	defer ss.host.mu.Unlock()
-	for sub := range ss.subs {
-		if sub.Config().Structure == s && sub.SessionID() == session && !sub.Proposals().IsGone() {
+	for _, sub := range ss.byStructure[s] {
+		if sub.SessionID() == session && !sub.Proposals().IsGone() {
 			return true
 		}
 	}
@@ -256,4 +264,19 @@ func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
 		s.AddObstacles(&o)
 	}
 	return o
+}
+
+// Backlog returns how many of a replica's changes the slowest subscriber on this host has yet to apply or receive.
+func (h *Host) Backlog(st *GroupStatus) (changes uint64) {
+	if st.Subscriptions == 0 {
+		return 0
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range h.subscribers.byStructure[st.Group.Structure] {
+		if !s.Dismissed() { // it may follow an earlier incarnation
+			changes = max(changes, s.Backlog(st.Commits))
+		}
+	}
+	return changes
 }

@@ -98,6 +98,12 @@ type LateReader interface{ ErrorsPending() }
 // Proxy is a state machine without state, whose session belongs to another process.
 type Proxy interface{ ActsForAnotherProcess() }
 
+// ChannelHandle is the state machine behind a copycat.Channels. It returns no results, and does not know of sessions.
+type ChannelHandle interface{ ServesChannels() }
+
+// SizedReader is the reader that the engine passes to Restore. Size returns the length of the whole snapshot.
+type SizedReader interface{ Size() int64 }
+
 // View is a copycat.CopyCat, here Node, that adds a keyring or rules for subscribing to a node.
 type View[Node any] interface {
 	Unwrap() Node // without the keyring

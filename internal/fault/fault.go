@@ -30,6 +30,9 @@ var (
 // ErrNoBase means that a structure exists, but no subscriber has given it an initial state.
 var ErrNoBase = errors.New("no program has opened the structure yet")
 
+// ErrCallerWaits accompanies ErrSlowConsumer while a call waits for the stalled subscriber.
+var ErrCallerWaits = errors.New("a Propose or ReadBarrier is waiting too, and cannot return if the loop or the state machine has called it")
+
 // Config returns an ErrConfig with a formatted cause.
 func Config(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrConfig, fmt.Errorf(format, args...))

@@ -145,6 +145,7 @@ type Structure struct {
 	Commits          uint64   `json:"commits"`
 	Snapshot         uint64   `json:"snapshot"`
 	Sessions         int      `json:"sessions"`
+	Backlog          uint64   `json:"backlog,omitempty"` // changes that the slowest subscriber on the node has yet to apply
 	QuorumLost       bool     `json:"quorum_lost,omitempty"`
 	Joint            bool     `json:"joint,omitempty"`
 	Deleted          bool     `json:"deleted,omitempty"`

@@ -187,6 +187,7 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 		{name: "refused_connections_total", help: "Connections whose handshake failed: strangers, wrong keys or certificates, other versions.", value: float64(net.Refused)},
 
 		{name: "structure_commits", help: "Changes applied here, of a structure with a subscription. After a start it begins at the snapshot.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
+		{name: "structure_backlog", help: "How many of them the slowest subscriber on this node has yet to apply or receive.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(s.Host.Backlog(g)) }},
 		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
 		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
 

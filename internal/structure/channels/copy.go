@@ -1,6 +1,7 @@
 package channels
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 )
 
 const (
-	// commitBuffer is the most changes that are unconfirmed at one time. They are of one log entry, which bounds their bytes.
+	// commitBuffer is the most changes that are unconfirmed at one time. The engine bounds the bytes of a batch.
 	commitBuffer = 256
 	// snapshotPiece is how much of a snapshot is written or read between two chances to stop.
 	snapshotPiece = 1 << 20
@@ -67,6 +68,9 @@ func (c *Copy) Machine() raftgroup.StateMachine {
 	return c
 }
 
+// ServesChannels implements ability.ChannelHandle.
+func (*Copy) ServesChannels() {}
+
 // Apply implements raftgroup.StateMachine.
 func (c *Copy) Apply(_ uint64, changes [][]byte) []any {
 	for batch := range slices.Chunk(changes, commitBuffer) {
@@ -84,7 +88,7 @@ func (c *Copy) Apply(_ uint64, changes [][]byte) []any {
 
 // Restore implements raftgroup.StateMachine. The nil follows only when the whole snapshot is read and verified.
 func (c *Copy) Restore(from io.Reader) error {
-	snapshot, err := io.ReadAll(stoppableReader{c.running, from})
+	snapshot, err := c.readSnapshot(from)
 	if err != nil {
 		return err
 	}
@@ -99,6 +103,17 @@ func (c *Copy) Restore(from io.Reader) error {
 		return errNotLoaded
 	}
 	return nil
+}
+
+// readSnapshot reads to the end, into one allocation.
+func (c *Copy) readSnapshot(from io.Reader) ([]byte, error) {
+	var size int64
+	if sized, ok := from.(ability.SizedReader); ok {
+		size = sized.Size()
+	}
+	snapshot := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+	_, err := snapshot.ReadFrom(stoppableReader{c.running, from})
+	return snapshot.Bytes(), err
 }
 
 // deliver calls send, and waits until all that it has sent is confirmed. The channel is empty before, so send does not block.
@@ -243,9 +258,14 @@ func (r stoppableReader) Read(p []byte) (int, error) {
 type noCopy struct{}
 
 var (
-	_ ability.Proxy    = noCopy{}
-	_ ability.Borrower = noCopy{}
+	_ ability.Proxy         = noCopy{}
+	_ ability.Borrower      = noCopy{}
+	_ ability.ChannelHandle = noCopy{}
+	_ ability.ChannelHandle = (*Copy)(nil)
 )
+
+// ServesChannels implements ability.ChannelHandle.
+func (noCopy) ServesChannels() {}
 
 // ActsForAnotherProcess marks the session as one without state, which produces and loads no snapshots.
 func (noCopy) ActsForAnotherProcess() {}

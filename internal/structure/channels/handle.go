@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -125,8 +126,12 @@ func (h *Handle) translate(err error) error {
 	if p.Confirmed == p.Sent {
 		return err // the program has caught up since, or the disk is slow
 	}
-	err = h.named(fmt.Errorf("%w: receive from Commits, and call Applied once for each receive (%d unread, %d received and not confirmed)",
-		raftgroup.ErrSlowConsumer, p.Sent-p.Received, p.Received-p.Confirmed))
+	slow := fmt.Errorf("%w: receive from Commits, and call Applied once for each receive (%d unread, %d received and not confirmed)",
+		raftgroup.ErrSlowConsumer, p.Sent-p.Received, p.Received-p.Confirmed)
+	if errors.Is(err, fault.ErrCallerWaits) {
+		slow = fmt.Errorf("%w; %w", slow, fault.ErrCallerWaits)
+	}
+	err = h.named(slow)
 	h.cfg.Log.Warn("a subscription waits for its reader", "error", err)
 	return err
 }
@@ -203,6 +208,7 @@ func (h *Handle) Unsubscribe(ctx context.Context) error {
 	defer stop()
 	h.pump.flush(ctx)
 	if err := h.sub.Unsubscribe(ctx); err != nil {
+		h.Abandon(h.sub) // the caller may have stopped its loop, for which the subscription would wait forever
 		return err
 	}
 	<-h.closed // nothing waits for the program any more

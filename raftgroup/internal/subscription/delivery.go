@@ -65,6 +65,7 @@ func (d *deliverer) poll() step {
 		d.rendezvous = nil
 	}
 	for len(d.ready) == 0 {
+		d.noteHandedOver()
 		st := d.advance()
 		if d.pauses++; st != stepPause {
 			d.pauses = 0
@@ -343,6 +344,8 @@ func (dl *delivery) idle(d *deliverer) {
 	d.cursor.ReleasePayloads()
 	if dl.machine == nil {
 		dl.direct.lend(d)
+	} else if cap(dl.machine.batch.changes) > maxBatchChanges {
+		dl.machine.batch.changes = nil
 	}
 }
 

@@ -85,6 +85,7 @@ func (dl *delivery) deliverDirect(g Source, entries []*raftpb.Entry) bool {
 			}
 			got.Payloads[i] = nil
 		}
+		d.noteHandedOver()
 	}
 	d.cursor.ReleasePayloads()
 	return true

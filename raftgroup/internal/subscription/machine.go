@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -35,6 +37,7 @@ type machine struct {
 	cluster id.Cluster
 	calls   api.CallObserver // may be nil
 	extensions
+	batch   batch // of a handle
 	size    stateSize
 	resume  resumption
 	digests atomic.Pointer[[]divergence.Vote]
@@ -85,10 +88,15 @@ func (b *baseBuffer) Write(p []byte) (int, error) {
 func (dl *delivery) deliverToMachine(d *deliverer) bool {
 	m := dl.machine
 	r := d.rendezvous
-	if r == nil {
+	switch {
+	case r == nil && m.isHandle:
+		m.addToBatch(d)
+		return true
+	case r == nil:
 		m.apply(d)
 		return true
 	}
+	m.applyBatch()
 	going := true
 	if r.make {
 		m.capture(r)
@@ -120,6 +128,8 @@ func (m *machine) apply(d *deliverer) {
 
 // caughtUp notes that all is applied up to where delivery waits.
 func (m *machine) caughtUp(d *deliverer) {
+	m.applyBatch()
+	d.noteHandedOver()
 	if d.rendezvous == nil {
 		m.publishDeadline(d.cursor.State)
 		m.publishSize(d)
@@ -172,12 +182,18 @@ func (m *machine) call(what string, f func() error) (err error) {
 // startWatch has a warning given if the user's code does not return for long.
 func (m *machine) startWatch() {
 	if m.watch == nil {
-		m.watch = time.AfterFunc(m.cfg.SlowConsumerAfter, func() {
-			m.report(fmt.Errorf("structure %s: %w for %s: the state machine has not returned, or Channels.Applied is overdue", m.cfg.Structure, api.ErrSlowConsumer, m.cfg.SlowConsumerAfter))
-		})
+		m.watch = time.AfterFunc(m.cfg.SlowConsumerAfter, m.reportSlow)
 		return
 	}
 	m.watch.Reset(m.cfg.SlowConsumerAfter)
+}
+
+func (m *machine) reportSlow() {
+	err := fmt.Errorf("structure %s: %w for %s: the state machine has not returned, or Channels.Applied is overdue", m.cfg.Structure, api.ErrSlowConsumer, m.cfg.SlowConsumerAfter)
+	if m.progress.count.Load() > 0 {
+		err = fmt.Errorf("%w; %w", err, fault.ErrCallerWaits)
+	}
+	m.report(err)
 }
 
 // fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
@@ -347,11 +363,11 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 		m.jumped(at.State)
 		return nil
 	}
-	plain, _, err := snapshots{m.link}.plaintext(at)
+	plain, size, err := snapshots{m.link}.plaintext(at)
 	if err != nil {
 		return failLoad(g, at, err)
 	}
-	from := &watchedReader{from: plain}
+	from := &watchedReader{from: plain, size: size}
 	m.reach(at.State)
 	err = m.replaceState(from)
 	if err == nil && from.err == nil {
@@ -386,8 +402,14 @@ func (m *machine) replaceState(from io.Reader) error {
 // wrap, or hide.
 type watchedReader struct {
 	from io.Reader
+	size int64
 	err  error
 }
+
+var _, _ ability.SizedReader = (*watchedReader)(nil), (*bytes.Reader)(nil)
+
+// Size implements ability.SizedReader.
+func (r *watchedReader) Size() int64 { return r.size }
 
 // Read implements io.Reader.
 func (r *watchedReader) Read(p []byte) (int, error) {

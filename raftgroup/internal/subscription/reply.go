@@ -78,6 +78,7 @@ type applyWaiters struct {
 	count     atomic.Int32
 	returning atomic.Int32  // callers whose change is committed and not hidden, and who are still inside ProposeAndWait
 	applied   atomic.Uint64 // index of the entry up to which all is applied
+	noResults bool          // the state machine returns none, so a change succeeds however it has arrived
 
 	mu      sync.Mutex
 	replies []*reply      // of changes that are committed, in their order
@@ -182,7 +183,7 @@ func (w *applyWaiters) answerRepliesLocked(index uint64, last *grouplog.Delivery
 		switch {
 		case i >= 0 && i < len(results):
 			r.answer(results[i], nil)
-		case i >= 0:
+		case i >= 0, w.noResults && r.index <= index:
 			r.answer(nil, nil)
 		case r.index <= index || last != nil && last.IsBehind(r.session, r.number):
 			r.answer(nil, api.ErrNoResult)

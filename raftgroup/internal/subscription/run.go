@@ -21,6 +21,7 @@ type delivery struct {
 	news    chan struct{} // cap 1: the apply cursor moved, or something changed
 
 	deliveredIndex atomic.Uint64 // index of the entry that delivery has come to
+	handedOver     atomic.Uint64 // number of the last commit that the state machine has applied, or that is in the commit channel
 	servedBytes    atomic.Int64  // of the last snapshot that Consume returned
 	catchingUpFrom atomic.Uint64 // index of the snapshot that it is loading, or has loaded and not caught up since; else 0
 	lastCommit     atomic.Uint64 // number of the last one before the structure's deletion; 0: there is none, or it is not known

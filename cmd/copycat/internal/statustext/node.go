@@ -159,6 +159,9 @@ func printReplicas(out *display.Printer, s nodestatus.Status, labels nodeLabels)
 		if g.Leader == "" {
 			lag = "unknown"
 		}
+		if g.Backlog > 0 {
+			lag += fmt.Sprintf(" (backlog %d)", g.Backlog)
+		}
 		if g.Leader == "" && runs(g) {
 			leader = "NO LEADER"
 		}

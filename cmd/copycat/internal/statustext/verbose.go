@@ -237,6 +237,9 @@ func printStructure(out *display.Printer, g nodestatus.Structure, alive int) {
 		lag = strconv.FormatUint(g.Lag, 10)
 	}
 	out.Line("  commit %d, applied %d (lag %s), changes %d, snapshot of %d, sessions %d", g.Commit, g.Applied, lag, g.Commits, g.Snapshot, g.Sessions)
+	if g.Backlog > 0 {
+		out.Line("  backlog of the slowest subscriber here: %d changes", g.Backlog)
+	}
 	if g.ReadDelay > 0 {
 		out.Line("  read delay %s", g.ReadDelay)
 	}
