@@ -162,8 +162,8 @@ func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, 
 // Send proposes a change and does not wait for its outcome: it is applied here and
 // everywhere, or the error channel has a *ProposalError. It blocks while more than
 // Config.WindowBytes are pending. Changes that one goroutine sends are committed in
-// that order. The bytes belong to CopyCat from then on. An error is a *ProposalError with
-// ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
+// that order, also across the end of a session, unless that has a TTL. The bytes belong to CopyCat from then on. An error
+// is a *ProposalError with ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
 // with the same ctx it would only come again.
 func (s *Subscription) Send(ctx context.Context, change []byte) error { return s.sub.Send(ctx, change) }
 

@@ -444,20 +444,28 @@ func (p *Proposer) Reconcile(last uint64, now time.Time, settle func(Settlement)
 	p.Rewind()
 }
 
-// Ended settles what was sent under a session that is over. known tells
-// whether last is still on record.
-func (p *Proposer) Ended(last uint64, known bool, now time.Time, settle func(Settlement)) {
+// Ended settles what was sent under a session that is over. known tells whether last is still on record.
+// The proposals after last can then never commit in that session. Those that outlives selects stay in the window,
+// in their order, and go on under the next session, unless they are void or bound to this one.
+func (p *Proposer) Ended(last uint64, known bool, now time.Time, outlives func(*Proposal) bool, settle func(Settlement)) {
 	if known {
 		p.Reconcile(last, now, settle)
 	}
-	f := FateNever
-	if !known {
-		f = FateUnknown
+	for !known && p.everSent > 0 { // pop counts it down
+		p.pop(FateUnknown, settle)
 	}
-	for p.everSent > 0 { // pop counts it down
-		p.pop(f, settle)
+	kept := p.window[:0]
+	for i, w := range p.window {
+		isFree := !w.void && w.OnlyIn == 0
+		if i >= p.everSent || isFree && outlives(&w.Proposal) {
+			kept = append(kept, w)
+		} else {
+			settle(Settlement{Proposal: w.Proposal, Fate: FateNever})
+		}
 	}
-	p.Session, p.sent, p.everSent = 0, 0, 0
+	clear(p.window[len(kept):])
+	p.window, p.Session, p.sent, p.everSent = kept, 0, 0, 0
+	p.recount()
 }
 
 // Abandon settles everything, because nobody waits any longer.

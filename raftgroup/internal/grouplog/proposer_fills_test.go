@@ -23,7 +23,7 @@ func TestFillsMatchesTheWindow(t *testing.T) {
 		case 4:
 			p.pop(FateCommitted, ignore)
 		case 5:
-			p.Ended(p.settled, true, now, ignore)
+			p.Ended(p.settled, true, now, func(w *Proposal) bool { return len(w.Payload)%2 == 0 }, ignore)
 		case 6:
 			p.Opened(2, now)
 		default:

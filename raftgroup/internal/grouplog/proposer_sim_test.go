@@ -226,7 +226,13 @@ func (c *simClient) ended(session uint64) {
 		c.why = "record gone"
 		c.w.counts["ended without a record"]++
 	}
-	c.prop.Ended(last, known, c.w.now, c.settle)
+	c.prop.Ended(last, known, c.w.now, func(*Proposal) bool { return c.n%2 == 0 }, c.settle)
+	for _, p := range c.prop.window {
+		if line := c.w.lines[string(p.Payload)]; line.exposed {
+			line.exposed = false // no copy from the old session can commit
+			c.w.counts["outlived a session"]++
+		}
+	}
 	c.why = why
 	c.askedAt = time.Time{}
 	c.w.counts["ended"]++
@@ -433,6 +439,8 @@ func (w *simWorld) judge() {
 			w.t.Fatalf("%q was reported unknown although the log was there", p)
 		case f == FateUnknown && line.why == "jump" && !line.expires:
 			w.t.Fatalf("%q was reported unknown after a jump, and could not have been void", p)
+		case f == FateNever && line.client%2 == 0 && line.why != "shutdown" && !line.expires:
+			w.t.Fatalf("%q was refused (%s), and should have outlived its session", p, line.why)
 		case f == FateVoided && !line.expires:
 			w.t.Fatalf("%q was voided without a deadline", p)
 		}
@@ -464,7 +472,7 @@ func TestProposersSettleWhatTheLogSays(t *testing.T) {
 			t.Errorf("no proposal ended with fate %d: the faults are too tame", f)
 		}
 	}
-	for _, what := range []string{"jumps", "restarts", "ended", "ended without a record", "rewinds by a gap", "floods"} {
+	for _, what := range []string{"jumps", "restarts", "ended", "ended without a record", "outlived a session", "rewinds by a gap", "floods"} {
 		if total[what] == 0 {
 			t.Errorf("no %s: the faults are too tame", what)
 		}

@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"time"
@@ -321,6 +322,36 @@ func TestBatchBounds(t *testing.T) {
 	}
 }
 
+func noneOutlives(*Proposal) bool { return false }
+func allOutlive(*Proposal) bool   { return true }
+
+func TestUncommittedProposalsOutliveTheirSession(t *testing.T) {
+	t.Parallel()
+	p, f := proposerWith(0, 0), fates{}
+	p.Add(Proposal{Payload: []byte("committed")}, time.Time{})
+	p.Add(Proposal{Payload: []byte("a")}, time.Time{})
+	p.Add(Proposal{Payload: []byte("bound"), OnlyIn: p.Session}, time.Time{})
+	p.Add(Proposal{Payload: []byte("expired")}, t0.Add(time.Second))
+	p.Add(Proposal{Payload: []byte("awaited"), Waiter: t}, time.Time{})
+	p.Add(Proposal{Payload: []byte("b")}, t0.Add(time.Hour))
+	sendOne(t, p, 1<<20, t0)
+	p.Add(Proposal{Payload: []byte("c")}, time.Time{})
+	p.Expire(t0.Add(time.Second), f.settle)
+
+	p.Ended(1, true, t0, func(p *Proposal) bool { return p.Waiter == nil }, f.settle)
+	if f[FateCommitted] != 1 || f[FateNever] != 3 || p.InFlight() != 0 {
+		t.Fatalf("%v, %s", f, p)
+	}
+	p.Opened(99, t0)
+	b := sendOne(t, p, 1<<20, t0)
+	if got := bytes.Join(CopyPayloads(nil, &b, 1), nil); b.Session != 99 || b.First != 1 || string(got) != "abc" {
+		t.Fatalf("the next session sends %q in %+v", got, b)
+	}
+	if p.Expire(t0.Add(time.Hour), f.settle); !p.window[1].void {
+		t.Fatal("the deadline was lost with the session")
+	}
+}
+
 func TestEnded(t *testing.T) {
 	t.Parallel()
 	setup := func() *Proposer {
@@ -330,7 +361,7 @@ func TestEnded(t *testing.T) {
 	}
 	// The record is there: what did not count never will.
 	p, f := setup(), fates{}
-	p.Ended(2, true, t0, f.settle)
+	p.Ended(2, true, t0, noneOutlives, f.settle)
 	if f[FateCommitted] != 2 || f[FateNever] != 1 || len(p.window) != 2 || p.Session != 0 {
 		t.Fatalf("%v, %+v", f, p)
 	}
@@ -342,12 +373,12 @@ func TestEnded(t *testing.T) {
 	// A rewind does not make what was sent unsent.
 	p, f = setup(), fates{}
 	p.Rewind()
-	p.Ended(0, true, t0, f.settle)
+	p.Ended(0, true, t0, noneOutlives, f.settle)
 	if f[FateNever] != 3 || len(p.window) != 2 {
 		t.Fatalf("%v", f)
 	}
 	p, f = setup(), fates{}
-	p.Ended(0, false, t0, f.settle)
+	p.Ended(0, false, t0, allOutlive, f.settle)
 	if f[FateUnknown] != 3 || len(p.window) != 2 {
 		t.Fatalf("%v", f)
 	}

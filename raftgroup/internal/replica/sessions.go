@@ -258,7 +258,7 @@ func (ss *sessions) onSessionEnd(g *Replica, session uint64) {
 	delete(ss.bySession, session)
 	last, _, known := g.state.Sessions.Last(session)
 	lost := sub.prop.InFlight()
-	sub.prop.Ended(last, known, g.now, sub.settle)
+	sub.prop.Ended(last, known, g.now, sub.port.OutlivesSession, sub.settle)
 	sub.port.EndSession(api.ErrSessionEnded)
 	sub.opening = retry.Backoff{}
 	if !sub.finished {
@@ -433,7 +433,7 @@ func (ss *sessions) detach(g *Replica, sub *Session) {
 func (ss *sessions) dismiss(g *Replica, sub *Session, cause error) {
 	sub.port.TakeInbox(g.now)
 	last, _, known := g.state.Sessions.Last(sub.prop.Session)
-	sub.prop.Ended(last, known, g.now, sub.settle)
+	sub.prop.Ended(last, known, g.now, sub.port.OutlivesSession, sub.settle)
 	sub.prop.Abandon(sub.settle)
 	sub.finished = true
 	sub.port.SetLastCommit(g.state.Commits)

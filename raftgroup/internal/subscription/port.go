@@ -26,6 +26,19 @@ func (p Port) Settle(f grouplog.Settlement, applied uint64, cause error) {
 	p.s.proposals.settleAt(f, applied, cause)
 }
 
+// OutlivesSession reports whether a proposal that its session's end has left uncommitted goes on in the next session.
+// A program that does not wait for its changes could not send one again without reordering them, and neither could one
+// that mixes a handle's Propose with its channel. Under a TTL, a change may rely on what the session has owned.
+func (p Port) OutlivesSession(proposal *grouplog.Proposal) bool {
+	switch {
+	case p.s.cfg.SessionTTL > 0 || isAbandoned(proposal):
+		return false
+	case proposal.Waiter != nil:
+		return p.s.machine.isHandle
+	}
+	return true
+}
+
 // Begin starts delivery. It must be called at most once.
 func (p Port) Begin() { close(p.s.delivery.begin) }
 
