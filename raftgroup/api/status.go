@@ -62,6 +62,8 @@ type GroupStatus struct {
 	SnapshotError error            // why it lacks a snapshot that it has tried to fetch; nil: it does not
 	Divergence    *DivergenceError // nil: no copies are known to disagree
 	Keys          *KeyStatus       // nil: the structure is not encrypted
+	// Uncompacted says why no snapshot replaces a log that has grown far past its threshold, or is nil.
+	Uncompacted error
 	// Waits says, at the leader and for people, why the membership is not as
 	// desired. Empty: it is. On a node that leaves, it is what the leader has said.
 	// See Host.Groups for what it says where no leader is known.

@@ -80,6 +80,7 @@ const (
 	AwaitingSnapshot       = "awaiting_snapshot"
 	SnapshotLost           = "snapshot_lost"
 	SnapshotNotFetched     = "snapshot_not_fetched"
+	LogNotCompacted        = "log_not_compacted"
 	HistoryConflict        = "history_conflict"
 	ReplicaQuarantined     = "replica_quarantined"
 	ReplicaCorrupt         = "replica_corrupt"

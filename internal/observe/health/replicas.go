@@ -42,6 +42,9 @@ func (f *Facts) replicaConditions() (found []Condition) {
 		case g.SnapshotError != nil:
 			c.Kind, c.Severity, c.Cause = condition.SnapshotNotFetched, condition.Warning, g.SnapshotError
 			c.Remedy = "check this node's free disk space and its connections to the other replicas; upgrade it if the format is newer"
+		case g.Uncompacted != nil:
+			c.Kind, c.Severity, c.Cause = condition.LogNotCompacted, condition.Warning, g.Uncompacted
+			c.Remedy = "run a subscriber that keeps a copy, and keep every subscriber reading; a program that only writes should pass a nil provider"
 		default:
 			continue
 		}

@@ -24,6 +24,7 @@ var gracePeriods = map[condition.Kind]time.Duration{
 	condition.NoCatalog:          10 * time.Second,
 	condition.NoReplica:          3 * time.Second,
 	condition.SnapshotNotFetched: 10 * time.Second,
+	condition.LogNotCompacted:    10 * time.Second,
 	condition.GrowthBlocked:      30 * time.Second,
 	condition.UnknownDataCenter:  5 * time.Second,
 	condition.PartlyAltered:      5 * time.Second,

@@ -108,8 +108,8 @@ func (s *State) forgetOldKeys() {
 	s.Encryption = &Encryption{Keys: []KeyUse{e.Active()}, Kind: e.Kind}
 }
 
-// isRotationPending reports whether the newest snapshot, or else the base, still has an old key.
-func (s *State) isRotationPending() bool {
+// IsRotationPending reports whether the newest snapshot, or else the base, still has an old key.
+func (s *State) IsRotationPending() bool {
 	e := s.Encryption
 	return e != nil && len(e.Keys) > 1 && s.Announced.Ref.Index < e.Active().Since
 }

@@ -25,7 +25,7 @@ func (s *State) AnnouncedAsShared() SharedSnapshot {
 func (s *State) MayBeOptional(size int64, shared SharedSnapshot) bool {
 	wantsShortLog := s.Options.SnapshotEntries < defaults.SnapshotEntries || s.Options.SnapshotBytes < defaults.SnapshotBytes
 	disputed := s.IsSnapshotDisputed() || len(s.Digests.Suspects()) > 0
-	if wantsShortLog || disputed || s.isRotationPending() {
+	if wantsShortLog || disputed || s.IsRotationPending() {
 		return false
 	}
 	shrunk := size < max(shared.Size, s.Announced.Ref.Size)/4*3

@@ -77,6 +77,7 @@ type Outcome struct {
 	Node     id.Node
 	OK       bool // the record took effect
 	Repeated bool // the session that it opens lives already
+	Proxy    bool // the session that it closes or expires is a proxy's
 	Ended    []uint64
 	EndedTTL time.Duration // the longest of the sessions that a recovery has ended
 
@@ -151,9 +152,11 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 	case *grouppb.SessionOpen:
 		return s.applyOpen(m, o)
 	case *grouppb.SessionClose:
-		o.Session, o.OK = m.Session, s.Sessions.end(m.Session)
+		o.Session, o.Proxy = m.Session, s.Sessions.isProxy(m.Session)
+		o.OK = s.Sessions.end(m.Session)
 	case *grouppb.SessionExpire:
-		o.Session, o.OK = m.Session, s.Sessions.expire(m.Session, m.Last)
+		o.Session, o.Proxy = m.Session, s.Sessions.isProxy(m.Session)
+		o.OK = s.Sessions.expire(m.Session, m.Last)
 	case *grouppb.Base:
 		s.applyBase(m, o)
 	case *grouppb.SnapshotRequest:
@@ -318,11 +321,19 @@ const maxLogBehind = 1 << 30
 // maker for that long. The default count of commits or entries also waits for a log of twice
 // the snapshot's size, up to the default SnapshotBytes. Any other count is the user's choice.
 func (s *State) SnapshotDue() bool {
-	if s.IsSnapshotDisputed() || s.isRotationPending() {
-		return true
-	}
-	entries, bytes := s.Index-s.Announced.Ref.Index, s.bytes-s.Announced.bytes
-	commits, logged := s.Commits-s.Announced.Ref.Commits, s.logged()
+	return s.IsSnapshotDisputed() || s.IsRotationPending() || s.isLogLong(1)
+}
+
+// overdueFactor times the log that makes a snapshot due is worth a warning.
+const overdueFactor = 4
+
+// IsSnapshotOverdue reports whether the log has grown far past the point at which a snapshot was due.
+func (s *State) IsSnapshotOverdue() bool { return s.isLogLong(overdueFactor) }
+
+// isLogLong reports whether the log after the last snapshot is factor times as long as makes a snapshot due.
+func (s *State) isLogLong(factor uint64) bool {
+	entries, bytes := (s.Index-s.Announced.Ref.Index)/factor, (s.bytes-s.Announced.bytes)/factor
+	commits, logged := (s.Commits-s.Announced.Ref.Commits)/factor, s.logged()/factor
 	size := uint64(s.Announced.Ref.Size)
 	if size > s.Options.SnapshotBytes && logged < min(size/2, maxLogBehind) {
 		return false
@@ -342,7 +353,7 @@ const maxPostponedLog = maxLogBehind / 2
 // that is due for another reason than the log's length.
 func (s *State) MayPostponeSnapshot(size int64) bool {
 	byDefault := s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes == defaults.SnapshotBytes
-	urgent := s.IsSnapshotDisputed() || s.isRotationPending()
+	urgent := s.IsSnapshotDisputed() || s.IsRotationPending()
 	if !byDefault || urgent || size < int64(defaults.SnapshotBytes/2) {
 		return false
 	}

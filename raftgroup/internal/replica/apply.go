@@ -74,7 +74,9 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 		if o.OK && o.Kind == grouplog.KindSessionExpire {
 			g.store.laggards.remote.OnExpired(o.Index, g.now)
-			g.emptyTally().OnExpired(o.Session, g.now)
+		}
+		if o.OK && !o.Proxy {
+			g.emptyTally().OnExit(o.Session, o.Index, o.Kind == grouplog.KindSessionExpire, g.now)
 		}
 	case grouplog.KindSnapshotRequest:
 		g.optional.required = g.optional.required || o.Required

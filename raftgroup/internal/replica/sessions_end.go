@@ -192,7 +192,7 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 	switch {
 	case k.request != 0 && k.request == sub.port.FailedMake():
 		return false
-	case g.snaps.stateless && k.request == g.snaps.made.Index && g.snaps.announcedAt.IsZero():
+	case g.snaps.stateless != nil && k.request == g.snaps.made.Index && g.snaps.announcedAt.IsZero():
 		return false // its empty snapshot waits for other subscribers
 	case k.request <= sub.movedAt && k.request > max(g.snaps.made.Index, g.state.Announced.Ref.Index):
 		return false // it was lost with the previous replica

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -54,8 +55,8 @@ type snapshotKeeper struct {
 	offeredRef   *snapshot.Ref   // what it refers to; nil most of the time, in most groups
 	offeredState *grouplog.State
 
-	made        snapshot.Ref // by a subscription here, to be announced
-	stateless   bool         // made is empty, and its producer has never shown any state
+	made        snapshot.Ref               // by a subscription here, to be announced
+	stateless   *subscription.LastSnapshot // what preceded made, if that is empty and its producer has never shown any state
 	announcedAt time.Time
 	check       *digestvote.Check // of made
 }
@@ -234,15 +235,15 @@ func (k *snapshotKeeper) offerSnapshot(g *Replica, ref snapshot.Ref, s *grouplog
 func (k *snapshotKeeper) dropMade(g *Replica) {
 	if k.made.Index != 0 {
 		g.files.Unpin(k.made)
-		k.made, k.stateless = snapshot.Ref{}, false
+		k.made, k.stateless = snapshot.Ref{}, nil
 		g.host.retainSnapshots(g)
 	}
 }
 
 // onMade hears of a snapshot that a subscription of this replica has stored.
-func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref, stateless bool) {
-	hasState := k.made.Index != 0 && !k.stateless
-	if stateless && (hasState || k.made.Index > ref.Index) { // by another subscription here
+func (k *snapshotKeeper) onMade(g *Replica, ref snapshot.Ref, stateless *subscription.LastSnapshot) {
+	hasState := k.made.Index != 0 && k.stateless == nil
+	if stateless != nil && (hasState || k.made.Index > ref.Index) { // by another subscription here
 		g.files.Unpin(ref)
 		return
 	}
@@ -262,7 +263,7 @@ func (k *snapshotKeeper) announce(g *Replica) {
 	if k.made.Index == 0 || g.now.Sub(k.announcedAt) < announceRetry {
 		return
 	}
-	if k.stateless && !k.confirmEmpty(g) {
+	if k.stateless != nil && !k.confirmEmpty(g) {
 		return
 	}
 	switch wait, ok := k.check.Verdict(k.made, g.sessions.voterOf(k.made.Maker), g.state, g.lead != raft.None, g.now); {
@@ -275,7 +276,7 @@ func (k *snapshotKeeper) announce(g *Replica) {
 	}
 	k.announcedAt = g.now
 	err := g.proposeRecord(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{
-		Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:], Optional: g.optional.offer(g, k.made.Size), Stateless: k.stateless,
+		Ref: grouplog.EncodeRef(k.made), Node: g.host.Node[:], Optional: g.optional.offer(g, k.made.Size), Stateless: k.stateless != nil,
 	})
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) {
 		g.log.Warn("snapshot not announced, will try again", "snapshot", k.made.Index, "error", err)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
@@ -15,6 +16,23 @@ import (
 // emptyWaitSpace is the free space below which a disk is too short to wait for subscribers that are down.
 const emptyWaitSpace = 64 << 20
 
+var (
+	errNoProducer = errors.New("the log has grown far past its snapshot threshold, because no subscriber with a copy runs")
+	errHeldBack   = errors.New("the log has grown far past its snapshot threshold, because an empty snapshot is held back for a subscriber that may have the state")
+)
+
+// whyUncompacted returns api.GroupStatus.Uncompacted.
+func whyUncompacted(st *grouplog.State, empties *emptypoll.Tally) error {
+	switch {
+	case !st.IsSnapshotOverdue():
+	case !st.Sessions.HasProducer():
+		return errNoProducer
+	case empties.HasHeld(st.Announced.Ref.Index):
+		return errHeldBack
+	}
+	return nil
+}
+
 // emptyTally returns the group's tally. Most groups never need one.
 func (g *Replica) emptyTally() *emptypoll.Tally {
 	if g.store.empties == nil {
@@ -26,6 +44,9 @@ func (g *Replica) emptyTally() *emptypoll.Tally {
 // tallyRequest follows an applied request that carries an "empty" answer.
 func (g *Replica) tallyRequest(o *grouplog.Outcome) {
 	t := g.emptyTally()
+	if o.Empty.Index > g.state.Announced.Ref.Index {
+		t.OnHeld(g.state.Announced.Ref.Index, g.now)
+	}
 	if o.OK {
 		t.Prune(g.state.IsLive)
 		if o.Poll {
@@ -44,7 +65,7 @@ func (g *Replica) tallySnapshot(o *grouplog.Outcome) {
 	if g.store.empties == nil && !o.Stateless {
 		return
 	}
-	for _, node := range g.emptyTally().OnSnapshot(o.Announce.Maker, g.snaps.held.Index, o.Stateless) {
+	for _, node := range g.emptyTally().OnSnapshot(o.Announce.Maker, o.Announce.Index, g.snaps.held.Index, o.Stateless) {
 		if o.Node == g.host.Node && o.Index > g.rn.startCommit {
 			g.log.Warn("a subscriber's snapshot was empty while another one has state; "+
 				"a program without a copy should pass a nil provider to SubscribeToDataStructureWith", "subscriber_node", node.String())
@@ -55,12 +76,15 @@ func (g *Replica) tallySnapshot(o *grouplog.Outcome) {
 // confirmEmpty reports whether the empty snapshot that was made here may be announced. Otherwise it asks others.
 func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
 	request := g.state.Request
+	g.statusDirty = g.statusDirty || !g.store.empties.HasHeld(g.state.Announced.Ref.Index)
 	action, next := g.emptyTally().Decide(emptypoll.Facts{
 		Now:        g.now,
 		Index:      k.made.Index,
 		Superseded: request == nil || request.Index != k.made.Index,
 		Others:     g.subscribersBeside(k.made.Maker),
-		First:      g.state.Announced.Ref.Index == 0,
+		Last:       k.lastContent(g.state),
+		LastIndex:  g.state.Announced.Ref.Index,
+		Urgent:     g.state.IsRotationPending() || g.sessions.reportsSize(k.made.Maker),
 		LogBytes:   g.state.StoredBytes() - g.state.Announced.Ref.Size,
 		DiskShort:  g.host.DiskFull.Load() || !g.host.Snapshots.HasRoom(emptyWaitSpace),
 	})
@@ -80,6 +104,27 @@ func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
 		})
 	}
 	return action == emptypoll.Adopt
+}
+
+// lastContent returns what the group's last snapshot holds, as far as the producer of an empty one has seen it.
+func (k *snapshotKeeper) lastContent(st *grouplog.State) emptypoll.Content {
+	switch last := k.stateless; {
+	case !last.IsEmpty || last.Index < st.Announced.Ref.Index:
+		return emptypoll.HadBytes
+	case last.Index == 0:
+		return emptypoll.NoSnapshot
+	}
+	return emptypoll.WasEmpty
+}
+
+// reportsSize reports whether a session of this node has a StateSizer, whose snapshots reclaim deleted data.
+func (ss *sessions) reportsSize(session uint64) bool {
+	s := ss.bySession[session]
+	if s == nil {
+		return false
+	}
+	_, _, sized := s.port.StateSize()
+	return sized
 }
 
 // subscribersBeside lists the other sessions that may have the state: the last producer, and then the oldest first.

@@ -59,14 +59,14 @@ func (s source) Detach(sub *subscription.Subscription) <-chan struct{} {
 }
 
 func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error {
-	return s.store(at, maker, write, paced, false)
+	return s.store(at, maker, write, paced, nil)
 }
 
-func (s source) StoreStateless(at *grouplog.State, maker uint64, write func(io.Writer) error) error {
-	return s.store(at, maker, write, false, true)
+func (s source) StoreStateless(at *grouplog.State, maker uint64, last subscription.LastSnapshot, write func(io.Writer) error) error {
+	return s.store(at, maker, write, false, &last)
 }
 
-func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced, stateless bool) error {
+func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool, stateless *subscription.LastSnapshot) error {
 	g := s.g
 	ref, err := g.host.Files.WriteSnapshot(g.Dir(), at, maker, write, paced)
 	if errors.Is(err, subscription.ErrNoState) {
@@ -157,7 +157,7 @@ func (r detachRequest) handle(g *Replica) {
 // snapshotMade reports a snapshot that a subscription has stored and pinned.
 type snapshotMade struct {
 	ref       snapshot.Ref
-	stateless bool
+	stateless *subscription.LastSnapshot // see snapshotKeeper.stateless
 }
 
 func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref, r.stateless) }

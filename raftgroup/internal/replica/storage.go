@@ -49,7 +49,7 @@ type groupStorage struct {
 
 	// What holds compactions back, also while the group is quiesced. Owned by the group's step.
 	laggards laggards
-	empties  *emptypoll.Tally // nil until a subscriber's snapshot was empty, or a session has expired
+	empties  *emptypoll.Tally // nil until a subscriber's snapshot was empty, or a session has ended
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

@@ -37,7 +37,27 @@ func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) 
 		s.evidence.emptyAt.Store(r.state.Index)
 		return nil
 	}
-	return g.StoreStateless(r.state, r.maker, s.encrypting(r.state, func(io.Writer) error { return nil }))
+	return g.StoreStateless(r.state, r.maker, s.lastSnapshot(g), s.encrypting(r.state, func(io.Writer) error { return nil }))
+}
+
+// LastSnapshot describes the snapshot that a replica holds, or its base if Index is 0.
+type LastSnapshot struct {
+	Index   uint64
+	IsEmpty bool // it has none of the user's bytes. False if it cannot be read
+}
+
+func (s snapshots) lastSnapshot(g Source) LastSnapshot {
+	at, err := g.OpenSnapshot()
+	if err != nil {
+		return LastSnapshot{}
+	}
+	if at.Reader == nil {
+		base, _, err := s.findBase(g, at.State)
+		return LastSnapshot{IsEmpty: err == nil && len(base) == 0}
+	}
+	defer s.closeReader(at.Reader)
+	_, size, err := s.plaintext(at)
+	return LastSnapshot{Index: at.Ref.Index, IsEmpty: err == nil && size == 0}
 }
 
 // watchedWriter notes whether any byte was written.
