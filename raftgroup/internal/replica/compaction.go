@@ -20,11 +20,11 @@ import (
 // replica gets its snapshot.
 func (g *Replica) mayKeepLog(index uint64) bool {
 	var freed uint64
-	if k := &g.snaps; k.adopting.Index > k.held.Index && g.host.Snapshots.Has(g.localID, k.previous) {
+	if k := &g.snaps; k.adopting.Index > k.held.Index && g.onDisk().hasSnapshot(g.localID, k.previous) {
 		freed = uint64(k.previous.Size) // whose file goes when that one is held
 	}
 	space, inReach := g.tail.SpaceToKeep(index, freed)
-	return inReach && g.host.Snapshots.HasRoom(space)
+	return inReach && g.onDisk().hasRoom(space)
 }
 
 // pinnedReaders returns the positions of exports, of an archiver, and of subscriptions that are loading a snapshot or

@@ -426,7 +426,7 @@ func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 		return false
 	}
 	others := slices.DeleteFunc(hostenv.NodesOf(g.state.Members), func(n id.Node) bool { return n == g.host.Node })
-	return g.files.IsSendingToAll(newest, others) && g.mayKeepLog(newest.Index) && g.host.Snapshots.HasRoom(2*g.tail.Reach())
+	return g.files.IsSendingToAll(newest, others) && g.mayKeepLog(newest.Index) && g.onDisk().hasRoom(2*g.tail.Reach())
 }
 
 // awaitsLongerLog reports whether a snapshot that is due is postponed. One that a member lacks never is.

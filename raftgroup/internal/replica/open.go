@@ -98,7 +98,7 @@ func (g *Replica) start(st wal.GroupState, genesis api.Genesis) error {
 		return fmt.Errorf("group %s: replica record: %w", g.key, err)
 	}
 	if ref.Index != 0 {
-		s, err := g.host.Files.SnapshotState(g.Dir(), ref)
+		s, err := g.onDisk().snapshotState(g.Dir(), ref)
 		if err != nil {
 			// The log before it is gone, so without the file there is no state.
 			// The replica is kept back, with what it has, until it is fetched.

@@ -129,7 +129,7 @@ func (s *Session) wantsSnapshot(g *Replica) bool {
 	if last := &s.reclaimed; !last.at.IsZero() && newest > last.index && last.commits == st.Commits && last.size == size {
 		return false // it has been tried, and the estimate was too low
 	}
-	return known && stored-size >= max(slack(&g.host.Config, g.state), worth) && (!full || g.host.Snapshots.Fits(size))
+	return known && stored-size >= max(slack(&g.host.Config, g.state), worth) && (!full || g.onDisk().fits(size))
 }
 
 // requestSnapshot asks the group for a snapshot by a subscription here. That needs nothing of the leader, which
@@ -171,7 +171,7 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if !busy || g.health.HasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
-	return allMembersSubscribe(g.state) && g.host.Snapshots.HasRoom(g.spaceForLog(size))
+	return allMembersSubscribe(g.state) && g.onDisk().hasRoom(g.spaceForLog(size))
 }
 
 // allMembersSubscribe reports whether every member's node has a subscriber. Only a member knows its free space, and
@@ -214,7 +214,7 @@ func (r *reclaimer) onRequest(g *Replica, producer uint64) {
 	if s := g.sessions.bySession[producer]; s != nil {
 		size, index, sized := s.port.StateSize()
 		margin := size/8 + slack(&g.host.Config, g.state)
-		if sized && index > 0 && !g.host.Snapshots.HasRoom(uint64(size+margin)) && g.host.Snapshots.Fits(size) {
+		if sized && index > 0 && !g.onDisk().hasRoom(uint64(size+margin)) && g.onDisk().fits(size) {
 			g.allowReserve(size, margin)
 		}
 	}

@@ -113,7 +113,7 @@ func (s *groupStorage) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 
 // readAround reads the log up to where it is damaged. If the first entry is, it asks for that elsewhere.
 func (s *groupStorage) readAround(lo, hi, maxBytes uint64, elsewhere func(index uint64) *raftpb.Entry) ([]*raftpb.Entry, error) {
-	entries, err := s.log.Entries(s.group, lo, hi, maxBytes)
+	entries, err := s.readLog(lo, hi, maxBytes)
 	damage, damaged := errors.AsType[*wal.DamageError](err)
 	if !damaged || damage.Index < lo || damage.Index >= hi {
 		return entries, err

@@ -18,7 +18,7 @@ import (
 func (g *Replica) followShortage(ticked bool) {
 	h := &g.health
 	if ticked {
-		full := (h.IsDiskFull() || g.host.DiskFull.Load()) && errors.Is(g.host.Log.Health(), wal.ErrDiskFull)
+		full := (h.IsDiskFull() || g.host.DiskFull.Load()) && errors.Is(g.onDisk().logHealth(), wal.ErrDiskFull)
 		if h.Tick(g.now, full) {
 			g.statusDirty = true
 			g.sendDiskNotices()
@@ -134,7 +134,7 @@ func (h snapshotHint) handle(g *Replica) {
 	if !g.health.IsDiskFull() || g.health.HasFailed() || h.Index <= g.snaps.held.Index || g.health.KeepSeeking(h.Index, g.now) {
 		return
 	}
-	if g.storesMoreThan(h.Size) && g.host.Snapshots.Fits(h.Size) {
+	if g.storesMoreThan(h.Size) && g.onDisk().fits(h.Size) {
 		// What Raft has accepted already, the log that the leader keeps, and the entries that announce the snapshot.
 		g.health.SeekSmaller(h.Index, g.disk.unwritten.Load()+2*int64(tailBytes(slack(&g.host.Config, g.state), h.Size)), g.now)
 	}

@@ -86,7 +86,7 @@ func (k *snapshotKeeper) confirmEmpty(g *Replica) bool {
 		LastIndex:  g.state.Announced.Ref.Index,
 		Urgent:     g.state.IsRotationPending() || g.sessions.reportsSize(k.made.Maker),
 		LogBytes:   g.state.StoredBytes() - g.state.Announced.Ref.Size,
-		DiskShort:  g.host.DiskFull.Load() || !g.host.Snapshots.HasRoom(emptyWaitSpace),
+		DiskShort:  g.host.DiskFull.Load() || !g.onDisk().hasRoom(emptyWaitSpace),
 	})
 	switch action {
 	case emptypoll.Adopt, emptypoll.Wait:

@@ -48,7 +48,7 @@ func (g *Replica) Prefetch(ctx context.Context, req *grouppb.FetchRequest) (wire
 		return nil, err
 	}
 	resp := &grouppb.PrefetchResponse{Received: g.host.Files.Received()}
-	if !g.host.Snapshots.Has(g.localID, ref) {
+	if !g.onDisk().hasSnapshot(g.localID, ref) {
 		resp.Pending, err = Ask(ctx, g, prefetch{ref})
 	}
 	return resp, err
@@ -160,7 +160,7 @@ func (r snapshotFetched) handle(*Replica) { r.done(r.state, r.err) }
 // makeRoom lets go of all but the newest snapshot if the next one, of so many bytes or a quarter more,
 // will find no room beside them.
 func (k *snapshotKeeper) makeRoom(g *Replica, size int64) {
-	if !g.host.Snapshots.HasRoom(uint64(size + size/4)) {
+	if !g.onDisk().hasRoom(uint64(size + size/4)) {
 		k.dropPrevious(g)
 	}
 }

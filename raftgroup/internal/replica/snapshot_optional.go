@@ -205,7 +205,7 @@ func (g *Replica) spaceForLog(size int64) uint64 {
 }
 
 func (g *Replica) hasSpaceForLog(size int64) bool {
-	return !g.health.HasShortage() && !g.host.DiskFull.Load() && g.host.Snapshots.HasRoom(g.spaceForLog(size))
+	return !g.health.HasShortage() && !g.host.DiskFull.Load() && g.onDisk().hasRoom(g.spaceForLog(size))
 }
 
 // keepLongLog reports whether the disk has space for the log before the newest snapshot. If so, the replica

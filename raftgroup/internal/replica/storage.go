@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -29,6 +30,8 @@ type groupStorage struct {
 	trim     trimState // owned by the step
 	released uint64    // see releaseCache; owned by the step
 	sends    sendReads
+
+	diskCalls sched.DiskCalls // see diskcalls.go
 
 	// What raft starts from: the hard state, and the membership as of the applied
 	// index. Nil when it has asked for them.
@@ -113,7 +116,7 @@ func (s *groupStorage) releaseCache(g *Replica) {
 type onceReader struct{ store *groupStorage }
 
 func (r onceReader) ReadEntries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
-	entries, err := r.store.log.EntriesOnce(r.store.group, lo, hi, maxBytes)
+	entries, err := r.store.readLogOnce(lo, hi, maxBytes)
 	if errors.Is(err, wal.ErrDamage) {
 		return r.store.ReadEntries(lo, hi, maxBytes) // which knows what was fetched again
 	}
