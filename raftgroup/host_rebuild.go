@@ -29,7 +29,7 @@ type Copy struct {
 	Empty     bool   // it is Unfit only because it has no log
 	Corrupt   bool   // the log store has set it aside
 	Unfit     string // why the group cannot be rebuilt from it; empty if it can
-	// Partial says that its first copy was still arriving: it lacks entries from before it joined the group.
+	// Partial says that its first copy was still arriving: it lacks entries from before it first heard of the leader.
 	Partial bool
 }
 
@@ -45,11 +45,13 @@ func (h *Host) Copies() (copies []Copy) {
 			Group: st.Group, Replica: st.Replica, Applied: st.Applied, Voters: st.Voters, Outgoing: st.Outgoing, Options: st.Options,
 			Written: st.Clock, Deleted: st.Deleted, Replaying: st.Applied < st.Commit && !st.DiskFull, Leads: st.IsLeader,
 		}
-		// A founding voter is a member from the start. Any other replica is one once it has applied the entry that added it.
+		// A replica that has applied the entry that added it has all from before. A founding voter has no such entry,
+		// and may have been created long after its group, if its node was down.
+		_, isFounder := g.Genesis().Members[st.Replica]
 		_, isLearner := st.Learners[st.Replica]
 		_, isOutgoing := st.Outgoing[st.Replica]
 		isMember := st.Voter || isLearner || isOutgoing
-		c.Partial = neverCurrent[g.LocalID()] && !isMember
+		c.Partial = neverCurrent[g.LocalID()] && (isFounder || !isMember)
 		var err error
 		c.LastIndex, err = h.env.Log.LastIndex(g.LocalID())
 		if err == nil && c.LastIndex > 0 {

@@ -53,7 +53,7 @@ type firstCatchUp struct {
 
 func (c *firstCatchUp) onAppend(commit uint64, now time.Time) {
 	if c.goal == 0 || now.Sub(c.heardAt) > maxAppendGap {
-		c.goal = commit
+		c.goal = max(commit, 1) // a new group has committed nothing yet
 	}
 	c.heardAt = now
 }
@@ -65,7 +65,7 @@ func (index currentAt) handle(g *Replica) { g.firstCatchUp = firstCatchUp{uint64
 
 // step records that the replica is current. The frame has the commit index too, so a restart replays at least that far.
 func (c *firstCatchUp) step(g *Replica) {
-	if !g.record.NeverCurrent || !g.state.BaseSet || !g.health.MayWrite() {
+	if !g.record.NeverCurrent || !g.health.MayWrite() {
 		return
 	}
 	if c.goal != 0 && g.state.Index >= c.goal || g.isLeader() && g.state.Term == g.rn.term() {

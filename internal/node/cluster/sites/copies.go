@@ -17,6 +17,9 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
+// parallelCopies bounds the groups that AwaitCopies asks at once. Each takes a few round trips between the sites.
+const parallelCopies = 128
+
 // HasTwo reports whether the voting nodes are in exactly two data centers.
 func HasTwo(nodes []gossip.Node) bool {
 	_, whole, _ := Topology{Nodes: nodes}.split()
@@ -38,10 +41,9 @@ func (s *Service) RecordPairing(ctx context.Context) {
 }
 
 // AwaitCopies waits, on a voting node of the standby site, until that site has a copy of the catalog and of every
-// structure that can have one. It reports whether any was missing. A drained site gets no new copies, so it does not wait.
+// structure that can have one. It reports whether it has asked. A drained site gets no new copies, so it does not wait.
 //
-// It asks only about the groups of which gossip shows no replica in this site, so that it wakes no quiesced group
-// without need. A node that has a replica waits for that one itself.
+// It asks the leader of every group, which wakes quiesced ones. Gossip would show a replica that is still being filled.
 func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 	if !HasTwo(s.Nodes()) {
 		return false, nil
@@ -62,10 +64,8 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 	}
 	own := s.newest(catalog.ID)
 	records = append(records, catalog.Record{Structure: own.Structure, Incarnation: own.Incarnation})
-	records = slices.DeleteFunc(records, func(r catalog.Record) bool {
-		return s.isHeldHere(r.Group()) || s.Host.StandbyObstacle(r.Options.WithDefaults()) != ""
-	})
-	for i, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: shardset.Parallel}, records, s.awaitRecorded) {
+	records = slices.DeleteFunc(records, func(r catalog.Record) bool { return s.Host.StandbyObstacle(r.Options.WithDefaults()) != "" })
+	for i, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: parallelCopies}, records, s.awaitRecorded) {
 		if err != nil {
 			return true, fmt.Errorf("this data center has no copy of %s: %w", describe(records[i].Structure), err)
 		}
@@ -83,18 +83,6 @@ func describe(s id.Structure) string {
 		return "the catalog"
 	}
 	return "structure " + s.String()
-}
-
-// isHeldHere reports whether gossip shows a replica of a group on a live voting node of this site.
-func (s *Service) isHeldHere(g id.Group) bool {
-	for node, incarnation := range s.Peers.Incarnations(g.Structure) {
-		o, _ := s.Peers.Known(node)
-		isNear := o.Alive && !o.NonVoting && placement.SameDataCenter(o.DataCenter, s.Peers.DataCenter)
-		if isNear && incarnation == g.Incarnation {
-			return true
-		}
-	}
-	return false
 }
 
 // awaitRecorded waits for the copy of a structure in whatever incarnation it has by now.
