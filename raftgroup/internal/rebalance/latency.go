@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 )
 
-// The leader estimates, for each voter, how long the group's writers would wait if that voter led. The estimates only
+// The leader estimates, for each voter, how long the group's callers would wait if that voter led. The estimates only
 // choose the target of an ordinary leadership transfer, so a wrong one costs latency and nothing else.
 
 const (
@@ -20,8 +20,16 @@ const (
 	halvedTime  = 10 * time.Second
 )
 
-// writeWaits are the writers' mean waits, by the voter that would lead. A voter without an estimate is missing.
-type writeWaits map[id.Replica]time.Duration
+// meanWaits are the mean waits of some callers, by the voter that would lead. A voter without an estimate is missing.
+type meanWaits map[id.Replica]time.Duration
+
+// estimates are the mean waits of the writers, of the readers, and of both together.
+type estimates struct{ writes, reads, calls meanWaits }
+
+// readersVeto reports whether a move would slow the readers noticeably, and by more than the writers gain.
+func (e estimates) readersVeto(to, from id.Replica) bool {
+	return e.reads.isSlower(to, from) && e.calls[to] > e.calls[from]
+}
 
 // voterSite is a voter that takes part in commits.
 type voterSite struct {
@@ -47,15 +55,17 @@ func (g *pass) hasDistantVoter() bool {
 	})
 }
 
-// estimateWaits estimates the waits of writers, whose weights are given by data center. It returns nil if all of them
-// are beside this leader, since no other voter could then do much better, and the nodes need not measure anything.
-func (g *pass) estimateWaits(voters []voterSite, writers map[string]uint64) writeWaits {
-	_, writesHere := writers[g.Centers[g.Config.Node]]
-	onlyHere := len(writers) == 1 && writesHere
-	if len(writers) == 0 || onlyHere || !g.hasDistantVoter() {
-		return nil
+// estimateWaits estimates the waits of writers and readers, whose weights are given by data center. There are no estimates
+// if all of them are beside this leader, since no other voter could then do much better, and the nodes need not measure anything.
+func (g *pass) estimateWaits(voters []voterSite, writers, readers map[string]uint64) (e estimates) {
+	own := g.Centers[g.Config.Node]
+	written, read := total(writers), total(readers)
+	onlyHere := writers[own] == written && readers[own] == read
+	if written == 0 || onlyHere || !g.hasDistantVoter() {
+		return e
 	}
-	waits := make(writeWaits, len(voters))
+	e = estimates{writes: meanWaits{}, reads: meanWaits{}, calls: meanWaits{}}
+	needed := majority.Of(len(g.State.Conf.GetVoters())) - 1
 	for _, leader := range voters {
 		trip := func(site string) (time.Duration, bool) {
 			if site == leader.site {
@@ -64,16 +74,31 @@ func (g *pass) estimateWaits(voters []voterSite, writers map[string]uint64) writ
 			return g.Probes.RoundTrip(g.State.Members[leader.replica], site)
 		}
 		followers := slices.DeleteFunc(slices.Clone(voters), func(v voterSite) bool { return v == leader })
-		if wait, known := meanWait(leader.site, followers, majority.Of(len(g.State.Conf.GetVoters()))-1, writers, trip); known {
-			waits[leader.replica] = wait
+		// With a commit hint, the voter beside a writer counts its own disk. The ReadIndex request of the voter beside
+		// a reader confirms the leader only if the two are a majority.
+		write, writeKnown := meanWait(leader.site, followers, needed, true, writers, trip)
+		if !writeKnown {
+			continue
+		}
+		e.writes[leader.replica] = write
+		if get, known := meanWait(leader.site, followers, needed, needed == 1, readers, trip); known {
+			e.reads[leader.replica] = get
+			e.calls[leader.replica] = write + time.Duration(float64(get-write)*float64(read)/float64(written+read))
 		}
 	}
-	return waits
+	return e
 }
 
-// meanWait is the writers' mean wait for a leader in a site that needs the acknowledgements of so many followers.
-// trip returns its round trip to a site.
-func meanWait(site string, followers []voterSite, needed int, writers map[string]uint64, trip func(string) (time.Duration, bool)) (_ time.Duration, known bool) {
+func total(weights map[string]uint64) (sum uint64) {
+	for _, w := range weights {
+		sum += w
+	}
+	return sum
+}
+
+// meanWait is the callers' mean wait for a leader in a site that needs the acknowledgements of so many followers.
+// With nearCounts, the follower beside a caller is one of those, and takes no time. trip returns the leader's round trip to a site.
+func meanWait(site string, followers []voterSite, needed int, nearCounts bool, callers map[string]uint64, trip func(string) (time.Duration, bool)) (_ time.Duration, known bool) {
 	known = len(followers) >= needed
 	to := func(site string) time.Duration {
 		d, ok := trip(site)
@@ -90,21 +115,20 @@ func meanWait(site string, followers []voterSite, needed int, writers map[string
 		return trips[min(max(n, 0), len(followers))]
 	}
 	var sum, weights float64
-	for _, writer := range slices.Sorted(maps.Keys(writers)) { // a sum of floats depends on its order
-		wait := to(writer) + acknowledged(followers, needed)
-		if i := slices.IndexFunc(followers, func(f voterSite) bool { return f.site == writer }); i >= 0 && writer != site {
-			// With a commit hint, the voter beside the writer counts its own disk.
-			wait = to(writer) + acknowledged(slices.Delete(slices.Clone(followers), i, i+1), needed-1)
+	for _, caller := range slices.Sorted(maps.Keys(callers)) { // a sum of floats depends on its order
+		wait := to(caller) + acknowledged(followers, needed)
+		if i := slices.IndexFunc(followers, func(f voterSite) bool { return f.site == caller }); nearCounts && i >= 0 && caller != site {
+			wait = to(caller) + acknowledged(slices.Delete(slices.Clone(followers), i, i+1), needed-1)
 		}
-		sum += float64(writers[writer]) * float64(wait)
-		weights += float64(writers[writer])
+		sum += float64(callers[caller]) * float64(wait)
+		weights += float64(callers[caller])
 	}
 	return time.Duration(sum / max(weights, 1)), known
 }
 
-// isSlower reports whether writers are known to wait noticeably longer at one voter than at another. The margin is half
+// isSlower reports whether callers are known to wait noticeably longer at one voter than at another. The margin is half
 // that of planner.IsFaster, so that a move which this allows is not undone.
-func (w writeWaits) isSlower(r, than id.Replica) bool {
+func (w meanWaits) isSlower(r, than id.Replica) bool {
 	wait, known := w[r]
 	other, otherKnown := w[than]
 	return known && otherKnown && wait > other && planner.IsFaster(other, other+2*(wait-other))
@@ -127,11 +151,11 @@ func (s *streak) observe(so bool, now time.Time) {
 	}
 }
 
-// gainTracker notices that writers would wait less at another voter. It need not be the same voter at each look.
+// gainTracker notices that callers would wait less at another voter. It need not be the same voter at each look.
 type gainTracker struct{ faster, halved streak }
 
 // observe takes the estimates of a look with writes, and reports whether the gain has lasted long enough for a move.
-func (t *gainTracker) observe(waits writeWaits, self id.Replica, now time.Time) bool {
+func (t *gainTracker) observe(waits meanWaits, self id.Replica, now time.Time) bool {
 	own, known := waits[self]
 	least := own
 	for _, wait := range waits {
@@ -150,11 +174,11 @@ func (b *Rebalancer) successorWaits(g *pass) map[id.Replica]time.Duration {
 		return nil
 	}
 	voters := b.workingVoters(g)
-	waits := g.estimateWaits(voters, b.origins.weightsBySite(g.Centers))
+	waits := b.origins.estimate(g, voters).calls
 	if len(waits) > 0 && len(waits) == len(voters) {
 		return waits
 	}
-	waits = make(writeWaits, len(voters))
+	waits = make(meanWaits, len(voters))
 	for _, v := range voters {
 		if trip, known := g.Config.RTT(g.State.Members[v.replica]); known {
 			waits[v.replica] = trip

@@ -32,10 +32,6 @@ const (
 	originRetry = 30 * time.Second
 	// maxFreshReads bounds a node's rounds of reads between two looks with writes, which may be hours apart.
 	maxFreshReads = 256
-	// heavyBytes is how much must be written between two looks for the saved WAN traffic alone to justify a move.
-	// Each batch counts batchOverhead more.
-	heavyBytes    = 512
-	batchOverhead = 128
 )
 
 // originTracker is where proposals come from, as a group's leader sees it in the log. A
@@ -43,16 +39,47 @@ const (
 // is proposed elsewhere a round trip to the leader, which may be farther, and its payload
 // travels twice: so the lead goes to the data center from which most of them come, to a
 // voter that has the whole log. The estimates of latency.go take precedence over that rule.
-// A round of reads waits about as long as a write, and counts like one.
+// Readers veto a move that costs them more than the writers gain, and cause one that is clearly faster for all callers
+// together. They do not count otherwise: readers who wait equally long everywhere would dilute the writers' gain.
 // The lead stays where an option or an operator has put it.
 type originTracker struct {
 	fresh   map[id.Node]uint64 // proposals since the last look
 	reads   map[id.Node]uint64 // rounds, since the last look with proposals
-	bytes   uint64             // written; it decays like the weights
-	weights map[id.Node]uint64
+	weights originWeights      // of the writers
+	readers originWeights
 	center  string // where most of them come from, not the leader's own; empty: nowhere
 	looks   int    // in a row
-	gain    gainTracker
+
+	writersGain, callersGain gainTracker
+}
+
+// originWeights count the recent calls of each node.
+type originWeights map[id.Node]uint64
+
+// add lets the weights decay, and moves the fresh counts into them.
+func (ws *originWeights) add(fresh map[id.Node]uint64) {
+	for node, w := range *ws {
+		if w < originDecay { // this has become nothing
+			delete(*ws, node)
+			continue
+		}
+		(*ws)[node] = w - w/originDecay
+	}
+	for node, n := range fresh {
+		lazymap.Put(ws, node, (*ws)[node]+n*originUnit)
+	}
+	clear(fresh)
+}
+
+// bySite adds up the weights of the known nodes by data center.
+func (ws originWeights) bySite(centers map[id.Node]string) map[string]uint64 {
+	sums := make(map[string]uint64)
+	for node, w := range ws {
+		if center, known := centers[node]; known {
+			sums[center] += w
+		}
+	}
+	return sums
 }
 
 // count notes that changes of a session of that node were committed.
@@ -67,7 +94,6 @@ func (p *originTracker) count(node id.Node, n uint64) {
 func (b *Rebalancer) OnBatch(st *grouplog.State, o *grouplog.Outcome) {
 	if s := st.Sessions.Live[o.Session]; s != nil && o.Verdict == grouplog.VerdictCounts {
 		b.origins.count(s.Node, o.Batch.First+uint64(o.Batch.Count)-o.From)
-		b.origins.bytes += uint64(len(o.Batch.Body)) + batchOverhead
 	}
 }
 
@@ -94,31 +120,14 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 	if len(p.fresh) == 0 {
 		return "", false
 	}
-	if p.weights == nil {
-		p.weights = make(map[id.Node]uint64)
-	}
-	for node, w := range p.weights {
-		if w < originDecay { // this has become nothing
-			delete(p.weights, node)
-			continue
-		}
-		p.weights[node] = w - w/originDecay
-	}
-	for node, n := range p.fresh {
-		p.weights[node] += n * originUnit
-	}
-	for node, n := range p.reads {
-		p.weights[node] += n * originUnit
-	}
-	clear(p.fresh)
-	clear(p.reads)
-	p.bytes -= p.bytes / originDecay
+	p.weights.add(p.fresh)
+	p.readers.add(p.reads)
 	all := uint64(0)
 	for _, w := range p.weights {
 		all += w
 	}
 	most := ""
-	for center, sum := range p.weightsBySite(centers) {
+	for center, sum := range p.weights.bySite(centers) {
 		if 100*sum >= originPercent*all { // more than half: there is one at most
 			most = center
 		}
@@ -136,17 +145,6 @@ func (p *originTracker) observe(centers map[id.Node]string, own string) (to stri
 	return most, p.looks >= originLooks
 }
 
-// weightsBySite adds up the weights of the known nodes by data center.
-func (p *originTracker) weightsBySite(centers map[id.Node]string) map[string]uint64 {
-	sums := make(map[string]uint64)
-	for node, w := range p.weights {
-		if center, known := centers[node]; known {
-			sums[center] += w
-		}
-	}
-	return sums
-}
-
 // tick hands the lead over, if it is time. A look without writes changes nothing.
 func (p *originTracker) tick(g *pass, b *Rebalancer) {
 	if len(p.fresh) == 0 {
@@ -156,31 +154,34 @@ func (p *originTracker) tick(g *pass, b *Rebalancer) {
 	if preferred, _ := g.preferred(); preferred != "" || g.ChosenByOperator {
 		return
 	}
-	waits := g.estimateWaits(b.workingVoters(g), p.weightsBySite(g.Centers))
-	fasterElsewhere := p.gain.observe(waits, g.Self, g.Now)
-	if !fasterElsewhere && !mostlyThere || !b.mayMoveLead(g) {
+	waits := p.estimate(g, b.workingVoters(g))
+	callersGain, writersGain := p.callersGain.observe(waits.calls, g.Self, g.Now), p.writersGain.observe(waits.writes, g.Self, g.Now)
+	hasReason := callersGain || writersGain || mostlyThere
+	if !hasReason || !b.mayMoveLead(g) {
 		return
 	}
-	candidates := p.candidates(g, b) // if none fits, one may at the next look
-	if r := fastest(candidates, waits, g.Self); fasterElsewhere && r != 0 {
-		g.transferLead(r, fmt.Sprintf("writes would wait %v instead of %v with the leader in data center %s",
-			waits[r].Round(time.Millisecond), waits[g.Self].Round(time.Millisecond), g.Centers[g.State.Members[r]]))
+	transfer := func(r id.Replica, what string, means meanWaits) {
+		g.transferLead(r, fmt.Sprintf("%s would wait %v instead of %v with the leader in data center %s",
+			what, means[r].Round(time.Millisecond), means[g.Self].Round(time.Millisecond), g.Centers[g.State.Members[r]]))
+	}
+	// If no candidate fits, one may at the next look.
+	candidates := slices.DeleteFunc(p.candidates(g, b), func(r id.Replica) bool { return waits.readersVeto(r, g.Self) })
+	if r := fastest(candidates, waits.writes, g.Self); writersGain && r != 0 {
+		transfer(r, "writes", waits.writes)
+		return
+	}
+	if r := fastest(candidates, waits.calls, g.Self); callersGain && r != 0 {
+		transfer(r, "writes and reads", waits.calls)
 		return
 	}
 	i := slices.IndexFunc(candidates, func(r id.Replica) bool { return g.Centers[g.State.Members[r]] == busiest })
-	if mostlyThere && i >= 0 && p.gains(waits, g.Self, candidates[i]) {
+	if mostlyThere && i >= 0 && !waits.writes.isSlower(candidates[i], g.Self) {
 		g.transferLead(candidates[i], "most proposals come from data center "+busiest)
 	}
 }
 
-// gains reports whether a move to the busiest data center saves time, or else traffic. Without estimates it probably does.
-func (p *originTracker) gains(waits writeWaits, from, to id.Replica) bool {
-	_, fromKnown := waits[from]
-	_, toKnown := waits[to]
-	if !fromKnown || !toKnown || waits.isSlower(from, to) {
-		return true
-	}
-	return p.bytes >= heavyBytes*originDecay && !waits.isSlower(to, from)
+func (p *originTracker) estimate(g *pass, voters []voterSite) estimates {
+	return g.estimateWaits(voters, p.weights.bySite(g.Centers), p.readers.bySite(g.Centers))
 }
 
 // mayMoveLead reports whether nothing else is going on that a move for the writers' sake would disturb.
@@ -222,7 +223,7 @@ func (p *originTracker) candidates(g *pass, b *Rebalancer) (fit []id.Replica) {
 }
 
 // fastest returns the first candidate that is clearly faster than self, and than which no other one clearly is, or 0.
-func fastest(candidates []id.Replica, waits writeWaits, self id.Replica) id.Replica {
+func fastest(candidates []id.Replica, waits meanWaits, self id.Replica) id.Replica {
 	best := self
 	for _, r := range candidates {
 		if wait, known := waits[r]; known && planner.IsFaster(wait, waits[best]) {
