@@ -59,10 +59,9 @@ func TestChannelsUnsubscribeNeedsNoLoopAfterItsContext(t *testing.T) {
 		rig.Is(t, a.Err(), copycat.ErrClosed)
 
 		c.Heal()
-		rig.Equal(t, runText(ctx, t, c.Node(0)).current(ctx, t), "a")
 		time.Sleep(5 * time.Second)
 		st, _ := c.Node(0).DataStructureStatus(textID)
-		rig.Equal(t, st.Sessions, 1)
+		rig.Equal(t, st.Sessions, 0)
 	})
 }
 

@@ -58,7 +58,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodRead:
 		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
 			point, err := g.ServeRead(ctx, from, req)
-			return &grouppb.ReadResponse{Index: point.Index, Time: point.Time}, err
+			return &grouppb.ReadResponse{Index: point.Index, Time: point.Time, Hinted: point.Hinted}, err
 		})
 	case wire.MethodHealth:
 		body, err = srv.serveHealth(ctx, request)

@@ -17,7 +17,7 @@ func TestLogForOthersLeavesRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := &Replica{activeState: &activeState{}, host: bareRuntime(hostenv.Config{Snapshots: snaps})}
+	g := &Replica{activeState: &activeState{}, store: &groupStorage{}, host: bareRuntime(hostenv.Config{Snapshots: snaps})}
 	g.tail.SizeFor(1 << 20)
 	g.tail.Add(1, 2<<20)
 	for _, k := range []snapshotKeeper{

@@ -17,7 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
-// readIndex holds the requests that wait for a majority to confirm this leader.
+// readIndex holds the requests that wait for a majority to confirm this leader, or for a hinted index to commit here.
 type readIndex struct {
 	confirmations []*leadConfirmation
 }
@@ -33,6 +33,7 @@ type leadConfirmation struct {
 	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
 	done  func(error)
 
+	hinted bool // another replica leads, and this one only has to apply the index
 	keepAlive bool        // it does not keep the group from quiescing
 	ready     func() bool // if not nil, a further condition on the applied state
 }
@@ -105,6 +106,9 @@ func (ri *readIndex) onReadStates(g *Replica, rd *raft.Ready) {
 // answerConfirmations answers what the applied state, or for reads the commit, has come up to.
 func (ri *readIndex) answerConfirmations(g *Replica) {
 	ri.endConfirmations(func(r *leadConfirmation) (error, bool) {
+		if r.hinted {
+			return nil, g.state.Index >= r.index
+		}
 		if err := g.requireLeader(); err != nil { // raft does not answer who has stepped down
 			return err, true
 		}
@@ -205,9 +209,39 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 	case ahead:
 		g.onConflict(id.Replica(q.Replica), history.Dispute{Index: theirs.Index})
 		reply(0, fmt.Errorf("group %s: replica %d: %w", g.key, q.Replica, api.ErrHistoryConflict))
-	case !g.guard.InDispute(g.now) && g.reads.isConfirmedBy(g, q):
-		g.reads.awaitReach(g, reply)
-	default:
+	case g.guard.InDispute(g.now) || !g.reads.isConfirmedBy(g, q):
 		g.reads.readStep(g, reply)
+	case q.Early && g.state.Options.ReadDelay == 0: // under a read delay, no caller waits for the answer
+		answerEarly(g, answer)
+	default:
+		g.reads.awaitReach(g, reply)
+	}
+}
+
+// answerEarly is awaitReach without the wait. The follower that asks commits the hinted entries by its own disk,
+// a round trip before this leader could tell it so.
+func answerEarly(g *Replica, answer func(subscription.ReadPoint, error)) {
+	commit := g.rn.BasicStatus().GetCommit()
+	withLogTime(g, func(point subscription.ReadPoint, err error) {
+		point.Hinted = point.Index > commit
+		answer(point, err)
+	})(max(commit, g.hints.Reach(g.rn.term())), nil)
+}
+
+// hintedWait is how long a replica waits for a hinted index before it asks for a committed one.
+const hintedWait = time.Second
+
+// awaitHinted succeeds when the replica has applied an index, and fails after hintedWait.
+type awaitHinted uint64
+
+func (index awaitHinted) serve(g *Replica, reply func(struct{}, error)) {
+	done := func(err error) { reply(struct{}{}, err) }
+	switch {
+	case !g.isRunning() || len(g.reads.confirmations) >= maxConfirmations:
+		done(fmt.Errorf("group %s: %w", g.key, api.ErrBusy))
+	case g.state.Index >= uint64(index):
+		done(nil)
+	default:
+		g.reads.confirmations = append(g.reads.confirmations, &leadConfirmation{index: uint64(index), hinted: true, until: g.now.Add(hintedWait), done: done})
 	}
 }

@@ -61,12 +61,33 @@ func (g *Replica) readBy(ctx context.Context, begin Query[readRoute]) (subscript
 	question := replicaRequest(&g.key, g.self)
 	question.Term, question.History = nl.Term, route.at.Encode()
 	_, question.Forwarded = begin.(forwardedRead)
-	var resp grouppb.ReadResponse
-	err = g.host.AskNeighborFirst(ctx, route.neighbor, nl.Leader, wire.MethodRead, question, &resp)
+	point, err := g.askForReadPoint(ctx, route.neighbor, nl.Leader, question)
 	if err == nil && route.neverCurrent {
-		g.Post(currentAt(resp.Index))
+		g.Post(currentAt(point.Index))
 	}
-	return subscription.ReadPoint{Index: resp.Index, Time: resp.Time}, err
+	return point, err
+}
+
+// askForReadPoint returns only an index that is committed. The leader may answer early with one that it has hinted. If it
+// dies with entries that nobody else has, that index is not reached until others write. So a replica that does not
+// reach it soon asks again, for a committed one. Both answers cover the read, so the lower one suffices.
+func (g *Replica) askForReadPoint(ctx context.Context, neighbor, leader id.Node, question *grouppb.ReplicaRequest) (subscription.ReadPoint, error) {
+	var first, second grouppb.ReadResponse
+	question.Early = true
+	err := g.host.AskNeighborFirst(ctx, neighbor, leader, wire.MethodRead, question, &first)
+	point := subscription.ReadPoint{Index: first.Index, Time: first.Time}
+	if err != nil || !first.Hinted || g.cursor.applied.Load() >= first.Index {
+		return point, err
+	}
+	if _, err := Ask(ctx, g, awaitHinted(first.Index)); err == nil {
+		return point, nil
+	}
+	question.Early = false
+	if err := g.host.AskNeighborFirst(ctx, neighbor, leader, wire.MethodRead, question, &second); err != nil {
+		return subscription.ReadPoint{}, err
+	}
+	point.Index = min(first.Index, second.Index)
+	return point, nil
 }
 
 // localRead is a ReadIndex request of a subscription on this node.

@@ -84,6 +84,8 @@ type Owner interface {
 type ReadPoint struct {
 	Index uint64
 	Time  int64 // the log time then; 0 at the base feature level
+	// Hinted says that Index may never be committed. Only a leader's answer to another replica has it.
+	Hinted bool
 }
 
 // LoadPoint is a place from which delivery can go on.

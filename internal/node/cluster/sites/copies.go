@@ -58,7 +58,7 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 	if s.isDrainedHere() {
 		return false, nil
 	}
-	records, err := s.Catalog.ListStale(ctx)
+	records, err := s.Catalog.List(ctx)
 	if err != nil {
 		return false, err
 	}
