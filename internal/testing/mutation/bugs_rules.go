@@ -44,6 +44,18 @@ var ruleBugs = []bug{
 		units: []string{replica}, test: "TestReadCoversHintedEntries",
 	},
 	{
+		name:  "early read: take a hinted index for a committed one",
+		why:   "a read waits for an entry that has died with its leader",
+		edits: []edit{{replica + "/readindex.go", `point.Hinted = index > commit`, `point.Hinted = index < commit`}},
+		units: []string{replica}, test: "TestReadNeverReturnsAHintedIndexThatIsLost",
+	},
+	{
+		name:  "early read: never ask for a committed index",
+		why:   "the second answer is hinted too, and may be lost",
+		edits: []edit{{replica + "/readroute.go", `question.Early = false`, `question.Early = true`}},
+		units: []string{replica}, test: "TestReadAsksAgainForACommittedIndex",
+	},
+	{
 		name:  "neighbor: ignore the learner's history",
 		why:   "a learner reads entries that its group has lost",
 		edits: []edit{{replica + "/readroute.go", ` || g.logView().Lacks(r.theirs)`, ``}},
@@ -58,7 +70,7 @@ var ruleBugs = []bug{
 	{
 		name:  "neighbor: drop the log time",
 		why:   "a learner reads keys that have expired",
-		edits: []edit{{replica + "/readroute.go", `Time: resp.Time`, `Time: map[bool]int64{false: resp.Time}[question.Forwarded]`}},
+		edits: []edit{{replica + "/readroute.go", `Time: first.Time`, `Time: map[bool]int64{false: first.Time}[question.Forwarded]`}},
 		units: []string{replica}, test: "TestReadThroughANeighborHasTheLogTime",
 	},
 	{

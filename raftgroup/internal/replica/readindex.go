@@ -168,12 +168,17 @@ func (ri *readIndex) readStep(g *Replica, reply func(uint64, error)) {
 	ri.confirmWith(g, q)
 }
 
+// commitAndReach returns a leader's commit index, and an index that also covers all that followers may have applied.
+func commitAndReach(g *Replica) (commit, reach uint64) {
+	commit = g.rn.BasicStatus().GetCommit()
+	return commit, max(commit, g.hints.Reach(g.rn.term()))
+}
+
 // awaitReach replies with an index that covers all that followers may have applied, once that is
 // committed: if this leader dies before, its log behind the commit may never be anybody's, and who
 // waited for it would wait for good.
 func (ri *readIndex) awaitReach(g *Replica, reply func(uint64, error)) {
-	commit := g.rn.BasicStatus().GetCommit()
-	index := max(commit, g.hints.Reach(g.rn.term()))
+	commit, index := commitAndReach(g)
 	switch {
 	case index == commit:
 		reply(index, nil)
@@ -221,11 +226,12 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 // answerEarly is awaitReach without the wait. The follower that asks commits the hinted entries by its own disk,
 // a round trip before this leader could tell it so.
 func answerEarly(g *Replica, answer func(subscription.ReadPoint, error)) {
-	commit := g.rn.BasicStatus().GetCommit()
-	withLogTime(g, func(point subscription.ReadPoint, err error) {
-		point.Hinted = point.Index > commit
+	commit, index := commitAndReach(g)
+	reply := withLogTime(g, func(point subscription.ReadPoint, err error) {
+		point.Hinted = index > commit
 		answer(point, err)
-	})(max(commit, g.hints.Reach(g.rn.term())), nil)
+	})
+	reply(index, nil)
 }
 
 // hintedWait is how long a replica waits for a hinted index before it asks for a committed one.

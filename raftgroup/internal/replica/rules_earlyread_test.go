@@ -58,13 +58,15 @@ func TestReadAsksAgainForACommittedIndex(t *testing.T) {
 	s := newScene(t, layout{sites: "abc"})
 	s.holdOnly(link{kind: "appends"})
 	s.write(1, "new")
-	r := s.beginRead(2)
-	s.holdOnly(link{to: 2, kind: "appends"})
-	hinted := s.replica(1).Source().Applied()
+	hinted, r := s.replica(1).Source().Applied()+1, s.beginRead(2)
 	s.write(1, "later")
-	s.await(hintedWait+2*sceneTick, "an answer", func() bool { return *r.ended })
-	if r.err != nil || r.point.Index != hinted {
-		t.Errorf("the read has ended with %+v and the error %v, want index %d", r.point, r.err, hinted)
+	s.holdOnly(link{to: 2, kind: "appends"}, link{kind: "answers"})
+	if s.pass(hintedWait + 2*sceneTick); *r.ended {
+		t.Fatalf("the read has ended with %+v and the error %v, before the leader has committed", r.point, r.err)
+	}
+	s.holdOnly(link{to: 2, kind: "appends"})
+	if !*r.ended || r.err != nil || r.point.Index != hinted {
+		t.Errorf("ended: %t, with %+v and the error %v; want index %d", *r.ended, r.point, r.err, hinted)
 	}
 }
 
