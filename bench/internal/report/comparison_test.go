@@ -202,8 +202,12 @@ func TestSites(t *testing.T) {
 	}}
 	c.Sum()
 	expectText(t, c.Markdown(), "| put, median, site 2 | 60.0 ms | 120.0 ms | 0.50 |", "| open, median, site 1 | 200.0 ms | - | - |")
-	svg := drawn(t, SitesPlot(&Comparison{Cases: []Case{c}}))
-	if expectText(t, svg, "etcd, site 2", `<rect width="102.5"`); strings.Contains(svg, "open") {
+	delayed := Case{Name: "delayed", Measure: KindSites, Contenders: []Contender{
+		{Name: "copycat", Runs: []Result{{Run: 1, Sites: []SiteRow{{"put, p50", []float64{280, 320}}}}}},
+	}}
+	delayed.Sum()
+	svg := drawn(t, SitesPlot(&Comparison{Cases: []Case{c, delayed}}))
+	if expectText(t, svg, "etcd, site 2", `<rect width="102.5"`); strings.Contains(svg, "open") || strings.Contains(svg, "delayed") {
 		t.Error("a figure without a peer is drawn")
 	}
 }

@@ -71,10 +71,14 @@ func ThroughputPlot(c *Comparison) *Plot {
 }
 
 // SitesPlot has a panel for each median that all contenders of a case measured in each data center, on one scale.
+// It leaves out a case without a peer, such as the optional read delay, whose bars would set the scale for the defaults.
 func SitesPlot(c *Comparison) *Plot {
 	p := &Plot{Title: "Latency in each of three data centers (less is better)", Subtitle: "The leader is in the first. " + c.method()}
 	var most float64
 	for _, one := range c.Cases {
+		if len(one.Contenders) < 2 {
+			continue
+		}
 		for _, row := range one.siteRows() {
 			lacks := func(k Contender) bool { return len(k.Runs) > 0 && k.Summary[siteMetric(row.Figure, 0).Key].Most == 0 }
 			what, statistic, _ := strings.Cut(row.Figure, ", ")
