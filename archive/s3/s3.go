@@ -3,7 +3,7 @@
 //	store, err := s3.Open("s3://bucket/app?endpoint=https://s3.example.com")
 //
 // The server must honor conditional writes (If-None-Match). The credentials need s3:GetObject, s3:PutObject,
-// s3:DeleteObject and s3:ListBucket. They come from the first of these that is set up:
+// s3:DeleteObject, s3:ListBucket and, if no region is set, s3:GetBucketLocation. They come from the first of these that is set up:
 //
 //  1. the keys in [Config];
 //  2. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN;

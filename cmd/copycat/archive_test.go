@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/golden"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -30,7 +31,25 @@ func TestArchiveInS3(t *testing.T) {
 	}
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	expect(t, 1, "no such S3 bucket", "archive", "s3://no-such-bucket/app")
+	verifyANewArchive(t, bucket+"/"+rand.Text())
 	undoABadWrite(t, bucket+"/"+rand.Text())
+}
+
+// verifyANewArchive follows the example in docs/operations/s3.md, which shows its output.
+func verifyANewArchive(t *testing.T, location string) {
+	root := t.TempDir()
+	dir := filepath.Join(root, "app")
+	node := spawn(t, root, "serve", "-dir", dir, "-host", "127.0.0.1", "-port", "0", "-gossip-port", "0", "-archive", location)
+	expect(t, 0, "healthy", "wait", dir)
+	expect(t, 0, "", "create", dir, "map", "orders")
+	var out strings.Builder
+	pollUntil(t, "the map is archived", func() bool {
+		out.Reset()
+		code := run(t.Context(), []string{"restore", "-at", "latest", "-verify", location}, nil, &out, io.Discard)
+		return code == 0 && strings.Contains(out.String(), "orders")
+	})
+	golden.CompareSample(t, "s3-verify", out.String())
+	node.stop(t, syscall.SIGTERM)
 }
 
 // awaitArchived returns an archived moment that is later than the call. It writes, because an idle cluster archives once a minute.

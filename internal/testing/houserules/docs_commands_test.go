@@ -133,8 +133,9 @@ func TestCommandsWork(t *testing.T) {
 			cmd.Dir = t.TempDir()
 			cmd.Env = append(cmd.Environ(), "ROOT="+root, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
 			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v:\n%s", err, out)
+				t.Fatalf("%v:\n%s", err, out)
 			}
+			compareShown(t, script, cmd.Dir)
 		})
 	}
 }

@@ -1,15 +1,24 @@
 {{$page := "docs/operations/archive.md"}}
-{{doc $page "copycat serve"}} -host 127.0.0.1 &
+{{doc $page "copycat serve"}}
 node=$!
-await copycat create lib/app map orders
-copycat put lib/app orders alice 10
-archived() { copycat restore -verify -structure orders lib/archive; }
-await archived
-{{doc $page "copycat archive /var"}}
+{{doc $page "copycat wait"}}
+{{doc $page "copycat create"}}
+{{/* A busy machine can leave a gap at the noted time, so the example may take several attempts. */}}
+undo() {
+	{{doc $page "alice 10"}} && sleep 5 && good=$(date +%s) &&
+		{{doc $page "alice 0"}} && sleep 5 &&
+		{{doc $page "copycat archive history"}} >tmp/archive &&
+		{{doc $page "-as orders-before"}} >tmp/output
+}
+await undo
+grep -v '^gap' tmp/archive | uniq -w 10 | shown archive
+{{doc $page "copycat get"}} >>tmp/output
+test "$(tail -n 1 tmp/output)" = 10
+shown archive-restore <tmp/output
 {{doc $page "-at latest"}}
 
 {{/* The cluster is not ten minutes old, and the error says which moments there are. */}}
-if {{doc $page "-at 10m"}} 2>tmp/refusal; then exit 1; fi
+if copycat restore -at 10m -verify history 2>tmp/refusal; then exit 1; fi
 grep -E '20[0-9-]+T[0-9:.]+Z' tmp/refusal
 {{/* The README's command, on this archive and for a time that it covers. */}}
 readme=$(cat <<'END'
@@ -17,10 +26,11 @@ readme=$(cat <<'END'
 END
 )
 readme=${readme/10m/latest}
-echo orders | eval "${readme/s3:\/\/bucket\/app/lib/archive}"
-copycat keys lib/app orders
+ln -s ../app lib/app
+echo orders | eval "${readme/s3:\/\/bucket\/app/history}"
+copycat keys app orders
 
 kill $node
 wait $node
-copycat serve -dir lib/app -host 127.0.0.1 &
+copycat serve -dir app -host 127.0.0.1 &
 await {{doc $page "archive -end"}}

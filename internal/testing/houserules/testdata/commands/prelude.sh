@@ -1,5 +1,6 @@
 set -eux -o pipefail
-mkdir tmp lib
+mkdir tmp lib shown
+top=$PWD
 
 # await COMMAND...: repeats a command until it succeeds.
 await() {
@@ -12,3 +13,11 @@ await() {
 
 # in_clone COMMAND...: runs a command in the repository.
 in_clone() { (cd "$ROOT" && "$@"); }
+
+# shown NAME: keeps its input, which the test compares with the golden file that a page shows under that name.
+shown() { tee "$top/shown/$1"; }
+
+# prints COUNT PATTERN COMMAND...: succeeds if so many lines of the command's output match. The output stays in tmp/output.
+prints() {
+	"${@:3}" >"$top/tmp/output" && test "$(grep -cE "$2" "$top/tmp/output")" = "$1"
+}

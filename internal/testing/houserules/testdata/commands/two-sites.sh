@@ -14,9 +14,11 @@ start_oslo
 {{doc $page "serve -dir b3"}}
 for node in a1 a2 a3 b1 b2 b3; do await copycat wait $node; done
 {{doc $page "primary -set oslo a1"}}
-copycat create a1 map orders
-copycat put a1 orders tea 2
-copycat wait a1
+{{doc $page "copycat create"}}
+{{doc $page "copycat put"}}
+{{doc $page "wait b1"}}
+await prints 2 '^health +healthy|^standby .* lag 0' {{doc $page "copycat status"}}
+sed '/^$/,$d' tmp/output | shown sites-status
 {{doc $page "primary -set rome"}}
 {{doc $page "primary -set oslo a1"}}
 
@@ -25,8 +27,9 @@ kill -STOP "${oslo[@]}"
 kill -KILL "${oslo[@]}"
 wait "${oslo[@]}" || true
 {{doc $page "promote -dry-run"}} | grep 'orders  *rebuild'
-{{doc $page "promote -yes"}} | grep 'is rome'
-{{doc $page "wait b1"}}
+{{doc $page "promote -yes"}} | shown promote
+{{doc $page "wait b1"}} | grep -x healthy
+test "$({{doc $page "copycat get"}})" = 2
 copycat put b2 orders milk 1
 
 start_oslo
