@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // maxNamedNodes bounds the nodes that a Cause lists.
@@ -47,6 +48,19 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."
 	}
 	return c
+}
+
+// otherCluster returns the Cause for a node whose peers look stopped because they belong to another cluster, or nil.
+// A standby site that could be promoted gets that advice instead.
+func otherCluster(conditions []Condition) *Cause {
+	i := slices.IndexFunc(conditions, func(c Condition) bool { return c.Kind == condition.WrongCluster && c.Advises(reason.OtherCluster) })
+	if i < 0 || slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Promote) }) {
+		return nil
+	}
+	return &Cause{
+		Text:   "Another cluster runs in place of this one: " + conditions[i].Cause + ".",
+		Remedy: strings.ToUpper(condition.OtherClusterRemedy[:1]) + condition.OtherClusterRemedy[1:] + ".",
+	}
 }
 
 // blameCredentials returns the Cause for keys or certificates that keep nodes apart, or nil. It also replaces the

@@ -14,15 +14,20 @@ type Outage struct {
 	Cause *Cause   // nil if no node is down
 	Sites []string // the data centers whose voting nodes are all down
 
-	down       []string // node IDs
-	quorumLost bool
+	down           []string // node IDs
+	quorumLost     bool
+	isOtherCluster bool
 }
 
 // FindOutage returns the outage that the nodes' states show. It returns none while keys or certificates are at fault,
-// because those make running nodes look down.
+// because those make running nodes look down. So does another cluster, which it returns as the cause.
 func FindOutage(nodes []Node, conditions []Condition) Outage {
 	var o Outage
 	if slices.ContainsFunc(conditions, func(c Condition) bool { return c.Kind.IsAboutCredentials() }) {
+		return o
+	}
+	if o.Cause = otherCluster(conditions); o.Cause != nil {
+		o.isOtherCluster = true
 		return o
 	}
 	running := make(map[string]bool)
@@ -51,6 +56,9 @@ func (o Outage) IsNamedIn(message string) bool {
 
 // Explains reports whether a condition follows from the outage, so that it needs no remedy of its own.
 func (o Outage) Explains(c Condition) bool {
+	if o.isOtherCluster {
+		return c.Advises(reason.OtherCluster)
+	}
 	siteLost := len(o.Sites) > 0
 	switch c.Kind {
 	case condition.VoterDown:

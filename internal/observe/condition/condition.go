@@ -101,6 +101,10 @@ const (
 // CredentialsRemedy replaces the remedy of a condition that follows from a fault of the credentials.
 const CredentialsRemedy = "first correct the keys or certificates, which keep running nodes from connecting; no data is lost"
 
+// OtherClusterRemedy is the remedy on a node whose configured peers belong to another cluster, while its own are missing.
+const OtherClusterRemedy = "if the other cluster replaces this node's, as after a restore, start this node with an empty data directory " +
+	"(on Kubernetes, replace the pod and its volume); otherwise keep the directory, and correct PeersToContact or stop the other cluster's nodes"
+
 // PromoteRemedy is the remedy for a lost quorum whose majority is in the other of two sites.
 const PromoteRemedy = `start or reconnect the other site; if it is lost, take over here with copycat promote: see "Two sites", docs/operations/two-sites.md`
 
@@ -121,6 +125,9 @@ func (k Kind) IsAboutCredentials() bool { return slices.Contains(credentialFault
 func (k Kind) FollowsFromCredentials() bool {
 	return slices.Contains([]Kind{PeerUnreachable, Isolated, VoterDown, NoCatalog, NoQuorum, NoReplica, SiteDependency}, k)
 }
+
+// FollowsFromOtherCluster reports whether a node can have k because its peers now belong to another cluster.
+func (k Kind) FollowsFromOtherCluster() bool { return k == WrongCluster || k.FollowsFromCredentials() }
 
 // Rank is lower for causes than for their consequences.
 func (k Kind) Rank() int {

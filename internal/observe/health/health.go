@@ -127,7 +127,7 @@ func (f *Facts) Conditions() []Condition {
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)
-	found = blameCredentials(append(found, f.rejectionConditions(found)...))
+	found = blameCredentials(f.blameOtherCluster(append(found, f.rejectionConditions(found)...)))
 	for i, c := range found {
 		if f.NameOf != nil {
 			found[i].StructureName, found[i].Cause = f.NameOf(c.Structure.String()), names.AnnotateError(c.Cause, f.NameOf)
@@ -149,7 +149,11 @@ func Wire(conditions []Condition) (out []condition.Condition) {
 	return out
 }
 
-var remedyCodes = map[string]reason.Code{condition.PromoteRemedy: reason.Promote, condition.ArchiveQuorumRemedy: reason.ArchiveQuorum}
+var remedyCodes = map[string]reason.Code{
+	condition.PromoteRemedy:       reason.Promote,
+	condition.ArchiveQuorumRemedy: reason.ArchiveQuorum,
+	condition.OtherClusterRemedy:  reason.OtherCluster,
+}
 
 func criticalIf(is bool) condition.Severity {
 	if is {

@@ -12,6 +12,7 @@ const (
 	TooFewNodes   Code = "too_few_nodes"  // a group has fewer voters than desired, and no node can take another
 	Promote       Code = "promote"        // condition.PromoteRemedy
 	ArchiveQuorum Code = "archive_quorum" // condition.ArchiveQuorumRemedy
+	OtherCluster  Code = "other_cluster"  // condition.OtherClusterRemedy
 )
 
 // Or returns c, or CodeOf(text) if there is none.
