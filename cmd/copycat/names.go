@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -97,6 +98,29 @@ func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
 		return node, err
 	}
 	return id.ParseNode(found.ID)
+}
+
+// resolveDownNode is resolveNode, except that a node that is down comes before a running one of the same name.
+func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
+	if node, err := id.ParseNode(strings.TrimSpace(text)); err == nil {
+		return node, nil
+	}
+	step, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	cluster, _ := nodestatus.GetCluster.Call(step, dir, struct{}{}) // resolveNode reports a node that does not answer
+	var down []string
+	for _, n := range cluster.Nodes {
+		if n.Name == text && n.IsDown() {
+			down = append(down, n.ID)
+		}
+	}
+	switch len(down) {
+	case 0:
+		return resolveNode(ctx, dir, text)
+	case 1:
+		return id.ParseNode(down[0])
+	}
+	return id.Node{}, fmt.Errorf("%w %q: give one of the IDs %v", names.ErrAmbiguous, text, down)
 }
 
 // nameOrID is a structure's name for a table.

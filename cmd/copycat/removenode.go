@@ -29,7 +29,7 @@ func removeNode(ctx context.Context, t *task) error {
 	if *which == "" {
 		return errors.New("which node? -node NAME or ID")
 	}
-	gone, err := resolveNode(ctx, t.dir, *which)
+	gone, err := resolveDownNode(ctx, t.dir, *which)
 	if err != nil {
 		return err
 	}

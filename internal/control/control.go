@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
@@ -100,8 +101,10 @@ func (n *Node) resolveStructure(ctx context.Context, text string) (nodestatus.Na
 	return nodestatus.Named{ID: s.ID.String(), Name: s.Name, Kind: s.Kind, Refusal: nodestatus.Refusal(nodestatus.Text(err))}, nil
 }
 
+// resolveNode gives a name to the successor of a node that has lost its data directory.
 func (n *Node) resolveNode(_ context.Context, text string) (nodestatus.Named, error) {
-	node, err := names.ResolveNode(text, n.Peers.Expected())
+	nodes := slices.DeleteFunc(n.Peers.Expected(), func(o gossip.Node) bool { return n.Peers.IsSucceeded(o.ID) })
+	node, err := names.ResolveNode(text, nodes)
 	return nodestatus.Named{ID: node.String(), Refusal: nodestatus.Refusal(nodestatus.Text(err))}, nil
 }
 

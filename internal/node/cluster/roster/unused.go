@@ -32,15 +32,22 @@ func (r *Roster) WrittenOff(nodes []gossip.Node) (off []id.Node) {
 			continue
 		}
 		succeeds := func(next gossip.Node) bool {
-			isNeighbor := isLiveVoter(next) && placement.SameDataCenter(next.DataCenter, o.DataCenter)
-			hasAddress := o.Transport != "" && next.Transport == o.Transport
-			return isNeighbor && (hasAddress || all.isCreatedSinceLoss(next.ID, o.ID))
+			return HasTakenAddress(next, o) || isNeighbor(next, o) && all.isCreatedSinceLoss(next.ID, o.ID)
 		}
 		if !counted[placement.DataCenterKey(o.DataCenter)] || slices.ContainsFunc(nodes, succeeds) {
 			off = append(off, o.ID)
 		}
 	}
 	return off
+}
+
+// HasTakenAddress reports whether next is the successor of a node that is down, by having its address in its site.
+func HasTakenAddress(next, down gossip.Node) bool {
+	return isNeighbor(next, down) && down.Transport != "" && next.Transport == down.Transport
+}
+
+func isNeighbor(next, down gossip.Node) bool {
+	return isLiveVoter(next) && placement.SameDataCenter(next.DataCenter, down.DataCenter)
 }
 
 // DisplacedBy returns the keys of the sites that do not count, and that were lost before a site got its first voting node.

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
+)
+
+func TestRemoveNodeTakesTheNameOfTheNodeThatIsDown(t *testing.T) {
+	long.Only(t)
+	simulateNamed(t, []string{"ann", "bob", "cid"}, func(c console) {
+		c.keepLostNodes()
+		c.healthy()
+		lost := c.nodeID(2)
+		c.Wipe(2)
+		c.Config(2).DataCenter = "bergen" // so it is no successor
+		noError(c, c.Start(2))
+		time.Sleep(30 * time.Second)
+		c.expect(0, "removed node "+lost, "remove-node", "-yes", "-node", "cid", "DIR")
+		c.on(2).expect(0, "", "wait", "-timeout", "30s")
+		c.expect(1, "the node is alive", "remove-node", "-yes", "-node", "cid", "DIR")
+	})
+}
+
+// The storage nodes found a cluster with a new ID, as they do in a restore, while a client keeps its directory.
+func TestStatusNamesTheClusterThatReplacedItsOwn(t *testing.T) {
+	long.Only(t)
+	const client = 3
+	configure := func(i int, cfg *copycat.Config) { cfg.DataCenter, cfg.NonVoting = "oslo", i == client }
+	virtual.Run(t, virtual.Options{Nodes: client + 1, Configure: configure}, func(t *testing.T, cluster *virtual.Cluster) {
+		c := console{T: t, Cluster: cluster}.on(client)
+		c.expect(0, "", "create", "map", "orders")
+		for node := range client {
+			c.Wipe(node)
+			c.Config(node).PeersToContact = []string{virtual.Host(0)}
+		}
+		time.Sleep(30 * time.Second)
+		c.expect(0, "3 nodes are stopped or cut off", "status")
+
+		c.Config(0).Bootstrap = true
+		heal := c.Isolate(client)
+		for node := range client {
+			noError(c, c.Start(node))
+		}
+		heal()
+		other := c.Node(0).Status().ClusterID
+		expectCause := func() {
+			t.Helper()
+			time.Sleep(time.Minute)
+			status := c.expect(0, "", "status")
+			expectLines(t, status, `cause +Another cluster .*`+other, `remedy .* empty data directory`)
+			if strings.Contains(status, "stopped or cut off") || strings.Contains(status, "copycat recover") {
+				t.Errorf("the status blames stopped nodes:\n%s", status)
+			}
+			advisesRecovery := func(o copycat.Condition) bool { return strings.Contains(o.Remedy, "recover") }
+			if conditions := c.Node(client).Status().Conditions; slices.ContainsFunc(conditions, advisesRecovery) {
+				t.Errorf("a condition advises a recovery: %v", conditions)
+			}
+			if status := c.on(0).expect(0, "", "status"); strings.Contains(status, "Another cluster") {
+				t.Errorf("the new cluster takes itself for replaced:\n%s", status)
+			}
+		}
+		expectCause()
+		c.Stop(client)
+		noError(c, c.Start(client))
+		expectCause()
+
+		c.Wipe(client)
+		noError(c, c.Start(client))
+		c.expect(0, "", "wait", "-timeout", "1m")
+	})
+}
