@@ -146,8 +146,9 @@ func readContainer(file string) (podContainer, error) {
 	if err != nil {
 		return podContainer{}, err
 	}
+	last := text[max(0, bytes.LastIndex(text, []byte("\n---\n"))):]
 	var tree map[string]any // JSON ignores the case of field names, and YAML does not
-	if err := yaml.Unmarshal(text[bytes.LastIndex(text, []byte("\n---\n")):], &tree); err != nil {
+	if err := yaml.Unmarshal(last, &tree); err != nil {
 		return podContainer{}, err
 	}
 	if text, err = json.Marshal(tree); err != nil {

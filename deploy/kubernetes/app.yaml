@@ -21,6 +21,12 @@ spec:
     metadata:
       labels: {app: app}
     spec:
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule rules out every machine without a zone
+          labelSelector:
+            matchLabels: {app: app}
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -49,6 +55,8 @@ spec:
             - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
             - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
+            # To make the zone the data center, see "Zones" in the manual, and add:
+            # - {name: COPYCAT_DC, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           ports:
             - {name: raft, containerPort: 11983}
             - {name: gossip-tcp, containerPort: 12983}

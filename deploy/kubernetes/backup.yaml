@@ -1,13 +1,5 @@
 # A daily backup over mutual TLS, which keeps seven files. Copy them out of the Kubernetes cluster too.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: copycat-backups
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 100Gi}
----
+# Its volume is in ../kubernetes-backups, so that deleting this directory's objects keeps the backups.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

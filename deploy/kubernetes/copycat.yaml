@@ -43,6 +43,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: copycat}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule rules out every machine without a zone
+          labelSelector:
+            matchLabels: {app: copycat}
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -68,6 +74,8 @@ spec:
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
             - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
             - {name: COPYCAT_REPLACE_AFTER, value: 10m} # longer than a pod needs to move
+            # To make the zone the data center, see "Zones" in the manual, and add:
+            # - {name: COPYCAT_DC, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           envFrom: # COPYCAT_ARCHIVE and the AWS_ variables turn the continuous archive on
             - secretRef: {name: copycat-archive, optional: true}
           ports:

@@ -12,3 +12,6 @@ gunzip app.backup.gz
 copycat restore app.backup lib/berlin
 cp -r lib/berlin tmp/rome-copy
 {{doc "docs/operations/recovery.md" "rome-copy"}} </dev/null
+
+file=app.backup
+{{doc "docs/operations/kubernetes.md" "copycat restore -verify"}}
