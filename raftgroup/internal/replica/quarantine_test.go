@@ -167,7 +167,7 @@ func (r *rollbacks) keepReading(p *player) {
 	p.node.Go(func() {
 		for !r.over && p.node.up && !p.dismissed() {
 			if index, err := g.Source().ReadIndex(context.Background()); err == nil {
-				r.t.Errorf("node %d got the read index %d for a contradicted history", p.node.n, index)
+				r.t.Errorf("node %d got the read index %d for a contradicted history", p.node.n, index.Index)
 				return
 			}
 			_ = g.host.Sleep(context.Background(), 100*time.Millisecond) // its context never ends
