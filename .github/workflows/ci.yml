@@ -41,4 +41,27 @@ jobs:
             /go/pkg/mod
             ~/.cache/go-build
           key: go-${{ hashFiles('**/go.sum') }}
+      - id: go
+        run: echo "version=$(go env GOVERSION)" >>"$GITHUB_OUTPUT"
+      # Each binary is named after all its inputs, so an older cache is safe to restore.
+      - name: Cache the releases' binaries
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/copycat/releases
+          key: releases-${{ steps.go.outputs.version }}-${{ hashFiles('internal/testing/released/releases.txt', 'internal/testing/procrig/*.go', 'internal/testing/compat/specimen/*.go') }}
+          restore-keys: releases-${{ steps.go.outputs.version }}-
       - run: .ci/run
+
+  # The README's two commands, as a new user runs them.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: go run ./examples/distmap
+      - run: go test ./...
