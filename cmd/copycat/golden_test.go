@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -27,6 +26,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/testing/golden"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -89,7 +89,7 @@ func TestCommandGolden(t *testing.T) {
 			http.NotFound(w, r)
 		}
 	})
-	page, socket, dir := httptest.NewServer(handler), httptest.NewUnstartedServer(handler), t.TempDir()
+	page, socket, dir := httptest.NewServer(handler), httptest.NewUnstartedServer(handler), testenv.SocketDir(t)
 	defer page.Close()
 	noError(t, socket.Listener.Close())
 	socket.Listener = result(net.Listen("unix", filepath.Join(dir, "status.sock")))(t)
@@ -139,10 +139,7 @@ func TestRoutesGolden(t *testing.T) {
 	dir := t.TempDir()
 	cc := start(t, &copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local, NodeName: "a&b"})
 	noError(t, cc.WaitHealthy(t.Context()))
-	socket := filepath.Join(dir, "status.sock")
-	if elsewhere, err := os.ReadFile(filepath.Join(dir, "status.addr")); err == nil {
-		socket = strings.TrimSpace(string(elsewhere))
-	}
+	socket := socketOf(dir)
 	client := http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}}
 	self, absent := cc.Status().NodeID, copycat.NamedID("absent").String()
 	var out strings.Builder

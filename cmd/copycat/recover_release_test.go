@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 // withoutSurvey returns a directory whose socket forwards to a node, except for the route that the first release lacks.
@@ -22,9 +23,9 @@ func withoutSurvey(t *testing.T, dir string) string {
 	t.Helper()
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "node"})
 	proxy.Transport = &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, "status.sock"))
+		return new(net.Dialer).DialContext(ctx, "unix", socketOf(dir))
 	}}
-	here := t.TempDir()
+	here := testenv.SocketDir(t)
 	l, err := net.Listen("unix", filepath.Join(here, "status.sock"))
 	noError(t, err)
 	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

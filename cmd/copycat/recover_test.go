@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -135,11 +136,19 @@ func TestRecoverWithCare(t *testing.T) {
 	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/recovery.md; shown with -v
 }
 
+// socketOf returns the path of a running node's socket, which is in status.addr if the directory's path is long.
+func socketOf(dir string) string {
+	if elsewhere, err := os.ReadFile(filepath.Join(dir, "status.addr")); err == nil {
+		return strings.TrimSpace(string(elsewhere))
+	}
+	return filepath.Join(dir, "status.sock")
+}
+
 // forward makes a directory with nothing but a socket that leads to that of a node, as
 // ssh -L does for a node on another machine.
 func forward(t *testing.T, dir string) string {
 	t.Helper()
-	here := t.TempDir()
+	here := testenv.SocketDir(t)
 	l, err := net.Listen("unix", filepath.Join(here, "status.sock"))
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +160,7 @@ func forward(t *testing.T, dir string) string {
 			if err != nil {
 				return
 			}
-			to, err := net.Dial("unix", filepath.Join(dir, "status.sock"))
+			to, err := net.Dial("unix", socketOf(dir))
 			if err != nil {
 				_ = from.Close()
 				continue

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/local"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 // TestMain makes every child of the test binary behave as the kvstore command.
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) {
 	if os.Setenv(child, "1") != nil || os.Unsetenv("KVSTORE_TOKEN") != nil || os.Setenv("GORACE", os.Getenv("GORACE")+" atexit_sleep_ms=0 halt_on_error=1") != nil {
 		os.Exit(1)
 	}
-	m.Run()
+	os.Exit(testenv.Run(m))
 }
 
 func must(t *testing.T, err error) {

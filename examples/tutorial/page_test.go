@@ -17,6 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 var (
@@ -26,6 +27,8 @@ var (
 	printedLine   = regexp.MustCompile(`(?m)^    (.*\n)`)
 	moduleEdit    = regexp.MustCompile(`go mod edit (?:.*\\\n)*.*`)
 )
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // reader follows the tutorial's page in a module of its own.
 type reader struct {

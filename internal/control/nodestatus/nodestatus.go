@@ -6,7 +6,8 @@
 //
 // The socket is DIR/status.sock. Where that path is too long for a socket's name (some
 // 100 bytes, by the operating system), DIR/status.addr holds a shorter one: on Linux an alias in /proc, and elsewhere
-// that of a socket in the directory for temporary files. Fields are only added; Version grows when one changes its meaning.
+// that of a socket in the directory for temporary files, or in /tmp if that is too long too.
+// Fields are only added; Version grows when one changes its meaning.
 package nodestatus
 
 import (

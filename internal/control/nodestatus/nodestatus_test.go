@@ -9,11 +9,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 // TestServe asks a server, on a short path and on one that is too long for a
@@ -21,7 +23,7 @@ import (
 func TestServe(t *testing.T) {
 	t.Parallel()
 	for name, dir := range map[string]string{
-		"short": t.TempDir(), "long": filepath.Join(t.TempDir(), strings.Repeat("a-long-name-", 10)),
+		"short": testenv.SocketDir(t), "long": filepath.Join(t.TempDir(), strings.Repeat("a-long-name-", 10)),
 	} {
 		if err := os.MkdirAll(dir, 0o750); err != nil {
 			t.Fatal(err)
@@ -98,6 +100,20 @@ func TestServe(t *testing.T) {
 	}
 }
 
+// TestTemporaryPathFitsASocket covers the systems without /proc, such as macOS.
+func TestTemporaryPathFitsASocket(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not read TMPDIR")
+	}
+	const macOS = "/var/folders/zz/zyxvpxvq6csfxvn_n0000000000000/T"
+	for tmpdir, want := range map[string]string{macOS: macOS, "/" + strings.Repeat("x", 79): "/tmp"} {
+		t.Setenv("TMPDIR", tmpdir)
+		if path := temporaryPath("/data", id.Node{}.String()); len(path) > maxSocketPath || filepath.Dir(path) != want {
+			t.Errorf("the socket is %s, want at most %d bytes in %s", path, maxSocketPath, want)
+		}
+	}
+}
+
 // TestComplaintsOfTheServer: net/http writes to the program's global logger
 // unless it is given another one.
 func TestComplaintsOfTheServer(t *testing.T) {
@@ -123,7 +139,7 @@ func TestComplaintsOfTheServer(t *testing.T) {
 // and a directory that is not there is most often a slip of the pen.
 func TestNobodyAnswers(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	l, err := net.Listen("unix", filepath.Join(dir, socketName))
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +164,7 @@ func TestAnotherUser(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root may look into every directory")
 	}
-	closed, withSocket := t.TempDir(), t.TempDir()
+	closed, withSocket := t.TempDir(), testenv.SocketDir(t)
 	l, err := net.Listen("unix", filepath.Join(withSocket, socketName))
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync/atomic"
 	"time"
 )
@@ -108,10 +109,19 @@ func place(dir, name string) (path, extra string, opened *os.File, err error) {
 		return path, "", nil, nil
 	}
 	if path, opened = shortPath(abs); opened == nil {
-		// A copy of the directory has the same name, and must not take the original's socket.
-		path = filepath.Join(os.TempDir(), fmt.Sprintf("copycat-%s-%08x.sock", name, crc32.ChecksumIEEE([]byte(abs))))
+		path = temporaryPath(abs, name)
 	}
 	return path, filepath.Join(abs, addressName), opened, nil
+}
+
+// temporaryPath names the socket of the directory abs in the temporary directory, or in /tmp if that path is too long too.
+func temporaryPath(abs, name string) string {
+	// A copy of the directory has the same name, and must not take the original's socket.
+	file := fmt.Sprintf("copycat-%s-%08x.sock", name, crc32.ChecksumIEEE([]byte(abs)))
+	if path := filepath.Join(os.TempDir(), file); len(path) <= maxSocketPath || runtime.GOOS == "windows" {
+		return path
+	}
+	return filepath.Join("/tmp", file)
 }
 
 // Close ends the server, waits for what it is answering, and removes the socket.

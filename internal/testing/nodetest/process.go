@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -9,12 +10,15 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/leaks"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 // Run is the body of a TestMain. It raises the default of -parallel, since tests of real nodes
-// mostly wait for elections and timeouts, and checks for leaked goroutines afterwards.
+// mostly wait for elections and timeouts. It clears the shell's COPYCAT_ settings, and checks for
+// leaked goroutines afterwards.
 func Run(m *testing.M) int {
-	if err := flag.Set("test.parallel", "8"); err != nil { // m.Run then parses the command line
+	// m.Run parses the command line later, so -parallel still overrides the default.
+	if err := errors.Join(flag.Set("test.parallel", "8"), testenv.ClearSettings()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

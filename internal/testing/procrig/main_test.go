@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 var (
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 	}
-	code := m.Run()
+	code := testenv.Run(m)
 	if err := removeVariants(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
