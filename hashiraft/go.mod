@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20261231095835-cb21e0c4d5f4
+	github.com/copycat-replication/copycat v0.0.0-20270101032656-3601e1d96c10
 	github.com/hashicorp/raft v1.7.3
 )
 

@@ -10,6 +10,7 @@
 // upgrade, and whose standby site has been promoted. From ded5c97d on, those nodes have a roster and a
 // timeline, and RELEASE-sealed.* has a node and its archive, which a step back of the clock has sealed.
 // From cb21e0c4 on, RELEASE-skipped.* has three sites, two of which have skipped a snapshot, and rosters with an unused node.
+// From 3601e1d9 on, RELEASE-streams.* has a stream with an empty snapshot, and a log with an open poll.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //
