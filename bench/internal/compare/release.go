@@ -79,7 +79,7 @@ func buildRelease(ctx context.Context, root, commit, program string, target Plat
 	}
 	for _, part := range parts {
 		archive := filepath.Join(tree, "part.tar")
-		if err := runTool(ctx, root, "git", append([]string{"archive", "-o", archive}, part...)...); err != nil {
+		if err := runTool(ctx, root, "git", append([]string{"archive", "--worktree-attributes", "-o", archive}, part...)...); err != nil {
 			return err
 		}
 		if err := runTool(ctx, tree, "tar", "-xf", archive); err != nil {

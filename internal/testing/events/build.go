@@ -84,7 +84,7 @@ func resolve(ctx context.Context, name string) (string, error) {
 // checkOut writes a commit to dir, with the working tree's table.
 func checkOut(ctx context.Context, root, commit, dir string) error {
 	archive := filepath.Join(dir, "commit.tar")
-	if _, err := command(ctx, root, "git", "archive", "-o", archive, commit, ":!bench", ":!*/testdata/*", ":!"+tablePackage); err != nil {
+	if _, err := command(ctx, root, "git", "archive", "--worktree-attributes", "-o", archive, commit, ":!bench", ":!*/testdata/*", ":!"+tablePackage); err != nil {
 		return err
 	}
 	if _, err := command(ctx, dir, "tar", "-xf", archive); err != nil {

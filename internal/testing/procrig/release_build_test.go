@@ -109,7 +109,7 @@ func releaseBinary(t *testing.T, release *variant) string {
 
 // checkOut writes the variant's commit to dir, and adds its files from the working tree.
 func (v *variant) checkOut(root, dir string) error {
-	cmd := exec.Command("git", "archive", v.commit)
+	cmd := exec.Command("git", "archive", "--worktree-attributes", v.commit) // for LF, which the edits expect
 	cmd.Dir = root
 	packed, err := cmd.Output()
 	if err != nil {
