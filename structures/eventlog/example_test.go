@@ -2,12 +2,14 @@ package eventlog_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
 )
 
@@ -31,16 +33,52 @@ func Example() {
 	_, err = l.Append(ctx, "placed", "paid")
 	check(err)
 
-	from, err := l.Offset(ctx, "billing")
-	check(err)
-	for event, err := range l.Read(ctx, from) { // Follow would wait for more
+	for event, err := range l.Read(ctx, eventlog.Oldest) { // Follow would wait for more
 		check(err)
 		fmt.Println(event.Offset, event.Value)
-		check(l.CommitOffset(ctx, "billing", event.Offset+1))
 	}
 
 	check(l.Close(ctx))
 	// Output:
 	// 1 placed
 	// 2 paid
+}
+
+// Every process runs this. The election lets one of them consume at a time, and another one continues when it stops.
+func ExampleLog_Consume() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	dir, err := os.MkdirTemp("", "eventlog-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
+	l, err := eventlog.Open[string](ctx, cc, "orders")
+	check(err)
+	_, err = l.Append(ctx, "placed", "paid")
+	check(err)
+	bill := func(_ context.Context, e eventlog.Event[string]) error {
+		if fmt.Println(e.Offset, e.Value); e.Value == "paid" {
+			stop() // a service would stop on a signal
+		}
+		return nil
+	}
+
+	billing, err := election.Open[string](ctx, cc, "orders/billing")
+	check(err)
+	err = billing.Run(ctx, "berlin", func(ctx context.Context, _ *election.Leadership[string]) error {
+		return l.Consume(ctx, "billing", bill) // calls bill(ctx, event) until the term or ctx ends
+	})
+	if !errors.Is(err, context.Canceled) {
+		check(err)
+	}
+
+	next, err := l.Offset(context.Background(), "billing")
+	check(err)
+	fmt.Println("billing continues at", next)
+	// Output:
+	// 1 placed
+	// 2 paid
+	// billing continues at 3
 }
