@@ -116,17 +116,18 @@ func (w *Watcher[T]) Events(ctx context.Context) iter.Seq2[Event[T], error] {
 // deliver yields the first revision of events and returns the rest. more is false if the loop has stopped.
 func (w *Watcher[T]) deliver(events []kvstate.Event, yield func(Event[T], error) bool) (rest []kvstate.Event, more bool) {
 	revision, more := events[0].Revision, true
-	for ; len(events) > 0 && events[0].Revision == revision; events = events[1:] {
-		if !kvstate.Span(w.span).Contains(events[0].Key) {
+	candidates, rest := kvstate.SplitRevision(events, kvstate.Span(w.span))
+	for i := range candidates {
+		if !kvstate.Span(w.span).Contains(candidates[i].Key) {
 			continue
 		}
 		if !more {
 			return nil, false
 		}
-		more = yield(w.m.event(events[0]))
+		more = yield(w.m.event(candidates[i]))
 	}
 	w.next.Store(revision + 1)
-	return events, more
+	return rest, more
 }
 
 // await returns the events from the next revision on. If there are none, it first waits for a change in the span.

@@ -29,6 +29,7 @@ type Event struct {
 	Revision      uint64
 	Key           string
 	Before, After *Record
+	order         *keyOrder // of its revision, if it is the event number orderFrom in it; set by History.add
 }
 
 func (e *Event) size() uint64 { return uint64(e.bytes) }
@@ -62,8 +63,10 @@ func (h *History) add(e Event) {
 		h.Events, h.dropped = append(make([]Event, 0, len(h.Events)*7/4+1), h.Events...), 0
 	}
 	e.bytes = uint32(len(e.Key) + e.Before.valueLen() + e.After.valueLen())
+	if h.measure(&e); h.newest.events == orderFrom {
+		e.order = &keyOrder{}
+	}
 	h.Events = append(h.Events, e)
-	h.measure(&e)
 	h.Bytes += e.size()
 	h.deleted += e.deleted()
 }

@@ -100,7 +100,7 @@ type revisionSize struct {
 	lastLarge               uint64 // a revision
 }
 
-// measure must follow the addition of each event.
+// measure must accompany the addition of each event.
 func (h *History) measure(e *Event) {
 	n := &h.newest
 	if e.Revision != n.revision {
