@@ -123,6 +123,8 @@ func (a *api) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionCo
 	sub, err := subscribe(ctx, s, cfg, creation)
 	if err == nil {
 		a.rules.opening.Record(*s, sub, cfg.Machine)
+	} else if errors.Is(err, ErrDeleted) {
+		err = fmt.Errorf("%w; to use its ID again, call CreateDataStructure or restore a backup", err)
 	}
 	return sub, err
 }

@@ -105,7 +105,7 @@ func (cr *creator) birth(ctx context.Context, structure id.Structure, options ra
 		}
 	}
 	if err != nil {
-		return Record{}, false, fmt.Errorf("birth of structure %s: %w", structure, err)
+		return Record{}, false, fmt.Errorf("create structure %s: %w", structure, err)
 	}
 	return rec, created, nil
 }

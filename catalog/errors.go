@@ -62,9 +62,9 @@ type DeletedError struct {
 	Incarnation id.Incarnation
 }
 
-// Error names the structure and its incarnation.
+// Error names the structure.
 func (e *DeletedError) Error() string {
-	return fmt.Sprintf("structure %s: %v, born at %d", e.Structure, ErrDeleted, e.Incarnation.Birth)
+	return fmt.Sprintf("structure %s: %v", e.Structure, ErrDeleted)
 }
 
 // Is reports whether target is ErrDeleted.

@@ -49,7 +49,7 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 	h.Replica, h.name, h.ended = r, cfg.Name, make(chan struct{})
 	var err error
 	if h.sub, err = subscribe(ctx, cc, cfg, h.Replica); err != nil {
-		return h.Wrap("open", err)
+		return h.Wrap("open", explainDeletion(cc, cfg, err))
 	}
 	h.startMeasuring(cc)
 	h.supervision.arm(h.supervise)
@@ -66,7 +66,7 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
-		return h.Wrap("open", err)
+		return h.Wrap("open", explainDeletion(cc, cfg, err))
 	}
 	return nil
 }
