@@ -297,7 +297,8 @@ type CopyCat interface {
 	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
 	//
 	// It first waits up to five seconds for what the ready-made structures have promised to finish
-	// in the background, such as an Ack whose context had ended. Then sessions with a TTL expire,
+	// in the background, such as an Ack whose context had ended. It then refuses new calls of [Call], closes the
+	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
 	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
 	Shutdown()

@@ -29,9 +29,12 @@ type farewell struct {
 // UntilShutdown returns a context that ends when Shutdown begins. Shutdown then keeps the node running for a few
 // seconds, or until the caller calls done, which it must do exactly once.
 func (n *Node) UntilShutdown(ctx context.Context) (_ context.Context, done func()) {
-	ctx, cancel := n.Within(ctx)
+	return n.farewells.add(n.Within(ctx))
+}
+
+// add admits a task whose context ends with cancel.
+func (f *farewells) add(ctx context.Context, cancel context.CancelFunc) (_ context.Context, done func()) {
 	task := &farewell{cancel: cancel, done: make(chan struct{})}
-	f := &n.farewells
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.begun {
@@ -51,8 +54,8 @@ func (n *Node) UntilShutdown(ctx context.Context) (_ context.Context, done func(
 	}
 }
 
-// SkipFarewells makes Shutdown end the tasks of UntilShutdown together with the node, and transfer no leadership,
-// as a crash would.
+// SkipFarewells makes Shutdown end the tasks of UntilShutdown and UntilExit and the running call handlers together
+// with the node, and transfer no leadership, as a crash would.
 func (n *Node) SkipFarewells() {
 	n.farewells.skipped.Store(true)
 	n.farewells.take()
@@ -68,18 +71,25 @@ func (f *farewells) take() []*farewell {
 	return tasks
 }
 
-// finish ends the tasks' contexts, and waits until they are done or farewellLimit has passed.
-func (f *farewells) finish() {
+// reopen admits tasks again.
+func (f *farewells) reopen() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.begun = false
+}
+
+// finish ends the tasks' contexts, and waits until they are done or the limit has passed.
+func (f *farewells) finish(ctx context.Context, limit time.Duration) {
 	tasks := f.take()
 	for _, task := range tasks {
 		task.cancel()
 	}
-	limit := time.NewTimer(farewellLimit)
-	defer limit.Stop()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	for _, task := range tasks {
 		select {
 		case <-task.done:
-		case <-limit.C:
+		case <-ctx.Done():
 			return
 		}
 	}

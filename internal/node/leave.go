@@ -47,12 +47,14 @@ func (n *Node) vacate(ctx context.Context) error {
 	}
 	n.log.Info("leaving: the replicas here move to other nodes", "replicas", len(h.Groups()))
 	n.settle(ctx)
+	n.servers.finish(ctx, servingLimit)
 	g.SetLeaving(true)
 	err := h.Vacate(ctx)
 	if err == nil {
 		return nil
 	}
 	g.SetLeaving(false)
+	n.servers.reopen()
 	return fmt.Errorf("leave: %w", err)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
@@ -56,8 +57,8 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err := base.CheckSize("name", len(name), structures.MaxKeyBytes-len(shardset.ShardName("", MaxShards))); err != nil {
 		return nil, wrap(err)
 	}
-	if node, ok := cc.(*mirror.Node); ok {
-		return s, s.openClient(ctx, node, name)
+	if remote, ok := cc.(*mirror.Node); ok {
+		return s, s.openClient(ctx, remote, name)
 	}
 	cc = o.takeKeyring(cc)
 	if s.member, err = openMember(ctx, cc, name, o); err != nil {
@@ -66,11 +67,9 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	s.ctx, s.stop = context.WithCancelCause(context.Background())
 	s.host = newHost(plainNode(cc), o.Placement, s.member)
 	s.router = &router{cc: cc, service: serviceName(name), self: &s.member.self, shardMap: &s.member.state, host: s.host, running: s.ctx}
-	unregister, err := copycat.HandleCalls(cc, s.router.service, s.member.answering(s.router.service, s.host.handleCall))
-	if err != nil {
+	if err := s.start(cc); err != nil {
 		return nil, errors.Join(wrap(err), s.member.handle.Close(ctx))
 	}
-	go s.run(unregister)
 	if err = s.member.await(ctx, s.member.listed); err == nil {
 		s.member.awaitName(ctx)
 		err = s.member.audit(ctx, s.router)
@@ -84,8 +83,24 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	return s, nil
 }
 
-// run owns the background work, which ends with Close or with the shard map's subscription.
-func (s *Store[T]) run(unregister func()) {
+// start serves the other servers' requests. The node's Shutdown and Leave close the store before they end its
+// subscriptions, so that the writes which were forwarded to this server get their answers.
+func (s *Store[T]) start(cc copycat.CopyCat) error {
+	unregister, err := copycat.HandleCalls(cc, s.router.service, s.member.answering(s.router.service, s.host.handleCall))
+	if err != nil {
+		return err
+	}
+	n, _ := node.Of(cc) // HandleCalls has accepted cc
+	serving, done := n.UntilExit()
+	go func() {
+		defer done()
+		s.run(serving, unregister)
+	}()
+	return nil
+}
+
+// run owns the background work, which ends with Close, with serving or with the shard map's subscription.
+func (s *Store[T]) run(serving context.Context, unregister func()) {
 	defer close(s.closed)
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
@@ -97,6 +112,8 @@ func (s *Store[T]) run(unregister func()) {
 	tasks.Go(func() { s.member.auditRebuilds(s.ctx, s.router) })
 	select {
 	case <-s.ctx.Done():
+	case <-serving.Done():
+		s.stop(structures.ErrClosed)
 	case <-s.member.handle.Done():
 		s.stop(s.member.handle.Err())
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -65,10 +64,11 @@ func Call(ctx context.Context, t Caller, nodeID, service string, request []byte,
 
 // Services holds a node's call handlers.
 type Services struct {
-	running atomic.Int64
-
-	mu       sync.RWMutex
+	mu       sync.Mutex
 	handlers map[string]Handler
+	running  int
+	called   bool          // a handler has run
+	drained  chan struct{} // nil until Drain; closed when no handler runs any more
 }
 
 // Register implements copycat.HandleCalls.
@@ -91,6 +91,40 @@ func (s *Services) Register(name string, handler Handler) (stop func(), err erro
 	}), nil
 }
 
+// Drain refuses all further calls, as if no service were registered. drained closes when the running handlers have
+// returned. called reports whether any handler has ever run. Drain may be called once.
+func (s *Services) Drain() (drained <-chan struct{}, called bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.drained = make(chan struct{}); s.running == 0 {
+		close(s.drained)
+	}
+	return s.drained, s.called
+}
+
+// begin returns the handler to run, or else nil and the answer.
+func (s *Services) begin(name []byte) (_ Handler, refusal byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	handler := s.handlers[string(name)]
+	switch {
+	case handler == nil || s.drained != nil:
+		return nil, serviceUnknown
+	case s.running >= MaxRunning:
+		return nil, serviceBusy
+	}
+	s.running, s.called = s.running+1, true
+	return handler, 0
+}
+
+func (s *Services) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running--; s.running == 0 && s.drained != nil {
+		close(s.drained)
+	}
+}
+
 // Serve answers a call of MethodService.
 func (s *Services) Serve(ctx context.Context, message []byte) (answer []byte, err error) {
 	length, start := binary.Uvarint(message)
@@ -98,16 +132,11 @@ func (s *Services) Serve(ctx context.Context, message []byte) (answer []byte, er
 		return nil, transport.ErrMalformed
 	}
 	message = message[start:]
-	s.mu.RLock()
-	handler := s.handlers[string(message[:length])]
-	s.mu.RUnlock()
+	handler, refusal := s.begin(message[:length])
 	if handler == nil {
-		return []byte{serviceUnknown}, nil
+		return []byte{refusal}, nil
 	}
-	defer s.running.Add(-1)
-	if s.running.Add(1) > MaxRunning {
-		return []byte{serviceBusy}, nil
-	}
+	defer s.end()
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("handler panicked: %v", p)
