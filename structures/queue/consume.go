@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -24,6 +25,9 @@ var errHandlerAborted = errors.New("the handler did not return")
 // the item. An error or a panic is a failed attempt, and goes to the node's logger, as do items that cannot be
 // decoded. The handler's context ends with its delivery or with ctx. It may end the delivery itself.
 //
+// A worker asks for its next item while it acknowledges the last one, so an item costs it one commit. It holds no
+// item in advance, and a single worker handles the items in order.
+//
 // When ctx ends, Consume stops taking and waits for the handlers. It acknowledges the items of those that succeed,
 // releases the others without using an attempt, and returns an error that matches ctx's. Without a quorum it waits
 // three seconds for that, which then continues in the background. Consume also returns when the handle stops, and
@@ -35,19 +39,27 @@ func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context
 	if workers < 1 || workers > structures.MaxLeases {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: %d workers, must be 1 to %d", structures.ErrInvalid, workers, structures.MaxLeases))
 	}
+	overlap := 2*workers <= structures.MaxLeases // an acknowledgement and a take each count as a lease
 	group, ctx := errgroup.WithContext(ctx)
 	for range workers {
-		group.Go(func() error { return q.work(ctx, handle) })
+		group.Go(func() error { return q.work(ctx, handle, overlap) })
 	}
 	return group.Wait()
 }
 
-func (q *Queue[T]) work(ctx context.Context, handle func(context.Context, *Delivery[T]) error) error {
+func (q *Queue[T]) work(ctx context.Context, handle func(context.Context, *Delivery[T]) error, overlap bool) error {
+	var acking sync.WaitGroup
 	for {
 		d, err := q.Take(ctx)
+		acking.Wait()
 		switch {
 		case err == nil:
-			q.process(ctx, d, handle)
+			if failed := d.run(ctx, handle); failed != nil || !overlap {
+				q.settle(ctx, d, failed) // before the next take, so that a failed item keeps its place
+				continue
+			}
+			acking.Go(func() { q.settle(ctx, d, nil) })
+			d.lease.AwaitProposed(ctx) // the take follows the acknowledgement in the log
 		case ctx.Err() != nil:
 			return q.handle.Wrap("consume", ctx.Err())
 		case q.handle.Err() != nil, errors.Is(err, structures.ErrClosed), errors.Is(err, copycat.ErrNoQuorum):
@@ -59,12 +71,8 @@ func (q *Queue[T]) work(ctx context.Context, handle func(context.Context, *Deliv
 	}
 }
 
-// process calls the handler and ends the delivery as its result says.
-func (q *Queue[T]) process(ctx context.Context, d *Delivery[T], handle func(context.Context, *Delivery[T]) error) {
-	err := ctx.Err()
-	if err == nil {
-		err = d.run(ctx, handle)
-	}
+// settle ends a delivery as its handler's result says.
+func (q *Queue[T]) settle(ctx context.Context, d *Delivery[T], err error) {
 	stopping, end := ctx.Err() != nil, d.Ack
 	if err != nil {
 		if end = d.Nack; stopping {
@@ -84,6 +92,9 @@ func (q *Queue[T]) process(ctx context.Context, d *Delivery[T], handle func(cont
 
 // run calls a handler in a goroutine of its own, so that neither a panic nor runtime.Goexit ends the worker.
 func (d *Delivery[T]) run(ctx context.Context, handle func(context.Context, *Delivery[T]) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	ctx, cancel := d.lease.During(ctx)
 	defer cancel()
 	result := make(chan error, 1)

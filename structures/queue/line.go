@@ -2,16 +2,23 @@ package queue
 
 import (
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 )
 
-// line lists the handles that wait for an item, in the order of their turns. A handle leaves as many ready
-// items as there are handles ahead of it, so the one nearest to the leader does not get them all.
+// share is an amount of what handles wait for: ready items for consumers, and free capacity for producers.
+type share struct{ items, bytes int64 }
+
+func (s share) plus(o share) share  { return share{s.items + o.items, s.bytes + o.bytes} }
+func (s share) covers(o share) bool { return s.items >= o.items && s.bytes >= o.bytes }
+
+// line lists the handles that wait for an item, or for capacity, in the order of their turns. A handle leaves a
+// share for each handle ahead of it, so the one nearest to the leader does not get everything.
 //
 // The line is only advice: no command's outcome depends on it, and neither snapshots nor digests contain it.
-// So it works beside older builds, and no item is bound to a waiter that may have died. A handle that has
-// loaded a snapshot knows no line and takes out of turn, which makes the others announce themselves again.
+// So it works beside older builds, and nothing is bound to a waiter that may have died. A handle that has
+// loaded a snapshot knows no line and goes out of turn, which makes the others announce themselves again.
 type line struct {
 	tickets []ticket
 	joins   uint64
@@ -19,9 +26,11 @@ type line struct {
 
 type ticket struct {
 	session copycat.SessionID
-	// proof numbers the handle's latest sign of life. It is zero once another handle has taken out of turn:
+	bytes   int64 // of the value that a producer wants to put
+	// proof numbers the handle's latest sign of life. It is zero once another handle has gone out of turn:
 	// the ticket then keeps its position, but holds nobody back.
-	proof uint64
+	proof  uint64
+	proved time.Time // the log time of that sign
 }
 
 func (l *line) index(session copycat.SessionID) int {
@@ -33,12 +42,18 @@ func (l *line) waits(session copycat.SessionID) bool {
 	return i >= 0 && l.tickets[i].proof != 0
 }
 
-func (l *line) join(session copycat.SessionID) {
+// hasOthers reports whether another session waits.
+func (l *line) hasOthers(session copycat.SessionID) bool {
+	return slices.ContainsFunc(l.tickets, func(t ticket) bool { return t.session != session && t.proof != 0 })
+}
+
+func (l *line) join(c copycat.Commit, bytes int64) {
 	l.joins++
-	if i := l.index(session); i >= 0 {
-		l.tickets[i].proof = l.joins
+	t := ticket{c.Session, bytes, l.joins, c.Time}
+	if i := l.index(c.Session); i >= 0 {
+		l.tickets[i] = t
 	} else {
-		l.tickets = append(l.tickets, ticket{session, l.joins})
+		l.tickets = append(l.tickets, t)
 	}
 }
 
@@ -48,25 +63,28 @@ func (l *line) leave(session copycat.SessionID) {
 	}
 }
 
-// ahead counts the handles whose turn comes before a session's nth take from now, and returns the first.
-func (l *line) ahead(session copycat.SessionID, n int) (count int, first ticket) {
+// ahead adds up the shares of the handles whose turn comes before a session's nth call from now, and returns the first.
+func (l *line) ahead(session copycat.SessionID, n int) (owed share, first ticket) {
 	for _, t := range l.tickets {
 		if t.session == session && n == 1 {
 			break
 		}
 		if t.session != session && t.proof != 0 {
-			if count++; count == 1 {
+			if owed = owed.plus(share{1, t.bytes}); owed.items == 1 {
 				first = t
 			}
 		}
 	}
-	return count, first
+	return owed, first
 }
 
-// served records that a session has taken an item, and how many it has left.
-func (l *line) served(session copycat.SessionID, ready int) {
-	if count, first := l.ahead(session, 1); count > ready {
+// served records that a session has had its turn, and what it has left. A new ticket stays valid if it is passed
+// over, because the command was probably sent before its handle could see the ticket. A handle that always has a
+// command in flight would otherwise void every ticket.
+func (l *line) served(c copycat.Commit, left share) {
+	owed, first := l.ahead(c.Session, 1)
+	if passedOver := owed.items > 0 && !left.covers(owed); passedOver && c.Time.Sub(first.proved) >= turnPatience {
 		l.tickets[l.index(first.session)].proof = 0
 	}
-	l.leave(session)
+	l.leave(c.Session)
 }

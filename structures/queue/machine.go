@@ -19,16 +19,18 @@ var format = base.Format{Kind: base.Queue, Version: 1}
 const timerStep = 10 * time.Millisecond
 
 type result struct {
-	item item
-	err  error
+	item   item
+	err    error
+	listed copycat.SessionID // the session that a refused put has entered in the line, if any
 }
 
 type machine struct {
 	items
 	limits queuepb.Limits
 	retry  Retry // zero until the first RETRY command: every failed item returns at once
-	line   line
 	keys   onceKeys
+
+	consumers, producers line
 
 	putTimes putTimes
 }
@@ -37,10 +39,18 @@ func newMachine() *machine {
 	return &machine{items: newItems(), limits: queuepb.Limits{Items: DefaultCapacity, Bytes: DefaultMaxBytes}}
 }
 
-// fits reports whether the queue has room for count more values of this size.
-func (m *machine) fits(count, size int) bool {
-	return uint64(m.length()+count) <= m.limits.Items && m.bytes+uint64(count)*uint64(size) <= m.limits.Bytes
+// fits reports whether the queue has capacity for one more value of this size.
+func (m *machine) fits(size int) bool {
+	return uint64(m.length()+1) <= m.limits.Items && m.bytes+uint64(size) <= m.limits.Bytes
 }
+
+// free returns what producers wait for. It is negative after a limit was lowered.
+func (m *machine) free() share {
+	return share{int64(m.limits.Items) - int64(m.length()), int64(m.limits.Bytes) - int64(m.bytes)}
+}
+
+// takable returns what consumers wait for.
+func (m *machine) takable() share { return share{items: int64(m.ready.Len())} }
 
 // maxValueBytes bounds the values that an empty queue accepts.
 func (m *machine) maxValueBytes() int { return int(min(m.limits.Bytes, structures.MaxValueBytes)) }
@@ -61,7 +71,7 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	}
 	switch cmd.Op {
 	case queuepb.Command_PUT:
-		return m.put(item{id: c.First, value: cmd.Value, schedule: schedule{due: due}}, now)
+		return m.put(c, &cmd, due)
 	case queuepb.Command_PUT_ONCE:
 		return m.putOnce(c, &cmd)
 	case queuepb.Command_TAKE:
@@ -75,9 +85,13 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	case queuepb.Command_LIMIT:
 		m.limits = m.limitsAfter(cmd.Limits)
 	case queuepb.Command_WAIT:
-		m.line.join(c.Session)
+		m.consumers.join(c, 0)
 	case queuepb.Command_LEAVE:
-		m.line.leave(c.Session)
+		m.consumers.leave(c.Session)
+	case queuepb.Command_WAIT_TO_PUT:
+		m.producers.join(c, int64(cmd.ValueBytes))
+	case queuepb.Command_LEAVE_PUT:
+		m.producers.leave(c.Session)
 	case queuepb.Command_RETRY:
 		return result{err: m.setRetry(decodeRetry(cmd.Retry))}
 	case queuepb.Command_REQUEUE, queuepb.Command_DISCARD:
@@ -88,18 +102,25 @@ func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	return result{}
 }
 
-func (m *machine) put(it item, now int64) result {
+func (m *machine) put(c copycat.Commit, cmd *queuepb.Command, due int64) result {
+	it := item{id: c.First, value: cmd.Value, schedule: schedule{due: due}}
 	if err := base.CheckSize("value", len(it.value), m.maxValueBytes()); err != nil {
 		return result{err: err}
 	}
-	if !m.fits(1, len(it.value)) {
-		return result{err: fmt.Errorf("%w: %d of %d items, %d of %d bytes", ErrFull, m.length(), m.limits.Items, m.bytes, m.limits.Bytes)}
+	if !m.fits(len(it.value)) {
+		r := result{err: fmt.Errorf("%w: %d of %d items, %d of %d bytes", ErrFull, m.length(), m.limits.Items, m.bytes, m.limits.Bytes)}
+		if cmd.Wait {
+			m.producers.join(c, int64(len(it.value)))
+			r.listed = c.Session
+		}
+		return r
 	}
 	if m.length() == 0 {
 		m.putTimes = putTimes{marks: m.putTimes.marks[:0]}
 	}
-	m.putTimes.note(it.id, now)
+	m.putTimes.note(it.id, c.Time.UnixNano())
 	m.insert(it)
+	m.producers.served(c, m.free())
 	return result{item: it}
 }
 
@@ -117,7 +138,7 @@ func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result
 	}
 	if !found {
 		if cmd.Wait {
-			m.line.join(c.Session)
+			m.consumers.join(c, 0)
 		}
 		return result{err: ErrEmpty}
 	}
@@ -125,7 +146,7 @@ func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result
 	it.owner, it.due = owner, due
 	it.attempts++
 	m.insert(it)
-	m.line.served(c.Session, m.ready.Len())
+	m.consumers.served(c, m.takable())
 	return result{item: it}
 }
 
@@ -176,7 +197,8 @@ func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 	if change == copycat.SessionOpened {
 		return
 	}
-	m.line.leave(c.Session)
+	m.consumers.leave(c.Session)
+	m.producers.leave(c.Session)
 	var orphans []item
 	m.inFlight.AscendGreaterOrEqual(item{owner: lease.ID{Session: uint64(c.Session)}}, func(it item) bool {
 		if it.owner.Session != uint64(c.Session) {

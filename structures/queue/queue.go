@@ -38,9 +38,10 @@ type Queue[T any] struct {
 	timeout time.Duration // of a delivery; zero for none
 	window  time.Duration // of PutOnce
 	leases  *lease.Keeper
-	puts    *gate
-	turns   *turns
 	skipped skipped
+
+	consumers *turns
+	producers producers
 }
 
 // Open opens the named queue, and creates it if necessary.
@@ -56,8 +57,9 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, err
 	}
-	q := &Queue[T]{handle: h, machine: m, values: values, timeout: o.timeout, window: o.window, puts: newGate(h.Replica)}
-	q.leases, q.turns = lease.NewKeeper(h, q.release), startTurns(h, m, &q.skipped)
+	q := &Queue[T]{handle: h, machine: m, values: values, timeout: o.timeout, window: o.window}
+	q.leases, q.producers = lease.NewKeeper(h, q.release), newProducers(h, m)
+	q.consumers = newTurns(h, &m.consumers, m.takable, queuepb.Command_WAIT, queuepb.Command_LEAVE)
 	if err := h.Configure(ctx, func(ctx context.Context) error { return q.configure(ctx, o) }); err != nil {
 		_ = q.Close(ctx) // finishes in the background if ctx has ended
 		return nil, h.Wrap("open", err)
@@ -88,23 +90,29 @@ func (q *Queue[T]) setLimits(ctx context.Context, limits *queuepb.Limits) error 
 	return err
 }
 
-// propose commits a command in the lowest format version that has it.
 func (q *Queue[T]) propose(ctx context.Context, cmd queuepb.Command) (item, error) {
-	version := base.V1
-	if cmd.Op >= queuepb.Command_RETRY || cmd.Nanos != 0 {
-		version = base.V2
-	}
-	r, err := q.handle.ProposeAs(ctx, version, &cmd)
+	r, err := q.handle.ProposeAs(ctx, versionOf(&cmd), &cmd)
 	return r.item, cmp.Or(err, r.err)
 }
 
-// Put appends an item and returns its ID. It waits while the queue is full. After an error the item
-// is not in the queue, unless the error matches structures.ErrOutcomeUnknown.
+// versionOf returns the lowest format version that has a command.
+func versionOf(cmd *queuepb.Command) byte {
+	switch {
+	case cmd.Op == queuepb.Command_PUT_ONCE:
+		return base.V3
+	case cmd.Op >= queuepb.Command_RETRY && cmd.Op <= queuepb.Command_DISCARD, cmd.Nanos != 0:
+		return base.V2
+	}
+	return base.V1
+}
+
+// Put appends an item and returns its ID. It waits while the queue is full, and waiting handles take turns.
+// After an error the item is not in the queue, unless the error matches structures.ErrOutcomeUnknown.
 func (q *Queue[T]) Put(ctx context.Context, value T) (id uint64, err error) {
 	return q.PutAfter(ctx, value, 0)
 }
 
-// TryPut is Put, but returns ErrFull instead of waiting for free capacity.
+// TryPut is Put, but returns ErrFull instead of waiting for free capacity, and does not wait for its turn.
 func (q *Queue[T]) TryPut(ctx context.Context, value T) (id uint64, err error) {
 	return q.TryPutAfter(ctx, value, 0)
 }
@@ -116,19 +124,8 @@ func (q *Queue[T]) PutAfter(ctx context.Context, value T, delay time.Duration) (
 	if err != nil {
 		return 0, q.handle.Wrap("put", err)
 	}
-	// A value that can never fit passes the gate, to be refused.
-	size := len(cmd.Value)
-	enough := func(calls int) bool { return q.machine.fits(calls, size) || size > q.machine.maxValueBytes() }
-	for {
-		if err := q.puts.enter(ctx, enough); err != nil {
-			return 0, q.handle.Wrap("put", err)
-		}
-		it, err := q.propose(ctx, cmd)
-		q.puts.leave()
-		if !errors.Is(err, ErrFull) {
-			return it.id, q.handle.Wrap("put", err)
-		}
-	}
+	id, err = q.producers.put(ctx, &cmd, func() bool { return false })
+	return id, q.handle.Wrap("put", err)
 }
 
 // TryPutAfter is PutAfter, but returns ErrFull instead of waiting for free capacity.
@@ -174,6 +171,7 @@ func (q *Queue[T]) Status(ctx context.Context, level ...copycat.ReadLevel) (s St
 // and fails this handle's blocked calls with structures.ErrClosed. If ctx ends first, or such a commit has no
 // quorum, closing continues in the background.
 func (q *Queue[T]) Close(ctx context.Context) error {
-	defer q.turns.close()
+	defer q.consumers.close()
+	defer q.producers.close()
 	return q.leases.Close(ctx)
 }

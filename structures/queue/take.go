@@ -18,14 +18,14 @@ import (
 // That includes structures.ErrDecode, after which this handle passes over the item and leaves it to others.
 // Beyond 256 such items, each one counts as a failed attempt instead.
 func (q *Queue[T]) Take(ctx context.Context) (*Delivery[T], error) {
-	q.turns.begin()
-	defer q.turns.end()
+	q.consumers.begin()
+	defer q.consumers.end()
 	for {
-		if err := q.turns.gate.enter(ctx, q.turns.admits); err != nil {
+		if err := q.consumers.gate.enter(ctx, q.mayTake); err != nil {
 			return nil, q.handle.Wrap("take", err)
 		}
 		g, err := q.acquire(ctx, true)
-		q.turns.gate.leave()
+		q.consumers.gate.leave()
 		if err == nil {
 			return q.deliver(ctx, g)
 		}
@@ -33,6 +33,11 @@ func (q *Queue[T]) Take(ctx context.Context) (*Delivery[T], error) {
 			return nil, q.handle.Wrap("take", err)
 		}
 	}
+}
+
+// mayTake is the gate's condition. The items that this handle passes over are of no use to it.
+func (q *Queue[T]) mayTake(takes int) bool {
+	return q.consumers.admits(takes, share{items: int64(takes + len(q.skipped.ready(q.machine)))})
 }
 
 // TryTake is Take, but returns ErrEmpty instead of waiting for an item or for its turn.
@@ -72,7 +77,7 @@ func (q *Queue[T]) acquire(ctx context.Context, wait bool) (g grant, err error) 
 }
 
 func (q *Queue[T]) request(ctx context.Context, id lease.ID, wait bool, t term) (item, error) {
-	q.turns.session.Store(id.Session)
+	q.consumers.session.Store(id.Session)
 	cmd := queuepb.Command{Op: queuepb.Command_TAKE, Session: id.Session, Serial: id.Serial, Wait: wait, Nanos: t.nanos}
 	if err := q.handle.View(func() { cmd.Skip = q.skipped.ready(q.machine) }); err != nil {
 		return item{}, err

@@ -11,24 +11,26 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
 
-// turnPatience is how long a ready item is left to a handle whose turn it is, and so the delay that a dead
+// turnPatience is how long a share is left to a handle whose turn it is, and so the delay that a dead
 // or cut-off waiter causes, once. It is also the pause after a failed announcement.
 const turnPatience = time.Second
 
-// turns keeps a handle's place in the line, and admits its takes when their turn has come.
+// turns keeps a handle's place in one line, and admits its takes or its puts when their turn has come.
 type turns struct {
-	handle  *base.Handle[result]
-	machine *machine
-	skipped *skipped
-	gate    *gate
+	handle      *base.Handle[result]
+	line        *line        // guarded by handle
+	available   func() share // likewise
+	join, leave queuepb.Command_Op
+	gate        *gate
 
-	session atomic.Uint64 // the handle's latest
-	callers atomic.Int64  // calls of Take in progress
+	session atomic.Uint64 // the handle's latest; zero until it can be in the line
+	callers atomic.Int64  // calls in progress
 	blocked atomic.Bool   // the first of them waits
+	bytes   atomic.Int64  // that it wants to put
 	wake    base.Wakeup   // tells run that one of these has changed
 
 	// Only the call at the front of the gate uses these.
-	awaited ticket // the handle to which a ready item is being left
+	awaited ticket // the handle to which a share is being left
 	since   time.Time
 
 	started sync.Once
@@ -36,9 +38,9 @@ type turns struct {
 	stopped chan struct{}
 }
 
-// startTurns prepares a goroutine that starts with the first Take, and ends with the handle or with close.
-func startTurns(h *base.Handle[result], m *machine, s *skipped) *turns {
-	return &turns{handle: h, machine: m, skipped: s, gate: newGate(h.Replica), wake: base.NewWakeup()}
+// newTurns prepares a goroutine that starts when it is first needed, and ends with the handle or with close.
+func newTurns(h *base.Handle[result], l *line, available func() share, join, leave queuepb.Command_Op) *turns {
+	return &turns{handle: h, line: l, available: available, join: join, leave: leave, gate: newGate(h.Replica), wake: base.NewWakeup()}
 }
 
 func (t *turns) close() {
@@ -58,21 +60,21 @@ func (t *turns) notify() {
 	t.wake.Notify()
 }
 
-// begin and end enclose a call of Take.
+// begin and end enclose a call that may wait.
 func (t *turns) begin() { t.callers.Add(1) }
 
 func (t *turns) end() {
-	if t.callers.Add(-1) == 0 {
+	if t.callers.Add(-1) == 0 && t.session.Load() != 0 {
 		t.notify()
 	}
 }
 
-// admits is the gate's condition: whether the handle may have this many takes pending.
-func (t *turns) admits(takes int) bool {
-	spare := t.machine.ready.Len() - len(t.skipped.ready(t.machine)) - takes
-	ahead, first := t.machine.line.ahead(copycat.SessionID(t.session.Load()), takes)
-	ok := spare >= ahead
-	if !ok && spare >= 0 {
+// admits is the gate's condition: whether the handle may have this many calls pending, which need a share together.
+func (t *turns) admits(calls int, needed share) bool {
+	available := t.available()
+	owed, first := t.line.ahead(copycat.SessionID(t.session.Load()), calls)
+	ok := available.covers(needed.plus(owed))
+	if !ok && available.covers(needed) {
 		if t.awaited != first {
 			t.awaited, t.since = first, time.Now()
 			time.AfterFunc(turnPatience, t.gate.recheck.Notify)
@@ -86,7 +88,7 @@ func (t *turns) admits(takes int) bool {
 }
 
 // run joins the line when a call has to wait. It leaves only when the handle's turn comes and no call is
-// left, so a consumer that polls with short timeouts keeps its position and writes nothing.
+// left, so a caller that polls with short timeouts keeps its position and writes nothing.
 func (t *turns) run(ctx context.Context) {
 	defer close(t.stopped)
 	for {
@@ -120,13 +122,13 @@ func (t *turns) run(ctx context.Context) {
 // next returns the command that the handle owes the line, if any, and whether it is in the line.
 func (t *turns) next() (op queuepb.Command_Op, listed bool) {
 	session, calling := copycat.SessionID(t.session.Load()), t.callers.Load() > 0
-	listed = t.machine.line.waits(session)
-	ahead, _ := t.machine.line.ahead(session, 1)
+	listed = t.line.waits(session)
+	owed, _ := t.line.ahead(session, 1)
 	switch {
 	case calling && !listed && t.blocked.Load():
-		op = queuepb.Command_WAIT
-	case !calling && listed && t.machine.ready.Len() > ahead:
-		op = queuepb.Command_LEAVE
+		op = t.join
+	case !calling && listed && t.available().covers(owed.plus(share{1, t.bytes.Load()})):
+		op = t.leave
 	}
 	return op, listed
 }
@@ -138,6 +140,6 @@ func (t *turns) announce(ctx context.Context, op queuepb.Command_Op) error {
 	}
 	t.handle.ReleaseSession() // a place in the line is not exclusive
 	t.session.Store(uint64(session.ID()))
-	_, err = t.handle.Propose(ctx, &queuepb.Command{Op: op})
+	_, err = t.handle.Propose(ctx, &queuepb.Command{Op: op, ValueBytes: uint32(t.bytes.Load())})
 	return err
 }

@@ -14,8 +14,8 @@ func awaitLine(t *testing.T, count int, handles ...*Queue[int]) {
 	t.Helper()
 	for _, q := range handles {
 		rig.Is(t, q.handle.Wait(t.Context(), func() bool {
-			waiting, _ := q.machine.line.ahead(0, 1)
-			return waiting == count
+			waiting, _ := q.machine.consumers.ahead(0, 1)
+			return waiting.items == int64(count)
 		}), nil)
 	}
 }
@@ -62,7 +62,7 @@ func TestHandleWithoutCallersGivesUpItsTurn(t *testing.T) {
 func TestSilentWaiterIsPassedOver(t *testing.T) {
 	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
 		silent, q := open[int](ctx, t, c.Nodes[0]), open[int](ctx, t, c.Nodes[0])
-		silent.turns.close()
+		silent.consumers.close()
 		rig.Must(silent.propose(ctx, queuepb.Command{Op: queuepb.Command_WAIT}))(t)
 		rig.Must(q.Put(ctx, 1))(t)
 		take(ctx, t, q, 1, 1)
@@ -70,24 +70,28 @@ func TestSilentWaiterIsPassedOver(t *testing.T) {
 	})
 }
 
-// A handle that has loaded a snapshot does not know the line. Its first take makes the others repeat it.
+// A handle that has loaded a snapshot does not know the line. Its takes make the others repeat it.
 func TestLineRecoversFromATakeOutOfTurn(t *testing.T) {
-	const far, near copycat.SessionID = 1, 2
+	far, near := copycat.Commit{Session: 1}, copycat.Commit{Session: 2}
 	var old, restored line
-	old.join(far)
+	old.join(far, 0)
+	old.served(near, share{})
+	rig.Equal(t, old.waits(far.Session), true) // that take was sent before the ticket could be seen
+	near.Time = near.Time.Add(turnPatience)
 	for _, l := range []*line{&old, &restored} {
-		l.join(near)
-		l.served(near, 0)
-		l.join(near)
+		l.join(near, 0)
+		l.served(near, share{})
+		l.join(near, 0)
 	}
-	rig.Equal(t, old.waits(far), false)
+	rig.Equal(t, old.waits(far.Session), false)
+	far.Time = near.Time
 	for _, l := range []*line{&old, &restored} {
-		l.join(far)
-		l.served(near, 0)
-		l.join(near)
-		l.join(far)
-		ahead, first := l.ahead(near, 1)
-		rig.Equal(t, ahead, 1)
-		rig.Equal(t, first.session, far)
+		l.join(far, 0)
+		l.served(near, share{})
+		l.join(near, 0)
+		l.join(far, 0)
+		ahead, first := l.ahead(near.Session, 1)
+		rig.Equal(t, ahead.items, 1)
+		rig.Equal(t, first.session, far.Session)
 	}
 }

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -23,6 +24,21 @@ func (c leaseContext) Err() error {
 	c.lease.refresh()
 	return c.Context.Err()
 }
+
+// releaseContext is the context of a lease's release. It never ends. Propose does not say when it has queued a
+// command, but it then begins to wait, and asks for Done.
+type releaseContext struct {
+	context.Context
+	marking  sync.Once
+	proposed chan struct{}
+}
+
+func (c *releaseContext) Done() <-chan struct{} {
+	c.markProposed()
+	return nil
+}
+
+func (c *releaseContext) markProposed() { c.marking.Do(func() { close(c.proposed) }) }
 
 // During returns a child of ctx that also ends with the lease. The caller must call cancel.
 func (l *Lease) During(ctx context.Context) (_ context.Context, cancel func()) {

@@ -113,6 +113,7 @@ func (k *Keeper) attempt(ctx context.Context, request func(ID) error) (*Lease, e
 	}
 	// A subscription's proposals keep their order, so a release from here on cannot overtake the request.
 	l := &Lease{keeper: k, id: id, session: session, settled: make(chan struct{})}
+	l.releasing.Context, l.releasing.proposed = context.Background(), make(chan struct{})
 	l.ctx, l.cancel = context.WithCancelCause(k.during(session))
 	if err = cmp.Or(err, k.loss(session)); err != nil {
 		l.end(Unused, structures.ErrReleased, kept)

@@ -37,8 +37,9 @@ type Lease struct {
 	reason Reason // set by ending
 	kept   func() // likewise; ends the promise to release the lease, and is nil without one
 
-	settled chan struct{}
-	result  error // of the release; set before settled closes
+	releasing releaseContext
+	settled   chan struct{}
+	result    error // of the release; set before settled closes
 }
 
 // ID returns the lease's identity in the state machine.
@@ -63,6 +64,15 @@ func (l *Lease) End(ctx context.Context, reason Reason) error {
 		return l.Err()
 	}
 	return l.wait(ctx)
+}
+
+// AwaitProposed waits until ctx ends, or the lease has ended and its release has a place among the handle's
+// proposals. A later proposal cannot overtake it then, unless the window is full or the release is repeated.
+func (l *Lease) AwaitProposed(ctx context.Context) {
+	select {
+	case <-l.releasing.proposed:
+	case <-ctx.Done():
+	}
 }
 
 // Abort releases an unused lease in the background.
@@ -117,6 +127,7 @@ func (l *Lease) finish() {
 		defer l.kept()
 	}
 	l.result = l.release()
+	l.releasing.markProposed()
 	close(l.settled)
 }
 
@@ -131,7 +142,7 @@ func (l *Lease) obstacle() error {
 func (l *Lease) release() error {
 	k, uncertain := l.keeper, false
 	for l.obstacle() == nil {
-		err := k.release(context.WithoutCancel(k.ctx), l.id, l.reason) // Close settles it
+		err := k.release(&l.releasing, l.id, l.reason) // Close settles it
 		switch gone := errors.Is(err, structures.ErrSessionLost); {
 		case err == nil, gone && !uncertain:
 			return err
