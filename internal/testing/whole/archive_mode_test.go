@@ -28,6 +28,7 @@ var archiveSeeds = flag.Uint64("whole.archives", 0, "the number of seeds of Test
 //   - no moment of the window is deleted;
 //   - all nodes warn whenever the latest moment is stale or fails, and after each step of the clocks.
 func TestArchive(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	count := *archiveSeeds
 	if count == 0 {

@@ -112,6 +112,7 @@ func around(node int, directions string) func(from, to int) bool {
 }
 
 func TestMajorityCommitsBesideABlackHole(t *testing.T) {
+	long.Medium(t)
 	const segmentsHelp, nothingHelps = 1360, 500
 	for _, payload := range []int{segmentsHelp, nothingHelps} {
 		for i, c := range []struct {
@@ -182,6 +183,7 @@ func (r *trio) join(node int, limit time.Duration) {
 }
 
 func TestLeaderThatMissedAJoinAddsTheNode(t *testing.T) {
+	long.Medium(t)
 	onTrio(t, func(r *trio) {
 		for range 3 {
 			joiner := r.Add(func(_ int, cfg *copycat.Config) {
@@ -195,6 +197,7 @@ func TestLeaderThatMissedAJoinAddsTheNode(t *testing.T) {
 }
 
 func TestLossyLeaderHandsOver(t *testing.T) {
+	long.Medium(t)
 	onTrio(t, func(r *trio) {
 		r.Degrade("the leader's traffic", memnet.Quality{Loss: 0.2}, around(r.leader, "to and from"))
 		r.write(25*time.Second, 100, 0, 1, 2)
@@ -208,6 +211,7 @@ func TestLossyLeaderHandsOver(t *testing.T) {
 }
 
 func TestSlowDiskIsNamedAndLosesTheLead(t *testing.T) {
+	long.Medium(t)
 	for sync, moves := range map[time.Duration]bool{100 * time.Millisecond: false, time.Second: true, 4 * time.Second: true} {
 		t.Run(fmt.Sprint(sync), func(t *testing.T) {
 			if sync != time.Second {
@@ -255,6 +259,7 @@ func TestEqualSlownessIsNoFault(t *testing.T) {
 }
 
 func TestSteppedClocksAreNamedAndExpireNothing(t *testing.T) {
+	long.Medium(t)
 	onTrio(t, func(r *trio) {
 		if _, err := r.maps[0].Put(r.t.Context(), "hour", nil, kv.WithTTL(time.Hour)); err != nil {
 			r.t.Fatal(err)
@@ -274,6 +279,7 @@ func TestSteppedClocksAreNamedAndExpireNothing(t *testing.T) {
 }
 
 func TestStepOfAllClocksIsReported(t *testing.T) {
+	long.Medium(t)
 	onTrio(t, func(r *trio) {
 		for _, step := range []struct {
 			by   time.Duration

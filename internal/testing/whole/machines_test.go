@@ -29,6 +29,7 @@ const (
 // TestMachines drains, replaces, adds and retires the machines of two sites. After each command it destroys a node
 // or the primary site. No acknowledged write may vanish, except those that the standby had not confirmed.
 func TestMachines(t *testing.T) {
+	long.Medium(t)
 	liveSeeds(t, cmp.Or(*machinesCount, long.Seeds[uint64](1, 4)), func(t *testing.T, seed uint64) {
 		layout := liveLayout{
 			Nodes:   virtual.Pick(virtual.Rand(seed, "layout"), "aabb", "aaabb", "aaabb", "aabbb"),

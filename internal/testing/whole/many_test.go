@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/value"
 )
 
@@ -46,6 +47,7 @@ func manyWorkload(*world) (program, audit func(*client)) {
 }
 
 func TestManyGroups(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	run(t, fixedPlan(1, 3, 15*second, "many", "isolate", "crash"))
 }

@@ -25,6 +25,7 @@ const sitesEvents = 9
 // TestTwoSites cuts the link between two sites, and loses, restarts and promotes either site in any order. Every site
 // that leads keeps working. When the sites meet, all nodes must have the history of the last promotion.
 func TestTwoSites(t *testing.T) {
+	long.Medium(t)
 	liveSeeds(t, cmp.Or(*sitesCount, long.Seeds[uint64](2, 12)), func(t *testing.T, seed uint64) {
 		r := virtual.Rand(seed, "layout")
 		layout := liveLayout{

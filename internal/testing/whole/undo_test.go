@@ -26,6 +26,7 @@ const undoMap, undoRegister = "orders", "register"
 // TestUndo undoes writes beside programs and backups, also while a node is down. After an undo that succeeds, or after
 // the first write to its result, it destroys a node. Every write that was acknowledged and not undone must remain.
 func TestUndo(t *testing.T) {
+	long.Medium(t)
 	liveSeeds(t, cmp.Or(*undoCount, long.Seeds[uint64](1, 4)), func(t *testing.T, seed uint64) {
 		r := virtual.Rand(seed, "layout")
 		layout := liveLayout{
