@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -91,6 +92,7 @@ func sendUntilBlocked(ch *copycat.Channels, size int) (sent int) {
 func smallWindow(cfg *copycat.Config) { cfg.WindowBytes, cfg.MaxProposalBytes = 32<<10, 1024 }
 
 func TestChannelsReportEveryChangeAtShutdown(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		prompt, slow, late := runText(ctx, t, c.Node(0)).Channels, openWriter(ctx, t, c.Node(0)), openWriter(ctx, t, c.Node(0))
 		spell(ctx, t, late, "a")
@@ -134,6 +136,7 @@ func TestChannelsBoundUnreadErrors(t *testing.T) {
 }
 
 func TestChannelsEndAmidABatch(t *testing.T) {
+	long.Medium(t)
 	for name, end := range map[string]func(context.Context, copycat.CopyCat) error{
 		"Shutdown": func(_ context.Context, cc copycat.CopyCat) error { cc.Shutdown(); return nil },
 		"Leave":    func(ctx context.Context, cc copycat.CopyCat) error { return cc.Leave(ctx) },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -62,6 +63,7 @@ func TestChannelsWithKeyrings(t *testing.T) {
 }
 
 func TestChannelsAllowStale(t *testing.T) {
+	long.Medium(t)
 	ring := rig.Must(copycat.NewKeyring(1, []byte(alphabet+"123456")))(t)
 	for name, opt := range map[string]copycat.SubscribeOption{"plain": nil, "encrypted": copycat.WithKeyring(ring)} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -130,6 +131,7 @@ func nextError(ctx context.Context, ch *copycat.Channels) error {
 }
 
 func TestChannelsWaitForConfirmations(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		a, b := runText(ctx, t, c.Node(0)), rig.Must(openText(ctx, c.Node(1)))(t)
 		spell(ctx, t, a.Channels, "a")
@@ -217,6 +219,7 @@ func TestChannelsSnapshotWaitsForAWorkerQueue(t *testing.T) {
 }
 
 func TestChannelsFlowWhileASnapshotIsWritten(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		a := runText(ctx, t, c.Node(0))
 		rig.Is(t, a.Propose(ctx, make([]byte, 3<<20)), nil)
@@ -287,6 +290,7 @@ func TestChannelsNameMistakesInTheLoop(t *testing.T) {
 }
 
 func TestChannelsWithoutACopyProduceNoSnapshot(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		writer := openWriter(ctx, t, c.Node(0))
 		spell(ctx, t, writer, alphabet)

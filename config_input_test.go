@@ -15,6 +15,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestConfigFile(t *testing.T) {
@@ -58,6 +59,7 @@ func TestMalformedConfigFile(t *testing.T) {
 }
 
 func TestMisspelledVariables(t *testing.T) {
+	long.Medium(t)
 	start := func(t *testing.T, dir string) (conditions []Condition, err error) {
 		cc, err := NewCopyCat(configOfFlags(t, "-dir", dir, "-profile", "local"))
 		if err != nil {
@@ -177,6 +179,7 @@ func TestErrorsNameWhatAFileIs(t *testing.T) {
 }
 
 func TestErrorsAreShort(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	long := strings.Repeat("x", 100_000)
 	var unknown strings.Builder

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // seat is held by one session, for ten minutes at most.
@@ -87,6 +88,7 @@ func ExampleWithSessionTTL() {
 }
 
 func TestSeatIsFreedByTimeAndByExpiry(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	cluster := copycattest.StartCluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -49,6 +50,7 @@ func TestReopeningCreatesNothing(t *testing.T) {
 
 // The node has a replica when the call begins, and sets it aside while the call waits.
 func TestExistingWhileANodeFollowsAPromotion(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		abandonRegister(ctx, t, c)
 		expectNoRegisterAfterHealing(ctx, t, c)
@@ -57,6 +59,7 @@ func TestExistingWhileANodeFollowsAPromotion(t *testing.T) {
 
 // Gossip goes on naming the crashed node as a holder of the abandoned structure.
 func TestExistingIgnoresASilentHolderOfAnAbandonedHistory(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		abandonRegister(ctx, t, c)
 		c.Crash(1)
@@ -88,6 +91,7 @@ func expectNoRegisterAfterHealing(ctx context.Context, t *testing.T, c *copycatt
 
 // The standby learns of the new incarnation before it has any of its data.
 func TestPromotionDoesNotEmptyARestoredStructure(t *testing.T) {
+	long.Medium(t)
 	for name, scene := range map[string]struct {
 		siteSize int
 		target   string
@@ -135,6 +139,7 @@ func TestPromotionDoesNotEmptyARestoredStructure(t *testing.T) {
 
 // A promotion may have lost the caller's writes. That the name has a new structure since does not confirm them.
 func TestAwaitStandbyAfterAPromotionAndARecreation(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		orders := copycat.NamedID("orders")
 		rig.Must(rig.Must(kv.Open[int](ctx, c.Node(3), "orders"))(t).Put(ctx, "key", 7))(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/admin"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -85,6 +86,7 @@ func undoPoint(ctx context.Context, t *testing.T, cc copycat.CopyCat) (undo func
 }
 
 func TestKeeperAndSerialsThroughAPromotionAndAnUndo(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		kept := rig.Must(copycat.KeepOpen(ctx, c.Node(3), openRegister))(t)
 		var last uint64
@@ -142,6 +144,7 @@ func hasFrozenReads(cc copycat.CopyCat) bool {
 }
 
 func TestFrozenReadsAfterAPromotion(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		cc := c.Node(3)
 		r := rig.Must(openRegister(ctx, cc))(t)
@@ -192,6 +195,7 @@ func TestOnlyWrongAnswersAreFrozenReads(t *testing.T) {
 }
 
 func TestKeeperWaitsForADeletedStructure(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		kept := rig.Must(copycat.KeepOpen(ctx, c.Node(1), openRegister))(t)
 		rig.Must(rig.Must(kept.Get(ctx))(t).Propose(ctx, "kept"))(t)
@@ -273,6 +277,7 @@ type service struct {
 func (s *service) Close() { s.closed.Store(true) }
 
 func TestKeeperRestartsLoopsAndChannels(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		var loops atomic.Int32
 		seen := make(chan string, 100)
@@ -353,6 +358,7 @@ func TestKeeperRestartsLoopsAndChannels(t *testing.T) {
 }
 
 func TestKeptShardedStoreGrowsAfterAPromotion(t *testing.T) {
+	long.Medium(t)
 	inTwoSites(t, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		ring := rig.Must(copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32)))(t)
 		cc := rig.Must(copycat.Encrypted(c.Node(3), ring))(t)
@@ -378,6 +384,7 @@ func TestKeptShardedStoreGrowsAfterAPromotion(t *testing.T) {
 }
 
 func TestExistingCreatesNothing(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 5, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		ring := rig.Must(copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32)))(t)
 		encrypt := func(cc copycat.CopyCat) copycat.CopyCat { return rig.Must(copycat.Encrypted(cc, ring))(t) }

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
 
@@ -16,6 +17,7 @@ func idleFor(d time.Duration) {
 }
 
 func TestQuiescedSubscriptionsHaveNoGoroutines(t *testing.T) {
+	long.Medium(t)
 	inVirtualCluster(t, 0, func(t *testing.T, c virtualCluster) {
 		const subscribers = 40
 		idleFor(time.Minute)

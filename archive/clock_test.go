@@ -134,6 +134,7 @@ func TestStepsForwardBecomeGaps(t *testing.T) {
 }
 
 func TestBootAheadDeletesNothing(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, r *rig) {
 		c := r.counter(r.Node(0), "orders")

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -92,6 +93,7 @@ func (r *rig) expectRollbackRestored() {
 
 // The machines are rolled back to snapshots of their disks, and take writes before an archiver reaches the store.
 func TestRolledBackDiskGetsNewBase(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const lostWrites = 5
 	for name, c := range map[string]struct {
@@ -148,6 +150,7 @@ func (r *rig) lastIndex(name string) (group id.Group, index uint64) {
 
 // After a rollback, the new history's log is compacted up to the last archived index, or beyond it.
 func TestRolledBackLogIsCompacted(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, beyond := range map[string]uint64{"exactly": 0, "beyond": 20} {
 		t.Run(name, func(t *testing.T) {
@@ -189,6 +192,7 @@ func TestRolledBackLogIsCompacted(t *testing.T) {
 
 // The other nodes have run all along, so the compacted log is no sign of a rollback.
 func TestLongOutageOfTheOnlyArchiverIsNoRollback(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	opt := virtual.Options{Nodes: 3, Configure: func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 100 }}
 	simulateWith(t, opt, func(t *testing.T, r *rig) {

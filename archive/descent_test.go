@@ -48,6 +48,7 @@ func (r *rig) expectAmbiguous(at time.Time) []archive.Candidate {
 }
 
 func TestEmptySuccessorIsAmbiguous(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, r *rig) {
 		production, _ := r.work(0)
@@ -69,6 +70,7 @@ func TestEmptySuccessorIsAmbiguous(t *testing.T) {
 
 // Each cluster is restored from the one before. The last succeeds the first even without the one between.
 func TestRestoredClusterSucceedsItsAncestors(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, r *rig) {
 		first, _ := r.work(0)

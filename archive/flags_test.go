@@ -14,6 +14,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memstore"
 )
 
@@ -156,6 +157,7 @@ func TestNodeWithDataOnlyContinuesADoubtfulArchive(t *testing.T) {
 }
 
 func TestRefusalOutlastsAnotherNodesArchiver(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 2, func(t *testing.T, r *rig) {
 		r.archiveOn(0, r.store, archive.Options{})

@@ -45,6 +45,7 @@ func TestLostObjectsAreNoticed(t *testing.T) {
 }
 
 func TestSlowStoreIsReported(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, r *rig) {
 		c := r.counter(r.Node(0), "orders")
@@ -63,6 +64,7 @@ func TestSlowStoreIsReported(t *testing.T) {
 }
 
 func TestShareThatIsNotMounted(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	root := t.TempDir()
 	simulate(t, 1, func(t *testing.T, r *rig) {
@@ -112,6 +114,7 @@ func TestShareThatIsNotMounted(t *testing.T) {
 
 // A node that has never seen the share begins an archive of its own under the bare mount point.
 func TestFirstStartWithoutTheShare(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const path, warning = "/mnt/archive", "different archives in \"/mnt/archive\""
 	t.Run("new node", func(t *testing.T) {
@@ -149,6 +152,7 @@ func TestFirstStartWithoutTheShare(t *testing.T) {
 
 // A new cluster begins an archive under the bare mount point, and then the share is mounted over it.
 func TestShareIsMountedOverNewArchive(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	root := t.TempDir()
 	simulate(t, 2, func(t *testing.T, r *rig) {
@@ -165,6 +169,7 @@ func TestShareIsMountedOverNewArchive(t *testing.T) {
 
 // The only node that sees the real store fails. The archive of the others does not make up for it.
 func TestAnotherArchiveDoesNotHideAStaleOne(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 3, func(t *testing.T, r *rig) {
 		other := new(memstore.Store)

@@ -34,6 +34,7 @@ func (r *rig) promote(node int) {
 
 // Retention shortens only the promoted timeline. That must not make the abandoned one the only candidate.
 func TestAbandonedTimelineDoesNotOutlastItsRival(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulateSites(t, func(t *testing.T, r *rig) {
 		old := r.counter(r.Node(mainSite), "orders")
@@ -114,6 +115,7 @@ func TestAbandonedReplicasAreNotArchived(t *testing.T) {
 
 // The main site has the lower node ID. Its writer waits for the store, so it still claims the work when the link heals.
 func TestAbandonedWriterDoesNotDisplaceThePromotedOne(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulateSites(t, func(t *testing.T, r *rig) {
 		old := r.counter(r.Node(mainSite), "orders")

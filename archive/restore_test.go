@@ -19,6 +19,7 @@ import (
 )
 
 func TestRestoresEverySecond(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, 3, func(t *testing.T, r *rig) {
 		c := r.counter(r.Node(1), "orders")

@@ -58,6 +58,7 @@ func (r *rig) expectLast(name string) {
 }
 
 func TestStopDuringAnUploadKeepsTheLastWrite(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		part  string

@@ -12,6 +12,7 @@ import (
 
 // The old cluster runs on after the restore, and takes no writes.
 func TestOldClusterMayStopAfterTheRestore(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, crash := range map[string]bool{"orderly stop": false, "crash": true} {
 		t.Run(name, func(t *testing.T) {
@@ -54,6 +55,7 @@ func (r *rig) expectAmbiguityWarning(node int, other string) {
 }
 
 func TestChangeAfterTheRestoreIsAmbiguousAndReported(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, change := range map[string]func(*rig, *counter){
 		"write":    func(r *rig, c *counter) { r.count(c, time.Millisecond) },

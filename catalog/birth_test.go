@@ -34,6 +34,7 @@ func manySeeds(few int) (from, to uint64) {
 // moment, over a network that is slow and loses messages: each structure has
 // one group, and everybody was told the same.
 func TestOneBirth(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	from, to := manySeeds(30)
 	for seed := from; seed < to; seed++ {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -28,6 +29,7 @@ type loss struct {
 // after each prepare, each call, each start, in a crowd and alone, and has it
 // come back at once, or when the others have settled what it left behind.
 func TestLostAtEveryStep(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	from, to := manySeeds(12) // three for each variant, of which CI runs one
 	for seed := from; seed < to; seed++ {
@@ -51,6 +53,7 @@ func TestLostAtEveryStep(t *testing.T) {
 // TestLostAnyTime loses a node at any moment, also between a proposal to its
 // own replica of the catalog and the result.
 func TestLostAnyTime(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	from, to := manySeeds(5)
 	for seed := from; seed < to; seed++ {

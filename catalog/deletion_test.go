@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -139,6 +140,7 @@ func (w *world) over(r *reader) {
 // again; then nothing is left anywhere, late subscribers are refused, and a new
 // creation is another incarnation.
 func TestDeleteLostAtEveryStep(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	from, to := manySeeds(4)
 	for seed := from; seed < to; seed++ {
@@ -226,6 +228,7 @@ func (w *world) loseDeleter(victim int, s id.Structure, step int64, late bool) b
 // back: the old replica goes, the old subscriber is told, and neither sees
 // anything of the new life; a new subscriber there sees nothing of the old one.
 func TestDeleteDuringPartition(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) {

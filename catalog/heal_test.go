@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -75,6 +76,7 @@ func (w *world) bornOn(creator int, s id.Structure, on ...int) error {
 // after the second structures go on, births say what is missing, and an operator
 // rebuilds the catalog from one of the two voters that are left.
 func TestCatalogHeals(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, testCatalogHeals)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -20,6 +21,7 @@ import (
 // comes back after all: the catalog has had the structure created anew, and what
 // the node leads goes. So it does if the node was cut off, and has led all the time.
 func TestNothingLeft(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, cutOff := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off %t", cutOff), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -75,6 +76,7 @@ func (w *world) rebuildWith(i int, s id.Structure, random io.Reader) raftgroup.R
 // before; then the lost nodes return: they are no second history, their
 // replicas are set aside and kept, and their subscribers are told.
 func TestRebuild(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) { testRebuild(t, seed) })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -23,6 +24,7 @@ import (
 // moment, the catalog's record of the first one, of which nothing is left, must
 // not have it set aside everywhere.
 func TestSecondRecoveryOutlivesTheFirst(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, tags := range [][2]byte{{0x10, 0x20}, {0x20, 0x10}} { // of the first life, of the second
 		synctest.Test(t, func(t *testing.T) { testSecondRecovery(t, tags) })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -27,6 +28,7 @@ import (
 // change that is meant to change what they say: go test ./catalog -run
 // TestStories -rewrite, and read the difference.
 func TestStories(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	files, err := filepath.Glob("testdata/stories/*.txt")
 	if err != nil || len(files) == 0 {

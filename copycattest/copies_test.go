@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // faulty is a counter whose snapshots are empty. It may have further bugs.
@@ -71,6 +72,7 @@ func checkLayout(t *testing.T, out string) {
 }
 
 func TestInjectedFaultsTakeSnapshots(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for entries, want := range map[uint64]bool{0: true, 100_000: false} {
 		f := &faulty{captures: new(atomic.Int64)}

@@ -15,6 +15,7 @@ import (
 
 // The node is cut off when a part of its first copy has arrived.
 func TestStaleOpenRefusesACopyThatWasNeverCurrent(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 4, func(t *testing.T, c *copycattest.Simulation) {
 		c.Stop(3)
 		m := got(kv.Open[[]byte](t.Context(), c.Node(0), "flags"))(t)

@@ -9,9 +9,11 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestTypedMachineUnderRandomFaults(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		counter := copycat.TypedMachine[int, int, int]{

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -37,6 +38,7 @@ func openMap(t *testing.T, cc copycat.CopyCat) {
 }
 
 func TestClientAtTheFoundingCreatesThreeVoters(t *testing.T) {
+	long.Medium(t)
 	for round := range 4 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			besideAClient(t, false, func(t *testing.T, c *virtual.Cluster) {
@@ -62,6 +64,7 @@ func TestClientAtTheFoundingCreatesThreeVoters(t *testing.T) {
 }
 
 func TestClientOfAWipedClusterOnlyDelaysTheFounding(t *testing.T) {
+	long.Medium(t)
 	for _, listed := range []bool{false, true} {
 		t.Run(fmt.Sprint("listed=", listed), func(t *testing.T) {
 			besideAClient(t, listed, func(t *testing.T, c *virtual.Cluster) {

@@ -57,6 +57,7 @@ func TestWipedFoundersJoinTheMembersThatCall(t *testing.T) {
 
 // A cluster has lost one node, and a node of a new cluster gets its address.
 func TestReusedAddressJoinsNoOtherCluster(t *testing.T) {
+	long.Medium(t)
 	founders(t, 5, expecting(3), func(t *testing.T, c *virtual.Cluster) {
 		listPeers(c, []int{1}, 1, 2, 3)
 		c.Config(1).BootstrapExpect = 1
@@ -82,6 +83,7 @@ func survivesLoss(t *testing.T, c *virtual.Cluster, lost, other int) {
 
 // One voter is held up, so the founder's charter stays open. The founder then returns empty at another address.
 func TestFounderIsReplacedAtAnotherAddress(t *testing.T) {
+	long.Medium(t)
 	founders(t, 4, expecting(3), func(t *testing.T, c *virtual.Cluster) {
 		listPeers(c, []int{1, 2, 3}, 1, 2) // the third also waits for the fourth
 		expectAll(t, startApart(c, time.Second, 15*time.Second, 1, 2, 3), context.DeadlineExceeded)
@@ -117,6 +119,7 @@ func TestFounderVanishesAtAnyMoment(t *testing.T) {
 }
 
 func TestNewClusterSurvivesAnyLoss(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	all := []int{1, 2, 3}
 	for _, lost := range all {
@@ -130,6 +133,7 @@ func TestNewClusterSurvivesAnyLoss(t *testing.T) {
 }
 
 func TestClientWaitsThroughTheFounding(t *testing.T) {
+	long.Medium(t)
 	founders(t, 4, expecting(3), func(t *testing.T, c *virtual.Cluster) {
 		all := []int{1, 2, 3, 4}
 		listPeers(c, slices.Clone(all[:3]), all...)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -70,6 +71,7 @@ func oneCluster(t *testing.T, c *virtual.Cluster) string {
 }
 
 func TestExpectedNodesStartMinutesApart(t *testing.T) {
+	long.Medium(t)
 	var log bytes.Buffer // one handler serializes its writes
 	founders(t, 4, func(i int, cfg *copycat.Config) {
 		if cfg.BootstrapExpect, cfg.NonVoting = 3, i == 4; i == 3 {
@@ -92,6 +94,7 @@ func TestExpectedNodesStartMinutesApart(t *testing.T) {
 }
 
 func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
+	long.Medium(t)
 	founders(t, 5, expecting(5), func(t *testing.T, c *virtual.Cluster) {
 		all := []int{1, 2, 3, 4, 5}
 		expectAll(t, startApart(c, 0, time.Minute, all...), nil)
@@ -126,6 +129,7 @@ func TestMoreVotersThanExpected(t *testing.T) {
 
 // Each node's starts are cut short at random moments after it has listened for members, until it is in a cluster.
 func TestInterruptedFoundingMakesOneCluster(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -149,6 +153,7 @@ func TestInterruptedFoundingMakesOneCluster(t *testing.T) {
 }
 
 func TestPeersWaitForTheBootstrapNode(t *testing.T) {
+	long.Medium(t)
 	founders(t, 3, func(i int, cfg *copycat.Config) { cfg.Bootstrap = i == 3 }, func(t *testing.T, c *virtual.Cluster) {
 		expectAll(t, startApart(c, 2*time.Second, 2*time.Minute, 1, 2, 3), nil)
 		oneCluster(t, c)

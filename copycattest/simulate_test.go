@@ -16,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
@@ -38,6 +39,7 @@ func add(t *testing.T, cc copycat.CopyCat, want int64) *value.Counter {
 }
 
 func TestSimulatedNodesComeBack(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		copycattest.Simulate(t, nodes, func(t *testing.T, c *copycattest.Simulation) {
@@ -207,6 +209,7 @@ func impatiently(test func(*testing.T, *virtual.Cluster)) func(*testing.T) {
 }
 
 func TestMistakesAreNamed(t *testing.T) {
+	long.Medium(t)
 	if name := os.Getenv(mistakeVariable); name != "" {
 		mistakes[name].test(t)
 		return

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // snapshotBug is a common mistake in the snapshots of a state machine.
@@ -77,6 +78,7 @@ func guidesRecipe(bug snapshotBug, seeds ...uint64) func(*testing.T) {
 
 // TestSoundSnapshotsPassTheRecipe is the control for the two bugs, which are among the mistakes of TestMistakesAreNamed.
 func TestSoundSnapshotsPassTheRecipe(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	guidesRecipe(noBug, 1)(t)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
@@ -47,6 +48,7 @@ func aloneAgain(c *copycattest.Simulation, node int, end func(int)) copycat.Copy
 var summing = copycat.TypedMachine[int, int, int]{Apply: func(sum *int, n int, _ copycat.Commit) int { *sum += n; return *sum }}
 
 func TestEveryStructureOpensWithoutAQuorum(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		ctx, cc := copycat.AllowStale(t.Context()), c.Node(0) // it also creates
@@ -99,6 +101,7 @@ func TestEveryStructureOpensWithoutAQuorum(t *testing.T) {
 }
 
 func TestStoredCopyHoldsWhatWasAppliedAndNothingElse(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const delay, writes = 200 * time.Millisecond, 25
 	for node := range 2 { // the leader, and a follower

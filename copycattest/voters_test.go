@@ -109,6 +109,7 @@ func TestReplacementWaitsForItsTakeover(t *testing.T) {
 }
 
 func TestOnlyReplacementsWaitForATakeover(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
 		add(t, c.Node(0), 1)

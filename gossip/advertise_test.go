@@ -11,11 +11,14 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestChangeOfIdentityAmidSuspicions: memberlist drops an update that the refutation of a suspicion overtakes, and goes on
 // with what the node said before. One that has begun or ceased to leave would not be heard.
 func TestChangeOfIdentityAmidSuspicions(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	g := socketsLab(t).grow(t, 1)[0]
 	conn, err := net.Dial("udp", addressOf(g))

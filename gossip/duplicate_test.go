@@ -46,6 +46,7 @@ func (w *town) locates(n, address int) bool {
 }
 
 func TestCheckUnique(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, addresses := range map[string][]string{
 		"a fresh copy":                   {wireAddress(1)},
@@ -81,6 +82,7 @@ func TestCheckUnique(t *testing.T) {
 
 // A copy that its start did not stop withdraws, and stays out when its original restarts.
 func TestCopyWithdraws(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, reachable := range []bool{true, false} {
 		t.Run(fmt.Sprint("reaches its original ", reachable), func(t *testing.T) {
@@ -164,6 +166,7 @@ func TestOriginalReturnsAfterItsCopy(t *testing.T) {
 
 // Rumors of the original's address outlive the copy's admission. They must not make the copy withdraw.
 func TestAdmittedCopyIgnoresStaleRumor(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, 3, LAN)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // findOn starts node n on the wire, in no cluster yet and with these peers.
@@ -193,6 +195,7 @@ func TestAllMoveAtOnce(t *testing.T) {
 // A node that comes back at another address says itself that it has left the former
 // one. The others would need a minute or more to believe it.
 func TestRestartAtAnotherAddress(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, test := range []struct {
 		profile     Profile
@@ -230,6 +233,7 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 // Two processes run on copies of one data directory: the second one says so, and does
 // not push the first one out.
 func TestCopiedDataDirectory(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, 3, LAN)
@@ -256,6 +260,7 @@ func TestCopiedDataDirectory(t *testing.T) {
 
 // The address of a node changes while it runs, and so does what its name leads to.
 func TestAddressChangesWhileRunning(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, profile := range []Profile{LAN, WAN} {
 		t.Run(profile.String(), func(t *testing.T) {

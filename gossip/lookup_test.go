@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestMissedJoinIsLookedUp(t *testing.T) {
@@ -57,6 +58,7 @@ func TestCallerThatPassesForDeadIsLookedUp(t *testing.T) {
 }
 
 func TestLookupsOfNodesThatAreGoneCostLittle(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t, 3, LAN)

@@ -158,6 +158,7 @@ func TestNewAddressAtEachRestart(t *testing.T) {
 
 // A node moves three times while it joins, leaves or closes.
 func TestMovesMeanwhile(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for what, meanwhile := range map[string]func(*Gossip){
 		"it joins": func(g *Gossip) { _, _ = g.Join(context.Background()) },

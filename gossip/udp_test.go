@@ -6,11 +6,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // A node that receives no packets, or only small ones, is named on both sides and still learns of joins
 // and replicas promptly.
 func TestLostPacketsAreReportedAndBypassed(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, profile := range []Profile{LAN, WAN} {
 		for passes, lostBytes := range map[int]int{0: 0, 1150: maxSentPacket} {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/election"
@@ -121,6 +122,7 @@ func openStore(t *testing.T, cc copycat.CopyCat, shards int) *sharded.Store[stri
 }
 
 func TestChangeWakesNoOtherWaiter(t *testing.T) {
+	long.Medium(t)
 	cc := copycattest.StartCluster(t, 1).Nodes[0]
 	for name, open := range waitings {
 		t.Run(name, func(t *testing.T) {
@@ -168,6 +170,7 @@ func TestChangeWakesNoOtherWaiter(t *testing.T) {
 }
 
 func TestOversizedInputIsNotCopied(t *testing.T) {
+	long.Medium(t)
 	ctx, cc := t.Context(), copycattest.StartCluster(t, 1).Nodes[0]
 	m := modelrig.Must(kv.Open[string](ctx, cc, "map"))(t)
 	texts := modelrig.Must(eventlog.Open[string](ctx, cc, "texts"))(t)
@@ -230,6 +233,7 @@ func TestOversizedInputIsNotCopied(t *testing.T) {
 }
 
 func TestPageCostsAPage(t *testing.T) {
+	long.Medium(t)
 	ctx, cc := t.Context(), copycattest.StartCluster(t, 1).Nodes[0]
 	const tags, keysPerTag, limit = 8, 1200, 1000
 	// Keys with the same tag are on one shard. The first listing alternates between tags, and the second does not.

@@ -112,6 +112,7 @@ func TestNumbersNeverRepeat(t *testing.T) {
 }
 
 func TestMapCursorsAfterAnAccident(t *testing.T) {
+	long.Medium(t)
 	eachAccident(t, func(t *testing.T, s *scene, a accident) {
 		m := s.openMap("map")
 		saved := s.put(m, "saved")
@@ -159,6 +160,7 @@ func TestExpiryAtARestoreGetsNewRevisions(t *testing.T) {
 }
 
 func TestLogCursorsAfterAnAccident(t *testing.T) {
+	long.Medium(t)
 	eachAccident(t, func(t *testing.T, s *scene, a accident) {
 		l := s.openLog("log")
 		saved := modelrig.Must(l.Append(s.ctx, "saved"))(t)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures"
@@ -60,6 +61,7 @@ var exits = map[string]func(t *testing.T, c *virtual.Cluster, closeHandle func(c
 
 // Only the job that is still held uses its one attempt.
 func TestExitCommitsPromisedReleases(t *testing.T) {
+	long.Medium(t)
 	for name, exit := range exits {
 		for _, delay := range []time.Duration{0, 2 * time.Second} {
 			t.Run(fmt.Sprint(name, ", read delay ", delay), func(t *testing.T) {
@@ -127,6 +129,7 @@ func TestExitWithoutQuorumIsBounded(t *testing.T) {
 
 // The observers are on the leader's node, which sees each end first.
 func TestOwnersLearnOfTheirExitFirst(t *testing.T) {
+	long.Medium(t)
 	type owner struct {
 		done  <-chan struct{}
 		close func(context.Context) error

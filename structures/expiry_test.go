@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures"
@@ -65,6 +66,7 @@ func wantExpiry(t *testing.T, m *kv.Map[int], key string, least, most time.Durat
 }
 
 func TestKeptLeasesOutliveAShortOutage(t *testing.T) {
+	long.Medium(t)
 	const ttl = 20 * time.Second
 	for name, outage := range map[string]func(*testing.T, *virtual.Cluster){
 		"the other nodes restart": func(t *testing.T, c *virtual.Cluster) {
@@ -100,6 +102,7 @@ func TestKeptLeasesOutliveAShortOutage(t *testing.T) {
 }
 
 func TestKeptLeaseEndsWithItsOwner(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		const ttl, longest, slack = 5 * time.Second, 8 * time.Second, 200 * time.Millisecond
 		seen := openRegistry(t, c.Node(0))
@@ -173,6 +176,7 @@ func TestKeptLeasesShareCommits(t *testing.T) {
 }
 
 func TestKeepAliveDuringAnUpgrade(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		const ttl = 8 * time.Second
 		restartAt(t, c, 2, 2)
@@ -217,6 +221,7 @@ func repeat(t *testing.T, period time.Duration, step func() error) (stop func())
 
 // One goroutine refreshes all services in turn, so a refresh that waits also holds up the others.
 func TestReservationsEndNoRefreshedKey(t *testing.T) {
+	long.Medium(t)
 	const services, work = 5, 2500 * time.Millisecond
 	type refresh func(ctx context.Context, m *kv.Map[int], key string, ttl time.Duration) error
 	put := func(ctx context.Context, m *kv.Map[int], key string, ttl time.Duration) error {
@@ -286,6 +291,7 @@ func TestReservationsEndNoRefreshedKey(t *testing.T) {
 }
 
 func TestMovesEndNoRefreshedKey(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		const services = 20
 		ctx := t.Context()

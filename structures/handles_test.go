@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -19,6 +20,7 @@ import (
 
 // The digests that copies send at a snapshot are part of what each subscription tracks.
 func TestHandleMemoryDoesNotGrowWithTheHandles(t *testing.T) {
+	long.Medium(t)
 	options := virtual.Options{Nodes: 1, Configure: func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 40 }}
 	virtual.Run(t, options, func(t *testing.T, c *virtual.Cluster) {
 		perHandle := func(handles int) int64 {

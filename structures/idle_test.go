@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures"
@@ -40,6 +41,7 @@ func openEveryKind(t *testing.T, cc copycat.CopyCat, suffix int) {
 }
 
 func TestIdleHandlesSendNothing(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		sentAfter := func(wait time.Duration) int64 {
 			time.Sleep(wait)
@@ -80,6 +82,7 @@ func pausedLocks(t *testing.T, c *virtual.Cluster, ttl time.Duration) (locks []*
 }
 
 func TestLockIsExclusiveAfterAPause(t *testing.T) {
+	long.Medium(t)
 	for name, offset := range map[string]int{"owner on the leader": 0, "owner on a follower": 1} {
 		t.Run(name, func(t *testing.T) {
 			trio(t, func(t *testing.T, c *virtual.Cluster) {
@@ -105,6 +108,7 @@ func TestLockIsExclusiveAfterAPause(t *testing.T) {
 }
 
 func TestPausedHandleGetsNoLockWhileCutOff(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		locks, leader := pausedLocks(t, c, time.Second)
 		heal := c.Isolate(leader)
@@ -117,6 +121,7 @@ func TestPausedHandleGetsNoLockWhileCutOff(t *testing.T) {
 }
 
 func TestPausedSessionEndsOnlyWithItsNode(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		const ttl = 4 * time.Second
 		ctx := t.Context()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
@@ -33,6 +34,7 @@ type call func(context.Context) error
 
 // Every call that would wait for a quorum ends, whether it began before the loss or after it.
 func TestRequireQuorumEndsEveryWait(t *testing.T) {
+	long.Medium(t)
 	modelrig.Simulate(t, 3, func(ctx context.Context, t *testing.T, c *modelrig.Cluster) {
 		cc := c.Nodes[0]
 		m := modelrig.Must(kv.Open[int](ctx, cc, "map"))(t)

@@ -36,6 +36,7 @@ func spread(t *testing.T, calls int, call func(i int) error) {
 
 // A new handle replays the changes after the last snapshot.
 func TestSmallStateHasAShortLog(t *testing.T) {
+	long.Medium(t)
 	virtual.Run(t, virtual.Options{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		ctx, cc := t.Context(), c.Node(0)
 		l := modelrig.Must(lock.Open(ctx, cc, "lock"))(t)

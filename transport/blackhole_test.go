@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 )
 
@@ -92,6 +93,7 @@ func serveLarge(_ byte, c *Config) {
 }
 
 func TestBlackHoleGetsSmallSegments(t *testing.T) {
+	long.Medium(t)
 	t.Run("ordinary frames", func(t *testing.T) { testBlackHole(t, memnet.Quality{MaxPayload: 1360}) })
 	t.Run("jumbo frames", func(t *testing.T) { testBlackHole(t, memnet.Quality{MaxPayload: 8448, Segment: 8949}) })
 }
@@ -203,6 +205,7 @@ func TestBlackHoleBesideAnOlderNode(t *testing.T) {
 }
 
 func TestSlowLinksAreNoBlackHoles(t *testing.T) {
+	long.Medium(t)
 	for name, c := range map[string]struct {
 		rate    int
 		latency time.Duration

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 )
 
@@ -50,6 +51,7 @@ func (x *importer) isOnBulk() bool {
 }
 
 func TestBulkDelaysNoOtherGroup(t *testing.T) {
+	long.Medium(t)
 	for name, relayed := range map[string]bool{"direct": false, "relayed": true} {
 		t.Run(name, func(t *testing.T) {
 			inMesh(t, 3, withoutTLS, func(m *mesh) {
@@ -75,6 +77,7 @@ func TestBulkDelaysNoOtherGroup(t *testing.T) {
 
 // On a thin link, the group's small messages are in flight for long whenever it moves.
 func TestGroupKeepsItsOrderAcrossMoves(t *testing.T) {
+	long.Medium(t)
 	inMesh(t, 2, withoutTLS, func(m *mesh) {
 		x := newImporter(m)
 		for range 2 {
@@ -95,6 +98,7 @@ func TestGroupKeepsItsOrderAcrossMoves(t *testing.T) {
 }
 
 func TestBulkStaysWithANearOrOlderPeer(t *testing.T) {
+	long.Medium(t)
 	for name, prepare := range map[string]func(*mesh){
 		"near":  func(m *mesh) { m.mem.SetLatency("host1", "host2", time.Millisecond); m.talk(2 * time.Second) },
 		"older": func(m *mesh) { m.nodes[1].findPeer(nodeID(2)).bulk.offered.Store(false) },

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestCalls(t *testing.T) {
@@ -223,6 +224,7 @@ func TestCallOutlivesSilenceNotDeath(t *testing.T) {
 // An answer that takes longer than the stall time-out to come over a slow line
 // is no stall.
 func TestLargeAnswerOnASlowLine(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network := newMemNetwork()
@@ -245,6 +247,7 @@ func TestLargeAnswerOnASlowLine(t *testing.T) {
 // The round-trip time is that of urgent messages, whose purpose it serves, and not
 // what a ping takes behind a large answer.
 func TestLargeAnswerDoesNotCountAsRoundTrip(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mem := newMemNetwork()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // fickle listens as a node that lets everybody in and breaks each connection
@@ -89,6 +90,7 @@ func TestNoStormAtAPeerThatBreaksConnections(t *testing.T) {
 // The same while the peer dials as well: that it is there, and can connect, does
 // not say that its connections last.
 func TestNoStormBetweenTwoThatBreakConnections(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := memCluster(t, newMemNetwork())

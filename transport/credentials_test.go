@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -34,6 +35,7 @@ func withPosture(cfg *Config, p security.Posture) {
 // Each pair of postures connects exactly if the listener accepts what the dialer sends, directly and through a
 // relay that accepts anything.
 func TestEveryPairOfPostures(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, secured := memCluster(t, newMemNetwork()), testTLS(t)

@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // A frame full of empty messages does not take thirty times its size: they are
@@ -69,6 +70,7 @@ func (r *thrifty) Read(b []byte) (int, error) {
 
 // A large frame, or message, takes memory as it comes, not as it says it will.
 func TestSizesAreNotBelieved(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const size = 40 << 20
 	for _, come := range []int{0, 100, 3 << 20, size - 1} {

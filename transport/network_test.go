@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 )
 
@@ -27,6 +28,7 @@ func newMemNetwork() *memNetwork { return memnet.New() }
 
 // TestNetworkConformance holds both networks to what the transport builds on.
 func TestNetworkConformance(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	networks := map[string]func() (listen, dial network, address string){
 		"tcp": func() (network, network, string) { return tcp{}, tcp{}, "127.0.0.1:0" },

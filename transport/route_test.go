@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // mesh is nodes 1 to n, 50 ms apart, of which each may relay for the others.
@@ -87,6 +88,7 @@ func (m *mesh) call(timeout time.Duration) error {
 }
 
 func TestCutLinkIsRelayed(t *testing.T) {
+	long.Medium(t)
 	for name, cut := range map[string]func(*memNetwork, string, string){"both ways": (*memNetwork).Partition, "one way": (*memNetwork).Cut} {
 		t.Run(name, func(t *testing.T) {
 			inMesh(t, 3, nil, func(m *mesh) {
@@ -148,6 +150,7 @@ func TestFailedRelayIsReplaced(t *testing.T) {
 }
 
 func TestFlappingLinkStaysRelayed(t *testing.T) {
+	long.Medium(t)
 	inMesh(t, 3, nil, func(m *mesh) {
 		m.talk(3 * time.Second)
 		for round := range 8 {

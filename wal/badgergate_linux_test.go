@@ -15,6 +15,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -118,6 +119,7 @@ func checkDueRecords(t *testing.T, store ColdStore) {
 
 // TestCompactionWithoutDescriptors: they come back amid Badger's compaction. Not parallel: the limit is the process's.
 func TestCompactionWithoutDescriptors(t *testing.T) {
+	long.Medium(t)
 	c := compactWithoutDescriptors(t, func(*badgerCold) {})
 	eventually(t, "the compaction ends", func() bool { return c.db.Levels()[0].NumTables == 0 })
 	checkDueRecords(t, c)
@@ -125,6 +127,7 @@ func TestCompactionWithoutDescriptors(t *testing.T) {
 
 // TestCloseBesideACompactionThatWaits: Close does not wait with it, and comes to an end when that does. Not parallel, likewise.
 func TestCloseBesideACompactionThatWaits(t *testing.T) {
+	long.Medium(t)
 	c := compactWithoutDescriptors(t, func(c *badgerCold) {
 		if err := c.Close(); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("Close: %v", err)

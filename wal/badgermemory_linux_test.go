@@ -5,11 +5,14 @@ import (
 	"testing"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestMemtableFitsTheMemoryLimit: a process with a low limit gets small memtables, unless it would have to
 // replay a larger one that a crash has left.
 func TestMemtableFitsTheMemoryLimit(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const low, high = 112 << 20, 1 << 30
 	open := func(dir string, limit, want int64) *badgerCold {

@@ -122,6 +122,7 @@ func TestColdStoreIsReadWhileItIsVerified(t *testing.T) {
 }
 
 func TestSegmentsAreFreedBesideABadSector(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	r, _, open := badgerLog(t)
 	spoilSector(t, r.coldTables()[0], 1)

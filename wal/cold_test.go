@@ -269,6 +269,7 @@ func TestBadgerThatDoesNotOpen(t *testing.T) {
 // TestBadgerKilledWhileItMadeAFile: between making a log and giving it its size it can be
 // killed, and finds the empty file at the next start. Nothing is lost for that.
 func TestBadgerKilledWhileItMadeAFile(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, name := range []string{"00002.mem", "000001.vlog", "000002.vlog"} {
 		t.Run(name, func(t *testing.T) {

@@ -179,6 +179,7 @@ func TestTrashGoesInSteps(t *testing.T) {
 // TestColdTrashOutlivesARestart: what was still to be deleted when the log closed goes in its next life, also
 // if no segment tells of it any more and nothing else goes cold; and in steps, as all trash.
 func TestColdTrashOutlivesARestart(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	r, kept, open := badgerLog(t)
 	open()

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestColdStoreInUse: somebody looks at the cold store with Badger's own tool while the log opens it.
@@ -48,6 +50,7 @@ func TestColdStoreInUse(t *testing.T) {
 // TestColdStoreWithoutDescriptors: the process has too few left when the cold store is first read. It is
 // not parallel, since the limit is the process's.
 func TestColdStoreWithoutDescriptors(t *testing.T) {
+	long.Medium(t)
 	for _, more := range []int{0, 1, 4, 13} {
 		r, g, open := badgerLog(t)
 		dir := filepath.Join(r.opts.Dir, coldDirectoryName)
@@ -67,6 +70,7 @@ func TestColdStoreWithoutDescriptors(t *testing.T) {
 // TestColdWriteWithoutDescriptors: Badger that gets no file for its next memtable reads nothing any
 // more, until it is opened anew. Not parallel, likewise.
 func TestColdWriteWithoutDescriptors(t *testing.T) {
+	long.Medium(t)
 	r, g, open := badgerLog(t)
 	r.opts.SegmentSize = 32 << 20
 	open()

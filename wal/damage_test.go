@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
@@ -207,6 +208,7 @@ func everyKind(t *testing.T, r *rig) map[uint64]string {
 // is below the durable mark must never be dropped as a tear, and whoever is
 // not set aside must be exactly what was acknowledged.
 func TestFlipEveryByte(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	r := newRig(t, func(o *Options) { o.SegmentSize = 4 << 10 })
 	want := everyKind(t, r)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
@@ -171,6 +172,7 @@ func (r *rig) slide(g uint64, n, size int) (most int64) {
 }
 
 func TestBusyShortLogTakesSpaceInSteps(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nodeSizes)

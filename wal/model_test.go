@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"pgregory.net/rapid"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
@@ -434,6 +435,7 @@ func (m *machine) groupDifference(st GroupState, g *modelGroup) string {
 
 // TestModel runs random steps, with crashes and faults, against a plain map.
 func TestModel(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		m := &machine{t: rt, durable: model{}, want: model{}}

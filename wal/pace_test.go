@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
@@ -29,6 +30,7 @@ func (r *rig) await(u Update) {
 // TestColdMovesYieldToCommits: while commits go on, entries move to the cold store slowly, and young ones not at all,
 // until the segments hold twice what they should; on a disk with little room, at once. Later the rest follows.
 func TestColdMovesYieldToCommits(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const segment, should = 16 << 10, 512 << 10
 	for _, c := range []struct {

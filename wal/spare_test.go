@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
@@ -114,6 +115,7 @@ func TestFreedSegmentsAreUsedAgain(t *testing.T) {
 // What a segment held before never passes for something of the new one, wherever
 // power is lost, and whichever pages of the batch under way are there then.
 func TestNothingOldComesBackInAUsedSegment(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))

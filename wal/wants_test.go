@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 )
 
@@ -17,6 +18,7 @@ import (
 // then, and with crashes also while the log opens; half of the seeds end with a bit that rots
 // behind a seal. Whatever comes, groups hold what was answered, or are set aside.
 func TestWants(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range uint64(60) {
 		w := newWanting(t, seed)

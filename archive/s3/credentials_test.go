@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 const (
@@ -33,6 +34,7 @@ func expectPassing(t *testing.T, err error, text string) {
 }
 
 func TestProfileIsUsedOrRefusedByName(t *testing.T) {
+	long.Medium(t)
 	for name, c := range map[string]struct{ profile, requests, refusal string }{
 		"role":           {"role_arn = r\nsource_profile = base", toSTS + " base, " + toBucket + "r", ""},
 		"chain":          {"role_arn = r\nsource_profile = hop\n[profile hop]\nrole_arn = hop\nsource_profile = base", toSTS + " base, " + toSTS + " hop, " + toBucket + "r", ""},
@@ -72,6 +74,7 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 
 // Settings that name no credentials must not keep the store from those that it has.
 func TestLeftoversAreIgnored(t *testing.T) {
+	long.Medium(t)
 	const (
 		config, credentials = "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"
 		byAgent             = "GET 127.0.0.1, " + toBucket + "agent1"

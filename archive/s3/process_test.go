@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 const (
@@ -29,6 +31,7 @@ func (c *cloud) expectProcess(setting string) {
 }
 
 func TestQuotesInAProcess(t *testing.T) {
+	long.Medium(t)
 	needPipePaths(t)
 	needProgram(t, "sh")
 	for name, setting := range map[string]string{

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // These tests cover setups that release 0.6 accepted, and that AWS's SDK alone refuses or misreads.
@@ -44,6 +46,7 @@ func needPipePaths(t *testing.T) {
 }
 
 func TestUnusedSettingsCannotFailAProfile(t *testing.T) {
+	long.Medium(t)
 	needPipePaths(t)
 	for _, line := range []string{
 		"retry_mode = legacy", "RETRY_MODE:legacy", "  retry_mode\t= legacy\r", "retry_mode =", "max_attempts = many", "defaults_mode = x",
@@ -78,6 +81,7 @@ func TestValidMetadataModeKeepsItsEffect(t *testing.T) {
 }
 
 func TestFilesAsPeopleSaveThem(t *testing.T) {
+	long.Medium(t)
 	needPipePaths(t)
 	for name, save := range map[string]func(string) string{
 		"BOM":             func(s string) string { return "\ufeff" + s },

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -72,6 +73,7 @@ func loseWrites(c console, commands ...[]string) {
 }
 
 func TestLostChangesCanBeRead(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "lost.backup")
 	simulate(t, "oslo oslo rome rome", func(c console) {

@@ -195,6 +195,7 @@ func TestShardedCommands(t *testing.T) {
 }
 
 func TestLockQueueAndLogCommands(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	o, ctx := newOutsider(t), t.Context()
 	l, err := lock.Open(ctx, o.app, "cron", lock.WithLabel("job\x1b7"), lock.WithTTL(time.Minute))

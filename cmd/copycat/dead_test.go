@@ -56,6 +56,7 @@ func TestStatusOfADeadVoter(t *testing.T) {
 // TestStatusOfALeaveWithoutAMajority has a node leave after the two others with voters
 // were lost: its status says for each group that there is no leader, and who is missing.
 func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris"), config(t, "rome")}
 	nodes, id := three(t, cfgs[:3])

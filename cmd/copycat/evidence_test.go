@@ -14,11 +14,13 @@ import (
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
 func TestDrainNeedsTheOtherVotersWord(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, fault := range map[string]func(c *virtual.Cluster, node int){
 		"stopped": (*virtual.Cluster).Stop,
@@ -40,6 +42,7 @@ func TestDrainNeedsTheOtherVotersWord(t *testing.T) {
 }
 
 func TestDrainedNodesMayNotVote(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "east east north north west west", func(c console) {
 		openMap(c, c.Node(0), "old")
@@ -65,6 +68,7 @@ func TestDrainedNodesMayNotVote(t *testing.T) {
 }
 
 func TestMovesOfLeadersNeedAQuorum(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a b c", func(c console) {
 		openMap(c, c.Node(0), "orders")
@@ -109,6 +113,7 @@ func TestAlterChecksDataCenters(t *testing.T) {
 }
 
 func TestGetTellsAnAbsentKeyFromAnOutage(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a a a", func(c console) {
 		result(openMap(c, c.Node(0), "orders").Put(c.Context(), "empty", ""))(c)
@@ -128,6 +133,7 @@ func TestGetTellsAnAbsentKeyFromAnOutage(t *testing.T) {
 }
 
 func TestInterruptedAlterOfAStore(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a a a", func(c console) {
 		result(sharded.Open[string](c.Context(), c.Node(0), "users", sharded.WithShards(4)))(c)
@@ -178,6 +184,7 @@ func TestRestoredStoreIsReadable(t *testing.T) {
 }
 
 func TestLeaveIsNoFailure(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a a a a", func(c console) {
 		c.Config(3).NodeName = "retiree"

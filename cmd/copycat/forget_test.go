@@ -6,11 +6,13 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // TestForget: the only replica of a structure is on a node that is gone. Nothing
 // deletes the structure but the operator's word; while the node runs, not even that.
 func TestForget(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris"), config(t, "oslo")}
 	nodes := []copycat.CopyCat{start(t, cfgs[0])}

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
 func TestCommandsWithAKeyring(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	o, ctx, dir := newOutsider(t), t.Context(), t.TempDir()
 	right, wrong := filepath.Join(dir, "right"), filepath.Join(dir, "wrong")

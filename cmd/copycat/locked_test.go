@@ -15,6 +15,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/lock"
 )
 
@@ -35,6 +36,7 @@ func (c console) holdLock(name, key string, cut *atomic.Bool, work lockedWork) e
 }
 
 func TestLockEndsItsWorkBeforeTheLockPassesOn(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, fault := range map[string]func(console, *atomic.Bool){
 		"cut off":   func(_ console, cut *atomic.Bool) { cut.Store(true) },
@@ -79,6 +81,7 @@ func TestLockEndsItsWorkBeforeTheLockPassesOn(t *testing.T) {
 }
 
 func TestLockCreatesAndTakesTurns(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a b c", func(c console) {
 		for name, key := range map[string]string{"single": "", "set": "k"} {

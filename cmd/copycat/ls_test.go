@@ -30,6 +30,7 @@ func awaitOutput(t *testing.T, code int, pattern string, args ...string) string 
 }
 
 func TestNames(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const own = "own\x1b[2J\tname"
 	cluster := copycattest.StartCluster(t, 2, func(c *copycat.Config) { c.NodeName = "node-" + c.DataCenter })

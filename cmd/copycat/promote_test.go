@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestPromoteAndPurge(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "oslo rome", func(c console) {
 		rome := c.on(1)

@@ -329,6 +329,7 @@ func hide(t *testing.T, pattern string) (restore func()) {
 // TestRecoverBesideAnUnfinishedCopy: a directory whose log cannot be read is not one that has less. These two
 // are a majority, so that nothing needs to be lost.
 func TestRecoverBesideAnUnfinishedCopy(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	cfgs := threeStopped(t)
 	berlin, paris := cfgs[0].CopyCatDataDir, cfgs[2].CopyCatDataDir

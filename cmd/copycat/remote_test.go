@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -16,6 +17,7 @@ func (c *servedCluster) remote(name string) []string {
 }
 
 func TestRemoteCommandsNeedMutualTLS(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	c := serveCluster(t, "a")
 	ready := c.nodes["a"].ready

@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -74,6 +75,7 @@ func TestReplaceFromABackupFile(t *testing.T) {
 }
 
 func TestReplaceFromAnArchiveAndUndoThat(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	orders, location := keepOrders(t), t.TempDir()
 	ctx, stop := context.WithCancel(t.Context())
@@ -146,6 +148,7 @@ func TestReplaceFromAnArchiveAndUndoThat(t *testing.T) {
 }
 
 func TestReplaceWithANodeDown(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a b c", func(c console) {
 		var backup strings.Builder

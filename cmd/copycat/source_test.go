@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
@@ -23,6 +24,7 @@ import (
 // TestSubscriberAnswersCommands compares the traffic of each command with and without a subscriber. Node 1
 // has no replica, and the program's types are not the command's.
 func TestSubscriberAnswersCommands(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	keyring := filepath.Join(t.TempDir(), "keyring")
 	text := "1 " + strings.Repeat("11", 32)
@@ -78,6 +80,7 @@ func TestSubscriberAnswersCommands(t *testing.T) {
 }
 
 func TestLargeAnswers(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a", func(c console) {
 		ctx, value := c.Context(), strings.Repeat("x", 1<<20)
@@ -99,6 +102,7 @@ func TestLargeAnswers(t *testing.T) {
 
 // TestStreamsOutliveTheirSubscriber has a second subscriber continue each stream, and then a copy.
 func TestStreamsOutliveTheirSubscriber(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "a a a a-", func(c console) {
 		ctx := c.Context()
@@ -142,6 +146,7 @@ func TestStreamsOutliveTheirSubscriber(t *testing.T) {
 }
 
 func TestCommandsWaitOutTheReadDelay(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const delay = 10 * time.Second
 	simulate(t, "a a-", func(c console) {

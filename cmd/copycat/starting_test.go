@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -19,6 +20,7 @@ func (c console) startInBackground(ctx context.Context, node int) <-chan error {
 }
 
 func TestStatusAndWaitWhileFounding(t *testing.T) {
+	long.Medium(t)
 	virtual.RunEmpty(t, func(t *testing.T, cluster *virtual.Cluster) {
 		c := console{T: t, Cluster: cluster}
 		for range 3 {
@@ -56,6 +58,7 @@ func TestStatusWhileJoining(t *testing.T) {
 }
 
 func TestStatusAndWaitWhileAwaitingTheOtherSite(t *testing.T) {
+	long.Medium(t)
 	simulate(t, "a a a b", func(c console) {
 		c.expect(0, "", "primary", "-set", "a")
 		c.healthy()
@@ -76,6 +79,7 @@ func TestStatusAndWaitWhileAwaitingTheOtherSite(t *testing.T) {
 }
 
 func TestWaitOnTheStandbyEndsOrSaysWhy(t *testing.T) {
+	long.Medium(t)
 	simulate(t, "a a a b b", func(c console) {
 		const standby, neighbor = 3, 4
 		c.expect(0, "", "primary", "-set", "a")

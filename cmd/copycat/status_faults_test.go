@@ -61,6 +61,7 @@ func TestStatusTablesAgreeWithTheVerdict(t *testing.T) {
 }
 
 func TestStatusWithOddNamesAndAFullDisk(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulateNamed(t, []string{"db", "db", "a\u202eb"}, func(c console) {
 		status := c.expect(0, "healthy", "status", "-check")

@@ -4,9 +4,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestStatusOfALostSite(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	simulate(t, "oslo oslo rome rome", func(c console) {
 		rome := c.on(2)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 var update = flag.Bool("update", false, "write the transcripts anew")
@@ -267,6 +268,7 @@ func settled(t *testing.T, nodes []copycat.CopyCat) {
 // back from the third. One of the lost comes back after all: what it had is
 // superseded, and is removed from it.
 func TestTranscript(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris")}
 	nodes, id := three(t, cfgs)

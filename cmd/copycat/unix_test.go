@@ -19,10 +19,12 @@ import (
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/transport"
 )
 
 func TestHangupReloadsCertificates(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	c := serveCluster(t, "a")
 	expect(t, 0, "created a CA", "certs", c.dir("other"), "a=127.0.0.1")
@@ -53,6 +55,7 @@ func TestServeOutlivesTheReaderOfItsLog(t *testing.T) {
 }
 
 func TestWaitChecksThatTheNodeWouldStartAgain(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	c := serveCluster(t)
 	noError(t, os.WriteFile(c.dir("node.yaml"), []byte("rack: r1\n"), 0o600))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
@@ -48,6 +49,7 @@ type guardModel struct {
 }
 
 func TestGuardsModel(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	modelrig.Seeds(t, func(t *testing.T, seed uint64) {
 		g := &guardModel{

@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 )
 
 func TestGuards(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T, []copycat.CopyCat){
 		"fences": testFences, "keep alive": testKeepAlive, "kept TTL": testKeptTTL, "named conflicts": testNamedConflicts,

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
@@ -13,6 +14,7 @@ import (
 // A renewal counts from its commit, and its answer may come much later. The owner is cut off just after such an
 // answer, and must give up while its key still exists.
 func TestKeepAliveGivesUpFirstAfterASlowAnswer(t *testing.T) {
+	long.Medium(t)
 	const owner, oneWay = 2, 600 * time.Millisecond
 	for level, ttl := range map[uint32]time.Duration{2: 4 * time.Second, 3: 2 * time.Second} { // two round trips fit
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 )
@@ -35,6 +36,7 @@ func get[T any](t *testing.T, m *Map[T], key string, level ...copycat.ReadLevel)
 }
 
 func TestCluster(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T, []copycat.CopyCat){
 		"writes": testWrites, "read levels": testReadLevels, "watch": testWatch, "bad input": testBadInput,

@@ -105,6 +105,7 @@ type trial struct {
 }
 
 func TestModel(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := range long.Size(uint64(10), 100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

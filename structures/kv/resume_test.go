@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
@@ -32,6 +33,7 @@ func withThreeCopies(t *testing.T, level uint32, test func(*testing.T, *virtual.
 
 // A process resumes a lease on a node that has missed the predecessor's return of its grace, and whose clock is behind.
 func TestResumedKeepAliveGivesUpBeforeTheLeaseEnds(t *testing.T) {
+	long.Medium(t)
 	const ttl = 10 * time.Second
 	for _, level := range []uint32{2, 3} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
@@ -72,6 +74,7 @@ func TestKeepAliveTakesOverDuringTheGraceOfADeadKeeper(t *testing.T) {
 }
 
 func TestWhatIsWrittenAfterAllClocksSteppedLastsItsTTL(t *testing.T) {
+	long.Medium(t)
 	const ttl = 20 * time.Second
 	for name, down := range map[string]bool{"all run": false, "one is down": true} {
 		t.Run(name, func(t *testing.T) {

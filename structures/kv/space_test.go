@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func TestPurgeTrimsTheHistory(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const keys, valueBytes = 48, 64 << 10
 	for name, test := range map[string]struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -49,6 +50,7 @@ func TestRestoreOfAMapThatOnlyCommandsHaveUsed(t *testing.T) {
 
 // The node is cut off while it creates the shards, so it cannot delete them at once.
 func TestFailedRestoreOfAStoreKeepsItsDeadline(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
 		ctx, cc := t.Context(), c.Node(0)

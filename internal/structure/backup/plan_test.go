@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
@@ -16,6 +17,7 @@ import (
 // The backup of one structure costs the same beside ten times as many others. The test counts the process's
 // allocations, so it is not parallel.
 func TestBackupOfOne(t *testing.T) {
+	long.Medium(t)
 	virtual.Run(t, virtual.Options{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		cc := c.Node(0)
 		one := copycat.BackupOptions{Structures: []copycat.ID{*rig.Must(cc.AllocateNewDataStructure())(t)}}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -148,6 +149,7 @@ func TestReplaceRefusesAShardedStore(t *testing.T) {
 
 // A deletion commits on full disks, so it must not begin unless the adoption can follow.
 func TestReplaceOnFullDisks(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		for _, full := range [][]int{{0}, {1, 2}, {0, 1, 2}} {
 			fill := func() {
@@ -183,6 +185,7 @@ func TestReplaceOnFullDisks(t *testing.T) {
 }
 
 func TestReplaceWithoutAQuorumChangesNothing(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		err := s.replace(s.Node(0), s.then(func() { s.Isolate(0) }))
 		rig.Is(t, err, copycat.ErrCatalogUnavailable)
@@ -214,6 +217,7 @@ func TestConcurrentReplacements(t *testing.T) {
 
 // The node crashes a little later in each round, until the call has returned by then.
 func TestCrashAtEachStepOfAReplacement(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		outcomes := map[string]int{}
 		for delay, finished := time.Duration(0), false; !finished; delay += time.Millisecond {
@@ -258,6 +262,7 @@ func TestReplaceOfAnEncryptedStructure(t *testing.T) {
 }
 
 func TestReplacementReachesTheStandby(t *testing.T) {
+	long.Medium(t)
 	sites := func(i int, cfg *copycat.Config) { cfg.DataCenter = []string{"oslo", "rome"}[i/2] }
 	inUndoScene(t, virtual.Options{Nodes: 4, Configure: sites}, nil, func(t *testing.T, s *undoScene) {
 		rig.Is(t, copycat.SetPrimaryDataCenter(s.ctx, s.Node(0), "oslo"), nil)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
@@ -34,6 +35,7 @@ func (s *undoScene) awaitDeletion() {
 }
 
 func TestReplaceWithANodeDown(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		s.Crash(1)
 		for _, down := range []time.Duration{0, time.Minute} { // before and after gossip knows
@@ -57,6 +59,7 @@ func TestReplaceWithANodeDown(t *testing.T) {
 }
 
 func TestReplaceReportsANodeThatDiesMeanwhile(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		s.distant()
 		call := rig.Go(func() (copycat.BackupInfo, error) { return s.undoWith(copycat.RestoreOptions{}) })
@@ -88,6 +91,7 @@ func TestNameIsReservedOnlyDuringItsUndo(t *testing.T) {
 
 // A backup begins every few milliseconds, so the deletion falls before, into and after the listing.
 func TestBackupBesideAnUndo(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		s.distant()
 		ctx, stop := context.WithCancel(s.ctx)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -57,6 +58,7 @@ func TestImportWaitsOnlyForVotersThatItCanGet(t *testing.T) {
 
 // The snapshot takes longer to copy than the leader waits for a stalled copy. A client subscribes meanwhile.
 func TestImportWaitsWhileItIsCopied(t *testing.T) {
+	long.Medium(t)
 	slow := func(i int, cfg *copycat.Config) { cfg.SnapshotBandwidth, cfg.NonVoting = 256<<10, i == 3 }
 	inUndoScene(t, virtual.Options{Nodes: 4, Configure: slow}, nil, func(t *testing.T, s *undoScene) {
 		state, id := make([]byte, 5<<20), copycat.NamedID("large")
@@ -78,6 +80,7 @@ func TestImportWaitsWhileItIsCopied(t *testing.T) {
 }
 
 func TestStalledImportOpensAndWaitsOnlyOnce(t *testing.T) {
+	long.Medium(t)
 	inUndoScene(t, virtual.Options{Nodes: 3}, nil, func(t *testing.T, s *undoScene) {
 		s.FillDisk(2, 0)
 		s.restoreCopy("copy")

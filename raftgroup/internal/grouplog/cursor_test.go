@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
@@ -42,6 +43,7 @@ func drain(t testing.TB, c *Cursor, r EntryReader, limit uint64) (out []string) 
 // Cursors that start at different places deliver the same from there on, and
 // end in the same state, however they read.
 func TestCursorsAgreeFromAnyStart(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	seeds(t, 40, func(t *testing.T, rng *rand.Rand) {
 		log := makeLog(t, rng, 150)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
@@ -449,6 +450,7 @@ func (w *simWorld) judge() {
 }
 
 func TestProposersSettleWhatTheLogSays(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	total := make(map[string]int)
 	seeds(t, 400, func(t *testing.T, rng *rand.Rand) {

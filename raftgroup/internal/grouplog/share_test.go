@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 )
@@ -30,6 +31,7 @@ func crowdedLog(t *testing.T, rng *rand.Rand, entries int) *memLog {
 }
 
 func TestSharingChangesNoOutcome(t *testing.T) {
+	long.Medium(t)
 	seeds(t, 4, func(t *testing.T, rng *rand.Rand) {
 		log, alone := crowdedLog(t, rng, 1000), newTestState()
 		outcomes, states := []Outcome{{}}, [][]byte{nil}

@@ -12,12 +12,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
 // Two replicas that apply the same log have the same state and see the same
 // outcomes, wherever one of them was cut off and went on from a snapshot.
 func TestApplyIsDeterministicAcrossCuts(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	seeds(t, 120, func(t *testing.T, rng *rand.Rand) {
 		log := makeLog(t, rng, 150)
@@ -184,6 +186,7 @@ func TestConfStateAgreesWithRaft(t *testing.T) {
 
 // The pure function refuses exactly those changes that make raft panic.
 func TestConfChangeRefusedWhereRaftPanics(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	seeds(t, 60, func(t *testing.T, rng *rand.Rand) {
 		cs := newTestState().Conf
@@ -407,6 +410,7 @@ func BenchmarkApplyConfChange(b *testing.B) {
 
 // TestCheckConfAsRaft: any lists of members pass if raft restores them as they are, and only then.
 func TestCheckConfAsRaft(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	seeds(t, 20, func(t *testing.T, rng *rand.Rand) {
 		some := func(most int) (list []uint64) {

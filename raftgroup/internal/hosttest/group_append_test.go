@@ -22,6 +22,7 @@ import (
 // comes back, and the leaders of all its groups send it what it lacks. What waits there for
 // the disk is bounded for all of them together, and everything arrives in the end.
 func TestSlowDiskTakesNoMoreThanItsShareOfMemory(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const groups, changes, size, limit = 8, 16, 128 << 10, 4 << 20
@@ -230,6 +231,7 @@ func TestFollowerWhoseDiskHangs(t *testing.T) {
 // TestOwnChangesBesideForwardedOnes: a follower proposes more than its leader's disk takes, for as long as it
 // likes. The subscriptions on the leader's node and on the third one have their turns.
 func TestOwnChangesBesideForwardedOnes(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -29,6 +30,7 @@ func (t tap) Send(to id.Node, m raftgroup.Message) error {
 }
 
 func TestIdleTrafficDoesNotGrowWithTheGroups(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
@@ -43,6 +44,7 @@ func (m *manyGroups) wantAllQuiet(when string) {
 }
 
 func TestSparseWritesNeedFewHeartbeats(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newManyGroups(t, enoughGroups, nil)

@@ -225,6 +225,7 @@ func TestQuietLeaderGone(t *testing.T) {
 // TestQuietAndANewNode has a node appear where quiet groups want more voters:
 // their leaders wake and look after them.
 func TestQuietAndANewNode(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 4)

@@ -5,11 +5,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 )
 
 // After a restart of all nodes, the previous leaders return before any election timeout has passed.
 func TestManyGroupsReopenWithoutATimeout(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newManyGroups(t, enoughGroups, nil)
@@ -32,6 +34,7 @@ func TestManyGroupsReopenWithoutATimeout(t *testing.T) {
 
 // A previous leader that returns late deposes none of its successors.
 func TestReturningLeaderOfManyGroupsFollows(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newManyGroups(t, enoughGroups, nil)
@@ -52,6 +55,7 @@ func TestReturningLeaderOfManyGroupsFollows(t *testing.T) {
 // In one group of ten, the two remaining voters draw the same election timeout. A vote can still split in the rare
 // case that a replica grants a pre-vote and times out in the same step.
 func TestCrossedPreVotesRarelySplitTheVote(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const groups = 2 * enoughGroups

@@ -84,6 +84,7 @@ func (g *distantGroup) suspectByMistake() {
 }
 
 func TestSilentDistantLeader(t *testing.T) {
+	long.Medium(t)
 	for name, c := range map[string]struct {
 		voters int
 		tune   func(*raftgroup.Config)
@@ -124,6 +125,7 @@ func TestSuspectedByMistake(t *testing.T) {
 }
 
 func TestQuiescedGroupFailsOverAfterAMistake(t *testing.T) {
+	long.Medium(t)
 	withDistantGroup(t, 3, func(cfg *raftgroup.Config) { cfg.QuietAfter = 30 * time.Second }, func(_ *testing.T, g *distantGroup) {
 		g.suspectByMistake()
 		awaitQuiet(g.Cluster)

@@ -104,6 +104,7 @@ func slowest(cfg *raftgroup.Config) {
 // voter wants to leave. Raft still takes the two for active, since its clock is slow; with them
 // as voters, the group would stand still.
 func TestPausingLeaderKnowsWhoIsSilent(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for wait := range 10 { // raft forgets who is active every ten seconds
 		synctest.Test(t, func(t *testing.T) {

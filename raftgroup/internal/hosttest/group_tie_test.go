@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -13,6 +14,7 @@ import (
 // Only the third of five voters reaches a majority, and it needs the second. Raft keeps a timeout for the whole term,
 // so in one group of ten the pre-votes of those two cross in every round.
 func TestVoterThatCannotWinYieldsATie(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const groups = 60

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -45,6 +46,7 @@ func TestLargeChangeMeetsAFullQueue(t *testing.T) {
 // TestChangeWaitsInAFullQueue: it takes a minute to cross, and its copies after a time-out find no room. They
 // come ever more rarely all the same, or they would take each place that gets free.
 func TestChangeWaitsInAFullQueue(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const size = 256 << 10

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -75,6 +76,7 @@ func TestRelayThatIsCutOff(t *testing.T) {
 // TestReadsOfLearnersSpareTheOthers: the leader asks its voters whether it still leads, and not 200 learners
 // for each read of each of them.
 func TestReadsOfLearnersSpareTheOthers(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 2, raftgroup.Options{})

@@ -47,6 +47,7 @@ func TestHerdJoins(t *testing.T) {
 // TestJoinBesideAFullTable: all ReplicaIDs that a group keeps open are given out. One more node gets one
 // soon if one of the others has gone, and takes none of those that go on asking; if all do, after minutes.
 func TestJoinBesideAFullTable(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, gone := range []int{1, 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -84,6 +85,7 @@ func TestJoinBesideAFullTable(t *testing.T) {
 // TestHerdComesBackRemoved: the oldest nodes, more than one asks in a round, were away until their
 // learners were removed. None of them knows a leader, and all of them hold the structure, for all they know.
 func TestHerdComesBackRemoved(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const herd = 20

@@ -77,6 +77,7 @@ func TestUnhealthyWhileOthersRest(t *testing.T) {
 
 // TestUnhealthyWhileSetAside: a node's log has lost a replica, and the new one has not come yet.
 func TestUnhealthyWhileSetAside(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 82)
@@ -251,6 +252,7 @@ func (r refuser) HandleCall(ctx context.Context, from id.Node, method uint16, re
 
 // TestHealthyWithAllThatCanBeHad: a structure gets no more voters, since a node takes no replicas.
 func TestHealthyWithAllThatCanBeHad(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 85)

@@ -232,6 +232,7 @@ func TestSlowDiskIsSentLittleInVain(t *testing.T) {
 
 // TestSlowLinkThatLosesMessages: what is lost behind a full queue is sent again.
 func TestSlowLinkThatLosesMessages(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		(&slowLine{rate: 4 << 20, limit: 2 << 20, loses: 10}).catchUp(t, 8<<20)
@@ -270,6 +271,7 @@ func (l readCounter) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, e
 // They do not read the log with each tick to find out that its queue is full:
 // the workers that read are those of all other groups.
 func TestFullQueueIsNotReadFor(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const groups, ticks = 24, 50

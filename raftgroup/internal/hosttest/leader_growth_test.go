@@ -74,6 +74,7 @@ func TestGrowth(t *testing.T) {
 // reordered and nodes crash, one at a time; then all agree, and what was
 // delivered anywhere is still there.
 func TestFaults(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= *seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -111,6 +112,7 @@ func (l *load) end(t *testing.T, c *rig.Cluster) {
 // TestDeadVoterIsReplaced loses a node for good: after the grace, and not
 // before, another one has its place, and the group can lose the next.
 func TestDeadVoterIsReplaced(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, victim := range []string{"leader", "follower", "follower, slow clocks"} {
 		t.Run(victim, func(t *testing.T) {

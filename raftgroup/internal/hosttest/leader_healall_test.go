@@ -85,6 +85,7 @@ func TestMovedElsewhere(t *testing.T) {
 
 // TestFewerVotersWithoutReplacements: a ReplaceAfter of a day does not put off what the operator wishes for.
 func TestFewerVotersWithoutReplacements(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)

@@ -198,6 +198,7 @@ func TestVoterBehindASlowLink(t *testing.T) {
 // TestSpareWhoseDiskHangs: a voter dies, and no write returns on one of the two nodes that could
 // take its place. The other one does.
 func TestSpareWhoseDiskHangs(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for hung := 3; hung < 5; hung++ {
 		t.Run(fmt.Sprint("node ", hung), func(t *testing.T) {

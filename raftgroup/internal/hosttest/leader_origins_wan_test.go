@@ -109,6 +109,7 @@ func TestPreferenceKeepsTheLead(t *testing.T) {
 // voters, and no node for the others, and has another one's node propose: the
 // lead, once where it is to be, is not handed to and fro.
 func TestPinsKeepTheLead(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 33)

@@ -125,6 +125,7 @@ func lastChoice(s id.Structure, nodes []*rig.Node) *rig.Node {
 // TestLeaveBesideAGhostWhoseNodeRefuses: of five voters one has lost its log, and its node has no room
 // for another one. Another node leaves, and three voters go on.
 func TestLeaveBesideAGhostWhoseNodeRefuses(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 5, 1)

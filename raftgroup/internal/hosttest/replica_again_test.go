@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -98,6 +99,7 @@ func fullFor(which func(wal.Update) bool) (refuse func(wal.Update) error, refuse
 // again, and meanwhile it is told that it was removed. It does not start any more,
 // also where there is no room for its removal either at first.
 func TestRemovedBeforeItStartsAgain(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, full := range map[string]func(wal.Update) bool{
 		"room for a removal": func(u wal.Update) bool { return u.Meta != nil },

@@ -65,6 +65,7 @@ func TestReplicaWhoseColdStoreIsLost(t *testing.T) {
 // TestRepairAmidATransfer: a replica begins to fetch a snapshot, which takes minutes, and starts again then because of
 // a rotten entry. It holds that snapshot when it has come.
 func TestRepairAmidATransfer(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newRotten(t, raftgroup.Options{SnapshotEntries: 100})

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -156,6 +157,7 @@ func TestLeaveSaysWhatIsOffline(t *testing.T) {
 // of five, the group goes on with the three that the leader hears; of three it
 // waits, and says which link, and the leave ends when the link is back.
 func TestLeaveBesideACutLink(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, voters := range []int{3, 5} {
 		synctest.Test(t, func(t *testing.T) {

@@ -71,6 +71,7 @@ func TestPlacedInVain(t *testing.T) {
 // TestPlacedWithoutRoom has leaders ask a node for replicas of eight structures whose snapshots have no room there.
 // Half a minute later it gets one that does, and it does not try in vain for ever.
 func TestPlacedWithoutRoom(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const places = 8
 	synctest.Test(t, func(t *testing.T) {

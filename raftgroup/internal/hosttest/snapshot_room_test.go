@@ -68,6 +68,7 @@ func onComplete(n *rig.Node, do func()) {
 // that is due. The next one is asked for soon: while nobody makes one, the log grows, and takes the room
 // that is there again.
 func TestSnapshotWithoutRoomIsAskedForAgain(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, b := holdingTwo(t, 4<<20)
@@ -312,6 +313,7 @@ func TestSnapshotThatWasNotAnnouncedMakesRoom(t *testing.T) {
 // TestJoinWithoutRoomKeepsNoLog: a node has no room for the snapshot that its replica is to begin with, and
 // asks for one again and again. The others let go of their log all the same: it would fill their disks for good.
 func TestJoinWithoutRoomKeepsNoLog(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)

@@ -81,6 +81,7 @@ func (r tardyReader) Read(p []byte) (int, error) {
 // keeps its log for one that it does not hear of. So the replica is heard of, and can go on
 // behind that snapshot; else it would need another one, again and again.
 func TestJoinSlowerThanTheLogIsKept(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := found(t, 1)
@@ -158,6 +159,7 @@ func TestInstallEndsTheFetchOfAnOlderOne(t *testing.T) {
 // announced. When it has been replaced, nobody waits for that snapshot any more; nor does the new
 // replica that it gets when it is back.
 func TestSnapshotLostWithItsMaker(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)
@@ -303,6 +305,7 @@ func waitsInVain(t *testing.T, nodes int) (c *rig.Cluster, s id.Structure, holde
 // TestReplacedWhileItWaitsForItsSnapshot: its group replaces such a node. A program that subscribes there gets all
 // changes, by a new replica.
 func TestReplacedWhileItWaitsForItsSnapshot(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s, holder := waitsInVain(t, 4)
@@ -315,6 +318,7 @@ func TestReplacedWhileItWaitsForItsSnapshot(t *testing.T) {
 // TestSnapshotIsFoundAfterAll: the only other node that has the snapshot is down at first. The transfer takes minutes
 // then, and nobody takes the place of the node that waits for it.
 func TestSnapshotIsFoundAfterAll(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -12,6 +13,7 @@ import (
 // TestNextSnapshotAwaitsTransfers: a large snapshot takes minutes on its way to both followers. No other
 // one is made meanwhile, until that would keep somebody's disk too full.
 func TestNextSnapshotAwaitsTransfers(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, until := range []string{"one follower has it", "the log is long", "room is short"} {
 		t.Run(until, func(t *testing.T) {

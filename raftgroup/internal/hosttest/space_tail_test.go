@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -23,6 +24,7 @@ func (p *pile) overwrite(t *testing.T, bytes int, steps byte, pause time.Duratio
 
 // A log of large entries is not kept before a small snapshot, except for a member that needs it.
 func TestTailBeforeASmallSnapshot(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const interval = 16 << 20
 	begin := func(t *testing.T, nodes int) (*rig.Cluster, *rig.Node, *rig.Node, *pile) {

@@ -308,6 +308,7 @@ func TestOneFullDiskOfThree(t *testing.T) {
 }
 
 func TestSoleVoterLeavesAFullDisk(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := reclaiming(t, 2, 1)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -116,6 +117,7 @@ func TestGrowthBesideLearnersThatComeAndGo(t *testing.T) {
 
 // TestManyLearnersLeaveAtOnce: a fleet of subscribers is stopped, and each has some seconds to leave.
 func TestManyLearnersLeaveAtOnce(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const fleet = 30

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/wal"
@@ -45,6 +46,7 @@ func (d *failingDisk) fail() {
 // failed. It gets the rest from another node. If none can be reached it ends all the same, and hears
 // that it has not been handed all of its own.
 func TestDrainFromAFailedDisk(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, alone := range []bool{false, true} {
 		t.Run(fmt.Sprintf("alone %v", alone), func(t *testing.T) {

@@ -109,6 +109,7 @@ func TestFloodLeavesRoom(t *testing.T) {
 
 // TestFloodsShare: who comes later, and from further away, gets as much.
 func TestFloodsShare(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := flooded(t)
@@ -124,6 +125,7 @@ func TestFloodsShare(t *testing.T) {
 
 // TestLargeChangeOnSlowDisks: it takes longer than small ones may before they are taken for lost, and is in the log once.
 func TestLargeChangeOnSlowDisks(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const size = 3 * floodDisk

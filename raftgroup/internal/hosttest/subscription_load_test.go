@@ -422,6 +422,7 @@ func TestLoadOfUnreadableSnapshot(t *testing.T) {
 // The older one makes room for another copy of that: else who subscribes there would wait until the next one
 // is due, which may be never.
 func TestRoomForAnotherCopy(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const state = 8 << 20
