@@ -15,7 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
-// Node 1 stops while node 0 keeps forwarding writes to it that are not safe to repeat.
+// Node 1 stops while the others keep forwarding writes to it that are not safe to repeat.
 func TestOrderlyExitFailsNoForwardedWrite(t *testing.T) {
 	long.Only(t)
 	for name, test := range map[string]struct {
@@ -31,32 +31,32 @@ func TestOrderlyExitFailsNoForwardedWrite(t *testing.T) {
 			const nodes = 5
 			virtual.Run(t, virtual.Options{Nodes: nodes}, func(t *testing.T, c *virtual.Cluster) {
 				ctx := t.Context()
-				open := func(node int) (stores [2]*sharded.Store[int]) {
-					for i := range stores {
-						stores[i] = rig.Must(sharded.Open[int](ctx, c.Node(node), fmt.Sprint("store", i), sharded.WithShards(8)))(t)
+				var stores []*sharded.Store[int] // on the nodes that keep running
+				for node := range nodes {
+					for _, name := range []string{"a", "b"} {
+						if s := rig.Must(sharded.Open[int](ctx, c.Node(node), name, sharded.WithShards(8)))(t); node != 1 {
+							stores = append(stores, s)
+						}
 					}
-					return stores
 				}
-				stores := open(0)
-				for node := 1; node < nodes; node++ {
-					open(node)
-				}
-				for node := 1; node < nodes; node++ {
-					c.SetLatency(0, node, test.oneWay)
+				for node := range nodes {
+					if node != 1 {
+						c.SetLatency(1, node, test.oneWay)
+					}
 				}
 				time.Sleep(5 * time.Second)
 				rig.Is(t, c.Node(1).WaitHealthy(ctx), nil)
 				var writers sync.WaitGroup
-				for i := range 400 {
+				for i := range 800 {
 					if i == 100 {
 						writers.Go(func() { exits[test.exit](t, c, nil) })
 					}
 					writers.Go(func() {
-						if _, err := stores[i%2].Put(ctx, fmt.Sprint(i), i); err != nil {
+						if _, err := stores[i%len(stores)].Put(ctx, fmt.Sprint(i), i); err != nil {
 							t.Error(err)
 						}
 					})
-					time.Sleep(test.oneWay / 20)
+					time.Sleep(test.oneWay / 40)
 				}
 				writers.Wait()
 			})
