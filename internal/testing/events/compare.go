@@ -27,6 +27,8 @@ var measures = []measure{
 	{"WAN", " KiB", 64, func(c table.Cost) int { return c.WANBytes >> 10 }},
 	{"elections", "", 2, func(c table.Cost) int { return c.Elections }},
 	{"backup", " KiB", 16, func(c table.Cost) int { return c.BackupBytes >> 10 }},
+	{"settled write", " ms", 20, func(c table.Cost) int { return int(c.SettledWrite.Milliseconds()) }},
+	{"settled read", " ms", 20, func(c table.Cost) int { return int(c.SettledRead.Milliseconds()) }},
 }
 
 func (m measure) isWorse(before, after int) bool { return after-before >= max(m.floor, (before+1)/2) }

@@ -16,6 +16,8 @@ type Cost struct {
 	WANBytes     int           // sent between sites, without gossip
 	Elections    int           // the map's new terms, including leadership transfers
 	BackupBytes  int
+	// SettledWrite and SettledRead are medians after the leader has had time to move. Only rows on placement have them.
+	SettledWrite, SettledRead time.Duration
 }
 
 // Result is an element of the JSON array that TestTable writes to the file in -table.out.

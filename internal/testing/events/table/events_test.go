@@ -19,7 +19,8 @@ type event struct {
 	extra           []machine
 	replaceAfter    time.Duration
 	noPreferredSite bool
-	clusters        []string // LAYOUT/STATE of each row
+	roundTrips      roundTrips // zero: usualTrips
+	clusters        []string   // LAYOUT/STATE of each row
 }
 
 // To keep the table cheap, an event runs in all layouts only with the state that matters most to it.
@@ -49,6 +50,9 @@ var events = []event{
 	{name: "two-stop-200ms", stage: twoStop(200 * time.Millisecond), clusters: fiveVoters},
 	{name: "stop-beside-dead", stage: stopBesideDead, clusters: withNeighbor},
 	{name: "link-cut", stage: linkCut, clusters: movesLead},
+	{name: "far-poller", stage: farPoller, clusters: []string{"1-1-1/small"}, noPreferredSite: true, roundTrips: roundTrips{ab: 200, ac: 200, bc: 10}},
+	{name: "far-writer", stage: farWriter, clusters: []string{"1-1-1/small"}, noPreferredSite: true, roundTrips: roundTrips{ab: 200, ac: 10, bc: 200}},
+	{name: "callers-elsewhere", stage: callersElsewhere, clusters: fiveVoters, noPreferredSite: true, roundTrips: roundTrips{ab: 100, ac: 100, bc: 100}},
 }
 
 // podStarts starts a pod in site c, beside a voter that has every change.
@@ -174,4 +178,32 @@ func linkCut(s *scene) {
 	s.catchUp(s.programIn("b"))
 	time.Sleep(10 * time.Second)
 	s.Heal()
+}
+
+// farPoller reads in site a, which leads and is far from both others. The reads take as long wherever the leader is,
+// and the rare writes in site b are twenty times faster with the leader there.
+func farPoller(s *scene) { s.settleLeader(4*time.Second, "a") }
+
+// farWriter reads in sites a and c, which are close. Site b is far from both, and its writes take as long wherever the
+// leader is.
+func farWriter(s *scene) { s.settleLeader(2*time.Second, "a", "c") }
+
+// callersElsewhere reads and writes only in site b. With five voters, a read takes one round trip in the leader's site
+// and two elsewhere.
+func callersElsewhere(s *scene) { s.settleLeader(time.Second, "b") }
+
+// settleLeader reads in some sites beside the writer, until the leader has had time to move. SettledRead is that of the
+// slowest of these sites.
+func (s *scene) settleLeader(writeInterval time.Duration, readers ...string) {
+	s.writeInterval = writeInterval
+	s.fill()
+	s.begin()
+	var stops []func() []time.Duration
+	for _, site := range readers {
+		stops = append(stops, s.keepReading(s.programIn(site)))
+	}
+	time.Sleep(time.Minute + 20*writeInterval)
+	for _, stop := range stops {
+		s.cost.SettledRead = max(s.cost.SettledRead, recentMedian(stop()))
+	}
 }

@@ -23,6 +23,8 @@ var limits = map[string]Cost{
 	"site-flaps/1-1-1/small":         {Pauses: 3, Elections: 6},
 	"two-stop-60ms/2-2-1/small":      {LongestWrite: time.Second},
 	"stop-beside-dead/2-2-1/small":   {LongestWrite: time.Second},
+	"far-poller/1-1-1/small":         {SettledWrite: 20 * time.Millisecond, Elections: 1},
+	"callers-elsewhere/2-2-1/small":  {SettledRead: 120 * time.Millisecond, Elections: 1},
 }
 
 func TestLimits(t *testing.T) {
@@ -41,6 +43,8 @@ func TestLimits(t *testing.T) {
 			atMost(t, "WAN bytes", cost.WANBytes, limit.WANBytes)
 			atMost(t, "elections", cost.Elections, limit.Elections)
 			atMost(t, "backup bytes", cost.BackupBytes, limit.BackupBytes)
+			atMost(t, "settled write", cost.SettledWrite, limit.SettledWrite)
+			atMost(t, "settled read", cost.SettledRead, limit.SettledRead)
 		})
 	}
 }

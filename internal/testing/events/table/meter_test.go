@@ -16,6 +16,7 @@ import (
 const (
 	// A writer waits so long between writes. Dense writes meet even a short gap, and sparse ones keep long events cheap.
 	denseWrites, sparseWrites = 20 * time.Millisecond, 200 * time.Millisecond
+	readInterval              = 300 * time.Millisecond
 	// pause is longer than a write during a leadership transfer, and shorter than one during an election timeout.
 	pause = 750 * time.Millisecond
 	// aftermath is how long the measurement goes on after an event.
@@ -53,6 +54,9 @@ func (s *scene) finish() Cost {
 	time.Sleep(aftermath)
 	writes := s.stopWriter()
 	s.cost.LongestWrite = slices.Max(writes)
+	if s.cost.SettledRead > 0 {
+		s.cost.SettledWrite = recentMedian(writes)
+	}
 	for _, took := range writes {
 		if took > pause {
 			s.cost.Pauses++
@@ -61,6 +65,11 @@ func (s *scene) finish() Cost {
 	s.cost.WANBytes = s.wanBytes() - s.bytesBefore
 	s.cost.Elections = int(s.status(s.programIn("b")).Term - s.termBefore)
 	return s.cost
+}
+
+// recentMedian returns the median of the last five calls.
+func recentMedian(times []time.Duration) time.Duration {
+	return slices.Sorted(slices.Values(times[len(times)-5:]))[2]
 }
 
 // catchUp starts the nodes that are down, and measures the time until the reader's copy is current.
@@ -75,21 +84,37 @@ func (s *scene) catchUp(reader int, down ...int) {
 // keepWriting writes on a node until stop, which waits for the write in flight and returns the time of each.
 func (s *scene) keepWriting(node int) (stop func() []time.Duration) {
 	m := s.open(node)
+	return s.keepCalling(s.writeInterval, func(ctx context.Context) error {
+		_, err := m.Put(ctx, "writer", []byte{1})
+		return err
+	})
+}
+
+// keepReading is keepWriting for linearizable reads.
+func (s *scene) keepReading(node int) (stop func() []time.Duration) {
+	m := s.open(node)
+	return s.keepCalling(readInterval, func(ctx context.Context) error {
+		_, err := m.Get(ctx, "writer")
+		return err
+	})
+}
+
+func (s *scene) keepCalling(interval time.Duration, call func(context.Context) error) (stop func() []time.Duration) {
 	running, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
 	var times []time.Duration
-	write := func() error {
+	timedCall := func() error {
 		ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 		defer cancel()
 		began := time.Now()
-		_, err := m.Put(ctx, "writer", []byte{1})
+		err := call(ctx)
 		times = append(times, time.Since(began))
 		return err
 	}
 	go func() {
 		var err error
-		for ; err == nil && running.Err() == nil; time.Sleep(s.writeInterval) {
-			err = write()
+		for ; err == nil && running.Err() == nil; time.Sleep(interval) {
+			err = timedCall()
 		}
 		ended <- err
 	}()

@@ -3,6 +3,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -20,9 +21,18 @@ const (
 	mapName  = "prices"
 	keys     = 20
 	patience = 2 * time.Minute // for any one step
-	// hop is the latency between site a and each other site. Sites b and c are two hops apart.
-	hop = 30 * time.Millisecond
 )
+
+// roundTrips are those between the sites, in milliseconds.
+type roundTrips struct{ ab, ac, bc int }
+
+var usualTrips = roundTrips{ab: 60, ac: 60, bc: 120}
+
+// latency returns the delay between two different sites, each way.
+func (r roundTrips) latency(from, to string) time.Duration {
+	trips := map[string]int{"ab": r.ab, "ac": r.ac, "bc": r.bc}
+	return time.Duration(trips[min(from, to)+max(from, to)]) * time.Millisecond / 2
+}
 
 // machine describes a node. A pod is NonVoting.
 type machine struct {
@@ -101,12 +111,8 @@ func (s *scene) found(machines []machine) {
 	for node, m := range machines {
 		s.processes = append(s.processes, process{s.Node(node), m.site})
 		for other, o := range machines[:node] {
-			switch {
-			case m.site == o.site:
-			case m.site == "a" || o.site == "a":
-				s.SetLatency(node, other, hop)
-			default:
-				s.SetLatency(node, other, 2*hop)
+			if m.site != o.site {
+				s.SetLatency(node, other, cmp.Or(s.roundTrips, usualTrips).latency(m.site, o.site))
 			}
 		}
 	}
