@@ -26,6 +26,9 @@
 //
 // The flags whole.liveness and whole.sites set their numbers of seeds, and whole.seed the first one.
 //
+// TestPromotionAfterFirstCopies (sites_first_copy_test.go) fills maps that the standby lacks, copies them over a slow link,
+// and promotes amid the copy or right after wait on one node. The flag whole.copies sets its number of seeds.
+//
 // TestMachines (machines_test.go) drains, replaces, adds and retires the machines of two sites, and destroys a node or
 // the primary site after each command. The flag whole.machines sets its number of seeds.
 //

@@ -344,9 +344,11 @@ func (s *sitesRun) setPrimary(site *sitesSite) {
 	s.catchUp(site.other)
 }
 
-// catchUp runs wait on the standby's nodes. From then on the standby has all that the primary site has.
-func (s *sitesRun) catchUp(standby *sitesSite) {
-	if s.stuck || !s.wait(standby.nodes...) {
+func (s *sitesRun) catchUp(standby *sitesSite) { s.catchUpOn(standby, standby.nodes...) }
+
+// catchUpOn runs wait on some of the standby's nodes. From then on the standby has all that the primary site has.
+func (s *sitesRun) catchUpOn(standby *sitesSite, nodes ...int) {
+	if s.stuck || !s.wait(nodes...) {
 		s.stuck = true
 		return
 	}
@@ -376,19 +378,20 @@ func (s *sitesRun) meet(returned *sitesSite) {
 	winner.promoting = false
 	s.split = false
 	s.together = true
-	if s.catchUp(loser); s.stuck {
-		return
-	}
 	justReturned := returned == loser && !rushes
 	relies := copiesAnew || (!s.grewApart && s.chance(0.3))
 	if justReturned && relies && s.returnsRelied < 2 {
 		s.returnsRelied++
 		s.c.Note("rely on wait at once")
-		s.lose(winner)
-		s.promote(loser)
+		if s.catchUpOn(loser, virtual.Pick(s.r, loser.voters...)); !s.stuck {
+			s.lose(winner)
+			s.promote(loser)
+		}
 		return
 	}
-	s.checkMeeting(winner)
+	if s.catchUp(loser); !s.stuck {
+		s.checkMeeting(winner)
+	}
 }
 
 // awaitNews waits until every node of the losing site has heard of the winning promotion.
