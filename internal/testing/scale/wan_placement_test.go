@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -61,7 +62,7 @@ func (p placementCase) run(t *testing.T, seed uint64) {
 		cfg.Logger, cfg.Profile = slog.New(slog.DiscardHandler), copycat.WAN
 		cfg.DataCenter, cfg.NonVoting = p.site(i), !p.votes(i)
 	}
-	virtual.Run(t, virtual.Options{Nodes: len(p.nodes), Seed: seed, Configure: configure}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: len(p.nodes), Seed: seed, Log: io.Discard, Configure: configure}, func(t *testing.T, c *virtual.Cluster) {
 		r := placementRun{p, wan{c, t}, seed, make(map[int]*kv.Map[int])}
 		r.found()
 		first := p.site(r.leader())
@@ -71,7 +72,7 @@ func (p placementCase) run(t *testing.T, seed uint64) {
 		if now := r.status(p.creator).Term; now != term {
 			t.Fatalf("the leader has not settled: it was in site %s in term %d, and is in site %s in term %d", settled, term, p.site(r.leader()), now)
 		}
-		for _, voter := range r.possibleLeaders() {
+		for _, voter := range p.voters() {
 			if site := p.site(voter); waits[site] == nil {
 				waits[site] = r.measurePinned(voter)
 			}
@@ -101,20 +102,6 @@ func (r placementRun) found() {
 	}
 	_, err := r.handles[r.creator].Put(r.t.Context(), "key", 0)
 	check(r.t, err)
-}
-
-// possibleLeaders returns the voters that may lead. If they are in two sites, the standby site may not.
-func (r placementRun) possibleLeaders() []int {
-	voters := r.voters()
-	if r.site(voters[len(voters)-1]) != "b" {
-		return voters
-	}
-	primary, err := copycat.PrimaryDataCenter(r.t.Context(), r.Node(r.creator))
-	check(r.t, err)
-	if site := r.site(r.leader()); site != primary {
-		r.t.Errorf("the leader is in site %s, although site %s is the primary one", site, primary)
-	}
-	return slices.DeleteFunc(voters, func(voter int) bool { return r.site(voter) != primary })
 }
 
 func (r placementRun) leader() (leader int) {
@@ -236,9 +223,6 @@ func (p placementCase) judge(t *testing.T, waits map[string]callerWaits, first, 
 		case isClearlyFaster(writesThere, writes) && allThere+siteNoise < all:
 			t.Errorf("writes wait %v, and would wait %v with the leader in site %s, where readers lose less than that gains", writes, writesThere, site)
 		}
-	}
-	if waits[first] == nil { // a standby site
-		return
 	}
 	allBefore, _ := p.means(waits[first])
 	for i, c := range p.callers {

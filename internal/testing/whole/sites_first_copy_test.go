@@ -39,6 +39,7 @@ func TestPromotionAfterFirstCopies(t *testing.T) {
 type firstCopyRun struct {
 	*sitesRun
 	uncopied []string // the maps of which the standby had no copy when it returned
+	replaced bool     // the standby's machines are new
 }
 
 func (s *firstCopyRun) run() {
@@ -88,7 +89,7 @@ func (s *firstCopyRun) removeStandby(old string) (bringBack func() bool) {
 				s.c.Wipe(node)
 			}
 			s.noteLoss(s.b)
-			s.uncopied = append(s.uncopied, old)
+			s.uncopied, s.replaced = append(s.uncopied, old), true
 		}},
 	)
 	s.pause(0, virtual.Pick(s.r, time.Second, 40*time.Second)) // gossip may not have noticed yet
@@ -153,9 +154,21 @@ func (s *firstCopyRun) promoteAfterWait() {
 	if s.chance(0.3) {
 		s.write(s.a, virtual.Pick(s.r, s.a.voters...), virtual.Pick(s.r, s.a.history.names()...))
 	}
-	if s.catchUpOn(s.b, virtual.Pick(s.r, s.b.voters...)); !s.stuck {
-		s.losePrimary()
+	if s.catchUpOn(s.b, virtual.Pick(s.r, s.b.voters...)); s.stuck {
+		return
+	}
+	s.losePrimary()
+	if !s.replaced {
 		s.promote(s.b)
+		return
+	}
+	// Wait can pass before the standby has written off its old machines. Their silence then needs Force.
+	node := virtual.Pick(s.r, s.b.voters...)
+	if s.must("a promotion completes", node, func(ctx context.Context) error {
+		_, err := copycat.Promote(ctx, s.c.Node(node), copycat.PromoteOptions{Force: true})
+		return err
+	}) {
+		s.audit("after a promotion", s.b, node)
 	}
 }
 
