@@ -184,7 +184,7 @@ var ruleBugs = []bug{
 	{
 		name:  "read delay: ignore an installed snapshot's",
 		why:   "the changes after the snapshot are visible at once",
-		edits: []edit{{replica + "/snapshot.go", `followReadDelay(g)`, ``}},
+		edits: []edit{{replica + "/snapshot_raft.go", `followReadDelay(g)`, ``}},
 		units: []string{replica}, test: "TestReadDelayComesWithASnapshot",
 	},
 	{
@@ -232,7 +232,7 @@ var ruleBugs = []bug{
 	{
 		name:  "fallback: keep no log for it",
 		why:   "the only holder of a snapshot cannot recover from its loss",
-		edits: []edit{{replica + "/snapshot_optional.go", `return o.mark.SharedIndex`, `return index`}},
+		edits: []edit{{"raftgroup/internal/snapkeeper/optional.go", `index = k.SharedIndex()`, `return index, e.actions`}},
 		units: []string{replica}, test: "TestFallbackKeepsAcknowledgedEntries",
 	},
 	{

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -20,8 +21,8 @@ type activeState struct {
 	ending        endingSessions
 	records       pendingRecords
 	reads         readIndex
-	snaps         snapshotKeeper
-	optional      optionalSnapshots
+	snaps         snapkeeper.Keeper
+	offer         *heldOffer // nil unless the keeper fetches an offered snapshot, or Raft takes it
 	senders       senderNodes
 	relay         relay.Queue
 	prompts       standingPrompts
@@ -44,14 +45,14 @@ type activeState struct {
 
 // isSettled reports whether nothing here keeps the replica from quiescing.
 func (a *activeState) isSettled() bool {
-	return a.ending.isIdle() && a.records.isIdle() && a.snaps.isIdle() && !a.reads.isWaiting()
+	return a.ending.isIdle() && a.records.isIdle() && a.snaps.IsIdle() && !a.reads.isWaiting()
 }
 
 // isRestorable reports whether restoreActiveState would make an equivalent state, from the leader of a term
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
 	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.IsIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
-		a.earlyCampaign.isRestorable(lead, term) && a.snaps.isRestorable(named) && a.optional == optionalSnapshots{}
+		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named)
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes
@@ -74,7 +75,7 @@ func (g *Replica) restoreActiveState() {
 	g.activeState = new(activeState)
 	g.earlyCampaign.leader = id.Replica(g.lead)
 	named := g.files.Names()
-	g.snaps.held, g.snaps.previous = named[0], named[1]
+	g.snaps.Load(named[0], named[1])
 }
 
 // releaseActiveState lets go of what a replica that rests does not need, where restoreActiveState

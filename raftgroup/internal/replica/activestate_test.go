@@ -7,9 +7,9 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -28,21 +28,25 @@ func TestRestingFollowerReleasesItsState(t *testing.T) {
 	}
 	held, previous := snapshot.Ref{Index: 9, Term: 2}, snapshot.Ref{Index: 4, Term: 1}
 	g.files.SetNamed(held, previous)
-	g.snaps.held, g.snaps.previous, g.snaps.adopting, g.snaps.announcedAt, g.snaps.logUntil = held, previous, held, fixture.T0, fixture.T0
-	g.snaps.check = &digestvote.Check{} // of a snapshot that was announced
+	g.snaps.Load(previous, snapshot.Ref{})
+	g.snaps.Installing(held)
+	g.snaps.Adopted(held)
+	g.snaps.LogFollows(fixture.T0)
+	g.snaps.SearchEnded(fixture.T0)
 	g.releaseActiveState(3)
 	if g.activeState != nil || g.leaderState != nil {
 		t.Fatal("something is left")
 	}
 	g.restoreActiveState()
-	if g.snaps.held != held || g.snaps.previous != previous || g.earlyCampaign.leader != 1 {
-		t.Fatalf("held %v, previous %v, led by %d", g.snaps.held, g.snaps.previous, g.earlyCampaign.leader)
+	if g.snaps.Held() != held || g.snaps.Previous() != previous || g.earlyCampaign.leader != 1 {
+		t.Fatalf("held %v, previous %v, led by %d", g.snaps.Held(), g.snaps.Previous(), g.earlyCampaign.leader)
 	}
 }
 
 // TestWhatMattersIsNotReleased: each of these would be lost.
 func TestWhatMattersIsNotReleased(t *testing.T) {
 	t.Parallel()
+	seven := snapshot.Ref{Index: 7}
 	for name, change := range map[string]func(*Replica){
 		"a session that closes":         func(g *Replica) { g.ending.closing = []closingSession{{session: 1}} },
 		"an orphaned session":           func(g *Replica) { g.ending.orphans = map[uint64]time.Time{1: fixture.T0} },
@@ -55,11 +59,13 @@ func TestWhatMattersIsNotReleased(t *testing.T) {
 		"a change under way":            func(g *Replica) { g.replacement.old = 3 },
 		"another leader than the last":  func(g *Replica) { g.earlyCampaign.leader = 3 },
 		"a leader doubted in this term": func(g *Replica) { g.earlyCampaign.term = 3 },
-		"a snapshot that is fetched":    func(g *Replica) { g.snaps.fetching = true },
-		"a snapshot that is wanted":     func(g *Replica) { g.snaps.wanted.Index = 7 },
-		"a snapshot that was made":      func(g *Replica) { g.snaps.made.Index = 7 },
-		"a snapshot that is adopted":    func(g *Replica) { g.snaps.adopting.Index = 7 },
-		"a snapshot not named yet":      func(g *Replica) { g.snaps.held.Index = 7 },
+		"a snapshot that is fetched":    func(g *Replica) { g.snaps.FetchToStart(seven) },
+		"a snapshot that is wanted":     func(g *Replica) { g.snaps.WantAgain(snapkeeper.Facts{State: fixture.NewTestState()}, seven) },
+		"a snapshot that was made": func(g *Replica) {
+			g.snaps.Made(snapkeeper.Facts{State: fixture.NewTestState()}, snapkeeper.Product{Ref: seven})
+		},
+		"a snapshot that is adopted": func(g *Replica) { g.snaps.Installing(seven) },
+		"a snapshot not named yet":   func(g *Replica) { g.snaps.Load(seven, snapshot.Ref{}) },
 	} {
 		g := restingGroup()
 		change(g)

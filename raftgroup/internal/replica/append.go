@@ -88,7 +88,7 @@ func (w *appender) append(g *Replica, m *raftpb.Message) {
 		a.size += int64(len(e.GetData())) + entryOverhead
 	}
 	if m.GetSnapshot() != nil {
-		if err := g.snaps.installUpdate(g, a, m.GetSnapshot()); err != nil {
+		if err := g.installUpdate(a, m.GetSnapshot()); err != nil {
 			g.fail(err)
 			return
 		}
@@ -133,7 +133,7 @@ func (w *appender) submitAppends(g *Replica) {
 	for !g.health.IsStalled() && int(w.unanswered) < len(w.appends) {
 		if g.health.IsDiskFull() { // never in a released replica, whose RecordCommit runs outside a step
 			next := w.appends[w.unanswered]
-			g.health.Fund(&next.updates[0], next.size, g.now, g.snaps.held.Index, g.host.borrow)
+			g.health.Fund(&next.updates[0], next.size, g.now, g.snaps.Held().Index, g.host.borrow)
 		}
 		w.submitNext(g)
 	}
@@ -179,11 +179,8 @@ func (w *appender) onAppended(g *Replica, err error) {
 	if w.appends = w.appends[1:]; len(w.appends) == 0 {
 		w.appends = room[:0] // or each append would make room anew
 	}
-	if a.install != nil {
-		g.snaps.installed(g, a)
-	}
-	if a.adopt != nil {
-		g.snaps.adopted(g, a)
+	if a.install != nil || a.adopt != nil {
+		g.onSnapshotFrame(a)
 	}
 	if g.rn != nil {
 		g.respond(a.responses)

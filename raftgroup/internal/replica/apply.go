@@ -75,25 +75,16 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if o.OK && o.Kind == grouplog.KindSessionExpire {
 			g.store.laggards.remote.OnExpired(o.Index, g.now)
 		}
-		if o.OK && !o.Proxy {
-			g.emptyTally().OnExit(o.Session, o.Index, o.Kind == grouplog.KindSessionExpire, g.now)
-		}
+		g.store.empties.SessionEnded(o, g.now)
 	case grouplog.KindSnapshotRequest:
-		g.optional.required = g.optional.required || o.Required
-		if o.Empty != nil {
-			g.tallyRequest(o)
-		}
-		if o.OK && o.Index > g.rn.startCommit { // else the file that it asked for may be here, and not named yet
-			g.snaps.makeRoom(g, g.snaps.held.Size)
+		isNew := o.Index > g.rn.startCommit
+		g.store.empties.Requested(g.state, o, g.now)
+		if g.carryOut(g.snaps.Requested(g.snapshotFacts(), o, isNew)); o.OK && isNew {
 			g.reclaim.onRequest(g, o.Session)
 		}
 	case grouplog.KindSnapshotAnnounce:
 		if o.OK {
-			g.record.History = history.Record(g.store.history, o.Index)
-			g.tallySnapshot(o)
-			g.optional.onAnnounced(g, o.Optional)
-			g.snaps.onAnnounced(g, o.Announce, o.Node)
-			g.leader.onAnnounced(g.state, g.now, g.host.SnapshotTimeout)
+			g.onAnnounced(o)
 		}
 	case grouplog.KindReplicaIntent, grouplog.KindIntentAbandon:
 		g.records.resolveRecord(o)
@@ -113,6 +104,19 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 		g.records.resolveRecord(o)
 	}
+}
+
+// onAnnounced follows a snapshot's announcement. The producer's node names the subscribers that returned nothing.
+func (g *Replica) onAnnounced(o *grouplog.Outcome) {
+	g.record.History = history.Record(g.store.history, o.Index)
+	for _, node := range g.store.empties.Announced(o, g.snaps.Held().Index) {
+		if o.Node == g.host.Node && o.Index > g.rn.startCommit {
+			g.log.Warn("a subscriber's snapshot was empty while another one has state; "+
+				"a program without a copy should pass a nil provider to SubscribeToDataStructureWith", "subscriber_node", node.String())
+		}
+	}
+	g.carryOut(g.snaps.Announced(g.snapshotFacts(), o))
+	g.leader.onAnnounced(g.state, g.now, g.host.SnapshotTimeout)
 }
 
 // pendingRecords holds the callers that wait for a proposed record to be applied.

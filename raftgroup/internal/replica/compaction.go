@@ -20,11 +20,11 @@ import (
 // replica gets its snapshot.
 func (g *Replica) mayKeepLog(index uint64) bool {
 	var freed uint64
-	if k := &g.snaps; k.adopting.Index > k.held.Index && g.onDisk().hasSnapshot(g.localID, k.previous) {
-		freed = uint64(k.previous.Size) // whose file goes when that one is held
+	if _, isAdopting := g.snaps.Adopting(); isAdopting && g.onDisk().hasSnapshot(g.localID, g.snaps.Previous()) {
+		freed = uint64(g.snaps.Previous().Size) // whose file goes when that one is held
 	}
 	space, inReach := g.tail.SpaceToKeep(index, freed)
-	return inReach && g.onDisk().hasRoom(space)
+	return inReach && g.onDisk().HasRoom(space)
 }
 
 // pinnedReaders returns the positions of exports, of an archiver, and of subscriptions that are loading a snapshot or
@@ -46,8 +46,10 @@ func (g *Replica) pinnedReaders() []uint64 {
 // compactTo says up to where the log may go once ref is held. Nil: nothing yet.
 func (g *Replica) compactTo(ref snapshot.Ref) *wal.Mark {
 	to := g.tail.Target(ref, g.host.CompactionTail, g.host.CompactionBytes, slowestReader(g))
-	g.store.laggards.purged = g.snaps.held.Size-ref.Size > max(ref.Size, retention.LagBytes)
-	to = g.store.laggards.keep(g, g.optional.neededForFallback(g, to))
+	g.store.laggards.purged = g.snaps.Held().Size-ref.Size > max(ref.Size, retention.LagBytes)
+	to, actions := g.snaps.KeepLog(g.snapshotFacts(), to)
+	g.carryOut(actions)
+	to = g.store.laggards.keep(g, to)
 	return g.markAt(g.state.NeededFrom(to, g.mayKeepLog), retention.Readers{Pinned: g.pinnedReaders()})
 }
 
@@ -103,7 +105,7 @@ func (g *Replica) markAt(to uint64, readers retention.Readers) *wal.Mark {
 
 // releaseKeys drops the snapshot and the log from before a rotation, once nobody reads them, and records that.
 func (t *timing) releaseKeys(g *Replica) {
-	if !keyholder.MayRelease(g.state, g.self, g.snaps.held.Index) {
+	if !keyholder.MayRelease(g.state, g.self, g.snaps.Held().Index) {
 		t.releasing = retry.Backoff{}
 		return
 	}
@@ -111,14 +113,14 @@ func (t *timing) releaseKeys(g *Replica) {
 		return
 	}
 	active := g.state.Encryption.Active()
-	if previous := g.snaps.previous.Index; previous != 0 && previous < active.Since {
-		g.snaps.dropPrevious(g)
+	if previous := g.snaps.Previous().Index; previous != 0 && previous < active.Since {
+		g.carryOut(g.snaps.DropPrevious())
 	}
 	switch first, err := g.store.FirstIndex(); {
 	case err != nil:
 	case first > active.Since:
 		proposeOrRetry(g, grouplog.KindKeyRelease, &grouppb.ReleaseKeys{Replica: uint64(g.self), Key: uint32(active.ID)})
 	default:
-		g.compactAt(g.trimMark(g.snaps.held.Index, first))
+		g.compactAt(g.trimMark(g.snaps.Held().Index, first))
 	}
 }

@@ -34,7 +34,11 @@ func (l *laggards) keep(g *Replica, index uint64) uint64 {
 	if horizon, err := g.lagHorizon(log); err == nil && horizon < index {
 		readers, until := l.readers(g, horizon)
 		kept = readers.Keep(index, func(from, limit uint64) bool {
-			return g.keepLongLog() && g.host.lagBudget.Reserve(g.localID, logBetween(log, g.localID, from, index), limit)
+			if !g.onDisk().HasSpaceForLog(g.state.Announced.Ref.Size) {
+				return false
+			}
+			g.host.longLogs.add(g)
+			return g.host.lagBudget.Reserve(g.localID, logBetween(log, g.localID, from, index), limit)
 		})
 		g.host.lagReviews.Set(g, until)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -20,15 +21,15 @@ func TestLogForOthersLeavesRoom(t *testing.T) {
 	g := &Replica{activeState: &activeState{}, store: &groupStorage{}, host: bareRuntime(hostenv.Config{Snapshots: snaps})}
 	g.tail.SizeFor(1 << 20)
 	g.tail.Add(1, 2<<20)
-	for _, k := range []snapshotKeeper{
-		{},
-		{held: snapshot.Ref{Index: 10}, previous: snapshot.Ref{Index: 5, Size: 1 << 20}, adopting: snapshot.Ref{Index: 20}}, // makeRoom has removed the previous one
-	} {
+	var adopting snapkeeper.Keeper
+	adopting.Load(snapshot.Ref{Index: 10}, snapshot.Ref{Index: 5, Size: 1 << 20}) // the file of the previous one has been removed
+	adopting.Installing(snapshot.Ref{Index: 20})
+	for _, k := range []snapkeeper.Keeper{{}, adopting} {
 		g.snaps = k
 		for free, keeps := range map[int64]bool{8 << 20: true, 6 << 20: true, 11 << 19: false} {
 			fs.SetCapacity(free)
 			if got := g.mayKeepLog(0); got != keeps {
-				t.Errorf("%d KiB are free, %d is held: the log is kept: %t", free>>10, k.held.Index, got)
+				t.Errorf("%d KiB are free, %d is held: the log is kept: %t", free>>10, k.Held().Index, got)
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -24,40 +23,44 @@ func (s *groupStorage) readLogOnce(lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 	return s.log.EntriesOnce(s.group, lo, hi, maxBytes)
 }
 
-// onDisk is a replica's view of its node's disk.
-type onDisk struct {
-	host  *Runtime
-	calls *sched.DiskCalls
+// onDisk is a replica's view of its node's disk. It implements snapkeeper.Disk.
+type onDisk struct{ g *Replica }
+
+func (g *Replica) onDisk() onDisk { return onDisk{g} }
+
+func (d onDisk) MayKeepLog(index uint64) bool { return d.g.mayKeepLog(index) }
+
+func (d onDisk) HasSpaceForLog(size int64) bool {
+	g := d.g
+	return !g.health.HasShortage() && !g.host.DiskFull.Load() && d.HasRoom(g.host.spaceForLog(size, g.now))
 }
 
-func (g *Replica) onDisk() onDisk { return onDisk{g.host, &g.store.diskCalls} }
-
-func (d onDisk) hasRoom(bytes uint64) bool {
-	d.calls.Begin()
-	defer d.calls.End()
-	return d.host.Snapshots.HasRoom(bytes)
+func (d onDisk) HasRoom(bytes uint64) bool {
+	d.g.store.diskCalls.Begin()
+	defer d.g.store.diskCalls.End()
+	return d.g.host.Snapshots.HasRoom(bytes)
 }
 
 func (d onDisk) fits(bytes int64) bool {
-	d.calls.Begin()
-	defer d.calls.End()
-	return d.host.Snapshots.Fits(bytes)
+	d.g.store.diskCalls.Begin()
+	defer d.g.store.diskCalls.End()
+	return d.g.host.Snapshots.Fits(bytes)
 }
 
 func (d onDisk) hasSnapshot(localID uint64, ref snapshot.Ref) bool {
-	d.calls.Begin()
-	defer d.calls.End()
-	return d.host.Snapshots.Has(localID, ref)
+	d.g.store.diskCalls.Begin()
+	defer d.g.store.diskCalls.End()
+	return d.g.host.Snapshots.Has(localID, ref)
 }
 
 func (d onDisk) snapshotState(dir snapfiles.Dir, ref snapshot.Ref) (*grouplog.State, error) {
-	d.calls.Begin()
-	defer d.calls.End()
-	return d.host.Files.SnapshotState(dir, ref)
+	d.g.store.diskCalls.Begin()
+	defer d.g.store.diskCalls.End()
+	return d.g.host.Files.SnapshotState(dir, ref)
 }
 
 func (d onDisk) logHealth() error {
-	d.calls.Begin()
-	defer d.calls.End()
-	return d.host.Log.Health()
+	d.g.store.diskCalls.Begin()
+	defer d.g.store.diskCalls.End()
+	return d.g.host.Log.Health()
 }

@@ -21,7 +21,7 @@
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
 //   - cadence: election timeouts, pauses and omitted heartbeats. slowclock.go feeds it.
 //   - retention: how much log stays. compaction*.go find its readers.
-//   - emptypoll: whether an empty snapshot is adopted. snapshot_empty.go feeds it.
+//   - snapkeeper: which snapshot is held, fetched, skipped or announced. snapshot.go carries out its actions.
 //
 // Each part here owns its state. These are told only what they need, and can be tested without a replica:
 //
@@ -34,8 +34,7 @@
 //   - appender (append.go): writes in flight, and back pressure.
 //   - sessions and endingSessions (sessions*.go): attached subscriptions and their proposals.
 //   - pendingRecords (apply.go) and readIndex (readindex.go, readroute.go): callers that wait for the group.
-//   - snapshotKeeper (snapshot*.go) and reclaimer (reclaim.go): snapshots and disk space.
-//   - optionalSnapshots (snapshot_optional.go): which snapshots cross the WAN.
+//   - reclaimer (reclaim.go): disk space after a mass deletion.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.

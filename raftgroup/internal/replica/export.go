@@ -55,20 +55,20 @@ func (g *Replica) TakeSkippedSnapshot(ctx context.Context) {
 type takeSkipped struct{}
 
 func (takeSkipped) serve(g *Replica, reply func(uint64, error)) {
-	if !g.isRunning() || g.optional.skippedBytes(g.state) <= g.state.StoredBytes()/4 {
+	if !g.isRunning() || g.snaps.SkippedBytes(g.state) <= g.state.StoredBytes()/4 {
 		reply(0, nil)
 		return
 	}
 	hasHolder := slices.ContainsFunc(hostenv.NodesOf(g.state.Members), func(node id.Node) bool {
 		n, live := g.host.LiveNode(node)
 		gone := g.host.Refusals.Refuses(node) || g.host.Silence.Suspects(node)
-		return live && !gone && n.DataCenter == g.optional.mark.DataCenter
+		return live && !gone && n.DataCenter == g.snaps.ProducerSite()
 	})
 	if !hasHolder || g.host.Files.WriteTime(g.state.Announced.Ref.Size) > skippedWait {
 		reply(0, nil)
 		return
 	}
-	g.optional.tryNewest(g)
+	g.carryOut(g.snaps.TryNewest(g.snapshotFacts()))
 	reply(g.state.Announced.Ref.Index, nil)
 }
 

@@ -91,7 +91,7 @@ func (w *importWait) advance(g *Replica, nodes []id.Node) (advanced bool) {
 		r, _ := g.state.ReplicaOn(node)
 		before := w.copied[node]
 		now := importCopy{
-			snapshotBytes: max(before.snapshotBytes, g.files.SentTo(g.snaps.held, node)),
+			snapshotBytes: max(before.snapshotBytes, g.files.SentTo(g.snaps.Held(), node)),
 			index:         max(before.index, min(matches[r], g.genesis.Succession.Shared)),
 		}
 		if now != before {

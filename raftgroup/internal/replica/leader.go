@@ -221,8 +221,7 @@ func (d *leaderDuties) neededFrom(index uint64, rn *raftNode, mayKeep func(from 
 // needsSnapshot reports whether another snapshot is to be made: one is due, a member lacks one, or
 // the newest one was looked for in vain, so that perhaps nobody has it.
 func (d *leaderDuties) needsSnapshot(g *Replica) bool {
-	k := &g.snaps
-	return d.snapshotWanted || g.state.SnapshotDue() || k.givenUp == 1 && k.wanted.Index == 0
+	return d.snapshotWanted || g.state.SnapshotDue() || g.snaps.IsNewestLost()
 }
 
 // requestSnapshot names a maker when a snapshot is due, and the next one when
@@ -281,7 +280,7 @@ func (d *leaderDuties) makerTimeout(g *Replica, request uint64, attempt uint32) 
 	if d.failedRequest == request {
 		return rebalance.ChangeRetry << backoff // the log grows meanwhile, and may take the room that is left
 	}
-	paced := max(time.Duration(g.files.Paced.Load()), g.host.Files.WriteTime(g.snaps.held.Size))
+	paced := max(time.Duration(g.files.Paced.Load()), g.host.Files.WriteTime(g.snaps.Held().Size))
 	return g.host.SnapshotTimeout<<backoff + max(paced, 2*d.lateMake)
 }
 
@@ -319,7 +318,7 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn makerTurn) (uint
 	trusted := slices.DeleteFunc(g.state.Sessions.Sorted(), func(s *grouplog.Session) bool {
 		return s.IsProxy() || g.state.Digests.IsOutvoted(s.ID) || g.state.NeedsWitness(s.ID)
 	})
-	if turn.attempt == 0 && g.store.empties != nil {
+	if turn.attempt == 0 {
 		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return g.store.empties.WasEmpty(s.ID) })
 		if session, ok := chooseMaker(withState, nodes, g.host.Node, turn, lag, unwell); ok {
 			return session, true
@@ -426,7 +425,7 @@ func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 		return false
 	}
 	others := slices.DeleteFunc(hostenv.NodesOf(g.state.Members), func(n id.Node) bool { return n == g.host.Node })
-	return g.files.IsSendingToAll(newest, others) && g.mayKeepLog(newest.Index) && g.onDisk().hasRoom(2*g.tail.Reach())
+	return g.files.IsSendingToAll(newest, others) && g.mayKeepLog(newest.Index) && g.onDisk().HasRoom(2*g.tail.Reach())
 }
 
 // awaitsLongerLog reports whether a snapshot that is due is postponed. One that a member lacks never is.
@@ -436,7 +435,7 @@ func (d *leaderDuties) awaitsLongerLog(g *Replica) bool {
 
 // isSnapshotLacked reports whether the next snapshot is needed for another reason than the length of the log.
 func (d *leaderDuties) isSnapshotLacked(g *Replica) bool {
-	return d.snapshotWanted || g.snaps.givenUp > 0
+	return d.snapshotWanted || g.snaps.HasGivenUp()
 }
 
 // waitsInLine reports whether a leader puts off a snapshot that is due. Most are made on the leader's node.

@@ -57,11 +57,11 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 			return
 		}
 		resp := &grouppb.JoinResponse{Genesis: wire.EncodeGenesis(g.genesis), Replica: uint64(o.Intent), Members: grouplog.EncodeMembers(g.state.Members)}
-		if g.snaps.held.Index != 0 {
-			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.held), g.rn.term()
-			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.held.Index))
+		if g.snaps.Held().Index != 0 {
+			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.Held()), g.rn.term()
+			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.Held().Index))
 		}
-		if seed < g.snaps.held.Index {
+		if seed < g.snaps.Held().Index {
 			resp.LogStart = seed + 1
 		}
 		reply(resp, nil)

@@ -74,8 +74,8 @@ func (g *Replica) stepRationed(m *raftpb.Message) error {
 // stays for a fallback reaches back to it. A member gets the log while that is smaller than the snapshot, or short
 // enough that a running subscriber is owed every change.
 func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
-	held, member := g.snaps.held, answer.GetFrom()
-	if !g.optional.isNewestOptional() || !g.isLeader() || g.snaps.wanted == held { // wanted: the file is lost
+	held, member := g.snaps.Held(), answer.GetFrom()
+	if !g.snaps.IsNewestOptional() || !g.isLeader() || g.snaps.IsHeldMissing() {
 		return false
 	}
 	sent := g.sentBefore(answer, held.Index)
@@ -102,7 +102,7 @@ func (g *Replica) commitsWithout(member uint64) bool {
 	matches := g.rn.matches()
 	return majority.Among(g.state.Conf.GetVoters(), func(voter uint64) bool {
 		r := id.Replica(voter)
-		return voter != member && matches[r] >= g.snaps.held.Index && !g.leader.rebalancer.IsUnwell(r)
+		return voter != member && matches[r] >= g.snaps.Held().Index && !g.leader.rebalancer.IsUnwell(r)
 	})
 }
 
@@ -129,7 +129,7 @@ func (g *Replica) sentBefore(answer *raftpb.Message, limit uint64) uint64 {
 func (g *Replica) hasOnlyNewSubscribers(node id.Node) bool {
 	incarnation, restarted := g.host.Restarts.Recent(node, g.now)
 	return restarted && !slices.ContainsFunc(g.state.Sessions.OfNode(node), func(s *grouplog.Session) bool {
-		return s.Incarnation >= incarnation && s.ID <= g.snaps.held.Index
+		return s.Incarnation >= incarnation && s.ID <= g.snaps.Held().Index
 	})
 }
 
@@ -140,7 +140,7 @@ func (d *leaderDuties) canRelayFrom(g *Replica, learner, index uint64) bool {
 		return false
 	}
 	pr, _ := g.rn.progressOf(uint64(via))
-	return pr.Match >= g.snaps.held.Index && d.offered[uint64(via)] <= index
+	return pr.Match >= g.snaps.Held().Index && d.offered[uint64(via)] <= index
 }
 
 // continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.

@@ -63,15 +63,15 @@ func (g *Replica) neighborsOf(joiner id.Node) func(id.Node) bool {
 // oldestSeed returns the oldest index from which a new replica on a node may start. That is before this leader's
 // snapshot if the node's data center may have skipped it, and has a member that can relay the log.
 func (g *Replica) oldestSeed(node id.Node) uint64 {
-	held := g.snaps.held.Index
+	held := g.snaps.Held().Index
 	first, err := g.store.FirstIndex()
-	if err != nil || !g.optional.isNewestOptional() {
+	if err != nil || !g.snaps.IsNewestOptional() {
 		return held
 	}
 	if g.neighborsOf(node)(g.host.Node) || !g.hasMemberBeside(node) {
 		return held
 	}
-	return min(held, max(first-1, g.optional.mark.SharedIndex))
+	return min(held, max(first-1, g.snaps.SharedIndex()))
 }
 
 // hasMemberBeside reports whether a node's data center has another member that is past the newest snapshot.
@@ -89,13 +89,13 @@ func (g *Replica) hasMemberBeside(node id.Node) bool {
 // producer's machine, because this leader would send it a log of several times the state across the WAN.
 func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	newest, waited := g.state.Announced.Ref, g.now.Sub(d.admission.seedAskedAt)
-	if g.snaps.held.Index >= newest.Index || g.hasMemberBeside(node) {
+	if g.snaps.Held().Index >= newest.Index || g.hasMemberBeside(node) {
 		return false
 	}
 	if waited < seedPause {
 		return waited < seedWait+2*g.host.Files.WriteTime(newest.Size)
 	}
-	if g.optional.skippedBytes(g.state) <= newest.Size/2 || g.relaySites()[node] != g.optional.mark.GetDataCenter() {
+	if g.snaps.SkippedBytes(g.state) <= newest.Size/2 || g.relaySites()[node] != g.snaps.ProducerSite() {
 		return false
 	}
 	isNeighbor := g.neighborsOf(node)
@@ -109,23 +109,4 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: remote})
 	}
 	return ok
-}
-
-// awaitsOnlyLostSite reports whether the digests that a snapshot lacks are all of silent nodes in the last producer's
-// data center. Their replacement may be waiting for this snapshot.
-func (g *Replica) awaitsOnlyLostSite(index uint64) bool {
-	if g.optional.newest != announcedRemote {
-		return false
-	}
-	for _, s := range g.state.Sessions.Live {
-		if !g.state.Digests.Accepts(s.ID, index) {
-			continue
-		}
-		member, _ := g.state.ReplicaOn(s.Node)
-		silent := g.host.Silence.Suspects(s.Node) || g.host.Refusals.Refuses(s.Node) || g.leader.rebalancer.IsUnwell(member)
-		if n, live := g.host.LiveNode(s.Node); live && (!silent || n.DataCenter != g.optional.mark.DataCenter) {
-			return false
-		}
-	}
-	return true
 }

@@ -102,12 +102,15 @@ func (g *Replica) start(st wal.GroupState, genesis api.Genesis) error {
 		if err != nil {
 			// The log before it is gone, so without the file there is no state.
 			// The replica is kept back, with what it has, until it is fetched.
-			g.snaps.waitForSnapshot(g, ref, err)
+			g.log.Error("snapshot of this replica is not usable; fetching it from another", "snapshot", ref.Index, "error", err)
+			g.noteError(err)
+			g.health.AwaitSnapshot(true)
+			g.board.publishStatus(g, false)
 			return nil
 		}
 		g.state = s
-		g.snaps.held = ref
-		if g.snaps.previous, err = grouplog.DecodeRef(g.record.Previous); err != nil {
+		previous, err := grouplog.DecodeRef(g.record.Previous)
+		if g.snaps.Load(ref, previous); err != nil {
 			return fmt.Errorf("group %s: replica record: %w", g.key, err)
 		}
 	} else {
@@ -129,9 +132,9 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	}
 	g.hardState, g.lastIndex, g.store.history = hard, st.LastIndex, history.Load(g.host.Log, g.localID, g.record.History, st)
 	g.store.hard, g.store.conf = hard, g.state.Conf
-	if g.snaps.held.Index != 0 {
-		g.files.SetNamed(g.snaps.held, g.snaps.previous)
-		g.snaps.offerSnapshot(g, g.snaps.held, g.state)
+	if g.snaps.Held().Index != 0 {
+		g.files.SetNamed(g.snaps.Held(), g.snaps.Previous())
+		g.offerSnapshot(g.snaps.Held(), g.state)
 	}
 	rn, err := raft.NewRawNode(&raft.Config{
 		ID:                        uint64(g.self),
@@ -164,18 +167,9 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	return nil
 }
 
-// waitForSnapshot keeps a replica back whose snapshot file is damaged or gone,
-// until another holder has given it again.
-func (k *snapshotKeeper) waitForSnapshot(g *Replica, ref snapshot.Ref, cause error) {
-	g.log.Error("snapshot of this replica is not usable; fetching it from another", "snapshot", ref.Index, "error", cause)
-	g.noteError(cause)
-	g.health.AwaitSnapshot(true)
-	g.board.publishStatus(g, false)
-}
-
-// fetchAwaitedSnapshot is called with every tick while a replica waits for its snapshot.
-func (k *snapshotKeeper) fetchAwaitedSnapshot(g *Replica) {
-	if !g.health.AwaitsSnapshot() || k.fetching || g.now.Before(k.nextFetch) {
+// fetchAwaitedSnapshot is called with every step while a replica does not run.
+func (g *Replica) fetchAwaitedSnapshot() {
+	if !g.health.AwaitsSnapshot() || !g.snaps.MayFetch(g.now) {
 		return
 	}
 	ref, err := grouplog.DecodeRef(g.record.Snapshot)
@@ -183,30 +177,26 @@ func (k *snapshotKeeper) fetchAwaitedSnapshot(g *Replica) {
 		g.fail(err)
 		return
 	}
-	k.fetching = true
-	g.host.fetchSnapshot(g, ref, id.Node{}, func(s *grouplog.State, err error) {
-		k.fetching, k.nextFetch = false, g.now.Add(fetchRetry)
-		if err != nil {
-			g.noteError(err)
-			k.fetching = true
-			g.host.awaitNewerSnapshot(g, ref)
-			return
-		}
-		st, err := g.host.Log.State(g.localID)
-		if err == nil {
-			g.health.AwaitSnapshot(false)
-			g.state, k.held = s, ref
-			err = g.startRaft(st)
-		}
-		if err != nil {
-			g.fail(err)
-			return
-		}
-		for _, sub := range g.sessions.subs {
-			g.sessions.resumeSubscription(g, sub)
-			sub.Notify()
-		}
-	})
+	g.carryOut(g.snaps.FetchToStart(ref))
+}
+
+// startBehind starts a replica that has waited for the file of its snapshot.
+func (g *Replica) startBehind(ref snapshot.Ref, s *grouplog.State) {
+	st, err := g.host.Log.State(g.localID)
+	if err == nil {
+		g.health.AwaitSnapshot(false)
+		g.state = s
+		g.snaps.Load(ref, snapshot.Ref{})
+		err = g.startRaft(st)
+	}
+	if err != nil {
+		g.fail(err)
+		return
+	}
+	for _, sub := range g.sessions.subs {
+		g.sessions.resumeSubscription(g, sub)
+		sub.Notify()
+	}
 }
 
 // Create makes a replica durable and registers it. A replica that was seeded

@@ -75,7 +75,7 @@ func (g *Replica) isIdle() bool {
 	case g.state.Index != g.lastIndex || g.rn.BasicStatus().GetCommit() != g.lastIndex:
 		return false
 	}
-	return g.sessions.isIdle(g.state) && !g.reclaim.isPending(g) && !keyholder.MayRelease(g.state, g.self, g.snaps.held.Index)
+	return g.sessions.isIdle(g.state) && !g.reclaim.isPending(g) && !keyholder.MayRelease(g.state, g.self, g.snaps.Held().Index)
 }
 
 // downNodes are the nodes of the members that a group quiesces without.

@@ -33,7 +33,7 @@ type leadConfirmation struct {
 	read  bool        // the index need only be committed: who reads elsewhere is not to wait for this disk
 	done  func(error)
 
-	hinted bool // another replica leads, and this one only has to apply the index
+	hinted    bool        // another replica leads, and this one only has to apply the index
 	keepAlive bool        // it does not keep the group from quiescing
 	ready     func() bool // if not nil, a further condition on the applied state
 }

@@ -147,12 +147,12 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	}
 	switch m.GetType() {
 	case raftpb.MsgSnap:
-		g.snaps.onSnapshotOffer(g, m, from)
+		g.onSnapshotOffer(m, from)
 		return
 	case raftpb.MsgApp:
 		g.firstCatchUp.onAppend(m.GetCommit(), g.now)
 		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
-			g.snaps.logUntil = g.now.Add(logFirst)
+			g.snaps.LogFollows(g.now)
 		}
 	case raftpb.MsgHeartbeat:
 		if len(m.GetContext()) > 0 { // the leader confirms a read or a keep-alive

@@ -171,7 +171,7 @@ func (r *reclaimer) postponesSnapshot(g *Replica, size int64) bool {
 	if !busy || g.health.HasShortage() || !g.state.MayPostponeSnapshot(size) {
 		return false
 	}
-	return allMembersSubscribe(g.state) && g.onDisk().hasRoom(g.spaceForLog(size))
+	return allMembersSubscribe(g.state) && g.onDisk().HasRoom(g.host.spaceForLog(size, g.now))
 }
 
 // allMembersSubscribe reports whether every member's node has a subscriber. Only a member knows its free space, and
@@ -214,7 +214,7 @@ func (r *reclaimer) onRequest(g *Replica, producer uint64) {
 	if s := g.sessions.bySession[producer]; s != nil {
 		size, index, sized := s.port.StateSize()
 		margin := size/8 + slack(&g.host.Config, g.state)
-		if sized && index > 0 && !g.onDisk().hasRoom(uint64(size+margin)) && g.onDisk().fits(size) {
+		if sized && index > 0 && !g.onDisk().HasRoom(uint64(size+margin)) && g.onDisk().fits(size) {
 			g.allowReserve(size, margin)
 		}
 	}
@@ -233,7 +233,7 @@ func (g *Replica) storesMoreThan(size int64) bool {
 	if !ok || g.host.ReclaimBytes < 0 || g.rn == nil {
 		return false
 	}
-	lacking := size + max(slack(&g.host.Config, g.state), size/16) - g.snaps.held.Size
+	lacking := size + max(slack(&g.host.Config, g.state), size/16) - g.snaps.Held().Size
 	if lacking <= 0 {
 		return true
 	}
@@ -258,23 +258,24 @@ func tailBytes(slack, snapshotSize int64) uint64 { return uint64(max(slack, snap
 
 // trim drops the previous snapshot, and the log before the held one beyond tailBytes.
 func (r *reclaimer) trim(g *Replica) {
-	k := &g.snaps
+	held := g.snaps.Held()
 	log, ok := g.host.Log.(spaceLog)
-	if g.store.trim = trimDone; !ok || k.held.Index == 0 {
+	if g.store.trim = trimDone; !ok || held.Index == 0 {
 		return
 	}
-	if k.previous.Size >= slack(&g.host.Config, g.state) {
-		k.dropPrevious(g)
+	if g.snaps.Previous().Size >= slack(&g.host.Config, g.state) {
+		g.carryOut(g.snaps.DropPrevious())
 	}
 	first, err := g.store.FirstIndex()
-	want, serr := log.TailStart(g.localID, k.held.Index, tailBytes(slack(&g.host.Config, g.state), k.held.Size))
+	want, serr := log.TailStart(g.localID, held.Index, tailBytes(slack(&g.host.Config, g.state), held.Size))
 	if err != nil || serr != nil {
 		return
 	}
 	if g.store.laggards.holding { // the compaction that came with the snapshot is not complete
-		want = max(want, k.held.Index-min(k.held.Index, g.host.CompactionTail))
+		want = max(want, held.Index-min(held.Index, g.host.CompactionTail))
 	}
-	want = g.optional.neededForFallback(g, want)
+	want, actions := g.snaps.KeepLog(g.snapshotFacts(), want)
+	g.carryOut(actions)
 	allowed := g.store.laggards.keep(g, want)
 	if want < first {
 		return
@@ -299,9 +300,9 @@ func (g *Replica) compactAt(mark *wal.Mark) {
 type WantSnapshot struct{}
 
 func (WantSnapshot) handle(g *Replica) {
-	g.optional.takeNewest(g)
+	g.carryOut(g.snaps.TakeNewest(g.snapshotFacts()))
 	if first, err := g.store.FirstIndex(); err == nil && g.isRunning() && g.health.MayWrite() {
-		g.compactAt(g.trimMark(g.snaps.held.Index, first))
+		g.compactAt(g.trimMark(g.snaps.Held().Index, first))
 	}
 	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {
 		g.leader.snapshotWanted = true

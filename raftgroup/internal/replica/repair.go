@@ -175,7 +175,7 @@ func (h *Runtime) awaitNewerSnapshot(g *Replica, gone snapshot.Ref) {
 		g.Post(searchEnded{})
 	})
 	if !began {
-		g.snaps.fetching = false
+		g.snaps.SearchEnded(g.now)
 	}
 }
 
@@ -358,9 +358,7 @@ func (h *Runtime) resumeReplica(g *Replica, behind wire.ToldSnapshot) error {
 // searchEnded says that awaitNewerSnapshot has asked all other replicas.
 type searchEnded struct{}
 
-func (searchEnded) handle(g *Replica) {
-	g.snaps.fetching, g.snaps.nextFetch = false, g.now.Add(fetchRetry)
-}
+func (searchEnded) handle(g *Replica) { g.snaps.SearchEnded(g.now) }
 
 // logRepaired resumes deliveries, and answers whether the replica has to restart.
 type logRepaired struct{ behind wire.ToldSnapshot }
@@ -368,10 +366,10 @@ type logRepaired struct{ behind wire.ToldSnapshot }
 func (r logRepaired) serve(g *Replica, reply func(bool, error)) {
 	g.sessions.notify()
 	runs := !g.health.HasFailed() && !g.health.AwaitsSnapshot()
-	if runs && r.behind.Index <= g.state.Index && r.behind.Index > max(g.snaps.wanted.Index, g.snaps.held.Index) { // it had given that one up
-		g.optional.takeNewest(g) // or skipped it
+	if runs && r.behind.Index <= g.state.Index && g.snaps.Lacks(r.behind.Index) { // it had given that one up
+		g.carryOut(g.snaps.TakeNewest(g.snapshotFacts())) // or skipped it
 		g.quietness.wakeUp(g, id.Node{})
-		g.snaps.onAnnounced(g, r.behind.Ref, g.snaps.wantedBy)
+		g.carryOut(g.snaps.WantAgain(g.snapshotFacts(), r.behind.Ref))
 	}
 	reply(!runs && !g.retired, nil)
 }

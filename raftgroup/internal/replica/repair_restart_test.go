@@ -48,11 +48,11 @@ func TestRestartWaitsForItsWrites(t *testing.T) {
 			}
 		}
 	}
-	proposeUntil("a snapshot", func() bool { return g.snaps.held.Index > 0 })
-	older := wire.ToldSnapshot{Ref: g.snaps.held, ToldIn: g.rn.term()}
+	proposeUntil("a snapshot", func() bool { return g.snaps.Held().Index > 0 })
+	older := wire.ToldSnapshot{Ref: g.snaps.Held(), ToldIn: g.rn.term()}
 	n.frame = true
 	proposeUntil("the frame of a newer one", n.adopts)
-	newer := g.snaps.adopting
+	newer, _ := g.snaps.Adopting()
 	must(s.inStep(n, func(g *Replica) { g.fail(errors.New("a test has it stop")) }))
 
 	var resumed error

@@ -156,14 +156,14 @@ type Refetch struct {
 	Cause error
 }
 
-func (r Refetch) handle(g *Replica) { g.snaps.refetch(g, r.Ref, r.Cause) }
+func (r Refetch) handle(g *Replica) { g.carryOut(g.snaps.Corrupt(g.snapshotFacts(), r.Ref, r.Cause)) }
 
 // SnapshotMissing says that the file of a snapshot has disappeared.
 type SnapshotMissing struct{ Ref snapshot.Ref }
 
 func (r SnapshotMissing) handle(g *Replica) {
-	if !g.health.HasFailed() && !g.retired && g.snaps.wanted.Index == 0 {
-		g.snaps.refetch(g, r.Ref, api.ErrSnapshotLost)
+	if !g.retired {
+		g.carryOut(g.snaps.Missing(g.snapshotFacts(), r.Ref))
 	}
 }
 
@@ -251,8 +251,7 @@ func (g *Replica) onRebuilt(o *grouplog.Outcome) {
 		g.fail(err)
 		return
 	}
-	g.snaps.setWanted(g, snapshot.Ref{}) // who has what was announced may be lost
-	g.optional = optionalSnapshots{}
+	g.carryOut(g.snaps.Rebuilt())
 	g.statusDirty, g.leader.changeProposedAt = true, time.Time{}
 	g.log.Warn("group was rebuilt from one replica", "index", o.Index, "node", o.Node.String())
 }

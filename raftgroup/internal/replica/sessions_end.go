@@ -192,9 +192,9 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 	switch {
 	case k.request != 0 && k.request == sub.port.FailedMake():
 		return false
-	case g.snaps.stateless != nil && k.request == g.snaps.made.Index && g.snaps.announcedAt.IsZero():
+	case g.snaps.IsHoldingBack() && k.request == g.snaps.Unannounced().Index:
 		return false // its empty snapshot waits for other subscribers
-	case k.request <= sub.movedAt && k.request > max(g.snaps.made.Index, g.state.Announced.Ref.Index):
+	case k.request <= sub.movedAt && k.request > max(g.snaps.Unannounced().Index, g.state.Announced.Ref.Index):
 		return false // it was lost with the previous replica
 	case asked && request.Index == k.request:
 		// Delivery has to come there as that session, and make it, in the time that any maker has.
@@ -212,7 +212,7 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 // isOnlyHolder reports whether the newest snapshot was made on this node, behind an index, and no other
 // member has fetched it yet. A voter need not wait for an optional snapshot, which perhaps nobody fetches.
 func (ss *sessions) isOnlyHolder(g *Replica, behind uint64) bool {
-	if g.optional.isNewestOptional() && votes(g.state.Conf, uint64(g.self)) {
+	if g.snaps.IsNewestOptional() && votes(g.state.Conf, uint64(g.self)) {
 		return false
 	}
 	newest := g.state.Announced

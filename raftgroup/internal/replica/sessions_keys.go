@@ -24,7 +24,7 @@ import (
 // checkKeys ends a subscription whose keyring does not fit the structure. It reports whether the subscription
 // may have a session.
 func (ss *sessions) checkKeys(g *Replica, sub *Session) bool {
-	if err := sub.keys.Verify(g.state, max(g.snaps.held.Index, sub.port.Delivered()), sub.prop.Session != 0); err != nil {
+	if err := sub.keys.Verify(g.state, max(g.snaps.Held().Index, sub.port.Delivered()), sub.prop.Session != 0); err != nil {
 		ss.evictOne(g, sub, err)
 		return false
 	}

@@ -137,20 +137,9 @@ func (s *Session) voteDigests(g *Replica) {
 	}
 }
 
-// newDigestCheck returns nil if the snapshot's producer has no digest for it.
-func (ss *sessions) newDigestCheck(ref snapshot.Ref) *digestvote.Check {
-	for _, sub := range ss.subs {
-		if slices.ContainsFunc(sub.port.Digests(), func(v divergence.Vote) bool { return v.Session == ref.Maker && v.Index == ref.Index }) {
-			return &digestvote.Check{}
-		}
-	}
-	return nil
-}
-
-// voterOf returns nil if no subscription here has the session.
-func (ss *sessions) voterOf(session uint64) *digestvote.Voter {
-	if sub := ss.bySession[session]; sub != nil {
-		return &sub.voter
-	}
-	return nil
+// hasDigest reports whether the producer of a snapshot has a digest for it.
+func (ss *sessions) hasDigest(ref snapshot.Ref) bool {
+	return slices.ContainsFunc(ss.subs, func(sub *Session) bool {
+		return slices.ContainsFunc(sub.port.Digests(), func(v divergence.Vote) bool { return v.Session == ref.Maker && v.Index == ref.Index })
+	})
 }

@@ -30,18 +30,18 @@ func (g *Replica) followShortage(ticked bool) {
 	if h.EndShortage() {
 		return
 	}
-	g.optional.takeNewest(g) // a member with a full disk may need it from this replica
+	g.carryOut(g.snaps.TakeNewest(g.snapshotFacts())) // a member with a full disk may need it from this replica
 	lagReview{}.handle(g)
 	if h.TakeNotice(g.now) {
 		g.sendDiskNotices()
 	}
 	h.Assess(g.state, g.host.LiveNodes, h.IsDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
-	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.now, g.snaps.held.Index, g.fundAppends) {
+	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.now, g.snaps.Held().Index, g.fundAppends) {
 		g.statusDirty = true
 		g.disk.submitAppends(g)
 	}
 	if ticked && h.IsStalled() {
-		g.snaps.fetchWanted(g)
+		g.carryOut(g.snaps.Tick(g.snapshotFacts()))
 		g.disk.compactAhead(g)
 	}
 }
@@ -49,7 +49,7 @@ func (g *Replica) followShortage(ticked bool) {
 // fundAppends reports whether all pending appends may use the reserve. The log store must have none of them.
 func (g *Replica) fundAppends() bool {
 	for _, a := range g.disk.appends {
-		if !g.health.Fund(&a.updates[0], a.size, g.now, g.snaps.held.Index, g.host.borrow) {
+		if !g.health.Fund(&a.updates[0], a.size, g.now, g.snaps.Held().Index, g.host.borrow) {
 			return false
 		}
 	}
@@ -122,7 +122,7 @@ func (n diskNotice) handle(g *Replica) {
 	}
 	g.health.OnNotice(g.self, n.from, n.full, g.now)
 	// Until its own log is trimmed, Raft would send that instead of the snapshot.
-	if held := g.snaps.held; n.full && g.isLeader() && held.Index > 0 && g.store.trim != trimDue {
+	if held := g.snaps.Held(); n.full && g.isLeader() && held.Index > 0 && g.store.trim != trimDue {
 		g.tell(n.from, g.state.Members[n.from], wire.EncodeSnapshotHint(wire.SnapshotHint{Index: held.Index, Size: held.Size}))
 	}
 }
@@ -131,7 +131,7 @@ func (n diskNotice) handle(g *Replica) {
 type snapshotHint wire.SnapshotHint
 
 func (h snapshotHint) handle(g *Replica) {
-	if !g.health.IsDiskFull() || g.health.HasFailed() || h.Index <= g.snaps.held.Index || g.health.KeepSeeking(h.Index, g.now) {
+	if !g.health.IsDiskFull() || g.health.HasFailed() || h.Index <= g.snaps.Held().Index || g.health.KeepSeeking(h.Index, g.now) {
 		return
 	}
 	if g.storesMoreThan(h.Size) && g.onDisk().fits(h.Size) {

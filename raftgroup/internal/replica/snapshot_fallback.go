@@ -3,111 +3,76 @@ package replica
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
-// The invariant: a replica that loses its snapshot file finds a snapshot on a live voter in another data center,
-// from which its own log continues. Shared snapshots are everywhere, and a voter that takes an optional one normally
-// keeps the log after the last shared one. A replica that has joined or caught up from an optional snapshot never had
-// that log. It checks the invariant whenever its snapshot or the live voters change, and has one voter fetch a copy.
-
-// spareRetry is the pause after a check that found no spare snapshot.
-const spareRetry = 5 * time.Second
-
-// spareCheck is the last check of that invariant.
-type spareCheck struct {
-	of      spareFacts
-	retryAt time.Time // zero unless it has failed
+// prefetchRequest names the call that asks a voter to fetch a group's newest snapshot.
+type prefetchRequest struct {
+	g    *Replica
+	node id.Node
 }
 
-// spareFacts are what the result of a check depends on.
-type spareFacts struct {
-	held   uint64
-	voters uint64 // a hash of the live ones
-}
-
-// tick starts a check if one is due.
-func (c *spareCheck) tick(g *Replica) {
-	mark := g.optional.mark
-	if mark == nil || g.snaps.held.Index <= mark.SharedIndex || g.catchingUp {
-		return
-	}
-	first, err := g.store.FirstIndex()
-	reliesOnNeighbor := !votes(g.state.Conf, uint64(g.self)) && g.hasLocalVoter()
-	if err != nil || first <= mark.SharedIndex+1 || reliesOnNeighbor {
-		return
-	}
-	facts := spareFacts{held: g.snaps.held.Index}
-	var remote, local []id.Node
+// askVotersToFetch has the other voters take the newest snapshot, because this one gives up the log for a fallback.
+func (g *Replica) askVotersToFetch() {
+	h, req := g.host, snapfiles.FetchRequest(g.key, g.state.Announced.Ref)
 	for _, voter := range g.state.Conf.GetVoters() {
-		node := g.state.Members[id.Replica(voter)]
-		if _, live := g.host.LiveNode(node); !live || node == g.host.Node {
-			continue
-		}
-		facts.voters = 31*facts.voters + voter
-		if g.host.SameDataCenter(node, g.host.Node) {
-			local = append(local, node)
-		} else {
-			remote = append(remote, node)
+		if node := g.state.Members[id.Replica(voter)]; node != h.Node {
+			h.Jobs.Inquiries.AddAlone(prefetchRequest{g, node}, func() {
+				if err := h.Ask(h.Ctx, node, wire.MethodPrefetch, req, &grouppb.PrefetchResponse{}); err != nil {
+					g.log.Debug("voter is not told to fetch the snapshot", "node", node.String(), "error", err)
+				}
+			})
 		}
 	}
-	retryDue := !c.retryAt.IsZero() && !g.now.Before(c.retryAt)
-	if facts == c.of && !retryDue {
-		return
-	}
-	if len(remote) == 0 {
-		remote = local
-	}
-	*c = spareCheck{of: facts}
-	key, held := g.key, g.snaps.held
-	g.host.Jobs.Inquiries.AddAlone(spareJob{g, facts}, func() {
-		if !g.host.ensureSpare(key, remote, first-1, held) {
+}
+
+// spareJob names a check in flight.
+type spareJob struct {
+	g            *Replica
+	held, voters uint64
+}
+
+// ensureSpare carries out the action in a job.
+func (h *Runtime) ensureSpare(g *Replica, spare snapkeeper.EnsureSpare) {
+	key := g.key
+	h.Jobs.Inquiries.AddAlone(spareJob{g, spare.Held.Index, spare.Voters}, func() {
+		if !h.findSpare(key, spare) {
 			g.Post(spareMissing{})
 		}
 	})
 }
 
-// spareJob names a check in flight.
-type spareJob struct {
-	g     *Replica
-	facts spareFacts
-}
-
-// ensureSpare reports whether one of some nodes holds a snapshot at or after an index, or now fetches held.
-func (h *Runtime) ensureSpare(key id.Group, nodes []id.Node, index uint64, held snapshot.Ref) bool {
+// findSpare reports whether one of the nodes holds a spare snapshot, or now fetches one.
+func (h *Runtime) findSpare(key id.Group, spare snapkeeper.EnsureSpare) bool {
 	var reached []id.Node
-	for _, node := range nodes {
+	for _, node := range spare.Nodes {
 		resp, err := h.askEntries(h.Ctx, h.CallTimeout, node, &key, 0)
 		if err != nil {
 			continue
 		}
-		if resp.Snapshot.GetIndex() >= index {
+		if resp.Snapshot.GetIndex() >= spare.From {
 			return true
 		}
 		reached = append(reached, node)
 	}
 	return slices.ContainsFunc(reached, func(node id.Node) bool {
 		var resp grouppb.PrefetchResponse
-		return h.Ask(h.Ctx, node, wire.MethodPrefetch, snapfiles.FetchRequest(key, held), &resp) == nil && resp.Pending
+		return h.Ask(h.Ctx, node, wire.MethodPrefetch, snapfiles.FetchRequest(key, spare.Held), &resp) == nil && resp.Pending
 	})
 }
 
 // spareMissing reports a check that has failed.
 type spareMissing struct{}
 
-func (spareMissing) handle(g *Replica) {
-	if g.optional.isNewestOptional() {
-		g.optional.spare.retryAt = g.now.Add(spareRetry)
-	}
-}
+func (spareMissing) handle(g *Replica) { g.snaps.SpareMissing(g.now) }
 
 // fallBack restarts a replica whose snapshot is lost from an older one that a peer holds, or from the start of the
 // log if older is zero. It reports whether the replica has had its last step. The log must reach back that far. It stays

@@ -9,15 +9,17 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
 // fetchSnapshot gets a snapshot's file onto this node, if it is not here yet,
-// and calls done in the group's step with the state that it holds. A group has
+// and posts the state that it holds. A group has
 // two under way at most: one that it wants, and one that its leader offers.
-func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, done func(*grouplog.State, error)) {
+func (h *Runtime) fetchSnapshot(g *Replica, fetch snapkeeper.Fetch) {
+	ref, holder := fetch.Ref, fetch.Holder
 	var members []id.Node
 	if g.state != nil {
 		members = hostenv.NodesOf(g.state.Members)
@@ -26,7 +28,7 @@ func (h *Runtime) fetchSnapshot(g *Replica, ref snapshot.Ref, holder id.Node, do
 	var job func()
 	job = func() {
 		if s, err := h.fetch(g, ref, holder, members, job); !errors.Is(err, snapfiles.ErrPostponed) {
-			g.Post(snapshotFetched{done, s, err})
+			g.Post(snapshotFetched{fetch, s, err})
 		}
 	}
 	delegate, ok := h.Delegate(holder, members)
@@ -67,19 +69,11 @@ func (h *Runtime) NearbySnapshot(key id.Group, delegate id.Node) (wire.ToldSnaps
 type prefetch struct{ ref snapshot.Ref }
 
 func (p prefetch) serve(g *Replica, reply func(bool, error)) {
-	k := &g.snaps
-	if !g.isRunning() || k.failed != nil && k.failed.ref == p.ref {
+	if !g.isRunning() || g.snaps.HasFailed(p.ref) {
 		reply(false, nil)
 		return
 	}
-	if p.ref == g.state.Announced.Ref && p.ref.Index > k.held.Index {
-		g.optional.takeNewest(g)
-	}
-	skippedEarlier := p.ref.Index > k.held.Index && p.ref.Index < g.state.Announced.Ref.Index
-	if skippedEarlier && g.optional.isNewestOptional() && k.wanted.Index == 0 { // as a spare
-		g.wakeLeader()
-		k.onAnnounced(g, p.ref, id.Node{})
-	}
+	g.carryOut(g.snaps.Prefetch(g.snapshotFacts(), p.ref))
 	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index && p.ref.Index <= g.lastIndex
 	reply(notAnnouncedYet || g.files.IsPinned(p.ref), nil)
 }
@@ -108,39 +102,6 @@ func (h *Runtime) loadPoint(g *Replica) (*subscription.LoadPoint, error) {
 	}
 }
 
-// refetch gets a snapshot that is held in name, but whose file went bad, however long it
-// takes until another holder can be reached; unless a newer one is on its way.
-func (k *snapshotKeeper) refetch(g *Replica, ref snapshot.Ref, cause error) {
-	if k.held != ref || k.fetching {
-		return
-	}
-	g.noteError(cause)
-	if k.wanted.Index < ref.Index {
-		k.setWanted(g, ref)
-		k.wantedBy, k.nextFetch = g.state.Announced.Node, g.now
-	}
-	k.makeRoom(g, ref.Size) // the file stays until another copy is here
-	k.fetchWanted(g)
-}
-
-// replaceLost follows a failed attempt to get the held snapshot again. Where snapshots are optional, no other node need
-// have it. The replica then takes the newest one or, if that is the lost one and the failure repeats, an older one.
-func (k *snapshotKeeper) replaceLost(g *Replica, failedBefore bool) {
-	switch {
-	case !g.isRunning() || !g.optional.isNewestOptional():
-	case g.state.Announced.Ref.Index > k.held.Index:
-		g.optional.takeNewest(g)
-	case failedBefore:
-		k.fetching = true
-		g.host.awaitNewerSnapshot(g, k.held)
-	}
-}
-
-// retainSnapshots removes the files that no frame names any more.
-func (h *Runtime) retainSnapshots(g *Replica) {
-	h.Jobs.Files.AddOnce(g, func() { h.Files.RemoveOld(g.Dir()) })
-}
-
 // fetch gets a snapshot file for a replica. If the disk is full, the replica frees space for the next attempt.
 func (h *Runtime) fetch(g *Replica, ref snapshot.Ref, holder id.Node, members []id.Node, job func()) (*grouplog.State, error) {
 	s, _, err := h.Files.Fetch(g.Dir(), ref, holder, members, job)
@@ -148,20 +109,23 @@ func (h *Runtime) fetch(g *Replica, ref snapshot.Ref, holder id.Node, members []
 	return s, err
 }
 
-// snapshotFetched returns the result of fetchSnapshot to the step that began it.
+// snapshotFetched returns the result of fetchSnapshot to the step.
 type snapshotFetched struct {
-	done  func(*grouplog.State, error)
+	snapkeeper.Fetch
 	state *grouplog.State
 	err   error
 }
 
-func (r snapshotFetched) handle(*Replica) { r.done(r.state, r.err) }
-
-// makeRoom lets go of all but the newest snapshot if the next one, of so many bytes or a quarter more,
-// will find no room beside them.
-func (k *snapshotKeeper) makeRoom(g *Replica, size int64) {
-	if !g.onDisk().hasRoom(uint64(size + size/4)) {
-		k.dropPrevious(g)
+func (r snapshotFetched) handle(g *Replica) {
+	switch r.Purpose {
+	case snapkeeper.ForLog:
+		g.carryOut(g.snaps.Fetched(g.snapshotFacts(), r.Ref, r.state, r.err))
+	case snapkeeper.ForOffer:
+		g.onOfferFetched(r)
+	case snapkeeper.ForStart:
+		if g.carryOut(g.snaps.StartFetched(g.now, r.Ref, r.err)); r.err == nil {
+			g.startBehind(r.Ref, r.state)
+		}
 	}
 }
 
@@ -173,17 +137,7 @@ func (g *Replica) makeRoomAfter(err error) {
 	}
 }
 
-// dropPrevious lets go of all but the newest snapshot: of the one before, which only those miss who are still
-// fetching it, and of files that no frame has come to name. Without the next one, the log would fill the disk
-// for good.
-func (k *snapshotKeeper) dropPrevious(g *Replica) {
-	k.previous = snapshot.Ref{}
-	g.files.SetNamed(g.files.Names()[0], k.previous) // held, also while the replica waits for that file
-	g.files.LetGo.Store(true)
-	g.host.retainSnapshots(g)
-}
-
 // outOfSpace says that a snapshot did not fit on the disk.
 type outOfSpace struct{}
 
-func (outOfSpace) handle(g *Replica) { g.snaps.dropPrevious(g) }
+func (outOfSpace) handle(g *Replica) { g.carryOut(g.snaps.DropPrevious()) }

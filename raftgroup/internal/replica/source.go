@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -63,10 +64,10 @@ func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Wr
 }
 
 func (s source) StoreStateless(at *grouplog.State, maker uint64, last subscription.LastSnapshot, write func(io.Writer) error) error {
-	return s.store(at, maker, write, false, &last)
+	return s.store(at, maker, write, false, new(snapkeeper.LastSnapshot(last)))
 }
 
-func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool, stateless *subscription.LastSnapshot) error {
+func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool, stateless *snapkeeper.LastSnapshot) error {
 	g := s.g
 	ref, err := g.host.Files.WriteSnapshot(g.Dir(), at, maker, write, paced)
 	if errors.Is(err, subscription.ErrNoState) {
@@ -77,7 +78,7 @@ func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) er
 		g.Post(snapshotFailed{at.Index})
 		return err
 	}
-	g.Post(snapshotMade{ref, stateless})
+	g.Post(snapshotMade{Ref: ref, EmptyAfter: stateless})
 	return nil
 }
 
@@ -153,14 +154,6 @@ func (r detachRequest) handle(g *Replica) {
 		g.sessions.detach(g, sub)
 	}
 }
-
-// snapshotMade reports a snapshot that a subscription has stored and pinned.
-type snapshotMade struct {
-	ref       snapshot.Ref
-	stateless *subscription.LastSnapshot // see snapshotKeeper.stateless
-}
-
-func (r snapshotMade) handle(g *Replica) { g.snaps.onMade(g, r.ref, r.stateless) }
 
 // snapshotFailed reports that the snapshot requested at an index could not be stored.
 type snapshotFailed struct{ request uint64 }

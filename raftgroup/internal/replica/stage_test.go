@@ -248,7 +248,11 @@ func (s *stage) move() (moved bool) {
 // adopts reports whether the frame that names a new snapshot is under way.
 func (n *stageNode) adopts() bool {
 	g, ok := n.host.Replica(n.s.genesis.Group.Structure)
-	return ok && g.activeState != nil && g.snaps.adopting.Index > g.snaps.held.Index
+	if !ok || g.activeState == nil {
+		return false
+	}
+	_, isAdopting := g.snaps.Adopting()
+	return isAdopting
 }
 
 // deliver hands over the first message that nothing holds.

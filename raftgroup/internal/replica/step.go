@@ -62,7 +62,7 @@ func (g *Replica) step(events []event, ticks int) {
 		g.contain(func() { g.handle(&events[i]) }) // somebody may wait for those behind it
 	}
 	if !g.isRunning() {
-		g.snaps.fetchAwaitedSnapshot(g)
+		g.fetchAwaitedSnapshot()
 		g.sessions.settleStopped(g)
 		g.board.publishStatus(g, ticks > 0)
 		return
@@ -234,8 +234,7 @@ func (g *Replica) onTick() {
 	g.reads.answerConfirmations(g) // some wait for the time to pass
 	g.reads.expireConfirmations(g.key, g.now)
 	g.sessions.tickSessions(g)
-	g.snaps.tick(g)
-	g.optional.spare.tick(g)
+	g.tickSnapshots()
 	g.store.releaseCache(g)
 	g.leader.tick(g)
 	g.leaderContact.tick(g)

@@ -13,9 +13,9 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/emptypoll"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -52,7 +52,7 @@ type groupStorage struct {
 
 	// What holds compactions back, also while the group is quiesced. Owned by the group's step.
 	laggards laggards
-	empties  *emptypoll.Tally // nil until a subscriber's snapshot was empty, or a session has ended
+	empties  snapkeeper.Empties
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

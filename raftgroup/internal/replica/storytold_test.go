@@ -269,10 +269,10 @@ func (tl *teller) members(n *stageNode) error {
 // snapshot tells which snapshot a node holds, what is in it, and which files lie on its disk.
 func (tl *teller) snapshot(n *stageNode) error {
 	return tl.s.inStep(n, func(g *Replica) {
-		if g.snaps.held.Index == 0 {
+		if g.snaps.Held().Index == 0 {
 			tl.say("none held")
-		} else if st, err := g.host.Files.SnapshotState(g.Dir(), g.snaps.held); err != nil {
-			tl.say("held, of N = %d, and not readable: %v", g.snaps.held.Commits, err)
+		} else if st, err := g.host.Files.SnapshotState(g.Dir(), g.snaps.Held()); err != nil {
+			tl.say("held, of N = %d, and not readable: %v", g.snaps.Held().Commits, err)
 		} else {
 			tl.say("of N = %d; %s", st.Commits, spokenConf(st.Conf))
 			for _, ss := range st.Sessions.Sorted() {

@@ -31,7 +31,7 @@ func TestSnapshotDoesNotUndoSupersede(t *testing.T) {
 		later := g.key.Incarnation
 		later.Recovery = 1 << 16
 		Supersede{later}.serve(g, func(_ struct{}, err error) { superseded, answered = err, true })
-		g.snaps.adopt(g, snapshot.Ref{Index: g.state.Index, Term: 1}, g.state)
+		g.carryOut(g.snaps.Fetched(g.snapshotFacts(), snapshot.Ref{Index: g.state.Index, Term: 1}, g.state, nil))
 	})
 	if err != nil {
 		t.Fatal(err)
