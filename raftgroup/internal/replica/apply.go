@@ -116,7 +116,7 @@ func (g *Replica) onAnnounced(o *grouplog.Outcome) {
 		}
 	}
 	g.carryOut(g.snaps.Announced(g.snapshotFacts(), o))
-	g.leader.onAnnounced(g.state, g.now, g.host.SnapshotTimeout)
+	g.leader.requests.Announced(g.state, g.now, g.host.SnapshotTimeout)
 }
 
 // pendingRecords holds the callers that wait for a proposed record to be applied.

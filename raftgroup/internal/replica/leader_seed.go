@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 )
 
 // Where snapshots are skipped, the leader's own snapshot is not always the cheapest start for a new replica.
@@ -102,7 +103,7 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	nodes := slices.DeleteFunc(slices.Clone(g.host.LiveNodes()), func(n api.Node) bool {
 		return isNeighbor(n.ID) // gossip may not have noticed yet that they are gone
 	})
-	producer, ok := d.maker(g, nodes, makerTurn{})
+	producer, ok := d.maker(g, nodes, snapkeeper.Turn{})
 	if ok {
 		d.admission.seedAskedAt = g.now
 		remote := !g.host.SameDataCenter(g.state.Sessions.Live[producer].Node, g.host.Node)

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -151,8 +152,8 @@ func (d *leaderDuties) canRest(g *Replica, nodes []api.Node, down downNodes) (un
 		return until, false
 	}
 	until = sched.Earlier(until, check)
-	if st.Request != nil || d.needsSnapshot(g) {
-		if _, ok := d.maker(g, nodes, makerTurn{}); ok {
+	if st.Request != nil || d.requests.IsNeeded(st, &g.snaps) {
+		if _, ok := d.maker(g, nodes, snapkeeper.Turn{}); ok {
 			return until, false
 		}
 	}

@@ -68,7 +68,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			// Raft would ignore it silently on the other side. This member was
 			// seeded, so it needs the log; if that is gone, only a newer snapshot helps.
 			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
-			g.leader.snapshotWanted = true
+			g.leader.requests.Want()
 			return
 		}
 		g.leader.noteOffer(m)

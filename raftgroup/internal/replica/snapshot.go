@@ -84,9 +84,9 @@ func (g *Replica) followSignal(signal snapkeeper.Signal) {
 	case snapkeeper.AskVotersToFetch:
 		g.askVotersToFetch()
 	case snapkeeper.WantSnapshot:
-		g.leader.snapshotWanted = true
+		g.leader.requests.Want()
 	case snapkeeper.RequestShared:
-		if producer, ok := g.leader.maker(g, g.host.LiveNodes(), makerTurn{}); ok {
+		if producer, ok := g.leader.maker(g, g.host.LiveNodes(), snapkeeper.Turn{}); ok {
 			proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: true})
 		}
 	}

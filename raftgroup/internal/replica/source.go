@@ -158,7 +158,7 @@ func (r detachRequest) handle(g *Replica) {
 // snapshotFailed reports that the snapshot requested at an index could not be stored.
 type snapshotFailed struct{ request uint64 }
 
-func (r snapshotFailed) handle(g *Replica) { g.leader.failedRequest = r.request }
+func (r snapshotFailed) handle(g *Replica) { g.leader.requests.Failed(r.request) }
 
 // QuorumFull implements subscription.Source.
 func (s source) QuorumFull() bool { return s.g.health.IsQuorumFull() }

@@ -9,6 +9,7 @@
 //   - optional.go: which snapshots cross the WAN, and the log that stays instead.
 //   - lost.go: replacing a lost file, and keeping a spare.
 //   - made.go: announcing a snapshot that was made here. Packages emptypoll and digestvote can hold it back.
+//   - requests.go and producer.go: when a leader requests a snapshot, and from which session.
 //   - empties.go: what the log says of subscribers without state.
 //
 // # Invariants

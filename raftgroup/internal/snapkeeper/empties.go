@@ -68,9 +68,6 @@ func (es *Empties) Announced(o *grouplog.Outcome, held uint64) []id.Node {
 // Answered returns the index of a session's last answer, and that of the last poll that has asked it.
 func (es *Empties) Answered(session uint64) (answer, poll uint64) { return es.tally.Answered(session) }
 
-// WasEmpty reports whether a session's last known result was empty.
-func (es *Empties) WasEmpty(session uint64) bool { return es.tally.WasEmpty(session) }
-
 // WhyUncompacted returns api.GroupStatus.Uncompacted.
 func (es *Empties) WhyUncompacted(st *grouplog.State) error {
 	switch {

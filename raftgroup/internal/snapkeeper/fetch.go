@@ -184,12 +184,6 @@ func (k *Keeper) FetchError() error {
 	return nil
 }
 
-// HasGivenUp reports whether the replica has given up an announced snapshot since it last adopted one.
-func (k *Keeper) HasGivenUp() bool { return k.fetch.givenUp > 0 }
-
-// IsNewestLost reports whether the replica has looked for the newest snapshot in vain, so that perhaps nobody has it.
-func (k *Keeper) IsNewestLost() bool { return k.fetch.givenUp == 1 && k.fetch.wanted.Index == 0 }
-
 // Prefetch follows a neighbor's request to fetch a snapshot that this replica may have skipped.
 func (k *Keeper) Prefetch(f Facts, ref snapshot.Ref) []Action {
 	e := event{Keeper: k, Facts: f}

@@ -1,4 +1,4 @@
-package replica
+package snapkeeper
 
 import (
 	"slices"
@@ -33,7 +33,7 @@ func TestChooseMaker(t *testing.T) {
 	}
 	var order []uint64
 	for attempt := range uint32(6) {
-		maker, ok := chooseMaker(sessions, nodes, self, makerTurn{attempt: attempt}, lag, noneUnwell)
+		maker, ok := chooseMaker(sessions, nodes, self, Turn{Attempt: attempt}, lag, noneUnwell)
 		if !ok {
 			t.Fatal("nobody")
 		}
@@ -42,7 +42,7 @@ func TestChooseMaker(t *testing.T) {
 	if want := []uint64{5, 2, 4, 7, 1, 5}; !slices.Equal(order, want) {
 		t.Errorf("asked %v, want %v", order, want)
 	}
-	if _, ok := chooseMaker(sessions[2:3], nodes, self, makerTurn{}, lag, noneUnwell); ok {
+	if _, ok := chooseMaker(sessions[2:3], nodes, self, Turn{}, lag, noneUnwell); ok {
 		t.Error("a node that is gone is asked")
 	}
 }
@@ -62,7 +62,7 @@ func TestMakerIsNotAskedTwice(t *testing.T) {
 		"the only other one is unwell": {a, b, b},
 	} {
 		sessions := []*grouplog.Session{{ID: 1, Node: c.first}, {ID: 2, Node: c.second}}
-		maker, _ := chooseMaker(sessions, nodes, self, makerTurn{attempt: 1, before: 1}, stalled, func(n id.Node) bool { return n == c.unwell })
+		maker, _ := chooseMaker(sessions, nodes, self, Turn{Attempt: 1, Before: 1}, stalled, func(n id.Node) bool { return n == c.unwell })
 		if maker != 2 {
 			t.Errorf("%s: session %d is asked again", name, maker)
 		}

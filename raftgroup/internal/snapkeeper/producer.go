@@ -1,0 +1,97 @@
+package snapkeeper
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+)
+
+// makerLag is how many entries the delivery of a session may be behind for it to be asked before others are.
+const makerLag = 256
+
+// Turn is how far the search for the producer of one snapshot has come.
+type Turn struct {
+	Attempt uint32
+	Before  uint64 // the session that was asked in vain in the attempt before; 0: none
+}
+
+// Candidates says what a leader knows of the sessions that could produce a snapshot.
+type Candidates struct {
+	Nodes    []api.Node // the live ones
+	Empties  *Empties
+	Lag      func(session uint64) (entries uint64, ok bool) // of a session on this node; see chooseMaker
+	IsUnwell func(id.Node) bool
+}
+
+// ChooseProducer picks a session that is to make a snapshot. It needs a replica on its node: otherwise its subscription
+// may be waiting for one, or have ended. The first attempt prefers sessions that have never answered "empty".
+func ChooseProducer(st *grouplog.State, self id.Node, c Candidates, turn Turn) (uint64, bool) {
+	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n api.Node) bool { _, here := st.ReplicaOn(n.ID); return !here })
+	trusted := slices.DeleteFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool {
+		return s.IsProxy() || st.Digests.IsOutvoted(s.ID) || st.NeedsWitness(s.ID)
+	})
+	if turn.Attempt == 0 && c.Empties.tally != nil {
+		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return c.Empties.tally.WasEmpty(s.ID) })
+		if session, ok := chooseMaker(withState, nodes, self, turn, c.Lag, c.IsUnwell); ok {
+			return session, true
+		}
+	}
+	return chooseMaker(trusted, nodes, self, turn, c.Lag, c.IsUnwell)
+}
+
+// chooseMaker picks a live session: those on the leader's own node that keep up
+// with the log first, then those of other nodes, then the rest of its own; one further with each attempt.
+// But each node has its turn before any has a second one: what keeps one session from making a snapshot
+// is often its node. Those of nodes that are unwell are asked only if there is no other one. lag tells how many entries the delivery
+// of a session on this node is behind, and no if it is about to end: who is not
+// reading would keep everybody waiting.
+func chooseMaker(sessions []*grouplog.Session, nodes []api.Node, self id.Node, turn Turn, lag func(session uint64) (entries uint64, ok bool), unwell func(id.Node) bool) (uint64, bool) {
+	type candidate struct {
+		session uint64
+		node    id.Node
+		turn    int // of its node
+		rank    int
+		lag     uint64
+	}
+	var live, spare []candidate
+	for _, s := range sessions {
+		if !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == s.Node && n.Incarnation == s.Incarnation }) {
+			continue
+		}
+		c := candidate{session: s.ID, node: s.Node, rank: 1}
+		if s.Node == self {
+			behind, ok := lag(s.ID)
+			c.lag = behind
+			if c.rank = 0; !ok || behind > makerLag {
+				c.rank = 2
+			}
+		} else if unwell(s.Node) {
+			spare = append(spare, c)
+			continue
+		}
+		live = append(live, c)
+	}
+	if len(live) == 0 || len(live) == 1 && live[0].session == turn.Before {
+		live = append(live, spare...)
+	}
+	if len(live) == 0 {
+		return 0, false
+	}
+	slices.SortStableFunc(live, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.lag, b.lag))
+	})
+	turns := make(map[id.Node]int)
+	for i, c := range live {
+		live[i].turn = turns[c.node]
+		turns[c.node]++
+	}
+	slices.SortStableFunc(live, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
+	i := int(turn.Attempt) % len(live)
+	if live[i].session == turn.Before { // the order has changed, perhaps for the very reason that it has failed
+		i = (i + 1) % len(live)
+	}
+	return live[i].session, true
+}
