@@ -62,7 +62,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/retry":         {},
 	"raftgroup/internal/sched":         {"../lazymap", "raftgroup/api"},
 	"raftgroup/internal/snapfiles":     {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "pb/grouppb", "raftgroup/api", "snapshot", "wal"},
-	"raftgroup/internal/snapkeeper":    {"../digestvote", "../emptypoll", "../grouplog", "../snapfiles", "pb/grouppb", "raftgroup/api", "snapshot"},
+	"raftgroup/internal/snapkeeper":    {"../digestvote", "../emptypoll", "../grouplog", "../sched", "../snapfiles", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/storagehealth": {"../grouplog", "../lazymap", "raftgroup/api", "wal"},
 	"raftgroup/internal/subscription":  {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault", "internal/fault/ending", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
 	"raftgroup/internal/wire":          {"../grouplog", "pb/grouppb", "raftgroup/api", "snapshot"},

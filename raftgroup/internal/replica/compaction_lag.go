@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"sort"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -9,13 +8,8 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 )
 
-const (
-	// testSnapshotEntries is the SnapshotEntries up to which no extra log stays. Tests set so low a value
-	// to see snapshots loaded.
-	testSnapshotEntries = 100
-	// lagUnit is how exactly the log for lagging readers is measured.
-	lagUnit = 256 << 10
-)
+// testSnapshotEntries is the SnapshotEntries up to which no extra log stays. Tests set so low a value to see snapshots loaded.
+const testSnapshotEntries = 100
 
 // laggards keeps the log for readers that are a little behind, so that no snapshot replaces their changes.
 type laggards struct {
@@ -34,11 +28,12 @@ func (l *laggards) keep(g *Replica, index uint64) uint64 {
 	if horizon, err := g.lagHorizon(log); err == nil && horizon < index {
 		readers, until := l.readers(g, horizon)
 		kept = readers.Keep(index, func(from, limit uint64) bool {
-			if !g.onDisk().HasSpaceForLog(g.state.Announced.Ref.Size) {
+			if !g.snapshotFacts().HasSpaceForLog(g.state.Announced.Ref.Size) {
 				return false
 			}
 			g.host.longLogs.add(g)
-			return g.host.lagBudget.Reserve(g.localID, logBetween(log, g.localID, from, index), limit)
+			bytes := retention.BytesAfter(from, func(bytes uint64) (uint64, error) { return log.TailStart(g.localID, index, bytes) })
+			return g.host.lagBudget.Reserve(g.localID, bytes, limit)
 		})
 		g.host.lagReviews.Set(g, until)
 	}
@@ -89,14 +84,6 @@ func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, u
 		readers.Unknown, until = l.remote.Unknown(anyUnknown, horizon, g.now)
 	}
 	return readers, until
-}
-
-// logBetween returns the size of the entries after from and up to last, rounded up. It is at most MaxLagBytes.
-func logBetween(log spaceLog, group, from, last uint64) uint64 {
-	return lagUnit * uint64(sort.Search(retention.MaxLagBytes/lagUnit, func(units int) bool {
-		start, err := log.TailStart(group, last, uint64(units)*lagUnit)
-		return err == nil && start <= from
-	}))
 }
 
 // onQuiescing follows an offer to quiesce at an index. A leader makes one when every live member has the whole log.

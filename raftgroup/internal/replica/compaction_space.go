@@ -7,12 +7,6 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
-// spaceForLog is the free space that a node needs to keep a long log beside a snapshot of a size. Other groups may
-// do the same, so it also covers a doubling of the node's whole log.
-func (h *Runtime) spaceForLog(size int64, now time.Time) uint64 {
-	return max(postponeRoom*uint64(size), 2*h.logBytes(now))
-}
-
 // spaceLow says that the node can no longer afford long logs.
 type spaceLow struct{}
 
@@ -30,7 +24,7 @@ type longLogs struct {
 
 // add has a replica get a spaceLow when the disk lacks space for the log before its newest snapshot, even while it is quiesced.
 func (l *longLogs) add(g *Replica) {
-	need := g.host.spaceForLog(g.state.Announced.Ref.Size, g.now)
+	need := g.onDisk().SpaceForLog(g.state.Announced.Ref.Size)
 	l.replicas.Set(g, g.now)
 	for old := l.need.Load(); old < need && !l.need.CompareAndSwap(old, need); {
 		old = l.need.Load()

@@ -30,9 +30,10 @@ func (g *Replica) onDisk() onDisk { return onDisk{g} }
 
 func (d onDisk) MayKeepLog(index uint64) bool { return d.g.mayKeepLog(index) }
 
-func (d onDisk) HasSpaceForLog(size int64) bool {
-	g := d.g
-	return !g.health.HasShortage() && !g.host.DiskFull.Load() && d.HasRoom(g.host.spaceForLog(size, g.now))
+// SpaceForLog also covers a doubling of the node's whole log, because other groups may keep a long one too.
+func (d onDisk) SpaceForLog(size int64) uint64 {
+	const snapshots = 4
+	return max(snapshots*uint64(size), 2*d.g.host.logBytes(d.g.now))
 }
 
 func (d onDisk) HasRoom(bytes uint64) bool {
@@ -41,7 +42,7 @@ func (d onDisk) HasRoom(bytes uint64) bool {
 	return d.g.host.Snapshots.HasRoom(bytes)
 }
 
-func (d onDisk) fits(bytes int64) bool {
+func (d onDisk) Fits(bytes int64) bool {
 	d.g.store.diskCalls.Begin()
 	defer d.g.store.diskCalls.End()
 	return d.g.host.Snapshots.Fits(bytes)

@@ -49,7 +49,7 @@ package replica
 // How a group reclaims disk space:
 //
 // Regular snapshots are paid for by later writes, but a purge may be the last write. So a group takes these steps by
-// itself, before it quiesces:
+// itself, before it quiesces. Both follow from what is stored, so a process that starts takes them up at once:
 //
 //   - A subscriber's replica requests a snapshot if the last one and the log after it are much larger than the state,
 //     or if a small state lies behind a long log. The state's size comes from StateSize, or else is that of the last

@@ -15,6 +15,7 @@ import (
 func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 	var turn snapkeeper.Turn
 	patience := snapkeeper.Patience{Timeout: g.host.SnapshotTimeout, Retry: rebalance.ChangeRetry}
+	mayPostpone := !d.requests.IsLacked(&g.snaps) && g.host.ReclaimBytes >= 0 // else the reclaimer does not follow the commits
 	switch r := g.state.Request; {
 	case g.state.Deleted:
 		return
@@ -33,7 +34,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		turn = snapkeeper.Turn{Attempt: r.Attempt + 1, Before: r.Session}
 	case !d.requests.IsNeeded(g.state, &g.snaps):
 		return
-	case !d.requests.IsLacked(&g.snaps) && g.reclaim.postponesSnapshot(g, g.state.Announced.Ref.Size), d.awaitsTransfers(g):
+	case mayPostpone && g.reclaim.Postpones(g.snapshotFacts(), g.state.Announced.Ref.Size), d.awaitsTransfers(g):
 		return
 	}
 	if !d.requests.MaySend(g.state, g.lastIndex, g.now, patience) {

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
@@ -38,7 +39,7 @@ type Session struct {
 	finished         bool
 	kept             keptMaker
 	movedAt          uint64 // delivered when its last replica was removed, with any snapshot up to there
-	reclaimed        reclaimRequest
+	reclaimed        snapkeeper.Attempt
 	base             []byte
 	baseReady        bool
 	basing           retry.Backoff // of the base

@@ -134,7 +134,7 @@ func (h snapshotHint) handle(g *Replica) {
 	if !g.health.IsDiskFull() || g.health.HasFailed() || h.Index <= g.snaps.Held().Index || g.health.KeepSeeking(h.Index, g.now) {
 		return
 	}
-	if g.storesMoreThan(h.Size) && g.onDisk().fits(h.Size) {
+	if g.storesMoreThan(h.Size) && g.onDisk().Fits(h.Size) {
 		// What Raft has accepted already, the log that the leader keeps, and the entries that announce the snapshot.
 		g.health.SeekSmaller(h.Index, g.disk.unwritten.Load()+2*int64(tailBytes(slack(&g.host.Config, g.state), h.Size)), g.now)
 	}

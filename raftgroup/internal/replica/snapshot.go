@@ -20,6 +20,7 @@ func (g *Replica) snapshotFacts() snapkeeper.Facts {
 	return snapkeeper.Facts{
 		Now: g.now, State: g.state, Self: g.self, Node: g.host.Node, Gossip: g.host.Env, Disk: g.onDisk(),
 		Running: g.isRunning(), Failed: g.health.HasFailed(), HasLeader: g.lead != raft.None,
+		DiskFull: g.host.DiskFull.Load(), Shortage: g.health.HasShortage(),
 	}
 }
 
@@ -110,7 +111,7 @@ func (g *Replica) reviewMade() {
 	if !g.snaps.IsReviewDue(g.now) {
 		return
 	}
-	r := snapkeeper.Review{Empties: &g.store.empties, DiskFull: g.host.DiskFull.Load(), AlwaysShare: g.host.ReclaimBytes < 0}
+	r := snapkeeper.Review{Empties: &g.store.empties, AlwaysShare: g.host.ReclaimBytes < 0}
 	if producer := g.sessions.bySession[g.snaps.Unannounced().Maker]; producer != nil {
 		r.Voter = &producer.voter
 		_, _, r.ReportsSize = producer.port.StateSize()

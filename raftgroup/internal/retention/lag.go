@@ -3,6 +3,7 @@ package retention
 
 import (
 	"math"
+	"sort"
 	"sync"
 	"time"
 
@@ -43,6 +44,15 @@ func Horizon(last uint64, tailStart func(bytes uint64) (uint64, error)) (uint64,
 		return tailStart(min(LagBytes*mean/Weight(mean), MaxLagBytes))
 	}
 	return start, nil
+}
+
+// BytesAfter returns the size of the log after a position, rounded up. It is at most MaxLagBytes. See Horizon for tailStart.
+func BytesAfter(position uint64, tailStart func(bytes uint64) (uint64, error)) uint64 {
+	const unit = 256 << 10
+	return unit * uint64(sort.Search(MaxLagBytes/unit, func(units int) bool {
+		start, err := tailStart(uint64(units) * unit)
+		return err == nil && start <= position
+	}))
 }
 
 // Lag describes the readers of a log that may be a little behind. A position is the last index that a reader has.

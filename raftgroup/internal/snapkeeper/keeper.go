@@ -30,6 +30,8 @@ type Facts struct {
 	Running   bool
 	Failed    bool
 	HasLeader bool
+	DiskFull  bool // on this node
+	Shortage  bool // the disk of a member is full
 	Gossip    Gossip
 	Disk      Disk
 }
@@ -43,10 +45,17 @@ type Gossip interface {
 type Disk interface {
 	// HasRoom reports whether so many bytes fit beside the reserve.
 	HasRoom(bytes uint64) bool
-	// HasSpaceForLog reports whether the node can afford a long log beside a snapshot of a size.
-	HasSpaceForLog(size int64) bool
+	// Fits reports whether they fit at all.
+	Fits(bytes int64) bool
+	// SpaceForLog returns the free space that the node needs for a long log beside a snapshot of a size.
+	SpaceForLog(size int64) uint64
 	// MayKeepLog reports whether the log after an index may stay while a member catches up.
 	MayKeepLog(index uint64) bool
+}
+
+// HasSpaceForLog reports whether the node can afford a long log beside a snapshot of a size.
+func (f Facts) HasSpaceForLog(size int64) bool {
+	return !f.Shortage && !f.DiskFull && f.Disk.HasRoom(f.Disk.SpaceForLog(size))
 }
 
 // event collects the actions that follow from one event.

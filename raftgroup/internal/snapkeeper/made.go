@@ -97,7 +97,6 @@ type Review struct {
 	ReportsSize bool              // its producer has a StateSizer, whose snapshots reclaim deleted data
 	Subscribers []Subscriber      // all live sessions, oldest first
 	Empties     *Empties
-	DiskFull    bool
 	AlwaysShare bool // the node announces no snapshot as optional
 }
 
@@ -156,7 +155,7 @@ func (e *event) confirmEmpty(r *Review) bool {
 		LastIndex:  last.Index,
 		Urgent:     e.State.IsRotationPending() || r.ReportsSize,
 		LogBytes:   e.State.StoredBytes() - last.Size,
-		DiskShort:  r.DiskFull || !e.Disk.HasRoom(emptyWaitSpace),
+		DiskShort:  e.DiskFull || !e.Disk.HasRoom(emptyWaitSpace),
 	})
 	switch action {
 	case emptypoll.Adopt, emptypoll.Wait:

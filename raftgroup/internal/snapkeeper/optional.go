@@ -78,7 +78,7 @@ func (e *event) markFor(size int64) *grouppb.OptionalSnapshot {
 		return nil
 	}
 	// Without a voter here, the only holders may be jobs that are about to end.
-	if !e.hasLocalVoter() || !e.Disk.HasSpaceForLog(size) {
+	if !e.hasLocalVoter() || !e.HasSpaceForLog(size) {
 		return nil
 	}
 	self, _ := e.Gossip.LiveNode(e.Node)
@@ -109,7 +109,7 @@ func (e *event) trySkip() bool {
 
 // keepLongLog reports whether the disk has space for the log before the newest snapshot, and then has it watched.
 func (e *event) keepLongLog() bool {
-	hasSpace := e.Disk.HasSpaceForLog(e.State.Announced.Ref.Size)
+	hasSpace := e.HasSpaceForLog(e.State.Announced.Ref.Size)
 	if hasSpace {
 		e.do(WatchSpace)
 	}
@@ -173,24 +173,24 @@ func (e *event) takeNewest() {
 }
 
 // isVoter reports whether a replica is a voter, or was before the membership change in progress.
-func (f *Facts) isVoter(r id.Replica) bool {
+func (f Facts) isVoter(r id.Replica) bool {
 	return slices.Contains(f.State.Conf.GetVoters(), uint64(r)) || slices.Contains(f.State.Conf.GetVotersOutgoing(), uint64(r))
 }
 
 // isNear reports whether a node is live, and in this node's data center.
-func (f *Facts) isNear(node id.Node) bool {
+func (f Facts) isNear(node id.Node) bool {
 	other, otherLive := f.Gossip.LiveNode(node)
 	self, live := f.Gossip.LiveNode(f.Node)
 	return live && otherLive && other.DataCenter == self.DataCenter
 }
 
-func (f *Facts) hasLocalVoter() bool {
+func (f Facts) hasLocalVoter() bool {
 	return slices.ContainsFunc(f.State.Conf.GetVoters(), func(voter uint64) bool { return f.isNear(f.State.Members[id.Replica(voter)]) })
 }
 
 // mayBeSoleHolder reports whether this voter cannot tell that another one has the newest snapshot. Its neighbors fetch
 // that too, but they skip it if they find no holder at the time.
-func (f *Facts) mayBeSoleHolder() bool {
+func (f Facts) mayBeSoleHolder() bool {
 	producer, _ := f.State.ReplicaOn(f.State.Announced.Node)
 	byAnotherVoter := producer != f.Self && f.isVoter(producer)
 	return f.isVoter(f.Self) && !byAnotherVoter
