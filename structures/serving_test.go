@@ -47,17 +47,21 @@ func TestOrderlyExitFailsNoForwardedWrite(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				rig.Is(t, c.Node(1).WaitHealthy(ctx), nil)
 				var writers sync.WaitGroup
-				for i := range 800 {
-					if i == 100 {
-						writers.Go(func() { exits[test.exit](t, c, nil) })
+				write := func() {
+					for i := range 400 {
+						writers.Go(func() {
+							if _, err := stores[i%len(stores)].Put(ctx, fmt.Sprint(i), i); err != nil {
+								t.Error(err)
+							}
+						})
+						time.Sleep(test.oneWay / 40)
 					}
-					writers.Go(func() {
-						if _, err := stores[i%len(stores)].Put(ctx, fmt.Sprint(i), i); err != nil {
-							t.Error(err)
-						}
-					})
-					time.Sleep(test.oneWay / 40)
 				}
+				write() // opens the connections and the sessions
+				writers.Wait()
+				writers.Go(write)
+				time.Sleep(3 * test.oneWay)
+				exits[test.exit](t, c, nil)
 				writers.Wait()
 			})
 		})
