@@ -56,20 +56,42 @@ func TestChannelsBatchWhatIsWaiting(t *testing.T) {
 	}
 }
 
-func TestChannelsProposeWaitsForItsWholeBatch(t *testing.T) {
+// One batch has the change "b", the proposed "c", and "d".
+func TestChannelsProposeWaitsOnlyForItsOwnChange(t *testing.T) {
+	for name, inOrder := range map[string]bool{"one loop": true, "workers": false} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+				a, writer := rig.Must(openText(ctx, c.Node(0)))(t), openWriter(ctx, t, c.Node(0))
+				spell(ctx, t, writer, "a")
+				first, proposed := <-a.Commits(), make(chan error, 1)
+				hasReturned := func() bool { time.Sleep(time.Second); return len(proposed) > 0 }
+				spell(ctx, t, writer, "b")
+				go func() { proposed <- a.Propose(ctx, []byte("c")) }()
+				time.Sleep(time.Second)
+				spell(ctx, t, writer, "d")
+				a.take(first)
+				a.take(<-a.Commits())
+				rig.Equal(t, hasReturned(), false)
+				own := <-a.Commits()
+				if !inOrder { // two of three confirmations say nothing of "c"
+					a.take(<-a.Commits())
+					rig.Equal(t, hasReturned(), false)
+				}
+				a.take(own)
+				rig.Equal(t, hasReturned(), true)
+				rig.Is(t, <-proposed, nil)
+			})
+		})
+	}
+}
+
+func TestSteadyReaderOfALongBatchIsNotStalled(t *testing.T) {
 	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
-		a, writer := rig.Must(openText(ctx, c.Node(0)))(t), openWriter(ctx, t, c.Node(0))
-		spell(ctx, t, writer, "a")
-		first, proposed := <-a.Commits(), make(chan error, 1)
-		spell(ctx, t, writer, "b")
-		go func() { proposed <- a.Propose(ctx, []byte("c")) }()
-		time.Sleep(time.Second)
-		a.take(first)
-		a.take(<-a.Commits())
-		time.Sleep(time.Second)
-		rig.Equal(t, len(proposed), 0)
-		a.take(<-a.Commits())
-		rig.Is(t, <-proposed, nil)
+		a := rig.Must(openText(ctx, c.Node(0)))(t)
+		spell(ctx, t, openWriter(ctx, t, c.Node(0)), alphabet)
+		go a.loop(5 * time.Second)
+		rig.Equal(t, a.current(ctx, t), alphabet)
+		rig.Equal(t, len(a.Errors()), 0)
 	})
 }
 

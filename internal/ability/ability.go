@@ -99,7 +99,12 @@ type LateReader interface{ ErrorsPending() }
 type Proxy interface{ ActsForAnotherProcess() }
 
 // ChannelHandle is the state machine behind a copycat.Channels. It returns no results, and does not know of sessions.
-type ChannelHandle interface{ ServesChannels() }
+type ChannelHandle interface {
+	// ApplyBatch takes the place of Apply, for the changes of several log entries. ends has the number of changes up to the
+	// end of each entry. Whenever the reader has confirmed as many changes as one more entry has, but not all, ApplyBatch
+	// calls progress with the number of changes at the start of the batch that are certainly confirmed.
+	ApplyBatch(changes [][]byte, ends []int, progress func(confirmed int))
+}
 
 // SizedReader is the reader that the engine passes to Restore. Size returns the length of the whole snapshot.
 type SizedReader interface{ Size() int64 }

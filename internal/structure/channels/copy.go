@@ -35,7 +35,7 @@ var (
 type Copy struct {
 	provider raftgroup.Provider
 	commits  chan []byte
-	settled  chan struct{} // capacity 1: all that was sent is confirmed
+	reached  chan struct{} // capacity 1: confirmed has reached awaited
 
 	running context.Context // ends when no delivery may wait any more
 	stop    context.CancelFunc
@@ -48,13 +48,15 @@ type Copy struct {
 	mu          sync.Mutex // held for each send on commits, so that its length tells what was received
 	sent        int64
 	confirmed   int64
+	inOrder     int64 // confirmed, when all that was received last was; workers may confirm in any order
+	awaited     int64
 	snapshot    []byte
 	snapshotDue bool // a nil was sent, and Snapshot was not called for it
 }
 
 // NewCopy returns a Copy that has delivered nothing. provider may be nil.
 func NewCopy(provider raftgroup.Provider) *Copy {
-	c := &Copy{provider: provider, commits: make(chan []byte, commitBuffer), settled: make(chan struct{}, 1)}
+	c := &Copy{provider: provider, commits: make(chan []byte, commitBuffer), reached: make(chan struct{}, 1)}
 	c.running, c.stop = context.WithCancel(context.Background())
 	c.unused, c.use = context.WithCancel(context.Background())
 	return c
@@ -68,22 +70,42 @@ func (c *Copy) Machine() raftgroup.StateMachine {
 	return c
 }
 
-// ServesChannels implements ability.ChannelHandle.
-func (*Copy) ServesChannels() {}
-
 // Apply implements raftgroup.StateMachine.
 func (c *Copy) Apply(_ uint64, changes [][]byte) []any {
 	for batch := range slices.Chunk(changes, commitBuffer) {
-		c.deliver(func() {
-			for _, change := range batch {
-				if change == nil {
-					change = []byte{} // a nil would mean "load"
-				}
-				c.sendLocked(change)
-			}
-		})
+		c.awaitConfirmed(c.send(func() { c.sendChangesLocked(batch) }))
 	}
 	return nil
+}
+
+// ApplyBatch implements ability.ChannelHandle. Only a single entry can exceed commitBuffer.
+func (c *Copy) ApplyBatch(changes [][]byte, ends []int, progress func(confirmed int)) {
+	if len(changes) > commitBuffer {
+		c.Apply(0, changes)
+		return
+	}
+	var before int64
+	last := c.send(func() {
+		before = c.sent
+		c.sendChangesLocked(changes)
+	})
+	for confirmed := before; ; {
+		next, _ := slices.BinarySearch(ends, int(confirmed-before)+1)
+		var inOrder int64
+		if confirmed, inOrder = c.awaitConfirmed(min(before+int64(ends[next]), last)); confirmed == last || c.incomplete.Load() {
+			return
+		}
+		progress(int(inOrder - before))
+	}
+}
+
+func (c *Copy) sendChangesLocked(changes [][]byte) {
+	for _, change := range changes {
+		if change == nil {
+			change = []byte{} // a nil would mean "load"
+		}
+		c.sendLocked(change)
+	}
 }
 
 // Restore implements raftgroup.StateMachine. The nil follows only when the whole snapshot is read and verified.
@@ -92,10 +114,10 @@ func (c *Copy) Restore(from io.Reader) error {
 	if err != nil {
 		return err
 	}
-	c.deliver(func() {
+	c.awaitConfirmed(c.send(func() {
 		c.snapshot, c.snapshotDue = snapshot, true
 		c.sendLocked(nil)
-	})
+	}))
 	if c.incomplete.Load() {
 		return errIncomplete // the snapshot stays for a reader that still finds the nil
 	}
@@ -116,21 +138,36 @@ func (c *Copy) readSnapshot(from io.Reader) ([]byte, error) {
 	return snapshot.Bytes(), err
 }
 
-// deliver calls send, and waits until all that it has sent is confirmed. The channel is empty before, so send does not block.
-func (c *Copy) deliver(send func()) {
+// send calls fill, unless the subscription is ending, and returns how much was sent in all. The channel is empty before,
+// so fill does not block.
+func (c *Copy) send(fill func()) (sent int64) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.sent == 0 {
 		c.use()
 	}
 	if c.running.Err() == nil {
-		send()
-	}
-	c.mu.Unlock()
-	select {
-	case <-c.settled:
-	case <-c.running.Done():
+		fill()
+	} else {
 		c.incomplete.Store(true)
 	}
+	return c.sent
+}
+
+// awaitConfirmed waits until so many receives are confirmed in all, or else marks the copy as incomplete.
+// It returns the fields of the same names.
+func (c *Copy) awaitConfirmed(count int64) (confirmed, inOrder int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.awaited = count; c.confirmed < count && !c.incomplete.Load(); c.mu.Lock() {
+		c.mu.Unlock()
+		select {
+		case <-c.reached:
+		case <-c.running.Done():
+			c.incomplete.Store(true)
+		}
+	}
+	return c.confirmed, c.inOrder
 }
 
 func (c *Copy) sendLocked(commit []byte) {
@@ -144,11 +181,18 @@ func (c *Copy) receivedLocked() int64 { return c.sent - int64(len(c.commits)) }
 func (c *Copy) confirm() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.confirmed == c.receivedLocked() {
+	received := c.receivedLocked()
+	if c.confirmed == received {
 		return false
 	}
-	if c.confirmed++; c.confirmed == c.sent {
-		c.settled <- struct{}{} // deliver takes each token before it sends again
+	if c.confirmed++; c.confirmed == received {
+		c.inOrder = c.confirmed
+	}
+	if c.confirmed == c.awaited {
+		select {
+		case c.reached <- struct{}{}:
+		default:
+		}
 	}
 	return true
 }
@@ -264,8 +308,8 @@ var (
 	_ ability.ChannelHandle = (*Copy)(nil)
 )
 
-// ServesChannels implements ability.ChannelHandle.
-func (noCopy) ServesChannels() {}
+// ApplyBatch implements ability.ChannelHandle.
+func (noCopy) ApplyBatch([][]byte, []int, func(int)) {}
 
 // ActsForAnotherProcess marks the session as one without state, which produces and loads no snapshots.
 func (noCopy) ActsForAnotherProcess() {}

@@ -1,7 +1,7 @@
 // Package channels implements copycat.Channels, which has the contract. It adapts channels to a state machine, so the
 // engine sees an ordinary subscription.
 //
-//   - A [Copy] stands for the program's copy (copy.go). Apply sends changes on the commit channel, and Restore sends a nil.
+//   - A [Copy] stands for the program's copy (copy.go). ApplyBatch sends changes on the commit channel, and Restore sends a nil.
 //     Both return once the program has confirmed them, so Capture always finds the copy complete and at rest.
 //   - The pump passes the propose channel to the subscription (pump.go).
 //   - The error queue merges the errors of the engine, the pump and the Copy (errors.go).

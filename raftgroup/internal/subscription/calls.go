@@ -20,7 +20,7 @@ type extensions struct {
 	sizer    api.StateSizer
 	proxy    bool // see grouplog.Session.IsProxy
 	borrows  bool // the machine neither keeps nor changes the bytes of changes
-	isHandle bool // see ability.ChannelHandle
+	handle   ability.ChannelHandle
 }
 
 func extensionsOf(user api.StateMachine) (x extensions) {
@@ -31,7 +31,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	x.sizer, _ = user.(api.StateSizer)
 	_, x.borrows = user.(ability.Borrower)
 	_, x.proxy = user.(ability.Proxy)
-	_, x.isHandle = user.(ability.ChannelHandle)
+	x.handle, _ = user.(ability.ChannelHandle)
 	return x
 }
 

@@ -89,7 +89,7 @@ func (dl *delivery) deliverToMachine(d *deliverer) bool {
 	m := dl.machine
 	r := d.rendezvous
 	switch {
-	case r == nil && m.isHandle:
+	case r == nil && m.handle != nil:
 		m.addToBatch(d)
 		return true
 	case r == nil:

@@ -34,7 +34,7 @@ func (p Port) OutlivesSession(proposal *grouplog.Proposal) bool {
 	case p.s.cfg.SessionTTL > 0 || isAbandoned(proposal):
 		return false
 	case proposal.Waiter != nil:
-		return p.s.machine.isHandle
+		return p.s.machine.handle != nil
 	}
 	return true
 }
