@@ -69,6 +69,25 @@ func TestEmptySnapshotWaitsForADeploy(t *testing.T) {
 	}
 }
 
+func TestEmptySnapshotWaitsForACopyThatWasSilentForAnHour(t *testing.T) {
+	long.Only(t)
+	simulateCounting(t, 3, 50, func(c countingCluster) {
+		service, writer := c.subscribe(1, new(countingReader)), c.subscribe(0, &countingReader{stub: true})
+		time.Sleep(time.Second)
+		writer.write(60, 1)
+		c.awaitSnapshotOf(50, time.Minute)
+		service.pause.Store(int64(2 * time.Hour))
+		writer.write(100, 1)
+		time.Sleep(65 * time.Minute)
+		c.Crash(1)
+		time.Sleep(20 * time.Minute)
+		c.check(c.Start(1))
+		c.subscribe(1, new(countingReader))
+		c.awaitSnapshotOf(100, time.Minute)
+		c.checkStoredCount(2, 160)
+	})
+}
+
 func TestEmptySnapshotFollowsBytesAfterAnHour(t *testing.T) {
 	long.Only(t)
 	simulateCounting(t, 1, 50, func(c countingCluster) {

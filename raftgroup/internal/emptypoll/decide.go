@@ -105,7 +105,8 @@ func (f Facts) isAbsent(s Subscriber) bool { return s.Down || s.Full && f.Last =
 
 // awaitsAbsent reports whether the snapshot still waits for a subscriber that cannot answer now.
 func (t *Tally) awaitsAbsent(f Facts) bool {
-	if f.Now.Sub(t.heldSince) >= maxWait {
+	wasSilent := slices.ContainsFunc(f.Others, func(s Subscriber) bool { return s.Down && t.owesAnswer(s.Session) })
+	if f.Now.Sub(t.heldSince) >= maxWait && !wasSilent {
 		return false
 	}
 	hasAbsent := slices.ContainsFunc(f.Others, func(s Subscriber) bool {

@@ -28,6 +28,7 @@ func TestDecide(t *testing.T) {
 
 		expiredEarlier = func(t *Tally) { t.OnExit(early, lastIndex-1, true, start) }
 		expiredLater   = func(t *Tally) { t.OnExit(early, index-1, true, later) }
+		pollLater      = func(t *Tally) { t.OnPoll(index, later) }
 		announcedEmpty = func(t *Tally) { t.OnSnapshot(2, lastIndex, 0, true) }
 		awaitedDown    = func(t *Tally) { t.Decide(Facts{Now: start, Index: index, Last: NoSnapshot, Others: down}) }
 	)
@@ -64,17 +65,21 @@ func TestDecide(t *testing.T) {
 			"returned after many polls":      {slices.Repeat(log{poll, awaitedDown}, maxPolls), Facts{Others: newcomer}, Pass},
 		},
 		HadBytes: {
-			"alone":                    {nil, Facts{LogBytes: shortLogLimit}, Wait},
-			"all have answered":        {log{poll, answered}, Facts{Others: running}, Wait},
-			"superseded":               {nil, Facts{Superseded: true}, Discard},
-			"after an hour":            {log{held}, Facts{Now: later}, Adopt},
-			"a later exit":             {log{held, expiredLater}, Facts{Now: later, Others: down}, Adopt},
-			"long log":                 {nil, Facts{LogBytes: longLogLimit}, Adopt},
-			"short disk":               {nil, Facts{DiskShort: true}, Adopt},
-			"urgent":                   {log{closed}, Facts{Urgent: true}, Adopt},
-			"urgent, and down":         {nil, Facts{Urgent: true, Others: down}, Wait},
-			"silent":                   {log{held, stale, poll}, Facts{Others: running, Now: later, LogBytes: longLogLimit}, Wait},
-			"announced as empty since": {log{announcedEmpty}, Facts{}, Adopt},
+			"alone":                         {nil, Facts{LogBytes: shortLogLimit}, Wait},
+			"all have answered":             {log{poll, answered}, Facts{Others: running}, Wait},
+			"superseded":                    {nil, Facts{Superseded: true}, Discard},
+			"after an hour":                 {log{held}, Facts{Now: later}, Adopt},
+			"a later exit":                  {log{held, expiredLater}, Facts{Now: later, Others: down}, Adopt},
+			"long log":                      {nil, Facts{LogBytes: longLogLimit}, Adopt},
+			"short disk":                    {nil, Facts{DiskShort: true}, Adopt},
+			"urgent":                        {log{closed}, Facts{Urgent: true}, Adopt},
+			"urgent, and down":              {nil, Facts{Urgent: true, Others: down}, Wait},
+			"silent":                        {log{held, stale, poll}, Facts{Others: running, Now: later, LogBytes: longLogLimit}, Wait},
+			"silent for an hour, then down": {log{held, poll}, Facts{Now: later, Others: down}, Wait},
+			"silent for an hour, then gone": {log{held, poll, expiredLater}, Facts{Now: later}, Wait},
+			"answered, then gone":           {log{held, poll, stale, expiredLater}, Facts{Now: later}, Adopt},
+			"silent for an hour, then back": {slices.Concat(log{held}, slices.Repeat(log{poll}, maxPolls), log{pollLater}), Facts{Now: later, Others: newcomer}, Pass},
+			"announced as empty since":      {log{announcedEmpty}, Facts{}, Adopt},
 		},
 		WasEmpty: {
 			"alone":                     {nil, Facts{}, Adopt},

@@ -23,7 +23,7 @@
 //	was empty               for all of those, and any with a full disk   8 MiB
 //
 // The wait also ends when the disk is short, and an hour after the first result that was held back. A later exit does not
-// renew that hour. A subscriber without a provider never counts.
+// renew that hour, except that of a subscriber which has left a poll unanswered. A subscriber without a provider never counts.
 //
 // The answers travel in the log, but are not part of the applied state. A replica that has missed some asks again.
 // Each replica measures the hour by its own clock, so a replica that restarts waits longer, and never shorter.

@@ -14,7 +14,7 @@ type Tally struct {
 	answers   map[uint64]answer // by session
 	lastPoll  uint64            // the index of the newest poll
 	polledAt  time.Time
-	polls     int    // since the last snapshot, or the last wait for an absent subscriber
+	polls     int    // in a row, each for subscribers that arrived after the one before
 	passed    bool   // a request was passed on since the last poll or snapshot
 	stateless uint64 // the index of the last snapshot that was empty by everybody's answer
 
@@ -54,6 +54,15 @@ func (t *Tally) OnExit(session, index uint64, expired bool, now time.Time) {
 	if t.lastUnknown = t.lastExit; expired {
 		t.lastExpired = t.lastExit
 	}
+	if t.owesAnswer(session) && !t.heldSince.IsZero() {
+		t.heldSince = now
+	}
+}
+
+// owesAnswer reports whether a session has never answered "empty", although a poll has asked it since the last snapshot.
+// The time in which it was running and silent, as with a full disk, must not use up the hour that it gets when it is gone.
+func (t *Tally) owesAnswer(session uint64) bool {
+	return session < t.lastPoll && t.lastPoll > t.heldAfter && !t.WasEmpty(session)
 }
 
 // OnHeld records that an empty result was held back. lastIndex is that of the last snapshot.
@@ -73,6 +82,9 @@ func (t *Tally) OnPass() { t.passed = true }
 
 // OnPoll records a poll at an index.
 func (t *Tally) OnPoll(index uint64, now time.Time) {
+	if now.Sub(t.polledAt) >= answerTime {
+		t.polls = 0 // the last poll has stalled, so this one is no repetition for a new subscriber
+	}
 	t.lastPoll, t.polledAt, t.passed = index, now, false
 	t.polls++
 }
