@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 		"partial":                {evidence{record: living, copies: copies{on(4, 2, 10, partial)}}, false, nodestatus.ActionNoCopy, 4},
 		"partial, force":         {evidence{record: living, copies: copies{on(4, 2, 10, partial)}}, true, nodestatus.ActionRebuild, 4},
 		"partial, but ahead":     {evidence{record: living, copies: copies{on(3, 2, 9), on(4, 2, 10, partial)}}, false, nodestatus.ActionRebuild, 4},
-		"partial, just created":  {evidence{record: living, uncopied: true, copies: copies{on(4, 2, 1, partial)}}, false, nodestatus.ActionRebuild, 4},
+		"partial, just created":  {evidence{record: living, uncopied: true, copies: copies{on(4, 2, 1, partial)}}, false, nodestatus.ActionNoCopy, 4},
 		"no copy, force":         {evidence{record: living}, true, nodestatus.ActionNoCopy, 0},
 		"deleted":                {evidence{record: catalog.Record{Incarnation: group.Incarnation, Deleted: 6}, copies: copies{on(3, 2, 10)}}, true, "", 0},
 		"created again":          {evidence{record: catalog.Record{Incarnation: id.Incarnation{Birth: 8}}, copies: copies{on(3, 2, 10)}}, true, nodestatus.ActionNoCopy, 0},

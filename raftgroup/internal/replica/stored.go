@@ -58,7 +58,7 @@ func (c *firstCatchUp) onAppend(commit uint64, now time.Time) {
 	c.heardAt = now
 }
 
-// currentAt is the result of a ReadIndex request. A replica of an idle group gets no appends after a restart.
+// currentAt is the result of a ReadIndex request, or the index of an offer to quiesce. A replica of an idle group gets no appends after a restart.
 type currentAt uint64
 
 func (index currentAt) handle(g *Replica) { g.firstCatchUp = firstCatchUp{uint64(index), g.now} }
